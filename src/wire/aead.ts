@@ -6,8 +6,9 @@ import type { Keyring } from "./keyring.js";
 import { plainBytes } from "./plain-bytes.js";
 
 /*
- * The sealed box: version, nonce, ciphertext, tag. Version 0 pads the
- * plaintext to whole blocks; only members of memberlist protocol 1 send it, and every one reads it.
+ * AES-GCM encryption as used by memberlist. An encrypted payload consists of version, nonce,
+ * ciphertext and authentication tag. Version 0 pads the plaintext to a whole number of blocks. Only
+ * nodes that speak memberlist protocol 1 send it, but every node can decrypt it.
  */
 
 const versionBytes = 1;
@@ -16,15 +17,16 @@ const tagBytes = 16;
 const blockBytes = 16;
 const headBytes = versionBytes + nonceBytes;
 
-/** What sealing with version 1 adds. */
+/** Number of bytes that encryption version 1 adds to a payload. */
 export const boxOverheadBytes = headBytes + tagBytes;
 
-/** Version 0 has at least one block of padding. */
+/** Overhead by encryption version. Version 0 includes at least one padded block. */
 const overheads = [boxOverheadBytes + blockBytes, boxOverheadBytes];
 
 /**
- * Seals `plain` with the primary key as box version 1. `nonce` has 12 bytes and is never used again
- * with this key; `data` is authenticated with it but not part of the box.
+ * Encrypts `plaintext` with the primary key, using encryption version 1. `nonce` must be 12 bytes
+ * and must never be reused with the same key. `aad` is authenticated but not included in the
+ * result.
  */
 export function sealBox(keyring: Keyring, nonce: Bytes, plain: Bytes, data: Bytes): Bytes {
   assert(nonce.length === nonceBytes, "a nonce has 12 bytes");
@@ -39,7 +41,9 @@ export function sealBox(keyring: Keyring, nonce: Bytes, plain: Bytes, data: Byte
   return box;
 }
 
-/** What a box of version 0 or 1 holds; every key of the ring is tried, the primary first. */
+/**
+ * Decrypts a payload of version 0 or 1, trying each key in the keyring, starting with the primary.
+ */
 export function openBox(keyring: Keyring, box: Bytes, data: Bytes): Bytes {
   const version = box[0];
   if (version === undefined) throw new AuthenticationError("Cannot decrypt empty payload");
@@ -66,13 +70,13 @@ function openWith(key: Bytes, box: Bytes, data: Bytes): Bytes | undefined {
   try {
     decipher.final();
   } catch {
-    // The only thing final() can find wrong here is the tag: not this key, or not these bytes.
+    // final() can only fail on a tag mismatch here, which means a wrong key or corrupted data.
     return undefined;
   }
   return plainBytes(plain);
 }
 
-/** Takes the padding (PKCS #7) off; as in memberlist its last byte alone is believed. */
+/** Removes PKCS #7 padding. Like memberlist, this looks only at the last byte. */
 function unpad(padded: Bytes): Bytes {
   const length = padded.length - (padded[padded.length - 1] ?? 0);
   if (length < 0) throw new DecodeError("malformed", "Padding is longer than the message", true);

@@ -4,15 +4,16 @@ import { DecodeError } from "./errors.js";
 import { maxCompoundParts } from "./limits.js";
 import { messageTypes } from "./swim-messages.js";
 
-/** What a compound costs besides its parts. */
+/** Fixed overhead of a compound message: the type byte and the part count. */
 export const compoundOverheadBytes = 2;
 
-/** What each part costs besides its own bytes. */
+/** Overhead per part of a compound message: its length prefix. */
 export const compoundPartBytes = 2;
 
 /**
- * Puts `frames` (at least one, none empty: memberlist 0.2.2 dies of an empty part) into one frame; a
- * single one stays bare. More than {@link maxCompoundParts} become compounds in a compound.
+ * Packs `frames` into a compound message. A single frame is returned as is, and more than {@link
+ * maxCompoundParts} frames are packed into nested compounds. There must be at least one frame and
+ * none may be empty, because memberlist 0.2.2 panics on an empty part.
  */
 export function packCompound(frames: readonly Bytes[]): Bytes {
   assert(frames.length > 0, "a compound needs a part");
@@ -44,16 +45,16 @@ function join(frames: readonly Bytes[]): Bytes {
   return compound;
 }
 
-/** Where a part of a compound is in its frame. */
+/** The byte range of one part within a compound frame. */
 export interface CompoundPart {
   readonly start: number;
   readonly end: number;
 }
 
 /**
- * The parts of a compound frame (type byte included); empty parts are handed out as they
- * are. If the bytes run out inside the parts the complete ones count and `cut` is true. Bytes after
- * the last part are ignored.
+ * Splits a compound frame, including its type byte, into parts. Empty parts are returned unchanged,
+ * and bytes after the last part are ignored. If the frame ends inside a part, the complete parts
+ * are returned and `truncated` is true.
  */
 export function unpackCompound(frame: Bytes): { parts: CompoundPart[]; cut: boolean } {
   const count = frame[1];

@@ -10,20 +10,23 @@ import { concat, noBytes, plainBytes, readUnsigned, writeU32 } from "./plain-byt
 import { messageTypes } from "./swim-messages.js";
 import { decodeText, encodeText } from "./text.js";
 
-/** What makes a packet one of our own cluster. */
+/** The keyring and label that identify a packet as belonging to this cluster. */
 export interface PacketSecrets {
-  /** Present if and only if the cluster is encrypted. */
+  /** Undefined if encryption is disabled. */
   readonly keyring: Keyring | undefined;
-  /** Empty for none; at most 255 bytes. */
+  /** The cluster label, at most 255 bytes. Empty if no label is configured. */
   readonly label: string;
 }
 
 export interface PacketSealing extends PacketSecrets {
-  /** Whether to compress what becomes shorter by it. */
+  /** Whether to compress frames when that makes them smaller. */
   readonly compression: boolean;
-  /** True if the receiver is known to understand checksums (its PMax is at least 5). */
+  /** Whether the receiver is known to support checksums (its PMax is at least 5). */
   readonly checksum: boolean;
-  /** 12 bytes, never the same twice with one key; called only if there is a keyring. */
+  /**
+   * Returns a 12-byte nonce that must never repeat for the same key. Called only if there is a
+   * keyring.
+   */
   readonly nonce: () => Bytes;
 }
 
@@ -31,14 +34,15 @@ const checksumBytes = 5;
 
 const headBytes = 2;
 
-/** What label and encryption add to each packet. */
+/** Returns the number of bytes that the label and encryption add to each packet. */
 export function envelopeOverheadBytes({ keyring, label }: PacketSecrets): number {
   return addLabel(label, noBytes).length + (keyring === undefined ? 0 : boxOverheadBytes);
 }
 
 /**
- * Takes label, encryption and checksum off a datagram: what is left is a frame, maybe a view into
- * the datagram. Throws {@link DecodeError}, {@link AuthenticationError} if it is not of our cluster.
+ * Strips the label, encryption and checksum from a datagram and returns the frame, which may be a
+ * view into the datagram. Throws {@link DecodeError}, or {@link AuthenticationError} if the
+ * datagram cannot be decrypted.
  */
 export function openPacket(datagram: Bytes, secrets: PacketSecrets): Bytes {
   if (datagram.length > maxPacketBytes) throw new DecodeError("limit", "datagram is too large");
@@ -56,7 +60,10 @@ export function openPacket(datagram: Bytes, secrets: PacketSecrets): Bytes {
   return inner;
 }
 
-/** Makes a datagram of a frame: compressed if that is shorter, then checksum, encryption, label. */
+/**
+ * Builds a datagram from a frame. Compresses it if that saves space, then adds the checksum,
+ * encryption and label.
+ */
 export function sealPacket(frame: Bytes, sealing: PacketSealing): Bytes {
   let packet = frame;
   if (sealing.compression) {
@@ -78,7 +85,9 @@ function addChecksum(frame: Bytes): Bytes {
   return packet;
 }
 
-/** `payload` behind the header for `label` (1 to 255 bytes); alone if that is empty. */
+/**
+ * Prepends the header for `label` (at most 255 bytes) to `payload`. An empty label adds no header.
+ */
 export function addLabel(label: string, payload: Bytes): Bytes {
   if (label === "") return payload;
   const text = encodeText(label);
@@ -87,8 +96,9 @@ export function addLabel(label: string, payload: Bytes): Bytes {
 }
 
 /**
- * How long the label header at the beginning of `bytes` is, 0 if there is none; undefined while the
- * bytes do not tell. Throws {@link DecodeError} if the label is not `expected` (empty for none).
+ * Returns the size of the label header at the start of `bytes`: 0 if there is none, or undefined if
+ * more bytes are needed. Throws {@link DecodeError} if the label differs from `expected`, which is
+ * empty for no label.
  */
 export function labelHeaderBytes(bytes: Bytes, expected: string): number | undefined {
   if (bytes[0] === undefined) return undefined;

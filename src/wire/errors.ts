@@ -1,6 +1,8 @@
 import type { Bytes } from "../base/units.js";
 
-/** Why bytes are refused: a fixed list, so that faults can be counted by reason. */
+/**
+ * Initial decode error counts. The reasons are a fixed set so that errors can be counted by reason.
+ */
 export const noFaults = {
   truncated: 0,
   malformed: 0,
@@ -15,15 +17,18 @@ export const noFaults = {
 type DecodeReason = keyof typeof noFaults;
 
 /**
- * A peer's fault: bytes that are no message. Caught once, where the packet or stream enters; counted
- * by `reason`, logged at debug and dropped. Nothing else leaves a decoder.
+ * Thrown when a peer sends bytes that are not a valid message. Decoders throw no other error. It is
+ * caught where the packet or stream enters, counted by `reason`, logged at debug level and dropped.
  */
 export class DecodeError extends Error {
   override readonly name: string = "DecodeError";
 
   readonly reason: DecodeReason;
 
-  /** True if the peer on a stream is told: an err frame with `message`, which has memberlist's words. */
+  /**
+   * Whether a stream peer should be sent an error frame containing `message`, which then uses
+   * memberlist's wording.
+   */
   readonly answered: boolean;
 
   constructor(reason: DecodeReason, message: string, answered = false) {
@@ -33,7 +38,9 @@ export class DecodeError extends Error {
   }
 }
 
-/** Bytes that no key of ours opens, plaintext where a key is required, or the reverse. */
+/**
+ * Thrown when no installed key decrypts a message, or when only one side has encryption enabled.
+ */
 export class AuthenticationError extends DecodeError {
   override readonly name = "AuthenticationError";
 
@@ -42,7 +49,7 @@ export class AuthenticationError extends DecodeError {
   }
 }
 
-/** What `decode` makes of `bytes`, or why they are no message. */
+/** Returns the result of `decode`, or the {@link DecodeError} that it throws. */
 export function tryDecode<Value>(
   decode: (bytes: Bytes) => Value,
   bytes: Bytes,

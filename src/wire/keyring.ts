@@ -3,17 +3,21 @@ import { OperatorError } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 
 /**
- * The keys of an encrypted cluster: never empty; the first one, the primary, encrypts, all decrypt.
+ * The encryption keys of a cluster. The keyring is never empty. The first key is the primary and is
+ * used to encrypt; all keys are tried for decryption.
  *
- * Shared between its owner and the codec: a change takes effect with the next packet. The errors of
- * {@link install}, {@link use} and {@link remove} have the words of memberlist, for they travel in
- * key responses.
+ * The codec shares the keyring with its owner, so changes take effect with the next packet. {@link
+ * install}, {@link use} and {@link remove} use memberlist's error messages because those are sent
+ * in key query responses.
  */
 export class Keyring {
-  /** Few: an operator installs them one by one. Each is our own copy and never written to. */
+  /**
+   * Private, immutable copies of the keys. The list stays short because operators install keys one
+   * at a time.
+   */
   #keys: readonly Bytes[] = [];
 
-  /** The first of `keys` is the primary; repeated keys count once. */
+  /** The first key becomes the primary. Duplicates are ignored. */
   constructor(keys: readonly Bytes[]) {
     if (keys.length === 0) throw new OperatorError("a keyring needs at least one key");
     for (const key of keys) this.install(key);
@@ -23,12 +27,12 @@ export class Keyring {
     return this.#keys[0] as Bytes;
   }
 
-  /** Primary first. The array is never changed afterwards. */
+  /** Returns all keys, primary first. The returned array is never mutated. */
   keys(): readonly Bytes[] {
     return this.#keys;
   }
 
-  /** Makes `key` decrypt; does nothing if it does already. */
+  /** Adds a key for decryption. Does nothing if the key is already installed. */
   install(key: Bytes): void {
     const isAesKey = [16, 24, 32].includes(key.length);
     if (!isAesKey) throw new OperatorError("key size must be 16, 24 or 32 bytes");
@@ -42,7 +46,7 @@ export class Keyring {
     this.#keys = [Uint8Array.from(key), ...others];
   }
 
-  /** Forgets a key; does nothing if it is not there. The primary stays. */
+  /** Removes a key if it is installed. Throws if it is the primary. */
   remove(key: Bytes): void {
     if (sameBytes(key, this.primary)) {
       throw new OperatorError("Removing the primary key is not allowed");
@@ -50,7 +54,7 @@ export class Keyring {
     this.#keys = this.#keys.filter((one) => !sameBytes(one, key));
   }
 
-  /** Back to what {@link keys} gave earlier. */
+  /** Rolls back to an earlier result of {@link keys}. */
   restore(keys: readonly Bytes[]): void {
     this.#keys = keys;
   }

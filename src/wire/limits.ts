@@ -1,67 +1,83 @@
 /**
- * What a peer can make us hold or do, all in one place. Every count on the wire is also checked
- * against the bytes that are there before anything is allocated for it.
+ * Limits on the memory and work that a peer can cause. In addition, every count on the wire is
+ * checked against the available bytes before anything is allocated for it.
  */
 
 const mebibyte = 1_048_576;
 
-/** The largest datagram that is looked at; UDP carries no larger one. */
+/** Maximum datagram size. UDP cannot carry anything larger. */
 export const maxPacketBytes = 65_536;
 
 /**
- * What all compressed frames of one datagram together may expand to, nested ones included; one that
- * is broken uses up the rest. A peer packs before it compresses, so an honest packet never expands
- * beyond what a datagram can hold.
+ * Maximum total decompressed size of all frames in one datagram, including nested ones. A corrupt
+ * frame uses up the remaining budget. Peers pack before they compress, so a legitimate packet never
+ * expands beyond the size of a datagram.
  */
 export const maxPacketInflatedBytes = 65_536;
 
-/** How deep compound and compress frames may be nested in a packet; peers nest two. */
+/**
+ * Maximum nesting depth of compound and compressed frames in a packet. Real peers nest two levels.
+ */
 export const maxPacketDepth = 16;
 
-/** Messages taken from one packet; the rest is one fault. An honest compound has at most 255 parts. */
+/**
+ * Maximum number of messages decoded from one packet. Any excess counts as one error. A legitimate
+ * compound has at most 255 parts.
+ */
 export const maxPacketMessages = 1_024;
 
-/** After so many bad parts the rest of a packet is not looked at. */
+/** Maximum number of invalid parts in a packet before the rest is discarded. */
 export const maxPacketFaults = 16;
 
-/** Parts we put into one compound: memberlist 0.2.2 checks the count wrongly from 128 on. */
+/**
+ * Maximum number of parts in a compound that we send. memberlist 0.2.2 mishandles counts of 128 and
+ * above.
+ */
 export const maxCompoundParts = 127;
 
-/** A sealed box on a stream (memberlist's maxPushStateBytes). */
+/** Maximum size of an encrypted payload on a stream (memberlist's maxPushStateBytes). */
 export const maxStreamBoxBytes = 20 * mebibyte;
 
 /**
- * A message of Serf's, its push/pull state aside. They travel in packets; a user message on a stream
- * may be longer, but no member sends one, and what is delivered or kept of it would be as long.
+ * Maximum size of a Serf message other than push/pull state. These messages travel in packets. A
+ * user message on a stream could be larger, but no member sends one, and accepting it would mean
+ * delivering and retaining that much data.
  */
 export const maxSerfMessageBytes = 65_536;
 
-/** The plaintext of one exchange on a stream, as it comes or after decompression. */
+/** Maximum plaintext size of one stream message, as received or after decompression. */
 export const maxStreamBytes = 40 * mebibyte;
 
-/** One MessagePack value on a stream, compressed frames aside: a header, a ping, one member's state. */
+/**
+ * Maximum size of one MessagePack value on a stream, such as a header, a ping or one member's
+ * state. Compressed frames are exempt.
+ */
 export const maxStreamValueBytes = 65_536;
 
-/** The user state in a push/pull. */
+/** Maximum size of the user state in a push/pull. */
 export const maxUserStateBytes = 20 * mebibyte;
 
-/** A user message on a stream. */
+/** Maximum size of a user message on a stream. */
 export const maxUserMessageBytes = 20 * mebibyte;
 
 /**
- * Members in a push/pull, and names in the layer above's part of it. The newest memberlist allows
- * 1,048,576, but not even this many records of a stock agent (81 bytes and more) fit into 20 MiB.
+ * Maximum number of members in a push/pull, and of names in its Serf state. The latest memberlist
+ * allows 1,048,576, but even this many records from a stock agent (at least 81 bytes each) do not
+ * fit in 20 MiB.
  */
 export const maxPushPullMembers = 262_144;
 
-/** Slots of the event buffer in a push/pull; a stock agent sends 512. */
+/** Maximum number of event buffer slots in a push/pull. A stock agent sends 512. */
 export const maxEventSlots = 65_536;
 
-/** User events in a push/pull, all slots together. */
+/** Maximum number of user events in a push/pull, across all slots. */
 export const maxBufferedEvents = 65_536;
 
-/** Encoded tags of one member (memberlist's MetaMaxSize). Ours are refused, a peer's are taken as they come. */
+/**
+ * Maximum size of a member's encoded tags (memberlist's MetaMaxSize). It is enforced for local tags
+ * only.
+ */
 export const maxMetaBytes = 512;
 
-/** The longest label; its length is one byte. */
+/** Maximum label size, because the length is encoded in one byte. */
 export const maxLabelBytes = 255;

@@ -8,10 +8,11 @@ import { messageTypes } from "./swim-messages.js";
 import { payload, u8 } from "./values.js";
 
 /*
- * memberlist's compressed frames, and what is in them.
+ * memberlist's compressed frames.
  *
- * LZW as Go's compress/lzw writes it with least significant bit first and 8-bit literals: codes of 9
- * to 12 bits, the width grows when the next code reaches the power of two.
+ * The format is LZW as implemented by Go's compress/lzw, with LSB-first bit order and 8-bit
+ * literals. Codes are 9 to 12 bits wide, and the width grows when the next code reaches a power of
+ * two.
  */
 
 const clearCode = 256;
@@ -20,26 +21,32 @@ const firstWidth = 9;
 const lastWidth = 12;
 const lastCode = 4_095;
 
-/** Four slots for each code that can be in use, so that a search is short. */
+/** Four slots per possible code, to keep the probe sequences short. */
 const hashSlots = 16_384;
 const hashMask = hashSlots - 1;
 
-/** From (code, next byte) to code: the key in the upper 20 bits, the code in the lower 12; 0 is free. */
+/**
+ * Open-addressed hash table from (code, next byte) to code. An entry holds the key in its upper 20
+ * bits and the code in its lower 12; 0 marks a free slot.
+ */
 const dictionary = new Uint32Array(hashSlots);
 
-/** Where in the output what a code stands for was first written, and how long it is. */
+/** For each code, the offset and length of the first occurrence of its expansion in the output. */
 const starts = new Uint32Array(lastCode + 1);
 const sizes = new Uint16Array(lastCode + 1);
 
 const compressed = new Struct({ algorithm: ["Algo", u8], lzw: ["Buf", payload] });
 
-/** `frame` (not empty: memberlist 0.2.2 dies of that) in a compressed frame, even if that is longer. */
+/**
+ * Wraps `frame` in a compressed frame, even if the result is larger. `frame` must not be empty,
+ * because memberlist 0.2.2 panics on that.
+ */
 export function deflateFrame(frame: Bytes): Bytes {
   assert(frame.length > 0, "a compressed frame holds something");
   return encode(compressed, { algorithm: 0, lzw: compress(frame) }, messageTypes.compressed);
 }
 
-/** What a compressed frame (type byte included) holds: 1 to `limit` bytes. */
+/** Decompresses a compressed frame, including its type byte. The result has 1 to `limit` bytes. */
 export function inflateFrame(frame: Bytes, limit: number): Bytes {
   const { algorithm, lzw } = compressed.read(new Reader(frame, 1));
   if (algorithm !== 0) {
@@ -50,7 +57,7 @@ export function inflateFrame(frame: Bytes, limit: number): Bytes {
   return inflated;
 }
 
-/** The bytes Go would write for `plain`; no bytes become `00 03 02`. */
+/** Compresses `input` to the same bytes as Go would. Empty input yields `00 03 02`. */
 export function compress(plain: Bytes): Bytes {
   const output = new CodeWriter(plain.length);
   if (plain.length === 0) return output.finish();
@@ -72,28 +79,31 @@ export function compress(plain: Bytes): Bytes {
     if (made !== endCode) dictionary[slot] = ((key << 12) | made) >>> 0;
     code = byte;
   }
-  // The last code makes the table grow too, and the end code is written at the width after it.
+  // The last code also grows the table, so the end code is written at the resulting width.
   output.write(code);
   return output.finish();
 }
 
-/** Packs codes, lowest bit first, each as wide as the table is large by then. */
+/** Packs codes LSB first, using the code width that the current table size requires. */
 class CodeWriter {
   readonly #bytes: Bytes;
   #length = 0;
   #held = 0;
   #heldBits = 0;
   #width = firstWidth;
-  /** The code that was made last. */
+  /** The most recently assigned code. */
   #high = endCode;
 
-  /** At worst every byte of the input becomes a code of 12 bits. */
+  /** Sizes the buffer for the worst case, in which every input byte becomes a 12-bit code. */
   constructor(inputBytes: number) {
     this.#bytes = new Uint8Array(Math.ceil(inputBytes * 1.5) + 16);
     this.#clear();
   }
 
-  /** Each code makes a new one, which is returned; the end code if the table was full and begins anew. */
+  /**
+   * Writes a code and returns the newly assigned table code, or `endCode` if the table was full and
+   * has been reset.
+   */
   write(code: number): number {
     this.#pack(code);
     this.#high += 1;
@@ -131,12 +141,12 @@ class CodeWriter {
 }
 
 /**
- * Undoes {@link compress}, ours or a peer's. Throws {@link DecodeError} as soon as the result would have
- * more than `limit` bytes; takes time and memory in proportion to what is read and written.
+ * Decompresses LZW data. Throws {@link DecodeError} as soon as the output would exceed `limit`
+ * bytes. Time and memory are proportional to the input and output sizes.
  *
- * A new code always stands for what the last code did and the byte after it. Both stand side by side
- * in the output, so a code is remembered as a place there and copied from it, byte by byte: a code
- * that is used while it is being made then reads what it has just written.
+ * A new code always expands to the previous code's expansion plus the following byte. These are
+ * adjacent in the output, so each code is stored as an output range. The range is copied byte by
+ * byte, so that a code used in its own definition reads the bytes it has just written.
  */
 export function decompress(lzw: Bytes, limit: number): Bytes {
   let output: Bytes = new Uint8Array(Math.min(limit, 4 * lzw.length + 16));

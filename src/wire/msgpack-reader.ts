@@ -15,19 +15,22 @@ export const maxLtime = Number.MAX_SAFE_INTEGER;
 const two32 = 2 ** 32;
 const longestQuickText = 32;
 
-/** A field as a peer may name it. */
+/** A struct field, identified by its name on the wire. */
 export interface Named {
   /** ASCII, at most 31 characters. */
   readonly name: string;
 }
 
 /**
- * The fields of one Go struct, in the order of its declaration, which is what counts when a peer sends
- * the struct as an array.
+ * The fields of a Go struct in declaration order, which determines their positions when a peer
+ * encodes the struct as an array.
  */
 export class StructFields<Field extends Named> {
   readonly declared: readonly Field[];
-  /** In the order in which they are written, by byte; `head` is `name` behind its type byte. */
+  /**
+   * The fields in encoding order (sorted bytewise by name). `encodedKey` is `name` prefixed with
+   * its MessagePack header.
+   */
   readonly written: readonly {
     readonly field: Field;
     readonly head: Bytes;
@@ -42,7 +45,10 @@ export class StructFields<Field extends Named> {
     });
   }
 
-  /** The field whose name are the `length` bytes from `start` on; found at once if it is the `hint`-th one. */
+  /**
+   * Finds the field whose name is the `length` bytes at `start`. The search begins at index `hint`,
+   * which usually matches.
+   */
   find(bytes: Bytes, start: number, length: number, hint: number): Field | undefined {
     const { written } = this;
     let at = hint < written.length ? hint : 0;
@@ -55,30 +61,31 @@ export class StructFields<Field extends Named> {
   }
 }
 
-/** {@link StructFields} by their names alone. */
+/** Creates {@link StructFields} from a list of field names. */
 export function fieldsOf<Name extends string>(
   ...names: Name[]
 ): StructFields<{ readonly name: Name }> {
   return new StructFields(names.map((name) => ({ name })));
 }
 
-/** How many fields follow {@link Reader.struct}. */
+/** Returns the number of fields in a struct, given the header returned by {@link Reader.struct}. */
 export function fieldCount(struct: number): number {
   return struct < 0 ? ~struct : struct;
 }
 
 /**
- * A cursor over MessagePack values that takes all that either generation of go-msgpack takes: any width of
- * integer, raw, str8 and bin for texts and bytes alike, nil for any zero value, structs as maps or as arrays.
+ * A MessagePack decoder that accepts everything either generation of go-msgpack does: integers of
+ * any width; raw, str8 and bin for both strings and bytes; nil for any zero value; and structs
+ * encoded as maps or arrays.
  *
- * Throws {@link DecodeError} and nothing else. Every length and count is compared with the bytes that
- * are left before anything is made of it.
+ * Throws only {@link DecodeError}. Every length and count is checked against the remaining bytes
+ * before it is used.
  */
 export class Reader {
-  /** Where the next value begins. */
+  /** Offset of the next value. */
   position: number;
   readonly #bytes: Bytes;
-  /** Of the bytes; made with the first float. */
+  /** A view of `#bytes`, created lazily when the first float is read. */
   #view: DataView | undefined;
 
   constructor(bytes: Bytes, position = 0) {
@@ -86,12 +93,15 @@ export class Reader {
     this.position = position;
   }
 
-  /** All that has not been read, as a view. */
+  /** Returns a view of the unread bytes. */
   rest(): Bytes {
     return this.#bytes.subarray(this.position);
   }
 
-  /** Begins a struct; see {@link fieldCount} and {@link field}. */
+  /**
+   * Reads a struct header, to be passed to {@link fieldCount} and {@link field}. The result is
+   * negative for a struct that is encoded as an array.
+   */
   struct(): number {
     const tag = this.#byte();
     if (tag === 0xc0) return 0;
@@ -101,8 +111,8 @@ export class Reader {
   }
 
   /**
-   * The `index`-th field of a struct as it was sent, whose value comes next; undefined if there is no
-   * such field: {@link skip} it.
+   * Identifies the `index`-th encoded field of a struct, leaving the reader at its value. Returns
+   * undefined for an unknown field, whose value the caller must {@link skip}.
    */
   field<Field extends Named>(
     fields: StructFields<Field>,
@@ -115,13 +125,13 @@ export class Reader {
     return fields.find(this.#bytes, start, length, index);
   }
 
-  /** How many pairs a map has; nil has none. */
+  /** Reads a map header and returns the number of entries. nil counts as an empty map. */
   map(): number {
     const tag = this.#byte();
     return tag === 0xc0 ? 0 : this.#mapLength(tag);
   }
 
-  /** How many items an array has; undefined for nil. */
+  /** Reads an array header and returns the number of items, or undefined for nil. */
   array(): number | undefined {
     const tag = this.#byte();
     if (tag === 0xc0) return undefined;
@@ -130,7 +140,7 @@ export class Reader {
     return items;
   }
 
-  /** True, with nil read, if nil is what comes next. */
+  /** Consumes the next value and returns true if it is nil. Otherwise consumes nothing. */
   nil(): boolean {
     if (this.#bytes[this.position] !== 0xc0) return false;
     this.position += 1;
@@ -146,7 +156,7 @@ export class Reader {
     return value === 1;
   }
 
-  /** A whole number from 0 to `max`. */
+  /** Reads an unsigned integer no greater than `max`. */
   uint(max: number): number {
     const value = this.#integer(this.#byte());
     if (value < 0) throw new DecodeError("malformed", "negative number in an unsigned field");
@@ -154,10 +164,10 @@ export class Reader {
     return value;
   }
 
-  /** A whole number of 64 bits with a sign, rounded where a number cannot hold it. */
+  /** Reads a signed 64-bit integer. Values beyond the safe integer range are rounded. */
   int(): number {
     const tag = this.#byte();
-    // Looked up in the bytes, for the largest int64 is rounded to one that is too large.
+    // Check the raw bytes, because the largest int64 rounds up to an out-of-range double.
     if (tag === 0xcf && (this.#bytes[this.position] ?? 0) > 0x7f) {
       throw new DecodeError("limit", "number too large for its field");
     }
@@ -183,7 +193,7 @@ export class Reader {
     return isQuick ? recentText(bytes, start, end) : decodeText(bytes.subarray(start, end));
   }
 
-  /** A view of a byte string; undefined for nil. */
+  /** Reads a byte string as a view into the input, or undefined for nil. */
   bytes(): Bytes | undefined {
     const tag = this.#byte();
     if (tag === 0xc0) return undefined;
@@ -194,7 +204,10 @@ export class Reader {
     return this.#bytes.subarray(start, start + length);
   }
 
-  /** As {@link bytes}, for what is kept longer than the packet; not to be written to ({@link recentBytes}). */
+  /**
+   * Like {@link bytes}, but the result is safe to retain after the packet is gone. It may be shared
+   * ({@link internBytes}) and must not be mutated.
+   */
   ownBytes(): Bytes | undefined {
     const tag = this.#byte();
     if (tag === 0xc0) return undefined;
@@ -205,21 +218,21 @@ export class Reader {
     return recentBytes(this.#bytes, start, length);
   }
 
-  /** Passes over one value, whatever it is. */
+  /** Skips one value of any type. */
   skip(): void {
     const scanner = new Scanner(this.position);
     if (!scanner.scan(this.#bytes)) throw truncated();
     this.position = scanner.position;
   }
 
-  /** Go takes an array of small numbers for bytes. */
+  /** Go also accepts an array of small integers as a byte string. */
   #bytesFromArray(items: number): Bytes {
     const bytes = new Uint8Array(items);
     for (let index = 0; index < items; index += 1) bytes[index] = this.uint(maxU8);
     return bytes;
   }
 
-  /** The whole number that `tag` begins; 0 for nil. Floats are refused, as Go refuses them. */
+  /** Reads the integer that starts with `tag`; nil yields 0. Floats are rejected, as in Go. */
   #integer(tag: number): number {
     if (tag <= 0x7f) return tag;
     if (tag >= 0xe0) return tag - 0x100;
@@ -247,7 +260,7 @@ export class Reader {
     }
   }
 
-  /** Length of a text or byte string of any family; 0 for nil. */
+  /** Reads the length of a raw, str or bin value; nil yields 0. */
   #textLength(tag: number): number {
     if ((tag & 0xe0) === 0xa0) return tag & 0x1f;
     if (tag === 0xc0) return 0;
@@ -256,7 +269,7 @@ export class Reader {
     return this.#unsigned(lengthWidth(tag));
   }
 
-  /** -1 if `tag` begins no array. */
+  /** Reads the length of an array, or returns -1 if `tag` is not an array header. */
   #arrayLength(tag: number): number {
     let items = -1;
     if ((tag & 0xf0) === 0x90) items = tag & 0x0f;
@@ -285,7 +298,7 @@ export class Reader {
     return byte;
   }
 
-  /** Moves past `size` bytes, which must be there, and returns where they begin. */
+  /** Consumes `size` bytes and returns their start offset. Throws if the input is too short. */
   #advance(size: number): number {
     const start = this.position;
     if (size > this.#bytes.length - start) throw truncated();
@@ -294,7 +307,7 @@ export class Reader {
   }
 }
 
-/** Without a call into the runtime. */
+/** Implemented in JavaScript to avoid the cost of a native call for short strings. */
 function isAscii(bytes: Bytes, start: number, end: number): boolean {
   let seen = 0;
   for (let index = start; index < end; index += 1) seen |= bytes[index] as number;

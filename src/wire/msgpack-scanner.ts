@@ -4,20 +4,26 @@ import { DecodeError } from "./errors.js";
 import { readUnsigned } from "./plain-bytes.js";
 
 /**
- * Finds the end of one MessagePack value whose bytes may come in pieces, and however deep it is:
- * without recursion, and never looking at a byte twice.
+ * Incrementally finds the end of one MessagePack value that may arrive in chunks. It handles any
+ * nesting depth without recursion and never rescans a byte.
  */
 export class Scanner {
-  /** The end of what is known of the value so far; may lie beyond the bytes that are there. */
+  /** End offset of the part scanned so far. It may point past the bytes that have arrived. */
   position: number;
-  /** Values still to come, a byte each at least; of all open arrays and maps together, so depth costs nothing. */
+  /**
+   * Number of values still to scan, each at least one byte long. A single count covers all open
+   * arrays and maps, so no stack is needed.
+   */
   pending = 1;
 
   constructor(position: number) {
     this.position = position;
   }
 
-  /** True when the value ends within `bytes`; if not, call it again when there are more. */
+  /**
+   * Returns true if the value ends within `bytes`. Otherwise, call it again once more bytes have
+   * arrived.
+   */
   scan(bytes: Bytes): boolean {
     const end = bytes.length;
     while (this.pending > 0) {

@@ -3,7 +3,10 @@ import type { Bytes } from "../base/units.js";
 import { writeU32 } from "./plain-bytes.js";
 import { encodeText } from "./text.js";
 
-/** Small messages are cut from one slab: a buffer of its own costs each three times as much. */
+/**
+ * Small messages are sliced from a shared slab, because allocating a buffer per message is three
+ * times as expensive.
+ */
 const slabBytes = 8_192;
 
 const quickBytes = 32;
@@ -11,30 +14,31 @@ const fixRawMax = 31;
 const two32 = 2 ** 32;
 
 /**
- * Writes MessagePack as go-msgpack 0.5.5 does in gossip: raw for texts and bytes, smallest headers, positive integers unsigned, floats
- * always eight bytes.
+ * A MessagePack encoder that matches the gossip output of go-msgpack 0.5.5: raw for both strings
+ * and bytes, the smallest possible headers, unsigned formats for positive integers, and always
+ * float64.
  */
 export class Writer {
   #slab = new Uint8Array(slabBytes);
-  /** Of the slab, for floats. */
+  /** A view of the slab, used to write floats. */
   #view = new DataView(this.#slab.buffer);
-  /** Where in the slab the current message begins, and where it ends so far. */
+  /** Start and end offsets of the current message within the slab. */
   #start = 0;
   #end = 0;
 
-  /** Starts a message, with its type byte if it has one; what an earlier one left behind is forgotten. */
+  /** Starts a new message, with an optional type byte. Any unfinished message is discarded. */
   begin(type?: number): this {
     this.#end = this.#start;
     if (type !== undefined) this.byte(type);
     return this;
   }
 
-  /** What was written since {@link begin}; the caller owns it. */
+  /** Returns the bytes written since {@link begin}. The caller owns them. */
   take(): Bytes {
     const { buffer } = this.#slab;
     const written = new Uint8Array(buffer, this.#start, this.#end - this.#start);
     this.#start = this.#end;
-    // A big message does not share its memory with those after it.
+    // Do not let later messages share, and so retain, an oversized slab.
     if (this.#slab.length > slabBytes) this.#changeSlab(0);
     return written;
   }
@@ -47,7 +51,7 @@ export class Writer {
     this.byte(value ? 0xc3 : 0xc2);
   }
 
-  /** Any whole number from -2^63 up to 2^64; what a number cannot hold exactly is rounded. */
+  /** Writes an integer in [-2^63, 2^64). Values beyond the safe integer range are rounded. */
   int(value: number): void {
     assert(Number.isInteger(value), "an integer field takes whole numbers");
     if (value < 0) this.#negative(value);
@@ -72,13 +76,16 @@ export class Writer {
     }
   }
 
-  /** The key of a map's entry; its value is written next. */
+  /** Writes the key of a map entry. The caller writes the value next. */
   key(name: string): this {
     this.text(name);
     return this;
   }
 
-  /** Undefined is nil, which a peer can tell from no bytes. */
+  /**
+   * Writes a byte string. undefined is written as nil, which peers distinguish from an empty
+   * string.
+   */
   bytes(value: Bytes | undefined): void {
     if (value === undefined) this.nil();
     else {
@@ -104,17 +111,20 @@ export class Writer {
     this.#slab[at] = value;
   }
 
-  /** Bytes as they are, without a header. */
+  /** Writes bytes verbatim, without a header. */
   raw(bytes: Bytes): void {
     const { length } = bytes;
     const at = this.#reserve(length);
     const slab = this.#slab;
-    // For few bytes a loop is faster than set().
+    // A loop is faster than set() for short inputs.
     if (length > quickBytes) slab.set(bytes, at);
     else for (let index = 0; index < length; index += 1) slab[at + index] = bytes[index] as number;
   }
 
-  /** Writes a text of at most 31 characters; false, with nothing written, if it is not all ASCII. */
+  /**
+   * Writes a string of at most 31 characters. Returns false and writes nothing if the string is not
+   * ASCII.
+   */
   #ascii(value: string): boolean {
     const length = value.length;
     const at = this.#reserve(length + 1);
@@ -145,7 +155,7 @@ export class Writer {
     else this.#wide(0xd3, value);
   }
 
-  /** A header byte and the low `size` (1, 2 or 4) bytes of `value`. */
+  /** Writes a header byte followed by the low `size` (1, 2 or 4) bytes of `value`. */
   #sized(header: number, value: number, size: number): void {
     let at = this.#reserve(size + 1);
     this.#slab[at] = header;
@@ -163,7 +173,7 @@ export class Writer {
     writeU32(this.#slab, at, value - high * two32);
   }
 
-  /** Makes room and returns where it begins. */
+  /** Reserves `size` bytes and returns their start offset. */
   #reserve(size: number): number {
     if (this.#end + size > this.#slab.length) this.#changeSlab(size);
     const at = this.#end;
@@ -171,7 +181,7 @@ export class Writer {
     return at;
   }
 
-  /** Moves the current message to a new slab, which has room for `size` more bytes. */
+  /** Moves the current message to a new slab with room for `size` more bytes. */
   #changeSlab(size: number): void {
     const message = this.#slab.subarray(this.#start, this.#end);
     const needed = message.length + size;
@@ -183,5 +193,5 @@ export class Writer {
   }
 }
 
-/** Writes all messages, one after the other: each is taken before the next begins. */
+/** The shared encoder. Each message must be finished before the next one begins. */
 export const writer = new Writer();

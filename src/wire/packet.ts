@@ -13,50 +13,54 @@ import { writer } from "./msgpack-writer.js";
 import { hashBytes, matchesAt } from "./recent-values.js";
 import { type Alive, messageTypes, type PacketMessage, packetMessages } from "./swim-messages.js";
 
-/** One way through all frames of a packet, nested as they may be, on one budget. */
+/** State for decoding one packet. All nested frames share the same limits. */
 interface PacketWalk {
-  /** At most `maxPacketMessages`. */
+  /** Bounded by `maxPacketMessages`. */
   readonly messages: PacketMessage[];
-  /** At most `maxPacketFaults`: then the rest is left alone. */
+  /** Bounded by `maxPacketErrors`, after which the rest of the packet is discarded. */
   readonly faults: DecodeError[];
   inflatableBytes: number;
 }
 
-/** Neither is ever written to. */
+/** An alive message together with its encoding. Both are shared and must not be mutated. */
 interface RecentClaim {
   readonly frame: Bytes;
   readonly claim: Alive;
 }
 
 /**
- * Alive claims and how they lie in bytes, as they were read last. Each member hears of a newcomer a dozen
- * times in the same bytes, and needs to take them apart only the first time.
- * By a hash of the frame, and for all members in the process: the simulator's thousands hear the same claims.
+ * Recently decoded alive messages, keyed by a hash of the frame. A node receives the same alive
+ * message about a dozen times when a member joins, and needs to decode it only once. The cache is
+ * process-wide, so the thousands of nodes in a simulation share it.
  */
 const recentClaims = new Map<number, RecentClaim>();
 
-/** Claims of so many members are remembered; beyond, all are forgotten and the latest come again. */
+/** Cache capacity. When it is reached, the cache is cleared and refills from new traffic. */
 const maxEntries = 4_096;
 
-/** No real claim is longer than a packet. */
+/** Larger frames are not cached. A legitimate alive message fits in one packet. */
 const maxFrameBytes = 1_500;
 
-/** The frame of one message, type byte included. It must not be written to: others may have it. */
+/**
+ * Encodes one message as a frame, including the type byte. The result may be shared and must not be
+ * mutated.
+ */
 export function encodePacketMessage(message: PacketMessage): Bytes {
   if (message.kind === "user") {
     writer.begin(messageTypes.user).raw(message.payload);
     return writer.take();
   }
   const frame = packetMessages.encode(message);
-  // Kept once: every member that passes a claim on has the same bytes.
+  // Reuse the cached frame, so that all nodes that rebroadcast an alive message share one copy.
   return findClaim(frame, 0, frame.length)?.frame ?? frame;
 }
 
 /**
- * The messages in a frame that came out of its envelope, in order, and what was wrong with the rest.
+ * Decodes a frame returned by `openPacket` into its messages, in order, and the errors for any
+ * invalid parts.
  *
- * Compound and compressed frames are opened wherever they are; a bad part is a fault, the others
- * count. What limits.ts says of packets holds for all nested frames together.
+ * Compound and compressed frames are unpacked at any depth, and an invalid part does not affect the
+ * others. The packet limits in limits.ts apply to all nested frames combined.
  */
 export function decodePacket(frame: Bytes): { messages: PacketMessage[]; faults: DecodeError[] } {
   const walk: PacketWalk = { messages: [], faults: [], inflatableBytes: maxPacketInflatedBytes };
@@ -96,7 +100,7 @@ function enterParts(walk: PacketWalk, frame: Bytes, depth: number): void {
 
 function enterCompressed(walk: PacketWalk, frame: Bytes, depth: number): void {
   const limit = walk.inflatableBytes;
-  // One that fails uses up the budget: what it has cost by then cannot be told.
+  // A failed decompression uses up the whole budget, because we cannot tell how much work it did.
   walk.inflatableBytes = 0;
   const inflated = inflateFrame(frame, limit);
   walk.inflatableBytes = limit - inflated.length;
@@ -113,7 +117,7 @@ function readPacketMessage(frame: Bytes): PacketMessage {
   return message;
 }
 
-/** The alive claim in the bytes from `start` to `end`, if they were read lately. */
+/** Returns the cached alive message whose encoding equals the bytes in [`start`, `end`), if any. */
 function findClaim(bytes: Bytes, start: number, end: number): RecentClaim | undefined {
   if (bytes[start] !== messageTypes.alive) return undefined;
   const recent = recentClaims.get(hashBytes(bytes, start, end));

@@ -3,15 +3,15 @@ import type { Bytes } from "../base/units.js";
 export const noBytes: Bytes = new Uint8Array(0);
 
 /**
- * The same bytes as an array that is no Buffer. Sockets and ciphers give Buffers, whose slice() is a
- * view where that of all others is a copy; none of them gets past the layer that calls this.
+ * Returns a plain Uint8Array view of `bytes`. Sockets and ciphers return Buffers, whose slice()
+ * creates a view instead of a copy, so they are converted at the boundary.
  */
 export function plainBytes(bytes: Bytes): Bytes {
   if (bytes.constructor === Uint8Array) return bytes;
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
-/** False for bytes that a peer calls an address, and that are neither IPv4 nor IPv6. */
+/** Returns true if `bytes` has the length of an IPv4 or IPv6 address. Peers can send any length. */
 export function isIp({ length }: Bytes): boolean {
   return length === 4 || length === 16;
 }
@@ -20,7 +20,10 @@ export function concat(pieces: readonly Bytes[]): Bytes {
   return plainBytes(Buffer.concat(pieces));
 }
 
-/** The big-endian number in the `size` bytes from `at` on, which must be there. */
+/**
+ * Reads a big-endian unsigned integer of `size` bytes at `offset`. The caller must check the
+ * bounds.
+ */
 export function readUnsigned(bytes: Bytes, at: number, size: number): number {
   let value = 0;
   for (let index = 0; index < size; index += 1) value = value * 256 + (bytes[at + index] as number);

@@ -1,23 +1,21 @@
 import type { Bytes } from "../base/units.js";
 import { noBytes } from "./plain-bytes.js";
 
-/*
- * What was read last, so that equal bytes become one value, however many packets bring them.
- */
+/* Interning caches, so that identical bytes in different packets decode to one shared value. */
 
-/** Of each kind so many are remembered; a power of two. */
+/** Number of slots in each cache. Must be a power of two. */
 const slots = 4_096;
 
-/** More than an address, versions or the intent of a member have. */
+/** Large enough for an address, a version vector or an intent. */
 const longest = 64;
 
-/** The short byte strings that were read last: each hash has place for one. */
+/** Direct-mapped cache of recently decoded short byte strings. */
 const recent: Bytes[] = [];
 
 /**
- * The `length` bytes from `start` on, apart from the packet they came in. They must not be written to:
- * as long as they are remembered, all readers of the same bytes share them. A short array of its own would
- * take many times what is in it.
+ * Returns a copy of the `length` bytes at `start` that does not reference the packet. Short values
+ * are shared between callers, because a small array's overhead is many times its contents, so the
+ * result must not be mutated.
  */
 export function recentBytes(bytes: Bytes, start: number, length: number): Bytes {
   if (length > longest) return copyOf(bytes, start, length);
@@ -31,19 +29,23 @@ export function recentBytes(bytes: Bytes, start: number, length: number): Bytes 
   return own;
 }
 
-/** Not slice(): of a Buffer that is a view. And for few bytes a loop is faster than set(). */
+/**
+ * Avoids slice(), which returns a view for a Buffer. A loop is also faster than set() for short
+ * inputs.
+ */
 function copyOf(bytes: Bytes, start: number, length: number): Bytes {
   const own = new Uint8Array(length);
   for (let index = 0; index < length; index += 1) own[index] = bytes[start + index] as number;
   return own;
 }
 
-/** The texts that were read last: each hash has place for one. */
+/** Direct-mapped cache of recently decoded strings. */
 const texts: string[] = [];
 
 /**
- * Short ASCII text, and the same string for the same bytes as long as it is remembered: names come again
- * and again, and a string that is looked up in a table for the first time has to be hashed.
+ * Decodes a short ASCII string, returning the same instance for the same bytes while it is cached.
+ * Member names recur constantly, and each new string instance must be rehashed on its first Map
+ * lookup.
  */
 export function recentText(bytes: Bytes, start: number, end: number): string {
   const slot = slotOf(bytes, start, end);
@@ -55,7 +57,7 @@ export function recentText(bytes: Bytes, start: number, end: number): string {
   return text;
 }
 
-/** Without a call into the runtime. */
+/** Implemented in JavaScript to avoid the cost of a native call for short strings. */
 function asciiText(bytes: Bytes, start: number, end: number): string {
   let text = "";
   let at = start;
@@ -79,7 +81,10 @@ function spells(text: string, bytes: Bytes, start: number, end: number): boolean
   return true;
 }
 
-/** FNV-1a of the bytes from `start` to `end`: 30 bits, which V8 keeps without an object of their own. */
+/**
+ * Returns the FNV-1a hash of the bytes in [`start`, `end`), truncated to 30 bits so that V8 can
+ * store it as a small integer.
+ */
 export function hashBytes(bytes: Bytes, start: number, end: number): number {
   let hash = 0x811c9dc5 | 0;
   for (let index = start; index < end; index += 1) {
@@ -88,13 +93,13 @@ export function hashBytes(bytes: Bytes, start: number, end: number): number {
   return hash & 0x3fff_ffff;
 }
 
-/** Which of the {@link slots} belongs to the bytes from `start` to `end`. */
+/** Returns the cache slot for the bytes in [`start`, `end`). */
 function slotOf(bytes: Bytes, start: number, end: number): number {
   const hash = hashBytes(bytes, start, end);
   return (hash ^ (hash >>> 15)) & (slots - 1);
 }
 
-/** True if the bytes from `start` to `end` are those of `known`. */
+/** Returns true if the bytes in [`start`, `end`) equal `expected`. */
 export function matchesAt(known: Bytes, bytes: Bytes, start: number, end: number): boolean {
   if (known.length !== end - start) return false;
   for (let index = 0; index < known.length; index += 1) {

@@ -6,7 +6,7 @@ import { encode, type Layout, type MessageTable } from "./struct.js";
 import { decodeText, encodeText } from "./text.js";
 import { tagMap } from "./values.js";
 
-/** The bytes of one message, type byte included; the caller owns them. */
+/** Encodes a Serf message, including its type byte. The caller owns the result. */
 export function encodeSerfMessage(message: SerfMessage): Bytes {
   return serfMessages.encode(message);
 }
@@ -16,12 +16,14 @@ export function decodeSerfMessage(payload: Bytes): SerfMessage {
   return decodeFrom(serfMessages, payload, "Serf message");
 }
 
-/** One entry of a query's filters; never empty. */
+/** Encodes one query filter. The result is never empty. */
 export function encodeFilter(filter: QueryFilter): Bytes {
   return queryFilters.encode(filter);
 }
 
-/** Throws {@link DecodeError}, also for kinds that no version of Serf knows. */
+/**
+ * Decodes one query filter. Throws {@link DecodeError} if it is malformed or of an unknown type.
+ */
 export function decodeFilter(bytes: Bytes): QueryFilter {
   return decodeFrom(queryFilters, bytes, "filter");
 }
@@ -38,23 +40,29 @@ function decodeFrom<One extends { readonly kind: string }>(
   return message;
 }
 
-/** What stands before encoded tags, and before nothing else. */
+/** Magic byte that distinguishes encoded tags from a legacy role. */
 const tagsMarker = 0xff;
 
 const firstDelegateVersionWithTags = 3;
 
-/** The meta of a member; before protocol 3 that is its role alone. */
+/**
+ * Encodes tags as memberlist node metadata. Before Serf protocol 3, the metadata holds only the
+ * role.
+ */
 export function encodeTags(tags: ReadonlyMap<string, string>, delegateVersion: number): Bytes {
   if (delegateVersion < firstDelegateVersionWithTags) return encodeText(tags.get("role") ?? "");
   return encode(tagMap, tags, tagsMarker);
 }
 
-/** All members without tags share it: an empty map takes more than the rest of a member. */
+/**
+ * Shared by all members without tags, because an empty Map is larger than the rest of a member
+ * record.
+ */
 const noTags: ReadonlyMap<string, string> = new Map();
 
 /**
- * The tags in a member's meta; if that has no marker, all of it is the role. Never throws: of a
- * broken map the tags before the fault count, as in Serf.
+ * Decodes tags from node metadata. Metadata without the magic byte is a legacy role. Never throws:
+ * as in Serf, a malformed map yields the tags decoded before the error.
  */
 export function decodeTags(meta: Bytes): ReadonlyMap<string, string> {
   if (meta[0] !== tagsMarker) return new Map([["role", decodeText(meta)]]);
@@ -63,7 +71,7 @@ export function decodeTags(meta: Bytes): ReadonlyMap<string, string> {
   return tags.size === 0 ? noTags : tags;
 }
 
-/** The coordinate in a ping ack, in seconds. */
+/** The Vivaldi coordinate carried in an ack. All values are in seconds. */
 export interface CoordinateMessage {
   readonly vec: readonly number[];
   readonly error: number;
@@ -74,8 +82,8 @@ export interface CoordinateMessage {
 const coordinateFields = fieldsOf("Vec", "Error", "Adjustment", "Height");
 
 /**
- * Written and read by hand, as each ack has one.
- * Any number of dimensions and any float: whether it is sane is for the receiver to say.
+ * Hand-written for speed, because every ack carries a coordinate. It accepts any dimensionality and
+ * any float, so the receiver must validate the result.
  */
 const coordinateLayout: Layout<CoordinateMessage> = {
   write(writer, { adjustment, error, height, vec }) {
@@ -108,12 +116,15 @@ const coordinateLayout: Layout<CoordinateMessage> = {
 
 const pingVersion = 1;
 
-/** The payload of an ack to a ping over UDP. */
+/** Encodes the payload of an ack to a UDP ping. */
 export function encodeAckPayload(coordinate: CoordinateMessage): Bytes {
   return encode(coordinateLayout, coordinate, pingVersion);
 }
 
-/** Undefined for no payload and for versions that we do not know; throws {@link DecodeError}. */
+/**
+ * Decodes an ack payload. Returns undefined if it is empty or has an unknown version, and throws
+ * {@link DecodeError} if it is malformed.
+ */
 export function decodeAckPayload(payload: Bytes): CoordinateMessage | undefined {
   if (payload[0] !== pingVersion) return undefined;
   return coordinateLayout.read(new Reader(payload, 1));

@@ -22,18 +22,22 @@ import {
 } from "./values.js";
 
 /*
- * Serf's messages and how they lie in MessagePack: the rows are the Go structs of its messages.go.
+ * Serf's messages and their MessagePack layouts. The definitions mirror the structs in Serf's
+ * messages.go.
  */
 
-/** In the flags of a query: members that are meant ack it at once. In those of a response: it is an ack. */
+/**
+ * On a query, requests an immediate ack from each matching member. On a response, marks it as that
+ * ack.
+ */
 export const flagAck = 1;
 
-/** In the flags of a query: it is not to be passed on. */
+/** Marks a query that must not be rebroadcast. */
 export const flagNoBroadcast = 2;
 
 /**
- * Lamport times are numbers up to 2^53 - 1; a message with a larger one is refused (no cluster can
- * reach it, and a clock that has been pushed there could not tick any more).
+ * A Lamport time, at most 2^53 - 1. Messages with a larger value are rejected: no real cluster
+ * reaches it, and a clock forced that high could no longer be incremented.
  */
 export type LamportTime = number;
 
@@ -54,11 +58,13 @@ const userEvent = new Struct({
   ltime: ["LTime", ltime],
   name: ["Name", text],
   payload: ["Payload", payload],
-  /** True if the receivers may merge it with others of its name. */
+  /** Whether receivers may coalesce this event with others of the same name. */
   coalesce: ["CC", bool],
 });
 
-/** Real Serf dies of an empty filter: none is sent, and a query with one is refused whole. */
+/**
+ * Serf panics on an empty filter, so we never send one and we reject any query that contains one.
+ */
 const filter: Layout<Bytes> = {
   write(writer, bytes) {
     assert(bytes.length > 0, "a filter has a type byte");
@@ -73,7 +79,7 @@ const filter: Layout<Bytes> = {
 
 const someFilters = arrayOf(filter);
 
-/** No filters are nil, and an empty list means the same. */
+/** A query without filters is encoded as nil. An empty list is treated the same way. */
 const filters: FieldLayout<readonly Bytes[] | undefined> = {
   absent: undefined,
   write(writer, list) {
@@ -90,13 +96,13 @@ export type QueryMessage = ValueOf<typeof query>;
 const query = new Struct({
   kind: "query",
   ltime: ["LTime", ltime],
-  /** Tells apart queries of one Lamport time. */
+  /** Distinguishes queries with the same Lamport time. */
   id: ["ID", u32],
-  /** Where answers go. */
+  /** Address to which responses are sent. */
   ip: ["Addr", ip],
   port: ["Port", u16],
   sourceNode: ["SourceNode", text],
-  /** Each an encoded {@link QueryFilter}. */
+  /** Encoded {@link QueryFilter} values. */
   filters: ["Filters", filters],
   flags: ["Flags", u32],
   relayFactor: ["RelayFactor", u8],
@@ -115,7 +121,7 @@ const queryResponse = new Struct({
   payload: ["Payload", payload],
 });
 
-/** What the answer to `_serf_conflict` says about a member. */
+/** The member record in a response to the `_serf_conflict` query. */
 export type ConflictMember = ValueOf<typeof conflictMember>;
 const conflictMember = new Struct({
   name: ["Name", text],
@@ -134,7 +140,7 @@ const conflictMember = new Struct({
 
 interface ConflictResponse {
   readonly kind: "conflict-response";
-  /** Undefined if the answerer does not know the name. */
+  /** Undefined if the responder has no member with that name. */
   readonly member: ConflictMember | undefined;
 }
 
@@ -167,7 +173,10 @@ const udpAddress = new Struct({
 
 const relayHeader = new Struct({ address: ["DestAddr", udpAddress], destNode: ["DestName", text] });
 
-/** A message that `destNode` cannot be sent directly: the receiver passes `message` on. */
+/**
+ * Asks the receiver to forward `message` to `destNode`, in case the sender cannot reach it
+ * directly.
+ */
 export interface RelayMessage extends ValueOf<typeof udpAddress> {
   readonly kind: "relay";
   readonly destNode: string;
@@ -175,7 +184,7 @@ export interface RelayMessage extends ValueOf<typeof udpAddress> {
   readonly message: Bytes;
 }
 
-/** The message stands behind the struct as it is. */
+/** The wrapped message follows the relay header verbatim. */
 const relay: Layout<RelayMessage> = {
   write(writer, one) {
     assert(one.message.length > 0, "a relayed message has a type byte");
@@ -210,7 +219,7 @@ const statusLtimes: FieldLayout<ReadonlyMap<string, LamportTime>> = {
 
 const bufferedEvent = new Struct({ name: ["Name", text], payload: ["Payload", payload] });
 
-/** All user events of one Lamport time, as a push/pull carries them. */
+/** All user events with the same Lamport time, as sent in a push/pull. */
 export type EventSlot = ValueOf<typeof eventSlot>;
 const eventSlot = new Struct({
   ltime: ["LTime", ltime],
@@ -219,10 +228,10 @@ const eventSlot = new Struct({
 
 const slot = orNil(eventSlot);
 
-/** 512 from a stock agent. */
+/** The event buffer. A stock agent sends 512 slots. */
 const slots: FieldLayout<readonly (EventSlot | undefined)[]> = {
   ...arrayOf(slot),
-  /** The events of all slots together are bounded too. */
+  /** Also limits the total number of events across all slots. */
   read(reader) {
     const count = bounded(reader.array() ?? 0, maxEventSlots);
     const read: (EventSlot | undefined)[] = [];
@@ -251,7 +260,10 @@ export const serfPushPullRows = {
 export type SerfPushPull = ValueOf<typeof pushPull>;
 const pushPull = new Struct(serfPushPullRows);
 
-/** Of a decoded message all byte fields are views into what was received: copy one to keep it. */
+/**
+ * A Serf message. In a decoded message, byte fields are views into the receive buffer and must be
+ * copied to be retained.
+ */
 export type SerfMessage =
   | LeaveIntent
   | JoinIntent

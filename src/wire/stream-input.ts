@@ -5,14 +5,22 @@ import { Reader } from "./msgpack-reader.js";
 import { Scanner } from "./msgpack-scanner.js";
 import { plainBytes } from "./plain-bytes.js";
 
-/** Reads a value from a stream: it yields when it needs more bytes, and is resumed with the next chunk. */
+/**
+ * A resumable stream parser. It yields when it needs more bytes and is resumed with the next chunk.
+ */
 export type Reading<Value> = Generator<undefined, Value, Bytes>;
 
-/** What came over a stream so far. Work is in proportion to the bytes, however small the chunks are. */
+/**
+ * Buffers the bytes received on a stream. Total work is linear in the number of bytes, regardless
+ * of chunk size.
+ */
 export class StreamInput {
-  /** At most `maxStreamBytes`. A view of {@link #room}, which is at most twice as long. */
+  /**
+   * The bytes received so far, at most `maxStreamBytes`. This is a view of {@link #buffer}, which
+   * is at most twice as large.
+   */
   bytes: Bytes;
-  /** Where the value begins that is read next. */
+  /** Offset of the next value. */
   position = 0;
   #room: Bytes;
   /** Finds the end of the value at {@link position}. */
@@ -40,7 +48,7 @@ export class StreamInput {
     this.bytes = this.#room.subarray(0, needed);
   }
 
-  /** The next `size` bytes, as a view. */
+  /** Waits for the next `size` bytes and returns a view of them. */
   *take(size: number): Reading<Bytes> {
     const start = this.position;
     while (this.bytes.length < start + size) yield* this.more();
@@ -48,13 +56,13 @@ export class StreamInput {
     return this.bytes.subarray(start, start + size);
   }
 
-  /** A reader of the next MessagePack value. */
+  /** Waits for the next complete MessagePack value and returns a reader positioned at it. */
   *value(): Reading<Reader> {
     while (!this.hasValue()) yield* this.more();
     return this.takeValue();
   }
 
-  /** True if the next value is there whole. */
+  /** Returns true if the next value has arrived in full. */
   hasValue(): boolean {
     const complete = this.#scanner.scan(this.bytes);
     const least = this.#scanner.position + this.#scanner.pending - this.position;
@@ -62,7 +70,10 @@ export class StreamInput {
     return complete;
   }
 
-  /** As {@link value}, once {@link hasValue} is true. */
+  /**
+   * Synchronous version of {@link readValue}. Call it only after {@link hasValue} has returned
+   * true.
+   */
   takeValue(): Reader {
     const reader = new Reader(this.bytes, this.position);
     this.skip(this.#scanner.position - this.position);

@@ -27,13 +27,16 @@ import {
 import { encodeText } from "./text.js";
 import { bool, ip, keptBytes, text, u16, u32, versions } from "./values.js";
 
-/** What makes a stream one of our own cluster. */
+/** The keyring and label that identify a stream as belonging to this cluster. */
 export interface StreamSecrets extends PacketSecrets {
-  /** True at the side that connected: it sends the label header and gets none back. */
+  /** True on the side that opened the connection. Only that side sends the label header. */
   readonly dialled: boolean;
 }
 
-/** A stream is compressed even if the message gets longer by it. */
+/**
+ * Options for encoding a stream message. Unlike a packet, it is compressed even if that makes it
+ * larger.
+ */
 export type StreamSealing = StreamSecrets & Omit<PacketSealing, "checksum">;
 
 /** Reads the member list of a push/pull, which has `count` entries. */
@@ -41,19 +44,22 @@ export type MemberListReader = (input: StreamInput, count: number) => Reading<Pu
 
 const error = new Struct({ kind: "error", error: ["Error", text] });
 
-/** What stands before the members in a push/pull. The reader checks the counts against its limits. */
+/**
+ * The header that precedes the members in a push/pull. The reader checks the counts against its
+ * limits.
+ */
 export const pushPullHeader = new Struct({
   members: ["Nodes", u32],
   userStateBytes: ["UserStateLen", u32],
   join: ["Join", bool],
 });
 
-/** What stands before a message of the layer above on a stream. */
+/** The header that precedes a user message on a stream. */
 const userHeader = new Struct({ payloadBytes: ["UserMsgLen", u32] });
 
 const states: readonly RemoteState[] = ["alive", "suspect", "dead", "left"];
 
-/** Any other number is read as undefined: memberlist passes over a member in such a state. */
+/** An unknown state decodes to undefined, because memberlist skips members in such a state. */
 const state: FieldLayout<RemoteState | undefined> = {
   absent: "alive",
   write: (writer, value) => writer.int(states.indexOf(value as RemoteState)),
@@ -70,29 +76,33 @@ export const memberState = new Struct({
   versions: ["Vsn", versions],
 });
 
-/** Reads the one message that a peer sends over a stream, in whatever pieces it comes. */
+/** Incrementally decodes the single message that a peer sends on a stream. */
 export class StreamReader {
   readonly #reading: Reading<StreamMessage>;
 
   constructor(secrets: StreamSecrets, readMembers: MemberListReader = readPushedMembers) {
     this.#reading = readStream(secrets, readMembers);
-    // Runs until it waits for the first bytes.
+    // Run the parser until it waits for the first chunk.
     this.#reading.next();
   }
 
   /**
-   * Takes the next piece, which the reader then owns. Returns the message once it is complete, and
-   * nothing ever after: bytes behind it are ignored.
+   * Consumes the next chunk and takes ownership of it. Returns the message once it is complete;
+   * later calls return undefined and ignore their input.
    *
-   * Throws {@link DecodeError}, {@link AuthenticationError} if the peer is not of our cluster; the
-   * reader is finished then. If `answered` is true, the error's message goes back in an err frame.
+   * Throws {@link DecodeError}, or {@link AuthenticationError} if the stream cannot be decrypted,
+   * after which the reader is unusable. If the error has `notifyPeer` set, its message should be
+   * sent back in an error frame.
    */
   feed(chunk: Bytes): StreamMessage | undefined {
     return this.#reading.next(chunk).value;
   }
 }
 
-/** Takes label, encryption and compression off, as {@link openPacket} does for a datagram. */
+/**
+ * Strips the label, encryption and compression from a stream and decodes its message. See {@link
+ * openPacket} for datagrams.
+ */
 function* readStream(
   secrets: StreamSecrets,
   readMembers: MemberListReader,
@@ -131,7 +141,7 @@ function* readBox(
   return readWhole(plain[0] === messageTypes.compressed ? inflate(plain) : plain, readMembers);
 }
 
-/** The type byte of the frame stands at `start`. */
+/** Reads a compressed frame whose type byte is at offset `start`. */
 function* readCompressed(
   input: StreamInput,
   start: number,
@@ -149,14 +159,14 @@ function* readCompressed(
   }
 }
 
-/** As memberlist does, the peer is told what was wrong with a compressed frame. */
+/** Decompresses a frame. As in memberlist, errors are reported to the peer. */
 function inflate(frame: Bytes): Bytes {
   const inflated = tryDecode((bytes) => inflateFrame(bytes, maxStreamBytes), frame);
   if (!(inflated instanceof DecodeError)) return inflated;
   throw new DecodeError(inflated.reason, inflated.message, true);
 }
 
-/** A message of which there will be no more bytes. */
+/** Decodes a frame that is fully buffered, so missing bytes are an error. */
 function readWhole(frame: Bytes, readMembers: MemberListReader): StreamMessage {
   const type = frame[0];
   if (type === undefined) throw new DecodeError("truncated", "frame is empty");
@@ -166,7 +176,7 @@ function readWhole(frame: Bytes, readMembers: MemberListReader): StreamMessage {
   return message;
 }
 
-/** The message that follows its `type` byte; it has views into the input. */
+/** Decodes the message that follows the `type` byte. The result contains views into the input. */
 function* readStreamBody(
   input: StreamInput,
   type: number,
@@ -209,19 +219,25 @@ export function* readPushedMembers(input: StreamInput, count: number): Reading<P
   return members;
 }
 
-/** Type byte and length before a sealed box. */
+/** Returns the type byte and length that precede an encrypted payload. */
 function boxHeader(size: number): Bytes {
   const header = Uint8Array.of(messageTypes.encrypted, 0, 0, 0, 0);
   writeU32(header, 1, size);
   return header;
 }
 
-/** What is authenticated with a box on a stream, in both directions. */
+/**
+ * Returns the additional authenticated data for an encrypted stream message. It is the same in both
+ * directions.
+ */
 function boxData(size: number, label: string): Bytes {
   return concat([boxHeader(size), encodeText(label)]);
 }
 
-/** All bytes that carry one message over a stream; the caller owns them. */
+/**
+ * Encodes a message for a stream, including compression, encryption and label. The caller owns the
+ * result.
+ */
 export function sealStream(message: StreamMessage, sealing: StreamSealing): Bytes {
   return sealStreamFrame(encodeStreamBody(message), sealing);
 }
@@ -237,7 +253,7 @@ export function sealStreamFrame(body: Bytes, sealing: StreamSealing): Bytes {
   return addLabel(dialled ? label : "", frame);
 }
 
-/** The frame of one message, type byte included. */
+/** Encodes one message as a frame, including the type byte. */
 function encodeStreamBody(message: StreamMessage): Bytes {
   switch (message.kind) {
     case "push-pull": {

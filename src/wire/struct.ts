@@ -2,22 +2,25 @@ import type { Bytes } from "../base/units.js";
 import { fieldCount, type Reader, StructFields } from "./msgpack-reader.js";
 import { type Writer, writer } from "./msgpack-writer.js";
 
-/** How a value lies in MessagePack. */
+/** Describes how a value is encoded in MessagePack. */
 export interface Layout<Value> {
   write(writer: Writer, value: Value): void;
   /** Throws {@link DecodeError}. */
   read(reader: Reader): Value;
 }
 
-/** How the value of a field lies there. */
+/** A {@link Layout} for a struct field. */
 export interface FieldLayout<Value> extends Layout<Value> {
-  /** What the field holds if a peer does not send it. */
+  /** The value used when a peer omits the field. */
   readonly absent: Value;
-  /** True for a value that is left out when it is sent; without it, none is. */
+  /**
+   * Returns true if the value should be omitted when encoding, like Go's omitempty. By default the
+   * field is always written.
+   */
   omits?(value: Value): boolean;
 }
 
-/** The bytes of `value`, behind a type byte if one is given; the caller owns them. */
+/** Encodes `value`, prefixed with the type byte if one is given. The caller owns the result. */
 export function encode<Value>(layout: Layout<Value>, value: Value, type?: number): Bytes {
   layout.write(writer.begin(type), value);
   return writer.take();
@@ -26,8 +29,8 @@ export function encode<Value>(layout: Layout<Value>, value: Value, type?: number
 export type ValueOf<Given> = Given extends { read(reader: Reader): infer Value } ? Value : never;
 
 /**
- * A row for each property, in the order of the Go struct: how the field is called there and what it holds. A
- * bare text, the kind of a message, is not on the wire.
+ * A struct definition, in the order of the Go declaration. Each property maps to its wire name and
+ * layout. A plain string is a constant, such as the message kind, that is not sent on the wire.
  */
 type StructRows = Record<string, string | readonly [name: string, layout: FieldLayout<unknown>]>;
 
@@ -42,8 +45,8 @@ interface StructRow {
 }
 
 /**
- * A Go struct as go-msgpack writes and reads it. It is written as a map with its keys in byte order;
- * it is read from a map in any order, or from an array in the order of the rows.
+ * A Go struct as encoded by go-msgpack. It is written as a map with its keys sorted bytewise. It
+ * can be read from a map in any order, or from an array in declaration order.
  */
 export class Struct<const Given extends StructRows> implements FieldLayout<StructValue<Given>> {
   readonly absent: StructValue<Given>;
@@ -93,7 +96,7 @@ export class Struct<const Given extends StructRows> implements FieldLayout<Struc
 
 type MessageRow<One> = readonly [type: number, layout: Layout<One>];
 
-/** Messages that are told apart by their first byte. */
+/** Encodes and decodes a family of messages that are distinguished by their type byte. */
 export class MessageTable<Any extends { readonly kind: string }> {
   readonly #byKind: ReadonlyMap<string, MessageRow<Any>>;
   readonly #byType: (Layout<Any> | undefined)[] = [];
@@ -103,13 +106,13 @@ export class MessageTable<Any extends { readonly kind: string }> {
     for (const [type, layout] of this.#byKind.values()) this.#byType[type] = layout;
   }
 
-  /** The bytes of `message`, type byte included; the caller owns them. */
+  /** Encodes `message`, including its type byte. The caller owns the result. */
   encode(message: Any): Bytes {
     const [type, layout] = this.#byKind.get(message.kind) as MessageRow<Any>;
     return encode(layout, message, type);
   }
 
-  /** What follows the type byte; undefined for a type that is not in the table. */
+  /** Decodes the message that follows the type byte. Returns undefined for an unknown type. */
   read(type: number, reader: Reader): Any | undefined {
     return this.#byType[type]?.read(reader);
   }

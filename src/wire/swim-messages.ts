@@ -5,10 +5,12 @@ import { type Layout, MessageTable, Struct, type ValueOf } from "./struct.js";
 import { bool, ip, text, u16, u32, unlessEmpty, versions } from "./values.js";
 
 /*
- * memberlist's messages and how they lie in MessagePack: the rows are the Go structs of its net.go.
+ * memberlist's messages and their MessagePack layouts. The definitions mirror the structs in
+ * memberlist's net.go.
  *
- * The messages that a group sends all day are written and read by hand: a {@link Struct} does the same, and
- * costs a simulation a twentieth more. Keys are written in byte order and listed as in the Go structs.
+ * The most frequent messages have hand-written codecs, because using {@link Struct} for them slows
+ * a simulation by about 5%. Keys are written in bytewise order, and field lists follow the Go
+ * declaration order.
  */
 
 /** The first byte of each memberlist frame. */
@@ -32,11 +34,14 @@ export const messageTypes = {
 
 export interface Ping {
   readonly kind: "ping";
-  /** u32. */
+  /** Sequence number (uint32), echoed in the ack. */
   readonly seq: number;
-  /** The member that is meant; empty means any that listens. */
+  /** Name of the intended recipient. If it is empty, any node may reply. */
   readonly node: string;
-  /** The member that asks, so that the answer finds its way; all three are empty or 0 if it is not named. */
+  /**
+   * The sender's address and name, used to route the ack. All three fields are empty or 0 if the
+   * sender omits them.
+   */
   readonly sourceIp: Bytes;
   readonly sourcePort: number;
   readonly sourceNode: string;
@@ -45,7 +50,7 @@ export interface Ping {
 const pingFields = fieldsOf("SeqNo", "Node", "SourceAddr", "SourcePort", "SourceNode");
 
 export const ping: Layout<Ping> = {
-  /** The source is left out where it is empty. */
+  /** Empty source fields are omitted. */
   write(writer, { node, seq, sourceIp, sourceNode, sourcePort }) {
     const sources =
       Number(sourceIp.length > 0) + Number(sourceNode !== "") + Number(sourcePort > 0);
@@ -81,10 +86,10 @@ const indirectPing = new Struct({
   kind: "indirect-ping",
   seq: ["SeqNo", u32],
   targetIp: ["Target", ip],
-  /** 0 means the helper's own bind port. */
+  /** 0 means the relay's own bind port. */
   targetPort: ["Port", u16],
   node: ["Node", text],
-  /** True if the asker understands nacks. */
+  /** Whether the sender wants a nack if the target does not respond. */
   nack: ["Nack", bool],
   sourceIp: ["SourceAddr", unlessEmpty(ip)],
   sourcePort: ["SourcePort", unlessEmpty(u16)],
@@ -94,7 +99,7 @@ const indirectPing = new Struct({
 export interface Ack {
   readonly kind: "ack";
   readonly seq: number;
-  /** A view into what was received: copy it to keep it. */
+  /** A view into the receive buffer. Copy it to retain it. */
   readonly payload: Bytes | undefined;
 }
 
@@ -123,16 +128,19 @@ export const ack: Layout<Ack> = {
 type Nack = ValueOf<typeof nack>;
 const nack = new Struct({ kind: "nack", seq: ["SeqNo", u32] });
 
-/** A claim that `node` is there, made by itself; the only one that carries its data. */
+/**
+ * Announces that `node` is alive. It originates from the node itself and is the only membership
+ * update that carries its address and metadata.
+ */
 export interface Alive {
   readonly kind: "alive";
   readonly node: string;
-  /** u32. */
+  /** Incarnation number (uint32). */
   readonly incarnation: number;
   readonly ip: Bytes;
   readonly port: number;
   readonly meta: Bytes | undefined;
-  /** PMin, PMax, PCur, DMin, DMax, DCur; none from a peer that names none. */
+  /** PMin, PMax, PCur, DMin, DMax, DCur. Empty if the peer sent no versions. */
   readonly versions: Bytes;
 }
 
@@ -180,7 +188,7 @@ interface Accusation<Kind> {
 
 export type Suspect = Accusation<"suspect">;
 
-/** `from` equal to `node` means that it left on purpose. */
+/** A dead message. If `from` equals `node`, the node left gracefully. */
 export type Dead = Accusation<"dead">;
 
 const accusationFields = fieldsOf("Incarnation", "Node", "From");
@@ -212,17 +220,17 @@ function accusation<const Kind>(kind: Kind): Layout<Accusation<Kind>> {
 
 export type Claim = Alive | Suspect | Dead;
 
-/** A message of the layer above; in a packet the payload has no length of its own. */
+/** An opaque message for the delegate (Serf). In a packet, the payload has no length prefix. */
 interface UserMessage {
   readonly kind: "user";
-  /** A view into what was received: copy it to keep it. */
+  /** A view into the receive buffer. Copy it to retain it. */
   readonly payload: Bytes;
 }
 
-/** What a packet may carry. */
+/** Any message that can be sent in a UDP packet. */
 export type PacketMessage = Ping | IndirectPing | Ack | Nack | Claim | UserMessage;
 
-/** What a packet carries, the messages of the layer above aside: those have no layout. */
+/** Codecs for all packet messages except user messages, which are opaque. */
 export const packetMessages = new MessageTable<Exclude<PacketMessage, { kind: "user" }>>({
   ping: [messageTypes.ping, ping],
   "indirect-ping": [messageTypes.indirectPing, indirectPing],
@@ -240,17 +248,17 @@ export interface ErrorMessage {
 
 export type RemoteState = "alive" | "suspect" | "dead" | "left";
 
-/** One member as a push/pull describes it. */
+/** One member's entry in a push/pull. */
 export type PushedMember = Omit<Alive, "kind"> & { readonly state: RemoteState };
 
-/** The whole of what a member knows, exchanged over a stream. */
+/** A node's full state, exchanged over TCP. */
 export interface PushPullMessage {
   readonly kind: "push-pull";
   readonly join: boolean;
   readonly members: readonly PushedMember[];
-  /** A view into what was received: copy it to keep it. */
+  /** A view into the receive buffer. Copy it to retain it. */
   readonly userState: Bytes;
 }
 
-/** What a stream may carry. */
+/** Any message that can be sent on a TCP stream. */
 export type StreamMessage = PushPullMessage | Ping | Ack | UserMessage | ErrorMessage;

@@ -3,10 +3,13 @@ import { plainBytes } from "./plain-bytes.js";
 
 const replacement = "\ufffd";
 
-/** Also matches the low half of some pairs. */
+/** Matches an escaped byte. It also matches the low half of some valid surrogate pairs. */
 const maybeEscape = /[\udc80-\udcff]/;
 
-/** In bytes read as Latin-1: a well-formed UTF-8 sequence beyond ASCII (Unicode, table 3-7), or else one stray byte. */
+/**
+ * Applied to bytes decoded as Latin-1. Matches a well-formed non-ASCII UTF-8 sequence (Unicode
+ * table 3-7), or else a single invalid byte.
+ */
 const beyondAscii = new RegExp(
   [
     "[\xc2-\xdf][\x80-\xbf]",
@@ -22,8 +25,8 @@ const beyondAscii = new RegExp(
 );
 
 /**
- * The bytes of a text: UTF-8, and one byte 80..ff for each lone surrogate U+DC80..U+DCFF, so that
- * whatever {@link decodeText} gave comes back unchanged. Other lone surrogates become U+FFFD.
+ * Encodes a string as UTF-8. Lone surrogates U+DC80..U+DCFF become the bytes 0x80..0xff, so the
+ * output of {@link decodeText} round-trips. Other lone surrogates become U+FFFD.
  */
 export function encodeText(text: string): Bytes {
   if (!maybeEscape.test(text)) return plainBytes(Buffer.from(text, "utf8"));
@@ -37,9 +40,9 @@ export function encodeText(text: string): Bytes {
 }
 
 /**
- * The text of bytes that a peer calls a string. Go does not check its strings, so names and tags may
- * hold anything: bytes that are not valid UTF-8 become lone surrogates U+DC80..U+DCFF, one each
- * (Python's surrogateescape).
+ * Decodes a string received from a peer. Go strings need not be valid UTF-8, so names and tags may
+ * contain arbitrary bytes. Each invalid byte becomes a lone surrogate in U+DC80..U+DCFF, like
+ * Python's surrogateescape.
  */
 export function decodeText(bytes: Bytes): string {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);

@@ -4,9 +4,7 @@ import { maxLtime, maxU8, maxU16, maxU32 } from "./msgpack-reader.js";
 import { noBytes } from "./plain-bytes.js";
 import type { FieldLayout, Layout } from "./struct.js";
 
-/*
- * What the fields of messages hold, for the rows of a {@link Struct}. nil is read as the zero value.
- */
+/* Field layouts for {@link Struct} definitions. nil decodes to the zero value. */
 
 export const u8 = whole(maxU8);
 export const u16 = whole(maxU16);
@@ -33,20 +31,26 @@ export const text: FieldLayout<string> = {
   read: (reader) => reader.text(),
 };
 
-/** A view into what was received: copy it to keep it. */
+/** Decodes to a view into the receive buffer. Copy it to retain it. */
 export const payload: FieldLayout<Bytes | undefined> = {
   absent: undefined,
   write: (writer, value) => writer.bytes(value),
   read: (reader) => reader.bytes(),
 };
 
-/** Short bytes that a member keeps: apart from the packet, not to be written to. */
+/**
+ * A short byte string that outlives its packet. The decoded value may be shared and must not be
+ * mutated.
+ */
 export const keptBytes: FieldLayout<Bytes | undefined> = {
   ...payload,
   read: (reader) => reader.ownBytes(),
 };
 
-/** As {@link keptBytes}. */
+/**
+ * An IP address. Like {@link retainedBytes}, the decoded value may be shared and must not be
+ * mutated.
+ */
 export const ip: FieldLayout<Bytes> = {
   absent: noBytes,
   write: (writer, value) => writer.bytes(value),
@@ -59,14 +63,14 @@ export const nanoseconds: FieldLayout<Millis> = {
   read: (reader) => reader.int() / nanosPerMilli,
 };
 
-/** Sorted by key, so that the same tags are always the same bytes (Go's order is random). */
+/** Tags are written sorted by key so that the encoding is deterministic. Go's order is random. */
 export const tagMap = {
   absent: new Map<string, string>(),
   write(writer, tags) {
     writer.map(tags.size);
     for (const key of [...tags.keys()].sort()) writer.key(key).text(tags.get(key) as string);
   },
-  /** Puts the tags into `tags` one by one: what came before a fault stays there. */
+  /** Adds entries to `tags` as they are decoded, so those before an error are kept. */
   read(reader, tags: Map<string, string> = new Map()): ReadonlyMap<string, string> {
     const count = reader.map();
     for (let index = 0; index < count; index += 1) {
@@ -79,10 +83,10 @@ export const tagMap = {
 
 const versionsBytes = 6;
 
-/** PMin, PMax, PCur, DMin, DMax, DCur of a member. */
+/** A member's protocol versions: PMin, PMax, PCur, DMin, DMax, DCur. */
 export const versions: FieldLayout<Bytes> = {
   absent: noBytes,
-  /** Always six bytes: memberlist 0.2.2 dies of fewer. What a peer did not say is zero. */
+  /** Always writes six bytes, padding with zeros, because memberlist 0.2.2 panics on fewer. */
   write(writer, value) {
     let six = value;
     if (value.length !== versionsBytes) {
@@ -91,7 +95,7 @@ export const versions: FieldLayout<Bytes> = {
     }
     writer.bytes(six);
   },
-  /** Six bytes, or none from a peer that says nothing of its versions. */
+  /** Returns six bytes, or none if the peer sent no versions. */
   read(reader) {
     const value = ip.read(reader);
     if (value.length === versionsBytes || value.length === 0) return value;
@@ -100,7 +104,7 @@ export const versions: FieldLayout<Bytes> = {
   },
 };
 
-/** A field that is not sent when it holds nothing. */
+/** Omits the field when it is empty or zero, like Go's omitempty. */
 export function unlessEmpty<Value extends Bytes | string | number>(
   layout: FieldLayout<Value>,
 ): FieldLayout<Value> {
@@ -110,7 +114,7 @@ export function unlessEmpty<Value extends Bytes | string | number>(
   };
 }
 
-/** A value that may be missing: nil, which is read as undefined. */
+/** Makes a value optional. undefined is encoded as nil. */
 export function orNil<Value>(layout: Layout<Value>): FieldLayout<Value | undefined> {
   return {
     absent: undefined,
@@ -119,7 +123,7 @@ export function orNil<Value>(layout: Layout<Value>): FieldLayout<Value | undefin
   };
 }
 
-/** At most `most` values; without it, as many as the bytes hold. */
+/** An array of at most `maxCount` items. By default only the input size limits the count. */
 export function arrayOf<Item>(
   item: Layout<Item>,
   most = Number.POSITIVE_INFINITY,
