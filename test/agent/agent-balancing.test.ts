@@ -6,7 +6,10 @@ import { until } from "../../src/kit/waiting.js";
 import { runCli } from "../support/agents.js";
 import { agentTest, runAgent, untilPrinted } from "./agent-process.js";
 
-/** A proxy that is no program: a file between two markers, and a command that says yes. */
+/**
+ * Sets up a fake proxy: a config file with a managed block and a reload command that always
+ * succeeds.
+ */
 const test = agentTest.extend<{ site: Site }>({
   site: async ({ directory }, use) => {
     const config = join(directory, "proxy.cfg");
@@ -42,9 +45,9 @@ const test = agentTest.extend<{ site: Site }>({
 
 interface Site {
   readonly section: (changes?: object) => object;
-  /** Writes the agent's file, and gives its path. */
+  /** Writes the agent's config file and returns its path. */
   readonly write: (value: unknown) => string;
-  /** The lines that are the load balancer's. */
+  /** Returns the lines of the managed block. */
   readonly servers: () => string[];
 }
 

@@ -6,13 +6,14 @@ import { until } from "../../src/kit/waiting.js";
 import type { Agent } from "../support/agents.js";
 import { agentTest, linesOf, untilPrinted } from "./agent-process.js";
 
-// Two processes for each, and all side by side.
+// Each test runs two agent processes, and the tests run concurrently.
 const test = agentTest.extend<{ group: Group }>({
   group: async ({ start }, use) => {
     const folder = mkdtempSync(join(tmpdir(), "gossipd-drain-"));
     const state = join(folder, "state");
     writeFileSync(state, "serving");
-    // A load balancer as a script sees it: what it says of the node that is in the payload is in a file.
+    // This script stands in for a load balancer. It reports the state in the file for the node
+    // named in the payload.
     const script = `read -r node; printf '{"balancer":"edge","node":"%s","state":"%s","inUse":2}\\n' "$node" "$(cat ${state})"`;
     const balancer = await start(
       ["-profile=local", "-tag=balancer=edge", `-event-handler=query:lb-drained=${script}`],
@@ -32,10 +33,10 @@ const test = agentTest.extend<{ group: Group }>({
 
 interface Group {
   readonly balancer: Agent;
-  /** What the balancer says from now on. */
+  /** Sets the state that the balancer reports. */
   readonly say: (state: string) => void;
   readonly join: (args?: readonly string[]) => Promise<Agent>;
-  /** The tag `state` of the node that leaves, as the balancer has it. */
+  /** Returns the leaving member's `state` tag as seen by the balancer. */
   readonly stateSeen: () => Promise<string | undefined>;
 }
 
@@ -56,7 +57,7 @@ test.for(["a signal", "leave"])(
     await left;
     expect(agent.output).toMatch(/load balancer sends no requests here .*balancer=edge member=lb/);
     expect(await group.balancer.statuses()).toEqual({ lb: "alive", web: "left" });
-    // It must not come back drained.
+    // The draining state must not be persisted across restarts.
     expect(JSON.parse(readFileSync(tags, "utf8"))).toEqual({ role: "web" });
   },
 );

@@ -56,7 +56,7 @@ test("a second signal cuts the leave off, exit 1", async ({ start }) => {
 });
 
 test("a leave of more than three seconds is cut off, exit 1", async ({ start }) => {
-  // In this profile the two broadcasts of a leave alone take four.
+  // With the wan profile, the two leave broadcasts alone take four seconds.
   const other = await start(["-profile=wan"], { name: "b" });
   const agent = await start(["-profile=wan", `-join=${other.ip}`]);
   agent.signal("SIGTERM");
@@ -118,7 +118,7 @@ function readPid(path: string): number | undefined {
   try {
     return Number(readFileSync(path, "utf8"));
   } catch {
-    // not written yet
+    // The file has not been written yet.
     return undefined;
   }
 }

@@ -50,7 +50,7 @@ test("what happens is told as it happens, across a break of the connection", asy
   const events = await eventsOf(a);
   const b = await start(["-profile=local"], { name: "b" });
   await b.cli(["join", a.gossip]);
-  // On a fast machine b comes so soon that one event tells of a's own join, too.
+  // On a fast machine, the joins of a and b may be coalesced into one event.
   const members = expect.arrayContaining([expect.objectContaining({ name: "b" })]);
   await events.until("member", { event: "member-join", members });
   await b.cli(["event", "deploy", "v2"]);

@@ -19,7 +19,7 @@ import { RpcServer } from "../../src/rpc/server.js";
 import { Serf } from "../../src/serf/serf.js";
 import { tempDir } from "./temp-dir.js";
 
-/** What begins, hears of a reload and ends with an agent, and the calls by which it does. */
+/** The components and the lifecycle methods to spy on. */
 const parts: Readonly<Record<string, { readonly of: object; readonly calls: readonly string[] }>> =
   {
     serf: { of: Serf.prototype, calls: ["start", "leave"] },
@@ -56,14 +56,14 @@ beforeEach(() => {
 
 afterEach(() => vi.restoreAllMocks());
 
-/** What was called since the last time, a line for each. */
+/** Returns and clears the recorded calls, one per line. */
 function taken(): string {
   return calls.splice(0).join("\n");
 }
 
 /**
- * Runs the whole program in this process until it says that it runs, or has ended; its exit code is what is
- * returned. `hear` is called with all that it says.
+ * Runs the agent in this process and waits until it is running or has exited. Returns a promise of
+ * the exit code. `onOutput` receives everything that the agent prints.
  */
 async function started(
   companion?: Companion,
@@ -98,7 +98,7 @@ async function started(
   return { code };
 }
 
-/** An application that ends as soon as it is told to. */
+/** Creates a fake application that exits as soon as it is stopped. */
 function application(): Companion {
   return {
     begin: () => calls.push("companion.begin"),

@@ -8,9 +8,12 @@ import { Agent, type AgentOptions, runCli } from "../support/agents.js";
 
 export type StartAgent = (args?: readonly string[], over?: Partial<AgentOptions>) => Promise<Agent>;
 
-/** A test with real agents; most of its time is waiting, so that many run side by side. */
+/** Test fixture for real agent processes. These tests mostly wait, so many can run concurrently. */
 export const agentTest = test.extend<{ start: StartAgent; directory: string }>({
-  /** Starts an agent that does not outlive the test, nor does `directory` go before it. */
+  /**
+   * Starts an agent that is stopped when the test ends. Depending on `directory` ensures that the
+   * directory outlives the agent.
+   */
   start: async ({ directory: _ }, use) => {
     const agents: Agent[] = [];
     await use(async (args = [], over = {}) => {
@@ -20,8 +23,8 @@ export const agentTest = test.extend<{ start: StartAgent; directory: string }>({
     });
     await Promise.all(agents.map((agent) => agent.end()));
   },
-  /** For files of the test. */
-  // biome-ignore lint/correctness/noEmptyPattern: the form that vitest asks for
+  /** A temporary directory for the test's files. */
+  // biome-ignore lint/correctness/noEmptyPattern: vitest requires a destructuring pattern here
   directory: async ({}, use) => {
     const directory = mkdtempSync(join(tmpdir(), "gossipd-test-"));
     await use(directory);
@@ -29,7 +32,7 @@ export const agentTest = test.extend<{ start: StartAgent; directory: string }>({
   },
 });
 
-/** Runs an agent that is expected to end by itself. */
+/** Runs an agent that is expected to exit on its own. */
 export async function runAgent(
   ...args: string[]
 ): Promise<{ code: number | null; lines: string[] }> {
@@ -39,7 +42,7 @@ export async function runAgent(
   return { code, lines: stdout.split("\n") };
 }
 
-/** What an agent printed, without times. */
+/** Returns the agent's output lines with timestamps replaced by `TIME`. */
 export function linesOf(agent: Agent): string[] {
   return agent.output.replaceAll(/\d{4}\/\d\d\/\d\d \d\d:\d\d:\d\d/g, "TIME").split("\n");
 }

@@ -102,7 +102,7 @@ test("the log tells what changed, what needs a restart, and that nothing did", a
   writeFileSync(config, JSON.stringify(changed));
   agent.signal("SIGHUP");
   await untilPrinted(agent, "that need a restart settings=rpc_auth");
-  // The new level hides such lines from then on, but not that it was set.
+  // The change is logged even though the new level hides INFO lines.
   expect(agent.output).toContain(
     "[INFO] agent: setting changed setting=log_level from=info to=warn",
   );

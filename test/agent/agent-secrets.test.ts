@@ -18,7 +18,7 @@ const secrets = {
   inherited: "inherited-c0ffee",
 };
 
-// Many commands, one after the other.
+// This test runs many commands sequentially.
 const timeout = 60_000;
 
 agentTest(
@@ -28,7 +28,7 @@ agentTest(
     const journal = join(directory, "journal");
     const config = join(directory, "agent.json");
     const known = join(directory, "known");
-    // A script that knows the keys and is careless with them.
+    // A handler will print this file, leaking the secrets to its output.
     writeFileSync(known, `${secrets.encryptKey}\n${secrets.rpcAuth} ${secrets.httpToken}\n`);
     const ip = freshIp();
     writeFileSync(
@@ -72,7 +72,7 @@ agentTest(
     await post("/v1/event", '{"name":"go","payload":"x"}');
     await post("/v1/query", '{"name":"count","timeoutMillis":300}');
     await post("/v1/handlers/rerun", '{"waitMillis":500}');
-    // What is wrong with a request is said without what was sent.
+    // Error responses must not echo the request.
     await post("/v1/event", `{"name":"go","${secrets.httpToken}`);
     await post("/v1/event", `{"${secrets.httpToken}":1}`);
     await post("/v1/event", "{}", `${secrets.httpToken}x`);
@@ -80,7 +80,7 @@ agentTest(
     await until("the run is in the journal", () =>
       readFileSync(journal, "utf8").includes('"user:go"'),
     );
-    // The list of keys is for those who may see it.
+    // Listing keys exposes them by design, so only install one and discard the output.
     await runCli("gossipd", ["keys", "-install", secrets.installedKey], { env });
     for (const path of Object.keys(paths)) if (path !== "/v1/events") await ask(path);
     await cli("info");

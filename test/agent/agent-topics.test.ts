@@ -41,7 +41,7 @@ test("an agent that was stopped knows it afterwards, and why others thought ill 
 }) => {
   const first = await start(["-profile=local"]);
   const second = await start(["-profile=local", `-join=${first.ip}`], { name: "b" });
-  // Of two, the other would take it for its own fault that it hears nobody.
+  // A third member is needed. With only two, the remaining agent would consider itself isolated.
   await start(["-profile=local", `-join=${first.ip}`], { name: "c" });
   const [one, two] = await Promise.all([clientOf(first), clientOf(second)]);
   const entries = async (): Promise<readonly Entry[]> =>
@@ -50,7 +50,8 @@ test("an agent that was stopped knows it afterwards, and why others thought ill 
   second.signal("SIGSTOP");
   await until("it is suspected", async () => {
     const { members } = await one.ask("members", { name: "b" });
-    // A suspicion that comes by push/pull counts as its own, before any probe of its own is lost.
+    // A suspicion learned through push/pull is attributed to this agent, so also wait for a lost
+    // probe.
     const { entries: seen } = await one.ask("chronicle", { node: "b" });
     const isLost = seen.some(({ deed }) => deed.kind === "probe" && deed.outcome === "lost");
     return isLost && members[0]?.suspectedBy.includes("a") === true;
@@ -64,7 +65,7 @@ test("an agent that was stopped knows it afterwards, and why others thought ill 
   const { entries: seen } = await one.ask("chronicle", { node: "b" });
   const kinds = seen.map(({ deed }) => deed.kind);
   expect(kinds).toEqual(expect.arrayContaining(["appeared", "suspected", "probe"]));
-  // On a busy machine an earlier probe may have had its answer late.
+  // On a busy machine, an earlier probe may have been acked late.
   expect(seen.map(({ deed }) => deed)).toContainEqual(
     expect.objectContaining({ kind: "probe", outcome: "lost", tcp: "silent" }),
   );

@@ -15,7 +15,7 @@ function text(path: string): string {
   return readFileSync(new URL(path, docker), "utf8");
 }
 
-/** Throws unless it is a command line that the program takes. */
+/** Throws if the arguments are not a valid gossipd command line. */
 async function checkCommand([program, name, ...rest]: readonly string[]): Promise<void> {
   expect(program).toBe("gossipd");
   const command = await registry.find((one) => one.name === name)?.load();
@@ -23,7 +23,7 @@ async function checkCommand([program, name, ...rest]: readonly string[]): Promis
   parseArguments(command, rest.at(-1) === "--" ? rest.slice(0, -1) : rest);
 }
 
-/** A value as deep in a document as `path` says. */
+/** Returns the nested value at `path`. */
 function at(value: unknown, ...path: readonly (string | number)[]): unknown {
   return path.reduce<unknown>(
     (part, key) => (part as Record<string | number, unknown> | undefined)?.[key],
@@ -110,12 +110,12 @@ describe("the unit for systemd", () => {
     "systemd has nothing to object to, and calls its exposure OK",
     () => {
       const path = join(tempDir(), "gossipd.service");
-      // That program need not be installed where this runs.
+      // gossipd may not be installed on the test machine.
       writeFileSync(path, unit.replace("/usr/local/bin/gossipd", "/bin/true"));
       const analyze = (...args: string[]): string =>
         execFileSync("systemd-analyze", [...args, path], { encoding: "utf8", stdio: "pipe" });
       expect(analyze("verify")).toBe("");
-      // Fails above a threshold of 2.5 of 10.
+      // Fails if the exposure score is above 2.5 out of 10.
       analyze("security", "--offline=true", "--no-pager", "--threshold=25");
     },
   );

@@ -8,7 +8,7 @@ export function httpUrl({ ip }: Agent): string {
   return `http://${ip}:7380`;
 }
 
-/** An agent that serves HTTP at {@link httpUrl}; named `a`, with quick timing. */
+/** Starts an agent named `a` with the local profile that serves HTTP at {@link httpUrl}. */
 export function withHttp(
   start: StartAgent,
   args: readonly string[] = [],
@@ -23,7 +23,7 @@ interface StreamEvent {
   readonly data: unknown;
 }
 
-/** The events of one connection. */
+/** Collects the server-sent events of one connection. */
 export class EventReader {
   readonly #stop: AbortController;
   #text = "";
@@ -46,7 +46,7 @@ export class EventReader {
     return [...this.#text.matchAll(/^id: (\S+)$/gm)].at(-1)?.[1] ?? "";
   }
 
-  /** Waits for an event that has at least what `wanted` has. */
+  /** Waits for an event with the given name whose data matches `expected`. */
   async until(name: string, wanted: object): Promise<void> {
     const isIt = (event: StreamEvent): boolean => {
       try {
@@ -70,12 +70,12 @@ export class EventReader {
     try {
       for await (const part of parts) this.#text += Buffer.from(part).toString();
     } catch {
-      // It was closed, here or there.
+      // Either side closed the connection.
     }
   }
 }
 
-/** What the agent tells from now on, or after the event `lastId`. */
+/** Opens the agent's event stream, optionally resuming after `lastId`. */
 export async function eventsOf(agent: Agent, lastId?: string): Promise<EventReader> {
   const stop = new AbortController();
   const headers: Record<string, string> = lastId === undefined ? {} : { "last-event-id": lastId };

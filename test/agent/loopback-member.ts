@@ -12,7 +12,7 @@ import { profiles } from "../../src/swim/config.js";
 import type { JoinResult } from "../../src/swim/join.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
-/** A real member on a loopback address, on a port that is free. */
+/** A real Serf member on a loopback address and an ephemeral port. */
 export interface LoopbackMember {
   readonly serf: Serf;
   readonly driver: Driver;
@@ -31,10 +31,10 @@ export function ipOf(text: string): Bytes {
   return ip;
 }
 
-/** As many connections as a test may want. */
+/** Connection limits that are high enough for any test. */
 export const tcpLimits: TcpLimits = { gossip: 64, dialled: 64 };
 
-/** Starts a member that is stopped when the test is over. */
+/** Starts a member that is stopped when the test finishes. */
 export async function startMember(
   name: string,
   bindTo: string,

@@ -1,15 +1,18 @@
 import type { Handle, SnapshotDisk } from "../../src/agent/disk/snapshot-disk.js";
 import type { Bytes } from "../../src/base/units.js";
 
-/** The process ended in the middle of a call. */
+/** Thrown to simulate a process crash during a disk call. */
 export class ProcessEnded extends Error {}
 
-/** An error as the system gives it. */
+/** Creates an error with a system error code. */
 function systemError(code: string): Error {
   return Object.assign(new Error(code), { code });
 }
 
-/** `promise`, but what follows it ends with the process as well, without an error that nobody handles. */
+/**
+ * Wraps `promise` so that a simulated crash in its continuation halts the chain instead of causing
+ * an unhandled rejection.
+ */
 function ending(promise: Promise<void>): Promise<void> {
   const then = (next: () => void, failed: (error: unknown) => void): Promise<void> =>
     promise.then(next, failed).catch((error: unknown) => {
@@ -21,20 +24,20 @@ function ending(promise: Promise<void>): Promise<void> {
 
 interface Inode {
   content: Buffer;
-  /** What is left of it after a loss of power. */
+  /** The content that survives a power failure. */
   safe: Buffer;
   mode: number;
 }
 
-/** Files in memory, on a disk that fails or ends the process where a test wants it to. */
+/** An in-memory disk that can inject errors and simulate crashes. */
 export class MemoryDisk implements SnapshotDisk {
   readonly files = new Map<string, Inode>();
   readonly directories = new Set<string>();
-  /** How many calls and written bytes the process still has to live. */
+  /** The number of calls and written bytes remaining until a simulated crash. */
   life = Number.POSITIVE_INFINITY;
-  /** How many bytes still fit. */
+  /** Free space in bytes. */
   free = Number.POSITIVE_INFINITY;
-  /** Calls that fail, and with which error. */
+  /** Maps each method that should fail to its error code. */
   readonly refused = new Map<keyof SnapshotDisk, string>();
   readonly #handles = new Map<Handle, Inode>();
   #lastHandle = 2;
@@ -47,7 +50,9 @@ export class MemoryDisk implements SnapshotDisk {
     }
   }
 
-  /** What the next process finds; after a loss of power only what was synced. */
+  /**
+   * Returns the disk as the next process sees it. After a power failure, only synced data remains.
+   */
   next(powerLost = false): MemoryDisk {
     const disk = new MemoryDisk();
     for (const [path, { content, safe, mode }] of this.files) {
@@ -61,7 +66,7 @@ export class MemoryDisk implements SnapshotDisk {
     return this.files.get(path)?.content.toString("latin1");
   }
 
-  /** The asynchronous syncs under way come to their end. */
+  /** Completes all pending asynchronous syncs. */
   async finishSyncs(): Promise<void> {
     for (const finish of this.#syncs.splice(0)) finish();
     await new Promise((resolve) => setImmediate(resolve));
@@ -100,7 +105,7 @@ export class MemoryDisk implements SnapshotDisk {
     return this.#named(path).mode;
   }
 
-  /** Never all at once: a write may be short. */
+  /** Performs a short write for anything longer than 8 bytes. */
   write(file: Handle, bytes: Bytes): number {
     this.#call("write");
     const inode = this.#opened(file);

@@ -1,4 +1,7 @@
-/** Runs `step` as a user whom the modes of files bind. */
+/**
+ * Runs `fn` as an unprivileged user, so that file permissions apply even when the tests run as
+ * root.
+ */
 export function asOrdinaryUser(step: () => void): void {
   const user = process.geteuid?.();
   if (user === 0) process.seteuid?.(65_534);

@@ -4,7 +4,10 @@ import { Chronicle } from "../../src/observe/chronicle.js";
 import { readScrape } from "../support/scrape.js";
 import type { ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
-/** An agent's numbers, of a member on the virtual clock, with `parts` of them replaced. */
+/**
+ * A member in a virtual-time cluster with a Prometheus exporter. `overrides` replaces parts of its
+ * metric source.
+ */
 export class ScrapedMember {
   readonly chronicle = new Chronicle(() => 0);
   readonly node: ClusterNode;

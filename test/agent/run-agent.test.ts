@@ -6,7 +6,7 @@ import { freshNet } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { tempDir } from "./temp-dir.js";
 
-/** Runs an agent that must refuse to start, in this process. */
+/** Runs an agent in this process that is expected to fail at startup. */
 async function refused(...args: string[]): Promise<{ code: number; lines: string[] }> {
   let output = "";
   const own = ["-node=a", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0"];
@@ -115,7 +115,7 @@ test("a signal that comes before there is an agent ends the start", async () => 
   expect(output).toBe("==> Starting Gossipd agent...\n==> Caught signal: terminated\n");
 });
 
-/** True if nobody listens for gossip at `ip`. */
+/** Whether the gossip port is free at `ip`. */
 async function canListen(ip: string): Promise<boolean> {
   const server = createServer();
   return await new Promise((resolve) => {

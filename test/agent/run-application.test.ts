@@ -7,7 +7,7 @@ import { runs, runTest } from "./run-process.js";
 
 const test = runTest.concurrent;
 
-/** Runs until it is killed, and does not heed SIGTERM. */
+/** A script that ignores SIGTERM and runs until it is killed. */
 const deaf = "trap '' TERM; echo deaf; while :; do sleep 0.1; done";
 
 test("the application has stdin and stdout to itself, and its status is ours", async ({ run }) => {
@@ -76,7 +76,7 @@ test("an application that ends takes its member along, at once and by a leave", 
   await until("it is seen", async () => (await other.statuses()).app === "alive");
   writeFileSync(go, "");
   expect(await own.exited).toBe(4);
-  // Nobody waits for a balancer that has nothing to say any more.
+  // There is nothing to drain once the application has exited.
   expect(own.stderr).not.toContain("waiting until load balancers");
   expect(await other.statuses()).toEqual({ app: "left", peer: "alive" });
 });
@@ -116,7 +116,7 @@ test("each kind of check is asked, and all of them have to pass", async ({ folde
       require("node:fs").writeFileSync(process.argv[1], String(this.address().port));
     });`;
   const file = join(folder, "port");
-  // A port that is taken by nobody but the application is known only when that runs.
+  // The application listens on an ephemeral port, which is only known once it is running.
   const own = run([process.execPath, "-e", server, file], {
     env: {
       GOSSIPD_CHECK_EXEC: `test -s ${file}\nset -- $(cat ${file}); exec 3<>/dev/null; test "$1" -gt 0`,
@@ -130,7 +130,7 @@ test("each kind of check is asked, and all of them have to pass", async ({ folde
   });
   await second.untilWritten(`GET http://127.0.0.1:${port}/health: status 503`);
   expect(await second.state()).toBe("starting");
-  // It is told to the first application, through its supervisor.
+  // The signal is forwarded to the first application.
   own.signal("SIGUSR1");
   await second.untilState("ready");
 });
@@ -149,7 +149,7 @@ test("checks that fail take ready back, and an operator's order stands above the
   writeFileSync(broken, "");
   await own.untilWritten("application is not ready any more");
   expect(await own.state()).toBe("maint");
-  // An operator who says ready leaves it to the checks.
+  // Setting `ready` hands control of the state back to the checks.
   expect((await own.cli("ready", "-no-wait")).code).toBe(0);
   await own.untilState("starting");
   expect((await own.cli("tags", "-set", "state=ready")).code).toBe(0);
@@ -325,7 +325,7 @@ test("signals that are not ours are the application's", async ({ script }) => {
     await own.untilWritten(`${name}\n`);
   }
   expect(own.stdout).toBe("up\nHUP\nQUIT\nUSR1\nUSR2\nALRM\nWINCH\n");
-  // It is the agent's as well.
+  // SIGHUP also reloads the agent.
   expect(own.stderr).toContain("==> Reloading configuration...");
   expect(own.stderr).not.toContain("Metrics");
 });
@@ -390,7 +390,7 @@ test("leaves without waiting for the join of an unresponsive seed when the appli
 });
 
 test("an agent that cannot join ends its application", async ({ script }) => {
-  // The seed hangs up once the application has said who it is.
+  // The seed closes the connection once the application has printed its PID.
   const seed = createServer((caller) => own.untilWritten("I am ").then(() => caller.destroy()));
   await new Promise<void>((resolve) => seed.listen(0, "127.0.0.1", resolve));
   const own = script('echo I "am" $$; exec sleep 60', {

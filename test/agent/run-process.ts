@@ -8,13 +8,13 @@ import { until } from "../../src/kit/waiting.js";
 import { Agent, type AgentOptions, type CliResult, membersAt, runCli } from "../support/agents.js";
 
 interface RunOptions {
-  /** Flags of `gossipd run`. */
+  /** Flags for `gossipd run`. */
   readonly flags?: readonly string[];
   readonly env?: Readonly<Record<string, string>>;
   readonly input?: string;
 }
 
-/** A real `gossipd run`, its member called `app`, on a loopback address of its own. */
+/** A real `gossipd run` process with the member name `app` and its own loopback address. */
 class Run extends AgentProgram {
   constructor(app: readonly string[], { env = {}, flags = [], input = "" }: RunOptions) {
     const args = ["-profile=local", ...flags, "--", ...app];
@@ -33,7 +33,7 @@ class Run extends AgentProgram {
     return runCli("gossipd", [name, `-rpc-addr=${this.ip}:7373`, ...rest]);
   }
 
-  /** Its own tag `state`; undefined while nobody answers. */
+  /** Returns the member's `state` tag, or undefined if the agent is not reachable. */
   async state(): Promise<string | undefined> {
     const members = await membersAt(this.ip).catch(() => []);
     return members.find(({ name }) => name === "app")?.tags.state;
@@ -45,7 +45,7 @@ class Run extends AgentProgram {
     });
   }
 
-  /** Until `text` is in what it wrote to either. */
+  /** Waits until `text` appears on stdout or stderr. */
   async untilWritten(text: string): Promise<void> {
     await until(`it writes ${text}`, () => (this.stdout + this.stderr).includes(text), {
       every: 20,
@@ -55,18 +55,18 @@ class Run extends AgentProgram {
 }
 
 interface RunTest {
-  /** Runs an application that does not outlive the test. */
+  /** Runs an application under `gossipd run` until the test ends. */
   readonly run: (app: readonly string[], options?: RunOptions) => Run;
-  /** The same with a shell's commands for an application. */
+  /** Like `run`, with a shell script as the application. */
   readonly script: (commands: string, options?: RunOptions) => Run;
-  /** An agent that does not outlive the test either. */
+  /** Starts a peer agent that is stopped when the test ends. */
   readonly peer: (args?: readonly string[], over?: Partial<AgentOptions>) => Promise<Agent>;
-  /** For files of the test. */
+  /** A temporary directory for the test's files. */
   readonly folder: string;
 }
 
 export const runTest = test.extend<RunTest>({
-  // biome-ignore lint/correctness/noEmptyPattern: the form that vitest asks for
+  // biome-ignore lint/correctness/noEmptyPattern: vitest requires a destructuring pattern here
   folder: async ({}, use) => {
     const folder = mkdtempSync(join(tmpdir(), "gossipd-run-"));
     await use(folder);
@@ -102,7 +102,7 @@ export const runTest = test.extend<RunTest>({
   },
 });
 
-/** Whether a process is there, if only as a zombie. */
+/** Whether a process exists, including as a zombie. */
 export function runs(pid: number): boolean {
   try {
     process.kill(pid, 0);

@@ -13,7 +13,7 @@ function agentFlags(): string[] {
   return [`-bind=${ip}:7946`, `-rpc-addr=${ip}:7373`, "-profile=local", "-log-level=err"];
 }
 
-/** A person in front of `gossipd run`. */
+/** An interactive terminal session that runs `gossipd run`. */
 class Person {
   readonly #pty: Pty;
   #seen = 0;
@@ -27,7 +27,7 @@ class Person {
     return new Person(await Pty.start(args, {}, { columns: 100, rows: 30 }));
   }
 
-  /** Until `text` is on the terminal, after what was seen before. */
+  /** Waits until `text` appears after the previous match. */
   async sees(text: string): Promise<void> {
     await until(`${JSON.stringify(text)} is seen`, () => this.#next(text) >= 0, {
       every: 20,
@@ -41,7 +41,10 @@ class Person {
     return this.#pty.output.indexOf(text, this.#seen);
   }
 
-  /** Types `keys` until that is answered: what comes while the terminal changes hands is lost. */
+  /**
+   * Types `keys` repeatedly until `text` appears, because input is lost while the foreground
+   * process group changes.
+   */
   async insists(keys: string, text: string): Promise<void> {
     const isAnswered = (): boolean => {
       this.types(keys);
@@ -76,7 +79,7 @@ describe.skipIf(missingPrograms("script", "stty", "ps", "bash").length > 0)("at 
     await person.sees("second 42");
     person.types(suspend);
     await person.sees("Stopped");
-    // A shell that still knows of a stopped job refuses to exit.
+    // Bash refuses to exit while it has a stopped job.
     person.types("kill -KILL %1; disown -a; : < /dev/tty && echo has $((40 + 2))\r");
     await person.sees("has 42");
     person.types("exit 5\r");

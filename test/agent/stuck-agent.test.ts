@@ -11,7 +11,7 @@ test("clients of an agent that stands still end with an error, and are served wh
   start,
 }) => {
   const agent = await start();
-  // The system goes on taking connections for it.
+  // The kernel still accepts connections for a stopped process.
   agent.signal("SIGSTOP");
   const commands = [["members"], ["join", "127.0.0.1"], ["leave"]];
   const ran = await Promise.all(commands.map((args) => agent.cli(args)));
@@ -37,7 +37,7 @@ test("clients of an agent that is killed end with an error, and ask the next one
   agent.signal("SIGKILL");
   const [join, monitor] = await Promise.all(waiting);
   expect(join?.stdout).toMatch(/^Error joining the cluster: .+\n$/);
-  // Accepted is not yet answered: the kill may come before the handshake is over.
+  // The kill may arrive after the accept but before the handshake completes.
   expect(monitor?.stdout).toMatch(/Remote side ended the monitor!|^Error (connecting|starting)/);
   expect([join?.code, monitor?.code]).toEqual([1, 1]);
   const refused = `dial tcp ${agent.rpc}: connect: connection refused`;

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
 
-/** A directory of the running test, with these files in it; removed afterwards. */
+/** Creates a temporary directory with the given files. It is removed when the test finishes. */
 export function tempDir(files: Readonly<Record<string, string>> = {}): string {
   const directory = mkdtempSync(join(tmpdir(), "gossipd-test-"));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));

@@ -91,7 +91,7 @@ agentTest(
     for (const name of ["agent.json", "keyring.json", "tags.json", "lb.json"]) {
       expect(agent.output).toContain(warningFor(directory, name));
     }
-    // Without flags for the agent, doctor reads the load balancer's file that the agent names.
+    // Without agent flags, doctor reads the load balancer config path that the agent reports.
     const doctor = await run("doctor", `-rpc-addr=${agent.rpc}`);
     expect(doctor.stdout).toContain(warningFor(directory, "lb.json"));
 

@@ -22,7 +22,7 @@ test.for([
   expect(backendNumbers(text, backend)).toBeUndefined();
 });
 
-/** A window of four seconds with one look a second. */
+/** Builds a four-second window with one sample per second. */
 function looks(...seen: { inFlight?: number; requests: number }[]): LoadWindow {
   const window = new LoadWindow(4_000);
   for (const [second, { inFlight = 0, requests }] of seen.entries()) {

@@ -12,7 +12,7 @@ const options = {
 };
 const size = { minimum: 2, maximum: 8 };
 
-/** A pool whose servers are ready as soon as they are wanted. */
+/** Returns a `decide` function for a pool whose servers become ready instantly. */
 function pool(running: number, given: Partial<typeof options> = {}) {
   const scaler = new Scaler({ ...options, ...given }, running, 0);
   return (seconds: number, inFlight: number | undefined, more: Partial<Situation> = {}) => {
@@ -27,7 +27,7 @@ test.for([
   { inFlight: 20, target: 2 },
   { inFlight: 21, target: 3 },
   { inFlight: 38, target: 4 },
-  // Twice as many at most: what has piled up is not load.
+  // The pool at most doubles, because a backlog overstates the real load.
   { inFlight: 70, target: 4 },
 ])("$inFlight requests at a time make $target of two", ({ inFlight, target }) => {
   expect(pool(2)(10, inFlight).target).toBe(target);
@@ -66,7 +66,7 @@ test("it shrinks by one when load was low for the whole cooldown", () => {
     change: "shrink",
     reason: "0 cpu percent, 10 requests in flight: 3 servers can carry it",
   });
-  // And it needs the whole cooldown again, with what the next would have to carry.
+  // The next step needs another full cooldown, judged by the load on one server fewer.
   expect(decide(220, 10).reason).toBe("the load fits");
   expect(decide(221, 9).target).toBe(3);
   expect(decide(281, 9).target).toBe(2);
@@ -125,6 +125,6 @@ test("over a day of load that comes and goes it neither flaps nor leaves its bou
       wrong.push(`${second}: ${target}`);
   }
   expect(wrong).toEqual([]);
-  // Two dozen slopes with a handful of steps each.
+  // Allows for two dozen load ramps of a few steps each.
   expect(changes).toBeLessThan(150);
 });

@@ -7,14 +7,14 @@ const day = { timeZone: "Europe/Berlin", days: workdays, from: 8 * 60, to: 18 * 
 const night = { timeZone: "UTC", days: ["fri"] as const, from: 22 * 60, to: 6 * 60, size };
 
 test.for([
-  // A Friday in winter, one hour before UTC.
+  // A Friday in winter, when Berlin is at UTC+1.
   { at: "2026-11-20T06:59:59Z", within: false },
   { at: "2026-11-20T07:00:00Z", within: true },
   { at: "2026-11-20T17:29:59Z", within: true },
   { at: "2026-11-20T17:30:00Z", within: false },
-  // In summer two.
+  // In summer, Berlin is at UTC+2.
   { at: "2026-07-17T06:00:00Z", within: true },
-  // Still Thursday in UTC, no more on Saturday in Berlin.
+  // A Saturday, which is not a business day.
   { at: "2026-11-21T10:00:00Z", within: false },
 ])("at $at it is business hours in Berlin: $within", ({ at, within }) => {
   expect(isWithin(day, Date.parse(at))).toBe(within);

@@ -17,7 +17,10 @@ function member(status: MemberStatus, state?: string, address = "10.0.0.5"): Mem
   return { name: "web-1", address, port: 7946, status, tags };
 }
 
-/** What follows from what is seen at one second after the other. */
+/**
+ * Feeds a sequence of observations (second, member, container overrides) to a tracker and returns
+ * the phase after each.
+ */
 function history(...seen: [number, Member?, Partial<Container>?][]): string[] {
   const servers = new Servers(30_000);
   return seen.map(([second, one, given]) => {
@@ -54,7 +57,8 @@ test("it is lost if the others say so while its container runs", () => {
 test("what gossip knows of one before it is not held against it", () => {
   expect(
     history(
-      // Its name at another address, and its address with the same name: engines give both out again.
+      // The same name at another address, then at the same address. Docker reuses both names and
+      // addresses.
       [0, member("failed", "ready", "10.0.0.9")],
       [1, member("failed")],
       [2, member("left")],
@@ -72,7 +76,7 @@ test("one that is not ready in time is late, until it is", () => {
       [30],
       [31, member("alive", "starting")],
       [32, member("alive", "ready")],
-      // Its application is started again, which takes its time as well.
+      // The application restarts, which starts a new timeout.
       [40, member("alive", "starting")],
       [69, member("alive", "starting")],
       [70, member("alive", "starting")],

@@ -66,7 +66,7 @@ describe("a fault is found in what JSON.parse refuses, and in nothing else", () 
     const texts = fc.array(fc.oneof(character, word), { maxLength: 12 });
     fc.assert(
       fc.property(texts, (parts) => {
-        // What follows a value is another matter.
+        // Wrap the input in an array, because trailing data is not a syntax error.
         const text = `[${parts.join("")}]`;
         const fault = findJsonFault(text, 0);
         if (isJson(text)) expect(fault).toBeUndefined();

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { Places } from "../../src/base/places.js";
 
-/** Three places, of which guests in lower case give up theirs. */
+/** Creates a limiter with three slots in which lowercase connections can be evicted. */
 function places() {
   const told: string[] = [];
   return {

@@ -6,7 +6,7 @@ import "../support/seed.js";
 const draw = (random: Random, count: number): number[] =>
   Array.from({ length: count }, () => random.next());
 
-/** sfc32 word by word in whole numbers of any size, as its author gives it. */
+/** A BigInt reference implementation of sfc32, following its author's description. */
 function* reference(seed: number, stream: number): Generator<number> {
   const mask = 0xffff_ffffn;
   let a = BigInt(seed) & mask;

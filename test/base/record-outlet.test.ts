@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { RecordOutlet, type TextStream } from "../../src/base/record-outlet.js";
 
-/** A reader that takes what it is given only when it is told to. */
+/** A fake stream that can stall or fail on demand. */
 class Reader implements TextStream {
   taken = "";
-  /** Why nothing is taken at the moment. */
+  /** If set, writes fail with this error. */
   fault: Error | undefined;
   hangs = false;
   readonly #waiting: { text: string; done: (error?: Error) => void }[] = [];

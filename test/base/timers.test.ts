@@ -3,7 +3,10 @@ import { describe, expect, test } from "vitest";
 import { TimerQueue } from "../../src/base/timers.js";
 import "../support/seed.js";
 
-/** Asks for calls at `instants`; what was called, by place in that list. */
+/**
+ * Schedules a timer for each of `instants`. Returns an array that collects the index of each timer
+ * as it fires.
+ */
 function ask(queue: TimerQueue, instants: readonly number[]): number[] {
   const called: number[] = [];
   for (const [place, when] of instants.entries()) queue.at(when, () => called.push(place));

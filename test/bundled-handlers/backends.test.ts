@@ -34,7 +34,7 @@ describe.for(shells)("backends.sh in $name", (shell) => {
     expect((await box.run("backends.sh")).stdout).toBe("d 10.0.0.1 80\ne 10.0.0.1 80\n");
     box.members(waiting);
     expect(await box.run("backends.sh")).toEqual({ status: 0, stdout: "", stderr: "" });
-    // The first one is on its way: what serves till then stays.
+    // The only member is still starting, so the current list must be kept.
     box.members([member("a", "starting")]);
     expect(await box.run("backends.sh")).toEqual({ status: 3, stdout: "", stderr: "" });
   });

@@ -1,6 +1,6 @@
 import type { ListedMember } from "./sandbox.js";
 
-/** What an attacker could hope to have carried out, or to break a line, a word or a quote with. */
+/** Payloads that attempt command injection or try to break out of a line, word or quote. */
 const texts: readonly string[] = [
   "$(touch canary)",
   "`touch canary`",
@@ -60,7 +60,7 @@ const texts: readonly string[] = [
   "$(touch canary)".repeat(700),
 ];
 
-/** Members that must not become servers: the hostile text is the name, the port or the address. */
+/** Members that must be rejected because their name, port or address is hostile. */
 export const hostileMembers: readonly ListedMember[] = [
   ...texts.map((name) => ({ name, tags: { role: "web", port: "80" } })),
   ...texts.map((port, index) => ({ name: `port-${index}`, tags: { role: "web", port } })),
@@ -83,7 +83,9 @@ export const hostileMembers: readonly ListedMember[] = [
     .map((ip, index) => ({ name: `address-${index}`, ip })),
 ];
 
-/** Members that are none of our business, whatever they are called: not of the role. */
+/**
+ * Members that must be ignored because they do not have the role, however closely they imitate it.
+ */
 export const otherMembers: readonly ListedMember[] = [
   ...texts.map((role, index) => ({ name: `role-${index}`, tags: { role } })),
   ...["Web", "web ", " web", "webs", "we", "web,web", "w.b"].map((role, index) => ({
@@ -95,7 +97,7 @@ export const otherMembers: readonly ListedMember[] = [
   { name: "tag-with-line", tags: { x: '\n        "role": "web"', status: "alive" } },
 ];
 
-/** Good members with hostile tags that nobody reads: they stay in. */
+/** Valid members with hostile values in unused tags. They must be kept. */
 export const botheredMembers: readonly ListedMember[] = texts.map((text, index) => ({
   name: `good-${String(index).padStart(2, "0")}`,
   ip: `10.1.0.${index}`,

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { Sandbox, shells } from "./sandbox.js";
 
-/** A line of `show stat`, as far as it is read. */
+/** Builds a `show stat` row with only the columns that the script reads. */
 const stat = (server: string, inUse: number, status: string): string =>
   ["web", server, "0", "0", String(inUse), ...Array(12).fill(""), status].join(",");
 
@@ -9,7 +9,7 @@ const header = "# pxname,svname,qcur,qmax,scur,smax";
 const noWorkers = "# workers\n12 worker 1 0 2d 2.6\n# old workers\n# programs\n";
 
 describe.for(shells)("lb-drained.sh in $name", (shell) => {
-  /** Asked for a node, where the sockets of HAProxy say this. */
+  /** Runs the script for `node` with canned responses from HAProxy's sockets. */
   async function ask(node: string, stats: readonly string[], proc = noWorkers) {
     const box = new Sandbox(shell);
     box.write("stat", stats.join("\n"));

@@ -26,7 +26,7 @@ export interface ListedMember {
   readonly tags?: Readonly<Record<string, string>>;
 }
 
-/** What `gossipd members -format=json` prints of these. */
+/** Returns the output of `gossipd members -format=json` for `members`. */
 function membersJson(members: readonly ListedMember[]): string {
   const listed = members.map(({ name, ip = "10.0.0.1", status = "alive", tags }) => ({
     name,
@@ -45,11 +45,11 @@ export interface Ran {
   readonly stderr: string;
 }
 
-/** A shell and the tools beside it. */
+/** A shell to run the handlers with. */
 export interface Shell {
   readonly name: string;
   readonly command: readonly string[];
-  /** The tools are busybox's own. */
+  /** Whether BusyBox also provides the standard tools. */
   readonly busybox: boolean;
 }
 
@@ -68,7 +68,7 @@ const busyboxTools = [
 ];
 busyboxTools.push("readlink", "rm", "rmdir", "sh", "sleep", "sort", "tr", "pgrep");
 
-/** Those of the machine. In CI all but bash have to be there. */
+/** The shells installed on this machine. CI must have all of them except bash. */
 export const shells: readonly Shell[] = [
   { name: "sh", command: ["sh"], busybox: false },
   ...(findProgram("bash") ? [{ name: "bash", command: ["bash", "--posix"], busybox: false }] : []),
@@ -77,7 +77,10 @@ export const shells: readonly Shell[] = [
     : []),
 ];
 
-/** A folder with a `gossipd` that lists what the test says, for handlers to work in. */
+/**
+ * A temporary directory for running handlers, with a fake `gossipd` that prints a member list set
+ * by the test.
+ */
 export class Sandbox {
   readonly dir = mkdtempSync(join(tmpdir(), "gossipd scripts-"));
   readonly #shell: Shell;
@@ -111,25 +114,25 @@ export class Sandbox {
   }
 
   script(name: string, text: string): void {
-    // It may be a link to busybox, which is not to be written to.
+    // The path may be a symlink to BusyBox, which must not be overwritten.
     rmSync(this.path(name), { force: true });
     this.write(name, `#!/bin/sh\n${text}\n`);
     chmodSync(this.path(name), 0o755);
   }
 
-  /** The file's text; empty if there is none. */
+  /** Returns a file's contents, or an empty string if it does not exist. */
   read(name: string): string {
     return existsSync(this.path(name)) ? readFileSync(this.path(name), "latin1") : "";
   }
 
-  /** The names in the folder that begin with `prefix`. */
+  /** Returns the sorted names of the files that start with `prefix`. */
   files(prefix: string): string[] {
     return readdirSync(this.dir)
       .filter((name) => name.startsWith(prefix))
       .sort();
   }
 
-  /** Runs one of our handlers to its end. */
+  /** Runs one of the shipped handlers to completion. */
   run(handler: string, environment: Record<string, string> = {}, stdin = ""): Promise<Ran> {
     const [command = "sh", ...args] = this.#shell.command;
     const child = spawn(command, [...args, join(handlersDir, handler)], {

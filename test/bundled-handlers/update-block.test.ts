@@ -23,7 +23,7 @@ interface Proxy {
   readonly handler: string;
   readonly variables: string;
   readonly line: (name: string, address: string) => string;
-  /** What stands there when there is nobody. */
+  /** The block's contents for an empty pool. */
   readonly none: string;
 }
 
@@ -41,7 +41,10 @@ const nginx: Proxy = {
   none: "        server 127.0.0.1:1 down;\n",
 };
 
-/** A configuration file, a check and a reload that obey the files `bad` and `stuck`, and note their calls. */
+/**
+ * A sandbox with a config file and fake check and reload commands. The commands log their calls,
+ * and fail if the files `bad` and `stuck`, respectively, exist.
+ */
 class Balancer extends Sandbox {
   readonly #proxy: Proxy;
 
@@ -66,7 +69,7 @@ class Balancer extends Sandbox {
     });
   }
 
-  /** The lines between the markers; fails if anything around them changed. */
+  /** Returns the managed block and asserts that the text around it is unchanged. */
   block(file = "proxy.cfg"): string {
     const text = this.read(file);
     expect(text.startsWith(around.before), text).toBe(true);
@@ -298,7 +301,7 @@ test("markers can be chosen, so that a file can have several blocks", async () =
 });
 
 describe.for(shells)("the lock in $name", (shell) => {
-  /** A reload that notes when it begins and ends, and takes its time between. */
+  /** A slow reload command that logs when it starts and ends. */
   const slowly = 'echo begin >>"$DIR/order"; sleep 0.05; echo end >>"$DIR/order"';
 
   test("lets no two runs interleave, and the last one sees the last state", async () => {

@@ -8,7 +8,7 @@ import { member } from "../rpc/scripted-api.js";
 
 const hour = 3_600_000;
 
-/** Follows how many members there are; all that it tells is kept. */
+/** Starts a feed of the member count and records every state. */
 function follow(bench: Bench, interval: number, isPatient = false) {
   const states: FeedState<number>[] = [];
   const feed: AgentFeed<number> = {

@@ -10,7 +10,7 @@ import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { run } from "./run-command.js";
 
-/** A cluster in which each sees what `views` says; the agent that is asked is called `a`. */
+/** Starts a fake agent named `a` in a cluster where each member has the view given in `views`. */
 async function cluster(views: Readonly<Record<string, readonly Member[] | "serf">>) {
   const bench = await Bench.start();
   bench.api.sections = new Map([["agent", new Map([["name", "a"]])]]);

@@ -15,7 +15,7 @@ async function config(args: readonly string[], env: Variables = {}) {
 
 const key = Buffer.alloc(32, 7).toString("base64");
 
-/** Addresses that every machine has, so that no test depends on its network. */
+/** Bind to loopback so that no test depends on the host's network interfaces. */
 const bind = "-bind=127.0.0.1";
 
 describe("check", () => {

@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
-/** The port of a server that hangs up at once, as no agent does. */
+/** Starts a server that closes every connection immediately, and returns its port. */
 async function portOfNoAgent(): Promise<number> {
   const server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
   await once(server, "listening");

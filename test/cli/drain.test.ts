@@ -13,7 +13,7 @@ const done: QueryRecord = { kind: "done" };
 const line = (balancer: string, state: string, inUse = 0, node = "web1"): string =>
   `${JSON.stringify({ balancer, node, state, inUse })}\n`;
 
-/** An agent web1 in a cluster with balancers, whose queries are all answered alike. */
+/** Starts a fake agent web1 in a cluster with balancers. Every query gets the same `replies`. */
 async function cluster(...replies: readonly QueryRecord[]): Promise<Bench> {
   const bench = await Bench.start();
   bench.api.sections = new Map([["agent", new Map([["name", "web1"]])]]);

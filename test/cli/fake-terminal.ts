@@ -1,18 +1,18 @@
 import type { Screen, ScreenUser, Terminal } from "../../src/cli/command.js";
 
-/** A terminal that keeps what is written to it. */
+/** A `Terminal` that records its output. */
 export class FakeTerminal implements Terminal {
   readonly program: string;
   readonly env: Readonly<Record<string, string | undefined>>;
   errColumns: number | undefined;
   outColours = false;
-  /** What can be drawn on; undefined: nothing can. */
+  /** The screen that `screen()` returns. Undefined simulates a non-interactive terminal. */
   display: FakeScreen | undefined;
   stdout = "";
   stderr = "";
-  /** What an interrupt of the user does. */
+  /** Simulates SIGINT by calling the most recently registered handler. */
   interrupt: () => void = () => {};
-  /** How often the command asked to be told of one. */
+  /** Number of SIGINT handlers that the command has registered. */
   interrupts = 0;
 
   constructor(env: Readonly<Record<string, string | undefined>> = {}, program = "gossipd") {
@@ -42,11 +42,11 @@ export class FakeTerminal implements Terminal {
   }
 }
 
-/** A screen on which a test presses the keys. */
+/** A `Screen` through which tests send key presses and resize events. */
 export class FakeScreen implements Screen {
   columns = 80;
   rows = 10;
-  /** Undefined while nobody has it. */
+  /** Undefined while the screen is not open. */
   user: ScreenUser | undefined;
 
   open(user: ScreenUser): () => void {

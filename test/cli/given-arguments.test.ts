@@ -2,7 +2,10 @@ import { expect, test } from "vitest";
 import { givenArguments } from "../../src/cli/main.js";
 import { encodeText } from "../../src/wire/text.js";
 
-/** What comes of the arguments `given` to a program behind Node's own, and what the user is told. */
+/**
+ * Runs `recoverRawArguments` as if the process had been started with `rawArgs`, and returns the
+ * resulting bytes and warnings.
+ */
 async function read(given: readonly Buffer[], commandLine?: () => Buffer) {
   const warnings: string[] = [];
   const known = given.map((bytes) => bytes.toString());

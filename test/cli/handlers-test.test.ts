@@ -26,7 +26,7 @@ function folder(): string {
   return dir;
 }
 
-/** Tries a script out that knows its watched folder as `$DIR`. */
+/** Runs a handler test in a watched directory, which the script sees as `$DIR`. */
 async function tried(script: string, more: Partial<BenchTask> = {}) {
   const dir = more.cwd ?? folder();
   const task: BenchTask = {

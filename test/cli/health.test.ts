@@ -9,7 +9,7 @@ import { bad, good, run } from "./run-command.js";
 
 type Parts = Partial<Pick<SelfInfo, "joined" | "isolated">> & { readonly alive?: number };
 
-/** An agent `web` that says this of itself, with the tag `state`. */
+/** Starts a fake agent named `web` with the given `state` tag and self status. */
 async function agent(state: string, { alive = 3, isolated = false, joined = true }: Parts = {}) {
   const bench = await Bench.start();
   const members = { alive, leaving: 0, left: 0, failed: 0, suspected: 0 };

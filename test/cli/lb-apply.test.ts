@@ -23,7 +23,10 @@ function fileWith(...lines: readonly string[]): string {
   return before.replace("    # gossipd end", `${own}    # gossipd end`);
 }
 
-/** A proxy that is a file, checked and loaded by two scripts, and an agent that knows these members. */
+/**
+ * Test fixture with a command-driven proxy (a config file plus check and reload scripts) and a fake
+ * agent.
+ */
 class Place {
   readonly bench: Bench;
   readonly folder = mkdtempSync(join(tmpdir(), "gossipd-lb-apply-"));
@@ -85,7 +88,7 @@ class Place {
     return { code, stdout: terminal.stdout, stderr: terminal.stderr };
   }
 
-  /** In a process of its own. */
+  /** Runs an `lb` command in a child process. */
   async process(...words: readonly string[]): Promise<Ran> {
     const env = { ...process.env, ...this.env };
     return await new Promise((resolve) => {
@@ -228,7 +231,8 @@ describe("a pass", () => {
       stdout: "",
       stderr: expect.stringMatching(/is in use by process \d+/),
     });
-    // Long after the pass has found it taken; if it is slower than that, it has nothing to wait for.
+    // Release the lock while `apply` is waiting for it. The test also passes if `apply` starts
+    // later than that.
     setTimeout(() => void state.close(), 300);
     expect(await place.lb("apply")).toMatchObject({ code: 0, stderr: "" });
   });

@@ -4,7 +4,10 @@ import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { run } from "./run-command.js";
 
-/** A cluster in which these members have balancers and answer so; undefined: they do not. */
+/**
+ * Starts a fake agent whose cluster has the given balancer members and their responses. Undefined
+ * means no response.
+ */
 async function cluster(answers: Record<string, string | undefined>): Promise<Bench> {
   const bench = await Bench.start();
   bench.api.known = [
@@ -19,7 +22,7 @@ async function cluster(answers: Record<string, string | undefined>): Promise<Ben
   return bench;
 }
 
-/** The only query that was sent: its name and what it said. */
+/** Asserts that exactly one query was sent, and returns its name, payload and node filter. */
 function sent(bench: Bench): { name: string; order: unknown; nodes: readonly string[] } {
   const [call, ...more] = bench.api.calls.filter((one) => one.startsWith("query "));
   expect(more).toEqual([]);

@@ -14,7 +14,7 @@ const lb = member("lb1", { ip: [10, 0, 0, 1] });
 const web1 = member("web1", { ip: [10, 0, 0, 2], tags: { role: "web" } });
 const web2 = member("web2", { ip: [10, 0, 0, 3], tags: { role: "web" } });
 
-/** An agent called lb1 that knows these members. */
+/** Starts a fake agent named lb1 with the given members. */
 async function agentWith(...known: readonly ReturnType<typeof member>[]): Promise<Bench> {
   const bench = await Bench.start();
   bench.api.known = known;
@@ -22,12 +22,12 @@ async function agentWith(...known: readonly ReturnType<typeof member>[]): Promis
   return bench;
 }
 
-/** A sidecar whose load balancer only notes what it is told. */
+/** Runs a sidecar with a stub load balancer that records its views and commands. */
 class Watched {
   readonly views: View[] = [];
   readonly orders: LbOrder[] = [];
   readonly log = new RecordedLog();
-  /** Whom the sidecar finds when it connects. */
+  /** The agent that the sidecar reaches on its next connection attempt. */
   agent: Bench;
   readonly ended: Promise<void>;
   stop: () => void = () => {};
@@ -86,12 +86,12 @@ class Watched {
     return this.views.at(-1);
   }
 
-  /** The names in the last view. */
+  /** Member names in the latest view. */
   get names(): string[] {
     return (this.last?.members ?? []).map(({ name }) => name);
   }
 
-  /** Waits until the last view is as said. */
+  /** Waits until the latest view satisfies `predicate`. */
   async sees(what: string, probe: (view: View) => boolean): Promise<View> {
     return await until(
       what,

@@ -19,7 +19,7 @@ import { type Ran, run } from "./run-command.js";
 const version = "0123456789ab";
 const other = "ba9876543210";
 
-/** A balancer that is in step. */
+/** Creates the status of a balancer that is in sync. */
 function balancer(name: string, more: Partial<BalancerStatus> = {}): BalancerStatus {
   const since = "2026-01-01T12:00:00.000Z";
   const counters = { ...noCounts(), passes: 1 };
@@ -49,7 +49,7 @@ function statusOf(balancers: readonly BalancerStatus[], more: Partial<LbStatus> 
   };
 }
 
-/** A folder with this status in it. */
+/** Creates a directory with an lb.json and the given status file. */
 function folderWith(status: unknown): string {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-lb-status-"));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
@@ -61,7 +61,7 @@ function folderWith(status: unknown): string {
   return folder;
 }
 
-/** `lb status` by the file of -lb. */
+/** Runs `lb status` against the lb.json in `directory`. */
 async function statusIn(folder: string, ...flags: readonly string[]): Promise<Ran> {
   const terminal = new FakeTerminal({ GOSSIPD_LB: join(folder, "lb.json") });
   const code = await runCommandLine(["lb", "status", ...flags], terminal);
@@ -287,7 +287,10 @@ describe("lb status -all", () => {
   const line = (name: string, more: object = {}): string =>
     `${JSON.stringify({ balancer: name, version, applied: version, ok: true, holds: 0, reason: null, ...more })}\n`;
 
-  /** A cluster in which these members with the tag balancer answer so; undefined: they do not. */
+  /**
+   * Starts a fake agent whose cluster has the given balancer members and their responses. Undefined
+   * means no response.
+   */
   async function cluster(answers: Record<string, string | undefined>): Promise<Bench> {
     const bench = await Bench.start();
     bench.api.known = [
@@ -299,7 +302,7 @@ describe("lb status -all", () => {
       text === undefined ? [] : [{ kind: "response" as const, from, payload: Buffer.from(text) }],
     );
     const isWhole = replies.length === Object.keys(answers).length && replies.length > 0;
-    // If all answer, nobody waits for the end.
+    // If all balancers respond, the command must return without waiting for the query to end.
     bench.api.replies = isWhole ? replies : [...replies, { kind: "done" }];
     return bench;
   }

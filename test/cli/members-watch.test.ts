@@ -106,7 +106,7 @@ test.for([
   });
 });
 
-/** A watch on a screen. */
+/** Starts `members -watch` on a fake screen. */
 function watched(bench: Bench, columns: number, rows: number) {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${bench.port}` });
   const screen = new FakeScreen();
@@ -114,7 +114,7 @@ function watched(bench: Bench, columns: number, rows: number) {
   terminal.outColours = true;
   Object.assign(screen, { columns, rows });
   const ran = runCommandLine(["members", "-watch"], terminal);
-  /** What stands there now, without colours. */
+  /** Returns the lines of the latest frame, without colours. */
   const shown = (): string[] => {
     const last = terminal.stdout.split("\u001b[H").at(-1) ?? "";
     const lines = stripVTControlCharacters(last.split("\u001b[J")[0] ?? "").split("\r\n");

@@ -11,7 +11,7 @@ import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { runCli } from "../support/agents.js";
 
-/** Each client command, and what its line says when the agent wants a token. */
+/** Each client command, with the prefix of its error message when authentication is required. */
 const clients: readonly { args: string[]; error: string }[] = [
   { args: ["join", "127.0.0.1:1"], error: "Error joining the cluster" },
   { args: ["leave"], error: "Error leaving" },

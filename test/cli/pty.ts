@@ -7,15 +7,21 @@ import { onTestFinished } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { until } from "../../src/kit/waiting.js";
 
-/** The program on a terminal of its own, that script(1) makes; it ends with the test. */
+/**
+ * Runs the CLI in a pseudo-terminal created by script(1). The process is killed when the test
+ * finishes.
+ */
 export class Pty {
-  /** All that came out of it. */
+  /** Everything written to the terminal so far. */
   output = "";
   readonly #child: ChildProcess;
   readonly #folder: string;
   readonly #exited: Promise<unknown>;
 
-  /** Runs gossipd with `args`; the shell around it notes the state of its terminal before and after. */
+  /**
+   * Runs gossipd with `args`, in a wrapper script that records the terminal settings before and
+   * after.
+   */
   static async start(
     args: readonly string[],
     env: Readonly<Record<string, string>>,
@@ -69,7 +75,7 @@ stty -g > after
     execFileSync("stty", ["-F", tty, "columns", String(columns), "rows", String(rows)]);
   }
 
-  /** Sends a signal to the program itself. */
+  /** Sends a signal to the gossipd process rather than to its wrapper. */
   signal(name: NodeJS.Signals): void {
     const tty = this.#note("tty").trim().replace("/dev/", "");
     const listed = execFileSync("ps", ["-t", tty, "-o", "pid=,args="], { encoding: "utf8" });
@@ -78,7 +84,10 @@ stty -g > after
     process.kill(Number(pid), name);
   }
 
-  /** Waits for the program's end: its exit code, and whether its terminal is as it was before. */
+  /**
+   * Waits for the process to exit. Returns its exit code and whether it restored the terminal
+   * settings.
+   */
   async ended(): Promise<{ readonly code: number; readonly restored: boolean }> {
     await this.#exited;
     return {

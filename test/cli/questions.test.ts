@@ -192,7 +192,7 @@ describe("query -early", () => {
   test.for([
     { flags: [], waitsFor: ["a", "b", "c"] },
     { flags: ["-node=a", "-node=c", "-node=d", "-node=stranger"], waitsFor: ["a", "c"] },
-    // A part of the text is enough, as it is for the members that are asked.
+    // Query tag filters are unanchored, so a partial match is enough.
     { flags: ["-tag", "role=web"], waitsFor: ["a", "b"] },
     { flags: ["-tag", "role=^w|x"], waitsFor: ["a", "b"] },
     { flags: ["-tag", "role=^web-2$", "-node=a", "-node=b"], waitsFor: ["b"] },
@@ -402,7 +402,7 @@ describe("rtt", () => {
     expect(await run(bench, "rtt", "a")).toEqual(line("a <-> self", "6.600"));
     expect(await run(bench, "rtt", "self", "a")).toEqual(line("self <-> a", "6.600"));
     expect(await run(bench, "rtt", "self")).toEqual(line("self <-> self", "2.000"));
-    // An adjustment that would make it negative does not count.
+    // An adjustment that would make the RTT negative is ignored.
     expect(await run(bench, "rtt", "self", "b")).toEqual(line("self <-> b", "2.000"));
     expect(await run(bench, "rtt", "a", "zz")).toEqual(
       bad('Could not find a coordinate for node "zz"\n'),

@@ -8,13 +8,13 @@ export interface Ran {
   readonly stderr: string;
 }
 
-/** A command under way in this process. */
+/** A command that is running in this process. */
 export interface Running {
   readonly terminal: FakeTerminal;
   readonly ran: Promise<Ran>;
 }
 
-/** Begins a command against `bench`; `words` are its name and arguments. */
+/** Starts a command against `agent`. `args` are the command's name and arguments. */
 export function begin(bench: Pick<Bench, "host" | "port">, ...words: readonly string[]): Running {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `${bench.host}:${bench.port}` });
   const ran = runCommandLine(words, terminal).then((code) => {
@@ -23,7 +23,7 @@ export function begin(bench: Pick<Bench, "host" | "port">, ...words: readonly st
   return { terminal, ran };
 }
 
-/** Runs a command to its end. */
+/** Runs a command against `agent` and resolves with its exit code and output. */
 export async function run(
   bench: Pick<Bench, "host" | "port">,
   ...words: readonly string[]

@@ -21,7 +21,7 @@ async function simulate(...words: readonly string[]): Promise<Ran> {
   return { code, stdout: terminal.stdout, stderr: terminal.stderr };
 }
 
-/** Few members and little quiet: a second of work. */
+/** Flags for a short simulation that takes about a second. */
 const small = ["-steady=2s", "-leave=1", "--kill", "1", "--kill-hosts=20%"];
 
 describe("a run", () => {
@@ -104,7 +104,7 @@ describe("the page", () => {
     page = readFileSync(path, "utf8");
   });
 
-  /** Without what scripts, styles and comments hold. */
+  /** Returns the page without the contents of script and style elements. */
   const markup = (): string => page.replace(/(<(script|style)\b[^>]*>)[\s\S]*?(<\/\2>)/g, "$1$3");
 
   test("asks nobody for anything", () => {

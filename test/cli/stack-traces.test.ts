@@ -5,7 +5,10 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { packageRoot } from "../../src/kit/agent-program.js";
 
-/** Has the image's layout: start.cjs next to node_modules/gossipd. It contains no sources. */
+/**
+ * A directory with the Docker image's layout (start.cjs next to node_modules/gossipd) and no source
+ * files.
+ */
 const home = mkdtempSync(join(tmpdir(), "gossipd-stacks-"));
 const installed = join(home, "node_modules/gossipd");
 const entryPoints = { npm: join(installed, "bin/gossipd.js"), image: join(home, "start.cjs") };

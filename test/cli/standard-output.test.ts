@@ -6,7 +6,7 @@ import { systemFault } from "../../src/base/system-texts.js";
 import { StandardOutput } from "../../src/cli/standard-output.js";
 import { tempDir } from "../agent/temp-dir.js";
 
-/** Standard output that goes to `path`, and the faults that it tells of. */
+/** Creates a `StandardOutput` that writes to `path`, and an array that collects its errors. */
 function outputTo(path: string): { output: StandardOutput; faults: string[] } {
   const stream = Object.assign(new PassThrough(), { fd: openSync(path, "a") });
   const faults: string[] = [];

@@ -60,7 +60,7 @@ describe.skipIf(missingPrograms("script", "stty", "ps").length > 0)("on a real t
     return { bench, pty: await Pty.start(args, { ...address, ...env }, size) };
   }
 
-  /** The lines of the last picture. */
+  /** Returns the lines of the latest frame. */
   function picture({ output }: Pty): string[] {
     const last = output.split("\u001b[H").findLast((part) => part.includes("\u001b[J")) ?? "";
     const lines = stripVTControlCharacters(last.split("\u001b[J")[0] ?? "").split("\r\n");

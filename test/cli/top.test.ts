@@ -208,7 +208,7 @@ test("long names leave the other columns their places on 80 characters", () => {
   const lines = memberLines(members, "trouble", new Date(), 80, String);
   expect(lines.every((line) => line.length <= 80)).toBe(true);
   expect(lines[0]).toMatch(/^NAME .* TAGS$/);
-  // The domain that they share is left out before what tells them apart.
+  // The shared domain is dropped before the part that distinguishes the names.
   expect(lines[1]).toMatch(/^web-\S*…\S*k2x9p… {2}10\.100\.200\.30:7946 {2}alive .* 0 {2}rol/);
   expect(lines[2]).toMatch(/^web-\S*…\S*q8w4z… {2}/);
 });

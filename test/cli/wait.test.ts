@@ -188,7 +188,7 @@ describe("settled", () => {
   });
 });
 
-/** Answers to what members see, and of their balancers. */
+/** Returns a query handler that responds to view queries and to `lb-status`. */
 function answering(
   views: Readonly<Record<string, readonly Member[]>>,
   balancers: Readonly<Record<string, object>> = {},

@@ -8,7 +8,9 @@ import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { run } from "./run-command.js";
 
-/** An agent whose members have chronicles, or keep none, or are silent. */
+/**
+ * A fake cluster in which each member reports its event history, only acks, or does not respond.
+ */
 class Group {
   readonly bench: Bench;
   readonly asked: RpcQuestion[] = [];
@@ -38,7 +40,10 @@ class Group {
     return group;
   }
 
-  /** `ago` ms before now, the first one; the others 100 ms later each. */
+  /**
+   * Adds events to a member's history. The first is dated `ago` ms in the past, and the rest follow
+   * at 100 ms intervals.
+   */
   tell(name: string, ago: number, ...deeds: readonly Deed[]): void {
     let at = Date.now() - ago;
     const chronicle = this.#tellers.get(name) ?? new Chronicle(() => at);
@@ -80,7 +85,7 @@ const gone = (node: string, by: string): Deed => ({
   confirmations: 1,
 });
 
-/** Without times of day. */
+/** Replaces timestamps with `TIME`. */
 const timeless = (text: string): string => text.replaceAll(/\d\d:\d\d:\d\d\.\d{3}/g, "TIME");
 
 describe("why", () => {
@@ -154,7 +159,7 @@ Did not answer: mute.
     const { stdout } = await run(group.bench, "why", name);
     expect(stdout).toContain("w\\u202eeb\\n1 is alive");
     expect(stdout).toContain("FAILED: no\\nway\\x1b]0;");
-    // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what must not come through
+    // biome-ignore lint/suspicious/noControlCharactersInRegex: the output must not contain these characters
     expect(stdout).not.toMatch(/[\u0000-\u0009\u000b-\u001f\u202e]/);
   });
 

@@ -29,7 +29,7 @@ async function webServer(name: string): Promise<{ backend: Backend; server: Serv
   return { backend: { name, ip, port: await listen(server) }, server };
 }
 
-/** A stream of requests through `balancer`, with a promise for each time that enough have come. */
+/** Starts load through `balancer` and returns helpers that wait for response counts. */
 async function requestsThrough(balancer: BuiltinBalancer) {
   const port = await listen(balancer.server);
   const tally = new RequestTally();

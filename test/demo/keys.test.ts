@@ -8,7 +8,7 @@ const nodes = { running: ["web1", "web3"], gone: ["web2"] };
 
 afterEach(() => vi.restoreAllMocks());
 
-/** The demo's keys before a stage on which no step ever ends. */
+/** Creates an interactive session whose steps never finish. */
 function keyboard(cluster = nodes) {
   const write = vi.spyOn(process.stdout, "write").mockReturnValue(true);
   const steps: DemoStep[] = [];

@@ -18,7 +18,7 @@ const lost = (began: number, took = 7): RequestOutcome => ({
   why: "GET reset",
 });
 
-/** A phase that begins at `began` and settles half a second later. */
+/** Creates a phase that starts at `began` and converges half a second later. */
 function phase(title: string, planned: boolean, began: number): Phase {
   const watch = new ExpectationWatch(nodes, nodes, began, 5_000);
   watch.observe(began + 500, [...nodes.values()]);
@@ -76,9 +76,9 @@ test.for([
   { began: 500, took: 10, title: "start" },
   { began: 1_500, took: 10, title: "kill" },
   { began: 2_500, took: 10, title: "return" },
-  // Under way when the node died: the crash is to blame.
+  // The request was in flight when the node died, so it belongs to the crash.
   { began: 995, took: 10, title: "kill" },
-  // It hung since the crash and broke off later.
+  // The request started during the crash phase and failed in a later one.
   { began: 1_500, took: 5_000, title: "kill" },
 ])("a request from $began that took $took belongs to $title", ({ began, took, title }) => {
   const phases = [

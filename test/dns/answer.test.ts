@@ -13,7 +13,7 @@ const soa = {
   data: expect.objectContaining({ mname: "ns.gossipd", minimum: 0 }),
 };
 
-/** So many members of role web, at 10.0.1.1 and on. */
+/** Creates `count` members with role web, at 10.0.1.1 and up. */
 function many(count: number): LbMember[] {
   return Array.from({ length: count }, (_, index) =>
     member(`web-${index}`, 0, { role: "web", port: "80" }, { ip: `10.0.1.${index + 1}` }),
@@ -338,7 +338,7 @@ describe("what is no question", () => {
 
   test("a later version of EDNS: BADVERS", () => {
     const bytes = question("A web.gossipd", 1_232);
-    // The record at the end: root, type, class, extended rcode, version.
+    // The message ends with the OPT record; this byte is its EDNS version.
     bytes.writeUInt8(1, bytes.length - 5);
     expect(ask(bytes)?.rcode).toBe("BADVERS");
   });

@@ -5,7 +5,7 @@ import { Directory } from "../../src/dns/directory.js";
 import type { LbMember } from "../../src/lb/model.js";
 import { parseSelector } from "../../src/lb/selector.js";
 
-/** A living member at 10.0.0.`last` unless `more` says otherwise. */
+/** Builds an alive member at 10.0.0.`lastOctet`, with optional overrides. */
 export function member(
   name: string,
   last: number,
@@ -30,7 +30,7 @@ export interface How {
   readonly protocol?: "udp" | "tcp";
   readonly ip?: string;
   readonly isLocal?: boolean;
-  /** What EDNS0 says the asker takes; undefined: no EDNS0. */
+  /** The client's EDNS0 UDP payload size. If undefined, the query has no OPT record. */
   readonly takes?: number;
   readonly services?: Readonly<Record<string, string>>;
   readonly isJoined?: boolean;
@@ -41,7 +41,7 @@ export interface How {
 const domain = "gossipd";
 const chance = new SeededRandom(1);
 
-/** As the bytes came. */
+/** Passes a raw query to the responder and returns its raw response. */
 export function ask(asked: Buffer, how: How = {}): DnsAnswer | undefined {
   const { ip = "10.0.9.9", isJoined = true, isLocal = false, protocol = "udp" } = how;
   const services = new Map(
@@ -65,22 +65,22 @@ export function question(text: string, takes?: number): Buffer {
   });
 }
 
-/** What dns-packet reads in an answer: a second opinion on our bytes. */
+/** A response as decoded by dns-packet, which independently checks our encoding. */
 export interface Heard {
   readonly rcode: string;
   readonly aa: boolean;
   readonly tc: boolean;
   readonly bytes: Buffer;
   readonly question: string;
-  /** As `dig +short` prints them. */
+  /** The answer records, formatted as by `dig +short`. */
   readonly answers: readonly string[];
-  /** `TYPE data` */
+  /** The additional records, formatted as `name data`. */
   readonly additionals: readonly string[];
   readonly authorities: readonly packet.Answer[];
   readonly ttls: ReadonlySet<number>;
 }
 
-/** Asks `TYPE name`. */
+/** Runs a query given as `TYPE name` and returns the decoded response. */
 export function hear(text: string, how: How = {}): Heard {
   const answered = ask(question(text, how.takes), how);
   if (answered === undefined) throw new Error(`no answer to ${text}`);

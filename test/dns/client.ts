@@ -4,14 +4,14 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { type Heard, heard, question } from "./asking.js";
 
-/** Asks the server at `address` as programs do that use c-ares. */
+/** Creates a c-ares resolver that queries the server at `address`. */
 export function resolverAt(address: string): Resolver {
   const resolver = new Resolver({ timeout: 5_000, tries: 1 });
   resolver.setServers([address]);
   return resolver;
 }
 
-/** Sends `TYPE name` by UDP; resolves with what comes back. */
+/** Sends a `TYPE name` query over UDP and resolves with the decoded response. */
 export async function askUdp(address: string, text: string): Promise<Heard> {
   const [host, port] = splitAddress(address);
   const socket = createSocket("udp4");
@@ -21,7 +21,9 @@ export async function askUdp(address: string, text: string): Promise<Heard> {
   return heard(bytes);
 }
 
-/** Sends all of `texts` at once over one connection by TCP; resolves with as many answers as `count`. */
+/**
+ * Pipelines all `queries` over one TCP connection and resolves with the first `count` responses.
+ */
 export async function askTcp(
   address: string,
   texts: readonly string[],

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { readMessage } from "../../src/dns/read-message.js";
 
-/** A header with so many answers, and what follows. */
+/** Builds a message whose header declares `answerCount` answers, followed by `rest`. */
 function message(answers: number, ...rest: readonly (string | readonly number[])[]): Buffer {
   const header = Buffer.from([0, 1, 0x84, 0, 0, 0, answers >> 8, answers & 255, 0, 0, 0, 0]);
   return Buffer.concat([header, ...rest.map((part) => Buffer.from(part as string, "latin1"))]);

@@ -23,7 +23,7 @@ afterEach(async () => {
   await Promise.all(loads.splice(0).map((load) => load.stop()));
 });
 
-/** Requests take 200 ms: `rate` per second are a fifth of it at any time. */
+/** Each request takes 200 ms, so `rate / 5` requests are in flight at any time. */
 function requests(rate: number): Load {
   const load = Load.start({ target: stack.service, clients: clientsFor(rate), rate });
   loads.push(load);

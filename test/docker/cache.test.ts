@@ -10,7 +10,7 @@ import { Project } from "./support/project.js";
 const project = new Project({ stack: "cache" });
 const nodes = ["cache1", "cache2", "cache3", "cache4"];
 
-/** What each node lacks, and the remedy, as it is told in its own container. */
+/** The finding and remedy that doctor must report for each misconfigured node. */
 const mistakes: Readonly<Record<string, readonly string[]>> = {
   cache1: [
     "program /opt/cache/sbin/cache_server\nthere is no such file",
@@ -39,7 +39,7 @@ beforeAll(async () => {
   await project.up();
   host = await project.address(await project.container("balancer"));
   await waitUntil("all know each other, and none is ready", async () => {
-    // The balancer's agent may not take commands yet.
+    // The balancer's agent may not accept RPC connections yet.
     const known = await states().catch(() => []);
     return known.join() === "starting,starting,starting,starting";
   });
@@ -53,7 +53,7 @@ afterEach(async ({ task }) => {
   if (task.result?.state === "fail") process.stderr.write(await project.logs(20));
 });
 
-/** The tag `state` of each node that is alive, as the balancer knows it. */
+/** Returns the `state` tag of each alive node, as seen by the balancer. */
 async function states(): Promise<readonly string[]> {
   const command = "gossipd members -status alive -tag role=cache -format json";
   const { members } = JSON.parse(await project.exec("balancer", command)) as {
@@ -70,20 +70,20 @@ function get(path = "/"): Promise<Response> {
   return fetch(`http://${host}:8080${path}`, { headers: { connection: "close" } });
 }
 
-/** Of an answer; 0 if the connection was cut, as of a request that a node took with it. */
+/** Returns the response status, or 0 if the connection broke, for example because the node died. */
 async function status(): Promise<number> {
   const response = await get().catch(() => undefined);
   await response?.text();
   return response?.status ?? 0;
 }
 
-/** The service whose node answers `/`. */
+/** Returns the Compose service that serves `/`. */
 async function answering(): Promise<string> {
   const node = (await get()).headers.get("x-served-by") ?? "";
   return node.replace("node", "cache");
 }
 
-/** The process of a node's program; empty if it does not run. */
+/** Returns the PID of a node's cache server, or an empty string if it is not running. */
 async function programOf(service: string): Promise<string> {
   const look = "tr '\\0' ' ' < $p/cmdline | grep -q '^node /opt/cache' && basename $p";
   return (await project.exec(service, `for p in /proc/[0-9]*; do ${look}; done; true`)).trim();

@@ -207,7 +207,7 @@ test("behind address translation it says so once, and where it is seen", async (
   const webIp = await web.address(inside);
   expect(await web.logs()).toContain(`member=lb advertised=${webIp}:7946 seenAs=${routerIp}`);
 
-  // As it says: an address at which others reach it, with its port led here.
+  // Follow the warning's advice: forward the port and advertise the router's address.
   for (const protocol of ["tcp", "udp"]) {
     await router.change(
       `iptables -t nat -A PREROUTING -d ${routerIp} -p ${protocol} --dport 7946 -j DNAT --to ${webIp}`,
@@ -220,7 +220,7 @@ test("behind address translation it says so once, and where it is seen", async (
   });
   await again.change(`ip route replace default via ${gateway}`);
   await waitUntil("it is there", async () => (await lb.members()).web === `alive ${routerIp}:7946`);
-  // So long the first one took at the most until it warned, and more.
+  // Wait longer than the first agent took to log its warning.
   await new Promise((resolve) => setTimeout(resolve, 6_000));
   expect(await again.logs()).not.toContain("(NAT)");
   expect((await lb.members()).web).toBe(`alive ${routerIp}:7946`);
@@ -320,7 +320,7 @@ async function expectGracefulStop({ name }: Host): Promise<void> {
   expect(Number(await docker("inspect", "-f", "{{.State.ExitCode}}", name))).not.toBe(137);
 }
 
-/** Command and plain variables of the pods in the manifest. */
+/** Returns the command and the literal environment variables of the manifest's pod template. */
 function manifestContainer(): { command: readonly string[]; env: Record<string, string> } {
   const text = readFileSync(
     new URL("../../docker/kubernetes/gossipd.yaml", import.meta.url),
@@ -337,7 +337,7 @@ function manifestContainer(): { command: readonly string[]; env: Record<string, 
   return { command: container.command, env: Object.fromEntries(plain) };
 }
 
-/** What is read of the manifest. */
+/** The manifest fields that this test reads. */
 interface Manifest {
   readonly kind: string;
   readonly spec: {

@@ -9,13 +9,13 @@ const template = "/handlers/server.template";
 
 testLab(lab, "lab, s6 and scripts");
 
-/** What the scripts have written: the nodes folder and HAProxy's file. */
+/** Returns the contents of the nodes directory and the HAProxy config that the scripts wrote. */
 async function written(): Promise<{ readonly nodes: string[]; readonly file: string }> {
   const nodes = (await lab.project.exec("ha", "ls -A /nodes")).split("\n").sort();
   return { nodes, file: await lab.project.exec("ha", "cat /etc/haproxy/haproxy.cfg") };
 }
 
-/** What the handlers' last runs wrote. */
+/** Returns the output of the recent handler runs. */
 async function told(): Promise<string> {
   return await lab.project.exec("ha", "gossipd handlers log -output");
 }

@@ -9,7 +9,7 @@ const lab = new Lab({ file: "docker-compose.yml" });
 testLab(lab, "lab");
 
 test("the web servers find the counters by name, while these are scaled and killed", async () => {
-  /** Which counter answered the web server that was asked, or why none did. */
+  /** Returns the counter that the web server reached, or its error. */
   const counter = async (): Promise<string> => {
     const answer = await fetch(`http://${lab.target.host}:${lab.target.port}/?count`);
     const said = (await answer.json()) as { counter: { host?: string; error?: string } };

@@ -9,7 +9,7 @@ import { Project } from "./support/project.js";
 const project = new Project({ stack: "roles" });
 const database = new Database(project);
 
-/** Uploads in a second, while something is broken. */
+/** Uploads per second during a fault. */
 const rate = 20;
 
 beforeAll(async () => {
@@ -29,7 +29,7 @@ test("port 5000 leads to the primary, and port 5001 to the replica", async () =>
   const { primary, replica } = await settled();
   expect(await database.behind(5000, replica)).toBe(`${primary} primary`);
   expect(await database.behind(5001, replica)).toBe(`${replica} replica`);
-  // PostgreSQL answers a wish for TLS with one letter, before it knows who asks.
+  // PostgreSQL replies to an SSLRequest with a single byte, before authentication.
   expect(await firstByte(5000)).toBe("N");
   expect(await firstByte(5001)).toBe("N");
 });
@@ -139,7 +139,10 @@ interface Roles {
   readonly replica: string;
 }
 
-/** Waits until there is a primary with a synchronous replica, and gossip and both Patronis agree on it. */
+/**
+ * Waits until there is a primary with a synchronous replica, and the gossip tags agree with
+ * Patroni.
+ */
 async function settled(): Promise<Roles> {
   let roles: Roles | undefined;
   let seen: unknown;
@@ -183,7 +186,7 @@ async function disable(
   return restore;
 }
 
-/** Uploads from now on, of which the first have been accepted. */
+/** Starts uploading and waits until the first few uploads have been acknowledged. */
 async function beginUploads(): Promise<Uploads> {
   const host = await project.address(await project.container("balancer"));
   const uploads = Uploads.start({ host, port: 3000 }, rate);
@@ -192,7 +195,10 @@ async function beginUploads(): Promise<Uploads> {
   return uploads;
 }
 
-/** Waits until an upload was taken by `node` that was sent at `since` or later; resolves with how long after. */
+/**
+ * Waits until `node` has stored an upload sent at or after `since`. Resolves with the time from
+ * `since` to the acknowledgement.
+ */
 async function writtenBy(node: string, since: number, uploads: Uploads): Promise<number> {
   const address = await database.address(node);
   await waitUntil(
@@ -202,7 +208,7 @@ async function writtenBy(node: string, since: number, uploads: Uploads): Promise
   return (uploads.firstSince(since, address) ?? Number.NaN) - since;
 }
 
-/** Everything that was acknowledged is there, on both nodes. */
+/** Asserts that every acknowledged upload exists on both nodes. */
 async function keepsAll(uploads: Uploads): Promise<void> {
   const acknowledged = uploads.acknowledged();
   for (const node of databaseNodes) {
@@ -222,7 +228,7 @@ async function tell(
   note({ stack: "roles", breaks, happens, took, lost: lost.length, of: sent });
 }
 
-/** What PostgreSQL says to an SSLRequest on a published port. */
+/** Sends an SSLRequest to a published port and returns the first byte of the reply. */
 function firstByte(port: number): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect(port, "127.0.0.1");

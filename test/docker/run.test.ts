@@ -228,7 +228,7 @@ describe("before a real HAProxy", () => {
   });
 
   test("docker stop kills an application that ignores SIGTERM and leaves, though no balancer answers", async () => {
-    // Says that it is a balancer and does not answer.
+    // This agent has a balancer tag but never responds to drain queries.
     const mute = await start({
       name: "mute",
       image: gossipdImage,

@@ -12,7 +12,8 @@ const balancers = ["balancer1", "balancer2"];
 const port = 8080;
 
 describe.for([
-  // keepalived lets go at once: of the five clients each may have a request under way.
+  // keepalived releases the address immediately, so each of the five clients may lose a request in
+  // flight.
   { by: "keepalived", file: "docker-compose.yml", network: "172.31.71", underWay: 5 },
   { by: "gossipd", file: "docker-compose.elected.yml", network: "172.31.72", underWay: 2 },
 ])("two balancers behind an address that $by moves", ({ by, file, network, underWay }) => {
@@ -34,7 +35,7 @@ describe.for([
     await project.down();
   });
 
-  /** How many different web servers answer at the address. */
+  /** Returns the number of distinct web servers that respond through the virtual IP. */
   async function servedNow(): Promise<number> {
     const seen = new Set<string | null>();
     for (let count = 0; count < 6; count += 1) seen.add((await ask())?.web ?? null);
@@ -63,7 +64,7 @@ describe.for([
       },
       { every: 500 },
     );
-    // keepalived and the election want to have seen a proxy well for a while.
+    // Both keepalived and the election require the proxy to have been healthy for a while.
     await waitUntil(
       `${balancer} could have the address`,
       async () => {
@@ -80,7 +81,7 @@ describe.for([
     );
   }
 
-  /** The one balancer on whose interface the address is, and the other one. */
+  /** Returns the balancer that holds the virtual IP, and the standby. */
   async function holders(): Promise<{ holder: string; other: string }> {
     let found: string[] = [];
     await waitUntil(
@@ -114,7 +115,9 @@ describe.for([
     onTestFinished(async () => void (await undo()));
   }
 
-  /** From the first request that was lost to the first answer after the last, ms. */
+  /**
+   * Returns the time in ms from the first lost request to the first response after the last one.
+   */
   function outage(load: Load, { lost }: LoadReport): number {
     const [first, last] = [lost[0], lost.at(-1)];
     if (first === undefined || last === undefined) return 0;
@@ -122,7 +125,10 @@ describe.for([
     return Math.min(...answers) - first.sent;
   }
 
-  /** Load while `change` is made and until another balancer serves, and some more. */
+  /**
+   * Applies `change` under load and keeps the load running until shortly after the stack has
+   * settled.
+   */
   async function underLoad(change: () => Promise<unknown>, settles: () => Promise<unknown>) {
     const load = begin();
     await load.more(50);
@@ -142,7 +148,8 @@ describe.for([
   }
 
   function expectServed({ lost, losses }: LoadReport): void {
-    // keepalived tells the old holder before it takes the address: a SYN in between has to be sent again.
+    // keepalived notifies the old holder before it takes over, so a SYN sent in between must be
+    // retransmitted.
     const unconnected = lost.filter(({ how }) => how === "connect");
     expect(unconnected.length).toBeLessThanOrEqual(by === "keepalived" ? 2 : 0);
     expect(lost.length, JSON.stringify(losses)).toBeLessThanOrEqual(underWay);
@@ -194,8 +201,8 @@ describe.for([
     expect(report.losses).toEqual({});
   });
 
-  // An address that moves takes no connections along. A client that was slow between its connection and its
-  // request in that very moment is reset.
+  // Connections do not move with the virtual IP. A client that has connected but not yet sent its
+  // request at that moment is reset.
   test("a planned move of the address keeps nobody from connecting", async () => {
     for (const balancer of balancers) await inStep(balancer);
     undoAfterTest(() => project.exec("balancer1", "gossipd lb prefer none"));
@@ -239,7 +246,7 @@ describe.for([
       lost: report.lost.length,
       of: report.total,
     });
-    // It takes part again, and takes nothing back.
+    // The restarted balancer becomes a standby and does not preempt.
     await docker("start", container);
     await inStep(holder);
     expect((await holders()).holder).toBe(other);
@@ -290,7 +297,7 @@ describe.for([
     undoAfterTest(() => docker("start", container));
     const { report } = await underLoad(
       async () => {
-        // keepalived does not say when it has let go: it is asked to beforehand.
+        // keepalived does not report when it has released the address, so move the address first.
         if (by === "keepalived") {
           await project.exec(other, `gossipd lb prefer ${other}`);
           await waitUntil("it moved", async () => (await holders()).holder === other);
@@ -311,7 +318,8 @@ describe.for([
     expectServed(report);
     await inStep(holder);
     if (by === "gossipd") {
-      // While it warms up it wants nothing yet, and the command ends with 1 because the two differ.
+      // While the balancer warms up, it has no desired state, and the command exits with 1 because
+      // the two differ.
       const status = await until("both balancers agree", () =>
         project.exec(holder, "gossipd lb status -all").catch(() => undefined),
       );

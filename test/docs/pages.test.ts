@@ -7,7 +7,7 @@ import type { Command } from "../../src/cli/command.js";
 import { registry } from "../../src/cli/registry.js";
 import { blocksOf, pages, root, textOf } from "../support/pages.js";
 
-/** Anchors as Git's hosts make them of headings. */
+/** Returns the anchors that Git hosts generate for the page's headings. */
 function anchorsOf(page: string): readonly string[] {
   return Array.from(textOf(page).matchAll(/^#+ (.*)$/gm), ([, heading = ""]) =>
     heading
@@ -42,7 +42,7 @@ test("the README leads to every page", () => {
   expect(missing).toEqual([]);
 });
 
-/** The commands in a page, each with its arguments: in blocks for a shell, and where a text names one. */
+/** Returns the gossipd command lines in a page's shell blocks and inline code spans. */
 function commandsIn(page: string): string[] {
   const spans =
     textOf(page)
@@ -55,7 +55,7 @@ function commandsIn(page: string): string[] {
   return Array.from(commands, ([, one = ""]) => one.trim());
 }
 
-/** What is wrong with the flags of a command line; undefined if nothing is. */
+/** Returns an error message if the command or one of its flags does not exist. */
 async function faultOf(line: string): Promise<string | undefined> {
   const [name, ...words] = line.replaceAll(/'[^']*'|"[^"]*"/g, "TEXT").split(/\s+/);
   const command = await registry.find((entry) => entry.name === name)?.load();
@@ -70,7 +70,7 @@ function flagFault(command: Command, words: readonly string[]): string | undefin
     return undefined;
   } catch (thrown) {
     if (thrown instanceof HelpWanted) return undefined;
-    // Texts name flags without a value, and values by words.
+    // Prose may omit a flag's value or use a placeholder, so only unknown flags are errors.
     if (thrown instanceof FlagError) return thrown.unknown && `no flag -${thrown.unknown}`;
     throw thrown;
   }

@@ -25,7 +25,7 @@ async function examined(over: Partial<ApplicationState>, port?: number) {
   return await examineApplication({ ...ended, ...over }, "/usr/bin:/bin", portTag);
 }
 
-/** A process that listens, and says where. */
+/** Spawns a process that listens on a free port, and returns that port. */
 async function listening(host = "0.0.0.0"): Promise<{ child: ChildProcess; port: number }> {
   const text = `require("net").createServer().listen(0, "${host}", function () { console.log(this.address().port) })`;
   const child = spawn(process.execPath, ["-e", text], { stdio: ["ignore", "pipe", "inherit"] });

@@ -16,7 +16,7 @@ const served: StatusAnswer = {
   reason: null,
 };
 
-/** Of a balancer whose HAProxy and files are nowhere to be seen here. */
+/** Checks a balancer whose HAProxy binary and config file do not exist on this machine. */
 async function examined(answers: readonly StatusAnswer[], isOurs: boolean): Promise<string> {
   const folder = tempDir({});
   const pools = [{ members: "role=web", port: 80 }];

@@ -15,7 +15,7 @@ import { told, words } from "./files.js";
 const well: Reach = { address: "127.0.0.1:7946", tcp: "answers", udp: "answers" };
 
 interface Scene {
-  /** What web1 answers; undefined: nothing. */
+  /** web1's response to the reach query. Undefined means that it does not respond. */
   readonly answer?: unknown;
   readonly reach?: Reach;
   readonly status?: MemberStatus;
@@ -23,17 +23,17 @@ interface Scene {
   readonly keys?: Partial<KeyReport>;
   readonly seeds?: readonly string[];
   readonly alone?: boolean;
-  /** The other member; web1 if nothing else is said. */
+  /** Name of the other member. Default: web1. */
   readonly name?: string;
-  /** What the agent saw of the members. */
+  /** The agent's event history. */
   readonly deeds?: readonly Deed[];
-  /** Members that have failed besides. */
+  /** Names of additional failed members. */
   readonly lost?: readonly string[];
-  /** So many members have to be looked at at one time before the agent says how it reaches any. */
+  /** Number of concurrent probes that must be in flight before the agent responds to any. */
   readonly together?: number;
 }
 
-/** Of a cluster of two, in which all is well but for what the scene says. */
+/** Checks a two-member cluster that is healthy except as `scenario` specifies. */
 async function examined(scene: Scene = {}) {
   const bench = await Bench.start();
   const { api } = bench;
@@ -61,7 +61,7 @@ async function examined(scene: Scene = {}) {
   const response = {
     kind: "response" as const,
     from: "web1",
-    // Made when it is sent, as its clock is compared with ours.
+    // Serialised lazily, because the timestamp is compared with the local clock.
     get payload() {
       return Buffer.from(JSON.stringify(answer) ?? "");
     },

@@ -4,7 +4,7 @@ import { dirname, join } from "node:path";
 import { onTestFinished } from "vitest";
 import type { Finding } from "../../src/doctor/finding.js";
 
-/** A folder of the test. */
+/** A temporary directory that is removed when the test finishes. */
 export class Folder {
   readonly path = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
 
@@ -12,7 +12,7 @@ export class Folder {
     onTestFinished(() => rmSync(this.path, { recursive: true, force: true }));
   }
 
-  /** Writes a file, and the folders above it; executable unless `mode` says otherwise. */
+  /** Writes a file, creating its parent directories. The file is executable by default. */
   file(name: string, text: string | Uint8Array, mode = 0o755): string {
     const path = join(this.path, name);
     mkdirSync(dirname(path), { recursive: true });
@@ -28,12 +28,12 @@ export class Folder {
   }
 }
 
-/** `result: found` of each. */
+/** Returns `result: summary` for each finding. */
 export function told(findings: readonly Finding[]): readonly string[] {
   return findings.map(({ found, result }) => `${result}: ${found}`);
 }
 
-/** All that is said of faults, for those who look for words in it. */
+/** Returns the full text of all warnings and failures, for substring assertions. */
 export function words(findings: readonly Finding[]): string {
   const faults = findings.filter(({ result }) => result === "fail" || result === "warn");
   return faults

@@ -69,7 +69,8 @@ test("another port that is open at the address is named as the one that may be m
   const tag = words(await examined(ip, wrong, web1({ tags: new Map([["port", String(wrong)]]) })));
   expect(tag).toContain(`on web1: gossipd tags -set port=${right}`);
   const own = await examined(ip, wrong, { ownPorts: new Set([right]) });
-  // Another program of this machine may listen on all addresses, and be named.
+  // Another local program may listen on a wildcard address and be suggested, so check only this
+  // port.
   expect(words(own)).not.toContain(`${right} (node`);
 });
 
@@ -79,7 +80,7 @@ test("a service that listens on 127.0.0.1 alone is told", async () => {
 });
 
 test("a name that nobody knows is told, with the line it stands in", async () => {
-  // Too long for a question to a name server.
+  // The label is too long for a DNS query, so the lookup fails locally.
   const name = `${"x".repeat(64)}.invalid`;
   const found = words(await examined(name, 80));
   expect(found).toContain(`the name ${name} is not known`);

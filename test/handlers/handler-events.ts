@@ -4,7 +4,7 @@ import type { MemberEvent, QueryEvent, UserEvent } from "../../src/serf/events.j
 
 const versions = { min: 1, max: 5, current: 5 };
 
-/** A member; 10.0.0.1:7946 and alive unless said otherwise. */
+/** Creates a member, by default alive at 10.0.0.1:7946. */
 export function member(
   name: string,
   parts: {
@@ -48,7 +48,7 @@ export function query(
   };
 }
 
-/** A log that keeps its lines as `LEVEL message`, with the fields behind them. */
+/** Creates a logger that records each line as `LEVEL message {fields}`. */
 export function keptLog(): Log & { readonly lines: string[] } {
   const lines: string[] = [];
   const line = (level: string) => (fields: Fields, message: string) => {

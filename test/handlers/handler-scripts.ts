@@ -24,8 +24,8 @@ import { findProgram } from "../support/programs.js";
 import { keptLog, member } from "./handler-events.js";
 
 /**
- * A hub with real scripts, in a folder of its own that they know as `$DIR`. Limits, graces and rests end only when
- * the test lets their time pass, so that no script races with one.
+ * Creates an `EventHub` that runs real scripts, with a temporary directory available to them as
+ * `$DIR`. Timeouts, grace periods and backoff use virtual time, so scripts never race with them.
  */
 export function hubWith(handlers: readonly string[], options: Partial<EventHubOptions> = {}) {
   const dir = mkdtempSync(join(tmpdir(), "gossipd-handlers-"));
@@ -47,7 +47,7 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
     members: () => [],
     environment: () => ({ PATH: process.env.PATH, DIR: dir }),
     schedule: (delay, run) => {
-      // The wait for the end of a burst of changes is no limit.
+      // Short delays are debounce timers, which run in real time.
       if (delay < 1_000) return schedule(delay, run);
       let isCancelled = false;
       timers.at(passed + delay, () => {
@@ -82,16 +82,16 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
     dir,
     responses,
     pass,
-    /** Stops the hub and lets both its graces pass. */
+    /** Stops the hub and advances time past both grace periods. */
     stop,
-    /** Of the runs that have ended. */
+    /** Returns the results of the finished runs. */
     results,
-    /** What a script wrote to a file of the folder; empty if there is none. */
+    /** Returns the content of a file in `$DIR`, or an empty string if it does not exist. */
     written: (name: string): string => {
       const path = join(dir, name);
       return existsSync(path) ? readFileSync(path, "latin1") : "";
     },
-    /** Waits until so many runs have ended. */
+    /** Waits until `count` runs have finished. */
     runs: (count: number): Promise<unknown> =>
       until(`${count} runs`, () => results().length >= count, {
         every: 5,
@@ -101,7 +101,10 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
       log.lines
         .filter((line) => line.startsWith(`${level} `))
         .map((line) => line.slice(level.length + 1)),
-    /** A pipe at which a script waits with `read _ <NAME`; returns what lets one reader pass. */
+    /**
+     * Creates a FIFO on which a script can block with `read _ <NAME`. Returns a function that
+     * unblocks one reader.
+     */
     gate: (name: string): (() => Promise<unknown>) => {
       const path = join(dir, name);
       if (spawnSync(mkfifo, [path]).status !== 0) throw new Error(`mkfifo ${path}`);
@@ -110,7 +113,10 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
   };
 }
 
-/** False if nobody waits at the pipe: to wait for a reader by opening it would be without end. */
+/**
+ * Unblocks a reader of the FIFO, or returns false if there is none. A blocking open could hang
+ * forever.
+ */
 function letPass(path: string): boolean {
   try {
     const pipe = openSync(path, constants.O_WRONLY | constants.O_NONBLOCK);
@@ -125,7 +131,7 @@ function letPass(path: string): boolean {
 
 const mkfifo = findProgram("mkfifo") ?? "mkfifo";
 
-/** True if the process is gone, or dead and waiting for its parent to take note. */
+/** Whether the process has exited. A zombie counts as exited. */
 export function isGone(pid: number): boolean {
   const stat = `/proc/${pid}/stat`;
   try {

@@ -10,19 +10,22 @@ interface Operation {
   >;
 }
 
-/** What the document says of each path, by method in lower case. */
+/** The documented operations, by path and lower-case method. */
 export const paths = openapi.paths as unknown as Readonly<
   Record<string, Readonly<Record<string, Operation>>>
 >;
 
 const schemas = openapi.components.schemas as Readonly<Record<string, Schema>>;
 
-/** In what `value` is not as the schema of that name says. */
+/** Validates `value` against the named schema and returns the errors. */
 export function schemaFaultsOf(name: string, value: unknown): string[] {
   return schemaFaults(schemas[name] as Schema, value, schemas);
 }
 
-/** In what an answer is not as the document says; `type` is without parameters. */
+/**
+ * Validates a response against the OpenAPI document and returns the errors. `type` is the media
+ * type without parameters.
+ */
 export function documentedFaults(
   method: string,
   path: string,

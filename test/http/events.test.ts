@@ -6,7 +6,7 @@ import { until } from "../../src/kit/waiting.js";
 import { RawClient, requestFor } from "./raw-client.js";
 import { at, type Served, serve } from "./scripted-host.js";
 
-/** A reader of events that sees every byte. */
+/** A raw SSE client that exposes the full response text. */
 class Reader {
   readonly #client: RawClient;
 
@@ -33,7 +33,7 @@ class Reader {
     return [...this.text.matchAll(/^event: (\w+)$/gm)].map(([, name = ""]) => name);
   }
 
-  /** Of the user events. */
+  /** Names of the user events received so far. */
   get told(): string[] {
     return [...this.text.matchAll(/"name":"([^"]*)"/g)].map(([, name = ""]) => name);
   }

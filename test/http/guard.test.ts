@@ -15,7 +15,7 @@ interface Answer {
   readonly body: { readonly error?: { readonly code: string; readonly hint?: string } };
 }
 
-/** Unlike fetch this sends whatever Host header it is told to. */
+/** Sends a request with node:http, because `fetch` does not allow overriding the Host header. */
 function ask(
   where: { readonly port: number } | { readonly socketPath: string },
   options: {
@@ -187,7 +187,7 @@ test("the Unix socket goes with the server", async () => {
 
 test("the socket of a process that was killed is replaced", async () => {
   const path = join(tempDir(), "http.sock");
-  // Of which the name stays behind, as after a SIGKILL.
+  // Leave a socket file without a listener behind, as SIGKILL would.
   const before = createServer().listen(path);
   await new Promise((resolve) => before.once("listening", resolve));
   const hidden = `${path}.hidden`;

@@ -16,7 +16,7 @@ interface Call {
   readonly status: number;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string;
-  /** What is different with the agent. */
+  /** The agent state that the call requires. */
   readonly given?: "no balancer" | "not ready" | "no page" | "nothing is taken";
 }
 
@@ -24,7 +24,7 @@ const gets = Object.keys(paths).filter((path) => paths[path]?.get !== undefined)
 const posts = Object.keys(paths).filter((path) => paths[path]?.post !== undefined);
 const watched = ["/healthz", "/readyz"];
 
-/** What makes each operation give each answer that the document says it has. */
+/** One call for each documented response of each operation. */
 const calls: readonly Call[] = [
   ...gets.map((path): Call => ({ method: "GET", path, status: 200 })),
   ...gets.map(

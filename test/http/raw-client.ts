@@ -3,7 +3,7 @@ import { connect, type Socket } from "node:net";
 import { onTestFinished } from "vitest";
 import { until } from "../../src/kit/waiting.js";
 
-/** A client that sends what the test says, be it HTTP or not. */
+/** A raw TCP client for sending arbitrary bytes to the HTTP server. */
 export class RawClient {
   readonly socket: Socket;
   text = "";
@@ -22,7 +22,7 @@ export class RawClient {
     });
   }
 
-  /** `address` is `ip:port`. */
+  /** Connects to `address`, given as `ip:port`. */
   static async open(address: string): Promise<RawClient> {
     const [host, port] = address.split(":");
     const socket = connect(Number(port), host);
@@ -34,7 +34,7 @@ export class RawClient {
     this.socket.write(text);
   }
 
-  /** The statuses of all answers so far. */
+  /** The status codes of all responses received so far. */
   get statuses(): number[] {
     return [...this.text.matchAll(/HTTP\/1\.1 (\d{3}) /g)].map(([, status]) => Number(status));
   }
@@ -47,7 +47,7 @@ export class RawClient {
   }
 }
 
-/** A request without a body. */
+/** Formats a GET request without a body. */
 export function requestFor(path: string, headers = ""): string {
   return `GET ${path} HTTP/1.1\r\nHost: localhost\r\n${headers}\r\n`;
 }

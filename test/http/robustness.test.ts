@@ -142,7 +142,7 @@ test("a client that leaves in the middle is forgotten, and so is its query", asy
   expect(served.host.log.at("error")).toEqual([]);
 });
 
-/** Makes `/v1/chronicle` longer than the buffers of the system are. */
+/** Makes the `/v1/chronicle` response larger than the socket buffers. */
 function makeLongAnswer({ host }: Served): void {
   host.api.chronicle = Array.from({ length: 20_000 }, (_, seq) => ({
     seq,

@@ -16,7 +16,7 @@ import { RecordedLog } from "../support/recorded-log.js";
 
 export const at = "2026-01-31T12:00:00.000Z";
 
-/** No answer may have it. */
+/** A secret that must never appear in a response. */
 export const secret = "s3cret";
 
 const script = `TOKEN=${secret} ./web.sh https://me:${secret}@x`;
@@ -184,11 +184,11 @@ const balanced: LbStatus = {
   ],
 };
 
-/** Answers topics, or fails as told. */
+/** Serves canned topic responses, or rejects with `error` if it is set. */
 class TopicApi extends ScriptedApi {
   chronicle: Entry[] = [];
   fault: Error | undefined;
-  /** What each topic was asked, last. */
+  /** The last request body for each topic. */
   readonly lastAsked = new Map<string, object>();
 
   override ask(topic: string, body: object): Promise<unknown> {
@@ -201,7 +201,7 @@ class TopicApi extends ScriptedApi {
   }
 }
 
-/** An agent that the tests script. */
+/** A fake {@link HttpHost} whose state the tests control. */
 export class ScriptedHost implements HttpHost {
   readonly log = new RecordedLog();
   readonly api = new TopicApi();
@@ -257,12 +257,12 @@ export class ScriptedHost implements HttpHost {
 export interface Served {
   readonly host: ScriptedHost;
   readonly server: HttpServer;
-  /** `127.0.0.1:PORT`. */
+  /** The listen address, as `127.0.0.1:PORT`. */
   readonly address: string;
   readonly url: string;
 }
 
-/** Serves a scripted agent until the test is over. */
+/** Starts an HTTP server for a scripted host. It closes when the test ends. */
 export async function serve(
   limits: Partial<HttpLimits> = {},
   host: ScriptedHost = new ScriptedHost(),

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { Program } from "../../src/kit/program.js";
 
 test("a child that does not listen to SIGTERM is killed, with what it started", async () => {
-  // The grandchild holds a connection, whose end is the end of the grandchild.
+  // The grandchild holds a connection open, so its close shows that the grandchild has died.
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;

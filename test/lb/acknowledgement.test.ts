@@ -9,19 +9,19 @@ import {
 
 type State = "out" | "draining" | "serving" | "unknown";
 
-/** One line of an answer, as a script would write it. */
+/** Returns one response line, as a handler script would write it. */
 const line = (balancer: string, state: State, inUse = 0, node = "web1"): string =>
   JSON.stringify({ balancer, node, state, inUse });
 
 interface Script {
-  /** The value of the tag `balancer` of each member, at an instant. */
+  /** Returns each member's `balancer` tag at the given time. */
   readonly members: (now: Instant) => Readonly<Record<string, string>>;
-  /** What a member answers; undefined: nothing. */
+  /** Returns a member's response, or undefined if it does not respond. */
   readonly says: (member: string, now: Instant) => string | undefined;
   readonly wanted?: Wanted;
 }
 
-/** Runs to the end in virtual time, in which an answer takes 50 ms. */
+/** Runs the scenario to completion in virtual time. Each response takes 50 ms. */
 async function ask({ members, says, wanted = "out" }: Script) {
   let now: Instant = 1_000;
   const asked: Instant[] = [];

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { servingBalancer, VirtualBalancer } from "./support/virtual-balancer.js";
 
-/** What virtual time a change may take that waits for nothing: views are put together for 5 ms. */
+/** Virtual time to allow for an immediate change. View updates are coalesced for 5 ms. */
 const atOnce = 10;
 
 test("the first round tells of all that are served then", async () => {

@@ -4,7 +4,7 @@ import type { LbMember } from "../../src/lb/model.js";
 import { viewOf, webs } from "./support/policy.js";
 import { servingBalancer, settleTime, VirtualBalancer } from "./support/virtual-balancer.js";
 
-/** What virtual time a change may take that waits for nothing: views are put together for 5 ms. */
+/** Virtual time to allow for an immediate change. View updates are coalesced for 5 ms. */
 const atOnce = 10;
 
 describe("members become servers", () => {

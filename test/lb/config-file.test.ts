@@ -13,13 +13,13 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 const decode = (value: unknown): LbConfig => decodeLbConfig(value, "lb.json", "/etc/gossipd");
 
-/** A configuration with one pool of one balancer, both with further keys. */
+/** Builds a configuration with one balancer and one pool, with extra keys at each level. */
 function one(pool: object, balancer: object = {}, top: object = {}): object {
   const pools = [{ members: "role=web", ...pool }];
   return { balancers: [{ config: "/etc/haproxy/haproxy.cfg", pools, ...balancer }], ...top };
 }
 
-/** The faults of `value`, without the name of the file. */
+/** Returns the validation errors for `value`, without the file name prefix. */
 function faultsOf(value: unknown): string[] {
   try {
     decode(value);

@@ -14,7 +14,7 @@ import {
 } from "../../src/lb/config/config-keys.js";
 import { type ConfigKey, keyName, type Shape } from "../../src/lb/config/decode.js";
 
-/** The reference of all keys as Markdown: a table for each object. */
+/** Renders the reference of all config keys as Markdown, with one table per object. */
 export function configReference(): string {
   return [
     table("The whole", "", topKeys, ["`balancers`", "required", "The proxies, one or more."]),
@@ -62,13 +62,13 @@ function table<T>(
   return `### ${title}\n\n${intro}${lines.join("\n")}\n`;
 }
 
-/** What may stand there, in brackets. */
+/** Formats the description of the valid values in parentheses. */
 function note(expects: string): string {
   const text = expects.replace(/^; /, "");
   return text === "" ? "" : ` (${text})`;
 }
 
-/** As an operator would write it. */
+/** Formats a key's default as it would be written in the config file. */
 function shownDefault({ fallback, kind, otherwise }: ConfigKey<unknown>): string {
   if (fallback === undefined) return "required";
   if (otherwise !== undefined) return otherwise;

@@ -189,7 +189,7 @@ test("a folder, or a pipe, is no configuration file", async () => {
   await expect(store.read()).rejects.toThrow(`${root} is not an ordinary file`);
 });
 
-/** One round as it is in life. Gives the error if there was one. */
+/** Replaces and confirms the file, as a reconciliation does. Returns the error, if any. */
 async function round(store: ConfigStore, text: string): Promise<unknown> {
   try {
     await replace(store, text);
@@ -200,7 +200,7 @@ async function round(store: ConfigStore, text: string): Promise<unknown> {
   }
 }
 
-/** Steps of a round without a fault. */
+/** Counts the disk operations of a write without injected faults. */
 async function stepsOfRound(pinned: boolean): Promise<{ opening: number; all: number }> {
   const { file, open } = place();
   const disk = new FaultyDisk({ at: 0, kind: "ENOSPC", ...(pinned && { pinned: file }) });
@@ -211,7 +211,7 @@ async function stepsOfRound(pinned: boolean): Promise<{ opening: number; all: nu
 }
 
 describe.for([
-  // Each step is one run with a real disk, which others may keep busy.
+  // Each step needs a full run on a real disk, which may be under load.
   { how: "by another file", pinned: false },
   { how: "in place", pinned: true },
 ])("a file that is replaced $how", { timeout: 90_000 }, ({ pinned }) => {
@@ -247,7 +247,7 @@ describe.for([
       const disk = new FaultyDisk({ at, kind: "ENOSPC", ...(pinned && { pinned: file }) });
       const store = await open(disk);
       const error = await round(store, "new and longer\n");
-      // Some steps may fail: to remove what is not there, to sync a folder.
+      // Some failures are harmless, such as removing a missing file or syncing a directory.
       if (error !== undefined) expect(error, `step ${at}`).toBeInstanceOf(OperatorError);
       expect(["old\n", "new and longer\n"], `step ${at}`).toContain(text());
       if (error === undefined) expect(text(), `step ${at}`).toBe("new and longer\n");

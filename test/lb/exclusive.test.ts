@@ -23,7 +23,7 @@ function withPrimary(changes: Partial<PoolConfig> = {}): BalancerConfig {
 
 const holding = withPrimary({ exclusive: { epochTag: "role_epoch", noPrimary: "hold" } });
 
-/** A database that claims to be the primary, of that epoch if one is given. */
+/** Creates a member that claims to be the primary, optionally with an epoch. */
 function primary(name: string, epoch?: string, traits: MemberTraits = {}): LbMember {
   const epochs: Record<string, string> = epoch === undefined ? {} : { role_epoch: epoch };
   return member(name, { ...traits, tags: { role: "primary", ...epochs, ...traits.tags } });

@@ -1,21 +1,24 @@
 import type { FileHandle } from "node:fs/promises";
 import { type Disk, realDisk } from "../../src/lb/file/disk.js";
 
-/** The process ended: nothing that it would do after that has an effect. */
+/** Simulates a process crash. No later disk operation has any effect. */
 export class Crash extends Error {}
 
 export interface Faults {
-  /** Which step fails, from 1; those before it are done. */
+  /** 1-based index of the operation that fails. */
   readonly at: number;
-  /** `crash`: that step is half done, and none after it. Otherwise the error of the system, once. */
+  /**
+   * With `crash`, that operation is half completed and all later ones fail. Otherwise it fails once
+   * with the given system error.
+   */
   readonly kind: "crash" | "ENOSPC";
-  /** A name that cannot be given to another file, as that of a mount point. */
+  /** A path that cannot be renamed over, like a mount point. */
   readonly pinned?: string;
 }
 
-/** A real disk on which one step fails. */
+/** Wraps the real file system and injects a fault into one operation. */
 export class FaultyDisk implements Disk {
-  /** How many steps were asked for. */
+  /** Number of operations so far. */
   steps = 0;
   readonly #faults: Faults;
 
@@ -41,7 +44,7 @@ export class FaultyDisk implements Disk {
     return this.#handle(await realDisk.open(path, flags, mode));
   };
 
-  /** Throws if this is the step, or if it is after a crash. */
+  /** Counts an operation, and throws if it is the faulty one or follows a crash. */
   #step(halfway?: () => void): void {
     this.steps += 1;
     const { at, kind } = this.#faults;
@@ -51,7 +54,7 @@ export class FaultyDisk implements Disk {
     }
   }
 
-  // The overloads of node:fs/promises are kept for those who call.
+  // The generic type preserves the overloads of node:fs/promises for callers.
   #wrap<T>(_name: string, real: T): T {
     const call = real as (...args: unknown[]) => unknown;
     return (async (...args: unknown[]) => {
@@ -85,7 +88,7 @@ export class FaultyDisk implements Disk {
   }
 }
 
-/** Half of what was to be written is. */
+/** Simulates a torn write by writing only half of the data. */
 function halfOf(file: FileHandle, property: string | symbol, args: unknown[]): unknown {
   const [bytes, offset, length, position] = args;
   if (!(bytes instanceof Uint8Array)) return undefined;

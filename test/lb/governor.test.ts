@@ -134,7 +134,10 @@ describe("reloads", () => {
   });
 });
 
-/** Every change is followed at once by a round that needs a reload; returns when reloads began. */
+/**
+ * Simulates a balancer in which every change needs a reload. Returns the start times of the
+ * reloads.
+ */
 function reloadsOf(one: Governor, changes: readonly Instant[], took: number): Instant[] {
   const reloads: Instant[] = [];
   const waiting = [...changes];

@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { MasterSocket, parseProcesses } from "../../src/lb/haproxy/sockets.js";
 import { tempDir } from "../agent/temp-dir.js";
 
-/** As 2.6.12 answered it, with tabs and spaces of its own. */
+/** Output of `show proc` captured from HAProxy 2.6.12, with its original whitespace. */
 const answer = `#<PID>          <type>          <reloads>       <uptime>        <version>      
 17336           master          5 [failed: 1]   0d00h18m21s     2.6.12-1+deb12u4
 # workers

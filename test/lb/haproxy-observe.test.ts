@@ -6,7 +6,7 @@ import { parseServerLines } from "../../src/lb/haproxy/server-lines.js";
 const info =
   "Name: HAProxy\nVersion: 2.6.12\nPid: 17500\nUptime_sec: 3\nStart_time_sec: 1795294210";
 
-/** As HAProxy 2.6.12 answered, columns and all. */
+/** Header captured from HAProxy 2.6.12. */
 const stateHead =
   "1\n# be_id be_name srv_id srv_name srv_addr srv_op_state srv_admin_state srv_uweight srv_iweight srv_time_since_last_change srv_check_status srv_check_result srv_check_health srv_check_state srv_agent_state bk_f_forced_id srv_f_forced_id srv_fqdn srv_port srvrecord srv_use_ssl srv_check_port srv_check_addr srv_agent_addr srv_agent_port";
 

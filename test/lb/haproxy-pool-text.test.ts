@@ -21,7 +21,10 @@ test("two pools of slots in one backend are refused, in words that say what to d
   judge(`backend one\n${markers("web")}backend two\n${markers("api")}`);
 });
 
-/** The first line that a member gets in a backend with these lines. */
+/**
+ * Returns the options and comment of the first server line that is rendered for a backend with
+ * these lines.
+ */
 function lineIn(
   lines: readonly string[],
   kind: LineKind,

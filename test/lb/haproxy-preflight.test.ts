@@ -62,7 +62,7 @@ describe("bind lines", () => {
     const next = withBinds(":80", ":82");
     expect(inForce(next, 80, 82)).toEqual(["bind :80", "bind :82"]);
     expect(inForce(next, 80, 81)).toEqual(["bind :80", "bind :81"]);
-    // What else a line says is not seen.
+    // A change of options is not visible in the listening ports.
     expect(inForce(withBinds(":80 ssl", ":81"), 80, 81)).toEqual(["bind :80", "bind :81"]);
     expect(bindsInForce(next.binds, [], undefined)).toEqual(next.binds);
   });
@@ -79,7 +79,7 @@ describe("bind lines", () => {
     await expect(tryBinds(withBinds("192.0.2.1:80").binds, [], file)).rejects.toThrow(
       "cannot listen on 192.0.2.1:80: this machine has no such address",
     );
-    // That HAProxy itself has it is no fault: the new process shares it.
+    // An address that HAProxy itself holds is fine, because the new process shares it.
     await tryBinds(binds, withBinds(`:${port}`).binds, file);
     server.close();
     await until("it is free", async () =>

@@ -11,12 +11,12 @@ const step = (name: string, ...commands: string[]): Step => ({
 const admission = step("s01", "addr 10.0.0.2 port 80", "weight 100", "state ready");
 const removal = step("s02", "state maint");
 
-/** An HAProxy that carries an address out when it was asked so often for the state of its servers. */
+/** Creates a fake HAProxy that applies an address change only after `polls` state queries. */
 function haproxy(version: string, looks: number) {
   const asked: string[][] = [];
   let where = "10.0.0.1";
   let left = Number.POSITIVE_INFINITY;
-  /** Addresses at which s01 was made ready. */
+  /** The addresses that s01 had when it was set to ready. */
   const readyAt: string[] = [];
   const answerTo = (command: string): string => {
     if (command === "show info") return `Version: ${version}\nPid: 7\nStart_time_sec: 9`;

@@ -25,7 +25,7 @@ import { HaproxyModel } from "./support/haproxy-model.js";
 import { desired, noted } from "./support/samples.js";
 import "../support/seed.js";
 
-/** `web1 10.0.0.1`, or `web1 10.0.0.1 drain suspected 50`. */
+/** Parses a desired server such as `web1 10.0.0.1` or `web1 10.0.0.1 drain suspected 50`. */
 function member(text: string): Server {
   const [node = "", ip = "", admission = "ready", cause = "alive", weight = "100"] =
     text.split(" ");
@@ -36,7 +36,7 @@ function member(text: string): Server {
   };
 }
 
-/** `s01 10.0.0.1 ready 3 1`: state, in use, idle. */
+/** Parses a live server such as `s01 10.0.0.1 ready 3 1` (name, IP, state, in use, idle). */
 function running(text: string): ServedServer {
   const [name = "", ip = "", state = "ready", inUse = "0", idle = "0"] = text.split(" ");
   return {
@@ -251,7 +251,7 @@ describe("the order", () => {
       "set server be/s01 state maint",
       "set server be/s02 addr 10.0.0.2 port 80",
     ]);
-    // One batch, whichever it is.
+    // Both steps must be in the same batch, whether urgent or not.
     expect(new Set(steps.map(({ urgent }) => urgent)).size).toBe(1);
   });
 
@@ -336,7 +336,10 @@ test("a proxy that cannot be asked is left alone", async () => {
   expect(plans).toEqual([{ steps: [], reload: undefined, waits: [trouble], lookAgain: undefined }]);
 });
 
-/** One round of the engine's, on the model: assign, plan, reload if need be, perform. */
+/**
+ * A minimal reconciler that runs against the HAProxy model. It assigns slots, plans, applies the
+ * steps and reloads if needed.
+ */
 class Balancer {
   lines: readonly ServerLine[];
   readonly model: HaproxyModel;
@@ -353,7 +356,7 @@ class Balancer {
     this.model = new HaproxyModel("be", this.lines);
   }
 
-  /** True if nothing is left to do. */
+  /** Runs one reconciliation. Returns true if nothing was left to do. */
   round(servers: readonly Server[]): boolean {
     const desired = { name: "web", servers };
     const before = this.model.observed("web", this.lines);
@@ -434,7 +437,10 @@ const happening: fc.Arbitrary<Happening> = fc.oneof(
   { weight: 4, arbitrary: fc.record({ kind: fc.constant("round" as const), after: fc.nat(400) }) },
 );
 
-/** `onlyOne`: as policy has it for an exclusive pool. */
+/**
+ * Replays `events`, then checks that the model converges. `onlyOne` keeps at most one server ready,
+ * as the policy does for an exclusive pool.
+ */
 function live(balancer: Balancer, happenings: readonly Happening[], onlyOne: boolean): void {
   let servers: readonly Server[] = [];
   for (const one of happenings) {
@@ -444,7 +450,7 @@ function live(balancer: Balancer, happenings: readonly Happening[], onlyOne: boo
       balancer.round(servers);
     } else balancer.model[one.kind](one.choice);
   }
-  // From now on all stands still, and even what is under way stays so: the limit ends it.
+  // No more events occur and in-flight requests never finish, so the drain limit must end them.
   let rounds = 0;
   while (!balancer.round(servers)) {
     balancer.model.now += 250;

@@ -12,7 +12,7 @@ function freshPath(): string {
   return join(folder, "stats.sock");
 }
 
-/** Listens on a socket of its own and lets `speak` do the talking. */
+/** Starts a server on a temporary UNIX socket that passes each client to `onClient`. */
 async function listening(speak: (client: Socket) => void): Promise<string> {
   const path = freshPath();
   const clients = new Set<Socket>();
@@ -29,7 +29,7 @@ async function listening(speak: (client: Socket) => void): Promise<string> {
   return path;
 }
 
-/** As HAProxy does once it was told `prompt`: every answer, then a newline and the prompt. */
+/** Emulates HAProxy's interactive mode, in which a newline and the prompt follow each response. */
 function answering(answers: Readonly<Record<string, string>>): (client: Socket) => void {
   return (client) => {
     let rest = "";
@@ -95,7 +95,7 @@ describe("a socket that", () => {
   test("was left behind by a process that ended is told from one that is missing", async () => {
     const path = await listening(() => {});
     const server = createServer();
-    // A second server takes the path over and goes without removing it, as a killed process does.
+    // Leave a socket file without a listener, as a killed process does.
     rmSync(path);
     await new Promise<void>((resolve) => server.listen(path, resolve));
     const { linkSync } = await import("node:fs");

@@ -9,14 +9,14 @@ import { assignSlots, type SlotQuestion, withoutSlot } from "../../src/lb/haprox
 import { type Admission, type ServedServer, type Server, serverKey } from "../../src/lb/model.js";
 import "../support/seed.js";
 
-/** `web1 10.0.0.1`, with port 80, or `web1 10.0.0.1 drain`. */
+/** Parses a desired server on port 80, such as `web1 10.0.0.1` or `web1 10.0.0.1 drain`. */
 function member(text: string): Server {
   const [node = "", ip = "", admission = "ready"] = text.split(" ");
   const rest = { port: 80, weight: 100, cause: "alive", tags: new Map() } as const;
   return { node, ip, admission: admission as Admission, ...rest };
 }
 
-/** `s01 10.0.0.1 ready 3`: the state and what is in use. */
+/** Parses a live server such as `s01 10.0.0.1 ready 3` (name, IP, state, in use). */
 function running(text: string): ServedServer {
   const [name = "", ip = "", state = "ready", inUse = "0"] = text.split(" ");
   const port = ip === "127.0.0.1" ? 1 : 80;
@@ -137,7 +137,7 @@ describe("slots", () => {
     };
     const [, second] = assignSlots({ ...question, rest: 0 });
     expect(second?.node).toBe("web1");
-    // With a rest of two minutes none may be taken, so there are more.
+    // With a two-minute cooldown no slot is available, so new slots are added.
     const more = assignSlots({ ...question, rest: 120_000 });
     expect(more.find(({ node }) => node === "web1")?.name).toBe("s04");
   });
@@ -180,7 +180,7 @@ describe("slots", () => {
     const served = ["s01 10.0.0.1", "s02 10.0.0.2 ready 1", "s03 10.0.0.1"];
     expect(texts(assign(["web1 10.0.0.1", "web2 10.0.0.2"], lines, served))).toEqual([
       "server s01 10.0.0.1:80 weight 100 # web1",
-      // Its line was lost, and the process still knew it.
+      // This line was missing from the file and is recovered from the running process.
       "server s02 10.0.0.2:80 weight 100 # web2",
       "server s03 10.0.0.1:80 disabled # web1",
     ]);
@@ -228,7 +228,7 @@ test("however members change, each has exactly one slot, keeps it, and takes non
         const servers = round.map(({ node, last, admission }) =>
           member(`${node} 10.0.${node.charCodeAt(0)}.${last} ${admission}`),
         );
-        // What is in use of the slots before, at random.
+        // Give the existing slots a random number of in-flight requests.
         const served = lines.map(({ name, ip, port, disabled }): ServedServer => {
           const inUse = uses[use++ % uses.length] ?? 0;
           const state = disabled ? "maint" : "ready";

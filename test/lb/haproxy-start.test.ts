@@ -6,7 +6,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { findStart } from "../../src/lb/haproxy/start.js";
 import { tempDir } from "../agent/temp-dir.js";
 
-/** A process that looks like HAProxy with these arguments, and does nothing. */
+/** Spawns an idle process that looks like HAProxy started with `args`. */
 async function haproxy(folder: string, ...args: readonly string[]): Promise<number> {
   const child = spawn(join(folder, "haproxy"), [join(folder, "wait"), ...args], {
     stdio: ["pipe", "pipe", "inherit"],

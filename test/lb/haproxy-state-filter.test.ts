@@ -4,7 +4,7 @@ import { ConfigText } from "../../src/lb/haproxy/config-text.js";
 import { filterStates } from "../../src/lb/haproxy/state-filter.js";
 import type { Admission } from "../../src/lb/model.js";
 
-/** As HAProxy 2.6 names the columns. */
+/** The column header of HAProxy 2.6. */
 const header =
   "# be_id be_name srv_id srv_name srv_addr srv_op_state srv_admin_state srv_uweight srv_iweight srv_time_since_last_change srv_check_status srv_check_result srv_check_health srv_check_state srv_agent_state bk_f_forced_id srv_f_forced_id srv_fqdn srv_port srvrecord srv_use_ssl srv_check_port srv_check_addr srv_agent_addr srv_agent_port";
 

@@ -5,13 +5,21 @@ import { isValid } from "./support/fake-proxy.js";
 import { History } from "./support/history.js";
 import { servingBalancer } from "./support/virtual-balancer.js";
 
-/** A server that is gone gets no requests after this, while nothing is in trouble: by the runtime socket, */
+/**
+ * Maximum time for which a removed server may receive requests with the runtime API, in the absence
+ * of faults.
+ */
 const promptly: Millis = 100;
 
-/** ... and by reloads, which wait for each other. */
+/**
+ * Maximum time for which a removed server may receive requests when changes need throttled reloads.
+ */
 const byReload: Millis = seconds(13);
 
-/** Always there, so that a pool is never empty: that is the guard's subject. */
+/**
+ * Members that never change, so that the pool is never empty. The panic threshold is tested
+ * elsewhere.
+ */
 const steady = ["web1", "web2", "web3"];
 
 test.for(

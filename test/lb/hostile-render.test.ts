@@ -15,7 +15,7 @@ import { hostileMembers, otherMembers } from "../bundled-handlers/hostile.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { anyCharacter } from "../support/seed.js";
 
-/** What could end a line, a word or a block, or begin another, in any file that we write. */
+/** Strings that could break out of a token, line or block in any file that we write. */
 const fragments = [
   ...[
     "\n",
@@ -69,7 +69,7 @@ const number = fc.oneof(
   { weight: 1, arbitrary: text },
 );
 
-/** Most are right, or nobody would ever be accepted who is wrong in one thing alone. */
+/** Mostly valid values, so that members with only one invalid field are generated too. */
 const word = fc.oneof(
   { weight: 3, arbitrary: fc.constantFrom("a", "eu-1") },
   { weight: 1, arbitrary: fc.constantFrom("", ...fragments) },
@@ -110,7 +110,7 @@ const foreign = ["before \t\u0301 é\r", "  # stays ", "after \u202e"] as const;
 
 const marked = `${foreign[0]}\n  # gossipd begin web\n  # gossipd end web\n${foreign[1]}\n${foreign[2]}`;
 
-/** What marker mode needs around it to be a file. */
+/** A minimal config file with markers for each kind of proxy. */
 const files: Readonly<Record<string, string>> = {
   haproxy: `global\n  stats socket /run/h.sock level admin\n# é\r\nbackend web\n  # gossipd begin web\n  # gossipd end web\n# after \u0301`,
   nginx: marked,
@@ -144,7 +144,9 @@ async function render(config: BalancerConfig, current: string, desired: Desired)
   return proxy.render(current, desired, none);
 }
 
-/** Everybody is accepted or refused, and who is accepted is what it should be by a rule of its own. */
+/**
+ * Checks every accepted server against validation rules that are independent of the implementation.
+ */
 function expectSorted(desired: Desired, view: readonly LbMember[]): void {
   for (const { node, ip: address, port, weight, tags } of desired.pools[0]?.servers ?? []) {
     expect(node).toMatch(/^\w[\w.:-]{0,127}$/);

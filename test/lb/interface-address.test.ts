@@ -3,7 +3,7 @@ import type { VirtualIpConfig } from "../../src/lb/config/config.js";
 import { InterfaceAddress } from "../../src/lb/vip/interface-address.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
-// Files of tests share their modules. So these are loaded anew, before and after.
+// Test files share a module cache, so reset it before and after mocking.
 vi.hoisted(() => vi.resetModules());
 afterAll(() => {
   vi.doUnmock("../../src/lb/run-program.js");
@@ -11,7 +11,7 @@ afterAll(() => {
   vi.resetModules();
 });
 
-/** An `ip` that says nothing and does nothing. */
+/** Mocks an `ip` command that succeeds without doing anything. */
 vi.mock("../../src/lb/run-program.js", () => ({
   runProgram: async () => ({ code: 0, output: "" }),
 }));

@@ -6,7 +6,7 @@ import { confirmGeneration } from "../../src/lb/nginx/reload.js";
 
 const [older, newer] = ["0123456789ab", "ba9876543210"];
 
-/** A location that gives these answers, one after the other, and then the last one for ever. */
+/** Starts an HTTP server that returns `responses` in order and then repeats the last one. */
 async function location(answers: readonly string[]): Promise<{ url: string; asked(): number }> {
   let asked = 0;
   const server = createServer((_, response) => {

@@ -28,7 +28,7 @@ test("what workers have loaded is known as long as one of them serves, also afte
   const notes = noted();
   new LoadedByWorkers(notes).note(loaded("one", [worker(1), worker(2)], "web1"));
   const later = new LoadedByWorkers(notes);
-  // One crashed, and another one took its place: it has the same.
+  // A worker that replaces a crashed one has the same configuration.
   expect(later.of([worker(2), worker(3)])).toEqual(loaded("one", [worker(1), worker(2)], "web1"));
   expect(later.of([worker(2, true), worker(3)])).toBeUndefined();
   expect(later.of([{ ...worker(1), id: "1-99" }])).toBeUndefined();

@@ -9,7 +9,7 @@ import { tempDir } from "../agent/temp-dir.js";
 const binary = "true";
 const timeout = 20_000;
 
-/** Not even root can read a link to itself. */
+/** Creates a config that includes a symlink loop, which is unreadable even for root. */
 function files() {
   const folder = tempDir({ "nginx.conf": "include loop;\ninclude pool.conf;\n", "pool.conf": "" });
   const loop = join(folder, "loop");

@@ -21,14 +21,14 @@ import { seeds } from "../support/seeds.js";
 
 const size = 12;
 
-/** A policy that is told of a group, and what must hold whatever it is told. */
+/** Drives a policy with a simulated cluster and checks its invariants after every step. */
 class History {
   readonly bench: Bench;
   readonly group = new Group(size);
-  /** Whether services answer although gossip says that their members failed. */
+  /** Whether services keep passing health checks after gossip reports their members as failed. */
   readonly answering: boolean;
   #before: Decision | undefined;
-  /** What happened since the last decision that counted. */
+  /** The kinds of step since the last decision outside the warm-up. */
   #since: Step["kind"][] = [];
 
   constructor(config: BalancerConfig, answering: boolean) {
@@ -48,7 +48,7 @@ class History {
     else this.#decide();
   }
 
-  /** Everything is mended, and nothing happens for long enough. */
+  /** Heals the cluster and advances time until the policy has converged. */
   settle(): Decision {
     this.group.heal();
     this.#since.push("leave");
@@ -72,7 +72,7 @@ class History {
     this.#decide();
   }
 
-  /** Time alone changes nothing before the deadline. */
+  /** Asserts that the desired state does not change before the policy's deadline. */
   #expectNothingBefore(instant: number, exclusive: boolean): void {
     const last = exclusive ? instant - 1 : instant;
     if (last <= this.bench.now) return;
@@ -103,7 +103,7 @@ class History {
     for (const { ip, status, tags } of this.group.members) {
       const answers = status === "alive" || (status === "failed" && this.answering);
       const address = `${ip}:${tags.get("port") ?? "80"}`;
-      // Two may have one address, of whom one answers.
+      // If two members share an address, a healthy one determines the result.
       if (answers || !this.bench.answers.has(address)) {
         this.bench.answers.set(address, answers ? "yes" : "no");
       }
@@ -124,11 +124,12 @@ class History {
     this.#expectShares(servers, told);
   }
 
-  /** Failures, silence, suspicion, faults in tags, restarts and time never empty a pool. */
+  /** Asserts that failures, suspicion, invalid tags, restarts and time never empty a pool. */
   #expectNotEmptied(decision: Decision, told: string): void {
     if (this.#before === undefined || ready(this.#before).length === 0) return;
     if (this.#since.some((kind) => plannedKinds.has(kind))) return;
-    // A member that is back, or is at the address now, may say at once that it must not be served.
+    // A member that returns or takes over a served address may immediately ask to be out of
+    // rotation.
     const served = serversOf(this.#before).filter(({ admission }) => admission === "ready");
     const mine = new Set(served.flatMap(({ node, ip, port }) => [node, `${ip}:${port}`]));
     const out = this.group.members.filter(wantsOut);
@@ -142,7 +143,7 @@ class History {
     expect(ready(decision).length, `emptied by ${this.#since.join()}: ${told}`).toBeGreaterThan(0);
   }
 
-  /** Unless there is a reason, exactly the members that should be served are served, at once. */
+  /** Asserts that exactly the eligible members are served, unless a known cause applies. */
   #expectRightful(servers: readonly Server[], told: string): void {
     const allowed = new Set(eligible(this.group.members));
     const causes = new Map<string, string[]>();
@@ -288,7 +289,7 @@ function expectSettled(history: History): void {
   expect(decision.desired.frozen).toBe(false);
   const alive = new Set(history.group.members.filter(isAlive).map(({ name }) => name));
   const doubtful = serversOf(decision).filter(({ cause }) => cause === "held");
-  // Nothing is held any more but servers that live and whose values went wrong, or the last of all.
+  // Only alive members with invalid tags, or the last server, may still be held.
   if (rightful.length > 0) for (const { node } of doubtful) expect(alive).toContain(node);
   history.bench.order({ kind: "accept" });
   expect(ready(history.bench.decide())).toEqual(rightful);
@@ -312,9 +313,9 @@ describe("whatever happens to a group", () => {
   });
 
   const found = [
-    101, // who left in the view in which others failed was judged by another measure at the second look
-    164, // of two dead members at one address the wrong one was held
-    181, // a member that was only starting took an address from one that served
+    101, // A leave and failures in the same view were evaluated differently on the second decision.
+    164, // Of two dead members at one address, the wrong one was held.
+    181, // A starting member took an address from a ready one.
   ];
   test.for([...seeds(8), ...found])(
     "500 steps end as a naive look would have it (SEED=%i)",

@@ -13,7 +13,7 @@ import {
   webs,
 } from "./support/policy.js";
 
-/** Counts how often it is looked at. */
+/** A member that counts reads of its properties. */
 class CountedMember implements LbMember {
   static reads = 0;
   readonly suspected: boolean;
@@ -46,7 +46,7 @@ class CountedMember implements LbMember {
     return this.#member.tags;
   }
 
-  /** The same member, gone if it was here and back if it was gone. */
+  /** Returns a copy with the status toggled between alive and failed. */
   turned(): CountedMember {
     return new CountedMember(this.#member, this.#status === "alive" ? "failed" : "alive");
   }
@@ -62,7 +62,10 @@ describe("at scale", () => {
   const many: BalancerConfig = { ...edge, pools };
   const zones = ["a", "b", "c", "d", "x"];
 
-  /** How often each of `count` members is looked at in a decision, on average over 30 in which one changed each. */
+  /**
+   * Returns the average property reads per member and decision, over 30 decisions that each change
+   * one member.
+   */
   function looks(count: number): number {
     const members = webs(count).map((one, index) => {
       const tags = { zone: zones[index % zones.length] ?? "a", weight: String(1 + (index % 256)) };
@@ -84,7 +87,7 @@ describe("at scale", () => {
   test("a member costs five pools the same among a thousand as among a few", () => {
     const [few, lots] = [looks(100), looks(1_000)];
     expect(few).toBeGreaterThan(5);
-    // Ten times as many, and what is sorted takes logarithmically more.
+    // Sorting adds a logarithmic factor for ten times as many members.
     expect(lots).toBeLessThan(2 * few);
   });
 
@@ -125,7 +128,7 @@ describe("ten of thirty members that flap once a second for a minute", () => {
         expect(members.filter(({ name }) => !flapping.has(name) && !served.includes(name))).toEqual(
           [],
         );
-        // To a driver that writes files only what gets requests matters.
+        // For a driver that reloads, only changes to the ready servers matter.
         if (decision.desired.version !== version && second >= 5) {
           const back = served.filter((name) => flapping.has(name));
           if (back.length > 0) changes += 1;

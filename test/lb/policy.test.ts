@@ -18,7 +18,7 @@ import {
   webs,
 } from "./support/policy.js";
 
-/** The pool with these members changed. */
+/** Returns `members` with the named members replaced according to `changes`. */
 function but(members: readonly LbMember[], changes: Record<string, MemberTraits>): LbMember[] {
   return members.map((one) => {
     const traits = changes[one.name];
@@ -298,7 +298,7 @@ describe("the guard against mass losses", () => {
       bench.pass(2_000);
     }
     expect(holdsOf(bench.decide())).toEqual(["mass loss: web1 web2 web3 web4 web5 web6 web7 web8"]);
-    // It recovers alone, and nobody is out for a moment.
+    // The pool recovers by itself, without removing any server in between.
     for (let count = 7; count >= 0; count -= 1) {
       expect(ready(bench.see(failed(count)))).toHaveLength(8);
       bench.pass(1_000);
@@ -589,7 +589,7 @@ describe("a second opinion", () => {
   test("is wanted of who joins a pool that serves", () => {
     const bench = proven();
     const joined = [...members, member("web9")];
-    // Its first answer is awaited before anybody is told of it, so that a join is one change.
+    // The server is not listed until its first result is due, so that a join is a single change.
     expect(told(bench.see(joined)).join()).not.toContain("web9");
     expect(told(bench.pass(200))).toContain("web9 drain pending");
     answer(bench, "no", 9, 9);

@@ -13,7 +13,7 @@ function question(port: number, path?: string): ProbeQuestion {
   return { ip: "127.0.0.1", port, probe: { ...probe, path } };
 }
 
-/** A prober in virtual time. */
+/** Creates a health checker that runs on virtual time. */
 function proberOf(
   host: VirtualHost,
   ask: (question: ProbeQuestion) => Promise<boolean>,
@@ -30,7 +30,7 @@ function proberOf(
   });
 }
 
-/** ... and what it asked. */
+/** Creates a health checker and records the checks that it runs. */
 function bench() {
   const host = new VirtualHost();
   const asked: string[] = [];
@@ -87,7 +87,7 @@ describe("a prober", () => {
     prober.ask([]);
     await host.advance(600);
     answering.clear();
-    // A decision reads the answers before it asks.
+    // A decision reads the results before it sets the targets.
     expect(prober.answer(one)).toBe("unknown");
     prober.ask([one]);
     expect(prober.answer(one)).toBe("unknown");
@@ -153,7 +153,7 @@ test("two pools may ask one service for different things", async () => {
 });
 
 describe("a service", () => {
-  /** These tests use real sockets and time, so the timeout must outlast a loaded machine. */
+  /** These tests use real sockets and timers, so the timeout must allow for a loaded machine. */
   function realQuestion(port: number, path?: string): ProbeQuestion {
     return { ...question(port), probe: { ...probe, path, timeout: 60_000 } };
   }

@@ -12,7 +12,7 @@ import type { BalancerStatus } from "../../src/lb/report/status.js";
 
 const bytes = (text: string): Buffer => Buffer.from(text);
 
-/** What a balancer of this name says when it is in step. */
+/** Creates the status of a balancer that is in sync. */
 function statusOf(name: string, more: Partial<BalancerStatus> = {}): BalancerStatus {
   return {
     name,
@@ -25,7 +25,7 @@ function statusOf(name: string, more: Partial<BalancerStatus> = {}): BalancerSta
   } as BalancerStatus;
 }
 
-/** Balancers that remember what they were told to do. */
+/** A fake load balancer that records the commands it receives. */
 class Balancers {
   readonly orders: LbOrder[] = [];
   readonly answers: DrainAnswer[] = [];

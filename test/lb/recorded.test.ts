@@ -3,10 +3,10 @@ import { seconds } from "../../src/base/units.js";
 import { History } from "./support/history.js";
 import { servingBalancer, type VirtualBalancer } from "./support/virtual-balancer.js";
 
-/** Always there, and told of only when something is wrong with them. */
+/** Members that never change. They are recorded only when they are not alive. */
 const steady = ["web1", "web2", "web3"];
 
-/** Writes down what a balancer decides, and what it does to the file and the proxy, each with its instant. */
+/** Records the balancer's decisions and its changes to the file and the proxy, with timestamps. */
 function record(world: VirtualBalancer): string[] {
   const lines: string[] = [];
   const begin = world.host.now();
@@ -44,7 +44,10 @@ function record(world: VirtualBalancer): string[] {
   return lines;
 }
 
-/** Any change of these files is a change of what balancers do, and to be explained by its commit. */
+/**
+ * A change to these snapshots is a change in balancer behaviour and must be explained in its
+ * commit.
+ */
 test.for([
   { seed: 1, runtime: true },
   { seed: 2, runtime: true },

@@ -18,7 +18,7 @@ test("a member that changes its tags all the time has one line a minute", () => 
   const log = new RefusalLog();
   let lines = 0;
   for (let now = 0; now < 600_000; now += 100) {
-    // Every other time it is right.
+    // The member is valid in every other decision.
     const refused = now % 200 === 0 ? [refusal("a", `the port ${now}`)] : [];
     lines += log.take(now, refused).length;
   }

@@ -99,7 +99,7 @@ test("notes that cannot be kept cost nothing but a warning", async () => {
   const log = new RecordedLog();
   const path = tempDir();
   const dir = await open(path, log);
-  // Something that cannot be replaced stands in their place.
+  // Block the state file with a non-empty directory, which cannot be replaced.
   mkdirSync(join(path, "edge.json"));
   writeFileSync(join(path, "edge.json", "x"), "");
   const notes = await dir.notes("edge");

@@ -14,7 +14,7 @@ import { VirtualHost } from "./support/virtual-host.js";
 
 const before = "global one\nserver web web1 10.0.0.1 80 100 ready\n";
 
-/** One proxy that serves web1, in memory. */
+/** Runs a reconciler against an in-memory proxy that initially serves web1. */
 class Bench {
   readonly host = new VirtualHost();
   readonly proxy: FakeProxy;
@@ -80,13 +80,13 @@ class Bench {
     };
   }
 
-  /** Begins a round, which goes on as virtual time does. */
+  /** Starts a reconciliation, which proceeds as virtual time advances. */
   begin(wanted: Desired): Promise<RoundResult> {
     this.wanted = wanted;
     return this.#run(this.#sync.pass(new Round("test")));
   }
 
-  /** One round, with as much virtual time as it takes. */
+  /** Runs one reconciliation to completion, advancing virtual time as needed. */
   async pass(wanted = this.wanted): Promise<RoundResult> {
     let result: RoundResult | undefined;
     void this.begin(wanted).then((ended) => {
@@ -97,7 +97,7 @@ class Bench {
   }
 }
 
-/** A bench whose first round is over: the last good file is known. */
+/** Creates a harness that has completed one reconciliation, so that a last good file exists. */
 async function settledBench(changes: Partial<BalancerConfig> = {}, runtime = true): Promise<Bench> {
   const bench = new Bench(changes, runtime);
   expect(await bench.pass()).toMatchObject({ kind: "confirmed" });

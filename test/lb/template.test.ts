@@ -41,7 +41,7 @@ async function render(text: string, more: Readonly<Record<string, string>> = {})
   return renderTemplate({ template, desired: desired(), lines });
 }
 
-/** The error without the folder, which is another one each time. */
+/** Returns the render error without the temporary directory, which differs on each run. */
 async function faultOf(text: string, more: Readonly<Record<string, string>> = {}): Promise<string> {
   const error = await render(text, more).catch((thrown: unknown) => thrown);
   expect(error).toBeInstanceOf(OperatorError);
@@ -111,10 +111,10 @@ describe("an error names the line and what is wrong", () => {
     ["{{ version", 't.liquid, line 1: output "{{ version" not closed'],
     ["{{ pools | quote }}", "t.liquid, line 1: quote stands behind one printable word, not behind"],
     ["{{ version | host_port }}", "t.liquid, line 1: host_port stands behind a server"],
-    // Equal pools must give equal texts.
+    // Rendering must be deterministic.
     ['{{ "now" | date: "%s" }}', "t.liquid, line 1: undefined filter: date"],
     ["{{ pools | sample }}", "t.liquid, line 1: undefined filter: sample"],
-    // What JavaScript has beside own properties.
+    // Inherited JavaScript properties must not be accessible.
     ["{{ version.constructor }}", "t.liquid, line 1: undefined variable: version.constructor"],
     ["{{ pools.__proto__ }}", "t.liquid, line 1: undefined variable: pools.__proto__"],
   ])("%j", async ([text, fault]) => {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { VipGroup } from "./support/vip-group.js";
 
-/** A group whose first balancer has the address, and that has stood still for a while. */
+/** Creates a stable cluster in which lb1 holds the virtual IP. */
 async function settled(balancers = 2, witnesses = 3): Promise<VipGroup> {
   const group = new VipGroup(balancers, witnesses);
   await group.advance(10_000);
@@ -130,7 +130,7 @@ test("a group of two keeps its address on both sides of a cut, and agrees after 
 
 test("two that cannot reach each other, though all others can, move it ever more rarely", async () => {
   const group = await settled();
-  // Neither suspects the other, since the witnesses answer for them.
+  // Neither suspects the other, because indirect probes through the witnesses succeed.
   group.blind("lb1", "lb2");
   await group.advance(30_000);
   const early = group.history.length;
@@ -183,7 +183,7 @@ test("a balancer that stops while it takes the address says nothing after its st
   const group = await settled();
   const { virtualIp } = group.machine("lb2");
   expect(virtualIp?.prefer("lb2")).toBe("takes 192.0.2.100");
-  // As an agent does whose new configuration has no address.
+  // Simulate an agent that reloads a configuration without a virtual IP.
   const reload = async (): Promise<void> => {
     await virtualIp?.stop();
     group.setTag("lb2", "vip", "");

@@ -4,8 +4,8 @@ import { OperatorError, RpcClient } from "../../src/lib/index.js";
 import { Life } from "../../src/lib/life.js";
 import { embed } from "./embedding.js";
 
-/** Both as a program without types sees them. */
-// biome-ignore lint/suspicious/noExplicitAny: that is what is tested
+/** An agent or client as a plain JavaScript caller sees it. */
+// biome-ignore lint/suspicious/noExplicitAny: these tests pass arguments of the wrong type on purpose
 type Untyped = any;
 
 async function both(): Promise<{ agent: Untyped; client: Untyped }> {
@@ -54,7 +54,7 @@ test.for<[call: string, call: (to: Untyped) => unknown, fault: string]>([
       new OperatorError(fault, { code: "GOSSIPD_ERR_INVALID_ARGUMENT" }),
     );
   }
-  // The connection goes on.
+  // The connection is still usable.
   expect(await client.members()).toHaveLength(1);
   expect(agent.self.tags).toEqual({});
 });

@@ -1,10 +1,10 @@
 import { onTestFinished } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-// Loaded here so that the first test that starts an agent need not wait for it.
+// Imported eagerly so that the first test that starts an agent does not pay for the lazy import.
 import "../../src/lib/embedded.js";
 import { Agent, type AgentOptions } from "../../src/lib/index.js";
 
-/** Starts a member on an address of its own, which is stopped when the test is over. */
+/** Starts an embedded agent on a unique loopback address and stops it when the test finishes. */
 export async function embed(options: AgentOptions = {}): Promise<Agent> {
   const ip = freshIp();
   const agent = await Agent.start({ name: ip, bind: ip, profile: "local", ...options });
@@ -12,7 +12,7 @@ export async function embed(options: AgentOptions = {}): Promise<Agent> {
   return agent;
 }
 
-/** Where others join `agent`. */
+/** Returns the address at which other agents can join this one. */
 export function gossipOf({ self }: Agent): string {
   return `${self.address}:${self.port}`;
 }

@@ -20,14 +20,14 @@ const user = (name: string): UserEvent => ({
   coalesce: false,
 });
 
-/** Listeners whose start is over. */
+/** Returns a registry that is no longer buffering events. */
 function open(): Listeners {
   const listeners = new Listeners();
   listeners.release();
   return listeners;
 }
 
-/** The warnings of listeners that this test causes. */
+/** Collects the GossipdWarning process warnings emitted during the current test. */
 function caughtWarnings(): readonly Error[] {
   const caught: Error[] = [];
   const note = (warning: Error): void => {
@@ -119,7 +119,7 @@ test.for(["member-jion", "user:", "", "member-join,member-leave"])(
   },
 );
 
-/** Everything that `agent` is told from now on. */
+/** Returns an array that collects every future event of `agent`. */
 function heardBy(agent: Agent): ClusterEvent[] {
   const events: ClusterEvent[] = [];
   agent.on("*", (event) => events.push(event));

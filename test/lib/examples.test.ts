@@ -9,7 +9,10 @@ const [members = "", client = ""] = blocksOf("docs/library.md", "js");
 
 const root = new URL("../../", import.meta.url);
 
-/** Runs `program` where the name of this package means this package, and waits for its own end. */
+/**
+ * Runs `program` from the package root, where the package name resolves to this package, and waits
+ * for it to exit.
+ */
 async function run(program: string): Promise<{ code: number | null; lines: string[] }> {
   const node = spawn(process.execPath, ["--input-type=module"], { cwd: root });
   let output = "";

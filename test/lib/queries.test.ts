@@ -19,7 +19,10 @@ async function all(replies: AsyncIterable<QueryReply>): Promise<string[]> {
   return told.sort();
 }
 
-/** Two members who know each other; the second answers `load`, and a client of the first. */
+/**
+ * Starts a two-member cluster in which the second member responds to `load`, and connects a client
+ * to the first.
+ */
 async function pair(options: object = {}): Promise<{ one: Agent; two: Agent; client: RpcClient }> {
   const one = await embed({ name: "one", rpcAddr: `${freshIp()}:0`, ...options });
   const two = await embed({ name: "two", join: [gossipOf(one)], ...options });

@@ -3,7 +3,7 @@ import { OperatorError, type QueryReply } from "../../src/lib/index.js";
 import { repliesTo } from "../../src/lib/translation.js";
 import type { QueryAnswer } from "../../src/rpc/api.js";
 
-/** A query whose answers and end the test decides. */
+/** A fake query whose replies and completion the test controls. */
 class ScriptedQuery {
   asked = 0;
   stopped = 0;

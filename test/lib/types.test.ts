@@ -13,7 +13,7 @@ import {
   type UserEvent,
 } from "../../src/lib/index.js";
 
-/** What concerns a process or its command line, and not a member inside a program. */
+/** Settings that apply only to a standalone process, not to an embedded agent. */
 type OfProcesses =
   | "role"
   | "msgpackTimeFormat"
@@ -34,7 +34,7 @@ type OfProcesses =
   | "stopDelay"
   | "stopTimeout";
 
-/** How settings are called in the library. */
+/** Settings that have a different name in the library. */
 interface Renamed {
   readonly nodeName: "name";
   readonly startJoin: "join";
@@ -58,7 +58,7 @@ test("a listener is told the events of its name", () => {
   on("user:deploy", (event) => expectTypeOf(event).toEqualTypeOf<UserEvent>());
   on("query:load", (event) => expectTypeOf(event).toEqualTypeOf<QueryEvent>());
   on("*", (event) => expectTypeOf(event).toEqualTypeOf<ClusterEvent>());
-  // @ts-expect-error: there is no such event
+  // @ts-expect-error: the event name is misspelled
   on("member-jion", () => {});
 });
 

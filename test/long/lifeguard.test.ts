@@ -6,7 +6,7 @@ import {
   runThreshold,
 } from "../../bench/lifeguard/experiment.js";
 
-/** The paper has 128 members; a quarter shows the same in seconds. */
+/** The paper uses 128 members. A quarter of that shows the same effects in seconds. */
 const size = 32;
 
 const swim: LifeguardConfiguration = {
@@ -17,7 +17,7 @@ const swim: LifeguardConfiguration = {
 };
 const lifeguard = { ...swim, parts: { probe: true, suspicion: true, buddy: true } };
 
-/** Each is some seconds of work, and much more on a busy machine. */
+/** Each test takes a few seconds, and much longer on a busy machine. */
 const patience = { timeout: 120_000 };
 
 const longBlocks: IntervalCell = { concurrent: 6, duration: 16_384, interval: 16 };

@@ -9,7 +9,7 @@ import { blocksOf } from "../support/pages.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const folder = mkdtempSync(join(tmpdir(), "gossipd-consumer-"));
-/** Here is the package alone, here also what it depends on. */
+/** Two installations of the package: one without its dependencies and one with them. */
 const [alone, installed] = [join(folder, "alone"), join(folder, "installed")] as const;
 let files: readonly string[];
 
@@ -52,7 +52,9 @@ test("the package holds programs, declarations, handlers, pages with what they s
   );
 });
 
-/** Compiles programs in a folder of their own as strictly as can be, without a word of the compiler. */
+/**
+ * Compiles `programs` in a new directory with the strictest options, and expects no diagnostics.
+ */
 function compile(programs: Readonly<Record<string, string>>, options: object): string {
   const where = mkdtempSync(join(installed, "programs-"));
   for (const [name, text] of Object.entries(programs)) writeFileSync(join(where, name), text);

@@ -5,7 +5,10 @@ import { seeds } from "../support/seeds.js";
 
 const members = 50;
 
-/** The first two seeds with which memberlist's ways miss a member; one in five does. */
+/**
+ * The first two seeds with which memberlist's gossip misses a member, which happens for about one
+ * seed in five.
+ */
 const unlucky: number[] = [];
 
 beforeAll(() => {

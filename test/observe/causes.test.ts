@@ -6,7 +6,10 @@ import type { Verdict } from "../../src/observe/why/verdict.js";
 import type { TroubledProbe } from "../../src/swim/observation.js";
 import { plainWords } from "./witnesses.js";
 
-/** What one member tells: its deeds a second apart each, from 100 s on, and pings that were answered. */
+/**
+ * Builds a member report with `events` one second apart, starting at 100 s, and acks at the given
+ * times.
+ */
 function account(
   from: string,
   deeds: readonly Deed[],

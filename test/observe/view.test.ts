@@ -87,7 +87,7 @@ const entries = fc.uniqueArray(
   { selector: ({ name }) => name.replace(/[\p{Cs}\ufffd]+/gu, "\ufffd"), maxLength: 60 },
 );
 
-/** All that a view says of some buckets, asked for as a command does. */
+/** Pages through the given buckets of a view, as the CLI does. */
 function listOf(view: ViewDigest, buckets: readonly number[], room: number) {
   const listed = [];
   let after: string | undefined;

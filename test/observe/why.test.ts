@@ -115,7 +115,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     witnesses.note("web", { kind: "stalled", node: "web", how: "paused", took: 1_200 });
     witnesses.cluster.heal(web);
     witnesses.cluster.run(60_000);
-    // A stall that is much shorter than the silence does not explain it.
+    // A stall that is much shorter than the outage does not explain it.
     expect(witnesses.why("web")).toMatchObject({ cause: "cut-off" });
   });
 

@@ -14,10 +14,10 @@ import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
 const dictionary = encodeText(whyDictionary);
 
-/** Words without times, so that sentences can be compared. */
+/** A formatter with a constant time, so that messages can be compared. */
 export const plainWords = new Words({ name: (name) => name, clock: () => "then" });
 
-/** A cluster in virtual time, each member of which keeps a chronicle, by a clock that is wrong. */
+/** A simulated cluster in which each member keeps an event history with a skewed clock. */
 export class Witnesses {
   readonly cluster: SerfCluster;
   readonly nodes = new Map<string, ClusterNode>();
@@ -31,7 +31,7 @@ export class Witnesses {
     this.cluster.run(20_000);
   }
 
-  /** Starts a member, or starts it again; `host` chooses its address. */
+  /** Starts or restarts a member. `host` is the last octet of its address. */
   start(name: string, host = this.#hostOf(name)): ClusterNode {
     this.#started += 1;
     const fault = this.#started * 86_400_000;
@@ -57,12 +57,12 @@ export class Witnesses {
     return node;
   }
 
-  /** What its agent notes, beside its failure detector. */
+  /** Records an agent event that does not come from the failure detector. */
   note(name: string, deed: Deed): void {
     this.#chronicles.get(name)?.note(deed);
   }
 
-  /** Stops it for a while as SIGSTOP does; its agent notes that when it goes on, as a real one does. */
+  /** Pauses a member as SIGSTOP would, and records the stall on resume as a real agent does. */
   pause(name: string, took: Millis): void {
     const node = this.node(name);
     this.cluster.pause(node);
@@ -78,7 +78,7 @@ export class Witnesses {
     this.cluster.settle(node);
   }
 
-  /** What `witnesses` tell of `node`, page by page as over the network. */
+  /** Collects the reports about `node` from `reporters`, page by page through the wire format. */
   accountsOf(node: string, witnesses: Iterable<string>): Account[] {
     return [...witnesses].map((name) => {
       const chronicle = this.#chronicles.get(name) ?? new Chronicle(() => 0);
@@ -102,7 +102,9 @@ export class Witnesses {
     return tellWhy(node, this.accountsOf(node, witnesses), plainWords);
   }
 
-  /** The cause of what happened to `node` last, as `witnesses` tell. */
+  /**
+   * Returns the diagnosis of the latest incident of `node`, based on the reports of `reporters`.
+   */
   why(node: string, witnesses: Iterable<string> = this.nodes.keys()): Verdict | undefined {
     return this.explain(node, witnesses).episodes[0]?.verdict;
   }

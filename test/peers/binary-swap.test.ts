@@ -12,7 +12,7 @@ const firstKey = "MDEyMzQ1Njc4OWFiY2RlZg==";
 const secondKey = "ZmVkY2JhOTg3NjU0MzIxMA==";
 const name = "node one";
 
-/** What an agent keeps on disk, whichever program it is. */
+/** An agent's on-disk state, which Serf and gossipd share. */
 class Files {
   readonly #directory = mkdtempSync(join(tmpdir(), "gossipd-swap-"));
 
@@ -64,7 +64,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("one program takes the other
     for (const agent of peers) await agent.end();
   });
 
-  /** Starts the agent that is to be swapped; each test has it at an address of its own. */
+  /** Starts the agent under test. Each test uses its own address. */
   async function start(kind: Kind, host: number, args: readonly string[]): Promise<Agent> {
     const agent = await Agent.start({ kind, name, ip: ip(host), args });
     onTestFinished(() => agent.end());
@@ -83,7 +83,10 @@ describe.skipIf(missingPrograms("serf").length > 0)("one program takes the other
     });
   }
 
-  /** Waits until the peers and the agent show each other, it under its address and with its tags. */
+  /**
+   * Waits until the agent and its peers see each other as alive, with the agent's current address
+   * and tags.
+   */
   async function untilTogether(agent: Agent, tags: Record<string, string>): Promise<void> {
     const expected = { name, addr: agent.gossip, tags, status: "alive" };
     for (const peer of [...peers, agent]) {
@@ -107,7 +110,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("one program takes the other
     }
   }
 
-  /** Makes the agent part of the cluster and gives it something to keep. */
+  /** Joins the agent to the cluster and makes it persist a tag and an event clock. */
   async function settle(agent: Agent, files: Files, run: string): Promise<void> {
     const joined = await agent.cli(["join", (peers[0] as Agent).gossip]);
     expect(joined.code).toBe(0);
@@ -152,7 +155,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("one program takes the other
     await untilReceived(after, `${run}-new`);
     expect(after.output).not.toMatch(/user-event: .*-(old|last)\n/);
     expect(after.output).toContain("Attempting re-join to previously known node: p");
-    // From here on the first key is of no use: it is encrypted with what the other had written.
+    // Rotate back to the first key, using the keyring that the other implementation wrote.
     await change("-use", firstKey);
     await change("-remove", secondKey);
     await after.cli(["leave"]);

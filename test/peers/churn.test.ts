@@ -10,18 +10,18 @@ import { EventLedger } from "../support/churn-ledger.js";
 import { ChurnNode } from "../support/churn-node.js";
 import { missingPrograms } from "../support/programs.js";
 
-// A longer run, or another one: CHURN_MINUTES=10 CHURN_SEED=7 npm run test:peers -- churn
+// For a longer run or another seed: CHURN_MINUTES=10 CHURN_SEED=7 npm run test:peers -- churn
 const minutes = Number(process.env.CHURN_MINUTES ?? 1);
 const seed = Number(process.env.CHURN_SEED ?? 1);
 const size = 5;
 
-/** How many may be away at once. */
+/** Maximum number of nodes that are down at once. */
 const mostAway = 3;
 
-/** An agent that has just said something is left alone for so long. */
+/** An agent is not stopped for this long after it starts a broadcast. */
 const speakingTime = 3_000;
 
-/** For all to agree in the end: failures to be found, and full exchanges to mend what gossip missed. */
+/** Long enough for failure detection and for push/pull to repair what gossip missed. */
 const settleTimeout = 180_000;
 
 const folder = mkdtempSync(join(tmpdir(), "gossipd-churn-"));
@@ -41,12 +41,12 @@ const note = (text: string): void => {
   history.push(`${(performance.now() / 1_000).toFixed(1)} s: ${text}`);
 };
 
-/** Those who return, and when. */
+/** Stopped nodes and the times at which they restart. */
 const away: { readonly node: ChurnNode; readonly at: number }[] = [];
 
 async function sendAway(node: ChurnNode): Promise<void> {
   const leaves = random.next() < 0.4;
-  // Real Serf at another address gives up as long as its old one is not known to be gone.
+  // Serf exits if it restarts at a new address before its old one is known to be dead or left.
   const moves = random.next() < 0.6 && (node.kind === "gossipd" || leaves);
   const delay = 200 + random.next() * 12_000;
   note(
@@ -91,7 +91,7 @@ async function ask(node: ChurnNode): Promise<void> {
   for (const [name, answer] of Object.entries(responses)) expect(answer).toBe(`${name}\n`);
 }
 
-/** How many members each shows alive, by its own program. */
+/** Returns the member list of each running node. */
 async function views(): Promise<Map<string, string[]>> {
   const seen = new Map<string, string[]>();
   for (const node of present()) {
@@ -130,7 +130,10 @@ async function agree(what: string): Promise<void> {
 
 let key = randomBytes(32).toString("base64");
 
-/** Needs all: a member that is away when keys change cannot come back, with Serf as with us. */
+/**
+ * Restarts all nodes first, because a member that misses a key rotation cannot rejoin. The same is
+ * true of Serf.
+ */
 async function rotateKeys(): Promise<void> {
   await bringBack(true);
   await agree("all are back before keys change");

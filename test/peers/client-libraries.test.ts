@@ -22,10 +22,10 @@ const queryTimeoutNanos = 2_000_000_000;
 
 type Ask = (command: string, body?: object) => Promise<unknown>;
 
-/** What came of every command, in the words of the library. */
+/** The result of each command, as the client library reported it. */
 type Outcomes = Record<string, unknown>;
 
-/** What both libraries can ask for and get one answer to. */
+/** Commands that both libraries support and that return a single response. */
 const requests: readonly (readonly [command: string, body?: object])[] = [
   ["members"],
   ["auth", { AuthKey: "wrong" }],
@@ -55,14 +55,14 @@ const requests: readonly (readonly [command: string, body?: object])[] = [
   ["list-keys"],
 ];
 
-/** Puts the key back that the agent began with, so that the next library finds it as this one did. */
+/** Restores the original key, so that the next library finds the agent in the same state. */
 const undo: typeof requests = [
   ["install-key", { Key: firstKey }],
   ["use-key", { Key: firstKey }],
   ["remove-key", { Key: secondKey }],
 ];
 
-/** Addresses are other ones, numbers count what happened before: what is left must be the same. */
+/** Masks addresses and counters, which differ between the two agents. */
 function comparable(value: unknown): unknown {
   if (value instanceof Error) return `error: ${value.message}`;
   if (Buffer.isBuffer(value)) return value.length === 4 ? "IPv4" : value.toString();
@@ -75,7 +75,10 @@ function comparable(value: unknown): unknown {
   return Object.fromEntries(entries);
 }
 
-/** The keys of the sections alone: their values tell of the program and of the time. */
+/**
+ * Returns only the keys of each section, because the values depend on the implementation and on
+ * timing.
+ */
 function sectionsOf(stats: unknown): unknown {
   if (typeof stats !== "object" || stats === null) return stats;
   return Object.fromEntries(
@@ -161,7 +164,7 @@ async function nodeSerf(agent: Agent): Promise<Outcomes> {
 }
 
 async function serfRpc(agent: Agent): Promise<Outcomes> {
-  // Its one connection belongs to the module: each agent gets a module of its own.
+  // serf-rpc keeps its connection in module state, so reload the module for each agent.
   const require = createRequire(import.meta.url);
   for (const path of Object.keys(require.cache)) {
     if (path.includes("/serf-rpc/")) delete require.cache[path];
@@ -189,7 +192,7 @@ async function serfRpc(agent: Agent): Promise<Outcomes> {
     });
   const find = (what: string, found: (record: Record<string, unknown>) => boolean) =>
     until(what, () => seen.find((value) => found(value as Record<string, unknown>)));
-  // Its errors carry the Seq, which is the same for both agents.
+  // The library's errors include the Seq, which is the same for both agents.
   const outcomes = await askAll(ask, agent.gossip, requests);
   await ask("stream", { Type: "user:deploy,query:load" });
   await ask("event", { Name: "deploy", Payload: "v2", Coalesce: false });

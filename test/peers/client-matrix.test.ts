@@ -16,7 +16,10 @@ const oldKey = "MDEyMzQ1Njc4OWFiY2RlZg==";
 const newKey = "ZmVkY2JhOTg3NjU0MzIxMA==";
 const unknownKey = "QUJDREVGR0hJSktMTU5PUA==";
 
-/** Both agents have them all. `HOLD` names a file that exists until the test removes it. */
+/**
+ * Query handlers installed on both agents. `HOLD` names a file that exists until the test removes
+ * it.
+ */
 const queryHandlers = [
   "load=echo from $SERF_SELF_NAME",
   "silent=true",
@@ -30,7 +33,10 @@ const queryHandlers = [
   'late=while [ -e "$HOLD" ]; do sleep 0.1; done; echo late',
 ];
 
-/** The commands that command-line.test.ts does not put through the four cells. */
+/**
+ * Covers the commands that command-line.test.ts does not run for all four client/agent
+ * combinations.
+ */
 describe.skipIf(missingPrograms("serf").length > 0)("each client asks each agent", () => {
   const ip = freshNet();
   const agents = new Map<Kind, Agent>();
@@ -54,7 +60,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("each client asks each agent
 
   const agentOf = (kind: Kind): Agent => agents.get(kind) as Agent;
 
-  /** Waits until both agents show these statuses, of those whom the map names. */
+  /** Waits until both agents report the expected status for each named member. */
   const bothShow = (expected: Readonly<Record<string, string>>): Promise<void> =>
     allShow(agents.values(), expected);
 

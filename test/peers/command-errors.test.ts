@@ -7,7 +7,7 @@ import { freshNet } from "../../src/kit/loopback.js";
 import { Agent, type CliResult, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
-/** Every command that asks an agent, with arguments that it can do something with. */
+/** Every command that connects to an agent, with valid arguments. */
 const clientCommands: readonly [command: string, ...args: string[]][] = [
   ["event", "deploy"],
   ["force-leave", "nobody"],
@@ -25,12 +25,12 @@ const clientCommands: readonly [command: string, ...args: string[]][] = [
 
 const withFlags = [...clientCommands.map(([command]) => command), "agent"];
 
-/** Serf's keygen and version look at no flags, and its version has no help; ours do and has. */
+/** Unlike gossipd's, Serf's `keygen` and `version` ignore flags, and its `version` has no help. */
 const withHelp = [...withFlags, "keygen"];
 
 /**
- * Where something was said, how it began, and how the command ended. The words of usage texts are our
- * own; that there is one, and of which command, has to be the same.
+ * Reduces a result to its exit code and the first line of each stream. gossipd words its usage
+ * texts differently, so only the command that a usage text describes is compared.
  */
 function outcomeOf({ code, stdout, stderr }: CliResult): object {
   return { code, stdout: opening(stdout), stderr: opening(stderr) };
@@ -38,7 +38,7 @@ function outcomeOf({ code, stdout, stderr }: CliResult): object {
 
 function opening(text: string): string {
   const [first = ""] = text.split("\n", 1);
-  // Serf's agent prints its usage as it prints errors.
+  // Serf's agent prefixes its usage with `==>`, as it does errors.
   const usage = /^(?:==> )?Usage: (?:serf|gossipd) ?(\S+)/i.exec(first);
   return usage === null ? first : `usage of ${usage[1]}`;
 }
@@ -65,7 +65,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a command that fails", () =
     rmSync(folder, { recursive: true, force: true });
   });
 
-  /** What both programs do with these arguments, ours first. */
+  /** Runs both CLIs with the same arguments and returns gossipd's result first. */
   async function both(
     args: readonly string[],
     env: Record<string, string> = {},

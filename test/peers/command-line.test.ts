@@ -10,7 +10,10 @@ import { missingPrograms } from "../support/programs.js";
 
 const kinds: readonly Kind[] = ["serf", "gossipd"];
 
-/** Our order is fixed where Serf's is random: compare what is left of that. */
+/**
+ * Sorts the output and masks durations. Serf prints members and tags in random order, whereas
+ * gossipd's order is fixed.
+ */
 function unordered(text: string): string[] {
   if (text.startsWith('{\n  "Acks"')) return [queryJson(text)];
   return text
@@ -71,7 +74,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
 
   type Agents = ReadonlyMap<Kind, Agent>;
 
-  /** The answers of all pairs of a client and an agent, one after the other. */
+  /** Runs a command for each client/agent combination, one at a time. */
   async function all(
     args: readonly string[],
     asked: Agents = agents,
@@ -85,7 +88,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     return results;
   }
 
-  /** As {@link all}, at the same time: for commands that take seconds and change nothing. */
+  /** Like {@link runSequentially}, but concurrent. For slow commands that have no side effects. */
   async function allAtOnce(args: readonly string[]): Promise<Map<string, CliResult>> {
     const pairs = kinds.flatMap((client) => [...agents].map((pair) => [client, ...pair] as const));
     const results = pairs.map(async ([client, kind, agent]) => {
@@ -94,7 +97,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     return new Map(await Promise.all(results));
   }
 
-  /** As {@link allAtOnce}, for commands that send a query. Calls may overlap. */
+  /** Like {@link runConcurrently}, for commands that send a query. Calls may overlap. */
   async function allQuery(args: readonly string[]): Promise<Map<string, CliResult>> {
     const results = await cells.query(args);
     return new Map(results.map(({ client, agent, result }) => [`${client} asks ${agent}`, result]));
@@ -257,7 +260,8 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     const outcomes = new Set<string>();
     for (const { code, stdout, stderr } of (await all(args)).values()) {
       const [first] = stdout.split("\n");
-      // Usage texts are in our own words; their place and the exit code are Serf's.
+      // gossipd words its usage texts differently, but the output stream and exit code must match
+      // Serf's.
       const usage = first?.startsWith("Usage:") ? "usage" : first;
       outcomes.add(JSON.stringify({ code, first: usage, complains: stderr !== "" }));
     }
@@ -379,7 +383,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
       return true;
     });
     for (const [who, { code, stdout }] of await allQuery(["reachability"])) {
-      // The advice after that is in our own words.
+      // The advice that follows is worded differently in gossipd.
       expect({ who, code, lines: stdout.split("\n").slice(0, 4) }).toEqual({
         who,
         code: 1,
@@ -422,7 +426,7 @@ function eventInfos(text: string): string[] {
   );
 }
 
-/** A client command that goes on until it is told to stop. */
+/** Spawns a long-running client command and captures its stdout. */
 function follow(client: Kind, args: readonly string[]) {
   const child =
     client === "serf" ? spawn("serf", args) : spawn(process.execPath, [gossipdBin, ...args]);

@@ -34,7 +34,7 @@ describe.for<Shell>(["bash", "zsh", "fish"])("%s", (shell) => {
     // The scripts give the agent two seconds, which a loaded machine can spend on starting Node.js.
     writeFileSync(join(folder, "bin/timeout"), '#!/bin/sh\nshift\nexec "$@"\n', { mode: 0o755 });
     const path = `${join(folder, "bin")}:${process.env.PATH}`;
-    // Nothing answers there: what asks an agent has to be silent about it.
+    // No agent listens at SERF_RPC_ADDR, so completions that query one must fail silently.
     Object.assign(environment, process.env, { HOME: folder, PATH: path, TERM: "xterm" });
     environment.SERF_RPC_ADDR = `${freshIp()}:7373`;
   });
@@ -43,7 +43,9 @@ describe.for<Shell>(["bash", "zsh", "fish"])("%s", (shell) => {
     if (folder !== "") rmSync(folder, { recursive: true });
   });
 
-  /** What the shell offers at the end of `line`, sorted; `FILES` in it is a folder. */
+  /**
+   * Returns the sorted completions at the end of `line`. `FILES` stands for a fixture directory.
+   */
   async function offered(line: string, env: Record<string, string> = {}): Promise<string[]> {
     const files = join(folder, "files");
     const typed = line.replace("FILES", files);
@@ -108,7 +110,7 @@ describe.for<Shell>(["bash", "zsh", "fish"])("%s", (shell) => {
     try {
       await agent.cli(["join", ip(2)]);
       await until("both are members", async () => (await agent.members()).length === 2);
-      // A name that would have to be quoted is left out.
+      // Names that would need quoting are omitted.
       expect(await offered("gossipd force-leave ", { SERF_RPC_ADDR: agent.rpc })).toEqual([
         "web-1",
       ]);

@@ -22,7 +22,10 @@ const skipped = missingPrograms(...programs).length > 0 || missingNamespaces() !
 
 const both = "10.77.0.11 10.77.0.12";
 
-/** Asks a name server, or the system's if it is empty, for the addresses of a name. */
+/**
+ * A script that resolves a name through the given server, or through the system resolver if the
+ * server is empty.
+ */
 const lookUp = `
 const { lookup, Resolver } = require("node:dns").promises;
 const [server, name, timeout = 30000] = process.argv.slice(1);
@@ -32,7 +35,7 @@ const found = server === "" ? lookup(name, { all: true }).then((all) => all.map(
   : resolver.resolve4(name);
 found.then((all) => console.log(all.sort().join(" ")), (error) => console.log(error.code));`;
 
-/** Says at which address it was asked. */
+/** A web server script that responds with the local address of the connection. */
 const webServer = `require("node:http").createServer((request, response) =>
   response.end(request.socket.localAddress)).listen(8080, "0.0.0.0")`;
 
@@ -64,7 +67,10 @@ const javaProgram = `class Names {
   }
 }`;
 
-/** With a /run of its own. Started as root it would look for a user that only its package makes. */
+/**
+ * Starts systemd-resolved with a private /run. It runs as `nobody`, because as root it would look
+ * up a user that only its package creates.
+ */
 const resolved = `mount -t tmpfs none /run
 install -d -o nobody /run/systemd/resolve /run/systemd/resolved.conf.d
 printf '%s\\n' '[Resolve]' DNS=127.0.0.1:8600 'Domains=~gossipd' DNSSEC=no \\
@@ -85,7 +91,9 @@ describe.skipIf(skipped)("programs and resolvers find members by name, as docs/d
     return join(folder, name);
   };
 
-  /** What a program says in the members' network, its words sorted. */
+  /**
+   * Runs a program in the members' network namespace and returns the words of its output, sorted.
+   */
   const said = (...argv: readonly string[]): string => {
     const [first = "", ...rest] = [...host.within, ...argv];
     const text = execFileSync(first, rest, { encoding: "utf8", cwd: folder });
@@ -95,7 +103,7 @@ describe.skipIf(skipped)("programs and resolvers find members by name, as docs/d
   const found = (server: string, name = "web.gossipd"): string =>
     said(process.execPath, "-e", lookUp, server, name);
 
-  /** Runs until the tests end. */
+  /** Starts a process that runs until the suite ends. */
   const run = (...argv: readonly string[]): void => {
     const [first = "", ...rest] = [...host.within, ...argv];
     const env = { ...process.env, PATH: `${process.env.PATH}:/usr/sbin:/sbin` };
@@ -242,7 +250,10 @@ http://127.0.0.1:8082 {
     expect(await serversBehind(8_082)).toBe(both);
   });
 
-  /** The first two answers that differ, of the proxy at `port`. */
+  /**
+   * Sends requests to the proxy on `port` until two different upstreams have responded, and returns
+   * their addresses.
+   */
   async function serversBehind(port: number): Promise<string> {
     const ask = `fetch("http://127.0.0.1:${port}/").then((answer) => answer.text()).then(console.log, () => {})`;
     const seen = new Set<string>();

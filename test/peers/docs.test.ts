@@ -12,8 +12,9 @@ import { missingNamespaces, missingPrograms } from "../support/programs.js";
 const elsewhere = /^(?:npm (?:install|run|test)|docker) .*\n/gm;
 
 /**
- * A machine as a reader has it: an address, its own files where services have them, and gossipd installed by
- * npm. Nothing of it is seen outside, and with its first process all others end.
+ * Sets up a sandbox that resembles a reader's machine, with an IP address, writable service
+ * directories and gossipd installed by npm. It runs in its own namespaces, so nothing leaks out and
+ * all processes exit with the shell.
  */
 const machine = `
 ip link set lo up
@@ -27,7 +28,7 @@ set -e -o pipefail
 trap 'echo "ended with $?: $BASH_COMMAND" >&2' ERR
 `;
 
-/** All that a page has its reader type, in one shell. */
+/** Runs all shell blocks of a page in one shell. */
 async function follow(page: string): Promise<{ code: number | null; output: string }> {
   const home = mkdtempSync(join(tmpdir(), "gossipd-reader-"));
   try {

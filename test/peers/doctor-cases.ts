@@ -10,7 +10,7 @@ export interface Diagnosed {
 
 export const path = `${process.env.PATH}:/usr/sbin:/sbin`;
 
-/** What `gossipd doctor` says in this process, for programs. */
+/** Runs `gossipd doctor -format=json` in-process and returns the parsed result. */
 export async function diagnose(
   args: readonly string[],
   env: Readonly<Record<string, string>> = {},
@@ -21,21 +21,21 @@ export async function diagnose(
   return { code, ...said };
 }
 
-/** ... and for people. */
+/** Runs `gossipd doctor` in-process and returns its text output. */
 export async function diagnosis(args: readonly string[]): Promise<string> {
   const terminal = new FakeTerminal({ PATH: path });
   await runCommandLine(["doctor", ...args], terminal);
   return terminal.stdout;
 }
 
-/** `check: about: found` of each fault, the likeliest root first. */
+/** Formats each failed check as `check: about: found`, most likely root cause first. */
 export function faultsOf({ findings }: Diagnosed): readonly string[] {
   return findings
     .filter(({ result }) => result === "fail")
     .map(({ about, check, found }) => `${check}: ${about}: ${found}`);
 }
 
-/** All that is said of faults and of what is to be looked at. */
+/** Returns the full text of all failures and warnings. */
 export function wordsOf({ findings }: Diagnosed): string {
   return findings
     .filter(({ result }) => result === "fail" || result === "warn")

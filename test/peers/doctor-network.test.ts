@@ -14,7 +14,7 @@ import { type Diagnosed, faultsOf, wordsOf } from "./doctor-cases.js";
 const missing = missingPrograms("ip");
 const skips = missing.length > 0 || process.getuid?.() !== 0;
 
-/** Three machines; the doctor is asked on the first. */
+/** Three hosts in network namespaces. Doctor runs on the first. */
 describe.skipIf(skips)("between machines", () => {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
   const agents: Agent[] = [];
@@ -54,7 +54,7 @@ describe.skipIf(skips)("between machines", () => {
     rmSync(folder, { recursive: true, force: true });
   });
 
-  /** Until the end of the test. */
+  /** Drops the matching packets until the test ends. */
   function lose(...losses: readonly Loss[]): void {
     mending.push(network.lose(...losses));
   }
@@ -68,8 +68,9 @@ describe.skipIf(skips)("between machines", () => {
   }
 
   /**
-   * Runs doctor until it reports `finding`, for a fault that lasts until the end of the test. Doctor
-   * gives each probe 900 ms, and reports a different fault if a starved agent answers later than that.
+   * Reruns doctor until it reports `finding`. The fault must last until the end of the test. Doctor
+   * gives each probe 900 ms, and reports a different finding if a starved agent responds later than
+   * that.
    */
   async function untilReported(finding: string, ...flags: readonly string[]): Promise<Diagnosed> {
     let last = "";
@@ -84,7 +85,10 @@ describe.skipIf(skips)("between machines", () => {
     );
   }
 
-  /** An HAProxy's file with one server on the second machine. */
+  /**
+   * Writes an HAProxy config with one server on the second host and returns the flag that selects
+   * it.
+   */
   function proxyWith(port: number): string {
     const file = join(folder, "haproxy.cfg");
     writeFileSync(

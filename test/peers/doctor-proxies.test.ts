@@ -38,7 +38,7 @@ describe.skipIf(missing.length > 0)("a load balancer that gossipd keeps", () => 
     ],
   });
 
-  /** Of an agent that has not been started. */
+  /** Runs doctor on the config of an agent that has not been started. */
   async function planned(loadBalancer: object): Promise<Diagnosed> {
     const file = join(folder, "planned.json");
     writeFileSync(file, JSON.stringify({ load_balancer: loadBalancer }));

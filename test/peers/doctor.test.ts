@@ -24,7 +24,10 @@ import { diagnose, diagnosis, faultsOf, path, wordsOf } from "./doctor-cases.js"
 
 const missing = missingPrograms("haproxy", "serf", "socat");
 
-/** A TCP service that begins as the careless set one up: a program, its file and a folder. */
+/**
+ * A TCP service that needs an executable, a config file and a data directory, so that tests can
+ * break each one.
+ */
 const program = `#!${process.execPath}
 const { readFileSync, statSync } = require("node:fs");
 const [config, data, host, port] = process.argv.slice(2);
@@ -101,7 +104,7 @@ backend cache
       return agent;
     }
 
-    /** All that a service needs, in a folder of its own. */
+    /** Installs the service's files in a fresh directory. */
     function install(name: string): string {
       const place = join(folder, name);
       rmSync(place, { recursive: true, force: true });
@@ -122,7 +125,10 @@ backend cache
       ];
     }
 
-    /** Installs the services, does to each what is wrong with it, and tries to start it. */
+    /**
+     * Installs the services, breaks each with `corrupt` and tries to start it. Returns the
+     * `-service` flags for doctor.
+     */
     async function begin(spoil: (place: string) => void, shift = 0): Promise<readonly string[]> {
       const flags: string[] = [];
       for (const { host, name, port } of webs) {

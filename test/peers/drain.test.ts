@@ -16,8 +16,8 @@ import { WebProcess } from "../traffic/support/web-process.js";
 const missing = missingPrograms("serf", "haproxy", "socat");
 
 /**
- * Two balancers of one cluster: a gossipd agent that keeps its HAProxy in step by itself, and an agent of
- * Serf that does it by our shell handlers. Both are asked by the same query.
+ * Two balancers in one cluster: a gossipd agent with the built-in balancer, and a Serf agent with
+ * our shell handlers. Both respond to the same drain query.
  */
 describe.skipIf(missing.length > 0)("a drain that balancers acknowledge", () => {
   const ip = freshNet();
@@ -97,7 +97,7 @@ describe.skipIf(missing.length > 0)("a drain that balancers acknowledge", () => 
     return agent;
   }
 
-  /** A web server and an agent beside it, which both proxies serve. */
+  /** Starts a web server and its agent, and waits until both proxies serve it. */
   async function startNode(kind: Agent["kind"], name: string, args: readonly string[] = []) {
     hosts += 1;
     const web = await WebProcess.start({ name, ip: ip(hosts) });

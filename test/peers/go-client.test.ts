@@ -12,7 +12,7 @@ import { findProgram, missingPrograms } from "../support/programs.js";
 
 const run = promisify(execFile);
 
-/** Where Debian's golang-github-hashicorp-serf-dev puts the sources of Serf's own client. */
+/** Where Debian's golang-github-hashicorp-serf-dev installs the source of Serf's Go client. */
 const goPath = "/usr/share/gocode";
 const clientPackage = `${goPath}/src/github.com/hashicorp/serf/client`;
 const source = fileURLToPath(new URL("go-client", import.meta.url));
@@ -26,15 +26,16 @@ interface Outcome {
   readonly error: string;
 }
 
-/** Where we answer otherwise than Serf, on purpose. */
+/** Calls for which gossipd deliberately differs from Serf. */
 const better: Readonly<Record<string, Outcome>> = {
-  // Serf closes the connection without a word; ours says what is wrong with the pattern.
+  // Serf closes the connection without an error, whereas gossipd reports the invalid pattern.
   "MembersFiltered by what is no pattern": {
     call: "MembersFiltered by what is no pattern",
     value: null,
     error: expect.stringContaining("Failed to compile regex"),
   },
-  // Serf does not tell the only other member that it is to have left; ours does, and it denies it.
+  // Serf does not send the forced leave to the only other member. gossipd does, and that member
+  // refutes it.
   "Members after ForceLeave": {
     call: "Members after ForceLeave",
     value: { main: "alive", peer: "alive" },
@@ -56,7 +57,7 @@ describe.skipIf(missing())("Serf's own client package", () => {
   const agents: Agent[] = [];
   const outcomes = new Map<Kind, Outcome[]>();
 
-  /** Runs the program against two agents of one kind; the addresses in what it prints are made alike. */
+  /** Runs the client against two agents of one kind and normalises the addresses in its output. */
   async function ask(kind: Kind): Promise<number | null> {
     const ip = freshNet();
     const config = join(folder, `${kind}.json`);

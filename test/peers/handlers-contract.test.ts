@@ -10,7 +10,10 @@ import { handlersDir, Sandbox } from "../bundled-handlers/sandbox.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
-/** Keeps what a script was told: `SELF.EVENT.in` grows, `SELF.EVENT.env` is of the last one. */
+/**
+ * A handler that records its input. It appends stdin to `SELF.EVENT.in` and overwrites
+ * `SELF.EVENT.env` with its environment.
+ */
 const record = [
   'cd "$DIR" || exit; f=$SERF_SELF_NAME.$SERF_EVENT',
   'if [ "$SERF_QUERY_NAME" = barrier ]; then exec echo reached; fi',
@@ -69,8 +72,8 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       name: string,
       args: string[],
     ): Promise<Agent> => {
-      // The agents use the default profile. With `local`, Serf sends only two copies of a broadcast,
-      // and about 2% of the time both go to the member that the first test killed.
+      // The agents use the default profile. With `local`, Serf transmits a broadcast only twice,
+      // and about 2% of the time both packets go to the member that the first test killed.
       const agent = await Agent.start({
         kind,
         name,
@@ -82,7 +85,10 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       return agent;
     };
 
-    /** What the script of `self` was told on stdin; the tags of a member are in random order with Serf. */
+    /**
+     * Returns the stdin that the handler of `self` has received, with tags sorted because Serf
+     * orders them randomly.
+     */
     const told = (self: string, event: string): string => {
       const path = join(dir, `${self}.${event}.in`);
       if (!existsSync(path)) return "";
@@ -102,7 +108,9 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         .split("\n")
         .filter((line) => line.startsWith("w\\t 1\t"));
 
-    /** Waits for an event of both and compares what was told of it. */
+    /**
+     * Waits until both handlers have received `event`, then compares their stdin and environment.
+     */
     async function bothTold(event: string, lines: readonly string[]): Promise<void> {
       for (const self of ["s", "g"]) {
         await until(`${self} is told ${event}`, () => aboutW(self, event).length >= lines.length, {

@@ -27,7 +27,7 @@ import {
 
 const socat = findProgram("socat") ?? "socat";
 
-/** A real HAProxy with the configuration that we ship, and haproxy.sh beside it. */
+/** A sandbox that runs HAProxy with the sample config and haproxy.sh. */
 class RealHaproxy extends Sandbox {
   readonly environment: Record<string, string>;
   readonly target: Target = { host: freshIp(), port: 8080 };
@@ -65,7 +65,7 @@ class RealHaproxy extends Sandbox {
     });
   }
 
-  /** `RELOADS FAILED WORKER`, as the master tells. */
+  /** Returns `RELOADS FAILED WORKER` from the master's `show proc`. */
   master(): string {
     const { stdout } = spawnSync(
       socat,
@@ -82,7 +82,7 @@ class RealHaproxy extends Sandbox {
 
 const missing = missingPrograms("haproxy", "socat");
 
-/** In dash or what else is `sh`, and in busybox with its own tools. */
+/** The system `sh` (usually dash), and BusyBox with its own tools. */
 const twoShells = shells.filter(({ name }) => name !== "bash");
 
 describe.skipIf(missing.length > 0).for(twoShells)(

@@ -17,7 +17,7 @@ import {
   webNode,
 } from "./handlers-traffic.js";
 
-/** A real nginx with the configuration that we ship, and nginx.sh beside it. */
+/** A sandbox that runs nginx with the sample config and nginx.sh. */
 class RealNginx extends Sandbox {
   readonly target: Target = { host: freshIp(), port: 8080 };
 
@@ -78,7 +78,8 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
   test("servers come and go under a stream of requests, none is lost", async () => {
     const box = await realNginx();
     await servedBy(box.target, ["502"]);
-    // nginx 1.22 closes kept connections on a reload just as clients send on them: fresh ones only.
+    // On reload, nginx 1.22 closes keep-alive connections just as clients reuse them, so use only
+    // fresh connections.
     await expectLossless(box, { kept: 0, fresh: 8 });
   });
 

@@ -6,7 +6,9 @@ import { Program } from "../../src/kit/program.js";
 import { patience, until } from "../../src/kit/waiting.js";
 import type { ListedMember, Ran, Sandbox } from "../bundled-handlers/sandbox.js";
 
-/** A web server that says its name, as a member of the role web. */
+/**
+ * Starts a web server that responds with its name, and returns a matching member with role `web`.
+ */
 export async function webNode(name: string): Promise<ListedMember> {
   const ip = freshIp();
   const server = createServer((_, response) => response.end(name));
@@ -19,7 +21,10 @@ export async function webNode(name: string): Promise<ListedMember> {
   return { name, ip, tags: { role: "web", port: String(port) } };
 }
 
-/** Starts a program in the sandbox; it is ended with the test. What it says is kept. */
+/**
+ * Starts a program in the sandbox and captures its output. The program is stopped when the test
+ * finishes.
+ */
 export function start(
   box: Sandbox,
   program: string,
@@ -36,7 +41,7 @@ export function start(
 }
 
 export interface Answer {
-  /** 0 if there was none. */
+  /** 0 if no response was received. */
   readonly status: number;
   readonly text: string;
 }
@@ -46,7 +51,7 @@ export interface Target {
   readonly port: number;
 }
 
-/** One GET; never rejects. A connection of its own unless `agent` keeps some. */
+/** Sends one GET and never rejects. Uses a new connection unless a keep-alive `agent` is passed. */
 export function get(target: Target, agent: Agent | false = false): Promise<Answer> {
   return new Promise((resolve) => {
     const asked = request({ ...target, agent, timeout: patience }, (response) => {
@@ -63,24 +68,24 @@ export function get(target: Target, agent: Agent | false = false): Promise<Answe
   });
 }
 
-/** Requests without a pause, until the test ends or {@link Traffic.stop}. */
+/** Sends back-to-back requests until {@link Traffic.stop} is called or the test finishes. */
 export class Traffic {
   answered = 0;
   readonly lost: Answer[] = [];
-  /** Who answered since {@link Traffic.forget}. */
+  /** Names of the servers that have responded since the last {@link Traffic.resetServers}. */
   readonly by = new Set<string>();
   readonly #agent = new Agent({ keepAlive: true });
   readonly #loops: Promise<void>[] = [];
   #stopped = false;
 
-  /** `kept` clients keep their connections, `fresh` ones connect for each request. */
+  /** `kept` clients use keep-alive, and `fresh` clients open a connection per request. */
   constructor(target: Target, clients: { readonly kept: number; readonly fresh: number }) {
     for (let count = 0; count < clients.kept; count += 1) this.#begin(target, this.#agent);
     for (let count = 0; count < clients.fresh; count += 1) this.#begin(target, false);
     onTestFinished(() => this.stop());
   }
 
-  /** Waits for more answers, so that something was under way meanwhile. */
+  /** Waits for `count` more successful responses. */
   async more(count: number): Promise<void> {
     const goal = this.answered + count;
     await until(`${count} more answers`, () => this.answered >= goal, { every: 5 });
@@ -113,7 +118,7 @@ export class Traffic {
   }
 }
 
-/** Waits until exactly these answer, all of them, for a good number of requests on end. */
+/** Waits until a batch of requests is served by all of `names` and no other server. */
 export async function servedBy(target: Target, names: readonly string[]): Promise<void> {
   let last: string[] = [];
   await until(
@@ -129,18 +134,18 @@ export async function servedBy(target: Target, names: readonly string[]): Promis
   );
 }
 
-/** What a script that did its work gives back. */
+/** The result of a script that succeeded without output. */
 export const done: Ran = { status: 0, stdout: "", stderr: "" };
 
-/** A proxy whose server list a handler writes. */
+/** A proxy whose server list is written by a handler script. */
 interface Box {
   readonly target: Target;
   update(members: readonly ListedMember[]): Promise<Ran>;
-  /** What the proxy said so far. */
+  /** Returns the proxy's log so far. */
   said(): string;
 }
 
-/** Three web servers come and go under a stream of requests, of which none may be lost. */
+/** Adds and removes three web servers under load and asserts that no request is lost. */
 export async function expectLossless(
   box: Box,
   clients: { readonly kept: number; readonly fresh: number },

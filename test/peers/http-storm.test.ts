@@ -9,7 +9,7 @@ import type { Agent } from "../support/agents.js";
 
 const streams = 500;
 
-/** One of many clients that do what they should not; each gives way to the next. */
+/** Short-lived clients that send malformed, oversized, pipelined or unauthorised requests. */
 const pests: readonly ((agent: Agent) => Promise<void>)[] = [
   async (agent) => {
     const client = await RawClient.open(`${agent.ip}:7380`);
@@ -39,7 +39,10 @@ const pests: readonly ((agent: Agent) => Promise<void>)[] = [
   },
 ];
 
-/** Connections that stay: halves of requests, and clients that never read what they asked for. */
+/**
+ * Opens long-lived connections: event streams, incomplete requests and clients that never read
+ * their response.
+ */
 async function holdOpen(agent: Agent): Promise<RawClient[]> {
   const address = `${agent.ip}:7380`;
   const held: RawClient[] = [];
@@ -64,7 +67,7 @@ async function streamCount(agent: Agent): Promise<number> {
   return Number(/^gossipd_http_streams (\d+)$/m.exec(text)?.[1]);
 }
 
-/** What an agent has seen of those kinds. */
+/** Returns the entries of the given kinds from the agent's event history. */
 async function seen(agent: Agent, ...kinds: Deed["kind"][]): Promise<Entry[]> {
   const answer = await fetch(`${httpUrl(agent)}/v1/chronicle`);
   const { entries } = (await answer.json()) as { entries: Entry[] };
@@ -90,7 +93,7 @@ agentTest(
     while (performance.now() < end) {
       await Promise.all(pests.flatMap((pest) => [pest(a), pest(a)]));
       round += 1;
-      // Told to all 501 streams, while all that goes on.
+      // This event is sent to all 501 streams during the flood.
       await b.cli(["event", "-coalesce=false", `round-${round}`]);
       await pause(100);
     }
@@ -101,7 +104,7 @@ agentTest(
     );
     const agents = [a, b, c];
     const stalls = await Promise.all(agents.map((agent) => seen(agent, "stalled")));
-    // Where a process gets no processor for a second, because others have it, it is suspected by right.
+    // A process that is starved of CPU for a second is suspected legitimately.
     const isStarved = stalls.flat().some(({ deed }) => "how" in deed && deed.how === "paused");
     for (const agent of agents) {
       expect(await seen(agent, "gone", "moved")).toEqual([]);

@@ -13,7 +13,7 @@ const variants = [
   { variant: "without compression", args: ["-disable-compression"] },
 ];
 
-/** All that an agent of either kind may warn of when others leave, are killed and come back. */
+/** Warnings that either implementation may log when peers leave, are killed or rejoin. */
 const expectedWarnings = [
   /connection refused|no acks received|i\/o timeout|EOF|connection reset/i,
   /Refuting a (suspect|dead|alive) message/,
@@ -43,14 +43,14 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
     const named = (name: string): Agent => agents.get(name) as Agent;
 
     /**
-     * Waits until all running agents show `expected`, each by its own program. In a group this
-     * small a broadcast is sent so few times that now and then a member gets no copy (of Serf's too);
-     * the full exchange, twice a minute from each, mends that, so the time for it is allowed.
+     * Waits until all running agents report `expected`. In such a small cluster, a broadcast has so
+     * few retransmits that it occasionally misses a member, with Serf too. The timeout leaves room
+     * for push/pull, which runs every 30 s, to repair that.
      */
     const allSee = (expected: Record<string, string>): Promise<void> =>
       allShow(agents.values(), expected);
 
-    /** Starts an agent again under the name and at the address of one that is gone. */
+    /** Restarts a stopped agent with the same name and address. */
     async function restart(name: string): Promise<void> {
       const { ip: address, kind } = everyStarted.find((agent) => agent.name === name) as Agent;
       const tags = [`-tag=kind=${kind}`, `-join=${named("s1").gossip}`];
@@ -71,7 +71,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
     beforeAll(async () => {
       const seed = await start("serf", "s1", ["-tag=role=seed"]);
       for (const name of ["g1", "s2", "g2", "s3", "g3"]) {
-        // Ours join through Serf and Serf joins through ours, where that is possible.
+        // Where possible, gossipd joins through Serf and Serf joins through gossipd.
         const through = name === "s2" || name === "s3" ? named("g1") : seed;
         await start(name.startsWith("s") ? "serf" : "gossipd", name, [
           `-join=${through.gossip}`,
@@ -140,7 +140,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
     test("force-leave crosses over in both directions", async () => {
       for (const name of ["s3", "g3"]) await kill(name);
       await allSee({ s3: "failed", g3: "failed" });
-      // Each side removes a failed member of the other's kind.
+      // Each implementation removes a failed member of the other.
       for (const [by, gone] of [
         ["g1", "s3"],
         ["s1", "g3"],
@@ -155,7 +155,8 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
           `${agent.name} forgets s3`,
           async () => {
             if ((await agent.statuses()).s3 === undefined) return true;
-            // Only gossip tells of this, no full exchange: a member that got no copy needs to be told again.
+            // A prune spreads only by gossip, not by push/pull, so repeat it if a member missed the
+            // broadcast.
             if (asked++ % 20 === 0) await named("g2").cli(["force-leave", "-prune", "s3"]);
             return false;
           },

@@ -53,7 +53,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("two of ours and one of Serf
     expect(serf).toMatch(/\ng1 {4}127\S+ {2}alive +[\d.]+ms +- +- +kind=gossipd,note=é 'x'\n/);
     const ours = (await named("g1").cli(["top"], "gossipd")).stdout;
     expect(ours).toMatch(/^g1 {2}127\S+ {2}gossipd \S+ {2}up /);
-    // Serf tells its tags in any order.
+    // Serf sends its tags in random order.
     expect(ours).toMatch(
       /\ns1 {4}127\S+ {2}alive +(-|[\d.]+ms) +(-|[\d.]+ms) +\d+ +(\S.*,)?kind=serf/,
     );

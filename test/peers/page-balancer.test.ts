@@ -45,7 +45,7 @@ test("the page shows what a real HAProxy serves beside what is wanted, while the
     await becomes("same", "web-1");
     await becomes("same", "web-2");
 
-    // A balancer that pauses leaves its proxy as it is, whatever the members do.
+    // A paused balancer leaves its proxy unchanged, regardless of membership changes.
     await order("pause");
     agents.find(({ name }) => name === "web-2")?.signal("SIGKILL");
     await becomes("differs", "web-2");

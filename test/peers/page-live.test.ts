@@ -69,7 +69,8 @@ test("a page shows joins, changes of tags, failures with their cause, and depart
   await page.locator("h2.finding", { hasText: "All 3 members are alive" }).waitFor();
   await told(page, /web joined/);
 
-  // Handlers are told of many changes at once: what comes sooner would be one with the join.
+  // Member events are coalesced, so wait for the join to be dispatched. An earlier tag change would
+  // be merged into it.
   await page.getByLabel("every step").check();
   await told(page, /Told handlers: .*web.* joined/);
 
@@ -103,7 +104,7 @@ test("a page says that its agent is gone, and goes on when it is back", async ()
   await first.end();
   await page.waitForSelector('[data-connection="lost"]');
   expect(await page.textContent(".connection")).toMatch(/^Lost for \d+ s/);
-  // What was last known stays to be read.
+  // The last known state stays visible.
   expect(await page.locator(".board [data-member]").count()).toBe(2);
 
   await watched();

@@ -9,7 +9,10 @@ import { openPage } from "../support/opened-page.js";
 import { quietAgent, thousandAgent, troubledAgent } from "../support/page-scenes.js";
 import type { ScriptedAgent } from "../support/scripted-agent.js";
 
-/** The pictures of docs/operating.md are drawn anew with `GOSSIPD_PICTURES=1`; else it is only seen that they can be. */
+/**
+ * With `GOSSIPD_PICTURES=1`, regenerates the screenshots in docs/operating.md. Otherwise, only
+ * checks that they can be taken.
+ */
 const kept = process.env.GOSSIPD_PICTURES === "1";
 const folder = kept
   ? fileURLToPath(new URL("../../src/page/screenshots/", import.meta.url))
@@ -19,7 +22,7 @@ interface Picture {
   readonly name: string;
   readonly scene: () => ScriptedAgent;
   readonly options: BrowserContextOptions;
-  /** Not the whole page, but this. */
+  /** Selector of the element to capture. Defaults to the whole page. */
   readonly part?: string;
   readonly prepare: (page: Page) => Promise<unknown>;
 }

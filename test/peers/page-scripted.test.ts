@@ -18,7 +18,7 @@ afterEach(async () => {
   await agent?.stop();
 });
 
-/** Opens the page of an agent that ends with the test. */
+/** Starts a mock agent and opens its page. The agent is stopped after the test. */
 async function open(
   scripted: ScriptedAgent,
   options?: Parameters<typeof openPage>[2],
@@ -89,7 +89,7 @@ test("a thousand members are drawn and searched, and listed as far as they are s
   await page.locator(".rows").focus();
   await page.keyboard.press("End");
   await page.waitForSelector('.rows [data-member="web-994"]');
-  // Only what is seen is there.
+  // Only the visible rows are in the DOM.
   expect(await page.locator(".rows [data-member]").count()).toBeLessThan(60);
 });
 
@@ -232,7 +232,7 @@ test("all is reached by keyboard", async () => {
   await page.keyboard.press("Escape");
   expect(await page.inputValue("input[type=search]")).toBe("");
 
-  // Each thing that can be used is reached by Tab and shows that it is.
+  // Every control is reachable with Tab and has a visible focus indicator.
   const reached = new Set<string>();
   for (let press = 0; press < 60; press += 1) {
     await page.keyboard.press("Tab");
@@ -247,7 +247,10 @@ test("all is reached by keyboard", async () => {
   expect([...reached].filter((one) => one.endsWith("unseen"))).toEqual([]);
 });
 
-/** Says what has the focus, and whether that can be seen. */
+/**
+ * A script that returns the focused element's name, followed by "unseen" if it has no focus
+ * indicator.
+ */
 const focusedThing = `(() => {
   const element = document.activeElement;
   const name = element.getAttribute("aria-label") ?? element.labels?.[0]?.textContent ?? element.textContent;
@@ -407,7 +410,7 @@ test.for(["light", "dark"] as const)(
       colorScheme,
       viewport: { width: 320, height: 700 },
     });
-    // A phone has the list first.
+    // Narrow screens default to the list view.
     await page.waitForSelector(`.rows [data-member="web-1"]`);
     await page.locator('[data-balancer="edge"]').waitFor();
     expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(320);
@@ -436,7 +439,7 @@ const cutTexts = `[...document.querySelectorAll("main *")]
   .filter((element) => element.scrollWidth > element.clientWidth)
   .map((element) => element.textContent)`;
 
-/** Texts whose contrast is below 4.5 to 1 (WCAG 2.1, 1.4.3). */
+/** A script that returns the text whose contrast ratio is below 4.5:1 (WCAG 2.1, 1.4.3). */
 const paleTexts = `(() => {
   const part = (value) => {
     const share = value / 255;

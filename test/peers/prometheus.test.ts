@@ -27,15 +27,15 @@ function promtool(args: readonly string[], input = ""): { status: number | null;
   return { status, words: stdout + stderr };
 }
 
-/** What is true where several suites run on few processors. */
+/** Alerts that may legitimately fire when several suites share few CPUs. */
 const ofBusyMachine = /^Gossipd(EventLoopSlow|Stalled|Unhealthy|WronglySuspected) /;
 
-/** The rules as they are delivered, but for their patience. */
+/** Returns the shipped alert rules with every `for` duration shortened to 1 s. */
 function impatientRules(): string {
   return readFileSync(join(folder, "alerts.yml"), "utf8").replace(/\bfor: \w+/g, "for: 1s");
 }
 
-/** All that the dashboard asks, for all agents. */
+/** Returns every query in the dashboard, with the variables set to match all agents. */
 function dashboardExpressions(): readonly string[] {
   const { panels } = JSON.parse(readFileSync(join(folder, "dashboard.json"), "utf8")) as {
     readonly panels: readonly { readonly targets?: readonly { readonly expr: string }[] }[];

@@ -18,7 +18,7 @@ interface Answers {
   readonly Responses: Readonly<Record<string, string>>;
 }
 
-/** Every member with a keyring file of its own, all in one folder. */
+/** A cluster in which each member has its own keyring file in a shared directory. */
 class Cluster {
   readonly agents: Agent[] = [];
   readonly folder = mkdtempSync(join(tmpdir(), "gossipd-keys-"));
@@ -48,7 +48,7 @@ class Cluster {
     return join(this.folder, `${name}.json`);
   }
 
-  /** The text of every keyring file. */
+  /** Contents of each keyring file, by member name. */
   get files(): Record<string, string> {
     return Object.fromEntries(
       this.agents.map(({ name }) => [name, readFileSync(this.keyringFile(name), "utf8")]),
@@ -77,7 +77,7 @@ class Cluster {
   }
 }
 
-/** What `agent` is told when it asks; the client is Serf's own, whichever agent it talks to. */
+/** Runs a query through `agent`, always with Serf's CLI. */
 async function ask(agent: Agent, ...args: string[]): Promise<Answers> {
   const { code, stdout } = await agent.cli(["query", "-format=json", ...args], "serf");
   expect([code, stdout]).toEqual([0, expect.stringContaining("Responses")]);
@@ -85,8 +85,8 @@ async function ask(agent: Agent, ...args: string[]): Promise<Answers> {
 }
 
 /**
- * Asks until everybody in `names` has acked and responded: in a group this small a broadcast is sent
- * so few times that now and then a member gets no copy, of Serf's too.
+ * Repeats a query until all of `names` have responded. In such a small cluster, a broadcast has so
+ * few retransmits that it occasionally misses a member, with Serf too.
  */
 async function askAll(agent: Agent, names: readonly string[], ...args: string[]): Promise<Answers> {
   let answers: Answers = { Acks: null, Responses: {} };
@@ -101,7 +101,7 @@ async function askAll(agent: Agent, names: readonly string[], ...args: string[])
   return answers;
 }
 
-/** Repeats a key operation until all have done it, for the same reason. */
+/** Repeats a key operation until it succeeds on all members, because its broadcast may miss one. */
 async function keys(agent: Agent, ...args: string[]): Promise<CliResult> {
   let result: CliResult = { code: null, stdout: "", stderr: "" };
   await until(
@@ -127,7 +127,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
     const names = kinds.map((kind, index) => `${kind}-${index}`);
     const load = Object.fromEntries(names.map((name) => [name, `${name} has now\n`]));
 
-    /** One agent of each kind. */
+    /** Returns one agent of each implementation. */
     const askers = (): Agent[] =>
       (["gossipd", "serf"] as const).map(
         (kind) => cluster.agents.find((agent) => agent.kind === kind) as Agent,
@@ -298,7 +298,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("an agent of each kind", () 
 
   test("with 50 keys each, both show as many of them as the other", async () => {
     const ring = Array.from({ length: 50 }, (_, fill) => Buffer.alloc(16, fill).toString("base64"));
-    // Names of one length, for that counts against the room in a response.
+    // The names have equal length, because the name counts towards the response size limit.
     const agents = await pairOf((cluster, kind) =>
       cluster.startWithKeys(kind, kind === "serf" ? "stock-1" : "gossipd", ring),
     );

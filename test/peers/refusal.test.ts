@@ -23,7 +23,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("three Serf agents and four 
     await agent.end();
   }
 
-  /** Those that declared the member failed because its host refuses connections. */
+  /** Returns the agents that declared `name` failed because its host refused connections. */
   const declarers = (name: string): string[] =>
     [...agents.values()]
       .filter(({ output }) => output.includes(`Marking ${name} as failed, connection refused`))

@@ -8,7 +8,7 @@ import { pause, until } from "../../src/kit/waiting.js";
 import { Agent, type CliMember } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
-/** Whether the others have seen it fail when it returns. */
+/** Whether the peers have declared the node failed by the time it restarts. */
 type Moment = "before it is missed" | "after it failed";
 
 interface Round {
@@ -18,8 +18,9 @@ interface Round {
 }
 
 /**
- * What people run at `member-join` and at `member-leave,member-failed`: Serf's demo of a load balancer has a
- * line for each server in HAProxy's file, the labs built on it have a file for each. `$1`: who runs it.
+ * Typical handlers for `member-join` and `member-leave,member-failed`. Serf's load balancer demo
+ * keeps one line per server in the HAProxy config, and the labs based on it keep one file per
+ * server. `$1` is the path prefix of the agent that runs the script.
  */
 const recipes = {
   add: `while read -r name address rest; do
@@ -32,7 +33,7 @@ done`,
 done`,
 };
 
-/** So long a Serf agent that returns is watched. */
+/** How long to observe a restarted Serf agent. */
 const serfPatience = 75_000;
 
 describe.skipIf(missingPrograms("serf").length > 0)(
@@ -41,7 +42,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     const ip = freshNet();
     const folder = mkdtempSync(join(tmpdir(), "gossipd-return-"));
     const everyStarted: Agent[] = [];
-    /** Those that are watched: Serf's at first, ours later. */
+    /** The observing agents. They are Serf agents at first, and later suites add gossipd agents. */
     const peers: Agent[] = [];
     const rounds: Round[] = [];
     let host = 1;
@@ -52,7 +53,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       return agent;
     }
 
-    /** An agent that writes down what its handlers are told, runs the recipes, and stays. */
+    /** Starts a long-lived agent that logs its handler events and runs the tutorial scripts. */
     async function startPeer(kind: Kind, name: string): Promise<void> {
       const line = `while read -r name address rest; do echo "$SERF_EVENT $name $address"; done`;
       const own = join(folder, name);
@@ -67,7 +68,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       peers.push(await start(kind, name, [...handlers, ...seed]));
     }
 
-    /** Where the recipes have the server `name`: by the lines, and by its file. */
+    /** Returns the config lines and the node file that the scripts wrote for server `name`. */
     function served(peer: Agent, name: string): { lines: string[]; file: string } {
       const own = join(folder, peer.name);
       const lines = readFileSync(`${own}.cfg`, "utf8").split("\n");
@@ -78,7 +79,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       };
     }
 
-    /** The recipes of all `keepers` serve the one that came back where it is, and nowhere else. */
+    /** Asserts that the scripts of all `agents` list the restarted node only at its new address. */
     async function allServe(keepers: readonly Agent[], { ip, name }: Agent): Promise<void> {
       const right = { lines: [`server ${name} ${ip} check`], file: ip };
       for (const peer of keepers) {
@@ -96,7 +97,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
 
     const firstPeer = (): string => (peers[0] as Agent).gossip;
 
-    /** What the handlers of `peer` were told of `name`, oldest first. */
+    /** Returns the handler events that `peer` received about `name`, oldest first. */
     function told(peer: Agent, name: string): string[] {
       const lines = readFileSync(join(folder, peer.name), "utf8").split("\n");
       return lines.filter((line) => line.split(" ")[1] === name);
@@ -130,11 +131,11 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       );
     }
 
-    /** Starts a node, kills it, and starts it elsewhere; returns the new one. */
+    /** Starts a node, kills it and restarts it at a new address. Returns the new agent. */
     async function bringBack(kind: Kind, name: string, moment: Moment): Promise<Agent> {
       const first = await start(kind, name, [`-join=${firstPeer()}`]);
       await allSee(name, "alive", first.ip);
-      // Handlers are told after a while only; what they were told before is no matter here.
+      // Member events are coalesced, so wait for the join to be dispatched before killing the node.
       for (const peer of peers) {
         await until(`${peer.name} tells of ${name}`, () => told(peer, name).length > 0);
       }
@@ -212,7 +213,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       rounds.push(...results);
     });
 
-    /** What becomes of an agent that has just come back. */
+    /** Returns whether a restarted agent exits, is seen by all peers, or neither. */
     async function fate(back: Agent): Promise<string> {
       const started = performance.now();
       let code: number | null | undefined;
@@ -222,7 +223,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       while (performance.now() < started + serfPatience) {
         const time = seconds(performance.now() - started);
         if (code !== undefined) return `ends itself with exit status ${code} after ${time}`;
-        // One that does not answer in time has not shown it yet.
+        // A failed lookup counts as not seen yet.
         const looks = peers.map((peer) => member(peer, back.name).catch(() => undefined));
         const views = await Promise.all(looks);
         const isSeen = (one: CliMember | undefined): boolean =>
@@ -251,7 +252,8 @@ describe.skipIf(missingPrograms("serf").length > 0)(
             await until(`${peer.name} tells where ${name} is`, () => arrivals(peer).length > 0);
           }
           await flushHandlers();
-          // One of Serf's that hears of the return from ours within its window merges it with the departure.
+          // If a Serf agent learns of the restart within its coalescing window, it merges the join
+          // with the failure.
           for (const peer of peers) expect(arrivals(peer).length).toBeLessThanOrEqual(1);
           for (const peer of ours) {
             const [came = "", ...then] = told(peer, name);
@@ -305,7 +307,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
           const name = `stock-${moment.slice(0, 5)}`;
           const back = await bringBack("serf", name, moment);
           await allSee(name, "alive", back.ip);
-          // It would end itself when its query for conflicts is over.
+          // If it lost the name conflict, it would exit when its conflict query times out.
           await pause(6_000);
           expect(back.output).not.toContain("quitting");
           await allSee(name, "alive", back.ip);

@@ -1,13 +1,13 @@
-/** The part of npm's serf-rpc that the tests use; it brings no types. */
+/** Types for the parts of the serf-rpc package that the tests use. The package ships none. */
 declare module "serf-rpc" {
   import type { EventEmitter } from "node:events";
 
-  /** `error` is a boolean; what went wrong stands in the answer's header. */
+  /** `error` is a boolean. The error message is in the response header. */
   type Done = (error: boolean | Error | null, answer?: unknown) => void;
 
-  /** One connection for the whole module. */
+  /** All instances share one module-level connection. */
   class SerfRpc {
-    /** All that comes, by Seq: of what came in one piece the last value. */
+    /** Emits responses by Seq. If one chunk holds several values, only the last is emitted. */
     readonly events: EventEmitter;
     connect(options: { rpc_host: string; rpc_port: number }, connected: Done): void;
     [command: string]: unknown;

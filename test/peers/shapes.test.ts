@@ -10,7 +10,10 @@ import { missingPrograms } from "../support/programs.js";
 
 const none = { sourceIp: new Uint8Array(0), sourcePort: 0, sourceNode: "" };
 
-/** Plays the same scenes to one agent and keeps all that it sends. */
+/**
+ * Runs a fixed sequence of protocol interactions against one agent and returns every frame that it
+ * sent.
+ */
 async function watch(kind: Kind): Promise<Seen[]> {
   const ip = freshNet();
   const observer = new Observer("observer", ip(2));

@@ -14,7 +14,7 @@ import { missingPrograms } from "../support/programs.js";
 
 const skips = missingPrograms("unshare").length > 0 || process.getuid?.() !== 0;
 
-/** The agent's own view of a file: `unshare` gives it mounts that nobody else sees. */
+/** Returns a command prefix that replaces `path` with `text` in a private mount namespace. */
 function withFile(text: string, path: string): readonly string[] {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-names-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
@@ -23,7 +23,9 @@ function withFile(text: string, path: string): readonly string[] {
   return ["unshare", "-m", "sh", "-c", `mount --bind ${file} ${path} && exec "$@"`, "sh"];
 }
 
-/** Resolves with what it is asked from then on. */
+/**
+ * Starts a DNS server that never responds. Returns a list that collects the queries it receives.
+ */
 async function silentServer(ip: string): Promise<readonly unknown[]> {
   const questions: unknown[] = [];
   const server = createSocket("udp4", (question) => questions.push(question));

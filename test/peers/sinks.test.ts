@@ -15,24 +15,26 @@ import { missingNamespaces, missingPrograms } from "../support/programs.js";
 const kinds: readonly Kind[] = ["serf", "gossipd"];
 const ip = freshNet();
 
-/** What Serf measures and we do not. */
+/** Metrics that Serf emits and gossipd does not. */
 const onlySerfs = new Set([
-  // CPU time of one round, which the core cannot tell as it has no clock.
+  // Duration of one gossip round. The core cannot measure it, because it has no clock.
   "memberlist.gossip|ms",
-  // Of Go's memory; what Node.js knows comes as alloc_bytes and sys_bytes.
+  // Go runtime statistics. The Node.js equivalents are reported as alloc_bytes and sys_bytes.
   "runtime.free_count|g",
   "runtime.heap_objects|g",
   "runtime.malloc_count|g",
 ]);
 
-/** What later versions of Serf measure than the one compared with. */
+/** Metrics from Serf versions newer than the one under test. */
 const newer =
   /^memberlist\.(health\.score|node\.instances\.\w+|queue\.broadcasts|size\.(local|remote))\|/;
 
-/** Comes by chance: when memory was collected, or half a minute after a random time. */
+/**
+ * Metrics that appear at unpredictable times, such as after a GC or a randomly staggered push/pull.
+ */
 const byChance = /^(runtime\.gc_pause_ns|memberlist\.pushPullNode|memberlist\.degraded\.\w+)\|/;
 
-/** A server for each of statsd and statsite that keeps what it gets. */
+/** A statsd (UDP) and statsite (TCP) server that records what it receives. */
 class MetricServer {
   readonly packets: string[] = [];
   stream = "";
@@ -63,7 +65,7 @@ class MetricServer {
     return this.packets.join("").split("\n").slice(0, -1);
   }
 
-  /** What was measured, without prefix, host and value. */
+  /** The distinct metric names and types, without prefix, hostname or value. */
   get names(): string[] {
     const names = this.lines.map((line) =>
       line
@@ -106,7 +108,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics, ours and Serf's", 
       await agent(one).cli(["event", `event of:${one}`, "payload"]);
       await agent(one).cli(["query", "-timeout=5s", "question"]);
     }
-    // The queues are looked at every half a minute.
+    // Queue depths are sampled every 30 s.
     for (const kind of kinds) {
       await until(
         `${kind} tells of its queues`,
@@ -185,7 +187,10 @@ describe.skipIf(noSyslog || missingNamespaces() !== undefined)("syslog, ours and
     rmSync(directory, { recursive: true, force: true });
   });
 
-  /** Starts a daemon, and an agent that finds it where daemons are; what the agent told it. */
+  /**
+   * Starts a syslog daemon and an agent that sees it at the standard socket path. Returns the
+   * normalised messages.
+   */
   async function logOf(kind: Kind, host: number): Promise<string[]> {
     const run = join(directory, kind);
     const socket = join(run, "syslog");
@@ -225,7 +230,7 @@ describe.skipIf(noSyslog || missingNamespaces() !== undefined)("syslog, ours and
       .replaceAll(ip(host), "IP")
       .replaceAll("Gossipd", "Serf")
       .split(/(?=<\d+>TIME)/)
-      // logger leaves the newline away that Go adds.
+      // `logger` omits the trailing newline that Go adds.
       .map((line) => line.replace(/\n$/, ""));
     const left = lines.findIndex((line) => line.includes("EventMemberLeave"));
     return lines.slice(0, left + 1);

@@ -8,7 +8,7 @@ import { until } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
-/** The part of npm's node-serf that is used here; it brings no types. */
+/** Types for the parts of the node-serf package that this test uses. The package ships none. */
 interface SerfClient {
   event(body: object, done: (error: Error | null) => void): void;
   setNoDelay(): void;
@@ -67,7 +67,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a handler that blocks", () 
     rmSync(folder, { recursive: true, force: true });
   });
 
-  /** The members that the last finished run of a kind of event was given, by name. */
+  /** Returns the members passed to the last handler run for `event`, by name. */
   function lastRun(event: string): Map<string, string> {
     const runs = readFileSync(join(folder, `${event}.log`), "utf8").split(`run ${event}\n`);
     const lines = (runs.at(-1) ?? "").split("\n").filter((line) => line.includes("\t"));
@@ -88,7 +88,8 @@ describe.skipIf(missingPrograms("serf").length > 0)("a handler that blocks", () 
         error ? reject(error) : resolve(connecting),
       );
     });
-    // It writes header and body apart: without this each event would wait for a delayed ack.
+    // The client writes the header and body separately, so without this each event would wait for a
+    // delayed ACK.
     client.setNoDelay();
     const send = (number: number): Promise<void> =>
       new Promise((resolve, reject) => {

@@ -15,7 +15,9 @@ describe.skipIf(missingPrograms("serf").length > 0)("a state handler among Serf'
   let balancer: Agent;
   const web = new Map<string, Agent>();
 
-  /** Writes its list to a file at once, and refuses to succeed while there is a file `broken`. */
+  /**
+   * A handler that atomically writes its input to a file, and fails while the file `broken` exists.
+   */
   const script = (file: string): string =>
     `cd ${folder} && echo run >>${file}.runs && [ ! -e broken ] && cat >${file}.new && mv ${file}.new ${file}`;
 

@@ -23,10 +23,10 @@ interface Why {
   readonly silent: readonly string[];
 }
 
-/** As agents log it: `EventMemberFailed`. */
+/** The suffix of a member event in the log, as in `EventMemberFailed`. */
 type Event = "Join" | "Leave" | "Failed" | "Update";
 
-/** The last event of each member that an agent logged, by name. */
+/** Returns the last logged event of each member, by name. */
 function lastEvents(output: string): Map<string, string> {
   const events = new Map<string, string>();
   for (const [, event = "", name = ""] of output.matchAll(/EventMember(\w+): (\S+)/g)) {
@@ -35,7 +35,7 @@ function lastEvents(output: string): Map<string, string> {
   return events;
 }
 
-/** Agents on a network of their own; the first of them is asked. */
+/** A cluster with one network namespace per agent. By default, commands go to the first agent. */
 class Stage {
   readonly network: Network;
   readonly agents = new Map<string, Agent>();
@@ -45,13 +45,13 @@ class Stage {
     this.network = new Network(hosts);
   }
 
-  /** One agent on each host, by name; `s` begins the names of Serf's. */
+  /** Starts one agent per host. Names that start with `s` are Serf agents. */
   async open(names: readonly string[]): Promise<void> {
     this.#first = names[0] ?? "";
     await Promise.all(names.map((name, index) => this.start(name, index)));
     const all = Object.fromEntries(names.map((name) => [name, "Join"] as const));
     for (const agent of this.agents.values()) await this.shows(all, agent);
-    // The faults are those of a group that runs, however fast it has formed.
+    // Inject faults only into a settled cluster, however quickly it formed.
     expect(await this.asked.cli(["wait", "-settled"], "gossipd")).toMatchObject({ code: 0 });
   }
 
@@ -71,14 +71,14 @@ class Stage {
     return agent;
   }
 
-  /** The one that is asked, unless told otherwise. */
+  /** The agent that commands are sent to by default. */
   get asked(): Agent {
     return this.agent(this.#first);
   }
 
   /**
-   * Waits until the last that `agent` logged of these members is this. Asking it again and again would
-   * take the processor time that all the agents need.
+   * Waits until the last event that `agent` logged for each member matches `expected`. Reads the
+   * log, because polling over RPC would take CPU time from the agents.
    */
   async shows(expected: Readonly<Record<string, Event>>, agent = this.asked): Promise<void> {
     let seen = new Map<string, string>();
@@ -106,7 +106,10 @@ class Stage {
     return { ...why, cause };
   }
 
-  /** Waits until the cause of what happened to `node` is `expected`; fails with what was said last. */
+  /**
+   * Waits until `gossipd why` reports the `expected` cause for `node`. On timeout, fails with the
+   * last report.
+   */
   async blames(
     node: string,
     expected: Partial<Cause>,
@@ -138,7 +141,7 @@ class Stage {
 type Open = (names: readonly string[], spare?: number) => Promise<Stage>;
 
 const test = plain.extend<{ open: Open }>({
-  /** Opens a stage that does not outlive the test. */
+  /** Starts a cluster that is stopped when the test finishes. */
   // biome-ignore lint/correctness/noEmptyPattern: the form that vitest asks for
   open: async ({}, use) => {
     const stages: Stage[] = [];
@@ -159,7 +162,8 @@ describe.skipIf(unable).concurrent("what is said of", () => {
     const stage = await open(["a", "b", "c", "left", "killed"]);
     stage.agent("left").signal("SIGINT");
     await stage.shows({ left: "Leave" });
-    // Or it may be the one that finds the other dead, and take what it saw along.
+    // Wait for it to exit, or it might be the one that detects the other failure and take the
+    // evidence with it.
     await stage.agent("left").exited;
     stage.agent("killed").signal("SIGKILL");
     await stage.shows({ killed: "Failed" });
@@ -227,7 +231,8 @@ describe.skipIf(unable).concurrent("what is said of", () => {
     const mend = stage.network.lose(...others.map((from) => ({ from, to: web })));
     await stage.shows({ web: "Failed" });
     await stage.blames("web", { cause: "one-way" });
-    // What is heard of it just before the cut ends could as well have come just after.
+    // Wait until the member has declared its peers failed. A packet from just before the fault ends
+    // could otherwise have arrived just after.
     await stage.shows({ a: "Failed", b: "Failed", c: "Failed" }, stage.agent("web"));
     mend();
     await stage.shows({ web: "Join" });

@@ -7,7 +7,7 @@ import type { ServerStatus } from "../../src/lb/report/status.js";
 import { agentTest } from "../agent/agent-process.js";
 import { runCli } from "../support/agents.js";
 
-/** By version: what ./record found when it ran a release. */
+/** One directory per version, containing the files that ./record captured from that release. */
 const releases = fileURLToPath(new URL("../fixtures/releases/", import.meta.url));
 
 agentTest.for(readdirSync(releases))(
@@ -25,11 +25,12 @@ agentTest.for(readdirSync(releases))(
     const before = await ask(`lb status -lb=${stored("lb.json")}`);
     expect(before).toEqual({ ...JSON.parse(found("lb/status.json")), stale: expect.anything() });
 
-    // The proxies of the others do not run here.
+    // Keep only the command balancer, because the other balancers' proxies are not running.
     const list = balancers.find((one: object) => "reload" in one);
     const own = { ...lb, balancers: [{ ...list, config: stored("servers") }] };
     writeFileSync(stored("lb.json"), JSON.stringify(own));
-    // A balancer ignores notes that were kept for another file, and this test has moved the file.
+    // A balancer ignores state that was saved for another config file, and this test has moved the
+    // file.
     const notes = "lb/notes-command.json";
     writeFileSync(stored(notes), found(notes).replaceAll(list.config, stored("servers")));
     const keyring = `-keyring-file=${stored("keyring")}`;

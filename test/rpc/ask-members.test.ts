@@ -9,7 +9,9 @@ const says = (from: string): QueryRecord => ({
   payload: Buffer.from("yes"),
 });
 
-/** An agent through which members say `records`, at once. Ended early, it hears that nobody listens. */
+/**
+ * Creates a fake agent that emits `records` immediately for every query and counts calls to `stop`.
+ */
 function agent(...records: readonly QueryRecord[]) {
   const asked: RpcQuestion[] = [];
   let stopped = 0;

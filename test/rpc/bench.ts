@@ -5,18 +5,20 @@ import { RpcServer } from "../../src/rpc/server.js";
 import { RawClient } from "./raw-client.js";
 import { ScriptedApi } from "./scripted-api.js";
 
-/** A server over a {@link ScriptedApi} on a port of its own; it ends with the test. */
+/**
+ * An RPC server backed by a {@link ScriptedApi} on an ephemeral port. It closes when the test ends.
+ */
 export class Bench {
   readonly api = new ScriptedApi();
-  /** `level message {fields}`, without debug. */
+  /** Log lines at info level and above, as `level message {fields}`. */
   readonly logged: string[] = [];
   readonly server: RpcServer;
   host = "127.0.0.1";
   port = 0;
-  /** How many times the server said that a leave was answered. */
+  /** Number of times that the server has called `onLeft`. */
   left = 0;
 
-  /** A test that closes the server and listens on its port again passes a `host` of its own. */
+  /** A test that closes the server and reuses its port should pass its own `host`. */
   static async start(
     options: { authKey?: string; host?: string; limits?: Partial<RpcLimits> } = {},
   ): Promise<Bench> {
@@ -54,7 +56,7 @@ export class Bench {
     return client;
   }
 
-  /** The warnings so far. */
+  /** The warnings logged so far. */
   get warnings(): string[] {
     return this.logged.filter((line) => line.startsWith("warn"));
   }

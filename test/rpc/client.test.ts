@@ -31,7 +31,9 @@ async function connect(
   return client;
 }
 
-/** A server that answers the handshake, then does as `play` says with its bytes. */
+/**
+ * Starts a server that optionally completes the handshake and then hands the socket to `script`.
+ */
 async function fakeAgent(play: (socket: Socket) => void, greeting = true): Promise<number> {
   const server = createServer((socket) => {
     socket.on("error", () => {});
@@ -277,7 +279,7 @@ test.for([
 });
 
 test("a host that nobody knows is an error in Serf's words", async () => {
-  // Too long for a question to a name server.
+  // The label is too long for DNS, so the lookup fails without a network request.
   const host = `${"x".repeat(64)}.invalid`;
   const attempt = RpcClient.connect({ host, port: 1, authKey: "" });
   await expect(attempt).rejects.toThrow(`dial tcp: lookup ${host}: no such host`);

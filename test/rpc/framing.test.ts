@@ -8,7 +8,7 @@ function readAll(reader: ValueReader): unknown[] {
   return values;
 }
 
-/** All that the protocol can carry; maps decode to Map. */
+/** Generates any value that the protocol can carry. Maps decode to `Map`. */
 const value: fc.Arbitrary<unknown> = fc.letrec((tie) => ({
   value: fc.oneof(
     { maxDepth: 5 },

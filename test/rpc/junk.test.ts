@@ -6,7 +6,7 @@ import { ok } from "./raw-client.js";
 
 const handshake = packValues({ Command: "handshake", Seq: 1 }, { Version: 1 });
 
-/** A run of ordinary requests, to be spoilt. */
+/** A sequence of valid requests for the tests to corrupt. */
 const session = Buffer.concat([
   handshake,
   packValues({ Command: "join", Seq: 2 }, { Existing: ["10.0.0.1"], Replay: true }),
@@ -19,7 +19,10 @@ const session = Buffer.concat([
   packValues({ Command: "stats", Seq: 6 }),
 ]);
 
-/** Sends `bytes` and nothing more; then the server has to close, and still to serve others. */
+/**
+ * Sends `bytes` and half-closes, then checks that the server closes the connection and still serves
+ * other clients.
+ */
 async function survives(bench: Bench, bytes: Uint8Array): Promise<void> {
   const client = await bench.client({ allowHalfOpen: true });
   client.write(bytes).finish();

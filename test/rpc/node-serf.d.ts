@@ -1,4 +1,4 @@
-/** The part of npm's node-serf that the tests use; it brings no types. */
+/** Types for the parts of the untyped node-serf package that the tests use. */
 declare module "node-serf" {
   import type { Socket } from "node:net";
 

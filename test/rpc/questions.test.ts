@@ -54,7 +54,7 @@ test.for([
     call: 'query q 70 [["a","b"],[["role","w.b"]]] true,255,5000',
   },
   { body: { Name: "q", Timeout: 1_500_000 }, call: "query q  [[],[]] false,0,1.5" },
-  // Over at once, as in Serf.
+  // A negative timeout ends the query immediately, as in Serf.
   { body: { Name: "q", Timeout: -5n }, call: "query q  [[],[]] false,0,1" },
   { body: { Name: "q", Timeout: 2n ** 63n - 1n }, call: "query q  [[],[]] false,0,9007199254" },
 ])("$body is understood", async ({ body, call }) => {

@@ -2,10 +2,13 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { packValues, ValueReader } from "../../src/rpc/framing.js";
 
-/** A value as it came, maps as objects and bytes as `hex:...`, so that it reads well in a test. */
+/**
+ * A decoded value in a form that is easy to assert on: maps become objects and bytes become
+ * `hex:...`.
+ */
 export type Plain = null | boolean | number | bigint | string | Plain[] | { [key: string]: Plain };
 
-/** A client without manners: it sends what it is told to, and gives back what comes. */
+/** A low-level RPC client that sends arbitrary values and returns the decoded responses. */
 export class RawClient {
   readonly #socket: Socket;
   readonly #reader = new ValueReader(64 * 1024 * 1024);
@@ -40,7 +43,7 @@ export class RawClient {
     });
   }
 
-  /** All that came so far. */
+  /** All bytes received so far. */
   get bytes(): Buffer {
     return Buffer.concat(this.#chunks);
   }
@@ -54,18 +57,18 @@ export class RawClient {
     return this.write(packValues(...values));
   }
 
-  /** Sends a request; the body is left out if undefined. */
+  /** Sends a request header, followed by `body` if it is defined. */
   request(Command: string, Seq: number | bigint, body?: object): this {
     return body === undefined ? this.send({ Command, Seq }) : this.send({ Command, Seq }, body);
   }
 
-  /** Shakes hands as request 1, and takes the answer. */
+  /** Performs the handshake as request 1 and consumes the response. */
   async greet(): Promise<this> {
     await this.request("handshake", 1, { Version: 1 }).take(1);
     return this;
   }
 
-  /** The next `count` values; rejects if the connection ends before. */
+  /** Returns the next `count` values. Rejects if the connection closes first. */
   async take(count: number): Promise<Plain[]> {
     while (this.#values.length < count) {
       if (this.#closed) throw new Error(`closed after ${JSON.stringify(this.#values)}`);
@@ -76,7 +79,7 @@ export class RawClient {
     return this.#values.splice(0, count);
   }
 
-  /** Resolves when the other side has closed, with what it had sent until then. */
+  /** Waits for the server to close the connection and returns the unread values. */
   async rest(): Promise<Plain[]> {
     while (!this.#closed) {
       await new Promise<void>((resolve) => {
@@ -86,7 +89,7 @@ export class RawClient {
     return this.#values.splice(0);
   }
 
-  /** Reads nothing more for now. */
+  /** Stops reading from the socket. */
   pause(): void {
     this.#socket.pause();
   }
@@ -95,7 +98,7 @@ export class RawClient {
     this.#socket.resume();
   }
 
-  /** Says that nothing more will be sent. */
+  /** Half-closes the connection. */
   finish(): void {
     this.#socket.end();
   }
@@ -105,7 +108,7 @@ export class RawClient {
   }
 }
 
-/** The response header of a success. */
+/** Returns the header of a successful response. */
 export const ok = (Seq: number): Plain => ({ Error: "", Seq });
 
 function plain(value: unknown): Plain {

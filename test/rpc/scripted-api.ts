@@ -11,26 +11,26 @@ import type {
   StreamRecord,
 } from "../../src/rpc/api.js";
 
-/** An agent that does what the test says, and notes what it was asked. */
+/** A fake agent with scripted responses that records every call. */
 export class ScriptedApi implements RpcApi {
-  /** One line per call. */
+  /** The recorded calls, one string each. */
   readonly calls: string[] = [];
   known: readonly Member[] = [];
   sections: Stats = new Map();
   joined = { contacted: 0, error: "" };
-  /** The text that every command which can fail fails with. */
+  /** If not empty, every command that can fail throws an error with this message. */
   failure = "";
-  /** The lines that a monitor gets first. */
+  /** The buffered log lines that a new monitor receives. */
   backlog: readonly string[] = [];
   readonly streams = new Map<string, Set<(record: StreamRecord) => void>>();
   readonly monitors = new Set<(line: string) => void>();
-  /** The queries that were asked and are not over, with what takes their records. */
+  /** The running queries and their listeners. */
   readonly asked: { question: RpcQuestion; sink: (record: QueryRecord) => void }[] = [];
-  /** What comes of every query at once. */
+  /** Records emitted immediately for every query. */
   replies: readonly QueryRecord[] = [];
-  /** What comes of a query at once, if that depends on the query. */
+  /** Computes the records for a query, overriding `replies`. */
   answering: ((question: RpcQuestion) => readonly QueryRecord[]) | undefined;
-  /** What is answered on topics; undefined: it is an agent of Serf, which knows none. */
+  /** The response for each topic. Set to undefined to act as a Serf agent, which supports none. */
   topics: ReadonlyMap<string, unknown> | undefined = new Map();
   report: KeyReport = {
     messages: new Map(),
@@ -41,7 +41,7 @@ export class ScriptedApi implements RpcApi {
     error: undefined,
   };
   readonly coordinates = new Map<string, RpcCoordinate>();
-  /** A leave resolves with this. */
+  /** `leave` waits for this promise. */
   left: Promise<void> = Promise.resolve();
 
   ask(topic: string, body: object): Promise<unknown> {
@@ -141,7 +141,7 @@ export class ScriptedApi implements RpcApi {
     this.#note("respond", String(id), Buffer.from(payload).toString("hex"));
   }
 
-  /** How many streams and monitors clients have now. */
+  /** Number of active streams and monitors. */
   get subscriptions(): number {
     let count = this.monitors.size;
     for (const sinks of this.streams.values()) count += sinks.size;
@@ -162,7 +162,7 @@ export class ScriptedApi implements RpcApi {
   }
 }
 
-/** An empty pattern matches all, any other the whole text. */
+/** Returns a matcher for an anchored pattern. An empty pattern matches everything. */
 function matcher(pattern: string): (text: string) => boolean {
   if (pattern === "") return () => true;
   try {
@@ -173,7 +173,7 @@ function matcher(pattern: string): (text: string) => boolean {
   }
 }
 
-/** A member as an agent of Serf's latest version describes it. */
+/** Builds a member with the protocol versions of the latest Serf release. */
 export function member(
   name: string,
   fields: { ip?: readonly number[]; port?: number; tags?: object; status?: MemberStatus } = {},

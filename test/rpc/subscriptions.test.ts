@@ -165,7 +165,7 @@ test("a client that does not read loses records, and nobody waits for it", async
   slow.pause();
   const payload = Buffer.alloc(64 * 1024);
   const sent = 1_000;
-  // More than any system keeps for a socket, in one go: only the queue and the drops can take it.
+  // Emit more than any socket buffer holds in one tick, so that the queue must overflow.
   for (let ltime = 1; ltime <= sent; ltime += 1) bench.api.emit({ ...deploy, ltime, payload });
   quick.request("members", 2);
   expect(await quick.take(2)).toEqual([ok(2), { Members: [] }]);
@@ -196,7 +196,8 @@ test("a client that asks without reading is not read either", async () => {
   for (let seq = 2; seq < 2 + asked; seq += 1) client.request("members", seq);
   const other = await (await bench.client()).greet();
   await other.request("members", 2).take(2);
-  // The slow client's 20 answers are 25 MB; the agent made those that the system had room for.
+  // The 20 responses total 25 MB. The server has produced only those that fit in the socket
+  // buffers.
   expect(bench.server.counters.requests).toBeLessThan(asked);
   client.resume();
   expect(await client.take(2 * asked)).toHaveLength(2 * asked);

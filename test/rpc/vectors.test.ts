@@ -26,7 +26,7 @@ function valuesOf(hex: string): unknown[] {
   return values;
 }
 
-/** An agent that answers with the recorded bytes, and keeps what the client sent. */
+/** Starts a fake agent that replays the recorded responses and captures what the client sends. */
 async function replay(vector: Vector): Promise<{ port: number; heard: () => string }> {
   let heard = "";
   const play = async (socket: Socket): Promise<void> => {
@@ -42,7 +42,7 @@ async function replay(vector: Vector): Promise<{ port: number; heard: () => stri
         heard += chunk.toString("hex");
       }
     }
-    // What our CLI asks beyond the recording would wait for an answer until its time is over.
+    // Close on any request beyond the recording, which would otherwise wait for its timeout.
     socket.once("data", () => socket.end());
   };
   const server = createServer((socket) => void play(socket));
@@ -60,7 +60,7 @@ function sentBy(vector: Vector): string {
     .join("");
 }
 
-/** Those that the agent had nothing good to say to. */
+/** The recorded commands that are expected to fail. */
 const failing = /^serf (rtt r1 zz|keys -remove MDEyMzQ1Njc4OWFiY2RlRg==)$/;
 
 test.for(all)("our CLI sends for '$command' what Serf's sends", async (vector) => {
@@ -68,7 +68,8 @@ test.for(all)("our CLI sends for '$command' what Serf's sends", async (vector) =
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${agent.port}` });
   const code = await runCommandLine(vector.command.split(" ").slice(1), terminal);
   const expected = failing.test(vector.command) ? 1 : 0;
-  // Serf's reachability has no map of tags to filter by, its query an empty one.
+  // Serf's reachability command sends nil for the tag filter, whereas its query command sends an
+  // empty map.
   const sent = [agent.heard(), sentBy(vector)].map((hex) =>
     hex.replace("5461677380", "54616773c0"),
   );
@@ -89,12 +90,14 @@ test.for(all)("our server answers '$command' as Serf's does", async (vector) => 
     else await client.take(valuesOf(hex).length);
   }
   const expected = vector.exchange.filter(({ from }) => from === "agent").map(({ hex }) => hex);
-  // Serf has the sections of its statistics in random order.
+  // Serf sends its stats sections in random order.
   if (body?.has("agent")) expect(valuesOf(client.bytes.toString("hex")).at(-1)).toEqual(body);
   else expect(client.bytes.toString("hex")).toBe(expected.join(""));
 });
 
-/** Lets `api` know what the agent knew that answered with `values`. */
+/**
+ * Configures `api` with the state that the recorded agent must have had to respond with `values`.
+ */
 function teach(api: ScriptedApi, values: readonly unknown[], sent: readonly unknown[]): void {
   for (const value of values as readonly ReadonlyMap<string, unknown>[]) {
     if (value.has("Members")) api.known = (value.get("Members") as unknown[]).map(memberOf);
@@ -160,7 +163,8 @@ function memberOf(value: unknown): Member {
 
 test.for(all)("the values of '$command' are packed as they were", ({ exchange }) => {
   for (const { hex } of exchange) {
-    // A whole-number float becomes an integer: the answer that has some is packed by hand.
+    // msgpackr would encode a whole-number float as an integer, which is why that response is
+    // encoded manually.
     if (hex.includes("cb0000000000000000")) continue;
     expect(packValues(...valuesOf(hex)).toString("hex")).toBe(hex);
   }
@@ -170,7 +174,7 @@ test.for(vectors.head as readonly Vector[])(
   "the newest Serf's '$command' reads as that of 0.9.4",
   ({ command, exchange }) => {
     const older = all.find((candidate) => candidate.command === command) as Vector;
-    // The texts of errors changed, and with them the case of a letter.
+    // Compare case-insensitively, because the capitalisation of error messages changed.
     const read = (vector: { readonly exchange: Vector["exchange"] }): string =>
       vector.exchange
         .flatMap(({ hex }) => valuesOf(hex).map(sortedText))

@@ -2,7 +2,10 @@ import { expect, test } from "vitest";
 import { TimerQueue } from "../../src/base/timers.js";
 import { CoalesceWindow } from "../../src/serf/member-events.js";
 
-/** When a window with 3 s in all and 1 s of quiet is flushed, if something happens at `times`. */
+/**
+ * Returns the flush times for changes at `times`. The default periods are 3 s in total and 1 s of
+ * quiescence.
+ */
 function flushes(times: readonly number[], periods = { coalesce: 3_000, quiescent: 1_000 }) {
   const timers = new TimerQueue();
   const flushed: number[] = [];
@@ -28,7 +31,7 @@ test.for([
   { times: [0, 900, 1_800, 2_700, 3_500], flushed: [3_000, 4_500] },
   { times: [0, 1_000, 2_000, 3_000], flushed: [3_000] },
 ])("events at $times are told at $flushed", ({ times, flushed }) => {
-  // An event at the very instant of a deadline still belongs to the window.
+  // A change exactly at the deadline still belongs to the window.
   expect(flushes(times)).toEqual(flushed);
 });
 

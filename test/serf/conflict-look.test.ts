@@ -24,7 +24,10 @@ const question = (changes: Partial<QueryMessage> = {}): QueryMessage => ({
   ...changes,
 });
 
-/** A look of a member that holds n at {@link held}; `there` says where a member answers by that name. */
+/**
+ * Runs `verifyClaimant` on a node that has n at {@link oldAddress}. `responsive` lists the
+ * addresses at which n responds.
+ */
 function look(query: QueryMessage, there: readonly Address[], inquires = true) {
   const asked: string[] = [];
   const exchanged: string[] = [];

@@ -28,7 +28,7 @@ function query(parts: Partial<QueryMessage>): QueryMessage {
   };
 }
 
-/** What a machine gossips of Serf's layer in the next two seconds. */
+/** Runs for two seconds and returns the Serf messages that the node sent. */
 function gossipOf(lone: LoneSerf): { payload: Uint8Array; message: SerfMessage }[] {
   lone.takeSent();
   lone.run(seconds(2));
@@ -110,7 +110,7 @@ describe("the conformance checklist", () => {
     const lone = new LoneSerf();
     lone.meet("peer", 2);
     lone.run(seconds(3));
-    // As a later encoder writes it: positive integers signed, the string as str8.
+    // Encoded as newer go-msgpack versions do, with signed integers and str8.
     const payload = Buffer.from(
       "0384a24343c2a54c54696d65d10007a44e616d65d90178a75061796c6f6164c0",
       "hex",

@@ -52,7 +52,7 @@ function elsewhere(parts: Partial<Coordinate> = {}): Coordinate {
   return { ...freshCoordinate(), vec: [0.01, 0, 0, 0, 0, 0, 0, 0], ...parts };
 }
 
-/** A client that has settled a little. */
+/** Returns a client that has already processed ten RTT samples. */
 function settledClient(): CoordinateClient {
   const client = new CoordinateClient("self", new SeededRandom(1));
   for (let round = 0; round < 10; round += 1) client.update("a", elsewhere(), 12);

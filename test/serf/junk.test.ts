@@ -11,7 +11,7 @@ const vectors = JSON.parse(
 
 const recorded = vectors.serf.map(({ hex }) => Uint8Array.from(Buffer.from(hex, "hex")));
 
-/** The machine is none the worse for what it received. */
+/** Asserts that the node keeps running and is still alive. */
 function expectSound(lone: LoneSerf): void {
   lone.run(20_000);
   expect(lone.serf.local).toMatchObject({ name: "self", status: "alive" });

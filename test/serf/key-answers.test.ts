@@ -23,7 +23,7 @@ interface Holder {
   readonly parts: SerfContext;
   readonly keyring: Keyring;
   readonly log: RecordedLog;
-  /** What was saved, each time. */
+  /** The keys passed to each `saveKeyring` call. */
   readonly saved: (readonly Bytes[])[];
 }
 
@@ -146,7 +146,7 @@ describe("a list", () => {
     expect(answer).toMatchObject({ result: true, message, primaryKey: base64(keyOf(0, size)) });
     expect(shown).toEqual(ring.slice(0, shown.length).map(base64));
     expect(log.at("warn")).toEqual([message]);
-    // One key more would not have fitted.
+    // One more key would not have fit.
     const longer = encodeSerfMessage({
       ...answer,
       message: message.replace(`${shown.length}`, `${shown.length + 1}`),

@@ -208,7 +208,7 @@ describe("one operation after the other", () => {
   });
 });
 
-/** What the one node that answers said with `payload`, as the report has it. */
+/** Returns the key report produced when the only peer responds with `payload`. */
 function reportOf(payload: Bytes): KeyReport {
   const lone = new LoneSerf();
   lone.meet("peer", 2);
@@ -251,7 +251,7 @@ describe("an answer", () => {
     );
     expect(report.messages.get("peer")).toBe("showing first 2");
     expect(report.keys).toEqual(new Map([["x", 1]]));
-    // The one error is ours: we are not encrypted.
+    // The single error comes from the local node, which has no keyring.
     expect(report.numErrors).toBe(1);
   });
 

@@ -2,7 +2,10 @@ import { describe, expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
-/** How long each node took to leave when they were told so one after the other, and what they warned of. */
+/**
+ * Makes the nodes leave `stagger` ms apart. Returns how long each leave took and the warnings
+ * logged.
+ */
 function leaveTogether(
   names: readonly string[],
   stagger: number,
@@ -33,7 +36,7 @@ describe.for([0, 150, 400, 700, 1_000, 1_300])("members that leave %i ms apart",
     ]) {
       const { took, warnings } = leaveTogether(names, stagger, seed);
       expect(took).toHaveLength(names.length);
-      // Two broadcasts of four gossip intervals each and the second in which the leave spreads.
+      // Two broadcasts of four gossip intervals each, plus one second of leavePropagateDelay.
       expect(Math.max(...took)).toBeLessThan(seconds(3));
       expect(warnings.filter((line) => line.includes("timeout"))).toEqual([]);
     }

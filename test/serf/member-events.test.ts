@@ -20,7 +20,7 @@ class Fixture {
     this.teller.handle(0, before === undefined ? { kind, member } : { kind, member, before });
   }
 
-  /** All of `changes` happens within one window; returns what is told at its end. */
+  /** Applies `changes` within one window and returns the events emitted at its end. */
   window(changes: readonly (readonly [MemberEventKind, Member])[]): string[] {
     for (const [kind, member] of changes) this.change(kind, member);
     this.teller.flush(0);
@@ -117,7 +117,7 @@ test.for<{ told: MemberEventKind[]; window: MemberEventKind[]; now: string[] }>(
     window: ["member-failed", "member-leave", "member-reap"],
     now: ["member-leave", "member-reap"],
   },
-  // Pruned while it was about to leave.
+  // The member was pruned while leaving.
   {
     told: ["member-join"],
     window: ["member-reap"],
@@ -192,7 +192,7 @@ test("one event of each kind, members by name, those who come before those who g
 });
 
 describe("whatever happens to members", () => {
-  /** What one member does next; how it can is decided by what it did before. */
+  /** A random action for one member. Its meaning depends on the member's current state. */
   type Step = { name: string; move: number; tag: string; act: number } | "flush";
 
   const step: fc.Arbitrary<Step> = fc.oneof(
@@ -213,7 +213,7 @@ describe("whatever happens to members", () => {
     readonly member: Member;
   }
 
-  /** What `step` does to a member: a change that can happen to it as it is. */
+  /** Maps `step` to a change that is valid for the member's current state. */
   function change(truth: Truth | undefined, step: Exclude<Step, "flush">): MemberEventKind {
     if (truth === undefined) return "member-join";
     if (truth.presence === "here") {
@@ -225,7 +225,7 @@ describe("whatever happens to members", () => {
     return step.act === 1 ? "member-reap" : "member-join";
   }
 
-  /** Takes in events as a careful handler does. */
+  /** Rebuilds the member list from events and records any inconsistent or redundant ones. */
   class Reader {
     readonly known = new Map<string, Truth>();
     readonly complaints: string[] = [];
@@ -264,7 +264,10 @@ describe("whatever happens to members", () => {
     }
   }
 
-  /** A member that goes has the tags that were told of it, and not those that it took on shortly before. */
+  /**
+   * Tags are compared only for active members, because a departure carries the last emitted tags
+   * rather than the latest.
+   */
   function look({ presence, member }: Truth): string {
     const tag = presence === "here" ? ` ${member.tags.get("tag")}` : "";
     return `${presence} ${formatAddress(member.address)}${tag}`;

@@ -56,7 +56,7 @@ class Fixture {
     return this.membership.get(name)?.status;
   }
 
-  /** Brings `x` into a status, at time 0, with status time 5. */
+  /** Puts member `x` into `status` at time 0, starting from status Lamport time 5. */
   bring(status: "alive" | "leaving" | "failed" | "left"): void {
     this.join(0, "x");
     this.joinIntent(0, "x", 5);
@@ -79,7 +79,7 @@ test.for([
   expect(fixture.leaveIntent(1, "x", 9)).toBe(verdict);
   expect(fixture.status("x")).toBe(after);
   expect(fixture.events).toEqual(events);
-  // Taken in once: the same intent is not passed on again.
+  // A duplicate of the intent is not rebroadcast.
   expect(fixture.leaveIntent(1, "x", 9)).toBe("ignore");
 });
 

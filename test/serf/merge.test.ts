@@ -79,7 +79,7 @@ test("a member that left over there and is met here only after its return is not
   lone.exchange(remoteState({ ltime: 6, statusLtimes: new Map([["a", 5]]), leftMembers: ["a"] }));
   lone.meet("a", 2);
   expect(lone.node.view).toEqual({ self: "alive", a: "leaving" });
-  // Told by a member that has met it again, and knows no later time of it than that of its leave.
+  // This peer has seen the member rejoin but still has its leave time as the status time.
   lone.exchange(remoteState({ ltime: 6, statusLtimes: new Map([["a", 5]]) }));
   expect(lone.node.view).toEqual({ self: "alive", a: "alive" });
 });

@@ -4,7 +4,7 @@ import { minutes, seconds } from "../../src/base/units.js";
 import { seeds } from "../support/seeds.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
-/** A group in which `elder` has been for long, with nothing told yet. */
+/** Starts a stable cluster that contains `elder`, and clears the events emitted so far. */
 function groupWithElder(options: { others: number; seed?: number; loss?: number }): {
   cluster: SerfCluster;
   elder: ClusterNode;
@@ -19,13 +19,13 @@ function groupWithElder(options: { others: number; seed?: number; loss?: number 
   return { cluster, elder, others };
 }
 
-/** Where `node` believes the member to be that is called elder. */
+/** Returns the status and address that `node` has for the member named elder. */
 function heldAt(node: ClusterNode): string {
   const member = node.serf.members().find(({ name }) => name === "elder");
   return member === undefined ? "nowhere" : `${member.status} ${formatAddress(member.address)}`;
 }
 
-/** Starts a member under the elder's name that joins through `through`. */
+/** Starts a second node named elder and joins it through `seedNode`. */
 function intrude(cluster: SerfCluster, through: ClusterNode): ClusterNode {
   const intruder = cluster.add("elder", { host: 99 });
   cluster.join(intruder, through);
@@ -123,7 +123,7 @@ describe("an agent that takes the name of a member that is there", () => {
 });
 
 describe("two members of one name that meet when a cut heals", () => {
-  /** Both sides know each other, but for who is called elder: there is one on each. */
+  /** Starts two clusters that each have a member named elder, then joins them. */
   function healed(sizes: [number, number], seed: number, after = minutes(2)) {
     const cluster = new SerfCluster({ seed });
     const groups = sizes.map((size, side) => {
@@ -152,7 +152,7 @@ describe("two members of one name that meet when a cut heals", () => {
   );
 
   test.for(seeds(5))("leave exactly one if as many know either (SEED=%i)", (seed) => {
-    // With as many votes for each it may take a few of them.
+    // A tie may take several votes to resolve.
     const { one, other, groups } = healed([3, 3], seed, minutes(6));
     expect([one, other].filter(({ up }) => up)).toHaveLength(1);
     const stays = formatAddress((one.up ? one : other).address);

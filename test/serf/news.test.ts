@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
-/** A group of which `a` notes whenever something that can be read of the members has changed. */
+/** Starts a cluster in which node `a` counts its `onMembersChanged` callbacks. */
 function watched(names: readonly string[]) {
   const cluster = new SerfCluster();
   let noted = 0;
@@ -20,13 +20,13 @@ function watched(names: readonly string[]) {
     cluster,
     a,
     node: (name: string) => byName.get(name) as ClusterNode,
-    /** How often it was told since the last look. */
+    /** Returns the number of notifications since the last call. */
     news: () => {
       const count = noted;
       noted = 0;
       return count;
     },
-    /** Runs on until `is` holds; the time that took. */
+    /** Runs until `condition` is true and returns the elapsed time. */
     until: (is: () => boolean): number => {
       const begun = cluster.now;
       while (!is()) {

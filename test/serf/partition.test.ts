@@ -6,7 +6,7 @@ import { type ClusterNode, type NodeOptions, SerfCluster } from "../support/serf
 const names = ["n0", "n1", "n2", "n3", "n4", "n5", "n6", "n7", "n8", "n9"];
 const seeds = [1, 2];
 
-/** A group of ten in two halves. */
+/** Starts a ten-node cluster and splits the nodes into two sides, without partitioning them yet. */
 function halves(seed: number, options: NodeOptions = {}) {
   const cluster = new SerfCluster({ seed, loss: 0.01 });
   const nodes = cluster.addGroup(names, options);
@@ -14,7 +14,7 @@ function halves(seed: number, options: NodeOptions = {}) {
   return { cluster, nodes, here: nodes.slice(0, 5), there: nodes.slice(5) };
 }
 
-/** Name, status and address of all that each node shows, once for each different view. */
+/** Returns the distinct member lists (name, status and address) of `nodes`. */
 function views(nodes: readonly ClusterNode[]): string[] {
   const texts = nodes.map(({ serf }) =>
     serf
@@ -36,7 +36,7 @@ function allAlive(nodes: readonly ClusterNode[]): string[] {
   ];
 }
 
-/** Runs until all show all, at most for `limit`; returns how long that took. */
+/** Runs until every node sees all nodes as alive, for at most `limit`. Returns the elapsed time. */
 function runUntilWhole(cluster: SerfCluster, nodes: readonly ClusterNode[], limit: number): number {
   const begin = cluster.now;
   const whole = allAlive(nodes);

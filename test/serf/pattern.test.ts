@@ -60,7 +60,7 @@ test.for([
   { expression: "a{0}", cost: 1 },
   { expression: "a{,3}", cost: 5 },
   { expression: "\\(a\\)", cost: 3 },
-  // What is no group must not hide one: a parenthesis in a class or a quotation.
+  // A parenthesis inside a character class or a quoted literal must not affect grouping.
   { expression: "(aa[(]b){1000}", cost: 5_000 },
   { expression: "(aa[]()]b){1000}", cost: 5_000 },
   { expression: "(aa[[:alpha:](]b){1000}", cost: 5_000 },

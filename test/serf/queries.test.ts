@@ -14,7 +14,7 @@ const trio = ["a", "b", "c"];
 interface Group {
   readonly cluster: SerfCluster;
   readonly nodes: readonly ClusterNode[];
-  /** The one that asks. */
+  /** The node that sends the query. */
   readonly first: ClusterNode;
 }
 
@@ -197,7 +197,7 @@ describe("the names of Serf's own queries", () => {
   });
 });
 
-/** A machine that has asked, and a reply to it that would count. */
+/** Starts a query on a single node and returns a valid response to it. */
 function asking(parts: Partial<QueryQuestion> = {}): {
   lone: LoneSerf;
   asked: ReturnType<typeof ask>;
@@ -207,7 +207,7 @@ function asking(parts: Partial<QueryQuestion> = {}): {
   for (const host of [2, 3, 4]) lone.meet(`peer${host}`, host);
   lone.takeSent();
   const asked = ask(lone.cluster, lone.node, { requestAck: true, ...parts });
-  // Our own ack, on its way to us.
+  // The local node's own ack carries the query's ID and Lamport time.
   const own = lone.takeSerfSent().map(({ message }) => message);
   const reply = own.find((message) => message.kind === "query-response");
   if (reply === undefined) throw new Error("a member acks its own query");

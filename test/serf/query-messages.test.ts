@@ -17,16 +17,16 @@ import { hex, loadVectors, unhex } from "../wire/vectors.js";
 
 interface Setup {
   readonly config?: Partial<SerfConfig>;
-  /** What chance gives as the id. */
+  /** The query ID that the random source yields. */
   readonly id?: number;
-  /** What the query clock shows. */
+  /** The initial time of the query clock. */
   readonly ltime?: number;
   readonly members?: number;
 }
 
 const loopback = { ip: Uint8Array.of(127, 0, 0, 1), port: 7_946 };
 
-/** The asking half alone, with everything it says. */
+/** A `QueryManager` in isolation that records the queries it handles locally and broadcasts. */
 class Asker {
   readonly timers = new TimerQueue();
   readonly heard: QueryMessage[] = [];
@@ -98,7 +98,7 @@ describe("the limit of a query", () => {
   test.for([1_024, 300])("of %i bytes is kept to the byte", (querySizeLimit) => {
     const config = { querySizeLimit };
     const plain = new Asker();
-    // As in all that is longer than 31 bytes, its header has three.
+    // Any payload above 31 bytes has a three-byte header.
     plain.start({ payload: new Uint8Array(100) });
     const others = (plain.broadcast[0] as Bytes).length - 100;
     const most = querySizeLimit - others;

@@ -9,7 +9,10 @@ import { swimMember } from "../support/members.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { serfParts } from "../support/serf-parts.js";
 
-/** A reaper in a group with so many members here and failed; every draw gives `chance`. */
+/**
+ * Starts a reaper with `here` active and `failed` failed members. The random source always returns
+ * `chance`.
+ */
 function reaping({ here = 1, failed = 0, chance = 0 }) {
   const timers = new TimerQueue();
   const log = new RecordedLog();

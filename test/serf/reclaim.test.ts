@@ -9,7 +9,7 @@ import { serfLike, toldBySerf } from "../support/serf-like.js";
 const noBytes = new Uint8Array();
 const newAddress = "10.0.0.77:7946";
 
-/** Where `node` believes the member to be that is called n. */
+/** Returns the status and address that `node` has for the member named n. */
 function heldAt(node: ClusterNode): string {
   const member = node.serf.members().find(({ name }) => name === "n");
   return member === undefined ? "nowhere" : `${member.status} ${formatAddress(member.address)}`;
@@ -22,7 +22,7 @@ interface Group {
   readonly n: ClusterNode;
 }
 
-/** Members like Serf's, some of ours, and n, which is to return. */
+/** Starts a cluster of Serf-like nodes, gossipd nodes and the node n that the tests restart. */
 function group(options: { serfs: number; ours?: number; seed?: number; loss?: number }): Group {
   const { ours: count = 0, serfs: serfCount, ...rest } = options;
   const cluster = new SerfCluster(rest);
@@ -42,7 +42,9 @@ function comeBack({ cluster, serfs }: Group): ClusterNode {
   return back;
 }
 
-/** What handlers behind Serf were told of n since it returned. */
+/**
+ * Returns the events about n that Serf's coalescer would have delivered to handlers after `since`.
+ */
 function toldOfReturn(node: ClusterNode, since: number): string[] {
   const before = toldBySerf({
     history: node.history.filter(({ at }) => at <= since),

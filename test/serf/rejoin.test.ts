@@ -10,12 +10,12 @@ function knowing(hosts: Readonly<Record<string, number>>): SnapshotState {
   return { ...emptySnapshot, alive };
 }
 
-/** These hosts are there, but run no agent: they refuse a connection at once. */
+/** Adds hosts that run no agent and so refuse connections immediately. */
 function addEmptyHosts(cluster: SerfCluster, ...hosts: readonly number[]): void {
   for (const host of hosts) cluster.kill(cluster.add("gone", { host }));
 }
 
-/** The names that were tried, in order. */
+/** Returns the names of the members that the node tried to rejoin, in order. */
 function tried({ log }: ClusterNode, level: "info" | "debug" = "info"): string[] {
   return log
     .at(level)
@@ -105,7 +105,8 @@ test("those that never came are tried as long as failed members are", () => {
 });
 
 test("halves that were cut while both were down find each other by their snapshots", () => {
-  // Of most seeds, packets that are under way at the crash tell a new member of the other half.
+  // With most seeds, packets in flight at the crash would reveal the other side to a restarted
+  // node.
   const cluster = new SerfCluster({ seed: 8 });
   const names = ["a", "b", "c", "d"];
   const before = cluster.addGroup(names, { snapshot: emptySnapshot });

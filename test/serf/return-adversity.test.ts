@@ -7,7 +7,10 @@ import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
 const sizes = [1, 2, 6];
 
-/** Some members and one called n, whose datagrams get lost, come twice and overtake each other. */
+/**
+ * A cluster of some peers and a node named n, on a network that drops, duplicates and reorders
+ * packets.
+ */
 class Adversity {
   readonly cluster: SerfCluster;
   readonly others: ClusterNode[];
@@ -23,7 +26,7 @@ class Adversity {
     this.cluster.run(seconds(30));
   }
 
-  /** Lets some time go by, less than `limit`. */
+  /** Advances time by a random amount below `limit`. */
   pause(limit: number): void {
     this.cluster.run(intBelow(this.#random, limit));
   }
@@ -42,7 +45,7 @@ class Adversity {
     });
   }
 
-  /** All others hold `node` where it is. */
+  /** Asserts that `node` is running and that all peers have it as alive at its current address. */
   expectHeld(node: ClusterNode): void {
     expect(node.stopped).toBeUndefined();
     const place = `alive ${formatAddress(node.address)}`;

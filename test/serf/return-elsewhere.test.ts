@@ -7,13 +7,13 @@ import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
 const roundsPerSeed = 10;
 
-/** One gossip round of the lan profile. */
+/** The gossip interval of the lan profile. */
 const gossipRound: Millis = 200;
 
-/** So long after all accepted it, nothing more may be told of the one that returned. */
+/** How long to keep running after convergence, to check that no further events are emitted. */
 const aftermath = seconds(12);
 
-/** How a member goes before it returns, and how long it is away. */
+/** How a member departs and how long it stays down. */
 const departures = [
   { how: "kill", away: 0 },
   { how: "kill", away: 700 },
@@ -27,13 +27,15 @@ const departures = [
   { how: "leave", away: 10_000 },
 ] as const;
 
-/** The time until each member held a returned one where it is, of all rounds. */
+/** The time each member took to accept a restarted node's new address, across all rounds. */
 const acceptances: Millis[] = [];
 
-/** A group of which members are killed and return, while others come, go and change their tags. */
+/**
+ * A cluster whose members restart at new addresses while others join, leave and change their tags.
+ */
 class Churn {
   readonly cluster: SerfCluster;
-  /** All of them join early and stay, but for those that are killed and return. */
+  /** The permanent members, which depart only when a test restarts them. */
   readonly #nodes = new Map<string, ClusterNode>();
   readonly #random: SeededRandom;
   #guests = 0;
@@ -57,7 +59,10 @@ class Churn {
     return this.live[intBelow(this.#random, this.live.length)] as ClusterNode;
   }
 
-  /** Within the next seconds a guest comes and one leaves, and a member sets a tag. */
+  /**
+   * Schedules background churn over the next few seconds: a transient node joins and leaves, and a
+   * member sets a tag.
+   */
   stir(spared: string): void {
     const { cluster } = this;
     const run = (what: () => void): void => {
@@ -93,7 +98,7 @@ class Churn {
     cluster.crash(node);
   }
 
-  /** Starts `name` at an address where nobody was, and joins. */
+  /** Starts `name` at an unused address and joins it to the cluster. */
   bringBack(name: string): ClusterNode {
     const node = this.#add(name);
     this.#nodes.set(name, node);
@@ -117,7 +122,9 @@ function holds(node: ClusterNode, { address, serf }: ClusterNode): boolean {
   return member?.status === "alive" && formatAddress(member.address) === formatAddress(address);
 }
 
-/** The events that tell where the one that returned is. */
+/**
+ * Returns the kinds of the events on `node` that report the restarted member at its new address.
+ */
 function toldOf(node: ClusterNode, { address, serf }: ClusterNode, from: number): string[] {
   return node.events.slice(from).flatMap((event) => {
     if (event.kind !== "member-join" && event.kind !== "member-update") return [];

@@ -8,11 +8,14 @@ import { RecordedLog } from "../support/recorded-log.js";
 
 const interval = seconds(30);
 
-/** Nodes that are started by the test; a seed is the address of a node, wherever that is now. */
+/**
+ * A simulated world whose nodes are started by the test. Seed sources resolve to the nodes' current
+ * addresses.
+ */
 class Bench {
   readonly world = new World({ seed: 1 });
   readonly log = new RecordedLog();
-  /** When the sources were asked. */
+  /** Times at which a source was resolved. */
   readonly asked: Instant[] = [];
   readonly gaveUp: Instant[] = [];
   contacts = 0;
@@ -158,7 +161,10 @@ test("leaving ends the search", () => {
   expect(bench.gaveUp).toEqual([]);
 });
 
-/** Calls in a second of a group in which all miss the same seed for a long time. */
+/**
+ * Returns the cluster-wide rate of join attempts when all members have been missing the same seed
+ * for a long time.
+ */
 function callsPerSecond(searching: number, changes: Partial<SeedSearch> = {}): number {
   const random = new SeededRandom(1);
   const base = { missingFor: minutes(60), interval, searching, isAlone: false, cost: 1 };

@@ -16,7 +16,7 @@ function trio(seed = 1): [SerfCluster, ClusterNode, ClusterNode, ClusterNode] {
   return [cluster, a, b, c];
 }
 
-/** A machine that gossips so seldom that nothing it says is said in time. */
+/** Creates a node whose gossip interval is so long that every broadcast times out. */
 function silentSerf(): LoneSerf {
   const never = seconds(10_000);
   return new LoneSerf({
@@ -150,7 +150,7 @@ describe("leaving", () => {
     });
     cluster.settle(node);
     cluster.run(seconds(10));
-    // A driver's timer takes a millisecond, also if it is due at once.
+    // A driver timer takes at least a millisecond, even if it is already due.
     expect(left).toBe(1 + seconds(1));
   });
 
@@ -158,7 +158,7 @@ describe("leaving", () => {
     const [cluster, , , c] = trio();
     cluster.silence(c);
     let left = false;
-    // Nothing is gossiped while the others are believed to be gone.
+    // Wait until the node considers all peers failed, so that it gossips nothing.
     cluster.run(seconds(60));
     expect(c.view).toEqual({ a: "failed", b: "failed", c: "alive" });
     c.serf.leave(cluster.now, () => {
@@ -192,7 +192,7 @@ describe("leaving", () => {
     const targets = [a.address, nobody];
     c.serf.join(cluster.now, targets, false, () => {});
     cluster.settle(c);
-    // To connect and to exchange lists: a round trip each.
+    // One round trip to connect and one for the push/pull.
     cluster.run(4);
     expect(c.serf.stats()).toMatchObject({ members: 4, memberTime: 2 });
     c.serf.leave(cluster.now, () => {});
@@ -295,7 +295,8 @@ describe("coming back", () => {
         const back = cluster.add("c", { host: 3 });
         cluster.join(back, first);
         const all = [back, ...group.filter((node) => node !== gone)];
-        // Gossip may miss one of so few; one or two intervals later a push/pull has told it.
+        // Gossip may miss a member in such a small cluster. A push/pull repairs that within two
+        // intervals.
         cluster.run(seconds(65));
         expect(all.map(({ view }) => view.c)).toEqual(all.map(() => "alive"));
       }
@@ -493,7 +494,7 @@ test("a query from one member is acked by the others that it is meant for, throu
   b.serf.receivePacket(cluster.now, a.address, Uint8Array.from([8, ...query]));
   cluster.settle(b);
   cluster.run(seconds(2));
-  // b hears it first and gossips it to all; each acks, and sends two copies through the others.
+  // b receives the query first and gossips it. Each node sends one direct ack and two relayed ones.
   const late = a.log.lines.filter(({ message }) => message === "reply for non-running query");
   expect(new Set(late.map(({ fields }) => fields.from))).toEqual(new Set(["a", "b", "c"]));
   expect(c.serf.counters.acksSent).toBe(1);

@@ -7,7 +7,7 @@ import { emptySnapshot } from "../support/serf-cluster.js";
 
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));
 
-/** What was recorded since the last call, as lines. */
+/** Returns the snapshot lines recorded since the last call. */
 function takeLines({ node }: LoneSerf): string[] {
   return node.records.splice(0).map((record) => formatRecord(record)?.trimEnd() ?? "");
 }
@@ -56,7 +56,7 @@ test("forgetting a member is nothing to record, nor are its tags", () => {
 });
 
 test("a member that is forgotten before it was gone is not looked for at the next start", () => {
-  // Nobody is probed: it answers until the end.
+  // Disable probes so that the member stays alive until it is pruned.
   const timing = { ...profiles.lan, probeInterval: 1_000_000 };
   const lone = new LoneSerf({ snapshot: emptySnapshot, timing });
   lone.meet("a", 1);

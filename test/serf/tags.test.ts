@@ -3,7 +3,7 @@ import { OperatorError } from "../../src/base/errors.js";
 import { encodeOwnTags, sameTags } from "../../src/serf/tags.js";
 import { decodeTags } from "../../src/wire/serf-codec.js";
 
-/** `ff`, a map of one, `a1 6b` and a raw16 string: 7 bytes around the value. */
+/** The encoding adds 7 bytes: the magic byte, the map header, the key `k` and a raw16 header. */
 const longestValue = 512 - 7;
 
 test("tags of 512 encoded bytes are accepted, of 513 refused", () => {

@@ -17,7 +17,7 @@ function delivered({ node }: LoneSerf): string[] {
     .map(({ ltime, name, payload }) => `${ltime} ${name} ${Buffer.from(payload)}`);
 }
 
-/** What is gossiped of user events, as it left. */
+/** Returns the user events that the node has gossiped since the last call. */
 function gossiped(lone: LoneSerf): UserEventMessage[] {
   return lone
     .takeSerfSent()
@@ -94,7 +94,7 @@ test("a heard event is delivered once and gossiped with the bytes it came in", (
   lone.meet("peer", 2);
   lone.run(1_000);
   lone.takeSent();
-  // A field of a later version, which a decoder skips and a careless relay would lose.
+  // Add a field from a future version, which would be lost if the event were re-encoded.
   const known = encodeSerfMessage(eventMessage(7, "deploy", "v1"));
   const extended = Uint8Array.from([...known, ...Buffer.from("a3466f6f01", "hex")]);
   extended[1] = (known[1] as number) + 1;

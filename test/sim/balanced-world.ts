@@ -14,13 +14,19 @@ import { FakeProxy, foreignOf } from "../lb/support/fake-proxy.js";
 import { sampleBalancer } from "../lb/support/samples.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
-/** What has an address. A stranger is no member, but answers there all the same. */
+/**
+ * The occupant of an IP address. A `stranger` is not a cluster member but still accepts
+ * connections.
+ */
 type Container = { readonly process: Process; isReady: boolean } | "stranger";
 
-/** After the death of its member a server may get requests for so long: the group has to find out first. */
+/**
+ * Maximum time for which a dead member's server may still get requests, while the cluster detects
+ * the failure.
+ */
 const detection: Millis = seconds(15);
 
-/** ... and so much longer after trouble of the proxy or the disk: the pause before the next try. */
+/** Additional allowance after a proxy or disk fault, for the retry backoff. */
 const longestPause: Millis = seconds(35);
 
 export interface BalancedWorldOptions {
@@ -31,23 +37,23 @@ export interface BalancedWorldOptions {
 }
 
 /**
- * A group of real members in virtual time, and a balancer among them: all that it wants done takes a while, may fail
- * before or after it had its effect, and meets an operator who edits the same file.
+ * A simulated cluster of real members with one balancer. Every balancer task takes time and may
+ * fail before or after taking effect, and an operator edits the same config file concurrently.
  *
- * Containers get the lowest address that is free, as Docker gives them.
+ * Containers get the lowest free address, as with Docker.
  */
 export class BalancedWorld {
   readonly world: World;
   readonly proxy: FakeProxy;
   readonly log = new RecordedLog();
   readonly containers = new Map<string, Container>();
-  /** What the file has. */
+  /** Content of the proxy's config file. */
   text = "global one\n";
-  /** The operator's lines, as the last edit left them. */
+  /** The lines outside the managed block, as of the operator's last edit. */
   own = foreignOf(this.text);
-  /** Since when no ready member has been at an address. */
+  /** For each address, the time since which no ready member has occupied it. */
   readonly #vacant = new Map<string, Instant>();
-  /** The container of each life, by the address that the world has for it. */
+  /** Each process's container IP, keyed by its simulated gossip IP. */
   readonly #homes = new Map<string, string>();
   readonly #random: SeededRandom;
   readonly #notes = new Map<string, unknown>();
@@ -88,7 +94,7 @@ export class BalancedWorld {
     this.open();
   }
 
-  /** A node begins a new life in a container with an address that may have been another's. */
+  /** Starts a node in a new container, which may reuse another container's former address. */
   start(node: WorldNode): void {
     const config = { tags: new Map([["role", "web"]]) };
     const process = this.world.start(node, { elsewhere: true, config });
@@ -125,13 +131,16 @@ export class BalancedWorld {
     };
   }
 
-  /** A container that is no member starts, and ends again. */
+  /** Runs a container that is not a cluster member for `duration`. */
   addStranger(span: Millis): void {
     const ip = this.#place("stranger");
     this.world.at(this.world.now + span, () => this.containers.delete(ip));
   }
 
-  /** The balancer is killed at whatever it does, and another process goes on with what it kept. */
+  /**
+   * Starts the balancer, killing any previous instance mid-task. The new instance inherits the
+   * stored state.
+   */
   open(): void {
     this.#life += 1;
     const life = this.#life;
@@ -178,12 +187,15 @@ export class BalancedWorld {
     if (this.#agent.process !== undefined) this.#tell(this.#agent.process);
   }
 
-  /** For so long answers are late, and some are no answers. */
+  /** Makes balancer tasks slow or fail at random for `duration`. */
   trouble(span: Millis): void {
     this.#troubleUntil = this.world.now + span;
   }
 
-  /** The operator writes a line, right or wrong, takes it back after a while, and may load the file. */
+  /**
+   * Simulates an operator who adds a line, valid or not, optionally reloads the proxy, and removes
+   * the line later.
+   */
   edit(line: string, loads: boolean): void {
     this.#edits += 1;
     const mine = `${line} ${this.#edits}`;
@@ -200,7 +212,7 @@ export class BalancedWorld {
     return this.#balancer.status();
   }
 
-  /** The addresses of members that live and want requests. */
+  /** The addresses of the members that are alive and ready. */
   get rightful(): readonly string[] {
     return [...this.containers]
       .filter(([, one]) => one !== "stranger" && one.isReady)
@@ -213,7 +225,7 @@ export class BalancedWorld {
     return ready.map(({ ip }) => ip).sort();
   }
 
-  /** What must never be; undefined if all is well. */
+  /** Describes a violated safety invariant, or is undefined if all hold. */
   get fault(): string | undefined {
     if (foreignOf(this.text) !== this.own) return `lines of the operator are gone: ${this.text}`;
     const { now } = this.world;
@@ -241,7 +253,7 @@ export class BalancedWorld {
     return ip;
   }
 
-  /** False if it does so already. */
+  /** Marks a process's container as not ready. Returns false if it already was. */
   #leaves(process: Process): boolean {
     for (const [ip, one] of this.containers) {
       if (one === "stranger" || one.process !== process || !one.isReady) continue;
@@ -265,7 +277,7 @@ export class BalancedWorld {
     this.own = foreignOf(this.text);
   }
 
-  /** Shows the balancer the members as its agent sees them, if that is another view than before. */
+  /** Passes the agent's member list to the balancer if it has changed. */
   #tell({ serf }: Process): void {
     const { now } = this.world;
     const members = lbMembers(serf).map(
@@ -285,12 +297,15 @@ export class BalancedWorld {
     const fate = isTroubled ? intBelow(this.#random, 4) : 3;
     const delay = isLate ? seconds(1 + intBelow(this.#random, 3)) : intBelow(this.#random, 20);
     this.world.at(this.world.now + delay, () => {
-      // A process that was killed does nothing more.
+      // A killed balancer instance receives no more results.
       if (life === this.#life) done(this.#outcome(task, fate));
     });
   }
 
-  /** By `fate` 0 it fails, and by 1 it only seems so, where that can be. */
+  /**
+   * Runs a task. With `faultMode` 0 it fails without effect; with 1 a change takes effect but
+   * reports a failure.
+   */
   #outcome(task: Task, fate: number): TaskOutcome {
     const failure = { error: new OperatorError(`no answer to ${task.do}`) };
     const isChange = task.do === "perform" || task.do === "reload";

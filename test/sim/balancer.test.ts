@@ -5,10 +5,10 @@ import type { WorldNode } from "../../src/sim/engine/world.js";
 import { seeds } from "../support/seeds.js";
 import { BalancedWorld } from "./balanced-world.js";
 
-/** So many of the web servers always live: how a pool that loses most is held is another subject. */
+/** Number of web servers that never fail, which keeps the panic threshold out of this test. */
 const steady = 5;
 
-/** One thing that happens to a group with a balancer, in words. */
+/** Runs one random action and returns its description. */
 function happen(balanced: BalancedWorld, random: SeededRandom): string {
   const { proxy, world } = balanced;
   const node = world.node(1 + steady + intBelow(random, 5)) as WorldNode;

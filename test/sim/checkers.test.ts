@@ -50,7 +50,7 @@ const idle: Holdings = {
   namesTold: 2,
 };
 
-/** A process `a` that holds what it is told to. */
+/** A fake process named `a` whose state the tests set directly. */
 class Broken implements Watched {
   readonly name = "a";
   readonly #members = new Map<string, SwimMember>();

@@ -4,7 +4,8 @@ import { World } from "../../src/sim/engine/world.js";
 
 const nothing = new Uint8Array(0);
 
-// With Serf's three packets in 200 ms and 512 remembered events, one in forty of these is not there by then.
+// With Serf's limits of three packets per 200 ms and a 512-event buffer, one in forty of these
+// events would still be missing.
 test("hundreds of events a second reach every member, soon after they were said", () => {
   const [size, perSecond, duration] = [20, 300, 3];
   const world = new World({ seed: 1 });
@@ -26,6 +27,6 @@ test("hundreds of events a second reach every member, soon after they were said"
   world.run(seconds(duration + 2));
   const due = size * perSecond * duration;
   const arrived = [...heard.values()].reduce((sum, events) => sum + events.size, 0);
-  // A few wait for a full exchange: gossip is a matter of chance.
+  // Gossip is probabilistic, so a few deliveries have to wait for a push/pull.
   expect(due - arrived).toBeLessThan(due / 1_000);
 });

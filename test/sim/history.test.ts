@@ -36,14 +36,15 @@ test.for(seeds(5))("the same seed gives the same history (SEED=%i)", (seed) => {
   expect(simulate(drawPlan(seed)).digest).not.toBe(simulate(drawPlan(seed + 1)).digest);
 });
 
-// All versions of Node.js have to give these: what they depend on is arithmetic, and nothing else.
+// The digest must be the same on every Node.js version, because it depends only on arithmetic.
 test("the plans of 1,000 seeds are the same everywhere", () => {
   const history = new History();
   for (let seed = 0; seed < 1_000; seed += 1) history.line(0, JSON.stringify(drawPlan(seed)));
   expect(history.digest).toBe("b7e60485701217d2");
 });
 
-// A change of what members say to each other in a calm changes this; then what is here is to be replaced.
+// Any change to the protocol's fault-free traffic changes this digest. Update it if the change is
+// intended.
 test("five members that join and live in peace for a minute do the same everywhere", () => {
   const history = new History();
   const world = new World({ seed: 7, history });

@@ -12,9 +12,9 @@ interface Row extends Omit<IsolationScenario, "seed"> {
 }
 
 const scenarios: readonly Row[] = [
-  // The probe in flight fails after the return.
+  // The in-flight probe fails after the host reconnects.
   { title: "a server, 0.5 s", isolated: "server", profile: "local", duration: 500 },
-  // A push/pull that started in isolation connects after the return.
+  // A push/pull that started during the isolation connects after the host reconnects.
   { title: "a server, 7 s", isolated: "server", profile: "local", duration: seconds(7) },
   // The isolated member has declared some or all of its peers dead.
   { title: "a server, 22 s", isolated: "server", profile: "lan", duration: seconds(22) },

@@ -11,7 +11,7 @@ type Parts = ConstructorParameters<typeof Serf>;
 
 const node = { startAt: 0, snapshot: true, rejoins: false, introduced: true, rate: 1, offset: 0 };
 
-/** Three members, to which little happens. */
+/** A three-node plan with a few harmless steps. */
 const plan: TrialPlan = {
   seed: 5,
   profile: "local",
@@ -42,7 +42,7 @@ const plan: TrialPlan = {
   ],
 };
 
-/** A member that does with its outputs what it should not. */
+/** Returns a `Serf` subclass whose outputs are rewritten by `change`. */
 function tampering(change: (output: SerfOutput) => readonly SerfOutput[]): typeof Serf {
   return class extends Serf {
     override drain(): SerfOutput[] {
@@ -51,7 +51,7 @@ function tampering(change: (output: SerfOutput) => readonly SerfOutput[]): typeo
   };
 }
 
-/** As {@link tampering}, with events. */
+/** Like {@link withOutputsChanged}, but rewrites only events. */
 function misreporting(change: (event: SerfEvent) => readonly SerfEvent[]): typeof Serf {
   return tampering((output) =>
     output.kind === "event"
@@ -133,7 +133,7 @@ class Throwing extends Serf {
   }
 }
 
-/** Says nothing any more, by UDP or TCP, from a certain time on. */
+/** Stops sending over UDP and TCP once its Lamport clock passes 4. */
 class Falling extends Serf {
   override drain(): SerfOutput[] {
     const outputs = super.drain();

@@ -11,7 +11,7 @@ function network(conditions: Partial<Conditions> = {}): Network {
   return new Network(new SeededRandom(1, 2), { ...quietConditions, ...conditions });
 }
 
-/** How many of 1,000 datagrams, one a millisecond, arrive. */
+/** Sends 1,000 datagrams, one per millisecond, and returns how many arrive. */
 function arriving(net: Network, from: number, to: number, begin = 0): number {
   let count = 0;
   for (let sent = 0; sent < 1_000; sent += 1) {

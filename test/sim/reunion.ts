@@ -6,27 +6,29 @@ import { World, type WorldNode } from "../../src/sim/engine/world.js";
 
 export interface ReunionReport {
   readonly members: number;
-  /** How long it took after the last start or end until all who live saw each other; infinite: too long. */
+  /**
+   * Time from the last start or stop until all running members saw each other. Infinite on timeout.
+   */
   readonly togetherAfter: Millis;
-  /** Whom the agent sees that was to stay by itself. */
+  /** The members known to the agent that should have stayed alone. */
   readonly apart: readonly string[];
-  /** What happened, one line each. */
+  /** A log of the scenario, one line per action. */
   readonly story: readonly string[];
 }
 
-/** How a process ends: told to, by SIGKILL, or with its host. */
+/** The ways in which a process stops: graceful leave, SIGKILL or host failure. */
 const ends = ["leave", "kill", "lose"] as const;
 
-/** Nobody waits for longer. */
+/** Maximum time to wait for convergence. */
 const patience: Millis = minutes(10);
 
-/** Members are looked at so often. */
+/** Interval between convergence checks. */
 const step: Millis = 100;
 
 /**
- * Members whose seeds make one connected graph are stopped, killed and started, one or all of them, once or
- * again and again. Then those who live have to be one group, and an agent that has left on purpose, and
- * that is nobody's seed, has to be by itself.
+ * Repeatedly stops, kills and restarts some or all members of a cluster whose seeds form a
+ * connected graph. Afterwards all running members must form one cluster, and an agent that left
+ * gracefully and is nobody's seed must stay alone.
  */
 export function runReunion(seed: number): ReunionReport {
   return new Reunion(seed).run();
@@ -38,10 +40,10 @@ class Reunion {
   readonly #nodes: readonly WorldNode[];
   readonly #graph: SeedGraph;
   readonly #story: string[] = [];
-  /** When the last end or start is due, and when the last one was. */
+  /** Time of the last scheduled stop or start, and of the last one that has happened. */
   #busyUntil: Instant = 0;
   #lastChange: Instant = 0;
-  /** Since when all who live have seen each other; undefined: they do not. */
+  /** Time since which all running members have seen each other, or undefined if they do not. */
   #togetherSince: Instant | undefined;
 
   constructor(seed: number) {
@@ -77,7 +79,7 @@ class Reunion {
     };
   }
 
-  /** An operator has it join by hand, and later leave; what is started there then is something else. */
+  /** Joins `node` manually, makes it leave, and starts an unrelated agent at the same address. */
   #part(node: WorldNode): void {
     this.#world.start(node).join([this.#world.node(0)]);
     this.#world.run(seconds(5));
@@ -86,7 +88,10 @@ class Reunion {
     this.#world.start(node);
   }
 
-  /** One, some or all end, each in its way. Most are back after a while, perhaps at another address. */
+  /**
+   * Stops one, some or all members, each in a random way. Most restart later, possibly at another
+   * address.
+   */
   #disturb(): void {
     const random = this.#random;
     const away = random.next() < 0.5 ? seconds(10) : minutes(5);
@@ -147,7 +152,7 @@ class Reunion {
     });
   }
 
-  /** A name server, which knows where each is, or was last. */
+  /** Simulates a DNS name that resolves to the current or last addresses of the given nodes. */
   #sourceOf(group: readonly number[]): SeedSource {
     const find: SeedSource["find"] = (now, done) =>
       done(
@@ -177,20 +182,24 @@ class Reunion {
   }
 }
 
-/** A seed that was removed for good. */
+/** The address of a seed that was permanently removed. */
 const nobody = { ip: Uint8Array.of(10, 0xff, 0xff, 1), port: 7_946 };
 
 const ignore = (): void => {};
 
-/** For each member its seeds; one stands for several members if it is a name with several addresses. */
+/**
+ * The seeds of each member. A seed lists several members if it is a DNS name with several
+ * addresses.
+ */
 type SeedGraph = readonly (readonly (readonly number[])[])[];
 
-/** Nobody has this number. */
+/** An index that belongs to no node. */
 const removed = -1;
 
 /**
- * Draws seeds that tie all members together: most often a few that all others know, and which need not know
- * any member themselves; or else each has the one before it, or any other. Some seeds have been removed for good.
+ * Generates a connected seed graph. Usually all members share a few seeds, which need no seeds
+ * themselves; otherwise the members form a chain or a tree. Some seeds point to permanently removed
+ * hosts.
  */
 function drawSeeds(random: Random, members: number): SeedGraph {
   const seeds: number[][][] = Array.from({ length: members }, () => []);
@@ -207,7 +216,7 @@ function drawSeeds(random: Random, members: number): SeedGraph {
   return seeds;
 }
 
-/** True if seeds tie all of `members` together; of two members either may have the other for a seed. */
+/** Returns true if the seed graph connects all of `members`, ignoring edge direction. */
 function isConnected(graph: SeedGraph, members: ReadonlySet<number>): boolean {
   const [first] = members;
   if (first === undefined) return true;

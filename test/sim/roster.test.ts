@@ -137,7 +137,7 @@ test("what a table says of a roster in one piece is what it says of each member"
         for (let from = 0; from < bytes.length; from += pieceBytes) {
           read ??= reader.feed(bytes.slice(from, from + pieceBytes)) as PushPullMessage | undefined;
         }
-        // What is not read is what we hold, word for word; all else is.
+        // Only entries identical to the local records may be skipped; all others must be decoded.
         const news = new Set(read?.members.map(({ node }) => node));
         for (const state of said) {
           const held = here.get(state.node);

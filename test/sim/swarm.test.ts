@@ -6,14 +6,17 @@ import { simulate } from "./trial/trial.js";
 
 const { SEED } = process.env;
 
-/** 200 seeds, some at a time. */
+/** 200 seeds, run in batches of 20. */
 const first = SEED === undefined ? [1, 21, 41, 61, 81, 101, 121, 141, 161, 181] : [Number(SEED)];
 const count = SEED === undefined ? 20 : 1;
 
-/** For twenty seeds on a machine that is busy with other things. */
+/** Timeout for one batch, allowing for a busy machine. */
 const patience = 90_000;
 
-/** What must have happened somewhere in 200 seeds; otherwise they are no test of it. */
+/**
+ * Counters that must be non-zero after 200 seeds, or the corresponding code paths were not
+ * exercised.
+ */
 const expected = [
   "refutations",
   "pingsRelayed",
@@ -60,8 +63,8 @@ test.skipIf(SEED !== undefined)("chance has been everywhere in these groups", ()
   expect(expected.filter((name) => (happened.get(name) ?? 0) === 0)).toEqual([]);
 });
 
-// None when this was written; 65 if no member refutes a suspicion, which breaks no other rule: it refutes
-// its death then.
+// The expected count is about zero. It rises to 65 if members stop refuting suspicions, which
+// violates no other invariant because they still refute being declared dead.
 test.skipIf(SEED !== undefined)(
   "a healthy member seldom takes another healthy one for failed",
   () => {
@@ -69,25 +72,28 @@ test.skipIf(SEED !== undefined)(
   },
 );
 
-// Plans of seeds that found something.
+// Regression plans from seeds that once found a bug.
 test.for([
-  // A member that came back at the Lamport time of its leave was treated as leaving by those that met it then.
+  // A member that rejoined at the Lamport time of its leave was treated as leaving by members that
+  // met it then.
   "at-the-time-of-its-leave",
-  // So was one that came back, was suspected by those who met it, and refuted.
+  // The same happened to a member that rejoined, was suspected and refuted the suspicion.
   "back-suspected-and-refuted",
-  // An operator declares that a member left who is here: of two members, it was not told to that one;
+  // Force-leave of a live member in a two-node cluster: the intent never reached the member.
   "forced-to-leave-of-two",
-  // of two members, it was not told the second time, and denied only the first;
+  // Force-leave twice in a two-node cluster: the member missed the second intent and refuted only
+  // the first.
   "forced-to-leave-twice-in-a-row",
-  // gossip missed it, and it heard only in a push/pull that something had been said;
+  // Force-leave of a live member that missed the gossip and learned of it only through push/pull.
   "forced-to-leave-heard-late",
-  // so did one that had never said anything;
+  // The same, for a member that had never broadcast an intent.
   "forced-to-leave-never-said-anything",
-  // it was cut off, forgotten, and unknown for ever;
+  // Force-leave of an isolated member, which was reaped and then stayed unknown forever.
   "forced-to-leave-and-forgotten",
-  // it had said at the same Lamport time that it joins, which all but the operator's member had heard.
+  // Force-leave at the same Lamport time as a join intent that every member but the sender had
+  // received.
   "forced-to-leave-as-it-joined",
-  // Its leave was heard of when it was back, and nobody had heard that it is: it never said so.
+  // A leave intent arrived after the member had rejoined without broadcasting a join intent.
   "leave-remembered-after-it-was-back",
 ])("the plan %s, which found a fault once, finds none", (name) => {
   const plan = planNamed(name);

@@ -13,7 +13,7 @@ interface Watched {
   readonly processes: readonly Process[];
 }
 
-/** Members that have joined the first one, under watch. */
+/** Starts a cluster of `size` members with an invariant monitor attached. */
 function watched(size: number): Watched {
   const world = new World({ seed: 3 });
   const bounds = { names: size, messages: 10 };
@@ -187,7 +187,7 @@ test("a member that is seen as failed for long although it and its viewer were s
     }
   };
   look(minutes(8));
-  // It is here, and nobody can reach it.
+  // Restart the node behind a partition, so that it is up but unreachable.
   const cut = { kind: "partition", period: 0, from: [3], to: [0, 1, 2], both: true } as const;
   world.network.begin(world.now, cut);
   world.start(world.node(3));

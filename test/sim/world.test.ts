@@ -4,7 +4,7 @@ import type { SerfEvent } from "../../src/serf/events.js";
 import type { Process } from "../../src/sim/engine/process.js";
 import { type StartOptions, World, type WorldNode } from "../../src/sim/engine/world.js";
 
-/** Who was told what: `n1 member-failed n2`. */
+/** Records each node's events as lines such as `n1 member-failed n2`. */
 class Told {
   readonly lines: string[] = [];
 
@@ -49,7 +49,7 @@ function join(process: Process, target: WorldNode): string[] {
   return reasons;
 }
 
-/** The statuses that `viewer` holds. */
+/** Returns the member statuses in the view of `viewer`. */
 function view(viewer: WorldNode): Record<string, string> {
   const members = viewer.process?.serf.members() ?? [];
   return Object.fromEntries(members.map(({ name, status }) => [name, status]));
@@ -296,7 +296,7 @@ describe("a populated world", () => {
       expect(serf?.instances()).toEqual({ alive: 20, suspect: 0, dead: 0, left: 0 });
       expect(serf?.queuedClaims).toBe(0);
       expect(serf?.local.name).toBe(node.name);
-      // A probe a second and its ack.
+      // One ping and one ack per second.
       expect(serf?.swimCounters.packetsSent).toBeLessThan(40);
     }
     expect(told.lines).toEqual([]);

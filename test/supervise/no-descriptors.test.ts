@@ -10,7 +10,7 @@ import { spawnAtTerminal } from "../../src/supervise/application.js";
 import { askAll } from "../../src/supervise/ask.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
-// Files of tests share their modules. So these are loaded anew, before and after.
+// Test files share a module cache, so reset it before and after mocking.
 vi.hoisted(() => vi.resetModules());
 afterAll(() => {
   vi.doUnmock("node:child_process");
@@ -18,7 +18,10 @@ afterAll(() => {
   vi.resetModules();
 });
 
-/** What Node.js itself returns where the system has no descriptor left for a pipe: a child without any. */
+/**
+ * Mimics Node.js when it runs out of file descriptors: `spawn` returns a child without pipes and
+ * emits EMFILE.
+ */
 vi.mock("node:child_process", async (original) => ({
   ...(await original<typeof import("node:child_process")>()),
   spawn: () => {
@@ -29,7 +32,7 @@ vi.mock("node:child_process", async (original) => ({
   },
 }));
 
-/** It answers once, as before there were too many files. */
+/** `networkInterfaces` succeeds once and then fails as if file descriptors had run out. */
 vi.mock("node:os", async (original) => {
   const os = await original<typeof import("node:os")>();
   let isLeft = true;

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { parseRestartPolicy, Restarts } from "../../src/supervise/restart-policy.js";
 
-/** The rests after these lives, each `[how long, exit status]`. */
+/** Returns the restart delays for a sequence of runs, each given as `[uptime, exit status]`. */
 function rests(policy: string, ...lives: readonly [number, number][]): (number | undefined)[] {
   const restarts = new Restarts(parseRestartPolicy(policy));
   return lives.map(([life, status]) => restarts.restAfter(life, status));

@@ -5,7 +5,7 @@ import { parseRestartPolicy } from "../../src/supervise/restart-policy.js";
 import { Supervisor, type SupervisorRule } from "../../src/supervise/supervisor.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
-/** An application that ends when the test says so. */
+/** An application whose exit the test controls. */
 class FakeApplication implements Application {
   readonly pid = 7;
   readonly started: Promise<void>;
@@ -38,14 +38,14 @@ class FakeApplication implements Application {
   }
 }
 
-/** A supervisor on virtual time, and the applications that it has started. */
+/** Runs a supervisor in virtual time and records the applications that it starts. */
 class Scene {
   readonly log = new RecordedLog();
   readonly lives: FakeApplication[] = [];
-  /** `123 ready`, `456 over 1`: what it told, and when. */
+  /** The supervisor's callbacks with their virtual times, such as `123 ready` or `456 over 1`. */
   readonly told: string[] = [];
   readonly supervisor: Supervisor;
-  /** What the checks say. */
+  /** The result of the next checks. Undefined means that they pass. */
   fault: string | undefined;
   checks = 0;
   isStartable = true;
@@ -96,7 +96,7 @@ class Scene {
     return this;
   }
 
-  /** The newest application. */
+  /** The most recently started application. */
   get life(): FakeApplication {
     return this.lives.at(-1) as FakeApplication;
   }
@@ -119,7 +119,7 @@ class Scene {
   }
 }
 
-/** All promises that are kept by now have told so. */
+/** Waits until pending promise callbacks have run. */
 function settled(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
@@ -176,7 +176,7 @@ test("with a check it is ready when that passes, which is asked often until then
   scene.fault = undefined;
   await scene.pass(5_000);
   expect(scene.told).toEqual(["1200 ready"]);
-  // One each second from now on.
+  // Once ready, the application is checked every second.
   expect(scene.checks).toBe(6 + 5);
 });
 
@@ -252,7 +252,7 @@ test.for([true, false])(
     expect(scene.told).toEqual(["0 ready", "0 starting"]);
     expect(scene.checks).toBe(isChecked ? 1 : 0);
     await scene.end(failed);
-    // The second life is without a master, too, before it was ready.
+    // The second run also loses its main process shortly after it starts.
     await scene.pass(100);
     scene.life.outlive();
     await settled();

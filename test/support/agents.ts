@@ -16,7 +16,7 @@ export interface CliResult {
   readonly stderr: string;
 }
 
-/** A member as `members -format=json` shows it. */
+/** One entry in the output of `members -format=json`. */
 export interface CliMember {
   readonly name: string;
   readonly addr: string;
@@ -26,7 +26,7 @@ export interface CliMember {
   readonly protocol: { readonly max: number; readonly min: number; readonly version: number };
 }
 
-/** Runs one client command to its end; a command that hangs is ended after `timeout` ms. */
+/** Runs a CLI command to completion. The process is killed after `timeout` ms. */
 export async function runCli(
   kind: Kind,
   args: readonly string[],
@@ -37,7 +37,7 @@ export async function runCli(
   }: {
     env?: Record<string, string>;
     timeout?: number;
-    /** As of {@link AgentOptions}. */
+    /** See {@link AgentOptions}. */
     within?: readonly string[];
   } = {},
 ): Promise<CliResult> {
@@ -52,7 +52,10 @@ export async function runCli(
   return { code, stdout: client.stdout, stderr: client.stderr };
 }
 
-/** What `members -format=json` shows of the agent at `ip`, without a process for each time it is asked. */
+/**
+ * Returns the member list of the agent at `ip` in `members -format=json` form. Uses RPC directly to
+ * avoid spawning a process on every poll.
+ */
 export async function membersAt(ip: string): Promise<CliMember[]> {
   const client = await RpcClient.connect({ host: ip, port: rpcPort, authKey: "" });
   try {
@@ -67,7 +70,7 @@ export interface AgentOptions extends AgentProgramOptions {
   readonly kind: Kind;
 }
 
-/** A real agent on a loopback address of its own, and the command line to ask it with. */
+/** A Serf or gossipd agent process bound to its own loopback address. */
 export class Agent extends AgentProgram {
   readonly kind: Kind;
   readonly #within: readonly string[];
@@ -93,14 +96,20 @@ export class Agent extends AgentProgram {
     return this.stderr;
   }
 
-  /** Asks this agent by the command line of `kind` (its own program's unless told otherwise). */
+  /**
+   * Runs a CLI command against this agent. `kind` selects the client binary and defaults to the
+   * agent's own.
+   */
   cli(args: readonly string[], kind: Kind = this.kind): Promise<CliResult> {
     const [name, ...rest] = args;
     const within = this.#within;
     return runCli(kind, [name as string, `-rpc-addr=${this.rpc}`, ...rest], { within });
   }
 
-  /** The members this agent shows, sorted by name; by the command line of `kind`, if that is given. */
+  /**
+   * Returns the agent's member list, sorted by name. If `kind` is set, the list is fetched with
+   * that CLI.
+   */
   async members(kind?: Kind): Promise<CliMember[]> {
     const members =
       kind === undefined && this.#within.length === 0
@@ -121,7 +130,7 @@ export class Agent extends AgentProgram {
   }
 }
 
-/** Waits until each of `agents` shows these statuses, of those whom `expected` names. */
+/** Waits until every agent reports the `expected` status for each named member. */
 export async function allShow(
   agents: Iterable<Pick<Agent, "name" | "statuses">>,
   expected: Readonly<Record<string, string>>,

@@ -2,12 +2,12 @@ import type { Bytes, Instant } from "../../src/base/units.js";
 import type { QueryListener, QueryQuestion, RunningQuery } from "../../src/serf/queries.js";
 import type { ClusterNode, SerfCluster } from "./serf-cluster.js";
 
-/** Everything that came back to one query, in order. */
+/** Records the acks and responses of one query in arrival order. */
 export class Asked implements QueryListener {
   readonly acks: string[] = [];
-  /** `name: payload` each. */
+  /** Responses, formatted as `name: payload`. */
   readonly responses: string[] = [];
-  /** When it was said to be over, each time that was said. */
+  /** Time of each `handleDone` call. */
   readonly done: Instant[] = [];
 
   handleAck(_now: Instant, from: string): void {
@@ -23,7 +23,7 @@ export class Asked implements QueryListener {
   }
 }
 
-/** A question for everybody, with `parts` of it replaced. */
+/** Builds the parameters of an unfiltered query, with optional overrides. */
 export function question(parts: Partial<QueryQuestion> = {}): QueryQuestion {
   return {
     name: "load",
@@ -37,7 +37,7 @@ export function question(parts: Partial<QueryQuestion> = {}): QueryQuestion {
   };
 }
 
-/** Asks on `node`, and carries out what that sends. */
+/** Starts a query on `node` and flushes the resulting packets. */
 export function ask(
   cluster: SerfCluster,
   node: ClusterNode,
@@ -49,7 +49,7 @@ export function ask(
   return Object.assign(asked, { query });
 }
 
-/** Answers on each node all queries that were delivered there and not answered yet. */
+/** Responds to every pending query on each of `nodes`. */
 export function answer(cluster: SerfCluster, nodes: readonly ClusterNode[], text = "yes"): void {
   for (const node of nodes) {
     for (const event of node.events.splice(0)) {

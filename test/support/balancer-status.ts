@@ -1,6 +1,6 @@
 import { type BalancerStatus, noCounts, type ServerStatus } from "../../src/lb/report/status.js";
 
-/** A server that is wanted and served, with `parts` of it replaced. */
+/** Builds the status of a server that is ready in both the desired and the live state. */
 export function serverStatus(node: string, parts: Partial<ServerStatus> = {}): ServerStatus {
   return {
     node,
@@ -15,7 +15,7 @@ export function serverStatus(node: string, parts: Partial<ServerStatus> = {}): S
   };
 }
 
-/** A balancer that is in step and has done nothing yet, with `parts` of it replaced. */
+/** Builds the status of an in-sync balancer with all counters at zero. */
 export function balancerStatus(parts: Partial<BalancerStatus> = {}): BalancerStatus {
   return {
     name: "edge",

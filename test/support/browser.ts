@@ -1,6 +1,6 @@
 import { type Browser, chromium } from "playwright-core";
 
-/** Debian's Chromium without a window; it asks nobody for anything by itself. */
+/** Launches Debian's Chromium in headless mode with background networking disabled. */
 export function startBrowser(): Promise<Browser> {
   return chromium.launch({
     executablePath: "/usr/bin/chromium",

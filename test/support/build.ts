@@ -1,6 +1,9 @@
 import { execFileSync } from "node:child_process";
 
-/** The fast tests import `src` as it is built, so a single file that is run by hand builds it too. */
+/**
+ * Builds `src`. The unit tests import the compiled output, so this must also run when a single test
+ * file is run manually.
+ */
 export function setup(): void {
   execFileSync("node_modules/.bin/tsc", ["-b", "src/cli", "src/demo", "src/lib"], {
     stdio: "inherit",

@@ -5,19 +5,19 @@ import { type Agent, type CliResult, runCli } from "./agents.js";
 const kinds: readonly Kind[] = ["serf", "gossipd"];
 
 /**
- * The timeout for a query whose answers are compared. A client prints its totals only when the timeout
- * expires, so tests run such queries at the same time with {@link Cells.query}.
+ * Timeout for queries whose responses are compared. A client prints its totals only when the
+ * timeout expires, so tests run these queries concurrently with {@link ClientMatrix.query}.
  */
 export const longQueryTimeout = "-timeout=10s";
 
-/** What came of one command, asked by one program of one agent. */
+/** The result of one command for one client/agent combination. */
 export interface Cell {
   readonly client: Kind;
   readonly agent: Kind;
   readonly result: CliResult;
 }
 
-/** An agent of either kind, and the four ways in which a client of either kind can ask them. */
+/** Runs a command for all four combinations of Serf or gossipd client and Serf or gossipd agent. */
 export class Cells {
   readonly #agents: ReadonlyMap<Kind, Agent>;
   /** Resolves when the agent has accepted the last query that was queued for it. */
@@ -27,7 +27,10 @@ export class Cells {
     this.#agents = agents;
   }
 
-  /** Serf asking Serf comes first: it is the reference. */
+  /**
+   * Runs all combinations concurrently. The first result is the reference (Serf client, Serf
+   * agent).
+   */
   async atOnce(args: readonly string[]): Promise<Cell[]> {
     return await Promise.all(
       this.#pairs().map(async ({ client, agent }) => ({
@@ -38,7 +41,7 @@ export class Cells {
     );
   }
 
-  /** For commands that would be in each other's way. */
+  /** Runs the combinations one at a time, for commands that would interfere with each other. */
   async inTurn(args: readonly string[]): Promise<Cell[]> {
     const cells: Cell[] = [];
     for (const { client, agent } of this.#pairs()) {
@@ -48,9 +51,10 @@ export class Cells {
   }
 
   /**
-   * Runs a command that sends a query, in the order of {@link atOnce}. Concurrent calls wait for their
-   * answers together, but each agent is given one query at a time: Serf can assign the same Lamport
-   * time to two simultaneous queries, and then drops the replies to one of them.
+   * Runs a command that sends a query and returns the results in the same order as {@link
+   * runConcurrently}. Concurrent calls wait for their responses in parallel, but queries are
+   * dispatched to each agent one at a time. Serf can assign the same Lamport time to two
+   * simultaneous queries, and then drops the responses to one of them.
    */
   async query(args: readonly string[]): Promise<Cell[]> {
     return await Promise.all(
@@ -93,8 +97,9 @@ async function dispatchQuery(
 }
 
 /**
- * What has to be the same of an output, whichever program asks whom: usage texts are in our own words, answers
- * come in the order of their arrival, and a time that was measured is another on every run.
+ * Normalises CLI output so that Serf and gossipd can be compared. Strips the usage text (gossipd
+ * has its own wording), sorts the lines (responses arrive in any order) and masks measured
+ * durations.
  */
 export function comparable({ code, stdout, stderr }: CliResult): object {
   const [before = ""] = stdout.split("Usage:", 1);
@@ -108,7 +113,7 @@ export function comparable({ code, stdout, stderr }: CliResult): object {
     code,
     usage,
     first: lines[0],
-    // Keys are listed in random order by Serf.
+    // Serf lists keys in random order.
     last: lines.findLast((line) => !/\[\d+\/\d+\]$/.test(line)),
     lines: lines.toSorted(),
     complains: stderr !== "",

@@ -1,10 +1,13 @@
-/** One run of an agent's process, from the moment its events were followed on. */
+/**
+ * The user events received by one agent process, from the time the test subscribed to its event
+ * stream.
+ */
 export class Life {
   readonly node: string;
   readonly from: number;
-  /** When the process ended; undefined while it runs. */
+  /** Time at which the process exited, or undefined while it is running. */
   to: number | undefined;
-  /** How often each user event came. */
+  /** Delivery count by user event name. */
   readonly received = new Map<string, number>();
 
   constructor(node: string, from: number) {
@@ -17,13 +20,20 @@ export class Life {
   }
 }
 
-/** A member that was followed for so long before an event was a member by then. */
+/**
+ * An agent that subscribed at least this many ms before an event is assumed to have joined by then.
+ */
 const settledAfter = 5_000;
 
-/** A member that lived on for so long after an event had a full exchange of all with another meanwhile. */
+/**
+ * An agent that stays up this many ms after an event has completed at least one push/pull since.
+ */
 const reachedWithin = 75_000;
 
-/** Which user events were said, and who heard them: each is due once at all who were there. */
+/**
+ * Tracks sent and received user events to check exactly-once delivery to every agent that was up at
+ * the time.
+ */
 export class EventLedger {
   readonly #lives: Life[] = [];
   readonly #said: { readonly event: string; readonly at: number }[] = [];
@@ -42,18 +52,18 @@ export class EventLedger {
     return this.#said.length;
   }
 
-  /** How many deliveries were due, over all events and agents. */
+  /** Total number of expected deliveries across all events and agents. */
   get due(): number {
     return this.#each().length;
   }
 
-  /** Deliveries that are missing, as `event at node`. */
+  /** Returns the missing deliveries, formatted as `event at node`. */
   missing(): string[] {
     const missing = this.#each().filter(({ event, life }) => !life.received.has(event));
     return missing.map(({ event, life }) => `${event} at ${life.node}`);
   }
 
-  /** Events that one process got more than once, or that nobody said. */
+  /** Returns the events that a process received more than once or that were never sent. */
   wrong(): string[] {
     const said = new Set(this.#said.map(({ event }) => event));
     return this.#lives.flatMap((life) =>

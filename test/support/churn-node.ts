@@ -8,21 +8,24 @@ import type { EventLedger, Life } from "./churn-ledger.js";
 export interface ChurnNodeOptions {
   readonly name: string;
   readonly kind: Kind;
-  /** Loopback addresses that it may return at; the first is where it begins. */
+  /** Loopback addresses that the node cycles through across restarts, starting with the first. */
   readonly addresses: readonly string[];
-  /** Where its keyring, tags and snapshot survive it. */
+  /** Directory in which the keyring, tags and snapshot persist across restarts. */
   readonly folder: string;
   readonly key: string;
   readonly ledger: EventLedger;
 }
 
-/** One member over several lives: its files stay, its process and its address do not. */
+/**
+ * A member that is restarted repeatedly. Its files persist, while its process and address may
+ * change.
+ */
 export class ChurnNode {
   readonly name: string;
   readonly kind: Kind;
-  /** The tags that it should show. */
+  /** The tags that the cluster is expected to report for this member. */
   readonly tags: Record<string, string> = {};
-  /** Every process that was started for it, for the end of the test. */
+  /** Every process started for this member, kept for checks and cleanup at the end of the test. */
   readonly processes: Agent[] = [];
   readonly #options: ChurnNodeOptions;
   readonly #folder: string;
@@ -30,7 +33,7 @@ export class ChurnNode {
   #agent: Agent | undefined;
   #events: RpcClient | undefined;
   #life: Life | undefined;
-  /** Until when nobody should end it: what it said has to get around first. */
+  /** The node must not be stopped before this time, so that its last broadcast can propagate. */
   busyUntil = 0;
 
   constructor(options: ChurnNodeOptions) {
@@ -55,7 +58,7 @@ export class ChurnNode {
     return this.#options.addresses[this.#place] as string;
   }
 
-  /** What all should show of it. */
+  /** The member list entry that every agent should report for this node. */
   get shown(): string {
     return JSON.stringify([
       this.name,
@@ -65,7 +68,7 @@ export class ChurnNode {
     ]);
   }
 
-  /** The next start is at another address. */
+  /** Switches to the next address for the next start. */
   move(): void {
     this.#place = (this.#place + 1) % this.#options.addresses.length;
   }
@@ -98,7 +101,7 @@ export class ChurnNode {
     await this.#end("SIGKILL");
   }
 
-  /** As an operator's interrupt does. */
+  /** Leaves gracefully by sending SIGINT. */
   async leave(): Promise<void> {
     await this.#end("SIGINT");
   }

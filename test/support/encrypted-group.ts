@@ -4,18 +4,18 @@ import { seconds } from "../../src/base/units.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { type ClusterNode, type NodeOptions, SerfCluster } from "./serf-cluster.js";
 
-/** A node and the ring it encrypts with; undefined if it does not. */
+/** A node and its keyring. The keyring is undefined if encryption is disabled. */
 export interface KeyHolder {
   readonly node: ClusterNode;
   readonly keyring: Keyring | undefined;
 }
 
-/** Nodes that know each other, each with a keyring of its own. */
+/** A simulated cluster in which every node has its own keyring. */
 export class EncryptedGroup {
   readonly cluster = new SerfCluster();
   readonly holders: KeyHolder[] = [];
 
-  /** Starts a node with `keys`, none for no encryption, and joins it to the first one. */
+  /** Starts a node with `keys` (empty to disable encryption) and joins it to the first node. */
   add(name: string, keys: readonly Bytes[], options: NodeOptions = {}): KeyHolder {
     const keyring = keys.length === 0 ? undefined : new Keyring(keys);
     const holder = { keyring, node: this.cluster.add(name, { ...options, keyring }) };
@@ -31,7 +31,7 @@ export class EncryptedGroup {
     return this.holders.map(({ keyring }) => keyring?.keys() ?? []);
   }
 
-  /** Begins an operation on the first node; the report is there once it came. */
+  /** Starts a key operation on the first node. `report` is set when the operation completes. */
   begin(operation: KeyOperation, key?: Bytes): { report: KeyReport | undefined } {
     const { node } = this.holders[0] as KeyHolder;
     const result: { report: KeyReport | undefined } = { report: undefined };
@@ -42,7 +42,7 @@ export class EncryptedGroup {
     return result;
   }
 
-  /** The same, and waits until it is over. */
+  /** Runs a key operation on the first node to completion. */
   keys(operation: KeyOperation, key?: Bytes): KeyReport {
     const result = this.begin(operation, key);
     this.cluster.run(seconds(4));

@@ -1,4 +1,4 @@
-/** A JSON Schema as far as our OpenAPI document uses it; what else stands in one is refused. */
+/** The subset of JSON Schema that our OpenAPI document uses. Other keywords are rejected. */
 export interface Schema {
   readonly $ref?: string;
   readonly type?: string | readonly string[];
@@ -22,7 +22,7 @@ const understood = new Set([
   ...["required", "additionalProperties", "anyOf", "oneOf", "description", "default"],
 ]);
 
-/** What is wrong with `value`, with where that is; empty if nothing is. */
+/** Validates `value` against `schema` and returns the errors, each prefixed with its JSON path. */
 export function schemaFaults(
   schema: Schema,
   value: unknown,

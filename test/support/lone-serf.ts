@@ -9,15 +9,15 @@ import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import type { PacketMessage, PushedMember, StreamMessage } from "../../src/wire/swim-messages.js";
 import { type ClusterNode, type NodeOptions, SerfCluster } from "./serf-cluster.js";
 
-/** Versions of a stock agent. */
+/** The protocol versions that a stock Serf agent advertises. */
 export const stockVersions = Uint8Array.of(1, 5, 2, 2, 5, 5);
 
-/** Where the made-up peers are. */
+/** Returns the address of a fake peer. */
 export function peerAddress(host: number): Address {
   return { ip: Uint8Array.of(10, 0, 1, host), port: 7946 };
 }
 
-/** One Serf machine called `self` and peers that exist only as packets. */
+/** A single Serf state machine named `self`. Tests simulate its peers by injecting packets. */
 export class LoneSerf {
   readonly cluster: SerfCluster;
   readonly node: ClusterNode;
@@ -31,7 +31,7 @@ export class LoneSerf {
     return this.node.serf;
   }
 
-  /** A packet with one message arrives. */
+  /** Delivers a packet that contains one message. */
   receive(message: PacketMessage, from = peerAddress(99)): void {
     this.receiveBytes(encodePacketMessage(message), from);
   }
@@ -41,7 +41,7 @@ export class LoneSerf {
     this.cluster.settle(this.node);
   }
 
-  /** Serf's layer of a packet arrives. */
+  /** Delivers a Serf message in a SWIM user packet. */
   hear(message: SerfMessage): void {
     this.hearBytes(encodeSerfMessage(message));
   }
@@ -50,12 +50,12 @@ export class LoneSerf {
     this.receive({ kind: "user", payload });
   }
 
-  /** The same, over a stream. */
+  /** Delivers a Serf message over a TCP stream. */
   hearOnStream(message: SerfMessage): void {
     this.#request({ kind: "user", payload: encodeSerfMessage(message) });
   }
 
-  /** A claim that `name` is there. */
+  /** Delivers an alive message for `name`. */
   meet(
     name: string,
     host: number,
@@ -67,12 +67,15 @@ export class LoneSerf {
     this.receive({ kind: "alive", node: name, incarnation, ip, port, meta, versions });
   }
 
-  /** A claim that `name` is dead; it says so itself if `from` is left out. */
+  /** Delivers a dead message for `name`. Pass `from: name` to simulate a graceful leave. */
   lose(name: string, { incarnation = 1, from = "somebody" } = {}): void {
     this.receive({ kind: "dead", node: name, incarnation, from });
   }
 
-  /** A peer begins a push/pull with `state` as Serf's part; returns Serf's part of the answer. */
+  /**
+   * Performs an inbound push/pull with `state` as the Serf user state. Returns the Serf user state
+   * of the reply.
+   */
   exchange(state: SerfMessage, join = false, members: readonly PushedMember[] = []): SerfPushPull {
     const userState = encodeSerfMessage(state);
     const reply = this.#request({ kind: "push-pull", join, members, userState });
@@ -82,7 +85,7 @@ export class LoneSerf {
     return remote;
   }
 
-  /** A peer connects and sends `message`; returns the answer. */
+  /** Sends `message` on an inbound stream and returns the reply. */
   #request(message: StreamMessage): StreamMessage | undefined {
     const secrets = { keyring: undefined, label: "", dialled: true };
     const nonce = (): Bytes => new Uint8Array(12);
@@ -102,7 +105,7 @@ export class LoneSerf {
     this.cluster.run(duration);
   }
 
-  /** What was sent since the last call, message by message. */
+  /** Returns the messages sent since the last call. */
   takeSent(): { to: Address; message: PacketMessage }[] {
     return this.node.sent.splice(0).flatMap(({ to, payload }) => {
       const frame = openPacket(payload, { keyring: undefined, label: "" });
@@ -110,7 +113,7 @@ export class LoneSerf {
     });
   }
 
-  /** Serf's messages that were sent since the last call. */
+  /** Returns the Serf messages sent since the last call. */
   takeSerfSent(): { to: Address; payload: Bytes; message: SerfMessage }[] {
     return this.takeSent().flatMap(({ to, message }) =>
       message.kind === "user"
@@ -120,7 +123,7 @@ export class LoneSerf {
   }
 }
 
-/** A push/pull state of a member that knows nothing, with `parts` of it replaced. */
+/** Builds an empty Serf push/pull state, with optional overrides. */
 export function remoteState(parts: Partial<SerfPushPull> = {}): SerfPushPull {
   return {
     kind: "push-pull",

@@ -10,7 +10,7 @@ interface MemberLook {
   readonly status?: MemberStatus;
 }
 
-/** A member as users see it. */
+/** Builds a Serf `Member` fixture. */
 export function memberOf(name: string, look: MemberLook = {}): Member {
   const { host = 1, port = 7946, tags = {}, status = "alive" } = look;
   return {
@@ -23,7 +23,7 @@ export function memberOf(name: string, look: MemberLook = {}): Member {
   };
 }
 
-/** A member as SWIM tells of it. */
+/** Builds a `SwimMember` fixture. */
 export function swimMember(name: string, look: MemberLook = {}): SwimMember {
   const { address, tags } = memberOf(name, look);
   return {

@@ -3,7 +3,7 @@ import type { Member } from "../../src/base/member.js";
 import { parseStreamFilters, passes } from "../../src/handlers/dispatch/handler-spec.js";
 import type { MemberEvent } from "../../src/serf/events.js";
 
-/** What a script that keeps a list of servers may listen to. */
+/** Event filters that are sufficient for a handler script that maintains a server list. */
 export const usefulFilters = [
   "member-join,member-leave,member-failed",
   "member-join,member-leave,member-failed,member-reap",
@@ -13,12 +13,15 @@ export const usefulFilters = [
 ] as const;
 
 /**
- * A script as people write it, which knows nothing but what it is told: it adds a line to a file at a join,
- * deletes the member's lines when the member goes, and writes them anew at an update.
+ * Models a typical handler script whose only input is the events it receives. It appends a line on
+ * join, deletes the member's lines when the member leaves or fails, and rewrites them on update.
  */
 export class ModelScript {
   readonly filter: string;
-  /** Joins of members that had a line, and losses of members whose line was another. */
+  /**
+   * Inconsistent events: a join for a member that is already listed, or a removal that does not
+   * match the listed line.
+   */
   readonly faults: string[] = [];
   readonly #filters: ReturnType<typeof parseStreamFilters>;
   readonly #hearsTags: boolean;
@@ -54,13 +57,13 @@ export class ModelScript {
     return this.#lines.toSorted();
   }
 
-  /** What {@link list} has to be if these are all members. */
+  /** Returns the expected value of {@link list} for the given member list. */
   listOf(members: Iterable<Member>): string[] {
     const here = [...members].filter(({ status }) => status === "alive" || status === "leaving");
     return here.map((member) => this.#lineOf(member)).toSorted();
   }
 
-  /** Tags only if it hears when they change. */
+  /** Includes the tags only if the script subscribes to tag updates. */
   #lineOf({ address, name, tags }: Member): string {
     const shown = this.#hearsTags ? [...tags].map(([tag, value]) => ` ${tag}=${value}`).sort() : [];
     return `${name} ${formatAddress(address)}${shown.join("")}`;

@@ -1,6 +1,6 @@
 /**
- * The shape of msgpack bytes, read without the codec under test: which keys stand where and by which
- * family of bytes each value is written. `next` is where the value ends.
+ * Describes the structure of a msgpack value: the order of its keys and the format family of each
+ * value. Does not use the codec under test. `next` is the offset just past the value.
  */
 export function shapeOf(bytes: Uint8Array, start = 0): { shape: string; next: number } {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);

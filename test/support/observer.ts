@@ -8,17 +8,17 @@ import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import type { Alive, PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { shapeOf } from "./msgpack-shape.js";
 
-/** One frame that an agent sent us, peeled. */
+/** A decoded frame received from an agent. */
 export interface Seen {
   readonly transport: "udp" | "tcp";
   /** Wrappers, outermost first: crc, compress. */
   readonly layers: readonly string[];
-  /** The names of the messages in it. */
+  /** Names of the message types in the frame. */
   readonly kinds: readonly string[];
-  /** The shape of each message, by its name. */
+  /** The msgpack shape of each message, prefixed with its type name. */
   readonly shapes: readonly string[];
   readonly bytes: Buffer;
-  /** What the layers held. */
+  /** The payload after removing the wrappers. */
   readonly inner: Buffer;
 }
 
@@ -43,7 +43,7 @@ const serfNames: Readonly<Record<number, string>> = {
   9: "relay",
 };
 
-/** Peels a plain frame; throws on whatever a stock agent would not send. */
+/** Decodes an unencrypted frame. Throws on anything that a stock Serf agent would not send. */
 function peel(transport: "udp" | "tcp", bytes: Buffer): Seen {
   const layers: string[] = [];
   let inner = bytes;
@@ -67,7 +67,8 @@ function peel(transport: "udp" | "tcp", bytes: Buffer): Seen {
 }
 
 function compressedPart(frame: Buffer): Buffer {
-  // {Algo: 0, Buf: raw}: the buffer is the last value, so its header tells where it begins.
+  // The frame is {Algo: 0, Buf: raw}. Buf is the last value, so it extends from its header to the
+  // end of the frame.
   const at = frame.indexOf("a3427566", 0, "hex") + 4;
   const header = frame[at] === 0xda ? 3 : frame[at] === 0xdb ? 5 : 1;
   return frame.subarray(at + header);
@@ -100,8 +101,8 @@ function describe(transport: "udp" | "tcp", part: Buffer): { kind: string; shape
 }
 
 /**
- * A member played by a test: it joins a real agent by push/pull, answers pings while told to, and
- * keeps every frame that the agent sends to it.
+ * A fake member controlled by the test. It joins a real agent via push/pull, acks pings while
+ * `acksPings` is set, and captures every frame that the agent sends to it.
  */
 export class Observer {
   readonly name: string;
@@ -131,7 +132,7 @@ export class Observer {
           this.seen.push(seen);
           socket.destroy();
         } catch {
-          // not whole yet
+          // The frame is incomplete. Wait for more data.
         }
       });
       socket.on("error", () => {});
@@ -158,7 +159,7 @@ export class Observer {
     };
   }
 
-  /** Joins the agent at `to`; what it answers is kept like every other frame and returned decoded. */
+  /** Joins the agent at `to` and returns the decoded reply, which is also captured in `frames`. */
   async join(to: string): Promise<StreamMessage> {
     const { kind: _, ...state } = this.alive;
     return this.exchange(to, {
@@ -177,7 +178,7 @@ export class Observer {
     });
   }
 
-  /** One exchange over a stream: sends `request`, returns the decoded answer. */
+  /** Sends `request` over a new TCP connection and returns the decoded reply. */
   async exchange(to: string, request: StreamMessage): Promise<StreamMessage> {
     const socket = connect(7946, to);
     const reader = new StreamReader({ keyring: undefined, label: "", dialled: true });
@@ -211,7 +212,7 @@ export class Observer {
     this.#udp?.send(bytes, 7946, to);
   }
 
-  /** The frames that hold a message of this name. */
+  /** Returns the captured frames that contain a message of the given type. */
   of(kind: string, transport: "udp" | "tcp" = "udp"): Seen[] {
     return this.seen.filter((seen) => seen.transport === transport && seen.kinds.includes(kind));
   }

@@ -1,17 +1,19 @@
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
 import { patience } from "../../src/kit/waiting.js";
 
-/** What a page did that it should not have. */
+/** Unexpected browser activity recorded for a page. */
 interface Conduct {
-  /** Requests to any other server. */
+  /** URLs of requests to other origins. */
   readonly foreign: string[];
-  /** What the browser complained about: exceptions, and what the content security policy forbids. */
+  /** Uncaught exceptions and console errors, including Content Security Policy violations. */
   readonly errors: string[];
 }
 
 const conducts = new WeakMap<Page, Conduct>();
 
-/** Opens the page of an agent in a window of its own and waits until it is live. */
+/**
+ * Opens an agent's web page in a new browser context and waits until its event stream is connected.
+ */
 export async function openPage(
   browser: Browser,
   url: string,

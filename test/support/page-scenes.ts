@@ -9,7 +9,7 @@ import type { MemberInfo } from "../../src/observe/member-info.js";
 import { balancerStatus } from "./balancer-status.js";
 import { memberInfo, ScriptedAgent } from "./scripted-agent.js";
 
-/** Five members, all well. */
+/** Returns five healthy members. */
 export function fiveMembers(): readonly MemberInfo[] {
   return [
     ["edge-1", { role: "balancer", dc: "east" }, 0.1],
@@ -34,7 +34,7 @@ function at(index: number): Pick<MemberInfo, "address" | "ip" | "port"> {
 
 const roles = ["web", "web", "web", "api", "api", "db", "cache", "queue"];
 
-/** As many as are asked for, in eight roles and three places, all alive. */
+/** Returns `count` alive members, spread across roles and three datacenters. */
 export function manyMembers(count: number): readonly MemberInfo[] {
   return Array.from({ length: count }, (_, index) => {
     const role = roles[index % roles.length] as string;
@@ -47,7 +47,7 @@ export function manyMembers(count: number): readonly MemberInfo[] {
   });
 }
 
-/** Five members, of which two joined a while ago and one has new tags. */
+/** Returns a mock agent with five healthy members and a history of joins and one tag update. */
 export function quietAgent(now = Date.now()): ScriptedAgent {
   const agent = new ScriptedAgent(fiveMembers());
   for (const [before, deed] of troubledPast) {
@@ -56,7 +56,7 @@ export function quietAgent(now = Date.now()): ScriptedAgent {
   return agent;
 }
 
-/** A thousand members, of which some are in trouble. */
+/** Returns a mock agent with 1,000 members, a few of them failed, leaving, left or suspect. */
 export function thousandAgent(now = Date.now()): ScriptedAgent {
   const members = manyMembers(1_000).map((member, index): MemberInfo => {
     if (index === 123 || index === 700) return { ...member, status: "failed" };
@@ -101,7 +101,10 @@ const crowdedPast: readonly (readonly [number, Deed])[] = [
   [3_100, { kind: "confirmed", node: "web-513", by: "cache-7", confirmations: 2 }],
 ];
 
-/** One of five failed, one is suspected by two others, and the balancer has not caught up yet. */
+/**
+ * Returns a mock agent with five members, one failed and one suspect, whose balancer has not yet
+ * reconciled the change.
+ */
 export function troubledAgent(now = Date.now()): ScriptedAgent {
   const members = fiveMembers().map((member): MemberInfo => {
     if (member.name === "web-2") {
@@ -124,7 +127,7 @@ export function troubledAgent(now = Date.now()): ScriptedAgent {
 
 const handler = { script: "/etc/gossipd/notify.sh", count: 1, took: 84 } as const;
 
-/** What happened, by how many milliseconds ago. */
+/** Agent events, each paired with its age in milliseconds. */
 const troubledPast: readonly (readonly [number, Deed])[] = [
   [640_000, { kind: "started", node: "edge-1", address: "10.0.0.1:7946" }],
   ...["web-1", "web-2", "web-3", "db-1"].map((node, index): [number, Deed] => [
@@ -217,7 +220,10 @@ const troubledPast: readonly (readonly [number, Deed])[] = [
   [1_900, { kind: "confirmed", node: "web-3", by: "db-1", confirmations: 1 }],
 ];
 
-/** One pool of three servers: one as wanted, one out, and one that is still served and should be drained. */
+/**
+ * Returns a pool of three servers: one in sync, one out of rotation, and one that is still live but
+ * should be draining.
+ */
 function balancing(now: number): LbStatus {
   return {
     at: iso(now),
@@ -260,7 +266,7 @@ function balancing(now: number): LbStatus {
   };
 }
 
-/** A balancer that is in step and serves nobody yet. */
+/** Builds the status of an in-sync balancer without pools. */
 function scene(now: number, traits: Partial<BalancerStatus>): BalancerStatus {
   return balancerStatus({
     since: iso(now - 600_000),

@@ -1,10 +1,10 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
-/** Where the pages are, and what their links and commands are about. */
+/** The repository root. Page paths, links and commands are resolved against it. */
 export const root = fileURLToPath(new URL("../../", import.meta.url));
 
-/** What a new user reads, the README first; paths from the root. */
+/** Paths of the user documentation relative to the repository root, README first. */
 export const pages: readonly string[] = [
   "README.md",
   ...readdirSync(`${root}docs`, { encoding: "utf8" })
@@ -18,7 +18,7 @@ export function textOf(page: string): string {
   return readFileSync(`${root}${page}`, "utf8");
 }
 
-/** The blocks of code in a page that are marked as `language`, in order. */
+/** Returns the page's fenced code blocks that are tagged with `language`, in order. */
 export function blocksOf(page: string, language: string): readonly string[] {
   const blocks = textOf(page).matchAll(/^```(\S*)\n(.*?)^```$/gms);
   return Array.from(blocks).flatMap(([, mark, text = ""]) => (mark === language ? [text] : []));

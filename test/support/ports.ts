@@ -1,5 +1,5 @@
 /**
- * A port on which nothing listens. It lies below the ranges that the kernel and the demo allocate
- * from, so another test cannot be given it, as it could a port that was just closed.
+ * A port with no listener. It is below the ranges that the kernel and the demo allocate from, so,
+ * unlike a recently closed port, it cannot be assigned to another test.
  */
 export const closedPort = 10_009;

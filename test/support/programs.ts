@@ -1,14 +1,17 @@
 import { spawnSync } from "node:child_process";
 import { findInPath } from "../../src/system/paths.js";
 
-/** The path of a program, or undefined if the machine does not have it (also looked for in sbin). */
+/**
+ * Returns the path of an executable in PATH or the sbin directories, or undefined if it is not
+ * installed.
+ */
 export function findProgram(name: string): string | undefined {
   return findInPath(name, `${process.env.PATH}:/usr/sbin:/sbin`);
 }
 
 /**
- * The programs among `names` that are missing, told loudly. In CI nothing may be missing: there a
- * suite must not pass by being skipped.
+ * Returns the programs in `names` that are not installed and prints a warning. Throws in CI, where
+ * a suite must not pass by being skipped.
  */
 export function missingPrograms(...names: string[]): string[] {
   const missing = names.filter((name) => findProgram(name) === undefined);
@@ -20,7 +23,10 @@ export function missingPrograms(...names: string[]): string[] {
   return missing;
 }
 
-/** Why no namespaces can be made here, told loudly; in CI that fails. Undefined if they can. */
+/**
+ * Returns the reason why network namespaces are unavailable and prints a warning, or undefined if
+ * they work. Throws in CI.
+ */
 export function missingNamespaces(): string | undefined {
   const reason = findReason();
   if (reason === undefined) return undefined;

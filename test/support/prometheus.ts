@@ -6,19 +6,19 @@ import { Program } from "../../src/kit/program.js";
 export interface PrometheusOptions {
   /** `ip:port` to listen on. */
   readonly address: string;
-  /** `ip:port` of the agents that are scraped, all the time. */
+  /** `ip:port` of each agent to scrape. */
   readonly targets: readonly string[];
-  /** The text of a file of rules. */
+  /** Contents of the rules file. */
   readonly rules: string;
 }
 
-/** One result of an instant query: its labels, and its value. */
+/** One sample returned by an instant query. */
 export interface Result {
   readonly metric: Readonly<Record<string, string>>;
   readonly value: number;
 }
 
-/** A real Prometheus that is in a hurry. */
+/** A Prometheus process with 500 ms scrape and evaluation intervals. */
 export class Prometheus {
   readonly #address: string;
   readonly #child: Program;
@@ -30,7 +30,7 @@ export class Prometheus {
     this.#folder = folder;
   }
 
-  /** Resolves when it is ready. */
+  /** Starts Prometheus and resolves when it is ready. */
   static async start({ address, rules, targets }: PrometheusOptions): Promise<Prometheus> {
     const folder = mkdtempSync(join(tmpdir(), "gossipd-prometheus-"));
     writeFileSync(join(folder, "rules.yml"), rules);
@@ -39,7 +39,7 @@ export class Prometheus {
       rule_files: ["rules.yml"],
       scrape_configs: [{ job_name: "gossipd", static_configs: [{ targets }] }],
     };
-    // JSON is YAML.
+    // JSON is valid YAML.
     writeFileSync(join(folder, "prometheus.yml"), JSON.stringify(config));
     const child = new Program("Prometheus", [
       "prometheus",
@@ -56,7 +56,7 @@ export class Prometheus {
     return prometheus;
   }
 
-  /** What `expression` comes to now; a request that Prometheus refuses throws its words. */
+  /** Runs an instant query. Throws Prometheus's error message if the query is rejected. */
   async query(expression: string): Promise<readonly Result[]> {
     const url = new URL(`http://${this.#address}/api/v1/query`);
     url.searchParams.set("query", expression);
@@ -73,7 +73,9 @@ export class Prometheus {
     return answer.data.result.map(({ metric, value }) => ({ metric, value: Number(value[1]) }));
   }
 
-  /** The alerts that fire: their names, of those about one agent with its address. */
+  /**
+   * Returns the names of the firing alerts. Per-agent alerts are followed by the instance address.
+   */
   async firing(): Promise<readonly string[]> {
     const results = await this.query('ALERTS{alertstate="firing"}');
     return results
@@ -81,7 +83,7 @@ export class Prometheus {
       .sort();
   }
 
-  /** Ends it and removes what it wrote. */
+  /** Stops Prometheus and deletes its data directory. */
   async end(): Promise<void> {
     await this.#child.kill();
     rmSync(this.#folder, { recursive: true, force: true });

@@ -6,7 +6,7 @@ export interface LogLine {
   readonly fields: Fields;
 }
 
-/** A log that keeps everything, for tests to look at. */
+/** A `Log` that records every line for assertions. */
 export class RecordedLog implements Log {
   readonly lines: LogLine[] = [];
 
@@ -30,7 +30,7 @@ export class RecordedLog implements Log {
     this.lines.push({ level: "error", message, fields });
   }
 
-  /** The messages of one level, in order. */
+  /** Returns the messages logged at `level`, in order. */
   at(level: keyof Log): string[] {
     return this.lines.filter((line) => line.level === level).map((line) => line.message);
   }

@@ -1,6 +1,6 @@
 import type { Meter } from "../../src/base/meter.js";
 
-/** A meter that keeps everything, for tests to look at. */
+/** A `Meter` that records every value for assertions. */
 export class RecordedMeter implements Meter {
   readonly #values = new Map<string, number[]>();
 
@@ -16,7 +16,7 @@ export class RecordedMeter implements Meter {
     this.#keep(name, value);
   }
 
-  /** What was told under a name since it was last taken. */
+  /** Returns and clears the values recorded for a metric. */
   take(name: string): number[] {
     const values = this.#values.get(name) ?? [];
     this.#values.delete(name);

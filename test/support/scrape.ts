@@ -1,14 +1,19 @@
-/** What Prometheus would read: the numbers by name with labels, as they stand in the text. */
+/**
+ * A parsed Prometheus scrape. Samples are keyed by metric name and labels, exactly as they appear
+ * in the text.
+ */
 export interface Scrape {
   readonly samples: ReadonlyMap<string, number>;
-  /** The kind of each family. */
+  /** The type of each metric family. */
   readonly kinds: ReadonlyMap<string, string>;
 }
 
 const line =
   /^([a-zA-Z_:][\w:]*)(\{(?:[a-zA-Z_]\w*="(?:[^"\\\n]|\\["\\n])*",?)*\})? (-?[\d.e+-]+|[+-]Inf)$/;
 
-/** Throws on any line that is not as Prometheus's text format has it, and on a number that comes twice. */
+/**
+ * Parses the Prometheus text exposition format. Throws on a malformed line or a duplicate sample.
+ */
 export function readScrape(text: string): Scrape {
   const samples = new Map<string, number>();
   const kinds = new Map<string, string>();

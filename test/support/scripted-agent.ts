@@ -8,7 +8,9 @@ import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
 
 const pageFile = new URL("../../dist/bundle/page/page.html", import.meta.url);
 
-/** What the page is told: an agent of which a test says everything. */
+/**
+ * A mock of the agent's HTTP API for web page tests. The test controls every response and event.
+ */
 export class ScriptedAgent {
   readonly #server: Server;
   readonly #streams = new Set<ServerResponse>();
@@ -17,9 +19,9 @@ export class ScriptedAgent {
   #port = 0;
   self: SelfInfo;
   lb: LbStatus | undefined;
-  /** Of its clock to that of the browser, in milliseconds. */
+  /** Offset of the agent's clock from the browser's, in milliseconds. */
   clockAhead = 0;
-  /** Why it takes no event stream; undefined: it does. */
+  /** If set, event stream requests are rejected with this message. */
   refusal: string | undefined;
 
   constructor(members: readonly MemberInfo[], self: Partial<SelfInfo> = {}) {
@@ -28,7 +30,7 @@ export class ScriptedAgent {
     this.#server = createServer((request, response) => this.#answer(request, response));
   }
 
-  /** On the port that it had before, if it was started already. */
+  /** Starts listening. A restart reuses the previous port. */
   async start(): Promise<void> {
     await new Promise<void>((resolve) => this.#server.listen(this.#port, "127.0.0.1", resolve));
     this.#port = (this.#server.address() as AddressInfo).port;
@@ -38,19 +40,19 @@ export class ScriptedAgent {
     return `http://127.0.0.1:${this.#port}/`;
   }
 
-  /** Event streams that are open. */
+  /** Number of open event streams. */
   get streams(): number {
     return this.#streams.size;
   }
 
-  /** As a process that ends: all connections break, and nobody listens. */
+  /** Simulates a process exit by closing the listener and all connections. */
   async stop(): Promise<void> {
     const closed = new Promise((resolve) => this.#server.close(resolve));
     this.#server.closeAllConnections();
     await closed;
   }
 
-  /** Is another run, which has nothing on record. */
+  /** Simulates a restart by clearing the event history and resetting `startedAt`. */
   forget(): void {
     this.#entries = [];
     this.self = { ...this.self, startedAt: new Date().toISOString() };
@@ -62,13 +64,16 @@ export class ScriptedAgent {
     return member;
   }
 
-  /** Tells of members that are now so; `event` as handlers know it. */
+  /**
+   * Updates members and emits a member event. `event` is the name that handlers use, such as
+   * `member-join`.
+   */
   set(event: string, ...members: readonly MemberInfo[]): void {
     for (const member of members) this.#members.set(member.name, member);
     this.#send("member", { at: new Date(this.#now()).toISOString(), event, members });
   }
 
-  /** Is so from now on, and nobody is told. */
+  /** Updates members without emitting an event. */
   setSilently(...members: readonly MemberInfo[]): void {
     for (const member of members) this.#members.set(member.name, member);
   }
@@ -160,7 +165,7 @@ function selfNamed(name: string): SelfInfo {
   };
 }
 
-/** A member that is alive, with what a test says of it besides. */
+/** Builds the `MemberInfo` of an alive member, with optional overrides. */
 export function memberInfo(name: string, traits: Partial<MemberInfo> = {}): MemberInfo {
   const protocol = { min: 1, max: 5, current: 2 };
   return {

@@ -1,11 +1,14 @@
 import fc from "fast-check";
 
-/** Imported for this: the same inputs on every run, and others with SEED=n. */
+/**
+ * Importing this module fixes the fast-check seed, so that every run uses the same inputs. Set
+ * SEED=n to change it.
+ */
 fc.configureGlobal({ seed: Number(process.env.SEED ?? 1) });
 
 /**
- * A character of any plane, control characters included. fast-check's own unit `binary` takes a second of
- * processor time to get ready, in each process.
+ * Generates a character from any Unicode plane, including control characters. fast-check's built-in
+ * `binary` unit is avoided because it takes a second of CPU time to initialise in each process.
  */
 export const anyCharacter = fc
   .integer({ min: 0, max: 0x10_ffff - 0x800 })

@@ -1,4 +1,4 @@
-/** SEED=17 alone if the environment says so, else the first `count`. */
+/** Returns the seeds 1 to `count`, or only $SEED if it is set. */
 export function seeds(count: number): number[] {
   const { SEED } = process.env;
   if (SEED !== undefined) return [Number(SEED)];

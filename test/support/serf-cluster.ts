@@ -20,21 +20,20 @@ import { RecordedLog } from "./recorded-log.js";
 
 export interface ClusterOptions {
   readonly seed?: number;
-  /** The part of all datagrams that get lost. */
+  /** Fraction of datagrams that are dropped. */
   readonly loss?: number;
-  /** The part of all datagrams that arrive twice. */
+  /** Fraction of datagrams that are delivered twice. */
   readonly duplicates?: number;
-  /** Up to how much later than others a packet arrives; so datagrams overtake each other. */
+  /** Maximum extra delay per packet. Jitter causes datagrams to be reordered. */
   readonly jitter?: Millis;
 }
 
 export type NodeOptions = Partial<SerfConfig> &
   Pick<SerfHost, "meter" | "noteChange" | "observe" | "saveKeyring"> & { readonly host?: number };
 
-/** Whether packets get from one node to another. */
+/** Returns whether packets from one node reach another. */
 type Link = (from: ClusterNode, to: ClusterNode) => boolean;
 
-/** A snapshot that is new. */
 export const emptySnapshot: SnapshotState = {
   alive: new Map(),
   clock: 0,
@@ -46,20 +45,20 @@ function addressOf(host: number): Address {
   return { ip: Uint8Array.of(10, 0, 0, host), port: 7946 };
 }
 
-/** One life of a member in the simulator, and all that came out of it. */
+/** One simulated agent process and its recorded outputs. */
 export class ClusterNode {
   readonly name: string;
   readonly log = new RecordedLog();
   readonly swimLog = new RecordedLog();
-  /** What handlers would have been told. */
+  /** Events that would have been dispatched to handlers. */
   readonly events: SerfEvent[] = [];
-  /** The same, all of it, with the time. */
+  /** Every event with its timestamp. Unlike `events`, tests do not consume this list. */
   readonly history: { readonly at: Instant; readonly event: SerfEvent }[] = [];
-  /** Every datagram it sent, before the network decided what became of it. */
+  /** Every datagram that the node sent, including those that the network dropped. */
   readonly sent: { readonly to: Address; readonly payload: Bytes }[] = [];
-  /** What it had for its snapshot since its start. */
+  /** Snapshot records emitted since the node started. */
   readonly records: SnapshotRecord[] = [];
-  /** Why it had to stop. */
+  /** The reason for which the node stopped itself, if it did. */
   stopped: string | undefined;
   readonly host: WorldNode;
   readonly #options: NodeOptions;
@@ -70,7 +69,7 @@ export class ClusterNode {
     this.#options = options;
   }
 
-  /** The simulator's member, with the test's settings, logs and listeners. */
+  /** Creates the node's Serf instance with the test's config overrides, logs and listeners. */
   newSerf(config: SerfConfig, host: SerfHost): Serf {
     const logs = { serf: this.log, swim: this.swimLog };
     return new Serf({ ...config, ...this.#options }, { ...host, ...this.#options, logs });
@@ -97,25 +96,25 @@ export class ClusterNode {
     return this.host.address;
   }
 
-  /** False once it crashed or had to stop. */
+  /** False after the node has crashed or stopped itself. */
   get up(): boolean {
     return this.process.up;
   }
 
-  /** `member-join a b` and so on, of the member events so far. */
+  /** The member events so far, formatted like `member-join a b`. */
   get told(): string[] {
     return this.events
       .filter((event): event is MemberEvent => event.kind.startsWith("member-"))
       .map((event) => [event.kind, ...event.members.map((member) => member.name)].join(" "));
   }
 
-  /** What SWIM holds of `name` here; undefined if it does not know it. */
+  /** Returns this node's SWIM state for `name`, or undefined if the member is unknown. */
   stateOf(name: string): RemoteState | undefined {
     for (const member of this.serf.swimMembers()) if (member.name === name) return member.state;
     return undefined;
   }
 
-  /** What its next start would recover. */
+  /** The snapshot state that a restart would recover. */
   get snapshot(): SnapshotState {
     const before = compactSnapshot(this.#options.snapshot ?? emptySnapshot);
     return replaySnapshot(before + this.records.map(formatRecord).join(""), false);
@@ -127,9 +126,9 @@ export class ClusterNode {
   }
 }
 
-/** A world whose nodes keep what they put out, and in which datagrams get lost while connections are spared. */
+/** A `World` that records each node's outputs and can drop datagrams without affecting TCP. */
 class RecordingWorld extends World {
-  /** By the index of their host. */
+  /** Indexed by host index. */
   readonly recorded: ClusterNode[] = [];
   isLost: () => boolean = () => false;
 
@@ -140,17 +139,18 @@ class RecordingWorld extends World {
 }
 
 /**
- * A small group in the simulator, in the words of tests. A packet takes 1 ms and is not compressed unless a
- * node's options say so, which would take a third of the time; the same seed gives the same history.
+ * A small simulated cluster with a test-friendly API. Runs are deterministic for a given seed.
+ * Packets take 1 ms. Compression is off unless a node enables it, because it would account for a
+ * third of the run time.
  */
 export class SerfCluster {
-  /** The part of all datagrams that get lost. */
+  /** Fraction of datagrams that are dropped. */
   loss: number;
   readonly #world: RecordingWorld;
-  /** A packet passes if all rules for its protocol let it. */
+  /** A packet is delivered only if every rule for its protocol allows it. */
   readonly #rules: Partial<Record<"link" | "udp" | "tcp" | "cut", Link>> = {};
   readonly #silenced = new Set<ClusterNode>();
-  /** What the rules mean for the nodes that there are. */
+  /** The network faults that implement `#rules` for the current set of nodes. */
   #faults: NetworkFault[] = [];
 
   constructor({ duplicates = 0, jitter = 0, loss = 0, seed = 1 }: ClusterOptions = {}) {
@@ -170,7 +170,7 @@ export class SerfCluster {
     return this.#world.recorded.filter(({ up }) => up);
   }
 
-  /** Starts a node at an address of its own; `host` in the options chooses one. */
+  /** Starts a node on the next unused address, or on the one selected by `options.host`. */
   add(name: string, options: NodeOptions = {}): ClusterNode {
     const { recorded } = this.#world;
     const host = this.#world.add(name, addressOf(options.host ?? recorded.length + 1));
@@ -181,7 +181,7 @@ export class SerfCluster {
     return node;
   }
 
-  /** A group of nodes that have joined the first one and know each other. */
+  /** Starts one node per name, joins them to the first and runs for 5 s so that they converge. */
   addGroup(names: readonly string[], options: NodeOptions = {}): ClusterNode[] {
     const nodes = names.map((name) => this.add(name, options));
     const [first, ...others] = nodes;
@@ -190,7 +190,7 @@ export class SerfCluster {
     return nodes;
   }
 
-  /** Gives the host of a node another address, of which {@link Serf.move} tells the node. */
+  /** Changes the address of the node's host. Call {@link Serf.move} to notify the node. */
   readdress(node: ClusterNode, host: number): void {
     this.#world.move(node.host, addressOf(host));
   }
@@ -199,22 +199,27 @@ export class SerfCluster {
     node.process.join([target], replay);
   }
 
-  /** Does something to the cluster at an instant to come. */
+  /** Schedules `run` at a future simulated time. */
   at(when: Instant, run: () => void): void {
     this.#world.at(when, run);
   }
 
-  /** Stops a node with its host, without a word. */
+  /** Crashes the node together with its host, so that peers get no response at all. */
   crash(node: ClusterNode): void {
     this.#world.crash(node.host, "kept", true);
   }
 
-  /** As {@link crash}, but its host is still there and refuses connections. */
+  /**
+   * Kills only the process. Unlike with {@link crash}, the host stays up and refuses connections.
+   */
   kill(node: ClusterNode): void {
     this.#world.crash(node.host);
   }
 
-  /** Stops a node as SIGSTOP does: its sockets stay open and take what fits. */
+  /**
+   * Suspends the node like SIGSTOP. Its sockets stay open and receive data until their buffers are
+   * full.
+   */
   pause(node: ClusterNode): void {
     this.#world.pause(node.host);
   }
@@ -223,22 +228,22 @@ export class SerfCluster {
     this.#world.resume(node.host);
   }
 
-  /** Packets pass only if this says so, and so connections only if it does of both ways. */
+  /** Sets a filter for all packets. A TCP connection needs both directions to be allowed. */
   set link(passes: Link) {
     this.#applyRules({ link: passes });
   }
 
-  /** Datagrams pass only if this says so as well. */
+  /** Sets an additional filter for UDP datagrams. */
   set udp(passes: Link) {
     this.#applyRules({ udp: passes });
   }
 
-  /** The packets of connections pass only if this says so as well. */
+  /** Sets an additional filter for TCP segments. */
   set tcp(passes: Link) {
     this.#applyRules({ tcp: passes });
   }
 
-  /** Loses everything to and from a node that goes on. */
+  /** Drops all traffic to and from a node while the node keeps running. */
   silence(node: ClusterNode): void {
     this.#silenced.add(node);
     this.#applyRules();
@@ -249,7 +254,10 @@ export class SerfCluster {
     this.#applyRules();
   }
 
-  /** Cuts the network between each of `groups` and the others, until {@link mend}. A node of none reaches all. */
+  /**
+   * Partitions the network into `groups` until {@link healPartition} is called. A node that is in
+   * no group can reach every node.
+   */
   cut(...groups: readonly (readonly ClusterNode[])[]): void {
     const sideOf = (node: ClusterNode) => groups.find((group) => group.includes(node));
     this.#applyRules({
@@ -279,7 +287,7 @@ export class SerfCluster {
     for (const fault of this.#faults) network.begin(now, fault);
   }
 
-  /** Carries out what a node wants done, after a command was given to it. */
+  /** Executes the node's pending outputs. Call this after invoking its Serf instance directly. */
   settle(node: ClusterNode): void {
     if (node.up) node.process.feed(() => {});
   }
@@ -290,12 +298,15 @@ export class SerfCluster {
   }
 
   run(duration: Millis): void {
-    // The test may have given commands to a member directly.
+    // The test may have called a node's Serf instance directly, so flush pending outputs first.
     for (const node of this.nodes) if (node.process.runs) this.settle(node);
     this.#world.run(duration);
   }
 
-  /** Runs until `reached`, asked after every millisecond in which something happens; true if it is in time. */
+  /**
+   * Runs until `condition` holds, checking it after every millisecond with activity. Returns false
+   * if `limit` elapses first.
+   */
   runUntil(reached: () => boolean, limit: Millis): boolean {
     const world = this.#world;
     const end = world.now + limit;
@@ -312,7 +323,7 @@ export class SerfCluster {
     return false;
   }
 
-  /** How many of the others SWIM has see `name` in which state. */
+  /** Counts the other nodes by the SWIM state that they have for `name`. */
   viewsOf(name: string): Record<string, number> {
     const views: Record<string, number> = {};
     for (const node of this.nodes) {
@@ -323,7 +334,7 @@ export class SerfCluster {
     return views;
   }
 
-  /** True if SWIM has all nodes see each other alive, and nobody else. */
+  /** Returns true if every node sees exactly the running nodes as alive and suspects none. */
   isOneGroup(): boolean {
     const { nodes } = this;
     return nodes.every((node) => {

@@ -2,7 +2,10 @@ import type { Member, MemberEventKind } from "../../src/base/member.js";
 import { type Instant, seconds } from "../../src/base/units.js";
 import type { ClusterNode, NodeOptions } from "./serf-cluster.js";
 
-/** A member that believes what Serf's does, and tells each change at once: see {@link toldBySerf}. */
+/**
+ * Node options that disable gossipd's extensions and event coalescing, so that the node sees the
+ * same membership changes as Serf. See {@link simulateSerfCoalescing}.
+ */
 export const serfLike: NodeOptions = { inquires: false, refusals: false, coalescePeriod: 0 };
 
 export interface Told {
@@ -11,9 +14,10 @@ export interface Told {
 }
 
 /**
- * What Serf's agent would have told its handlers of the changes at `node` (coalesce_member.go): of
- * each window the last change of a member, unless one of its kind was the last that was told of it.
- * That an update is told again with every later window is left out.
+ * Returns the events that Serf would have dispatched for the changes at `node`
+ * (coalesce_member.go). Each window emits the last change of each member, unless the previous event
+ * for that member was of the same kind. Serf's re-emission of updates in every later window is not
+ * modelled.
  */
 export function toldBySerf(node: ClusterNode): Told[] {
   const told: Told[] = [];

@@ -8,7 +8,7 @@ import { noBytes } from "../../src/wire/plain-bytes.js";
 import { peerAddress } from "./lone-serf.js";
 import { RecordedLog } from "./recorded-log.js";
 
-/** Of each part as much as a test needs. */
+/** Partial stubs for the components of the context. */
 type Given = {
   readonly [Part in keyof SerfContext]?: SerfContext[Part] extends (...given: never[]) => unknown
     ? SerfContext[Part]
@@ -16,8 +16,8 @@ type Given = {
 };
 
 /**
- * What surrounds one part of a Serf machine called `self`, for a test of that part alone. Changes of members
- * are told at once; of other parts only those are there that a test gives.
+ * Builds a context for unit-testing one Serf component on a node named `self`. Member events are
+ * not coalesced. Other components exist only if `overrides` provides them.
  */
 export function serfParts(given: Given = {}): SerfContext {
   const config: SerfConfig = {

@@ -12,13 +12,16 @@ import { RecordedLog } from "./recorded-log.js";
 interface SlowScriptOptions {
   readonly filter: string;
   readonly random: Random;
-  /** A run takes less than this. */
+  /** Exclusive upper bound on the duration of a handler run. */
   readonly longest: Millis;
-  /** Of 100 runs so many fail before they have done anything, and are repeated. */
+  /** Percentage of runs that fail without side effects and are retried. */
   readonly failures?: number;
 }
 
-/** A {@link ModelScript} behind an agent's lane, slow, in virtual time. */
+/**
+ * Runs a {@link ModelScript} through a real handler worker, with random run durations in virtual
+ * time.
+ */
 export class SlowScript {
   readonly script: ModelScript;
   readonly #timers = new TimerQueue();
@@ -51,7 +54,7 @@ export class SlowScript {
     });
   }
 
-  /** How often what waited was merged. */
+  /** Number of times that queued events were coalesced. */
   get merged(): number {
     return this.#lane.counts.merged;
   }
@@ -60,7 +63,7 @@ export class SlowScript {
     for (const event of events) this.#lane.offer(event);
   }
 
-  /** Goes on until `now`. */
+  /** Advances virtual time to `now`. */
   async runUntil(now: Instant): Promise<void> {
     await setImmediate();
     for (let due = this.#timers.deadline(); due !== undefined && due <= now; ) {
@@ -72,7 +75,7 @@ export class SlowScript {
     this.#now = now;
   }
 
-  /** Goes on until nothing is left to be told. */
+  /** Advances virtual time until the worker is idle. */
   async finish(): Promise<void> {
     while (this.#lane.busy) await this.runUntil(this.#timers.deadline() ?? this.#now);
   }

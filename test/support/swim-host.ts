@@ -20,7 +20,7 @@ import type {
 } from "../../src/wire/swim-messages.js";
 import { RecordedMeter } from "./recorded-meter.js";
 
-/** What a stock agent announces. */
+/** The protocol versions that a stock Serf agent advertises. */
 export const stockVersions: Bytes = Uint8Array.of(1, 5, 2, 2, 5, 5);
 
 export function address(text: string): Address {
@@ -31,7 +31,7 @@ export function address(text: string): Address {
 export const noBytes: Bytes = new Uint8Array();
 export const text = (value: string): Bytes => new TextEncoder().encode(value);
 
-/** The member of the tests: 10.0.0.1:7946, nothing compressed, lan. */
+/** Builds the default test config: 10.0.0.1:7946, LAN profile, no compression. */
 export function swimConfig(changes: Partial<SwimConfig> = {}): SwimConfig {
   return {
     name: "me",
@@ -46,7 +46,7 @@ export function swimConfig(changes: Partial<SwimConfig> = {}): SwimConfig {
   };
 }
 
-/** An array for an outbox; time stands still until the test moves it. */
+/** A `Host` that collects outputs in an array. Time advances only when the test runs the timers. */
 export class TestHost implements Host {
   readonly timers = new TimerQueue();
   readonly sendTimers = this.timers;
@@ -88,7 +88,7 @@ export class TestHost implements Host {
   }
 }
 
-/** Writes down what it is told, and answers what it was given. */
+/** A `Delegate` that records every callback and returns the values that the test has configured. */
 export class TestDelegate implements Delegate {
   readonly membership = this;
   readonly broadcasts = this;
@@ -98,10 +98,10 @@ export class TestDelegate implements Delegate {
   metaBytes: Bytes = text("meta");
   state: Bytes = noBytes;
   payload: Bytes | undefined = text("coordinate");
-  /** Each is handed out once, if it fits. */
+  /** Pending broadcasts. `take` returns each one once, if it fits the budget. */
   queued: Bytes[] = [];
   askedFor: { overhead: number; budget: number }[] = [];
-  /** Thrown at the next message or state of the layer above. */
+  /** If set, `handleUserMessage` and `mergeRemoteState` throw this error. */
   fault: Error | undefined;
 
   meta(): Bytes {
@@ -170,16 +170,16 @@ export class TestDelegate implements Delegate {
   }
 }
 
-/** A datagram as a test looks at it. */
+/** A decoded outgoing datagram. */
 export interface SentPacket {
   readonly to: string;
   readonly messages: readonly PacketMessage[];
-  /** Read off the first byte: true only if the packet is neither encrypted nor labelled. */
+  /** Whether the first byte marks a CRC wrapper. Always false for encrypted or labelled packets. */
   readonly checksum: boolean;
   readonly bytes: number;
 }
 
-/** One machine on a bench, with the test for a network and a clock. */
+/** Drives a single SWIM state machine. The test supplies the network and the clock. */
 export class SwimBench {
   now: Instant = 0;
   readonly host: TestHost;
@@ -194,7 +194,7 @@ export class SwimBench {
     this.swim = new Swim(this.config, this.host, this.delegate);
   }
 
-  /** As a member that is alone so far, with nothing sent and nothing told. */
+  /** Returns a started node that has no peers, with its startup events cleared. */
   static started(changes: Partial<SwimConfig> = {}, seed = 1): SwimBench {
     const bench = new SwimBench(changes, seed);
     bench.swim.start(0);
@@ -202,7 +202,7 @@ export class SwimBench {
     return bench;
   }
 
-  /** Moves the clock, instant by instant. */
+  /** Advances the clock by `time`, firing each timer at its deadline. */
   run(time: Millis): void {
     const end = this.now + time;
     const { timers } = this.host;
@@ -213,7 +213,10 @@ export class SwimBench {
     this.now = end;
   }
 
-  /** Moves the clock until a packet with such a message was sent; returns the packet. */
+  /**
+   * Advances the clock until a packet that starts with a message of `kind` is sent, and returns
+   * that packet.
+   */
   runUntilSent(kind: PacketMessage["kind"], limit: Millis = 10_000): SentPacket {
     const end = this.now + limit;
     const { timers } = this.host;
@@ -227,13 +230,13 @@ export class SwimBench {
     }
   }
 
-  /** One datagram with all of `messages`. */
+  /** Delivers `messages` in one compound datagram. */
   receive(from: string, ...messages: PacketMessage[]): void {
     const frame = packCompound(messages.map(encodePacketMessage));
     this.swim.receivePacket(this.now, address(from), frame);
   }
 
-  /** All packets sent since the last call. */
+  /** Returns the packets sent since the last call. */
   takePackets(): SentPacket[] {
     return this.takeOutputs()
       .filter((output) => output.kind === "packet")
@@ -249,7 +252,9 @@ export class SwimBench {
     return this.host.outputs.splice(0);
   }
 
-  /** Connects to the machine and sends `message`; what came back, and whether it closed. */
+  /**
+   * Sends `message` on an inbound stream. Returns the reply and whether the node closed the stream.
+   */
   request(message: StreamMessage): { reply: StreamMessage | undefined; closed: boolean } {
     const { keyring, label } = this.config;
     const stream = this.swim.streams.accept(this.now, address("10.9.9.9:40000")) as StreamId;
@@ -264,7 +269,10 @@ export class SwimBench {
     return { reply, closed: outputs.some((output) => output.kind === "close") };
   }
 
-  /** What the machine writes to a stream that it dialled, and the stream; undefined if it dialled none. */
+  /**
+   * Returns the outbound stream that the node opened and the message that it wrote, or undefined if
+   * it opened none.
+   */
   takeDial(): { to: string; stream: StreamId; message: StreamMessage | undefined } | undefined {
     const outputs = this.takeOutputs();
     const dial = outputs.find((output) => output.kind === "dial");
@@ -280,7 +288,7 @@ export class SwimBench {
     return { to: formatAddress(dial.to), stream: dial.stream, message };
   }
 
-  /** The other side's answer on a stream that the machine dialled. */
+  /** Delivers the peer's reply on an outbound stream. */
   answer(stream: StreamId, message: StreamMessage): void {
     const { keyring, label } = this.config;
     const nonce = (): Bytes => this.host.nonce();
@@ -288,7 +296,7 @@ export class SwimBench {
     this.swim.receiveStream(this.now, stream, sealStream(message, sealing));
   }
 
-  /** `name`, incarnation and state of all that are known. */
+  /** Returns the state and incarnation of every known member, by name. */
   view(): Record<string, string> {
     const members = [...this.swim.members.all()].map(
       ({ incarnation, name, state }) => [name, `${state} ${incarnation}`] as const,
@@ -297,7 +305,7 @@ export class SwimBench {
   }
 }
 
-/** An alive claim of a member at 10.0.0.N:7946, where N is the number in its name. */
+/** Builds an alive message for a member at 10.0.0.N:7946, where N is the number in its name. */
 export function aliveClaim(name: string, changes: Partial<Alive> = {}): Alive {
   const number = Number(/\d+/.exec(name)?.[0] ?? 99);
   return {
@@ -312,7 +320,7 @@ export function aliveClaim(name: string, changes: Partial<Alive> = {}): Alive {
   };
 }
 
-/** The same member in a push/pull. */
+/** Builds the push/pull entry for the member that `makeAliveMessage` describes. */
 export function memberState(name: string, changes: Partial<PushedMember> = {}): PushedMember {
   const { kind: _, ...claim } = aliveClaim(name);
   return { ...claim, state: "alive", ...changes };

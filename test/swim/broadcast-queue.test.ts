@@ -114,7 +114,7 @@ test("beyond its capacity it drops the most sent, the shortest, the oldest", () 
   expect(taken(queue, 2, 100)).toEqual(["new4"]);
 });
 
-/** What 4.7 of the protocol says, with nothing clever in it. */
+/** A naive reference model of the queue's ordering rules. */
 class PlainQueue {
   items: { message: string; name: string; id: number; transmits: number }[] = [];
   lastId = 0;

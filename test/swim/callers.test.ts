@@ -15,10 +15,10 @@ const ping: Ping = {
   sourceNode: "m2",
 };
 
-/** A machine that exchanges nothing by chance so soon. */
+/** Starts a node without the extensions that would cause an early push/pull. */
 const start = (): SwimBench => SwimBench.started({ thoroughness: memberlistThoroughness });
 
-/** Dead claims that the machine makes itself, and to whom. */
+/** Returns the dead messages that the node originated, with their recipients. */
 function accusations(bench: SwimBench): { to: string; claim: PacketMessage }[] {
   return bench
     .takePackets()
@@ -26,7 +26,7 @@ function accusations(bench: SwimBench): { to: string; claim: PacketMessage }[] {
     .filter(({ claim }) => claim.kind === "dead" && claim.from === "me");
 }
 
-/** How many others the machine has asked for all they know `time` later. */
+/** Advances by `time` and returns the node's total number of push/pulls. */
 function exchangesAfter(bench: SwimBench, time: Millis): number {
   bench.run(time);
   return bench.swim.counters.pushPulls;

@@ -32,7 +32,7 @@ const dead = (node: string, by: string, incarnation = 1): Dead => ({
   from: by,
 });
 
-/** A machine that has just heard of m2, m3, ... */
+/** Starts a node that knows `peerCount` members named m2, m3, ... */
 function knowing(others: number): SwimBench {
   const bench = SwimBench.started();
   for (let number = 2; number < 2 + others; number += 1)
@@ -41,7 +41,7 @@ function knowing(others: number): SwimBench {
   return bench;
 }
 
-/** All claims that wait to be gossiped, asked for with a ping that leaves room for them. */
+/** Pings the node and returns the broadcasts piggybacked on its ack. */
 function waiting(bench: SwimBench): PacketMessage[] {
   bench.takePackets();
   const anonymous = { sourceIp: new Uint8Array(), sourcePort: 0, sourceNode: "" };
@@ -191,7 +191,9 @@ describe("about us", () => {
   });
 });
 
-/** Claims alone: nobody is probed, so a suspicion hears of nothing but what the test says. */
+/**
+ * A node without a prober, so that suspicions depend only on the messages that the test injects.
+ */
 class Unprobed {
   readonly host = new TestHost();
   readonly delegate = new TestDelegate();
@@ -217,7 +219,7 @@ class Unprobed {
     return this.ctx.members.get("m2")?.state;
   }
 
-  /** All that waits to be gossiped, which then waits no more. */
+  /** Drains the broadcast queue and returns its messages. */
   takeQueued(): PacketMessage[] {
     const frames: Uint8Array[] = [];
     while (this.ctx.queue.length > 0) frames.push(...this.ctx.queue.take(2, 1_400));

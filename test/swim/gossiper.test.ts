@@ -8,10 +8,10 @@ import {
   SwimBench,
 } from "../support/swim-host.js";
 
-/** No probes, so that all packets are gossip. */
+/** Disables probes and push/pull, so that all packets are gossip. */
 const timing = { ...profiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };
 
-/** Nothing goes before its tick. */
+/** Disables eager gossip, so that broadcasts are sent only on ticks. */
 const patient = { ...wholeThoroughness, promptness: false };
 
 function gossipOf(bench: SwimBench, time: number): SentPacket[] {
@@ -26,7 +26,7 @@ function introduce(bench: SwimBench, count: number): void {
   }
 }
 
-/** Lets all that waits go out. */
+/** Runs until the broadcast queue is empty. */
 function quiet(bench: SwimBench): void {
   while (bench.swim.queuedClaims > 0) bench.run(200);
 }
@@ -106,12 +106,12 @@ test.for(Object.entries(profiles))("the %s profile gossips at its own pace", ([,
   expect(gossipOf(bench, 5 * gossipInterval)).toHaveLength(5 * gossipNodes);
 });
 
-/** The addresses of the members that are told, one set for each tick. */
+/** Runs `count` ticks and returns the set of target addresses for each. */
 function ticks(bench: SwimBench, count: number): Set<string>[] {
   return Array.from({ length: count }, () => new Set(gossipOf(bench, 200).map(({ to }) => to)));
 }
 
-/** With claims of members at addresses of their own. */
+/** Starts a node that knows `count` members at distinct addresses and has an empty queue. */
 function settled(count: number, seed = 1): SwimBench {
   const bench = SwimBench.started(
     { timing, thoroughness: { ...wholeThoroughness, surge: false } },
@@ -145,7 +145,7 @@ describe("what is new", () => {
     }
     bench.run(960);
     const packets = bench.takePackets();
-    // Nine saved ones, and fifteen a second, of which those of a tick are sent in any case.
+    // A burst of nine plus fifteen per second. The last tick's three packets are sent regardless.
     expect(packets.length).toBeGreaterThanOrEqual(15);
     expect(packets.length).toBeLessThanOrEqual(9 + 15 + 3);
   });

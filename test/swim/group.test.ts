@@ -13,7 +13,7 @@ interface Group {
   readonly config?: NodeOptions;
 }
 
-/** Members n1, n2 and so on, all of which join the first one at once. */
+/** Starts nodes n1, n2, ... and joins them all to n1 at the same time. */
 function joining({ config, members, ...options }: Group) {
   const cluster = new SerfCluster(options);
   const nodes = Array.from({ length: members }, (_, index) => cluster.add(`n${index + 1}`, config));
@@ -26,7 +26,7 @@ function joining({ config, members, ...options }: Group) {
   return { cluster, node };
 }
 
-/** All members joined and every claim has been gossiped. */
+/** Starts a cluster and waits until it has converged and gossip has drained. */
 function settled(options: Group) {
   const group = joining(options);
   expect(group.cluster.runUntil(() => group.cluster.isOneGroup(), 120_000)).toBe(true);
@@ -35,8 +35,9 @@ function settled(options: Group) {
 }
 
 /**
- * The longest until the last member knows of a crash: the victim may be last in one ring and first in
- * the next, the probe that finds it may be late with others that failed, and nobody may confirm.
+ * Returns the worst-case time for all members to detect a crash. The node may be probed first in
+ * one round and last in the next, that probe may be delayed by other failed probes, and the
+ * suspicion may get no confirmations.
  */
 function detectionBound(members: number): number {
   const { probeInterval, suspicionMaxTimeoutMult, suspicionMult } = profiles.lan;
@@ -143,7 +144,8 @@ describe("a member that one other cannot reach", () => {
     cluster.link = (from) => from !== unheard;
     expect(cluster.runUntil(() => cluster.viewsOf("n2").suspect === 7, 30_000)).toBe(true);
     cluster.link = () => true;
-    // At once if it hears of the suspicion now; if it refuted while nobody heard it, with a push/pull.
+    // This is immediate if the member learns of the suspicion now. If its refutation was lost, it
+    // takes a push/pull.
     expect(cluster.runUntil(() => cluster.isOneGroup(), 90_000)).toBe(true);
     expect(unheard.serf.swimCounters.refutations).toBeGreaterThan(0);
   });

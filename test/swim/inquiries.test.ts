@@ -8,14 +8,17 @@ const claimed = "10.0.0.9:7946";
 const from = "10.0.0.3:7946";
 const elsewhere = { ip: Uint8Array.of(10, 0, 0, 9) };
 
-/** One gossip interval: so long an inquiry waits. */
+/** The verification timeout, which is one gossip interval. */
 const patience = 200;
 
-/** A claim that puts m2 at {@link claimed}. */
+/** Creates an alive message that places m2 at {@link newAddress}. */
 const claim = (incarnation: number, changes: Partial<Alive> = {}): Alive =>
   aliveClaim("m2", { ...elsewhere, incarnation, ...changes });
 
-/** Knows m2 at {@link held} with incarnation 5, and m3; unless told otherwise it probes nobody in time. */
+/**
+ * Starts a node that knows m3, and m2 at {@link oldAddress} with incarnation 5. By default, no
+ * probes run during the test.
+ */
 function bench(state: RemoteState = "alive", probeInterval = 1_000_000): SwimBench {
   const { timing } = new SwimBench().config;
   const bench = SwimBench.started({ timing: { ...timing, probeInterval } });
@@ -41,7 +44,7 @@ function pingsTo(packets: readonly SentPacket[], to: string): number[] {
     );
 }
 
-/** Lets m2 answer at `addresses`, for those pings that have been sent and not looked at. */
+/** Acks, as m2, the pending pings that were sent to `addresses`. */
 function answer(bench: SwimBench, ...addresses: string[]): void {
   const packets = bench.takePackets();
   for (const address of addresses) {

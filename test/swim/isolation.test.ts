@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import type { Suspect } from "../../src/wire/swim-messages.js";
 import { aliveClaim, SwimBench } from "../support/swim-host.js";
 
-/** A machine that knows `others` members, and has nothing to gossip. */
+/** Starts a node that knows `peerCount` members. */
 function bench(others: number, isolation = true): SwimBench {
   const started = SwimBench.started({ isolation });
   for (let number = 2; number < 2 + others; number += 1) {
@@ -23,7 +23,10 @@ const suspect = (node: string, from: string, incarnation = 1): Suspect => ({
   from,
 });
 
-/** Whom the machine told others to be suspect; the suspect itself, with a ping, is no other. */
+/**
+ * Returns the members named in gossiped suspect messages, excluding those sent with a ping to the
+ * suspect itself.
+ */
 function told(bench: SwimBench): string[] {
   const packets = bench.takePackets().filter(({ messages }) => messages[0]?.kind !== "ping");
   const messages = packets.flatMap((packet) => packet.messages);

@@ -12,7 +12,7 @@ import { address, SwimBench, stockVersions, text } from "../support/swim-host.js
 const from = address("10.0.0.2:7946");
 const runs = { seed: 11, numRuns: 150 };
 
-/** Few names, so that messages meet; our own among them. */
+/** A small set of names, including the local one, so that messages interact. */
 const name = fc.constantFrom("me", "m2", "m3", "m4", "", "__proto__", "x".repeat(1_500));
 const u32 = fc.oneof(fc.nat(5), fc.constantFrom(0xffff_fffe, 0xffff_ffff));
 const port = fc.constantFrom(0, 1, 7_946, 65_535);
@@ -81,7 +81,7 @@ const streamMessage: fc.Arbitrary<StreamMessage> = fc.oneof(
   fc.record({ kind: fc.constant("user" as const), payload: bytes }),
 );
 
-/** Overwrites, cuts or lengthens some of the bytes. */
+/** Truncates the bytes and overwrites some of them. */
 function damaged(whole: fc.Arbitrary<Uint8Array>): fc.Arbitrary<Uint8Array> {
   const damage = fc.record({ at: fc.nat(200), byte: fc.nat(255) });
   return fc
@@ -97,7 +97,7 @@ const frame = fc
   .array(packetMessage, { minLength: 1, maxLength: 6 })
   .map((messages) => packCompound(messages.map(encodePacketMessage)));
 
-/** As it may come: well formed, damaged, or nothing but noise. */
+/** A packet that is valid, corrupted or random. */
 const packet = fc.oneof(
   frame,
   frame.map((inner) => sealPacket(inner, { ...plain, compression: true, checksum: true })),
@@ -118,7 +118,9 @@ const streamBytes = streamMessage.map((message) =>
 );
 const stream = fc.oneof(streamBytes, damaged(streamBytes), fc.uint8Array({ maxLength: 300 }));
 
-/** What must hold whatever was said: a table in order, ourselves in it, nothing that only grows. */
+/**
+ * Asserts that the member table is consistent, contains the local node and keeps the queue bounded.
+ */
 function checkOrder(bench: SwimBench, lastIncarnation: number): void {
   const { swim } = bench;
   const members = [...swim.members.all()];

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { type LifeguardParts, wholeLifeguard } from "../../src/swim/config.js";
 import { aliveClaim, SwimBench } from "../support/swim-host.js";
 
-/** A machine that knows `others` members, with some parts of Lifeguard taken away. */
+/** Starts a node that knows `peerCount` members, with some Lifeguard components disabled. */
 function bench(others: number, parts: Partial<LifeguardParts>): SwimBench {
   const lifeguard = { ...wholeLifeguard, ...parts };
   const started = SwimBench.started({ lifeguard });
@@ -13,7 +13,7 @@ function bench(others: number, parts: Partial<LifeguardParts>): SwimBench {
   return started;
 }
 
-/** How long nobody else needs to agree until m2 is dead. */
+/** Returns the time until m2 is declared dead after one unconfirmed accusation. */
 function patience(parts: Partial<LifeguardParts>): number {
   const accuser = bench(8, parts);
   accuser.receive("10.0.0.3:7946", {
@@ -63,7 +63,7 @@ describe("the Buddy System", () => {
     const prober = bench(1, parts);
     const suspected = prober.runUntilSent("ping");
     expect(suspected.messages[0]).toMatchObject({ node: "m2" });
-    // What there is to gossip has been sent often enough before the next ping.
+    // Let the broadcast queue drain before the next ping.
     prober.run(2_500);
     prober.takePackets();
     const ping = prober.runUntilSent("ping");

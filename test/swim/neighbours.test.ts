@@ -19,7 +19,10 @@ function record(number: number): MemberRecord {
   };
 }
 
-/** The table of one of `count` members and its neighbours; it learned of the others in an order of its own. */
+/**
+ * One node's member table and neighbours in a cluster of `count`. Each node adds the members in a
+ * different order.
+ */
 class View {
   readonly members: Members;
   readonly neighbours: Neighbours;

@@ -5,10 +5,10 @@ import type { Observation, TroubledProbe } from "../../src/swim/observation.js";
 import type { Alive, Dead, Suspect } from "../../src/wire/swim-messages.js";
 import { aliveClaim, memberState, noBytes, SwimBench } from "../support/swim-host.js";
 
-/** Nothing but what the test says: no probe begins by itself for as long as that takes. */
+/** A timing profile in which no probe starts during the test. */
 const quiet = { ...profiles.lan, probeInterval: 1e9 };
 
-/** A machine that knows m2, m3, ... and has told nothing yet. */
+/** Adds members m2, m3, ... and clears the observations recorded so far. */
 function knowing(others: number, bench: SwimBench): SwimBench {
   const claims: Alive[] = [];
   for (let number = 2; number < 2 + others; number += 1) claims.push(aliveClaim(`m${number}`));
@@ -17,7 +17,7 @@ function knowing(others: number, bench: SwimBench): SwimBench {
   return bench;
 }
 
-/** As {@link knowing}; it has just pinged `target`. */
+/** Starts a node with `peerCount` peers and runs until it has pinged `target`. */
 function probing(others: number, changes = {}): { bench: SwimBench; target: string } {
   const bench = knowing(others, SwimBench.started(changes));
   const [ping] = bench.runUntilSent("ping").messages;
@@ -43,7 +43,10 @@ const dead = (node: string, from: string, incarnation = 1): Dead => ({
   from,
 });
 
-/** What was told since the last call; of health only if it is asked for. */
+/**
+ * Returns the observations since the last call. Health changes are included only if `health` is
+ * set.
+ */
 function told({ host }: SwimBench, health = false): Observation[] {
   const observations = host.observations.splice(0);
   return observations.filter(({ kind }) => health || kind !== "health");
@@ -60,7 +63,7 @@ describe("of a probe is told", () => {
     const { bench, target } = probing(5);
     bench.run(30);
     bench.receive(placeOf(target), ack);
-    // Our health, which cannot be better, is nothing new.
+    // The health score is already 0, so no health change is reported.
     expect(told(bench, true)).toEqual([{ kind: "acked", node: target, rtt: 30 }]);
     bench.run(900);
     expect(told(bench, true)).toEqual([]);

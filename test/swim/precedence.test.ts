@@ -9,7 +9,7 @@ import { address, aliveClaim, noBytes, stockVersions, text } from "../support/sw
 
 const claim = aliveClaim("m5");
 
-/** What we hold of m5: incarnation 5 at 10.0.0.5:7946. */
+/** Returns the local record of m5, at incarnation 5 and address 10.0.0.5:7946. */
 function held(state: RemoteState): SwimMember {
   const { meta = noBytes, versions } = claim;
   const at = address("10.0.0.5:7946");

@@ -4,7 +4,7 @@ import { profiles } from "../../src/swim/config.js";
 import type { Ack, IndirectPing, Ping } from "../../src/wire/swim-messages.js";
 import { aliveClaim, type SentPacket, SwimBench } from "../support/swim-host.js";
 
-/** A machine that knows m2, m3, ... and has just sent its first ping. */
+/** Starts a node with peers m2, m3, ... and runs until it has sent its first ping. */
 function probing(others: number): { bench: SwimBench; ping: Ping; packet: SentPacket } {
   const bench = SwimBench.started();
   for (let number = 2; number < 2 + others; number += 1) {

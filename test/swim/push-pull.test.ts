@@ -203,7 +203,7 @@ describe("a join", () => {
 
 describe("now and then", () => {
   const timing = { ...profiles.lan, probeInterval: 1e9, gossipInterval: 1e9 };
-  /** Members that come are no reason for an exchange of their own. */
+  /** Disables join storm sync, so that joins trigger no extra push/pull. */
   const thoroughness = { ...wholeThoroughness, surge: false };
 
   test("a member exchanges all with one that is alive, without Join", () => {

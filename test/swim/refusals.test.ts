@@ -5,17 +5,19 @@ import type { StreamId } from "../../src/swim/host.js";
 import type { Ping, Suspect } from "../../src/wire/swim-messages.js";
 import { aliveClaim, type SentPacket, SwimBench } from "../support/swim-host.js";
 
-/** What the world around one machine does while time goes on. */
+/** How the simulated peers behave. */
 interface World {
-  /** Members whose hosts refuse connections; all others are silent. */
+  /** Members whose hosts refuse connections. Connections to all others hang. */
   readonly refusing: ReadonlySet<string>;
-  /** Members that answer pings. */
+  /** Members that ack pings. */
   readonly answering?: ReadonlySet<string>;
 }
 
-/** A machine that knows m2, m3, ... and all that it says, and to whom. */
+/** A node with peers m2, m3, ... that records every packet and connection it sends. */
 class Watched {
-  /** Nothing is gossiped but by the tick, so that what is sent at once is what this is about. */
+  /**
+   * Eager gossip is disabled, so anything that is sent immediately comes from refusal detection.
+   */
   readonly bench = SwimBench.started({
     refusals: true,
     thoroughness: memberlistThoroughness,
@@ -29,7 +31,7 @@ class Watched {
     }
   }
 
-  /** Millisecond by millisecond; answers come at once. */
+  /** Advances one millisecond at a time. Peers respond with no delay. */
   run(time: number, { answering = new Set(), refusing }: World): void {
     const { bench } = this;
     for (let passed = 0; passed < time; passed += 1) {
@@ -38,7 +40,7 @@ class Watched {
     }
   }
 
-  /** Answers all pings until one goes to `name`. */
+  /** Acks all pings until the node pings `name`. */
   runUntilPinged(name: string, others: readonly string[]): void {
     const answering = new Set(others);
     while (!this.pings(name).length) this.run(1, { refusing: new Set(), answering });
@@ -51,7 +53,10 @@ class Watched {
     });
   }
 
-  /** Suspect claims of ours that were sent by themselves, and to whom. */
+  /**
+   * Returns the recipients of our own suspect messages about `name` that were sent in a packet of
+   * their own.
+   */
   accusations(name: string): string[] {
     return this.packets
       .filter(({ messages: [first, second] }) => first?.kind === "suspect" && !second)
@@ -102,7 +107,7 @@ const names = (from: number, to: number): string[] =>
   Array.from({ length: to - from + 1 }, (_, index) => `m${from + index}`);
 
 describe("a probe", () => {
-  /** Nine others, m2 of which has just been pinged and is silent. */
+  /** Starts a node with nine peers that has just pinged m2, which does not ack. */
   function probing(): Watched {
     const watched = new Watched(9);
     watched.runUntilPinged("m2", names(3, 10));
@@ -280,7 +285,7 @@ describe("a member that hears of a suspicion", () => {
     for (const by of ["m3", "m4", "m5", "m3"]) watched.accuse("m2", by);
     watched.run(2_000, { refusing: new Set(), answering: calm });
     const looks = watched.dials.filter(({ to }) => to === addressOf("m2"));
-    // Besides it is probed now and then.
+    // The regular prober also connects to it occasionally.
     expect(looks.length - watched.pings("m2").length / 2).toBeLessThanOrEqual(1);
   });
 

@@ -25,7 +25,9 @@ const ping: Ping = {
 
 const anonymous = { sourceIp: noBytes, sourcePort: 0, sourceNode: "" };
 
-/** Main message and address of all packets; what was piggybacked left out. */
+/**
+ * Returns the destination and first message of each sent packet, ignoring piggybacked broadcasts.
+ */
 function sent(bench: SwimBench): { to: string; message: PacketMessage | undefined }[] {
   return bench.takePackets().map(({ to, messages }: SentPacket) => ({ to, message: messages[0] }));
 }

@@ -6,7 +6,7 @@ import { address, aliveClaim, noBytes, SwimBench, text } from "../support/swim-h
 
 const key = text("0123456789abcdef");
 
-/** Answered with an ack that has room for broadcasts. */
+/** A ping whose ack has room for piggybacked broadcasts. */
 const ping: Ping = {
   kind: "ping",
   seq: 1,
@@ -50,7 +50,8 @@ describe("what travels along", () => {
     bench.receive("10.0.0.2:7946", { ...ping, seq: 300 });
     const [packet] = bench.takePackets();
     expect(kinds(packet?.messages)).toEqual(["ack", "alive", "alive", "user"]);
-    // 1400 less the ack and the compound's 2, then 2 and the claim's length for each of the two.
+    // The budget is 1400 minus the ack, the 2-byte compound header, and both alive messages with
+    // their length prefixes.
     const ack = 1 + 1 + 8 + 11 + 6 + 3;
     const alive = bench.runUntilSent("alive").messages.length;
     expect(alive).toBe(2);
@@ -82,7 +83,7 @@ describe("what travels along", () => {
       members: [{ ...aliveClaim("m2"), state: "alive", versions }],
       userState: noBytes,
     });
-    // Long after the two claims have reached their limit, so that the whole packet is for the layer above.
+    // Drain both alive messages so that the delegate gets the whole packet.
     while (bench.swim.queuedClaims > 0) bench.run(100);
     bench.delegate.queued = ["one", "two", "three"].map(text);
     bench.swim.noteBroadcast();

@@ -75,7 +75,7 @@ test("a message may come in any pieces", () => {
 });
 
 describe("what is wrong with the envelope is told", () => {
-  /** What the other side reads with `keys`, if it is told anything. */
+  /** Sends `bytes` on a new stream and returns the node's reply, if any, decrypted with `keys`. */
   function told(bench: SwimBench, bytes: Uint8Array, keys?: Keyring): StreamMessage | undefined {
     const stream = accept(bench);
     bench.takeOutputs();

@@ -11,7 +11,7 @@ function arrive(bench: SwimBench, from: number, count: number): void {
   }
 }
 
-/** A member that has known `count` others for long. */
+/** Starts a node that has known `count` peers for a long time. */
 function settled(count: number): SwimBench {
   const bench = SwimBench.started({ timing });
   arrive(bench, 2, count);
@@ -21,7 +21,7 @@ function settled(count: number): SwimBench {
   return bench;
 }
 
-/** Another member tells us what we know, and `more`. */
+/** Simulates a push/pull from a peer that knows the same members plus `extraNames`. */
 function exchange(bench: SwimBench, more: readonly string[] = []): void {
   const names = Object.keys(bench.view()).filter((name) => name !== "me");
   const members: PushedMember[] = [...names, ...more].map((name) => memberState(name));
@@ -42,7 +42,7 @@ describe("when many come at once, a member", () => {
     expect(begun(bench)).toBe(before);
     bench.run(1_001);
     expect(begun(bench)).toBe(before + 1);
-    // Nobody answers: five in all, each after about twice the time.
+    // No peer responds, so there are five attempts, each after about twice the previous delay.
     bench.run(100_000);
     expect(begun(bench)).toBe(before + 5);
   });

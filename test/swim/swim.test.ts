@@ -8,7 +8,7 @@ import { address, aliveClaim, noBytes, SwimBench, text } from "../support/swim-h
 const from = "10.0.0.2:7946";
 const timing = { ...profiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };
 
-/** Collects what a command is done with. */
+/** Returns a completion callback and the list of results that it has received. */
 function outcomes(): { seen: boolean[]; done: (inTime: boolean) => void } {
   const seen: boolean[] = [];
   return { seen, done: (inTime) => seen.push(inTime) };

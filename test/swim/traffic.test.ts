@@ -9,7 +9,7 @@ import {
   text,
 } from "../support/swim-host.js";
 
-/** What is not zero, as `count`s. */
+/** Returns the non-zero counts by kind. */
 function counts(tallies: Readonly<Record<string, Tally>>): Record<string, number> {
   const some = Object.entries(tallies).filter(([, { count }]) => count > 0);
   return Object.fromEntries(some.map(([kind, { count }]) => [kind, count]));
@@ -24,7 +24,7 @@ function sum(tallies: Readonly<Record<string, Tally>>): Tally {
   return total;
 }
 
-/** Whatever is counted by kind is all there is. */
+/** Asserts that the per-kind counters add up to the totals. */
 function expectWhole({ traffic, ...all }: SwimCounters): void {
   expect(sum(traffic.sent)).toEqual({ count: all.packetsSent, bytes: all.packetBytesSent });
   const received = { count: all.packetsReceived, bytes: all.packetBytesReceived };

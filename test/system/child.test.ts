@@ -5,7 +5,7 @@ import { entryOf } from "../../src/system/processes.js";
 
 const module = new URL("../../dist/system/child.js", import.meta.url);
 
-/** Starts a child that would go on for a minute, says its number and ends. */
+/** A program that spawns a 60-second child, prints its PID and exits. */
 const program = `import { Child } from "${module}";
 const child = new Child(["sleep", "60"], { output() {}, env: process.env, isBound: true });
 process.stdout.write(String(child.pid), () => process.exit());`;

@@ -10,7 +10,7 @@ const inOwnMounts = ["unshare", "-rm", "sh", "-c"] as const;
 const hasTools = "command -v mount && command -v pivot_root";
 const mayUnshare = spawnSync(inOwnMounts[0], [...inOwnMounts.slice(1), hasTools]).status === 0;
 
-/** A shell that says when it is ready, and ends with its input. */
+/** Spawns a shell and waits for its ready line. The shell exits when its stdin is closed. */
 async function shell(...[program = "", ...args]: readonly string[]): Promise<ChildProcess> {
   const child = spawn(program, args, { stdio: ["pipe", "pipe", "inherit"] });
   onTestFinished(() => void child.stdin.end());

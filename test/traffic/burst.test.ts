@@ -12,7 +12,7 @@ import { tell } from "./support/tell.js";
 const burst = size(15, 50);
 const flappers = size(3, 10);
 
-/** They die and come back so often, for so long, ms: any faster and nobody would notice each time. */
+/** Flap period in ms. With a shorter period, not every failure would be detected. */
 const flapPeriod = 3_000;
 const flapTime = size(8_000, 60_000);
 
@@ -109,7 +109,8 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("many changes at once", (
     await crowd.join();
     const load = startLoad({
       target: stage.haproxy.target,
-      // No POST: what is under way at one that dies is lost, and may not be repeated.
+      // No POST clients, because a POST in flight to a crashing server is lost and cannot be
+      // retried.
       clients: { fresh: 10, kept: 20 },
       rate: 200,
     });
@@ -138,7 +139,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("many changes at once", (
       `${flappers} died and came back every ${flapPeriod / 1_000} s for ${flapTime / 1_000} s: ${seen.size} held out, ` +
         `${after.reloads - before.reloads} reloads; ${reportLine(report)}`,
     );
-    // An answer that has begun cannot be had elsewhere.
+    // The proxy cannot retry a request once its response has started.
     const deaths = flappers * Math.ceil((performance.now() - began) / flapPeriod);
     expect(report.lost.length).toBeLessThanOrEqual(deaths);
     expect(after.reloads - before.reloads).toBeLessThanOrEqual(full ? 10 : 2);

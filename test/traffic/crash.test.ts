@@ -9,7 +9,10 @@ import { tell } from "./support/tell.js";
 
 const missing = missingPrograms("haproxy");
 
-/** A request to a frozen server waits until the proxy gives up on that server, however long that takes. */
+/**
+ * A request to a suspended server hangs until the proxy marks that server down, so the timeout must
+ * be long.
+ */
 const patience = 25_000;
 
 function tellOf(what: string, result: CrashResult): void {
@@ -20,7 +23,7 @@ function tellOf(what: string, result: CrashResult): void {
   );
 }
 
-/** Of clients whose requests may be sent to another server. */
+/** Returns the lost requests that were idempotent, which the proxy should have retried. */
 function lostReads(report: LoadReport): unknown[] {
   return report.lost.filter(({ client }) => !/post/i.test(client));
 }
@@ -37,7 +40,7 @@ describe.skipIf(missing.length > 0)("a web node is lost under load", () => {
     tellOf("gossipd", ours);
     expect(ours.lostAfterRemoval).toEqual([]);
     expect(lostReads(ours.report)).toEqual([]);
-    // What was under way there and may not be repeated: not more than there are such clients.
+    // In-flight POSTs cannot be retried, so each POST client may lose one request.
     expect(ours.lost).toBeLessThanOrEqual(10);
   });
 
@@ -54,7 +57,7 @@ describe.skipIf(missing.length > 0)("a web node is lost under load", () => {
       });
       tellOf(`gossipd, ${onSuspect}`, ours);
       expect(lostReads(ours.report)).toEqual([]);
-      // Each POST client has one under way there at most, and none goes there again.
+      // Each POST client has at most one request in flight to that server, and sends it no more.
       expect(ours.report.lost.length).toBeLessThanOrEqual(10);
       expect(ours.lostAfterRemoval).toEqual([]);
     },
@@ -105,7 +108,7 @@ describe.skipIf(missing.length > 0)("a web node is lost under load", () => {
     const report = load.report();
     tell(`at least ${leastReady} of 4 were ready; ${reportLine(report)}`);
     expect(report.lost).toEqual([]);
-    // A quarter may be drained on suspicion.
+    // Up to a quarter of the pool may be drained on suspicion.
     expect(leastReady).toBeGreaterThanOrEqual(3);
   });
 });

@@ -15,7 +15,7 @@ const nodes = size(4, 6);
 const clients = { fresh: 10, kept: 10, post: 5 };
 const gossipPort = 7_946;
 
-/** As long as a failure takes to be found with the profile `local`, and then some, ms. */
+/** Failure detection time with the `local` profile, plus a margin, in ms. */
 const foundWithin = size(7_000, 30_000);
 
 interface Status {
@@ -26,7 +26,7 @@ interface Status {
 
 const unable = missingPrograms("haproxy").length > 0 || missingNamespaces() !== undefined;
 
-/** Whether the balancer asks the services itself before it believes that they are gone. */
+/** Whether the balancer health-checks a failed member's server before removing it. */
 const waysToBelieve = [
   { asks: "believes what members say", pool: { probe: false } },
   ...(full ? [{ asks: "asks services itself", pool: {} }] : []),
@@ -46,7 +46,8 @@ describe.skipIf(unable).for(waysToBelieve)(
         wiring: "built-in",
         profile: "local",
         network,
-        // A loss of half of the pool is to be held: by default it takes more than that.
+        // Losing half of the pool must trigger the panic threshold. The default requires a larger
+        // loss.
         balancer: { guard: { keep_share: 0.6 }, damping: false },
         pool,
       });
@@ -55,7 +56,7 @@ describe.skipIf(unable).for(waysToBelieve)(
       all = [...stage.nodes.values()].map(({ address }) => address).sort();
     });
 
-    // A test that failed has restored the network, but has not waited for the cluster to recover.
+    // A failed test restores the network but does not wait for the cluster to recover.
     beforeEach(async () => {
       await seesFailed(0);
       await stage.inStep();
@@ -66,7 +67,7 @@ describe.skipIf(unable).for(waysToBelieve)(
       network?.remove();
     });
 
-    /** How the balancer sees its members. */
+    /** Returns the status of each web member as seen by the balancer's agent. */
     async function statuses(): Promise<string[]> {
       const members = await stage.balancer.members();
       return [...members.values()]
@@ -99,7 +100,7 @@ describe.skipIf(unable).for(waysToBelieve)(
       });
     }
 
-    /** All are back, in membership and in the pool, without anybody doing anything. */
+    /** Asserts that all nodes return to the cluster and the pool without intervention. */
     async function recovered(): Promise<void> {
       await seesFailed(0);
       await stage.inStep();
@@ -149,7 +150,8 @@ describe.skipIf(unable).for(waysToBelieve)(
       }
       const report = stream.report();
       tell(reportLine(report));
-      // HAProxy tries elsewhere what waits for an answer, but not what still connects as it marks a server down.
+      // HAProxy redispatches requests that are awaiting a response, but not those that are still
+      // connecting when it marks a server down.
       const maxInFlight = clients.fresh + clients.kept + clients.post;
       expect(report.lost.length).toBeLessThanOrEqual(maxInFlight);
       expect(report.lost.filter(({ sent }) => sent > removedAt)).toEqual([]);
@@ -159,7 +161,7 @@ describe.skipIf(unable).for(waysToBelieve)(
     test("the balancer is cut off: its pool stays, and serves again as soon as it is back", async () => {
       const mend = network.isolate(network.host(0));
       try {
-        // Beyond the time at which each of them would be given up.
+        // Wait longer than it takes to declare every member failed.
         await passes(foundWithin, async () => expect(await stage.served()).toEqual(all));
         tell(`members: ${(await statuses()).join()}; held: ${holds().join(", ") || "none"}`);
       } finally {
@@ -179,7 +181,7 @@ describe.skipIf(unable).for(waysToBelieve)(
           await expect.poll(() => stage.served(), { timeout: patience }).toEqual(rest);
         } else {
           await seesHold();
-          // Held in the pool; that they do not answer is for the proxy's own checks to see.
+          // The servers stay in the pool, and the proxy's own health checks must mark them down.
           await waitUntil("some of them are in service again", async () => {
             return (await stage.served()).length > nodes / 2;
           });
@@ -188,7 +190,8 @@ describe.skipIf(unable).for(waysToBelieve)(
         tell(`held: ${holds().join(", ") || "none"}; in service: ${await stage.served()}`);
         const since = performance.now();
         await stream.more(200);
-        // The checks, or the members, have told it by now. What was sent before may still run out of time.
+        // Health checks or membership have caught up by now. Requests sent earlier may still time
+        // out.
         expect(stream.report().lost.filter(({ sent }) => sent >= since)).toEqual([]);
       } finally {
         for (const host of halves) network.plug(host, true);
@@ -198,7 +201,10 @@ describe.skipIf(unable).for(waysToBelieve)(
       await recovered();
     });
 
-    /** The proxy's own checks find all of these that are in service well, or none. */
+    /**
+     * Waits until the proxy's health checks report all ready servers among `addresses` as up, or
+     * all as down.
+     */
     async function found(well: boolean, addresses: readonly string[]): Promise<void> {
       await waitUntil(`checks find them ${well ? "well" : "down"}`, async () => {
         const servers = await stage.haproxy.servers();
@@ -208,7 +214,7 @@ describe.skipIf(unable).for(waysToBelieve)(
       });
     }
 
-    /** `holds` throughout `time` ms. */
+    /** Runs `assertion` repeatedly for `time` ms. */
     async function passes(time: number, holdsTrue: () => Promise<void>): Promise<void> {
       const end = performance.now() + time;
       while (performance.now() < end) {

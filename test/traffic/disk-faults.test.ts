@@ -24,7 +24,7 @@ import { WebProcess } from "./support/web-process.js";
 
 const ip = freshIp();
 
-/** Leaves no byte free. */
+/** Fills the file system completely and returns the path of the filler file. */
 function fill(folder: string): string {
   const path = join(folder, "filler");
   const block = Buffer.alloc(4_096);
@@ -129,7 +129,10 @@ interface Included {
   readonly load: Load;
 }
 
-/** An nginx whose pool is in a file of its own in `folder`, with two servers, the first of which serves. */
+/**
+ * Starts nginx with its upstream in an included file in `directory`. Two web servers run, but only
+ * the first is in the pool.
+ */
 async function included(
   folder: string,
   keys: Readonly<Record<string, unknown>> = {},
@@ -161,7 +164,10 @@ async function included(
   return { nginx, file, kept, members, load };
 }
 
-/** The second server is wanted as well, which fails; once `mend` is done it serves, and nothing was lost. */
+/**
+ * Adds the second server and asserts that the update fails until `repair` is called, then succeeds,
+ * without losing requests.
+ */
 async function failsUntil(
   { kept, members, load, file }: Included,
   words: string,
@@ -213,12 +219,12 @@ describe.skipIf(missingPrograms("nginx").length > 0)(
       const script = `#!/bin/sh\nif [ "$1" = -t ] && [ -e ${fault} ]; then ${line}; fi\nexec nginx "$@"\n`;
       writeFileSync(binary, script);
       chmodSync(binary, 0o755);
-      // The timeout also applies to the checks that have to succeed.
+      // The timeout also applies to the validations that must succeed.
       const parts = await included(folder, {
         binary,
         check_timeout: kind === "hangs" ? "3s" : "1m",
       });
-      // A file of the same shape is not checked again.
+      // Validation is skipped if the structure of the file is unchanged, so add a line.
       writeFileSync(parts.file, `# by hand\n${readFileSync(parts.file, "utf8")}`);
       writeFileSync(fault, "");
       await failsUntil(parts, words, () => rmSync(fault));

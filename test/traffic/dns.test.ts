@@ -49,7 +49,10 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members behind HAProxy",
         const load = startLoad({ target: stage.haproxy.target, clients, rate: 200 });
         const lost: Record<string, string> = {};
         let before = 0;
-        /** Requests that HAProxy may repeat, and those that it may not. */
+        /**
+         * Records the GETs and POSTs lost since the last call. Returns the number of GETs, which
+         * HAProxy may retry.
+         */
         const lostBy = (what: string): number => {
           const now = load.report().lost.slice(before);
           const posts = now.filter(({ client }) => /post/i.test(client)).length;
@@ -86,7 +89,10 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members behind HAProxy",
   );
 });
 
-/** Asks as fast as it can for three seconds; says how many answers came. */
+/**
+ * A script that sends DNS queries as fast as possible for three seconds and prints the number of
+ * responses.
+ */
 const flood = `
 const socket = require("node:dgram").createSocket("udp4");
 const question = Buffer.from(process.argv[2], "hex");

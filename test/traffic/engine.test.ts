@@ -33,13 +33,13 @@ const real = test.skipIf(missingPrograms("haproxy").length > 0);
 
 interface KeptOptions {
   readonly self?: string;
-  /** Keys of the balancer. */
+  /** Overrides for the balancer's config. */
   readonly balancer?: Readonly<Record<string, unknown>>;
-  /** Keys of the whole. */
+  /** Top-level config overrides. */
   readonly whole?: Readonly<Record<string, unknown>>;
 }
 
-/** Writes a configuration for one HAProxy; gives its path. */
+/** Writes a balancer config for one HAProxy and returns its path. */
 function writeConfig(haproxy: Haproxy, options: KeptOptions = {}): string {
   const { place } = haproxy;
   const path = join(place.folder, "lb.json");
@@ -62,15 +62,15 @@ function writeConfig(haproxy: Haproxy, options: KeptOptions = {}): string {
   return path;
 }
 
-/** A load balancer in this process, told of members as an agent would. */
+/** An in-process balancer whose member list is supplied by the test instead of an agent. */
 class Kept {
   readonly log = new RecordedLog();
   readonly #members = new Map<string, LbMember>();
   readonly #self: string;
   #keeper: LoadBalancer | undefined;
-  /** When the file was loaded, by this process's clock. */
+  /** Time of each reload (`performance.now()`). */
   readonly reloads: number[] = [];
-  /** Everything that the balancer reported waiting for when it set a timer. */
+  /** Every `waitsFor` reason that the balancer reported when it set a timer. */
   readonly waits = new Set<string | undefined>();
 
   private constructor(self: string) {
@@ -134,7 +134,7 @@ class Kept {
     });
   }
 
-  /** Until the proxy confirmed the newest state; resolves with how long that took. */
+  /** Waits until the proxy has applied the latest desired state. Returns the elapsed ms. */
   async inStep(): Promise<number> {
     const isSo = (): boolean => {
       const { ok, version, applied, condition } = this.status;
@@ -151,11 +151,11 @@ class Kept {
   }
 }
 
-/** A file that is wrong in one way, and what ends that. */
+/** A way to break the config file, with the expected error and the repair. */
 interface Fault {
   readonly title: string;
   readonly balancer?: Readonly<Record<string, unknown>>;
-  /** `taken`: an address where a process listens. */
+  /** `usedAddress` is an address on which another process is listening. */
   readonly damage: (haproxy: Haproxy, taken: string) => void;
   readonly says: RegExp;
   readonly mend: (haproxy: Haproxy) => void;
@@ -163,7 +163,7 @@ interface Fault {
 
 function edit(haproxy: Haproxy, change: (text: string) => string): void {
   const { config } = haproxy.place;
-  // Byte for byte: not all that people write is UTF-8.
+  // Latin-1 preserves every byte. A hand-edited config is not necessarily valid UTF-8.
   writeFileSync(config, change(readFileSync(config, "latin1")), "latin1");
 }
 
@@ -231,7 +231,7 @@ real.for(faults)(
       kept.put(three);
       kept.tell();
       await kept.fails(says);
-      // A member that leaves needs no other file.
+      // Removing a member does not need a new config file.
       kept.put(two, { status: "left" });
       kept.tell();
       await serves(haproxy, [one.address]);
@@ -257,7 +257,7 @@ real("a checker that hangs does not keep a dead server in service", async () => 
   kept.put(two);
   kept.tell();
   await kept.inStep();
-  // The checker hangs for as long as the file that it creates exists.
+  // Validation hangs for as long as the file that it creates exists.
   const gate = join(haproxy.place.folder, "hanging");
   const repair = (): void => {
     writeFileSync(`${hanging}.new`, '#!/bin/sh\nexec haproxy "$@"\n', { mode: 0o755 });
@@ -273,7 +273,8 @@ real("a checker that hangs does not keep a dead server in service", async () => 
   const began = performance.now();
   kept.put(two, { status: "failed" });
   kept.tell();
-  // Out by our word, whatever the proxy's own checks found.
+  // `maint` shows that the balancer removed the server, regardless of the proxy's own health
+  // checks.
   await waitUntil(
     "web2 is out",
     async () =>
@@ -293,7 +294,7 @@ real("a reload that fails for a line of others is tried again when they mended i
   kept.put(one);
   kept.tell();
   await kept.inStep();
-  // Neither the checker nor a trial can see it: the folder of the socket is missing.
+  // Neither validation nor a trial run can detect that the socket's directory is missing.
   const trap = `    stats socket ${haproxy.place.folder}/none/stats.sock\n`;
   await withoutLoss(haproxy, async (load) => {
     edit(haproxy, (text) => text.replace("global\n", `global\n${trap}`));
@@ -332,7 +333,8 @@ real(
     let load: Load | undefined;
     let boundaries = 0;
     for (let death = 1; death <= 30; death += size(5, 1)) {
-      // Every second time a server comes, else one goes; and each time more than servers changes.
+      // Alternate between adding and removing a server. Each iteration also changes an unmanaged
+      // line.
       const before = death % 2 === 0 ? webs : webs.slice(0, 1);
       const after = death % 2 === 0 ? webs.slice(0, 1) : webs;
       tell(before);
@@ -386,7 +388,7 @@ real("lines of others stay byte for byte, whatever else happens to the file", as
   kept.put(one);
   kept.tell();
   await kept.inStep();
-  // Windows line ends, tabs, a byte that is no UTF-8 as Latin-1 has it, and blanks at the end.
+  // A line with CRLF, a tab, a Latin-1 byte that is invalid UTF-8, and trailing spaces.
   const note = Buffer.from("\t# M\xfcller's note  \r\n", "latin1");
   const text = readFileSync(haproxy.place.config);
   writeFileSync(haproxy.place.config, Buffer.concat([note, text]));
@@ -396,7 +398,7 @@ real("lines of others stay byte for byte, whatever else happens to the file", as
   await kept.inStep();
   const after = readFileSync(haproxy.place.config);
   expect(after.subarray(0, note.length)).toEqual(note);
-  // Our lines, changed by hand, are put right.
+  // Manual edits inside the managed block are reverted.
   edit(haproxy, (whole) => whole.replace(one.address, "127.0.0.1:1"));
   await waitUntil("repaired", () => {
     const whole = readFileSync(haproxy.place.config, "latin1");
@@ -474,7 +476,8 @@ real.for([
   kept.put(two);
   kept.tell();
   await kept.inStep();
-  // A round that is under way puts it right without having to find it.
+  // Wait until the balancer is idle. A reconciliation in progress would correct the drift without
+  // counting it.
   await waitUntil("calm", () => kept.status.next?.waitsFor === "the steady interval");
   const { drift } = kept.status.counters;
   await act(haproxy, old);

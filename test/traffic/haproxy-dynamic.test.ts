@@ -11,7 +11,7 @@ const real = test.skipIf(missingPrograms("haproxy").length > 0);
 
 const dynamic = { mode: "dynamic" };
 
-/** The cells of these columns of the pool's servers, by server. */
+/** Returns the given `show stat` columns for each server in the pool. */
 async function stats(
   haproxy: Haproxy,
   columns: readonly string[],
@@ -113,7 +113,8 @@ real(
       const before = (await haproxy.servers()).find(
         ({ port, ip }) => ip === goes.ip && port === goes.port,
       );
-      // An operator does at once what should wait: requests are under way, their connections stay.
+      // An operator disables the server without draining it, so its in-flight requests keep their
+      // connections open.
       await haproxy.ask(`set server web/${before?.name} state maint`);
       const began = performance.now();
       await rig.settle(desiredOf([stays]));

@@ -19,11 +19,15 @@ const reloadedByOther = async ({ masterSocket }: HaproxyPlace, worker: number): 
     const current = /# workers\n(\d+)/.exec(text)?.[1];
     return current !== undefined && Number(current) !== worker;
   });
-  // Until it handles its stop signal, the old worker also answers on the runtime socket.
+  // Until it handles its stop signal, the old worker still accepts connections on the runtime
+  // socket.
   await until("the old worker has stopped listening", async () => !(await isListening(worker)));
 };
 
-/** HAProxy tells its start in whole seconds: only a start in a later second shows that it has read the file. */
+/**
+ * Waits for the second after the config's mtime. HAProxy reports its start time in whole seconds,
+ * so only a start in a later second proves that it loaded this file.
+ */
 async function secondOfFileOver({ config }: HaproxyPlace): Promise<void> {
   const next = (Math.floor(statSync(config).mtimeMs / 1_000) + 1) * 1_000;
   await until("the second of the file is over", () => Date.now() > next);
@@ -158,7 +162,8 @@ real("an agent that starts beside a running HAProxy leaves it alone", async () =
   const first = new Rig(haproxy.place);
   await first.settle(desired);
   expect(await new Rig(haproxy.place, first.config, first.notes).settle(desired)).toEqual([]);
-  // Without notes: it cannot know what was loaded if the file was written later than that.
+  // Without saved state, the driver cannot tell what HAProxy loaded if the file is newer than the
+  // process.
   const forgetful = new Rig(haproxy.place);
   expect(await forgetful.settle(desired)).toHaveLength(1);
   expect(forgetful.reloads).toBe(1);
@@ -306,7 +311,7 @@ real("a server is in use for as long as a process from before a reload sends fro
     rig.settle(desiredOf([{ ...first, admission: "drain" }, second])),
     releaseWhenAwaited(),
   ]);
-  // All that it had under way is over only now: it may stop.
+  // The drain has completed, so the server can be killed safely.
   await one.child.kill();
   const report = await held.report;
   expect(report.losses).toEqual({});

@@ -94,14 +94,14 @@ real("an address that another process has is refused, though bind lines may chan
   const reason = `cannot listen on ${web.address}: another program has it`;
   await withoutLoss(haproxy, async () => {
     await expect(rig.put(text)).rejects.toThrow(reason);
-    // Nor if an operator wrote it with an editor, so that it is on the disk already.
+    // The reload is also rejected if an operator has already written the change to disk.
     rig.write(text);
     expect((await rig.plan(desired)).reload).toMatch(/the file has changed/);
     await expect(rig.proxy.reload(desired, text)).rejects.toThrow(reason);
   });
   expect((await haproxy.master()).failed).toBe(0);
-  // Once the cause is gone it is loaded.
-  // The address belongs to this test, and its web server has a port above 20,000.
+  // The config loads once the conflict is gone. The port is free because this test owns the address
+  // and its web server listens above 20,000.
   const port = 8_081;
   const free = text.replace(bind, `    bind ${web.ip}:${port}\n`);
   await withoutLoss(haproxy, async () => {
@@ -120,7 +120,8 @@ real("what only the reload itself shows is told, and the next good file ends it"
   await rig.settle(desired);
   const good = rig.text;
   const { worker } = await haproxy.master();
-  // The checker passes it (it does not bind), and we cannot try it: the socket's folder is missing.
+  // Validation passes because it does not bind, and our trial bind cannot detect that the socket's
+  // directory is missing.
   const bad = good.replace("frontend users\n", "frontend users\n    bind unix@/no/such/folder/x\n");
   await withoutLoss(haproxy, async () => {
     rig.write(bad);
@@ -130,7 +131,7 @@ real("what only the reload itself shows is told, and the next good file ends it"
       ),
     );
     expect(await haproxy.master()).toMatchObject({ worker, failed: 1 });
-    // It must not be left so, even by an agent that has just started.
+    // Even a freshly started agent must not leave HAProxy in this state.
     const started = new Rig(haproxy.place, configFor(haproxy.place), rig.notes);
     started.write(good);
     expect((await started.plan(desired)).reload).toMatch(/the last reload failed \(1 in a row\)/);

@@ -44,7 +44,7 @@ real(
     await rig.settle(desiredOf([{ ...memberOf(old), node: "web1" }]));
     const desired = desiredOf([{ ...memberOf(next), node: "web1" }]);
     await withoutLoss(haproxy, async (load) => {
-      // As if nobody could be told at run time: the slot itself gets the address, in the file alone.
+      // Simulate an unavailable runtime API by changing the slot's address only in the file.
       const text = rig.text.replace(old.address, next.address);
       expect(text).not.toBe(rig.text);
       await rig.put(text);
@@ -71,7 +71,8 @@ real(
 real("a server that is known to be down is not believed well again by a reload", async () => {
   const [one, two] = [await webServer("web1", 31), await webServer("web2", 32)];
   const haproxy = await running({
-    // Long enough that a new process knows nothing by itself when it is looked at.
+    // The long timeout ensures that the new process has no check result of its own when it is
+    // inspected.
     text: (place) => recommendedConfig(place).replace("timeout check 500ms", "timeout check 20s"),
   });
   const rig = new Rig(haproxy.place);
@@ -100,7 +101,7 @@ real("what became of a server since then counts more than its state before a rel
   await rig.settle(desiredOf(all));
   const [first, second, third] = all;
   if (first === undefined || second === undefined || third === undefined) return;
-  // By hand: what the file knows nothing of.
+  // Make manual runtime changes that are not reflected in the file.
   for (const server of await haproxy.servers()) {
     if (server.ip === first.ip) await haproxy.ask(`set server web/${server.name} state maint`);
     if (server.ip === second.ip) await haproxy.ask(`set server web/${server.name} state drain`);

@@ -23,7 +23,7 @@ export interface Member {
   readonly weight?: number;
 }
 
-/** One pool `web`. */
+/** Builds a desired state with a single pool, `web`. */
 export function desiredOf(members: readonly Member[]): Desired {
   const servers = members
     .map(({ node, ip, port, admission = "ready", weight = 100 }): Server => {
@@ -40,7 +40,7 @@ export function desiredOf(members: readonly Member[]): Desired {
   };
 }
 
-/** Notes that outlast the adapter that wrote them. */
+/** An in-memory state store that can be shared by successive drivers. */
 export class KeptNotes implements Notes {
   readonly #values = new Map<string, string>();
 
@@ -71,14 +71,17 @@ export function configFor(
       },
     ],
   };
-  // Without those that are undefined.
+  // The JSON round trip removes undefined keys.
   const { balancers } = decodeLbConfig(JSON.parse(JSON.stringify(keys)), "test");
   const [config] = balancers;
   if (config === undefined) throw new Error("no balancer");
   return config;
 }
 
-/** The part of HAProxy, driven as rounds do it, without all that makes rounds safe. */
+/**
+ * Drives the HAProxy driver with a minimal reconcile loop that has no throttling, retries or
+ * rollback.
+ */
 export class Rig {
   readonly config: BalancerConfig;
   readonly notes: KeptNotes;
@@ -87,7 +90,7 @@ export class Rig {
   readonly #place: HaproxyPlace;
   reloads = 0;
   steps = 0;
-  /** All that was waited for, the same only once. */
+  /** Every distinct wait reason that a plan has reported. */
   readonly waits = new Set<string>();
 
   constructor(place: HaproxyPlace, config = configFor(place), notes = new KeptNotes()) {
@@ -103,7 +106,7 @@ export class Rig {
     return readFileSync(this.#place.config, "utf8");
   }
 
-  /** As an operator with an editor would. */
+  /** Replaces the config without validation, as an operator's editor would. */
   write(text: string): void {
     const staged = `${this.#place.config}.new`;
     writeFileSync(staged, text);
@@ -118,7 +121,7 @@ export class Rig {
     return await this.proxy.render(this.text, desired, await this.observe());
   }
 
-  /** Checks `text` from a staged file and puts it in place. Throws what the check throws. */
+  /** Validates `text` in a staged file and renames it into place. Throws if validation fails. */
   async put(text: string): Promise<void> {
     const staged = `${this.#place.config}.staged`;
     writeFileSync(staged, text);
@@ -130,7 +133,7 @@ export class Rig {
     return this.proxy.plan(performance.now(), desired, text, await this.observe());
   }
 
-  /** Until nothing is left to be done; says what was done. */
+  /** Reconciles until the plan is empty. Returns a description of each action taken. */
   async settle(desired: Desired): Promise<readonly string[]> {
     const done: string[] = [];
     const text = await this.render(desired);

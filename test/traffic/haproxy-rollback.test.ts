@@ -8,7 +8,7 @@ import type { HaproxyPlace } from "./support/haproxy.js";
 
 const real = test.skipIf(missingPrograms("haproxy").length > 0);
 
-/** As an editor saves. */
+/** Inserts a frontend line and saves the config by rename, as an editor does. */
 function edit({ config }: HaproxyPlace, line: string): string {
   const text = readFileSync(config, "utf8").replace(
     "frontend users\n",

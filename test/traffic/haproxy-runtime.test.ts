@@ -50,7 +50,7 @@ async function lostNothing(load: Load): Promise<number> {
   return report.total;
 }
 
-/** Figures, for the person who reads along. */
+/** Prints a measurement to the test output. */
 function say(text: string): void {
   process.stdout.write(`  ${text}\n`);
 }
@@ -61,7 +61,7 @@ function middle(times: readonly number[]): string {
   return `median ${text(Math.floor(sorted.length / 2))}, max ${text(sorted.length - 1)} ms`;
 }
 
-/** A connection as those keep it who open it once. */
+/** Opens a persistent runtime API connection in interactive mode. */
 async function heldConnection(
   path: string,
 ): Promise<{ readonly ask: (command: string) => Promise<string>; readonly close: () => void }> {
@@ -77,7 +77,7 @@ async function heldConnection(
   return { ask, close: () => void socket.destroy() };
 }
 
-/** Every server of the process, as far as a cold start would tell. */
+/** Returns the parts of each live server's state that survive a cold start. */
 async function servedState(haproxy: Haproxy): Promise<readonly string[]> {
   const servers = await haproxy.servers();
   return servers.map(({ name, ip, port, state, weight }) =>
@@ -85,7 +85,7 @@ async function servedState(haproxy: Haproxy): Promise<readonly string[]> {
   );
 }
 
-/** The recommended file with several pools of the given lines. */
+/** Returns a config renderer whose `web` backend contains `lines`. */
 function withBackend(lines: string, mode = "http"): (place: HaproxyPlace) => string {
   return (place) => `${globalSection(place)}
 ${defaultsSection}
@@ -147,7 +147,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("haproxy's runtime socket
     for (const [index, [command, expected]] of Object.entries(commands).entries()) {
       expect(answers[index], command).toMatch(expected);
     }
-    // Those after which nothing needs to be done again.
+    // The commands whose replies count as success.
     const consents = Object.keys(commands).filter((one, at) => isConsent(one, answers[at] ?? "?"));
     expect(consents).toEqual([
       "set server web/s01 addr 127.0.0.9 port 80",
@@ -202,7 +202,8 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
         const began = performance.now();
         await runner.settle(pool);
         leaves.push(performance.now() - began);
-        // A server that drains may go at once: nothing is under way any more, and nothing comes.
+        // A drained server can stop immediately, because it has no requests in flight and receives
+        // no new ones.
         const { arrived } = await web.arrivals();
         await load.more(20);
         expect(await web.arrivals()).toMatchObject({ arrived, answered: arrived });
@@ -214,7 +215,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
     const served = await servedState(haproxy);
     await haproxy.child.stop();
     await haproxy.run();
-    // The file is what is served: a cold start changes nothing.
+    // The file matches the live state, so a cold start changes nothing.
     expect(await servedState(haproxy)).toEqual(served);
     expect(served.filter((text) => text.includes("ready")).length).toBe(2);
   });
@@ -236,7 +237,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
       const before = await old.arrivals();
       expect(before.answered).toBe(before.arrived);
       await load.more(150);
-      // The former process still runs and would answer.
+      // The old process is still running and would accept requests.
       expect((await old.arrivals()).arrived).toBe(before.arrived);
       expect((await fresh.arrivals()).arrived).toBeGreaterThan(0);
       old = fresh;
@@ -254,7 +255,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
     const load = loadOn(haproxy, { clients: { slow: 8 } });
     await load.more(24);
     const { name } = runner.lines.find(({ node }) => node === old.name) ?? { name: "" };
-    // Maintenance in the midst of requests, as nobody should do it: their connections stay.
+    // Disabling a server with requests in flight leaves their connections open.
     await runner.socket.ask([`set server web/${name} state maint`]);
     await waitUntil("they are idle", async () => {
       const server = (await runner.observe()).servers.find((one) => one.name === name);
@@ -325,14 +326,14 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
       (await runner.observe()).servers.find(({ name }) => name === slot)?.state;
     const processes = new Set<string>();
     for (let round = 0; round < 3; round += 1) {
-      // A connection in use is not closed by the reload, and leads to the process before it.
+      // A reload does not close an open connection, which stays attached to the old worker.
       const held = await heldConnection(haproxy.place.statsSocket);
       processes.add((await runner.observe()).process);
       await runner.reload();
       await held.ask(`set server web/${slot} state drain`);
       expect(await stateOfTwo()).toBe("ready");
       held.close();
-      // The very next batch reaches the process that serves now.
+      // The next batch reaches the current worker.
       await runner.socket.ask([`set server web/${slot} state drain`]);
       expect(await stateOfTwo()).toBe("drain");
       await runner.settle([...pool, ...(round % 2 === 0 ? [wanted(three)] : [])]);
@@ -413,13 +414,14 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("a pool of one", () => {
     }
     const report = await load.stop();
     say(`decision to first answer of the next: ${middle(gaps)}; ${reportLine(report)}`);
-    // Sessions of the former are ended, and only those: nobody is refused.
+    // Only the previous server's sessions are closed. No connection is refused.
     expect(report.lost.filter(({ how }) => how === "connect")).toEqual([]);
   });
 });
 
 describe.skipIf(missingPrograms("haproxy").length > 0)("where sessions keep connections", () => {
-  // Without the rest some of these requests went to the former address, as no counter shows.
+  // Without the slot cooldown, some of these requests would go to the old address, and no HAProxy
+  // counter would show it.
   test("of their own, a slot that rests leads none of them to the former address", async () => {
     const text = withBackend("balance roundrobin\n    http-reuse never");
     const resting = { slots: 1, rest: 60_000 };

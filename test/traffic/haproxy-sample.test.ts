@@ -12,7 +12,10 @@ import type { HaproxyPlace } from "./support/haproxy.js";
 const real = test.skipIf(missingPrograms("haproxy").length > 0);
 const folder = join(packageRoot, "handlers", "lb");
 
-/** The sample at a place of its own, with the part that it only shows. */
+/**
+ * Returns the sample config with test paths and addresses, and with its commented-out example
+ * enabled.
+ */
 function sample({ statsSocket, stateFile, ip, port }: HaproxyPlace): string {
   return readFileSync(join(folder, "haproxy.cfg"), "utf8")
     .replace("/run/haproxy/admin.sock", statsSocket)
@@ -29,7 +32,7 @@ real("the checker has nothing to say against the sample", async () => {
   const argv = [findProgram("haproxy") ?? "", "-c", "-f", haproxy.place.config];
   const { code, output } = await runProgram(argv, { timeout: 20_000 });
   const faults = output.split("\n").filter((line) => /^\[(ALERT|WARNING)\]/.test(line));
-  // That file is there only while a reload is under way.
+  // The server state file exists only during a reload.
   expect(faults.filter((line) => !line.includes("Can't open global server state file"))).toEqual(
     [],
   );

@@ -7,31 +7,31 @@ import type { Load } from "./support/load-client.js";
 import { reportLine } from "./support/load-record.js";
 import { WebProcess } from "./support/web-process.js";
 
-/** A loopback net of this file's own. */
+/** A loopback subnet reserved for the importing test file. */
 export const net = freshNet();
 
-/** A web server until the end of the test. */
+/** Starts a web server that is killed when the test finishes. */
 export async function webServer(name: string, host: number): Promise<WebProcess> {
   const web = await WebProcess.start({ name, ip: net(host) });
   onTestFinished(() => web.child.kill());
   return web;
 }
 
-/** An HAProxy until the end of the test. */
+/** Starts an HAProxy that is stopped when the test finishes. */
 export async function running(options: Partial<HaproxyOptions> = {}): Promise<Haproxy> {
   const haproxy = await Haproxy.start({ ip: net(1), patientChecks: true, ...options });
   onTestFinished(() => haproxy.end());
   return haproxy;
 }
 
-/** What was measured. */
+/** Prints a measurement to the test output. */
 export function print(text: string): void {
   process.stdout.write(`${text}\n`);
 }
 
 export const memberOf = ({ name, ip, port }: WebProcess): Member => ({ node: name, ip, port });
 
-/** Requests of all kinds meanwhile; fails if one is lost. */
+/** Runs `action` under mixed load and asserts that no request is lost. */
 export async function withoutLoss<T>(
   haproxy: Haproxy,
   work: (load: Load) => Promise<T>,

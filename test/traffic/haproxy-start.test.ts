@@ -8,7 +8,7 @@ import { type HaproxyOptions, type HaproxyPlace, recommendedConfig } from "./sup
 
 const real = test.skipIf(missingPrograms("haproxy").length > 0);
 
-/** The file without what stands before its frontend, which another file has. */
+/** Writes everything before the frontend section to base.cfg and returns the rest. */
 function split(place: HaproxyPlace): string {
   const text = recommendedConfig(place);
   const at = text.indexOf("\nfrontend ");

@@ -9,7 +9,10 @@ import type { Haproxy } from "./support/haproxy.js";
 
 const real = test.skipIf(missingPrograms("haproxy").length > 0);
 
-/** The whole file by a template, in which `lines` stand for the servers. */
+/**
+ * Returns a harness that renders the whole config from a template, with `lines` in place of the
+ * managed block.
+ */
 function templated(haproxy: Haproxy, rig: Rig, lines: string): Rig {
   const template = join(haproxy.place.folder, "template");
   const text = rig.text.replace(/ *# gossipd begin web\n.*# gossipd end web\n/s, lines);
@@ -59,7 +62,7 @@ real(
       expect(await rig.settle(both)).toEqual([expect.stringMatching(/^reload: /)]);
       await until("both serve", () => load.answered("web2") > 0);
     });
-    // Before the file is written: what it says now is enough to take a server out.
+    // The current file is enough to take a server out, before a new one is written.
     const { steps, reload } = await rig.plan(desiredOf([first, { ...second, admission: "out" }]));
     expect(steps).toMatchObject([{ words: "web/web2: out (web2, failed)", urgent: true }]);
     expect(reload).toBeUndefined();

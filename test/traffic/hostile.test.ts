@@ -25,20 +25,20 @@ import { WebProcess } from "./support/web-process.js";
 const net = freshNet();
 const webPort = 8_080;
 
-/** Below the hundred up to which refusals are told one by one. */
+/** Stays below 100, the limit up to which rejected members are logged individually. */
 const count = size(60, 95);
 
-/** Each hostile member bears a word of its own, in its name and in what is wrong with it. */
+/** Returns a unique token that is embedded in a hostile member's name or invalid value. */
 function tokenOf(index: number): string {
   return `canary${String(index).padStart(3, "0")}x`;
 }
 
 const canary = /canary\d/;
 
-/** What a terminal would act upon, line ends and all. */
+/** Matches characters that a terminal would interpret, other than the newline. */
 const unprintable = /[^\P{Cc}\n]|[\p{Zl}\p{Zp}\p{Bidi_Control}]/u;
 
-/** Directives of both proxies, templates and markers, beside those that a shell would fall for. */
+/** Injection payloads for the shell, HAProxy, nginx, templates and managed block markers. */
 const texts: readonly string[] = [
   ...new Set(hostileMembers.slice(0, 60).flatMap(({ name }) => (name.length <= 200 ? [name] : []))),
   "x\n    # gossipd end web\n    server evil 6.6.6.6:80",
@@ -56,10 +56,13 @@ const texts: readonly string[] = [
   "\u009b31m",
 ];
 
-/** A name that would do: a member that has one must be refused for something else. */
+/** Matches valid member names. A member with such a name must be rejected for another reason. */
 const plainName = /^\w[\w.:-]{0,127}$/;
 
-/** So many members that must be refused, each in its own way; the addresses begin at host 20. */
+/**
+ * Returns `count` members that are each invalid in a different way. Their addresses start at host
+ * 20.
+ */
 function hostiles(good: WebProcess): HostileOrder[] {
   const right = { role: "web", port: String(webPort), zone: "z1" };
   const kinds: ((text: string, token: string) => Omit<HostileOrder, "bind">)[] = [
@@ -94,7 +97,7 @@ function hostiles(good: WebProcess): HostileOrder[] {
   for (let at = 0; made.length < count; at += 1) {
     const token = tokenOf(made.length);
     const other = others[made.length];
-    // 7 and 6 have no common divisor but 1: all texts in all places, if there are enough.
+    // 7 and 6 are coprime, so with enough members every payload appears in every field.
     const text = texts[(at * 7) % texts.length] ?? "";
     const order = other?.(token) ?? kinds[at % kinds.length]?.(text, token);
     if (order === undefined) continue;
@@ -118,7 +121,7 @@ function templateOf(place: NginxPlace): string {
     );
 }
 
-/** Every file below, with its path. */
+/** Returns the relative paths of all files under `directory`. */
 function filesIn(folder: string): string[] {
   return readdirSync(folder, { recursive: true, encoding: "utf8" }).sort();
 }
@@ -142,7 +145,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
   let edge: AgentProcess;
   let crowd: Program;
 
-  /** A web server with its agent. */
+  /** Starts a web server and its agent. */
   async function node(name: string, host: number, more: Record<string, string> = {}) {
     const web = await WebProcess.start({ name, ip: net(host), port: webPort });
     children.push(web.child);
@@ -187,7 +190,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
 
   beforeAll(async () => {
     haproxy = await Haproxy.start({ ip: net(1), patientChecks: true });
-    // Its own file stands there until the template is rendered.
+    // nginx starts with the default config, which the rendered template later replaces.
     nginx = await Nginx.start({ ip: net(1) });
     const { folder } = nginx.place;
     const template = join(folder, "nginx.liquid");
@@ -237,7 +240,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
   });
 
   test(`${count} of them are refused, and logged at most once a minute`, async () => {
-    // Hostile where nobody looks: no reason to refuse it.
+    // A hostile value in an unused tag is no reason to reject the member.
     const good = await node("web1", 2, { note: 'canary0; "$(id)`{{ x }}\n# gossipd end web' });
     const haproxyWatch = new ConfigWatch(haproxy.place.config);
     const nginxWatch = new ConfigWatch(nginx.place.config, (copy) => [
@@ -260,7 +263,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
         clients: { fresh: 4, kept: 6, post: 4, slow: 2 },
         rate: 100,
       }),
-      // Kept connections do not survive every reload of nginx.
+      // Keep-alive connections do not survive every nginx reload.
       startLoad({ target: nginx.target, clients: { fresh: 6, freshPost: 2 }, rate: 60 }),
     ];
     const all = hostiles(good.web);
@@ -273,7 +276,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
         { last: () => [status(), edge.said.slice(-2_000)] },
       );
       tell(`${count} joined and refused in ${(performance.now() - began).toFixed(0)} ms`);
-      // While a proper member joins, others change what they say.
+      // Change the hostile members' tags while a valid member joins.
       const joining = node("web2", 3);
       for (let round = 1; round <= size(2, 6); round += 1) {
         await order(
@@ -288,7 +291,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
       }
       const second = await joining;
       for (const load of loads) await served(["web1", "web2"], load);
-      // It has served, and becomes as bad as the others.
+      // A member that is already in the pool turns hostile.
       spawnSync(process.execPath, [
         ...[gossipdBin, "tags", `-rpc-addr=${second.agent.ip}:7373`],
         ...["-set", "port=80;\n    server evil 6.6.6.6:80 # canary9"],
@@ -307,7 +310,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
     for (const load of loads) tell(reportLine(load.report()));
     for (const load of loads) expect(load.report().lost).toEqual([]);
 
-    // Files and sockets: every content was checked, and none has a word of theirs.
+    // Every config version is valid, and no payload reaches a config file or socket.
     haproxyWatch.end();
     nginxWatch.end();
     for (const watch of [haproxyWatch, nginxWatch]) {
@@ -323,7 +326,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
       `${haproxyWatch.count} contents of haproxy, ${nginxWatch.count} of nginx, ${stats.sent.length} bytes on the socket`,
     );
 
-    // Names of files.
+    // No payload appears in a file name.
     expect(readdirSync(cwd)).toEqual([]);
     for (const folder of [state, haproxy.place.folder, nginx.place.folder]) {
       for (const name of filesIn(folder)) {
@@ -332,9 +335,9 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
       }
     }
 
-    // The log.
+    // The log is printable and rate-limited.
     const said = edge.said;
-    // A refusal whose reason has changed is logged again, at most once a minute.
+    // A rejection is logged again if its reason changes, at most once a minute.
     const mostLines = 1 + Math.floor((performance.now() - began) / 60_000);
     expect(said).not.toMatch(unprintable);
     const lines = said.split("\n").filter((line) => line.includes("member is refused"));
@@ -352,7 +355,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that sa
     expect(lines.length).toBeLessThanOrEqual(2 * (count + 1) * mostLines);
     for (const line of lines) expect(line.length).toBeLessThan(700);
 
-    // The status, for people and for programs.
+    // `lb status` and status.json list every rejected member.
     const args = ["lb", "status", `-rpc-addr=${edge.ip}:7373`];
     const shown = spawnSync(process.execPath, [gossipdBin, ...args], { encoding: "utf8" });
     expect(shown.stderr).toBe("");

@@ -9,7 +9,7 @@ import type { LbMember } from "../../src/lb/model.js";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
-/** What a test calls a member: its name, address and port, and tags beside the role. */
+/** A test member. `tags` are added to the default `role` and `port` tags. */
 export interface NamedMember {
   readonly name: string;
   readonly ip: string;
@@ -17,7 +17,10 @@ export interface NamedMember {
   readonly tags?: Readonly<Record<string, string>>;
 }
 
-/** A load balancer of one file, told of its members by the test, on the clock of this process. */
+/**
+ * An in-process balancer for one config file. It runs in real time, and the test supplies its
+ * member list.
+ */
 export class KeptByBalancer {
   readonly balancer: LoadBalancer;
   readonly log: RecordedLog;
@@ -27,7 +30,7 @@ export class KeptByBalancer {
     this.log = log;
   }
 
-  /** `keys`: of the balancer, beside those that let changes through at once. */
+  /** `overrides` is merged over a balancer config that applies changes with minimal delay. */
   static async open(keys: Readonly<Record<string, unknown>>): Promise<KeptByBalancer> {
     const stateDir = mkdtempSync(join(tmpdir(), "gossipd-state-"));
     const usual = {
@@ -63,7 +66,7 @@ export class KeptByBalancer {
     return new KeptByBalancer(balancer, log);
   }
 
-  /** Tells of the members as they are now. */
+  /** Publishes `members` as the current cluster view. */
   tell(members: readonly NamedMember[]): void {
     this.balancer.update({
       self: "edge1",
@@ -79,7 +82,7 @@ export class KeptByBalancer {
     return status;
   }
 
-  /** Waits until the proxy was seen to serve what the members told last want. */
+  /** Waits until the proxy has applied the latest desired state. */
   async inStep(): Promise<number> {
     return waitUntil(
       "the proxy is in step",
@@ -91,7 +94,9 @@ export class KeptByBalancer {
     );
   }
 
-  /** Waits until the last round failed for a reason with these words; gives the reason. */
+  /**
+   * Waits until reconciliation fails with a reason that contains `text`, and returns that reason.
+   */
   async fails(words: string): Promise<string> {
     await waitUntil(`it fails: ${words}`, () => this.status.reason?.includes(words) === true, {
       last: () => this.status,

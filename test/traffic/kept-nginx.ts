@@ -11,7 +11,7 @@ import type { Notes, Proxy } from "../../src/lb/proxy.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { Nginx, type NginxPlace, recommendedNginx } from "./support/nginx.js";
 
-/** The usual file with a location that tells which configuration answers. */
+/** Returns the recommended config plus a location that reports the loaded config generation. */
 export function nginxWithGeneration(place: NginxPlace): string {
   return recommendedNginx(place).replace(
     /\n\}\n$/,
@@ -32,13 +32,13 @@ export function nginxWithGeneration(place: NginxPlace): string {
 export interface KeptOptions {
   readonly ip: string;
   readonly text?: (place: NginxPlace) => string;
-  /** Keys of the balancer's configuration that are not as usual. */
+  /** Overrides for the balancer's config. */
   readonly keys?: Readonly<Record<string, unknown>>;
-  /** See the same of {@link Nginx.start}. */
+  /** Whether the balancer confirms reloads through the generation URL (default true). */
   readonly generation?: boolean;
 }
 
-/** Notes that are as good as those on a disk. */
+/** Returns an in-memory state store that serialises values like the on-disk one. */
 function memoryNotes(): Notes {
   const kept = new Map<string, string>();
   return {
@@ -52,7 +52,7 @@ function memoryNotes(): Notes {
   };
 }
 
-/** A real nginx and the rounds that keep its file and what it serves, one step after the other. */
+/** An nginx process and its driver. The test runs one reconciliation at a time. */
 export class KeptNginx {
   readonly nginx: Nginx;
   readonly config: BalancerConfig;
@@ -98,12 +98,15 @@ export class KeptNginx {
     return new KeptNginx(nginx, config, proxy, store, notes);
   }
 
-  /** What is on the disk. */
+  /** Current contents of the config file. */
   get text(): string {
     return readFileSync(this.nginx.place.config, "utf8");
   }
 
-  /** One whole round; gives the observation after it. Throws as the steps do, having rolled back nothing. */
+  /**
+   * Runs one reconciliation and returns the resulting live state. If a step throws, nothing is
+   * rolled back.
+   */
   async apply(servers: readonly Server[]): Promise<ProxyObservation> {
     const desired = desiredOf(servers);
     const before = await this.proxy.observe();
@@ -124,7 +127,7 @@ export class KeptNginx {
     return this.proxy.observe();
   }
 
-  /** Why it should be reloaded as it is, or undefined. */
+  /** Returns the reason why nginx needs a reload, or undefined if it does not. */
   async reasonToReload(servers: readonly Server[]): Promise<string | undefined> {
     const desired = desiredOf(servers);
     const observed = await this.proxy.observe();

@@ -16,13 +16,13 @@ import { WebProcess } from "./support/web-process.js";
 
 const missing = missingPrograms("haproxy", "serf");
 
-/** A web server and the agent of Serf's beside it. */
+/** A web server and its Serf agent. */
 interface Node {
   readonly web: WebProcess;
   readonly agent: AgentProcess;
 }
 
-/** A real HAProxy and real agents of Serf's; what keeps the one in step with the others is the test's. */
+/** An HAProxy and a cluster of Serf agents. Each test chooses how the two are kept in sync. */
 class Scene {
   readonly haproxy: Haproxy;
   readonly config: string;
@@ -46,7 +46,7 @@ class Scene {
     return this.#net(1);
   }
 
-  /** The agent beside the proxy; started again at the same address if asked twice. */
+  /** Starts the proxy's agent. Repeated calls use the same address. */
   async edge(...args: readonly string[]): Promise<AgentProcess> {
     return await this.#agent("edge", this.edgeIp, {}, args);
   }
@@ -78,14 +78,17 @@ class Scene {
     return agent;
   }
 
-  /** `gossipd lb watch` beside the agent at `ip`. */
+  /** Starts `gossipd lb watch` against the agent at `ip`. */
   async watch({ ip }: AgentProcess): Promise<Program> {
     const child = this.lb("watch", `-rpc-addr=${ip}:7373`, "-log-level=debug");
     await child.becomes("follows", () => child.said.includes("following agent"));
     return child;
   }
 
-  /** How `lb diff` ends: with 0 if file and proxy are as the agent's members would have them. */
+  /**
+   * Returns the exit status of `lb diff`, which is 0 if the file and the proxy match the agent's
+   * member list.
+   */
   async diff(): Promise<string> {
     return await this.lb("diff", `-rpc-addr=${this.edgeIp}:7373`).ended;
   }
@@ -102,7 +105,7 @@ class Scene {
     return child;
   }
 
-  /** Waits until exactly these are in service. */
+  /** Waits until exactly these nodes are in service. */
   async serves(...nodes: readonly Node[]): Promise<number> {
     return await serves(
       this.haproxy,
@@ -110,7 +113,7 @@ class Scene {
     );
   }
 
-  /** The addresses between the markers of the file. */
+  /** Addresses of the enabled servers in the managed block. */
   get written(): string[] {
     const own = /# gossipd begin web([\s\S]*)# gossipd end web/.exec(
       readFileSync(this.haproxy.place.config, "utf8"),
@@ -122,7 +125,7 @@ class Scene {
   }
 }
 
-/** A command of Serf's or ours, to its end. */
+/** Runs a command to completion. */
 async function run(
   ...command: readonly [string, ...string[]]
 ): Promise<{ how: string; said: string }> {
@@ -131,7 +134,7 @@ async function run(
   return { how, said: child.said };
 }
 
-/** Load while a test goes on; nothing may get lost unless the test says so. */
+/** Starts background load against the fixture's proxy. */
 function load(scene: Scene): Load {
   return startLoad({
     target: scene.haproxy.target,
@@ -151,7 +154,8 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
     const traffic = load(scene);
     const web3 = await scene.node("web3", edge);
     const join = await scene.serves(web1, web2, web3);
-    // Its server goes on until nobody needs it: Serf's agents cannot wait for that themselves.
+    // A Serf agent cannot wait for the drain, so keep its server running until the proxy has
+    // removed it.
     web2.agent.askToLeave();
     const leave = await scene.serves(web1, web3);
     await web2.web.child.stop();
@@ -159,7 +163,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
     const planned = traffic.report();
     expect(planned.lost, reportLine(planned)).toEqual([]);
     await Promise.all([web3.agent.kill(), web3.web.child.kill()]);
-    // How long that takes is Serf's affair: 5 s, or 20 s if nobody confirms the suspicion.
+    // Serf's failure detection takes 5 s, or 20 s if no other node confirms the suspicion.
     await waitUntil("Serf says that it failed", async () => {
       const members = await edge.members();
       return members.get("web3")?.status === "failed";
@@ -170,7 +174,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
     process.stderr.write(
       `lb watch: join ${join.toFixed(0)} ms, leave ${leave.toFixed(0)} ms, failure ${death.toFixed(0)} ms after Serf knew it; ${reportLine(report)}\n`,
     );
-    // What was under way on it, and was not to be sent twice.
+    // Only in-flight POSTs, which cannot be retried, may be lost.
     expect(report.lost.filter(({ client }) => client !== "post")).toEqual([]);
     await waitUntil("the file says the same", () => scene.written.join() === web1.web.address);
     expect(await scene.diff()).toBe("exit status 0");
@@ -189,7 +193,8 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
       const members = await web1.agent.members();
       return members.get("edge")?.tags.balancer === "edge";
     });
-    // A query ends after its timeout whether or not the response has arrived. All of these are idempotent.
+    // A query ends at its timeout whether or not the response has arrived, so retry it. All of
+    // these queries are idempotent.
     const ask = (...words: readonly string[]): Promise<string> =>
       until(`edge responds to ${words.join(" ")}`, async () => {
         const rpc = `-rpc-addr=${web1.agent.ip}:7373`;
@@ -242,7 +247,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
     const traffic = load(scene);
     await edge.kill();
     await sidecar.becomes("sees it", () => sidecar.said.includes("agent out of reach"));
-    // Nobody tells the balancer that it left.
+    // The balancer misses this leave because its agent is down.
     web2.agent.askToLeave();
     await web2.agent.ended;
     const again = await scene.edge();
@@ -320,13 +325,13 @@ describe.skipIf(missing.length > 0)("gossipd lb apply as an event handler of Ser
     await scene.serves(web1);
     const report = await traffic.stop();
     expect(report.lost.filter(({ client }) => client !== "post")).toEqual([]);
-    // A dead server is taken out of the proxy before the file is written.
+    // A dead server is removed through the runtime API before the file is written.
     await waitUntil("the file says the same", () => scene.written.join() === web1.web.address);
     await waitUntil("the last pass is over", async () => (await scene.diff()) === "exit status 0");
   });
 });
 
-/** What the help of the command says, for this scene. */
+/** Returns the handler command from the `lb apply` help, filled in for this fixture. */
 function handler(scene: Scene): string {
   const [node, program] = commands.gossipd;
   return `'${node}' '${program}' lb apply -q -lb '${scene.config}' -rpc-addr=${scene.edgeIp}:7373`;

@@ -9,7 +9,10 @@ import type { LoadReport } from "./support/load-record.js";
 const body = "web1\n";
 const whole = `HTTP/1.1 200 OK\r\ncontent-length: ${body.length}\r\n\r\n${body}`;
 
-/** What a client loses, and how, against a server that does this with its first requests. */
+/**
+ * Runs one client against a server that handles the first two requests with `serve`, and returns
+ * the report.
+ */
 async function lossesOf(
   client: ClientName,
   serve: (socket: Socket, request: number) => void,

@@ -9,7 +9,10 @@ function run(...argv: [string, ...string[]]): boolean {
   return spawnSync(program, args, { stdio: "ignore" }).status === 0;
 }
 
-/** Whether this process may mount; says so if not, as the tests that need it are left out. */
+/**
+ * Returns whether this process can mount file systems. Prints a notice if not, because the
+ * dependent tests are skipped.
+ */
 export function mayMount(): boolean {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-mount-"));
   try {
@@ -23,7 +26,7 @@ export function mayMount(): boolean {
   }
 }
 
-/** A small disk of the running test. */
+/** Mounts a small tmpfs for the duration of the test and returns its path. */
 export function smallDisk(sizeKb: number): string {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-disk-"));
   if (!run("mount", "-t", "tmpfs", "-o", `size=${sizeKb}k`, "tmpfs", folder)) {
@@ -36,7 +39,7 @@ export function smallDisk(sizeKb: number): string {
   return folder;
 }
 
-/** Makes `target`, which has to be there, another name of `source`, as containers do with single files. */
+/** Bind-mounts `source` on the existing file `target`, as a container does with a single file. */
 export function bind(source: string, target: string): void {
   if (!run("mount", "--bind", source, target)) throw new Error(`cannot bind ${target}`);
   onTestFinished(() => void run("umount", "-l", target));

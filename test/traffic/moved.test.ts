@@ -9,7 +9,7 @@ import { tell } from "./support/tell.js";
 describe.skipIf(missingPrograms("haproxy").length > 0)("the same name at a new address", () => {
   let stage: Stage;
 
-  // Each test stops a node, so a failure must not leave the stage to the next one.
+  // Each test stops a node, so a failed test must not pass its testbed on to the next one.
   beforeEach(async () => {
     stage = await Stage.open({ wiring: "built-in", patientChecks: true });
     for (const name of ["web1", "web2", "web3"])
@@ -19,7 +19,10 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("the same name at a new a
 
   afterEach(() => stage?.end());
 
-  /** Does `move` with the node under load; what clients noticed, and when the new place had traffic. */
+  /**
+   * Stops the node with `stopOld` and restarts it at a new address, under load. Returns the load
+   * report and the time until the new address received traffic.
+   */
   async function underLoad(
     name: string,
     move: (old: WebNode) => Promise<void>,
@@ -34,7 +37,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("the same name at a new a
       await load.more(100);
       await move(stage.node(name));
       const node = await stage.add(name, { says });
-      // Its agent runs and has joined by now.
+      // The new agent has started and joined at this point.
       const began = performance.now();
       await waitUntil("the new place has traffic", () => load.answered(says) > 0);
       const followed = (load.firstOn(says, 0) ?? began) - began;
@@ -62,7 +65,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("the same name at a new a
     const { followed, report } = await underLoad("web2", (old) => old.kill());
     tell(`killed: first request ${followed.toFixed(0)} ms after the start; ${reportLine(report)}`);
     expect(report.lost.filter(({ client }) => client !== "post")).toEqual([]);
-    // Not more than were under way and may not be repeated.
+    // Only in-flight POSTs, which cannot be retried, may be lost.
     expect(report.lost.length).toBeLessThanOrEqual(10);
   });
 

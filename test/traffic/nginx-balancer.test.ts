@@ -35,7 +35,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
   test("loses no request of those whose server leaves when it is acknowledged", async () => {
     const nginx = await Nginx.start({
       ip,
-      // What a reload costs kept connections is measured below.
+      // Keep-alive is off because its losses on reload are measured in the next test.
       text: (place) =>
         nginxWithGeneration(place).replace("http {", "http {\n    keepalive_timeout 0;"),
     });
@@ -89,7 +89,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
       clients: { kept: 32, post: 32 },
       rate: 800,
     });
-    // By turns, so that both have the same disturbances.
+    // Alternate between the two, so that both see the same machine noise.
     for (let round = 0; round < reloads; round += 1) {
       for (const way of ["byHand", "byChange"] as const) {
         await load.more(200);
@@ -112,7 +112,8 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
       report,
     );
     expect(report.lost.filter(({ how }) => how !== "reused" && how !== "write")).toEqual([]);
-    // How many idle connections a reload hits is chance. A change must cost exactly one reload.
+    // The number of idle connections that a reload hits is random, so only assert that each change
+    // causes exactly one reload.
     expect(countReloads(kept.nginx) - reloadsBefore).toBe(2 * reloads);
   });
 

@@ -13,7 +13,7 @@ const upstream = (lines: string): string => `upstream web {\n  ${lines}\n}\n`;
 const good = upstream("server 10.0.0.1:80;");
 const bad = upstream("server 10.0.0.1:80 wait=1;");
 
-/** A main file with its things in `folder`. */
+/** Returns a main config whose runtime files are all in `directory`. */
 function mainFile(folder: string, http: string): string {
   const kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
   const temp = kinds.map((kind) => `${kind}_temp_path ${folder}/${kind};`).join(" ");
@@ -26,7 +26,9 @@ server { listen 127.0.0.1:1; location / { proxy_pass http://web; } }
 `;
 }
 
-/** Files below a folder of their own, and what nginx says with `staged` in the place of `file`. */
+/**
+ * Writes `files` to a temporary directory and validates them with `staged` substituted for `file`.
+ */
 async function check(
   files: (folder: string) => Readonly<Record<string, string>>,
   file: string,
@@ -101,7 +103,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx tests what is not th
     await expect(check(folderOf(good), file, staged(bad))).rejects.toThrow(
       /^nginx refuses the file: nginx ended with status 1: \[emerg\] invalid parameter "wait=1" in \/.*\.conf:\d+/,
     );
-    // That the live one is bad does not count.
+    // An invalid live file does not affect the result.
     await check(
       isMain ? folderOf(bad) : (folder) => ({ ...files(folder), [file]: bad }),
       file,

@@ -57,7 +57,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
   test("is not reloaded for what is served already, whichever round asks", async () => {
     const kept = await KeptNginx.start({ ip });
     const one = await web("web1");
-    // What it was started with is known by the times of the file and the workers.
+    // The driver infers the startup config from the file's mtime and the workers' start times.
     await kept.apply([]);
     const { process } = await kept.apply([of(one)]);
     expect((await kept.apply([of(one)])).process).toBe(process);
@@ -92,7 +92,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
       const workers = await workersOf(kept);
       return workers.length === 2 && workers.every((pid) => !before.includes(pid));
     });
-    // It may have been changed before the reload and changed back after it.
+    // The file might have been changed before the reload and changed back afterwards.
     writeFileSync(kept.nginx.place.config, kept.text);
     expect(await kept.reasonToReload([])).toBe(
       "another program reloaded nginx, and it is not known what it loaded",
@@ -109,7 +109,8 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     const withServer = kept.text;
     await kept.apply([]);
     await nginx.child.stop();
-    // While its port is taken, nginx tries again every 500 ms with the file as it has read it.
+    // While its port is in use, nginx retries the bind every 500 ms with the config that it has
+    // already read.
     const owner = createServer().listen(nginx.place.port, ip);
     onTestFinished(() => void owner.close());
     await once(owner, "listening");

@@ -30,7 +30,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("at random", () => {
       wiring: "built-in",
       patientChecks: true,
       profile: "local",
-      // What holds removals back has its own tests.
+      // The panic threshold and flap damping have their own tests.
       balancer: { guard: { keep_share: 0 }, damping: false },
     });
   });
@@ -164,7 +164,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("at random", () => {
   }
 });
 
-/** The deed at `at`, and the next one if it is done to another node. */
+/** Returns the action at `index`, plus the next one if it targets a different node. */
 function pairAt(deeds: readonly Deed[], at: number): Deed[] {
   const pair = deeds.slice(at, at + 2);
   return pair[0]?.node === pair[1]?.node ? pair.slice(0, 1) : pair;

@@ -7,7 +7,7 @@ import { reportLine } from "./support/load-record.js";
 import { Stage } from "./support/stage.js";
 import { tell } from "./support/tell.js";
 
-/** How long the balancer's agent is alone after its restart, ms: longer than it waits for a view to settle. */
+/** How long the restarted agent has no peers, in ms. This exceeds the balancer's settle time. */
 const alone = 4_000;
 
 describe.skipIf(missingPrograms("haproxy").length > 0)("the balancer's agent", () => {
@@ -23,7 +23,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("the balancer's agent", (
 
   test("dies and starts again knowing nobody: nothing changes until it does, nothing is lost", async () => {
     const file = (): string => readFileSync(stage.haproxy.place.config, "utf8");
-    // Processes of earlier configurations may end meanwhile.
+    // Ignore old workers, which may exit during the test.
     const { lingering: _, ...master } = await stage.haproxy.master();
     const before = { file: file(), served: await stage.served() };
     const load = startLoad({

@@ -12,13 +12,13 @@ const samples = ["handlers", "docker"].flatMap((folder) =>
     .map((name) => join(folder, name)),
 );
 
-/** What each checker is asked, and what it says that is no fault of the file. */
+/** How to run each validator, and which of its messages are expected. */
 const checkers = {
   haproxy: {
     names: /haproxy\.cfg$/,
     codes: [0],
     args: (file: string) => ["-c", "-f", file],
-    // That file is there only while a reload is under way.
+    // The server state file exists only during a reload.
     expected: /Can't open global server state file|^Warnings were found/,
   },
   nginx: {
@@ -29,10 +29,11 @@ const checkers = {
   },
   keepalived: {
     names: /keepalived\.conf$/,
-    // 5: there is something that is expected here.
+    // keepalived exits with 5 for the expected warnings below.
     codes: [0, 5],
     args: (file: string) => ["--config-test", "-f", file],
-    // A stack fills in the addresses when it starts; scripts and folders are on other machines.
+    // Addresses are substituted when a stack starts, and the scripts and directories exist only on
+    // the target hosts.
     expected: /@OWN@|No VIP specified|unicast peers|not found|realpath/,
   },
 } as const;

@@ -8,14 +8,14 @@ import { full, size } from "./support/size.js";
 import { Stage } from "./support/stage.js";
 import { tell } from "./support/tell.js";
 
-/** Up to ten web nodes, down to two. */
+/** Each round scales up to ten web nodes and back down to two. */
 const rounds = size(2, 20);
 
 const all = Array.from({ length: 10 }, (_, index) => `web${index + 1}`);
 const stay = all.slice(0, 2);
 const come = all.slice(2);
 
-/** How members come and go in HAProxy. */
+/** The ways in which the balancer can add and remove HAProxy servers. */
 const modes = full ? (["slots", "dynamic", "reload"] as const) : (["slots"] as const);
 
 const unable = missingPrograms("haproxy").length > 0;
@@ -100,7 +100,7 @@ describe.skipIf(unable).for(modes)("scaled under load, by %s", (mode) => {
   }, 300_000);
 });
 
-/** Right away or very soon: a change may be under way when it is looked for. */
+/** Polls until the file matches the live state, because a change may still be in progress. */
 async function fileEqualsRuntime(stage: Stage): Promise<true> {
   await expect
     .poll(

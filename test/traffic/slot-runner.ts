@@ -24,7 +24,9 @@ export interface SlotRunnerOptions {
   readonly rest?: number;
 }
 
-/** The least that keeps one pool of a HAProxy in step: for tests of the parts that it is made of. */
+/**
+ * A minimal reconciler for one HAProxy pool, used to test the slot and runtime API code directly.
+ */
 export class SlotRunner {
   readonly haproxy: Haproxy;
   readonly socket: RuntimeSocket;
@@ -52,7 +54,7 @@ export class SlotRunner {
     return observeHaproxy(this.socket, [this.#pool()]);
   }
 
-  /** Looks, writes the file, does what is next; gives the plan that it had. */
+  /** Observes the proxy, writes the file and performs the next steps. Returns the plan. */
   async round(servers: readonly Server[]): Promise<RuntimePlan> {
     const { pool, slots, rest, exclusive, drainLimit } = this.#options;
     const desired = { name: pool, servers };
@@ -77,7 +79,7 @@ export class SlotRunner {
     return plan;
   }
 
-  /** Rounds until there is nothing left to do. */
+  /** Reconciles until the plan is empty. */
   async settle(servers: readonly Server[]): Promise<void> {
     for (let rounds = 0; rounds < 2_000; rounds += 1) {
       const { steps, waits, reload, lookAgain } = await this.round(servers);
@@ -96,7 +98,7 @@ export class SlotRunner {
     });
     await waitUntil("haproxy has loaded its file anew", async () => {
       const { process } = await this.observe();
-      // The master does not listen while it starts anew.
+      // The master does not listen while it re-executes itself.
       const { failed } = readMaster(await ask(masterSocket, "show proc").catch(() => ""));
       return process !== "" && process !== before && failed === 0;
     });
@@ -116,7 +118,7 @@ export class SlotRunner {
   }
 }
 
-/** A server of a pool that should be. */
+/** Builds the desired state of one server. */
 export function wanted(
   web: { readonly name: string; readonly ip: string; readonly port: number },
   admission: Admission = "ready",

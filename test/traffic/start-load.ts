@@ -4,7 +4,7 @@ import { Load, type LoadOptions } from "./support/load-client.js";
 import type { LoadReport } from "./support/load-record.js";
 import type { WebProcess } from "./support/web-process.js";
 
-/** Starts a load that stops when the running test finishes, whether it passes or fails. */
+/** Starts a load generator that is stopped when the test finishes, even if it fails. */
 export function startLoad(options: LoadOptions): Load {
   const load = Load.start(options);
   onTestFinished(async () => void (await load.stop()));

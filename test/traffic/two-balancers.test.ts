@@ -11,7 +11,10 @@ import { Haproxy, serves } from "./support/haproxy.js";
 import { lbConfig } from "./support/stage.js";
 import { WebProcess } from "./support/web-process.js";
 
-/** A proxy with the agent that keeps it in step by reloads, since these are what must not coincide. */
+/**
+ * A proxy and its agent. The balancer uses reload mode, because the test checks that reloads are
+ * staggered.
+ */
 interface Edge {
   readonly haproxy: Haproxy;
   readonly agent: AgentProcess;
@@ -39,7 +42,7 @@ async function edge(
   return { haproxy, agent };
 }
 
-/** HAProxy, that takes `delay` seconds more to check a file. */
+/** Writes a wrapper that delays each HAProxy invocation by `delay` seconds. */
 function slowChecker(folder: string, delay: number): string {
   const path = join(folder, "checker");
   writeFileSync(path, `#!/bin/sh\nsleep ${delay}\nexec '${findProgram("haproxy")}' "$@"\n`);
@@ -47,7 +50,7 @@ function slowChecker(folder: string, delay: number): string {
   return path;
 }
 
-/** When it reloaded, ms. */
+/** Returns the time of each reload in the audit log, in epoch ms. */
 function reloadsOf({ haproxy }: Edge): number[] {
   const text = readFileSync(join(haproxy.place.folder, "lb", "audit.jsonl"), "utf8");
   return text

@@ -28,7 +28,7 @@ const cannot =
 /** The number of concurrent clients, each with at most one request in flight. */
 const clients = 10;
 
-/** One of the two balancers: HAProxy and keepalived on a host of their own. */
+/** A host that runs HAProxy and keepalived. */
 interface BalancerHost {
   readonly host: Host;
   readonly haproxy: Haproxy;
@@ -36,7 +36,7 @@ interface BalancerHost {
   readonly track: TrackFile;
 }
 
-/** Two balancers with one address between them, as handlers/lb/keepalived.conf says. */
+/** Two balancers share a virtual IP, configured as in handlers/lb/keepalived.conf. */
 describe.skipIf(cannot)("one address before two balancers", () => {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-vip-"));
   let network: Network;
@@ -119,7 +119,7 @@ backend web
     server web ${web.address}
 `;
 
-  /** Who has the address now. */
+  /** Waits until exactly one balancer holds the virtual IP, and returns it. */
   async function holder(): Promise<BalancerHost> {
     let found: BalancerHost[] = [];
     await waitUntil("one of them has the address", async () => {

@@ -24,14 +24,14 @@ const streams = vectors.filter(({ name }) => name.startsWith("stream"));
 const labelOf = (vector: Vector): string => (vector.name.includes("label_blue") ? "blue" : "");
 const keyringOf = (vector: Vector): Keyring => new Keyring([unhex(vector.key)]);
 
-/** The box alone: a stream has its header before it, and maybe a label header before that. */
+/** Returns the encrypted payload of a vector, without the stream and label headers. */
 function boxOf(vector: Vector): Uint8Array {
   const out = unhex(vector.out);
   if (vector.name.startsWith("packet")) return out;
   return out.subarray(labelOf(vector) === "" ? 5 : 11);
 }
 
-/** What no member of protocol 2 sends any more. */
+/** Encrypts with version 0, which only protocol 1 nodes send. */
 function sealVersion0(key: Uint8Array, nonce: Uint8Array, padded: Uint8Array): Uint8Array {
   const cipher = createCipheriv("aes-128-gcm", key, nonce);
   const body = Buffer.concat([cipher.update(padded), cipher.final()]);

@@ -6,16 +6,16 @@ import type { PacketMessage, PushedMember, StreamMessage } from "../../src/wire/
 import { decodeText } from "../../src/wire/text.js";
 import "../support/seed.js";
 
-/** With the prototype that all other objects have. */
+/** Like `fc.record`, but never generates null-prototype objects. */
 const record = <T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> =>
   fc.record(model, { noNullPrototype: true }) as fc.Arbitrary<T>;
 
-/* Messages of every kind, with whatever their fields may hold. */
+/* Arbitraries for every message kind, covering the full range of each field. */
 
 const bytes = (maxLength = 300): fc.Arbitrary<Bytes> =>
   fc.uint8Array({ maxLength }).map((one) => Uint8Array.from(one));
 const maybe = fc.option(bytes(), { nil: undefined });
-/** Any name a peer can give, also such that is no UTF-8. */
+/** Any name that a peer could send, including invalid UTF-8. */
 const name = fc.oneof(
   fc.string({ unit: "grapheme", maxLength: 12 }),
   fc.constantFrom("n".repeat(31), "n".repeat(32), "n".repeat(300), "ä".repeat(16), "__proto__"),
@@ -30,7 +30,7 @@ const ip = fc.oneof(
   fc.constantFrom(4, 16).map((length) => new Uint8Array(length)),
 );
 const versions = fc.uint8Array({ minLength: 6, maxLength: 6 }).map((one) => Uint8Array.from(one));
-/** Whole nanoseconds, as far as a number tells them apart. */
+/** Durations in whole nanoseconds that a double represents without loss. */
 const timeout = fc.nat(2 ** 31).map((count) => (count * 1_009) / 1e6);
 
 const source = { sourceIp: ip, sourcePort: u16, sourceNode: name };

@@ -23,7 +23,10 @@ const captures = loadCaptures().map((capture, index) => ({
 const packets = captures.filter(({ transport }) => transport === "udp");
 const streams = captures.filter(({ transport }) => transport === "tcp");
 
-/** Where the nonce of a box stands: after the version, on a stream also after the header. */
+/**
+ * Returns a capture's nonce, which follows the version byte and, on a stream, the encryption
+ * header.
+ */
 function nonceOf(capture: Capture): Uint8Array {
   const start = capture.transport === "tcp" ? 6 : 1;
   return unhex(capture.hex).subarray(start, start + 12);
@@ -85,7 +88,7 @@ describe("a captured packet", () => {
     const message = decodeSerfMessage(capture.payload);
     const encoded = encodeSerfMessage(message);
     expect(decodeSerfMessage(encoded)).toEqual(message);
-    // Later versions write some positive numbers longer.
+    // Later Serf versions use wider encodings for some positive integers.
     const signed = message.kind === "query" || message.kind === "relay";
     if (capture.version === "0.9.4" || !signed) expect(hex(encoded)).toBe(hex(capture.payload));
   });
@@ -168,7 +171,7 @@ const serfNames: Record<string, string> = {
   "query-response": "queryResponse",
 };
 
-/** The kinds of the messages in the words of the captures. */
+/** Describes the message kinds in the notation used by the captures. */
 function kindOf(messages: readonly PacketMessage[]): string {
   const kinds = messages.map((message) => {
     if (message.kind === "indirect-ping") return "indirectPing";

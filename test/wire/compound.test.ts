@@ -76,7 +76,7 @@ function partsOf(compound: Uint8Array): Uint8Array[] {
   return unpackCompound(compound).parts.map(({ end, start }) => compound.subarray(start, end));
 }
 
-/** The counts of a compound and of all compounds in it. */
+/** Returns the part counts of a compound and of all compounds nested in it. */
 function countsOf(compound: Uint8Array): number[] {
   const nested = partsOf(compound).filter((part) => part[0] === 7);
   return [compound[1] as number, ...nested.flatMap(countsOf)];

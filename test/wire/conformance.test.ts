@@ -20,8 +20,8 @@ import type { Alive, PacketMessage, Ping, PushPullMessage } from "../../src/wire
 import { capturedKey, concat, hex, loadCaptures, loadVectors, unhex } from "./vectors.js";
 
 /*
- * What a member of Serf's must get right, as far as it can be seen in the bytes. Behaviour is tested where
- * it is.
+ * Byte-level compatibility with Serf and memberlist. Protocol behaviour is tested alongside each
+ * component.
  */
 
 const none = new Uint8Array(0);
@@ -84,7 +84,7 @@ const stream: StreamSealing = { ...plain, dialled: false };
 
 const wire = (message: PacketMessage): string => hex(encodePacketMessage(message));
 
-/** How often each key of a struct is in `bytes`, in the order in which they are there. */
+/** Returns those of `keys` that occur in `bytes`, in order of appearance. */
 function keysIn(bytes: Uint8Array, keys: readonly string[]): string[] {
   const text = hex(bytes);
   const found = keys.map((key) => {
@@ -241,7 +241,7 @@ describe("conformance", () => {
     const bytes = sealStream(ping, { ...stream, keyring });
     const header = concat(Uint8Array.of(0x0a, 0, 0, 0), Uint8Array.of(bytes.length - 5));
     expect(hex(bytes).startsWith(`${hex(header)}01${hex(nonce())}`)).toBe(true);
-    // With other bytes before it the box does not open: they are authenticated.
+    // The stream header is authenticated data, so decryption fails without it.
     expect(() => openPacket(bytes.subarray(5), { keyring, label: "" })).toThrow(
       AuthenticationError,
     );

@@ -21,7 +21,7 @@ import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import { packetMessage, serfMessage, streamMessage } from "./arbitraries.js";
 import { capturedKey, concat, loadCaptures, unhex } from "./vectors.js";
 
-/* Whatever the bytes: a decoder returns or throws DecodeError. */
+/* Fuzz tests: for any input, a decoder must either return or throw DecodeError. */
 
 const keyrings = [undefined, new Keyring([capturedKey])];
 const captures = loadCaptures();
@@ -29,7 +29,7 @@ const captured = fc.constantFrom(
   ...captures.flatMap((capture) => [unhex(capture.hex), unhex(capture.inner)]),
 );
 const random = fc.uint8Array({ maxLength: 600 }).map((bytes) => Uint8Array.from(bytes));
-/** Random, but with a beginning that gets it further. */
+/** Random bytes with a valid type byte and struct header, so that decoding gets further. */
 const typed = fc
   .tuple(fc.nat(13), fc.constantFrom("", "80", "81", "83", "86", "8b", "93", "96", "c0"), random)
   .map(([type, struct, rest]) => concat(Uint8Array.of(type), unhex(struct), rest));
@@ -48,13 +48,15 @@ const ours = fc.oneof(
   ),
 );
 
-/** One thing that goes wrong with good bytes: where, as a fraction of the length, and with what. */
+/**
+ * A mutation of valid bytes: its kind, its position as a fraction of the length, and a byte value.
+ */
 const damage = fc.record({
   kind: fc.constantFrom("flip", "cut", "replace", "insert", "repeat"),
   at: fc.double({ min: 0, max: 1, noNaN: true }),
   value: fc.oneof(
     fc.nat(0xff),
-    // Type bytes and lengths that claim much.
+    // Tags that declare large lengths, and other boundary values.
     fc.constantFrom(0xc1, 0xc6, 0xc9, 0xdb, 0xdd, 0xdf, 0xff, 0x7f, 0x80, 0x8f, 0x9f),
   ),
 });
@@ -85,7 +87,7 @@ const spoilt = fc
 
 const junk = fc.oneof(random, typed, spoilt);
 
-/** What the decoder returned; undefined if it threw as it may. */
+/** Returns the decoder's result, or undefined if it threw DecodeError. */
 function attempt<T>(decode: () => T): T | undefined {
   try {
     return decode();
@@ -95,7 +97,7 @@ function attempt<T>(decode: () => T): T | undefined {
   }
 }
 
-/** An `expect` for what is looked at a hundred thousand times. */
+/** A cheap alternative to `expect` for assertions that run hundreds of thousands of times. */
 function holds(isSo: boolean, what: string): void {
   if (!isSo) expect.fail(what);
 }
@@ -158,7 +160,7 @@ describe("junk", () => {
           attempt(() => decodeSerfMessage(payload));
           attempt(() => decodeFilter(payload));
           attempt(() => decodeAckPayload(payload));
-          // Tags have no right to throw.
+          // decodeTags must never throw.
           holds(decodeTags(payload) instanceof Map, "a map of tags");
           holds(decodeTags(concat(Uint8Array.of(0xff), payload)) instanceof Map, "a map of tags");
         }

@@ -25,14 +25,14 @@ const userFrame = (size: number): Uint8Array =>
   encodePacketMessage({ kind: "user", payload: new Uint8Array(size) });
 const limit = expect.objectContaining({ reason: "limit" });
 
-/** A frame wrapped again and again. */
+/** Wraps a nack frame `depth` times. */
 function nest(depth: number, wrap: (frame: Uint8Array) => Uint8Array): Uint8Array {
   let frame = nack;
   for (let level = 0; level < depth; level += 1) frame = wrap(frame);
   return frame;
 }
 
-/** A compound of one part, which our own writer would leave bare. */
+/** Builds a single-part compound, which `packCompound` would not wrap. */
 const compoundOfOne = (frame: Uint8Array): Uint8Array =>
   concat(Uint8Array.of(7, 1, frame.length >> 8, frame.length & 0xff), frame);
 
@@ -158,7 +158,8 @@ describe("a stream", () => {
   });
 
   test("in clear takes work in proportion to its bytes, however small the pieces", () => {
-    // One member with a field of nested lists: looked at anew with each byte it would take an hour.
+    // One member has a field of deeply nested arrays. Rescanning it for every byte would take an
+    // hour.
     const head = unhex("0682a54e6f64657301ac5573657253746174654c656ece00030d40");
     const state = concat(
       unhex("82a158"),
@@ -222,7 +223,7 @@ describe("Serf's part of a push/pull", () => {
   });
 });
 
-/** The length and the LZW bytes of a frame that expands to `kibibytes`, far more than a packet may. */
+/** Returns the length prefix and LZW data of a frame that expands to `kibibytes` KiB. */
 function bombBody(kibibytes: number): Uint8Array {
   const lzw = compress(new Uint8Array(1_024 * kibibytes));
   return concat(Uint8Array.of(lzw.length >> 8, lzw.length & 0xff), lzw);

@@ -69,7 +69,7 @@ describe("LZW", () => {
   );
 
   test("refuses a code that does not exist yet", () => {
-    // Clear, then 258 with nothing before it.
+    // A clear code followed directly by code 258.
     expect(() => decompress(unhex("00050604"), noLimit)).toThrow(
       expect.objectContaining({ reason: "compression" }),
     );
@@ -78,7 +78,7 @@ describe("LZW", () => {
   test("goes on after the table is full", () => {
     const plain = generate("lcg", 60_000);
     expectBytes(decompress(compress(plain), noLimit), plain);
-    // A writer that never clears: literals only, 12 bits each once the table is full.
+    // Simulate an encoder that never clears: only literals, 12 bits each once the table is full.
     const { packed, literals } = neverCleared(9_000);
     expectBytes(decompress(packed, noLimit), literals);
   });
@@ -104,7 +104,10 @@ describe("LZW", () => {
   });
 });
 
-/** Literals without a clear code: the width follows the count of codes and stays at 12. */
+/**
+ * Encodes `count` literals without any clear code, so the code width grows to 12 bits and stays
+ * there.
+ */
 function neverCleared(count: number): { packed: Uint8Array; literals: Uint8Array } {
   const literals = generate("lcg", count);
   const bits: number[] = [];

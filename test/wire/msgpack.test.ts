@@ -66,7 +66,7 @@ const float =
     writer.float(value);
 const filled = (length: number): Uint8Array => new Uint8Array(length).fill(1);
 
-/** What each value of the encoder's table is, in the field V where the table has it there. */
+/** Writers for the encode vectors whose value is wrapped in a struct field V. */
 const values: Record<string, Write> = {
   int0: int(0),
   int5: int(5),
@@ -145,7 +145,7 @@ const values: Record<string, Write> = {
   "time zero": bytes(unhex("01000000000000000000000000ffff")),
 };
 
-/** Those whose bytes are not in a field V. */
+/** Writers for the encode vectors that are not wrapped in a field V. */
 const bareValues: Record<string, Write> = {
   struct: map(["Alpha", text("a")], ["B", bytes(unhex("0102"))], ["Zeta", int(1)]),
   structOmitSet: map(
@@ -162,7 +162,7 @@ const bareValues: Record<string, Write> = {
   low: map(["Upper", int(2)]),
 };
 
-/** What no message needs and the writer therefore has not. */
+/** Vectors for types that no message uses and that the writer does not support. */
 const unused = ["f32 1.5", "u64max"];
 
 function written(write: Write): string {
@@ -214,7 +214,7 @@ describe("the writer", () => {
   });
 });
 
-/** Reads one value as the Go type that begins a case's name. */
+/** Readers keyed by the Go type that starts each case's name. */
 const readers: Record<string, (reader: Reader) => unknown> = {
   str: (reader) => reader.text(),
   key: (reader) => reader.text(),
@@ -252,7 +252,7 @@ function readTexts(reader: Reader): string[] | undefined {
 
 const vFields = new StructFields([{ name: "V" }]);
 
-/** A struct with one field V, as the table has it; what V was read as last. */
+/** Decodes a struct with a single field V and returns the last value read for it. */
 function readV(input: Uint8Array, read: (reader: Reader) => unknown): unknown {
   const reader = new Reader(input);
   let value: unknown = "absent";
@@ -264,7 +264,7 @@ function readV(input: Uint8Array, read: (reader: Reader) => unknown): unknown {
   return value;
 }
 
-/** What the decoder's table says of a value, in our terms. */
+/** Converts a vector's Go-formatted result to the equivalent JavaScript value. */
 function resultOf(result: string): unknown {
   if (result === "nil ptr") return undefined;
   const [, type, go] = /^&(\w+)\{V:(.*)\}$/.exec(result) ?? [];
@@ -291,7 +291,8 @@ function resultOf(result: string): unknown {
 }
 
 describe("the reader", () => {
-  // A field that is missing or whose struct is nil stays what it was: "absent" here, zero in Go.
+  // A missing field, or any field of a nil struct, keeps its initial value: "absent" here and the
+  // zero value in Go.
   const leftAlone = ["key lower", "struct from nil", "struct empty map"];
 
   test.for(vectors.decode)("does with «$case» what either generation does", (vector) => {

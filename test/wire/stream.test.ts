@@ -64,13 +64,13 @@ const cases = options.flatMap((sealing) =>
   })),
 );
 
-/** The other end of what `sealing` wrote. */
+/** Creates the reader for the opposite end of a stream written with `sealing`. */
 const readerOf = (sealing: StreamSecrets): StreamReader =>
   new StreamReader({ ...sealing, dialled: !sealing.dialled });
 
 const clear: StreamSecrets = { keyring: undefined, label: "", dialled: false };
 
-/** Feeds one byte at a time; what came out, and after how many bytes. */
+/** Feeds one byte at a time. Returns the decoded message and the number of bytes consumed. */
 function feedBytes(reader: StreamReader, bytes: Uint8Array): [StreamMessage | undefined, number] {
   for (let index = 0; index < bytes.length; index += 1) {
     const message = reader.feed(bytes.slice(index, index + 1));
@@ -133,7 +133,7 @@ interface Refusal {
   readonly bytes: string;
   readonly secrets?: Partial<StreamSecrets>;
   readonly reason: string;
-  /** What the peer is told, if anything. */
+  /** The error message that is sent to the peer, if any. */
   readonly told?: string;
 }
 

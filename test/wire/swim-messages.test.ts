@@ -30,7 +30,7 @@ const alpha = { sourceIp: unhex("7f000001"), sourcePort: 7_946, sourceNode: "alp
 const stock = unhex("010502020504");
 const roleWeb = unhex("ff81a4726f6c65a3776562");
 
-/** What each vector of a packet says, in our words. */
+/** The decoded message for each packet vector. */
 const packets: Record<string, PacketMessage> = {
   ping: { kind: "ping", node: "beta", seq: 42, ...alpha },
   ping_minimal: { kind: "ping", node: "beta", seq: 1, ...noSource },
@@ -232,7 +232,9 @@ describe("a frame in a packet", () => {
     }
   });
 
-  /** As a peer might write it; our own writer never would. */
+  /**
+   * Encodes an alive message with a version field of any length, which our own encoder never does.
+   */
   function encodeWithVersions(versions: Uint8Array): Uint8Array {
     const frame = encodePacketMessage(alive);
     const writer = new Writer();

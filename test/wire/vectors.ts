@@ -3,7 +3,7 @@ import { expect } from "vitest";
 import type { Bytes } from "../../src/base/units.js";
 import { Keyring } from "../../src/wire/keyring.js";
 
-/** One of the files of bytes recorded from real Serf. */
+/** Loads a file of test vectors recorded from real Serf. */
 export function loadVectors<T>(file: string): T {
   return JSON.parse(
     readFileSync(new URL(`../fixtures/vectors/${file}`, import.meta.url), "utf8"),
@@ -14,7 +14,7 @@ export function hex(bytes: Bytes): string {
   return Buffer.from(bytes).toString("hex");
 }
 
-/** A plain array, for a Buffer equals no Uint8Array in a test. */
+/** Decodes hex to a plain Uint8Array, because `toEqual` does not consider a Buffer equal to one. */
 export function unhex(text: string): Bytes {
   return Uint8Array.from(Buffer.from(text, "hex"));
 }
@@ -24,7 +24,7 @@ export interface Capture {
   readonly encrypted: boolean;
   readonly transport: "udp" | "tcp";
   readonly direction: string;
-  /** Outermost first. */
+  /** The envelope layers, outermost first. */
   readonly layers: readonly string[];
   readonly kind: string;
   readonly hex: string;
@@ -35,7 +35,7 @@ export function loadCaptures(): Capture[] {
   return loadVectors<{ frames: Capture[] }>("captures.json").frames;
 }
 
-/** The key of all encrypted captures. */
+/** The key used for all encrypted captures. */
 export const capturedKey = Uint8Array.from(Buffer.from("0123456789abcdef"));
 
 export function keyringOf(capture: Capture): Keyring | undefined {
@@ -46,7 +46,7 @@ export function concat(...parts: readonly Bytes[]): Bytes {
   return Uint8Array.from(Buffer.concat(parts));
 }
 
-/** As `toEqual`, which looks at each of a hundred thousand bytes and takes a second for it. */
+/** Like `toEqual` for bytes, but fast. `toEqual` takes about a second per 100,000 bytes. */
 export function expectBytes(found: Bytes, wanted: Bytes): void {
   if (Buffer.compare(found, wanted) !== 0) expect(hex(found)).toBe(hex(wanted));
 }

@@ -12,7 +12,7 @@ import { keptLog, member, memberEvent, query, userEvent } from "../../handlers/h
 import { hubWith } from "../../handlers/handler-scripts.js";
 import { tempDir } from "../temp-dir.js";
 
-/** A hub with real scripts, and what its clients can ask. */
+/** Creates a hub that runs real scripts, with the handler topics registered. */
 function asked(
   handlers: readonly string[],
   { path, view = [] }: { readonly path?: string; readonly view?: readonly Member[] } = {},
@@ -233,7 +233,10 @@ describe("retry", () => {
 
 describe("after a crash", () => {
   const script = "cat >>$DIR/in";
-  /** What an agent leaves behind that is killed while the script runs for `event`. */
+  /**
+   * Writes the journal that an agent leaves behind if it is killed while handling `event`. Returns
+   * its path.
+   */
   function killed(event: ReturnType<typeof memberEvent>): string {
     const path = join(tempDir(), "journal");
     const now = (): number => 0;

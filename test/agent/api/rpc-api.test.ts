@@ -108,7 +108,7 @@ describe("members", () => {
     { name: "web-.", status: "", tags: {}, passes: true },
     { name: "web", status: "", tags: {}, passes: false },
     { name: "eb-1", status: "", tags: {}, passes: false },
-    // As in Serf the pattern is ^web|x$: the left side is free at its end, the right at its start.
+    // As in Serf, the pattern becomes ^web|x$, so each alternative is anchored at one end only.
     { name: "web|x", status: "", tags: {}, passes: true },
     { name: "x|-1", status: "", tags: {}, passes: true },
     { name: "", status: "left|failed", tags: {}, passes: false },

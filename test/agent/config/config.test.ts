@@ -13,17 +13,17 @@ import { defaults, type Layer, mergeLayers, type Source } from "../../../src/age
 import { options, type Settings, type Values } from "../../../src/agent/config/settings.js";
 import { tempDir } from "../temp-dir.js";
 
-/** `-node x` and the like, as the command line parser hands them over. */
+/** Builds flags in the form that the command-line parser returns. */
 function flags(...given: [flag: string, value: string][]): GivenFlag[] {
   return given.map(([flag, value]) => ({ flag, value }));
 }
 
-/** The configuration of an agent with these flags alone. */
+/** Loads the configuration from flags only. */
 function flagsAlone(...given: [flag: string, value: string][]): Config {
   return loadConfig({ flags: flags(...given), environment: {} });
 }
 
-/** The configuration of these files, in order, and flags. */
+/** Loads the settings from the given config files, in order, and flags. */
 function configOf(files: readonly object[], ...given: [string, string][]): Settings {
   const named = files.map((object, index) => [`${index}.json`, JSON.stringify(object)] as const);
   const directory = tempDir(Object.fromEntries(named));
@@ -390,7 +390,7 @@ describe("checks after merging", () => {
       disableCoordinates: true,
       validateNodeNames: true,
     });
-    // Serf's flag overwrites the key even if it is not given.
+    // Serf's flag overrides the key even when the flag is not given.
     expect(configOf([file], ["disable-compression", "false"]).compression).toBe(true);
   });
 

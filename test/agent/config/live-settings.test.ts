@@ -5,7 +5,7 @@ import { options, type Values } from "../../../src/agent/config/settings.js";
 import { formatLine } from "../../../src/agent/log/logs.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
-/** What a reload logs, without the times. */
+/** Returns the lines that a reload logs, without timestamps. */
 function told(before: Values, after: Values): string[] {
   const log = new RecordedLog();
   const running = { ...defaults, ...before };

@@ -11,7 +11,7 @@ test.for([
   expect(Buffer.from(decodeKey(text as string)).toString("hex")).toBe(hex);
 });
 
-// Each was tried with Serf's own agent.
+// Each offset was verified against a real Serf agent.
 test.for([
   ["x", 0],
   ["bad", 0],

@@ -23,10 +23,10 @@ const encodings = fc.constantFrom(
   (text: string) => Buffer.from(`\ufeff${text}`, "utf16le").swap16(),
 );
 const lineEnds = fc.constantFrom("\n", "\r\n");
-/** What stands behind the last character. */
+/** Trailing whitespace to append to a file. */
 const endings = fc.constantFrom("", "\n", "\n\n", " \n\t\n");
 
-/** Everything that gossipd reads as text, and a file with a fault that an editor would not show. */
+/** Every kind of text file that gossipd reads, with its reader and sample content. */
 const readers = [
   {
     file: "configuration",
@@ -67,7 +67,7 @@ describe.for(readers)("the $file", ({ file, read, text }) => {
     );
   });
 
-  // A journal is ours: one that cannot be read is kept aside.
+  // The journal is written by the agent, so it has no hint about encodings.
   if (file === "handler journal") return;
   test("names an encoding that it does not mark", () => {
     const path = saved(Buffer.from(text, "utf16le"));

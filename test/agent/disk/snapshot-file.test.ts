@@ -16,7 +16,7 @@ import { tempDir } from "../temp-dir.js";
 
 const path = "/var/snapshot";
 
-/** A snapshot on a disk in memory, in virtual time. */
+/** A snapshot file on an in-memory disk, in virtual time. */
 class Recording {
   readonly log = new RecordedLog();
   readonly meter = new RecordedMeter();
@@ -69,7 +69,7 @@ const alive = (name: string, host = 1): SnapshotRecord => ({
 const clock = (ltime: number): SnapshotRecord => ({ kind: "clock", ltime });
 const leave: SnapshotRecord = { kind: "leave" };
 
-/** Comments: a file that is due to be compacted, and says nothing. */
+/** A file of comments that has no records but is large enough to trigger compaction. */
 const longFile = `# ${"x".repeat(1_400)}\n`.repeat(100);
 
 test("lines are written at once after a quiet time, else within half a second", () => {
@@ -371,13 +371,16 @@ const fullDiskStep = fc.oneof(
   { weight: 2, arbitrary: fc.nat(60).map((bytes) => ({ kind: "room" as const, bytes })) },
 );
 
-/** Runs steps on a snapshot and knows what every record adds up to. */
+/** Applies steps to a snapshot and tracks the expected state after each record. */
 class Story {
   readonly snapshot: Recording;
   readonly #tally: SnapshotTally;
-  /** What the file adds up to after each record; the first is what it began with. */
+  /** The initial state, followed by the expected state after each record. */
   readonly states: string[];
-  /** So many records have to be found after the process ended; fewer after a loss of power. */
+  /**
+   * The number of records that must survive a process crash. `synced` is the number that must
+   * survive a power failure.
+   */
   flushed = 0;
   synced = 0;
   readonly #times: number[] = [];
@@ -417,7 +420,10 @@ class Story {
     }
   }
 
-  /** What a start on `disk` finds is what was recorded up to some point, `least` records or more. */
+  /**
+   * Asserts that recovering from `disk` yields a prefix of the history with at least `minRecords`
+   * records.
+   */
   check(disk: MemoryDisk, least: number): void {
     const { log, recovered } = new Recording(disk);
     expect(this.states.slice(least)).toContain(compactSnapshot(recovered.state));
@@ -425,7 +431,7 @@ class Story {
   }
 }
 
-/** A process that ends after so many calls to the disk, wherever that is. */
+/** Runs the steps and simulates a crash after `crashAfter` disk calls and bytes. */
 async function liveFor(life: number, beginning: string, steps: readonly Step[]): Promise<Story> {
   const story = new Story(new MemoryDisk({ [path]: beginning }));
   story.snapshot.disk.life = life;

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { formatLine, Logs } from "../../../src/agent/log/logs.js";
 
-/** Logs at `level` and what they wrote, without the times. */
+/** Creates a log router at `level` and a function that returns its output without timestamps. */
 function logsAt(level: string): { logs: Logs; written: () => string[] } {
   const texts: string[] = [];
   const logs = new Logs(level, (text) => texts.push(text));

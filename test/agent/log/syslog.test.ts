@@ -15,7 +15,7 @@ afterEach(() => {
   process.env.PATH = path;
 });
 
-/** What came, without time and process. */
+/** Replaces timestamps and PIDs with placeholders. */
 function stripped(text: string): string {
   return text.replaceAll(/>\w{3} [ \d]\d \d\d:\d\d:\d\d serf\[\d+\]/g, ">TIME serf[PID]");
 }
@@ -103,7 +103,7 @@ describe.skipIf(missingPrograms("logger", "socat").length > 0)(
   },
 );
 
-/** Puts a program in the place of `logger`; returns where it runs. */
+/** Puts a fake `logger` script first in PATH and returns its working directory. */
 function replaceLogger(script: string): string {
   const directory = tempDir({ logger: `#!/bin/sh\ncd "$(dirname "$0")"\n${script}\n` });
   chmodSync(join(directory, "logger"), 0o755);

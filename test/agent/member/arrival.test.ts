@@ -5,7 +5,7 @@ import { member } from "../../handlers/handler-events.js";
 
 const nobody = { nodeName: "me", startJoin: [], retryJoin: [], discover: "" };
 
-/** An agent that has begun, and the members that it sees. */
+/** Creates a `JoinState` with a mutable member list and clock. */
 function arrival(settings: Partial<typeof nobody> | object = {}, remembered: string[] = []) {
   const seen: Member[] = [member("me")];
   const world = { now: 0, suspect: 0 };
@@ -39,7 +39,8 @@ test.for<{ why: string; settings: object; remembered: string[] }>([
   met.arrived.begin();
   met.seen.push(member("web1"));
   expect(met.arrived.isComplete).toBe(true);
-  // A member that was there once has told us of all others.
+  // The agent stays joined after the peer is gone, because that peer already sent the full member
+  // list.
   met.seen.pop();
   expect(met.arrived.isComplete).toBe(true);
 });
@@ -50,7 +51,7 @@ test("a snapshot of nobody but ourselves is nobody to wait for", () => {
   expect(arrived.isComplete).toBe(true);
 });
 
-/** Two seconds after the start. */
+/** Returns a started `JoinState` with the clock advanced by two seconds. */
 function calm(settings: object = {}) {
   const { arrived, world } = arrival(settings);
   arrived.begin();

@@ -9,7 +9,7 @@ function member(name: string, status: MemberStatus = "alive"): Member {
   return { name, address, tags: new Map(), status, protocol: versions, delegate: versions };
 }
 
-/** Serf's table, by name. */
+/** A fake of Serf's member table that counts how often it is sorted. */
 class Table {
   readonly held = new Map<string, Member>();
   sorts = 0;

@@ -8,7 +8,7 @@ import { tempDir } from "../temp-dir.js";
 
 type Pairs = Readonly<Record<string, string>>;
 
-/** A member with the tag role=web and a tags file; `beneath` is what it finds of itself. */
+/** Starts a member with the tag role=web, a tags file and the given default tags. */
 async function keeper(beneath: Pairs = {}, initial: Pairs = {}) {
   const configured = new Map(Object.entries({ role: "web", ...initial }));
   const { driver, serf } = await startMember("a", "127.0.0.1", { tags: configured });
@@ -27,7 +27,7 @@ async function keeper(beneath: Pairs = {}, initial: Pairs = {}) {
     change: (set: Pairs, ...remove: string[]) => tags.change(new Map(Object.entries(set)), remove),
     underlie: (set: Pairs) => tags.underlie(new Map(Object.entries(set))),
     cover: (set: Pairs) => tags.cover(new Map(Object.entries(set))),
-    /** What others are told, and what a restart would begin with. */
+    /** Returns the advertised tags and the content of the tags file. */
     now: () => ({
       told: Object.fromEntries(serf.local.tags),
       kept: existsSync(file) ? (JSON.parse(readFileSync(file, "utf8")) as Pairs) : undefined,

@@ -2,15 +2,15 @@ import { expect, test } from "vitest";
 import { LoopWatch } from "../../../src/agent/metrics/loop-watch.js";
 
 interface Span {
-  /** How late the next timer comes. */
+  /** How late the next timer fires. */
   readonly late: number;
-  /** Processor time that is used until then. */
+  /** CPU time used before the timer fires. */
   readonly work?: number;
-  /** How much further the wall clock goes than time does. */
+  /** How far the wall clock jumps relative to the monotonic clock. */
   readonly jump?: number;
 }
 
-/** A loop whose timers come as late as it is told. */
+/** Creates a monitor with fake clocks and a timer that the test fires. */
 function watched() {
   let at = 0;
   let wall = 1e12;

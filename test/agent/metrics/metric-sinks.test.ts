@@ -35,7 +35,7 @@ test.for(["127.0.0.1", "::1"])("statsd gets lines in packets, at %s", async (ip)
   expect(packets).toEqual(["one:1.000000|c\ntwo:2.500000|ms\n"]);
 
   packets.length = 0;
-  // 100 lines of 27 bytes: 51 fit into 1400 bytes.
+  // Of 100 lines of 27 bytes each, 51 fit into the first packet.
   const line = (index: number): string => `many${`${index}`.padStart(12, "0")}:1.00000|c\n`;
   expect(line(0)).toHaveLength(27);
   for (let index = 0; index < 100; index += 1) sink.write(line(index));
@@ -62,7 +62,7 @@ test("a statsd server that is not there is told of once, and costs nothing else"
 
 test("a name that nobody knows is no reason to end", async () => {
   const log = new RecordedLog();
-  // No resolver asks others for a label of that length.
+  // The label is too long for DNS, so the lookup fails without a network query.
   const host = `${"x".repeat(64)}.invalid`;
   const sink = openStatsd({ host, ip: undefined, port: 1 }, log);
   onTestFinished(() => sink.close());

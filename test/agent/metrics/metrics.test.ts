@@ -2,7 +2,7 @@ import { beforeEach, expect, test } from "vitest";
 import { metricServers } from "../../../src/agent/metrics/metric-servers.js";
 import { type MetricSink, Metrics } from "../../../src/agent/metrics/metrics.js";
 
-/** 2026-11-21 14:22:40 UTC, the beginning of an interval. */
+/** 2026-11-21 14:22:40 UTC, which is the start of an interval. */
 const begin = Date.UTC(2026, 10, 21, 14, 22, 40);
 
 class Lines implements MetricSink {

@@ -29,7 +29,10 @@ const handler: HandlerState = {
   seen: null,
 };
 
-/** An agent that has one of everything. */
+/**
+ * Creates a member with a balancer, a handler and an HTTP server, so that their metrics are
+ * exported.
+ */
 function everything(): ScrapedMember {
   const balancers = [balancerStatus()];
   const member = new ScrapedMember(new SerfCluster(), "a", {
@@ -53,11 +56,11 @@ function everything(): ScrapedMember {
 
 interface Selector {
   readonly metric: string;
-  /** Of labels that are ours. */
+  /** Label matchers, excluding `instance` and `job`, which Prometheus adds. */
   readonly matchers: readonly { readonly label: string; readonly value: RegExp }[];
 }
 
-/** What `text` asks Prometheus for. */
+/** Extracts the PromQL selectors for gossipd metrics from `text`. */
 function selectorsIn(text: string): readonly Selector[] {
   const found = text.matchAll(/\b((?:gossipd|process)_[a-z_]+)(?:\{([^{}]*)\})?/g);
   return Array.from(found, ([, metric = "", inside = ""]) => {

@@ -11,7 +11,7 @@ import { balancerStatus, serverStatus } from "../../support/balancer-status.js";
 import { type ClusterNode, SerfCluster } from "../../support/serf-cluster.js";
 import { ScrapedMember } from "../prometheus-source.js";
 
-/** What one scrape has more than the other, by name. */
+/** Returns the gossipd metrics that differ between two scrapes, with their deltas. */
 function rises(
   before: ReadonlyMap<string, number>,
   after: ReadonlyMap<string, number>,
@@ -64,7 +64,7 @@ test("two scrapes tell the same as long as nothing happens", async () => {
   expect(rises(await member.scrape(), await member.scrape())).toEqual({});
 });
 
-/** What is told in other words, or only to other members. */
+/** Counters that are exported in another form or not at all. */
 const notTold = {
   swim: [
     "inquiries",

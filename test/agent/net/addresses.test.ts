@@ -79,7 +79,7 @@ describe("-bind and -iface", () => {
 
   test.for([
     { bind: "127.0.0.1:abc", fault: "Invalid bind address: address tcp/abc: unknown port" },
-    // Too long for a name, so that nobody's resolver is asked.
+    // The label is too long for DNS, so the lookup fails without a network query.
     { bind: `${"x".repeat(64)}.invalid`, fault: "Invalid bind address: lookup xxx" },
   ])("$bind is refused", async ({ bind, fault }) => {
     await expect(resolveBind({ bind, interface: "" })).rejects.toThrow(fault);

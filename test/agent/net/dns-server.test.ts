@@ -13,7 +13,7 @@ const domain = "gossipd";
 const naming = { domain, services: new Map() };
 const directory = new Directory(naming, { self: "web1", members: [web1, web2, db1] });
 
-/** A server on a free port whose time stands still. */
+/** Starts a DNS server on an ephemeral port with a manual clock. */
 async function startServer(known = true) {
   const log = new RecordedLog();
   const timers = new Set<() => void>();

@@ -7,7 +7,7 @@ import { until } from "../../../src/kit/waiting.js";
 import { Keyring } from "../../../src/wire/keyring.js";
 import { ipOf, type LoopbackMember, startMember, tcpLimits } from "../loopback-member.js";
 
-/** Waits until all of these members show these statuses. */
+/** Waits until every member reports the given statuses. */
 async function agree(
   members: readonly LoopbackMember[],
   statuses: Record<string, string>,
@@ -165,7 +165,7 @@ test("after a stall all that waits is read before any timer runs", async () => {
     inputs.push("timeout");
     handleTimeout(now);
   };
-  // Without a look-up each datagram is in the other's buffer when `send` returns.
+  // With a synchronous lookup, each datagram is in the receiver's buffer when `send` returns.
   const udp = createSocket({ type: "udp4", lookup: (host, _, done) => done(null, host, 4) });
   onTestFinished(() => void udp.close());
   udp.bind(0, "127.0.0.1");

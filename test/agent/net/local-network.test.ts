@@ -6,7 +6,7 @@ import { address } from "../../support/swim-host.js";
 
 const discovery = vi.hoisted(() => ({ find: vi.fn(async () => []), close: vi.fn() }));
 
-// Multicast would leave this host.
+// Mock mDNS so that the test sends no multicast traffic.
 vi.mock("../../../src/agent/net/mdns.js", () => ({ discover: async () => discovery }));
 
 test("an agent that goes asks the local network no more, which would open sockets again", async () => {

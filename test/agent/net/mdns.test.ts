@@ -10,7 +10,10 @@ const service = "_serf_mycl._tcp.local";
 const advertised = { ip: ipOf("10.77.0.1"), port: 7_950 };
 const announcement = { cluster: "mycl", nodeName: "stock.a", hostName: "vm", advertised };
 
-/** What Serf 0.9.4 says of a member `stock.a` of the cluster `mycl` on the host `vm`. */
+/**
+ * The following records are those that Serf 0.9.4 sends for member `stock.a` of cluster `mycl` on
+ * host `vm`.
+ */
 const instance = `stock.a.${service}`;
 const pointer: DnsRecord = { name: service, type: "PTR", ttl: 120, data: instance };
 const server: DnsRecord = {
@@ -100,7 +103,7 @@ describe("the members in an answer", () => {
   });
 });
 
-/** What is found if these addresses answer at once. */
+/** Polls for peers, with each of `ips` responding immediately. */
 function foundOf(...ips: string[]) {
   const find = finder(announcement, async (asked, hear) => {
     expect(asked).toBe(service);

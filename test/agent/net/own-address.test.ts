@@ -8,16 +8,16 @@ import { address } from "../../support/swim-host.js";
 import { ipOf } from "../loopback-member.js";
 
 interface Host {
-  /** What the host has; the first one is that on the way to all others. */
+  /** The host's addresses. The first is the default source address. */
   readonly has: readonly string[];
-  /** What the system would send from; the first of those, unless it is given. */
+  /** Overrides the source address of all routes. */
   readonly source?: string;
   readonly others?: Readonly<Record<string, Member["status"]>>;
   readonly seeds?: readonly string[];
   readonly plan?: Partial<OwnAddressParts["plan"]>;
 }
 
-/** An agent that tells the others 10.0.0.1, on a host that has it at first. */
+/** An address monitor that initially advertises 10.0.0.1, on a fake host. */
 class Bench {
   readonly log = new RecordedLog();
   readonly told: string[] = [];
@@ -80,7 +80,7 @@ class Bench {
   async look(times = 1): Promise<void> {
     for (let time = 0; time < times; time += 1) {
       this.#run();
-      // Nothing that it waits for takes longer here.
+      // The fakes resolve within one event loop iteration.
       await new Promise((resolve) => setImmediate(resolve));
     }
   }

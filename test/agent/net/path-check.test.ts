@@ -56,7 +56,7 @@ describe("what is wrong with a way on which TCP alone works", () => {
   });
 });
 
-/** A check, and what it did. */
+/** Creates a path check that records its probes and warnings. */
 function check(probed: ProbedPath) {
   let now = 0;
   const chronicle = new Chronicle(() => ++now);
@@ -93,7 +93,7 @@ function check(probed: ProbedPath) {
       tcp: "acked",
       unheard: false,
     });
-    // What it looks at takes a few turns.
+    // Let the asynchronous diagnosis finish.
     await new Promise((resolve) => setImmediate(resolve));
   };
   return { chronicle, probes, trouble, warnings };

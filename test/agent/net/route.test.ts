@@ -11,15 +11,15 @@ function ip(text: string): Bytes {
 
 interface Scene {
   readonly own: readonly string[];
-  /** What each seed is, and from when on that is known. */
+  /** The addresses that each seed name resolves to, once `knownAfter` has elapsed. */
   readonly names: Readonly<Record<string, readonly string[]>>;
   readonly knownAfter?: number;
-  /** Our own address on the way to an address. */
+  /** Maps each destination to the local source address of its route. */
   readonly routes: Readonly<Record<string, string>>;
   readonly answering?: readonly string[];
 }
 
-/** A network on virtual time; `tried` are those who were asked to answer. */
+/** Creates a fake network in virtual time. `tried` lists the addresses that were dialed. */
 function network({ answering = [], knownAfter = 0, names, own, routes }: Scene) {
   let now = 0;
   const tried: string[] = [];

@@ -12,7 +12,7 @@ interface End {
   readonly refused: boolean | undefined;
 }
 
-/** How a stream ends that is dialled to `host` and has something to say. */
+/** Dials `host`, writes one byte and returns how the stream was closed. */
 async function endOf(host: string, port: number): Promise<End> {
   const tcp = await TcpStreams.listen(
     { ip: ipOf("127.0.0.1"), port: 0 },

@@ -37,7 +37,7 @@ test("one socket for all addresses speaks IPv4 and IPv6, and knows IPv4 in its s
     expect(formatIp(from.ip)).toBe(host);
     expect(from.ip).toHaveLength(family === "udp4" ? 4 : 16);
   }
-  // The long form of an IPv4 address is the same place.
+  // An IPv4-mapped address reaches the same IPv4 peer.
   const peer = createSocket("udp4").bind(0, "127.0.0.1");
   onTestFinished(() => void peer.close());
   await once(peer, "listening");

@@ -86,7 +86,8 @@ test("an address that no packet can be sent to is told, and harms nobody", async
 test("datagrams that get lost are told from connections that stand", async () => {
   const member = await startMember("a", "127.0.0.1");
   const { port } = member.address;
-  // TCP is led on to the member; UDP ends in a socket that never answers, as behind a firewall.
+  // TCP is proxied to the member. UDP goes to a socket that never replies, like a firewall that
+  // drops packets.
   const { connect } = await import("node:net");
   const relay = createServer((socket) => {
     const onward = connect(port, "127.0.0.1");
@@ -103,7 +104,10 @@ test("datagrams that get lost are told from connections that stand", async () =>
   expect(found).toMatchObject({ tcp: "answers", udp: "silent" });
 });
 
-/** The answers of an agent that knows `members`, and runs an application if it has a state. */
+/**
+ * Registers the doctor queries for an agent that knows `members` and optionally supervises an
+ * application.
+ */
 function answersOf(members: readonly LoopbackMember[] = [], application?: ApplicationState) {
   const insight = newInsight();
   const known = members.map(({ serf, address }) => ({ ...serf.local, address }));

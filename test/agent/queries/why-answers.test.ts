@@ -12,7 +12,7 @@ import { encodeText } from "../../../src/wire/text.js";
 
 const dictionary = encodeText(whyDictionary);
 
-/** One agent with a clock of its own, which is asked about `web`. */
+/** An agent with its own clock that answers why-queries about `web`. */
 class Teller {
   now = 1_000_000;
   readonly chronicle = new Chronicle(() => this.now);
@@ -44,7 +44,7 @@ class Teller {
     };
   }
 
-  /** Deeds on all pages, as they came. */
+  /** Fetches all pages and returns their items in order. */
   askAll(): { pages: number; items: Item[] } {
     const items: Item[] = [];
     for (let page = 0; ; page += 1) {

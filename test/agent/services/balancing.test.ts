@@ -18,7 +18,7 @@ import { tempDir } from "../temp-dir.js";
 
 const encoder = new TextEncoder();
 
-/** A proxy that serves what it was last told, and tells what it was wanted to. */
+/** An in-memory proxy that records each desired state and serves the one it last reloaded. */
 class NotedProxy implements lb.Proxy {
   readonly wanted: Desired[] = [];
   #served: Desired | undefined;
@@ -65,7 +65,7 @@ class NotedProxy implements lb.Proxy {
 const web = (name: string, tags: Readonly<Record<string, string>> = {}) =>
   member(name, { ip: [10, 0, 0, Number(name.slice(1))], tags: { role: "web", ...tags } });
 
-/** The load balancer's part as an agent has it, with a proxy in memory. */
+/** Creates an `LbComponent` with a fake proxy and virtual time. */
 async function balancing() {
   const folder = tempDir({ "proxy.cfg": "", "other.cfg": "" });
   const log = keptLog();
@@ -150,7 +150,7 @@ async function balancing() {
     feel: (now: typeof health) => {
       health = now;
     },
-    /** What the proxy is to serve: `NODE ADMISSION (CAUSE)`. */
+    /** Returns the desired servers as `NODE ADMIN_STATE (CAUSE)`. */
     wanted: (name = "edge"): string[] =>
       (proxies.get(name)?.wanted.at(-1)?.pools ?? []).flatMap(({ servers }) =>
         servers.map(({ admission, cause, node }) => `${node} ${admission} (${cause})`),
@@ -187,7 +187,7 @@ describe("the load balancer inside an agent", () => {
     "takes its tag vip back when a reload drops %s, and only then",
     async (dropped) => {
       const { config, host, part, set, tags } = await balancing();
-      // The machine has this address already, and no member contests it: no program is run.
+      // The host already has this address and no other member claims it, so no command is run.
       const shared = { virtual_ip: { address: "127.0.0.1/8", port: 80 } };
       const claims = () => tags.flatMap(({ vip }) => vip ?? []);
       await part.open(config({}, shared));
@@ -292,7 +292,7 @@ describe("the load balancer inside an agent", () => {
     await bench.part.open(bench.config({}, { balancers: [edge, dry] }));
     expect(bench.tags).toEqual([]);
     bench.part.start();
-    // Nobody has to wait for one that does nothing.
+    // The dry-run balancer is not advertised, so draining members do not wait for it.
     expect(bench.tags).toEqual([{ balancer: "edge" }]);
     expect(bench.part.statusFile).toBe(join(bench.folder, "state", "status.json"));
     await bench.host.until("it is there", () => existsSync(bench.part.statusFile ?? ""));
@@ -388,7 +388,7 @@ test("the end of the agent waits for a change of the configuration, which leaves
   await bench.part.open(bench.config());
   bench.part.start();
   const changed = bench.part.reload(async () => bench.config({ name: "inner" }));
-  // The old one is closed by then.
+  // Wait until the old load balancer has been closed.
   await bench.host.until("it changes", () => bench.part.names.length === 0);
   await bench.part.stop();
   const lock = readdirSync(join(bench.folder, "state")).find((name) => name.startsWith("lock-"));

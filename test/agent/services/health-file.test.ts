@@ -9,10 +9,13 @@ import { asOrdinaryUser } from "../ordinary-user.js";
 
 const launcher = fileURLToPath(new URL("../../../docker/image/gossipd.sh", import.meta.url));
 
-/** What the image's launcher ends with here, where the image's Node.js is not: it would ask the agent. */
+/**
+ * The launcher's result when it falls back to querying the agent. That fails with 127 here, because
+ * the image's Node.js is missing.
+ */
 const asks = { status: 127, stdout: "" };
 
-/** An agent with such a file, and what the image's launcher says. */
+/** Creates a health file component and a function that runs the image's launcher against it. */
 function agent(given: Partial<HealthFacts> = {}) {
   let standing: HealthFacts = { name: "web", state: "", self: undefined, ...given };
   const address = `127.0.0.1:${randomInt(2 ** 40)}`;

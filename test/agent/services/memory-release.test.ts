@@ -4,7 +4,7 @@ import { minutes, seconds } from "../../../src/base/units.js";
 
 const megabyte = 2 ** 20;
 
-/** A process that holds `held` bytes, of which `needed` stay after a collection. */
+/** Simulates a process with `held` bytes of heap, of which `needed` survive a collection. */
 function process() {
   let at = 0;
   let due: { readonly at: number; readonly run: () => void } | undefined;
@@ -104,7 +104,7 @@ test("nothing is collected in an agent that has ended", () => {
 });
 
 test("this Node.js gives back what nobody needs", () => {
-  // The objects are needed until they are measured, so that no collection of Node's own takes them first.
+  // Keep the objects reachable until they are measured, so that V8 does not collect them first.
   const needed = new Set<object>();
   const fill = (): void => void needed.add(Array.from({ length: 1e6 }, (_, index) => ({ index })));
   fill();

@@ -4,10 +4,13 @@ import { OperatorError } from "../../../src/base/errors.js";
 import { Chronicle } from "../../../src/observe/chronicle.js";
 import { type ClusterNode, SerfCluster } from "../../support/serf-cluster.js";
 
-/** When the clock of the cluster stands at zero. */
+/** The wall clock time at virtual time 0. */
 const epoch = Date.UTC(2026, 0, 1);
 
-/** Five members that know each other for a while, as the first one sees them. */
+/**
+ * Runs a five-member cluster for 20 seconds and returns the member info as seen by the first
+ * member.
+ */
 function group(coordinates = true) {
   const cluster = new SerfCluster();
   const wallClock = (): number => epoch + cluster.now;

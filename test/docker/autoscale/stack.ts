@@ -8,7 +8,7 @@ interface PoolEvent {
   readonly text: string;
 }
 
-/** docker/autoscale as its test sees it. */
+/** A test client for the docker/autoscale stack. */
 export class AutoscaleStack {
   readonly project = new Project({
     stack: "autoscale",
@@ -21,7 +21,7 @@ export class AutoscaleStack {
   #api = "";
   #prometheus = "";
 
-  /** Finds the addresses of what runs; again after something was started. */
+  /** Looks up the containers' addresses. Call it again after a restart. */
   async open(): Promise<void> {
     const address = async (service: string): Promise<string> =>
       await this.project.address(await this.project.container(service));
@@ -30,7 +30,7 @@ export class AutoscaleStack {
     this.#prometheus = `http://${await address("prometheus")}:9090`;
   }
 
-  /** What clients ask. */
+  /** The balancer's client-facing address. */
   get service(): { readonly host: string; readonly port: number } {
     return this.#service;
   }
@@ -47,7 +47,9 @@ export class AutoscaleStack {
     return (await this.page("/events?limit=500")) as PoolEvent[];
   }
 
-  /** Until so many serve and nothing is on its way. */
+  /**
+   * Waits until the target is `count`, that many servers are ready and none is in another phase.
+   */
   async untilReady(count: number): Promise<void> {
     let last: unknown;
     const isReady = async (): Promise<boolean> => {
@@ -65,7 +67,10 @@ export class AutoscaleStack {
     await waitUntil(`${count} servers are ready`, isReady, { every: 100, last: () => last });
   }
 
-  /** Ids of the pool's containers that run, in the order of their names; that of one name. */
+  /**
+   * Returns the IDs of the pool's running containers in name order, optionally only the one called
+   * `name`.
+   */
   async containers(name?: string): Promise<string[]> {
     const labels = [
       `com.docker.compose.project=${this.project.name}`,
@@ -82,7 +87,7 @@ export class AutoscaleStack {
       .map((line) => line.split(" ")[1] ?? "");
   }
 
-  /** The values of an expression now. */
+  /** Runs an instant query and returns the values. */
   async prometheus(expression: string): Promise<string[]> {
     const query = encodeURIComponent(expression);
     const answer = await fetch(`${this.#prometheus}/api/v1/query?query=${query}`);
@@ -94,7 +99,7 @@ export class AutoscaleStack {
     return data.result.map(({ value: [, value] }) => value);
   }
 
-  /** What `docker stats` says of services, by their names. */
+  /** Returns each service's memory usage in MB, from `docker stats`. */
   async megabytes(services: readonly string[]): Promise<Record<string, number>> {
     const used: Record<string, number> = {};
     for (const service of services) {

@@ -3,11 +3,11 @@ import type { Project } from "../support/project.js";
 
 export interface Diagnosis {
   readonly exitCode: number;
-  /** Faults alone, in the order in which they are told. */
+  /** The failed checks, in report order. */
   readonly faults: readonly Finding[];
 }
 
-/** What `gossipd doctor` says in the container of a service. */
+/** Runs `gossipd doctor` in a service's container. */
 export async function diagnose(project: Project, service: string): Promise<Diagnosis> {
   const output = await project.exec(service, 'gossipd doctor -format json; echo "exit $?"');
   const [, json = "{}", status] = /^(.*)exit (\d+)\s*$/s.exec(output) ?? [];
@@ -18,20 +18,20 @@ export async function diagnose(project: Project, service: string): Promise<Diagn
   };
 }
 
-/** What a fault says, in one text. */
+/** Returns all text of a finding as one string. */
 export function wordsOf({ about, cause, found, remedy }: Finding): string {
   return [about, found, cause ?? "", ...remedy].join("\n");
 }
 
-/** A command that is to be typed in the container of a service. */
+/** A remedy command and the service whose container it must run in. */
 export interface Command {
   readonly service: string;
   readonly command: string;
 }
 
 /**
- * The commands among the remedies. Alternatives are none, nor is the pointer to the log that comes with a program
- * which is just being started again.
+ * Extracts the commands from the remedies. Skips alternatives, and the log hint for a program that
+ * is being restarted.
  */
 export function commandsOf(faults: readonly Finding[]): readonly Command[] {
   return faults.flatMap(({ remedy }) =>

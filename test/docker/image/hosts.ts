@@ -5,21 +5,24 @@ import { docker, gossipdImage } from "../support/engine.js";
 
 const prefix = "gossipd-test-image";
 
-/** What stands for routers and firewalls, in another container's network; and a real Serf. */
+/**
+ * An image with network tools, which is run in another container's network namespace, and with
+ * Serf.
+ */
 export const toolsImage = `${prefix}-tools`;
 
 export interface HostOptions {
-  /** Of {@link Hosts.network}, in this order. */
+  /** Networks from {@link Hosts.network}, attached in this order. */
   readonly networks?: readonly string[];
   readonly env?: Readonly<Record<string, string>>;
-  /** Of `docker create`. */
+  /** Extra flags for `docker create`. */
   readonly flags?: readonly string[];
-  /** What the image runs; its own by default. */
+  /** Overrides the image's default command. */
   readonly command?: readonly string[];
   readonly image?: string;
 }
 
-/** Builds an image from the lines of a Dockerfile, without any files. */
+/** Builds an image from Dockerfile lines with an empty build context. */
 export async function buildImage(tag: string, lines: readonly string[]): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-image-"));
   try {
@@ -30,12 +33,12 @@ export async function buildImage(tag: string, lines: readonly string[]): Promise
   }
 }
 
-/** Containers and networks of one test; all are gone after {@link remove}. */
+/** Tracks the containers and networks of one test, so that {@link remove} can delete them. */
 export class Hosts {
   readonly #containers = new Set<string>();
   readonly #networks: string[] = [];
 
-  /** Once for all tests: `iptables`, `ip` and `serf` in an image. */
+  /** Builds the tools image. Call once before all tests. */
   static async prepare(): Promise<void> {
     await buildImage(toolsImage, [
       "FROM debian:bookworm-slim",
@@ -43,7 +46,7 @@ export class Hosts {
     ]);
   }
 
-  /** Adds a bridge network; what comes back is its name for the engine. */
+  /** Creates a bridge network and returns its Docker name. */
   async network(name: string): Promise<string> {
     const full = `${prefix}-${name}`;
     await docker("network", "rm", full).catch(() => {});
@@ -52,7 +55,7 @@ export class Hosts {
     return full;
   }
 
-  /** Starts a container that is called `name` for the others in its networks. */
+  /** Starts a container with `name` as its hostname and network alias. */
   async start(name: string, options: HostOptions = {}): Promise<Host> {
     const { command = [], env = {}, flags = [], image = gossipdImage, networks = [] } = options;
     const full = `${prefix}-${name}`;
@@ -78,7 +81,7 @@ export class Hosts {
   }
 }
 
-/** A container that runs. */
+/** A running container. */
 export class Host {
   readonly name: string;
 
@@ -86,12 +89,14 @@ export class Host {
     this.name = name;
   }
 
-  /** Runs a program in it; rejects with what it said unless it exits with 0. */
+  /**
+   * Runs a command in the container. Rejects with its output if it exits with a non-zero status.
+   */
   async exec(...command: string[]): Promise<string> {
     return await docker("exec", this.name, ...command);
   }
 
-  /** Exit status and output of a program in it. */
+  /** Like {@link exec}, but reports failure in the result instead of rejecting. */
   async tries(...command: string[]): Promise<{ isWell: boolean; said: string }> {
     return await this.exec(...command).then(
       (said) => ({ isWell: true, said }),
@@ -99,7 +104,10 @@ export class Host {
     );
   }
 
-  /** Runs a shell command as the root of its network: routes, rules. */
+  /**
+   * Runs a shell command with NET_ADMIN in the container's network namespace, to change routes or
+   * firewall rules.
+   */
   async change(command: string): Promise<string> {
     const network = ["--network", `container:${this.name}`, "--cap-add", "NET_ADMIN"];
     return await docker("run", "--rm", ...network, toolsImage, "sh", "-c", command);
@@ -110,7 +118,7 @@ export class Host {
     return await docker("inspect", "-f", format, this.name);
   }
 
-  /** `starting`, `healthy` or `unhealthy`, as the engine sees it. */
+  /** Returns Docker's health status: `starting`, `healthy` or `unhealthy`. */
   async health(): Promise<string> {
     return await docker("inspect", "-f", "{{.State.Health.Status}}", this.name);
   }
@@ -119,7 +127,7 @@ export class Host {
     return await docker("logs", this.name);
   }
 
-  /** The members as it sees them, by name: `alive 10.0.0.1:7946`. */
+  /** Returns the agent's member list by name, with values like `alive 10.0.0.1:7946`. */
   async members(): Promise<Record<string, string>> {
     const { said, isWell } = await this.tries("gossipd", "members", "-format=json");
     if (!isWell) return {};

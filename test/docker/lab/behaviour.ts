@@ -9,12 +9,12 @@ import { expectRecovered } from "../support/losses.js";
 import type { Lab } from "./lab.js";
 
 /**
- * A killed server takes only the requests in flight with it. The limit follows from the 19 clients, each
- * of which has one request at a time, and not from the speed of the machine.
+ * Only requests in flight are lost when a server is killed. The limit follows from the 19 clients,
+ * which each send one request at a time, and does not depend on the machine's speed.
  */
 const inFlightLimit = 30;
 
-/** What both variants have to do, however they do it. */
+/** Registers the tests that both variants of the lab must pass. */
 export function testLab(lab: Lab, stack: string): void {
   let load: Load | undefined;
 
@@ -184,7 +184,7 @@ export function testLab(lab: Lab, stack: string): void {
   });
 }
 
-/** Starts containers until one of them has got `address`. */
+/** Starts idle containers until one of them is assigned `address`. */
 async function occupy(address: string, network: string, like: string): Promise<string[]> {
   const image = await docker("inspect", "-f", "{{.Image}}", like);
   const idle = ["run", "-d", "--rm", "--network", network, "--entrypoint", "sleep", image, "300"];
@@ -198,7 +198,10 @@ async function occupy(address: string, network: string, like: string): Promise<s
   return started;
 }
 
-/** The process id of HAProxy's master in its container; empty if it does not answer. */
+/**
+ * Returns the PID of the HAProxy master in its container, or an empty string if it does not
+ * respond.
+ */
 async function masterOf(lab: Lab): Promise<string> {
   const ask = "echo 'show proc' | socat - /run/haproxy/master.sock 2>/dev/null || :";
   const processes = await lab.project.exec("ha", ask);
@@ -213,7 +216,7 @@ const killApplication = `
     esac
   done`;
 
-/** Scales up, until every web server has answered a request sent since; milliseconds from the command. */
+/** Scales up and waits until every web server has served a new request. Returns the elapsed ms. */
 async function untilServing(lab: Lab, load: Load, count: number): Promise<number> {
   const began = performance.now();
   await lab.scale(count);

@@ -4,11 +4,14 @@ import { docker } from "../support/engine.js";
 import { Project } from "../support/project.js";
 
 export interface LabOptions {
-  /** The compose file. */
+  /** Name of the Compose file. */
   readonly file: string;
 }
 
-/** docker/lab, and how an operator looks at it who has a browser and `docker ps`. */
+/**
+ * A test client for docker/lab. It observes the stack as an operator would, through the stats page
+ * and `docker ps`.
+ */
 export class Lab {
   readonly project: Project;
   #address = "";
@@ -17,19 +20,19 @@ export class Lab {
     this.project = new Project({ stack: "lab", file });
   }
 
-  /** Starts it as the README says, and waits until all web servers are served. */
+  /** Starts the stack as the README describes and waits until all web servers are in service. */
   async up(): Promise<void> {
     await this.project.up();
     this.#address = await this.project.address(await this.project.container("ha"));
     await this.untilPageIsTrue();
   }
 
-  /** Where clients are served. */
+  /** The proxy's client-facing address. */
   get target(): { readonly host: string; readonly port: number } {
     return { host: this.#address, port: 8080 };
   }
 
-  /** Clients of all kinds; the slow ones always have a request under way. */
+  /** Starts mixed load. The slow clients always have a request in flight. */
   load(): Load {
     return Load.start({
       target: this.target,
@@ -38,18 +41,18 @@ export class Lab {
     });
   }
 
-  /** `docker compose up -d --scale web=COUNT`, until that has been done. */
+  /** Runs `docker compose up -d --scale web=COUNT` to completion. */
   async scale(count: number): Promise<void> {
     await this.project.compose("up", "-d", "--no-recreate", "--scale", `web=${count}`);
   }
 
-  /** The network of all containers. */
+  /** Returns the name of the stack's network. */
   async network(): Promise<string> {
     const format = "{{range $name, $_ := .NetworkSettings.Networks}}{{$name}}{{end}}";
     return await docker("inspect", "-f", format, await this.project.container("ha"));
   }
 
-  /** The web containers that run, as `docker ps` lists them, sorted. */
+  /** Returns the sorted IDs of the running web containers. */
   async living(): Promise<string[]> {
     const lines = await docker(
       ...["ps", "--format", "{{.ID}}"],
@@ -63,8 +66,8 @@ export class Lab {
   }
 
   /**
-   * The containers that the statistics page shows as servers, sorted; those that are not up with their state.
-   * A server's name begins with the twelve letters that `docker ps` shows.
+   * Returns the sorted servers on the stats page. A server that is up appears as its 12-character
+   * container ID, and any other as its name and state.
    */
   async page(): Promise<string[]> {
     const text = await fetch(`http://${this.#address}:1936/`).then(
@@ -83,7 +86,7 @@ export class Lab {
       .sort();
   }
 
-  /** Waits until the page shows the containers that run, and nobody else. */
+  /** Waits until the stats page lists exactly the running containers. */
   async untilPageIsTrue(): Promise<number> {
     let seen: unknown;
     return await waitUntil(

@@ -1,23 +1,23 @@
 import { docker } from "../support/engine.js";
 import type { Project } from "../support/project.js";
 
-/** The services that are database nodes. */
+/** The Compose services that run PostgreSQL. */
 export const databaseNodes = ["db1", "db2"] as const;
 
-/** What Patroni says of a node. */
+/** A member in Patroni's `/cluster` response. */
 interface PatroniMember {
   readonly name: string;
   readonly role: string;
   readonly state: string;
 }
 
-/** What a member tells of itself. */
+/** The role tags that a database node advertises. */
 interface RoleTags {
   readonly role?: string;
   readonly role_epoch?: string;
 }
 
-/** The database of the stack, asked as its operators ask it. */
+/** A test client for the stack's database cluster. */
 export class Database {
   readonly #project: Project;
 
@@ -25,7 +25,7 @@ export class Database {
     this.#project = project;
   }
 
-  /** The tags of all live members that have a role, by name, as the balancer sees them. */
+  /** Returns the tags of all alive members by name, as seen by the balancer. */
   async tags(): Promise<ReadonlyMap<string, RoleTags>> {
     const text = await this.#project.exec("balancer", "gossipd members -status alive -format json");
     const { members } = JSON.parse(text) as {
@@ -34,14 +34,20 @@ export class Database {
     return new Map(members.map(({ name, tags }) => [name, tags]));
   }
 
-  /** What Patroni beside `node` says of all nodes: "db1 leader running", ... */
+  /**
+   * Returns the cluster state according to the Patroni on `node`, as lines like "db1 leader
+   * running".
+   */
   async cluster(node: string): Promise<string[]> {
     const text = await this.#project.exec(node, "curl -s --max-time 2 localhost:8008/cluster");
     const { members } = JSON.parse(text) as { readonly members: readonly PatroniMember[] };
     return members.map(({ name, role, state }) => `${name} ${role} ${state}`).sort();
   }
 
-  /** The server that answers behind a port of the balancer, asked from `node`: its name, and what it takes itself for. */
+  /**
+   * Connects from `node` to a balancer port. Returns the name of the server that responds and the
+   * role that it reports.
+   */
   async behind(port: number, node: string): Promise<string> {
     const sql = "SELECT pg_is_in_recovery(), inet_server_addr()";
     const url = `postgres://images:demo-images@balancer:${port}/images?connect_timeout=5`;
@@ -53,7 +59,7 @@ export class Database {
     return `${names.join("")} ${replica === "t" ? "replica" : "primary"}`;
   }
 
-  /** Hashes of all images that a node itself has, by id. */
+  /** Returns the hashes of all images stored on `node`, by ID. */
   async images(node: string): Promise<ReadonlyMap<string, string>> {
     const sql = "SELECT id, encode(sha256(bytes), $$hex$$) FROM images";
     const text = await this.#project.exec(node, `psql -XAtq -F ' ' -d images -c '${sql}'`);
@@ -70,7 +76,7 @@ export class Database {
     return await this.#project.address(await this.#project.container(node));
   }
 
-  /** `docker ORDER` for the container of a service. */
+  /** Runs a Docker lifecycle command on a service's container. */
   async order(order: "kill" | "start" | "stop" | "pause" | "unpause", service: string) {
     await docker(order, await this.#project.container(service));
   }

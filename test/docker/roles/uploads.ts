@@ -7,34 +7,34 @@ export interface UploadTarget {
   readonly port: number;
 }
 
-/** What was answered to an upload that was accepted. */
+/** The server's response to an accepted upload, with timings. */
 interface Acknowledgement {
   readonly id: string;
   readonly sha256: string;
-  /** The address of the database node that took it. */
+  /** Address of the database node that stored the upload. */
   readonly storedBy: string;
-  /** When it was sent and when it was answered (`performance.now()`). */
+  /** Send and acknowledgement times (`performance.now()`). */
   readonly sent: number;
   readonly at: number;
 }
 
 export interface UploadReport {
   readonly sent: number;
-  /** Why each of the others was not accepted. */
+  /** The error of each upload that was not accepted. */
   readonly lost: readonly string[];
-  /** From request to answer, ms. */
+  /** Highest latency in ms. */
   readonly slowest: number;
 }
 
-/** A client waits for so long, ms. */
+/** In ms. */
 const patience = 20_000;
 
-/** More never wait for an answer at the same time; beyond it beats are left out. */
+/** Scheduled uploads are skipped while this many are in flight. */
 const maxUnderWay = 400;
 
 const pngSignature = Buffer.from("89504e470d0a1a0a", "hex");
 
-/** A stream of uploads, each on a connection of its own and sent once, whatever becomes of those before. */
+/** An open-loop upload generator. Each upload uses its own connection and is never retried. */
 export class Uploads {
   readonly #target: UploadTarget;
   readonly #gap: number;
@@ -50,14 +50,14 @@ export class Uploads {
     this.#running = this.#run();
   }
 
-  /** `rate`: uploads in a second. */
+  /** `rate` is in uploads per second. */
   static start(target: UploadTarget, rate: number): Uploads {
     return new Uploads(target, rate);
   }
 
   /**
-   * When the first upload was acknowledged that was sent at `since` or later, and taken by `node` if that is
-   * given; undefined: none yet.
+   * Returns the time of the first acknowledgement for an upload sent at or after `since`,
+   * optionally only those stored by `node`. Returns undefined if there is none yet.
    */
   firstSince(since: number, node?: string): number | undefined {
     const times = this.#acknowledged
@@ -66,12 +66,12 @@ export class Uploads {
     return times.length === 0 ? undefined : Math.min(...times);
   }
 
-  /** Hashes of what was acknowledged so far, by id. */
+  /** Returns the hashes of the acknowledged uploads, by ID. */
   acknowledged(): ReadonlyMap<string, string> {
     return new Map(this.#acknowledged.map(({ id, sha256 }) => [id, sha256]));
   }
 
-  /** Sends no more; resolves when each has its answer or lost it. */
+  /** Stops sending, waits for the uploads in flight and returns the report. */
   async stop(): Promise<UploadReport> {
     this.#end.abort();
     await this.#running;
@@ -109,7 +109,7 @@ export class Uploads {
   }
 }
 
-/** Resolves with the answer, complete as its length says; rejects otherwise. */
+/** Resolves with the complete response. Rejects if it is truncated or the request fails. */
 function post(
   { host, port }: UploadTarget,
   body: Buffer,

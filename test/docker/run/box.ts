@@ -2,17 +2,17 @@ import { waitUntil } from "../../../src/kit/waiting.js";
 import { docker, run } from "../support/engine.js";
 
 export interface BoxOptions {
-  /** Of the container after a prefix, its host name and so its member's. */
+  /** The hostname, and therefore the member name. The container name adds a prefix. */
   readonly name: string;
   readonly image: string;
   readonly network?: string;
-  /** Of `docker run`. */
+  /** Extra flags for `docker run`. */
   readonly flags?: readonly string[];
   readonly entrypoint?: string;
   readonly args?: readonly string[];
 }
 
-/** One container of a test. */
+/** A container started by a test. */
 export class Box {
   readonly name: string;
   readonly #id: string;
@@ -22,7 +22,7 @@ export class Box {
     this.#id = id;
   }
 
-  /** Starts a container; one of the same name that was left behind goes first. */
+  /** Starts a container, first removing any leftover with the same name. */
   static async start(options: BoxOptions): Promise<Box> {
     const { args = [], entrypoint, flags = [], image, name, network } = options;
     const full = `gossipd-test-run-${name}`;
@@ -43,18 +43,18 @@ export class Box {
     return await docker("inspect", "-f", format, this.#id);
   }
 
-  /** What a shell command writes in it. */
+  /** Runs a shell command in the container and returns its stdout. */
   async exec(command: string): Promise<string> {
     return `${await docker("exec", this.#id, "sh", "-c", command)}\n`;
   }
 
-  /** Processes that have ended and that nobody has reaped. */
+  /** Returns the number of zombie processes. */
   async zombies(): Promise<number> {
     const states = await this.exec("cat /proc/[0-9]*/stat 2>/dev/null | sed 's/.*) //' | cut -c1");
     return states.split("\n").filter((state) => state === "Z").length;
   }
 
-  /** The members as its agent sees them. */
+  /** Returns the member list of the container's agent. */
   async members(): Promise<{ name: string; status: string; tags: { state?: string } }[]> {
     const text = await this.exec("gossipd members -format=json");
     return (JSON.parse(text) as { members: [] }).members;
@@ -65,7 +65,7 @@ export class Box {
     return Object.fromEntries(members.map(({ name, status }) => [name, status]));
   }
 
-  /** Until its agent sees that a member says so. */
+  /** Waits until the container's agent sees `member` with the given `state` tag. */
   async untilState(member: string, state: string): Promise<void> {
     await waitUntil(
       `${member} is ${state}`,
@@ -94,7 +94,7 @@ export class Box {
     });
   }
 
-  /** What it wrote to stderr, and to stdout where it is not read apart. */
+  /** Returns the container's combined stdout and stderr. */
   async logs(): Promise<string> {
     return await dockerLogs(this.#id);
   }
@@ -105,6 +105,6 @@ export class Box {
 }
 
 async function dockerLogs(id: string): Promise<string> {
-  // The client writes the container's stderr to its own.
+  // `docker logs` writes the container's stderr to its own stderr.
   return await run("sh", ["-c", 'docker logs "$0" 2>&1', id]);
 }

@@ -3,22 +3,25 @@ import { promisify } from "node:util";
 
 const execute = promisify(execFile);
 
-/** The image that is tested; `npm run test:docker` builds it from this tree. */
+/** The image under test. `npm run test:docker` builds it from the working tree. */
 export const gossipdImage = process.env.GOSSIPD_IMAGE ?? "gossipd";
 
-/** What stacks are built from (test/docker/stand-in.sh). */
+/** Base images of the stacks (see test/docker/stand-in.sh). */
 export const baseImages = ["debian:bookworm-slim", "node:24-bookworm-slim"] as const;
 
 export interface RunOptions {
   /** Working directory. */
   readonly cwd?: string;
-  /** Beyond our own environment. */
+  /** Added to the test's own environment. */
   readonly env?: Readonly<Record<string, string>>;
-  /** ms; default 4 minutes. */
+  /** In ms (default 4 minutes). */
   readonly timeout?: number;
 }
 
-/** Runs a program and resolves with its stdout; rejects with what it said. */
+/**
+ * Runs a program and resolves with its stdout. On failure, rejects with the last 25 lines of its
+ * output.
+ */
 export async function run(
   program: string,
   args: readonly string[],
@@ -44,14 +47,14 @@ export async function run(
   }
 }
 
-/** `docker ARGS...` */
+/** Runs `docker` and returns its trimmed stdout. */
 export async function docker(...args: string[]): Promise<string> {
   return (await run("docker", args)).trim();
 }
 
 let composeProgram: Promise<readonly [string, ...string[]]> | undefined;
 
-/** `docker compose` where the plugin is, else Debian's `docker-compose`. */
+/** Returns `docker compose` if the plugin is installed, otherwise Debian's `docker-compose`. */
 export function findCompose(): Promise<readonly [string, ...string[]]> {
   composeProgram ??= docker("compose", "version").then(
     () => ["docker", "compose"] as const,

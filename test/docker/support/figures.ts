@@ -1,27 +1,28 @@
 import { appendFileSync, existsSync, readFileSync } from "node:fs";
 
-/** A line of the table in docker/README.md: what was broken, and what became of it. */
+/** A row of the fault injection table in docker/README.md. */
 export interface Figure {
   readonly stack: string;
-  /** What breaks: "a web container is stopped". */
+  /** The injected fault, such as "a web container is stopped". */
   readonly breaks: string;
-  /** What happens: "drained, then stopped". */
+  /** The observed behaviour, such as "drained, then stopped". */
   readonly happens: string;
-  /** Until then; milliseconds, undefined if there is no such time. */
+  /** Reaction time in ms, or undefined if not applicable. */
   readonly took: number | undefined;
-  /** Requests lost of those sent meanwhile; undefined if none were sent. */
+  /** Number of lost requests, or undefined if there was no load. */
   readonly lost: number | undefined;
+  /** Total number of requests sent. */
   readonly of: number | undefined;
 }
 
 const file = process.env.DOCKER_FIGURES;
 
-/** Keeps a figure for the table that `npm run test:docker` prints at its end. */
+/** Records a row for the table that `npm run test:docker` prints at the end. */
 export function note(figure: Figure): void {
   if (file !== undefined) appendFileSync(file, `${JSON.stringify(figure)}\n`);
 }
 
-/** All figures so far as a Markdown table. */
+/** Renders the rows recorded in `path` as a Markdown table. */
 export function figureTable(path: string): string {
   if (!existsSync(path)) return "no figures";
   const figures = readFileSync(path, "utf8")

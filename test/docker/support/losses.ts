@@ -3,8 +3,9 @@ import type { Load } from "../../traffic/support/load-client.js";
 import type { LoadReport } from "../../traffic/support/load-record.js";
 
 /**
- * Call this once the stack has recovered from a fault. It lets `load` send 100 more requests, stops it,
- * and checks that none of them was lost. How many were lost before depends on the speed of the machine.
+ * Call this after the stack has recovered from a fault. Lets `load` send 100 more requests, stops
+ * it, and asserts that none of them was lost. Earlier losses are not checked, because they depend
+ * on the machine's speed.
  */
 export async function expectRecovered(load: Load): Promise<LoadReport> {
   const recoveredAt = performance.now();

@@ -6,7 +6,7 @@ import { waitUntil } from "../../../src/kit/waiting.js";
 import { findProgram } from "../../support/programs.js";
 import { docker } from "./engine.js";
 
-/** A Docker engine that the tests have started, because there was none. */
+/** A Docker engine that the tests start when none is running. */
 export class OwnEngine {
   readonly #process: ChildProcess;
   readonly #folder: string;
@@ -16,7 +16,9 @@ export class OwnEngine {
     this.#folder = folder;
   }
 
-  /** The reason is told if it cannot be. From now on `docker` talks to it. */
+  /**
+   * Starts dockerd and points DOCKER_HOST at it. Throws with the reason if it cannot be started.
+   */
   static async start(): Promise<OwnEngine> {
     const program = findProgram("dockerd");
     if (program === undefined) {
@@ -57,7 +59,7 @@ export class OwnEngine {
     return engine;
   }
 
-  /** Ends it, and forgets its images. */
+  /** Stops the engine and deletes its data, including images. */
   async stop(): Promise<void> {
     if (this.#process.exitCode === null) {
       const ended = new Promise((resolve) => this.#process.once("exit", resolve));

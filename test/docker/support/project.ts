@@ -5,14 +5,14 @@ import { docker, findCompose, gossipdImage, run } from "./engine.js";
 const stacks = fileURLToPath(new URL("../../../docker/", import.meta.url));
 
 export interface ProjectOptions {
-  /** The folder below docker/. */
+  /** Name of the directory under docker/. */
   readonly stack: string;
-  /** The compose file in it; default docker-compose.yml. */
+  /** Compose file in that directory (default docker-compose.yml). */
   readonly file?: string;
   readonly env?: Readonly<Record<string, string>>;
 }
 
-/** One of docker's compose projects as a user starts it, under a name of the tests' own. */
+/** One of the Compose stacks in docker/, run under a test-specific project name. */
 export class Project {
   readonly name: string;
   readonly folder: string;
@@ -27,26 +27,28 @@ export class Project {
     this.#env = { ...env, GOSSIPD_IMAGE: gossipdImage };
   }
 
-  /** `docker compose ARGS...`; resolves with its stdout. */
+  /** Runs `docker compose` for this project and resolves with its stdout. */
   async compose(...args: string[]): Promise<string> {
     const [program, ...first] = await findCompose();
     const all = [...first, "-p", this.name, "-f", this.#file, ...args];
     return await run(program, all, { cwd: this.folder, env: this.#env });
   }
 
-  /** Builds and starts; what an earlier run left behind goes first. */
+  /** Removes leftovers of an earlier run, then builds and starts the stack. */
   async up(...args: string[]): Promise<void> {
     await this.down();
     await this.compose("build", "--quiet");
     await this.compose("up", "-d", ...args);
   }
 
-  /** Stops and removes everything of the project, its volumes and orphans as well. */
+  /** Stops and removes the project, including volumes and orphans. */
   async down(): Promise<void> {
     await this.compose("down", "-v", "--remove-orphans", "-t", "2");
   }
 
-  /** Ids of the containers of a service, stopped ones too, in the order of their numbers. */
+  /**
+   * Returns the IDs of a service's containers, including stopped ones, ordered by container number.
+   */
   async containers(service: string): Promise<string[]> {
     const format = '{{.Label "com.docker.compose.container-number"}} {{.ID}}';
     const filters = [
@@ -64,7 +66,7 @@ export class Project {
       .map(([, id]) => id);
   }
 
-  /** The id of the only container of a service. */
+  /** Returns the ID of a service's container. Throws unless there is exactly one. */
   async container(service: string): Promise<string> {
     const [id, ...others] = await this.containers(service);
     if (id === undefined || others.length > 0) {
@@ -73,7 +75,7 @@ export class Project {
     return id;
   }
 
-  /** Where a container is reached from the host, in its first network. */
+  /** Returns a container's IP address in its first network. */
   async address(container: string): Promise<string> {
     const format = "{{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}";
     const [first = ""] = (await docker("inspect", "-f", format, container)).trim().split(" ");
@@ -85,7 +87,7 @@ export class Project {
     return await docker("exec", await this.container(service), "sh", "-c", command);
   }
 
-  /** What all containers said last, for a test that failed. */
+  /** Returns the last log lines of every container, for diagnosing a failed test. */
   async logs(lines = 60): Promise<string> {
     return await this.compose("logs", "--no-color", `--tail=${lines}`);
   }

@@ -10,8 +10,9 @@ const root = fileURLToPath(new URL("../../../", import.meta.url));
 const standIn = fileURLToPath(new URL("../stand-in.sh", import.meta.url));
 
 /**
- * Before all stacks: an engine, the base images, and gossipd's own image from this tree. A machine that
- * cannot fails here and says why: nothing is skipped. Afterwards the table is printed.
+ * Global setup. Ensures that a Docker engine and the base images exist, and builds the gossipd
+ * image. Fails with the reason instead of skipping if that is not possible. The teardown prints the
+ * results table.
  */
 export async function setup(): Promise<() => Promise<void>> {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-figures-"));
@@ -49,7 +50,7 @@ async function isAnswered(): Promise<boolean> {
   }
 }
 
-/** Pulls an image, or makes its stand-in where no registry is reached. */
+/** Pulls an image, or builds a local substitute if no registry is reachable. */
 async function provide(image: string): Promise<void> {
   if (await succeeds(docker("image", "inspect", image))) return;
   if (await succeeds(step(`pull ${image}`, () => docker("pull", "--quiet", image)))) return;

@@ -39,7 +39,9 @@ describe("lanes", () => {
   });
 });
 
-/** Lanes whose scripts end when the test says so. */
+/**
+ * Creates a worker context with a fake runner whose scripts finish when the test calls `finish`.
+ */
 function workshop({ slots = 16 } = {}) {
   const log = keptLog();
   const clock = { now: 0 };
@@ -69,7 +71,7 @@ function workshop({ slots = 16 } = {}) {
       return () => rests.delete(rest);
     },
   };
-  /** Lets the script end and what follows from it begin. */
+  /** Finishes a running script and lets the next run start. */
   const end = async (script: string, isOk = true): Promise<void> => {
     const run = running.get(script);
     running.delete(script);
@@ -299,13 +301,13 @@ describe("a handler that is to run again if it fails", () => {
     const runs: (number | undefined)[] = [];
     const errand = { cause: "rerun", done: (run?: number) => runs.push(run) } as const;
     if (handler === undefined) throw new Error("no handler");
-    // The run that failed has the id 1: what is asked for is what is due next anyway.
+    // The failed run has ID 1, so this rerun is merged with the pending retry.
     expect(lane.send({ ...errand, handler, event: joins("x"), of: 1 })).toBe(true);
     await settled();
     expect(started).toEqual(["a member-join x", "a member-join x"]);
     await end("a", false);
     expect(runs).toEqual([2]);
-    // Another run is done in between, and the rest is over as well.
+    // A rerun of a different run executes first and also ends the backoff.
     expect(lane.send({ ...errand, handler, event: joins("z"), of: 7 })).toBe(true);
     await settled();
     await end("a");

@@ -8,7 +8,7 @@ import { usefulFilters } from "../../support/model-script.js";
 import { SlowScript } from "../../support/slow-script.js";
 import "../../support/seed.js";
 
-/** What happens to a member next, and how long nothing happens then. */
+/** An action on a member, followed by a pause. */
 interface Step {
   readonly name: string;
   readonly what: "come" | "kill" | "leave" | "tag" | "declare left" | "stay" | "prune" | "wait";
@@ -31,7 +31,10 @@ const steps = fc.array(
   { maxLength: 40 },
 );
 
-/** One agent, and members that are made up of packets. The agent probes none of them, so they stay as they are said to be. */
+/**
+ * One Serf node with simulated peers that exist only as injected packets. Probing is disabled, so
+ * their state changes only through the steps.
+ */
 class History {
   readonly lone = new LoneSerf({
     timing: { ...profiles.lan, probeInterval: minutes(100_000) },
@@ -51,7 +54,8 @@ class History {
     };
     const gone = { incarnation: this.#incarnation };
     switch (what) {
-      // If it is here it returns before it was missed: the agent asks for it where it was, and hears nothing.
+      // If the member is still alive, this simulates a restart before its failure was detected. The
+      // node probes the old address and gets no ack.
       case "come":
         this.#claim(name, host, tag);
         return;

@@ -6,7 +6,7 @@ import { parseStreamFilters, passes } from "../../../src/handlers/dispatch/handl
 import type { MemberEvent, SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 
-/** A queue that is given events as a lane with these filters gives them. */
+/** Creates a queue that applies the given filters on push, as a worker would. */
 function queueFor(filterText: string, limits = queueLimits) {
   const filters = parseStreamFilters(filterText);
   const isWanted = (event: SerfEvent) => filters.some((filter) => passes(filter, event));
@@ -30,7 +30,10 @@ const described = (event: SerfEvent): string =>
     ? `${event.kind} ${event.members.map(({ name, address }) => `${name}:${address.port}`)}`
     : `${event.kind} ${event.name}`;
 
-/** `join a:1` is what a real event of that kind would bring; `take` lets the handler take one. */
+/**
+ * Applies the steps and drains the queue. `join a:1` pushes a join of member `a` on port 1, and
+ * `take` dequeues one event.
+ */
 function afterSteps(filterText: string, steps: readonly string[]): string[] {
   const queue = queueFor(filterText);
   for (const step of steps) {
@@ -54,7 +57,7 @@ describe("of each member only what still has to be told waits", () => {
       told: ["member-failed a:3", "member-join a:4"],
     },
     { steps: ["failed a", "join a:2"], told: ["member-failed a:1", "member-join a:2"] },
-    // It never heard of a:2, and has to take out a:1.
+    // The handler never saw a:2, so the failure must refer to a:1.
     { steps: ["failed a", "join a:2", "failed a:2"], told: ["member-failed a:1"] },
     {
       steps: ["leave a", "join a:2", "failed a:2", "join a:3"],
@@ -151,7 +154,10 @@ test("members are bounded in number, the longest waiting are given up", () => {
   expect(queue.dropped).toBe(1);
 });
 
-/** What a script knows after being told these events in this order: `STATUS PORT TAG` by name, if it is gone the status. */
+/**
+ * A script's member list, built by applying events in order. Values are `alive PORT TAG`, `left` or
+ * `failed`.
+ */
 class View {
   readonly known = new Map<string, string>();
   readonly faults: string[] = [];
@@ -179,7 +185,7 @@ const statusAfter = {
   "member-failed": "failed",
 } as const;
 
-/** What can happen to a member of that status. */
+/** Returns the events that can follow the given member status. */
 function possible(status: string | undefined): readonly MemberEventKind[] {
   if (status === undefined) return ["member-join"];
   if (status === "alive") return ["member-update", "member-leave", "member-failed"];
@@ -191,7 +197,7 @@ interface Step {
   readonly name: string;
   readonly choice: number;
   readonly port: number;
-  /** How many events the handler takes before this one. */
+  /** The number of events that the handler dequeues before this step. */
   readonly takes: number;
 }
 
@@ -205,7 +211,10 @@ const steps = fc.array(
   { maxLength: 60 },
 );
 
-/** A member that comes is at `value`; an update changes a tag to it, and one that goes is as it was. */
+/**
+ * Builds the next event for a member. `value` is the port for a join and the tag for an update.
+ * Other events leave the member unchanged.
+ */
 function eventAfter(
   before: Member | undefined,
   kind: MemberEventKind,
@@ -221,7 +230,10 @@ function eventAfter(
   return { ...memberEvent(kind, after), before: new Map([[name, before]]) };
 }
 
-/** Plays the steps; `truth` was told at once what passes the filters, `told` when it had time. */
+/**
+ * Runs the steps. `expected` receives each matching event immediately, and `delivered` receives the
+ * events through the queue.
+ */
 function play(filterText: string, sequence: readonly Step[]) {
   const queue = queueFor(filterText);
   const world = new View();

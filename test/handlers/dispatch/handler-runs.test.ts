@@ -168,10 +168,13 @@ const gone = (pid: number) => until(`${pid} is gone`, () => isGone(pid), { every
 
 describe("the time limit", () => {
   const [limit, killGrace, pipeGrace] = [60_000, 5_000, 1_000];
-  /** A child that writes its parent's and its own process id when it is ready for signals, then waits. */
+  /**
+   * A child process that writes its parent's PID and its own once it can receive signals, and then
+   * sleeps.
+   */
   const child = "sh -c 'echo $PPID $$ >$DIR/pids; exec sleep 600'";
 
-  /** Runs a script with such a child until its time is over. */
+  /** Runs a script that starts `child` and advances time until the script times out. */
   async function overdue(script: string) {
     const stage = hubWith([`*=${script}`], { handlerTimeout: limit });
     stage.hub.handle(query("load"));
@@ -341,10 +344,13 @@ test("5,000 events while a script is blocked: streams are told at once, nothing 
   expect(hub.counters.merged).toBeGreaterThan(4_000);
 });
 
-/** A failed member is told of as it was known to the script, which may never have heard of its last address. */
+/**
+ * Summarizes a member's state. The address of a failed member is ignored, because the script may
+ * never have seen the latest one.
+ */
 const look = (kind: string, address: string) => (kind === "member-failed" ? "failed" : address);
 
-/** What happens to a member again and again. */
+/** The events that each member cycles through. */
 const ageing = ["member-update", "member-failed", "member-join"] as const;
 
 test("scripts do not hold up each other, except those that hear parts of the same life", async () => {

@@ -51,7 +51,7 @@ describe("a handler of states", () => {
   );
 });
 
-/** Handlers in virtual time whose runs end when the test says so. */
+/** Creates state handlers in virtual time, with a fake runner whose runs the test finishes. */
 function handlersOf(...texts: string[]) {
   const timers = new TimerQueue();
   const log = keptLog();
@@ -91,7 +91,7 @@ function handlersOf(...texts: string[]) {
   };
   const handlers = new StateHandlers({ ...context, members: () => members });
   handlers.replace(texts.map(spec));
-  /** Lets what a promise holds up come to its end. */
+  /** Waits until pending promise callbacks have run. */
   const settle = () => new Promise((resolve) => setImmediate(resolve));
   return {
     handlers,
@@ -104,9 +104,9 @@ function handlersOf(...texts: string[]) {
     unknown: () => {
       members = undefined;
     },
-    /** What was begun so far. */
+    /** Returns the runs that have started so far. */
     begun: () => runs.map(({ text }) => text),
-    /** Ends the run that is under way. */
+    /** Finishes the single run that is in progress. */
     end: async (succeeded = true) => {
       const open = runs.filter(({ over }) => !over);
       expect(open).toHaveLength(1);
@@ -241,7 +241,8 @@ describe("a script for a list of members", () => {
     await pass(50);
     expect(begun()).toEqual(["x: ", "x: a"]);
     await end(false);
-    // It failed twice by now, and the first rest is over without a run.
+    // After two failures the backoff is 2 s, and the cancelled first backoff must not trigger a
+    // run.
     await pass(1_999);
     expect(begun()).toHaveLength(2);
     await pass(1);

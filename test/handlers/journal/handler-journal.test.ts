@@ -121,7 +121,7 @@ test("a script that is told events and lists of members has numbers for each", (
   expect(journal.tallyOf({ script: "a", kind: "event" }).counts.runs).toBe(0);
   expect(journal.tallyOf({ script: "a", kind: "state" }).counts.runs).toBe(1);
   expect(journal.lastSuccess({ script: "a", kind: "event" })).toBeUndefined();
-  // The event that the agent did not see the end of is not hidden by the list.
+  // The later state run must not hide the unfinished event run.
   expect(journalWith({ path }).journal.takeUnfinished()).toMatchObject([{ id: 1 }]);
 });
 

@@ -6,7 +6,7 @@ import { handlerRun } from "../../../src/handlers/journal/run-record.js";
 import type { HandlerNews } from "../../../src/handlers/script/handler-input.js";
 import { keptLog } from "../handler-events.js";
 
-/** A journal whose clock stands still unless it is moved. */
+/** Creates a journal with a manual clock. */
 export function journalWith(parts: Partial<JournalParts> = {}) {
   const clock = { now: 0 };
   const log = keptLog();
@@ -32,7 +32,7 @@ export function journalWith(parts: Partial<JournalParts> = {}) {
         writtenBytes: Buffer.byteLength(output),
       }),
     runs: () => journal.runs().map(handlerRun),
-    /** `script event nodes: result`, as short as a test reads it. */
+    /** Returns each run as `id script event nodes: result`. */
     told: () =>
       journal
         .runs()

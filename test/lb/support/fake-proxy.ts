@@ -23,29 +23,30 @@ interface Running {
 }
 
 /**
- * A proxy in memory. Its file: any lines, among them `server POOL NODE IP PORT WEIGHT STATE`. A line
- * that begins with `bad` is refused by the checker, one that begins with `trap`, or whose NODE does, only
- * by the reload.
+ * An in-memory proxy. Its config consists of arbitrary lines, including `server POOL NODE IP PORT
+ * WEIGHT STATE`. A line that starts with `bad` fails validation. A line or NODE that starts with
+ * `trap` passes validation but fails on reload.
  *
- * By `runtime` servers change by steps and foreign lines by a reload; without, everything by a reload.
+ * With `runtime`, servers change through runtime steps and only unmanaged lines need a reload.
+ * Without it, every change needs a reload.
  */
 export class FakeProxy implements Proxy {
   readonly calls: Verb[] = [];
-  /** Makes a call fail with these words. */
+  /** Injected error messages, by method. */
   readonly failing = new Map<Verb, string>();
-  /** Calls that take so long; what never ends takes Infinity. */
+  /** Injected delays, by method. Infinity makes the call hang. */
   readonly taking = new Map<Verb, Millis>();
   readonly performed: string[] = [];
   reloads: Instant[] = [];
-  /** How often it was asked for its servers. */
+  /** Number of observations that listed the servers. */
   listings = 0;
   lingering = 0;
   isAway = false;
-  /** It loads its file already, as an operator told it to. */
+  /** Simulates an external reload in progress. */
   isLoading = false;
-  /** The file was changed since the process began. */
+  /** Whether to report that the file changed after the process started. */
   isOutdated = false;
-  /** Called whenever what is served changes. */
+  /** Called whenever the live servers change. */
   onChange: () => void = () => {};
   readonly #runtime: boolean;
   readonly #host: { now(): Instant; sleep(delay: Millis): Promise<void> };
@@ -63,7 +64,7 @@ export class FakeProxy implements Proxy {
     this.#load(text);
   }
 
-  /** `NODE STATE`, sorted, of those that get requests or could. */
+  /** `NODE STATE` for every live server, sorted. */
   get served(): readonly string[] {
     return [...this.#servers.values()].map(({ node, state }) => `${node} ${state}`).sort();
   }
@@ -72,7 +73,7 @@ export class FakeProxy implements Proxy {
     return [...this.#servers.values()];
   }
 
-  /** The nodes that get new requests, sorted. */
+  /** The nodes that receive new requests, sorted. */
   get ready(): readonly string[] {
     return [...this.#servers.values()]
       .filter(({ state }) => state === "ready")
@@ -90,7 +91,7 @@ export class FakeProxy implements Proxy {
     return [...this.#servers.values()].some((one) => one.node === node);
   }
 
-  /** An operator restarts it: it loads what is on the disk. */
+  /** Simulates an external restart that loads `text`. */
   restart(text: string): void {
     this.isAway = false;
     this.#load(text);
@@ -103,7 +104,10 @@ export class FakeProxy implements Proxy {
     return this.observeNow();
   }
 
-  /** As the others that end in `Now`: what the call comes to, for a simulation that has delays of its own. */
+  /**
+   * Synchronous form of `observe`. Like the other `…Now` methods, it is for simulations that add
+   * their own delays.
+   */
   observeNow(): ProxyObservation {
     if (this.isAway) {
       return { trouble: "the socket refuses", process: "", servers: [], lingering: 0 };
@@ -286,7 +290,7 @@ export class FakeProxy implements Proxy {
   }
 }
 
-/** Whether the checker would take it, and the reload as well. */
+/** Returns true if `text` has no line that starts with `bad` or `trap`. */
 export function isValid(text: string): boolean {
   return text.split("\n").every((line) => !/^(bad|trap)/.test(line));
 }
@@ -295,7 +299,7 @@ function isServer(line: string): boolean {
   return line.startsWith("server ");
 }
 
-/** The lines of others, each of which has to outlast all that a balancer does. */
+/** Returns the unmanaged lines, which a balancer must always preserve. */
 export function foreignOf(text: string): string {
   return text
     .split("\n")

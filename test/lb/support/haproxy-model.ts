@@ -13,15 +13,15 @@ interface ModelServer {
 }
 
 /**
- * The servers of one backend of HAProxy as far as the runtime socket shows them, after what was
- * measured: connections are kept after a request, and closed on the way into maintenance and by a new
- * address. Writes down what must never happen.
+ * A model of one HAProxy backend as seen through the runtime API, based on measurements.
+ * Connections stay open after a request, and close on entering maintenance or on an address change.
+ * The model records invariant violations.
  */
 export class HaproxyModel {
   readonly backend: string;
   readonly servers = new Map<string, ModelServer>();
   readonly mistakes: string[] = [];
-  /** Usable servers after each command. */
+  /** Number of usable servers after each command. */
   readonly ready: number[] = [];
   now = 0;
 
@@ -30,7 +30,7 @@ export class HaproxyModel {
     this.load(lines);
   }
 
-  /** A new process with what the file says; the old one keeps what is under way. */
+  /** Simulates a reload. In-flight requests stay with the old worker. */
   load(lines: readonly ServerLine[]): void {
     this.servers.clear();
     for (const { name, ip, port, weight = 1, disabled } of lines) {
@@ -64,7 +64,7 @@ export class HaproxyModel {
     );
   }
 
-  /** A request begins on one of the servers that get any. */
+  /** Starts a request on one of the usable servers. */
   begin(choice: number): void {
     const usable = this.usable();
     const server = this.servers.get(usable[choice % Math.max(1, usable.length)] ?? "");
@@ -76,7 +76,7 @@ export class HaproxyModel {
     if (server.idle > 0) server.idle -= 1;
   }
 
-  /** A request ends, and its connection is kept. */
+  /** Finishes a request and keeps its connection idle. */
   end(choice: number): void {
     const busy = [...this.servers.values()].filter(({ inUse }) => inUse > 0);
     const server = busy[choice % Math.max(1, busy.length)];

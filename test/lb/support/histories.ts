@@ -1,7 +1,7 @@
 import type { LbMember } from "../../../src/lb/model.js";
 import { member } from "./policy.js";
 
-/** What can happen in a group, in the words of its members; `who` picks one of the names. */
+/** An event in a simulated cluster. `who` is the index of the affected member. */
 export type Step =
   | { readonly kind: "join"; readonly who: number }
   | { readonly kind: "leave"; readonly who: number }
@@ -17,10 +17,10 @@ export type Step =
   | { readonly kind: "restart" }
   | { readonly kind: "pass"; readonly millis: number };
 
-/** Steps that take a member out who wants to be out. */
+/** The kinds of step that can remove a server deliberately. */
 export const plannedKinds: ReadonlySet<Step["kind"]> = new Set(["leave", "tag", "move", "reap"]);
 
-/** The truth that a policy is told of, and nothing else: no memory, no doubts. */
+/** The ground-truth membership that is fed to a policy under test. */
 export class Group {
   readonly #members = new Map<string, LbMember>();
   readonly #size: number;
@@ -79,7 +79,7 @@ export class Group {
     }
   }
 
-  /** Whatever was wrong is mended: each failed member is back or declared left, and none is suspected. */
+  /** Ends the isolation, clears all suspicion, and marks each failed member as alive or left. */
   heal(): void {
     this.isolated = false;
     for (const [index, one] of this.members.entries()) {
@@ -116,8 +116,8 @@ export class Group {
 }
 
 /**
- * Who should be served, as naively as it can be said: alive, of the role, with values that are right,
- * not asking to be out, and not at the address of another that is served and comes first.
+ * Reference model of the members that should be served: alive, in the role, with valid tags, not
+ * requesting to be out, and first by name at their address.
  */
 export function eligible(members: readonly LbMember[]): readonly string[] {
   const taken = new Set<string>();

@@ -4,20 +4,26 @@ import { type Instant, type Millis, seconds } from "../../../src/base/units.js";
 import { isValid } from "./fake-proxy.js";
 import type { VirtualBalancer } from "./virtual-balancer.js";
 
-/** After trouble of the proxy a server that is gone may get requests for longer: the pause before the next try, which has not grown long yet. */
+/**
+ * Extra time for which a removed server may receive requests after a proxy fault. It covers the
+ * retry backoff, which is still short.
+ */
 const afterTrouble: Millis = seconds(20);
 
-/** Trouble ends by itself after at most this. */
+/** Maximum duration of an injected fault. */
 const longestTrouble: Millis = seconds(5);
 
 const others = Array.from({ length: 12 }, (_, index) => `web${index + 10}`);
 
-/** Members that come, go, crash and move, under a balancer and a proxy that have troubles of their own. */
+/**
+ * Applies seeded random membership changes, restarts, manual edits and faults to a balancer, and
+ * checks that removed servers stop receiving requests in time.
+ */
 export class History {
   readonly #world: VirtualBalancer;
   readonly #random: SeededRandom;
   readonly #bound: Millis;
-  /** Since when each address must get no requests. */
+  /** Time from which each address must no longer receive requests. */
   readonly #gone = new Map<string, Instant>();
   #troubleUntil: Instant = 0;
   #hasTrouble = false;
@@ -54,7 +60,7 @@ export class History {
     await this.#watch(this.#pick([0, 1, 20, 200, 1_000, 3_000]));
   }
 
-  /** All trouble is over, and there is time. */
+  /** Clears all faults and lets the balancer converge. */
   async end(): Promise<void> {
     this.#endTrouble();
     for (const node of this.#world.proxy.ready) this.#world.proxy.server(node).inUse = 0;
@@ -149,7 +155,7 @@ export class History {
     await host.until("the end of the agent", () => isOver);
     this.#world.open();
     this.#world.tell();
-    // It warms up, and must not take out what it does not know of yet.
+    // The restarted balancer warms up and must not remove servers that it has not seen yet.
     this.#troubleUntil = Math.max(this.#troubleUntil, host.now());
   }
 
@@ -168,7 +174,7 @@ export class History {
     const found = this.#pick(proxy.servers);
     if (found === undefined) return;
     found.state = this.#pick(["ready", "drain", "maint"] as const);
-    // It is found by the next look: only then is it gone again.
+    // The next drift check repairs this, so restart the server's removal deadline.
     if (this.#gone.has(found.ip)) this.#gone.set(found.ip, host.now());
     this.#troubleUntil = Math.max(this.#troubleUntil, host.now());
   }

@@ -1,11 +1,11 @@
 import { OperatorError } from "../../../src/base/errors.js";
 import type { FileStore } from "../../../src/lb/hands.js";
 
-/** A configuration file in memory, with a disk that can be made to fail. */
+/** An in-memory config file with fault injection. */
 export class MemoryFile implements FileStore {
-  /** What is on the disk; tests write here what an operator writes. */
+  /** The on-disk contents. Tests assign to this field to simulate manual edits. */
   text: string | undefined;
-  /** Every content that the file ever had. */
+  /** Every version that was written through the store. */
   readonly history: string[] = [];
   readonly failing = new Set<"read" | "stage" | "commit" | "confirm" | "restore">();
   #staged: string | undefined;

@@ -79,7 +79,7 @@ export interface MemberTraits {
   readonly tags?: Readonly<Record<string, string>>;
 }
 
-/** A web server of that name; `web7` is at 10.0.0.7 unless said otherwise. */
+/** Creates a web server member. The default IP follows from the name, so `web7` is at 10.0.0.7. */
 export function member(name: string, traits: MemberTraits = {}): LbMember {
   const { ip, gossipPort, status = "alive", suspected = false, tags = {} } = traits;
   const number = Number(/\d+$/.exec(name)?.[0] ?? 0);
@@ -107,14 +107,14 @@ export function viewOf(members: readonly LbMember[], changes: Partial<View> = {}
   };
 }
 
-/** A policy on a clock that only moves when it is told to, with probes that answer what they are told. */
+/** Runs a policy with a manual clock and scripted health check results. */
 export class Bench {
   now = 1_000_000;
   policy: Policy;
   view: View = viewOf([]);
-  /** By `ip:port`; unknown otherwise. */
+  /** Health check results by `ip:port`. Other addresses are "unknown". */
   readonly answers = new Map<string, "yes" | "no">();
-  /** What tells services from others, likewise. */
+  /** Service fingerprints by `ip:port`. */
   readonly marks = new Map<string, string>();
   readonly config: BalancerConfig;
   readonly #probes: ProbeAnswers = {
@@ -122,7 +122,7 @@ export class Bench {
     mark: ({ ip, port }) => this.marks.get(`${ip}:${port}`),
   };
 
-  /** Warmed up already, unless told to be cold. */
+  /** Completes the warm-up unless `cold` is true. */
   constructor(config: BalancerConfig = edge, members: readonly LbMember[] = [], cold = false) {
     this.config = config;
     this.policy = new Policy(config, settle);
@@ -136,13 +136,13 @@ export class Bench {
     return this.policy.decide(this.now, this.view, this.#probes);
   }
 
-  /** Decides on these members. */
+  /** Sets the cluster view and returns the resulting decision. */
   see(members: readonly LbMember[], changes: Partial<View> = {}): Decision {
     this.view = viewOf(members, changes);
     return this.decide();
   }
 
-  /** Decides at each deadline on the way. */
+  /** Advances the clock by `millis` and decides at every deadline on the way. */
   pass(millis: number): Decision {
     const end = this.now + millis;
     let decision = this.decide();
@@ -158,7 +158,7 @@ export class Bench {
     return this.policy.order(this.now, order);
   }
 
-  /** Another process goes on with what this one remembered; its clock begins anew. */
+  /** Simulates a restart from the saved state, with a new clock origin. */
   restart(elapsed = 0): void {
     const memory = JSON.parse(JSON.stringify(this.policy.memory())) as unknown;
     this.policy = new Policy(this.config, settle, memory, elapsed);
@@ -166,7 +166,7 @@ export class Bench {
   }
 }
 
-/** `web1 ready alive` for each server of a pool. */
+/** Formats each server of a pool like `web1 ready alive`. */
 export function told({ desired }: Decision, pool = "web"): readonly string[] {
   return serversOf({ desired }, pool).map(
     ({ node, admission, cause }) => `${node} ${admission} ${cause}`,

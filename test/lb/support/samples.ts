@@ -12,7 +12,7 @@ const sampleGovernor: GovernorConfig = {
   retry: [1_000, 30_000],
 };
 
-/** A balancer of one pool `web` of the members with the role `web`, at port 80. */
+/** Creates a balancer config with one pool, `web`, that selects `role=web` on port 80. */
 export function sampleBalancer(changes: Partial<BalancerConfig> = {}): BalancerConfig {
   return {
     name: "edge",
@@ -66,7 +66,10 @@ export function sampleBalancer(changes: Partial<BalancerConfig> = {}): BalancerC
   };
 }
 
-/** A desired state of one pool `web`: `{ web1: "ready" }`; addresses follow from the names. */
+/**
+ * Creates a desired state for the pool `web` from a map such as `{ web1: "ready" }`. Addresses
+ * follow from the names.
+ */
 export function desired(
   servers: Readonly<Record<string, Admission>>,
   changes: Partial<Desired> = {},
@@ -90,7 +93,7 @@ function server(node: string, admission: Admission): Server {
   return { node, ip, port: 80, weight: 100, admission, cause, tags: new Map() };
 }
 
-/** Notes of a proxy, in memory. */
+/** Creates an in-memory state store. */
 export function noted(): Notes {
   const kept = new Map<string, unknown>();
   return { read: (key) => kept.get(key), write: (key, value) => void kept.set(key, value) };

@@ -8,7 +8,7 @@ import { VirtualHost } from "./virtual-host.js";
 
 const shared = "192.0.2.100";
 
-/** How long news of a tag are under way, a crash until it is suspected, and until it is certain. */
+/** Simulated delays for gossiping a tag, and from a crash to suspicion and to failure. */
 const gossipTime: Millis = 200;
 const suspectAfter: Millis = 1_500;
 const failAfter: Millis = 6_000;
@@ -23,24 +23,24 @@ const config: VirtualIpConfig = {
   holdDown: 2_000,
 };
 
-/** A machine: a balancer or only a witness. */
+/** A simulated host that is either a balancer or a witness. */
 class Machine {
   readonly name: string;
   readonly ip: string;
-  /** Those that can be reached have the same. */
+  /** Partition ID. Only machines with the same ID can reach each other. */
   island = 0;
   isAlive = true;
   proxyServes = true;
   proxyAnswers = true;
   hasAddress = false;
-  /** What `ip addr add` says instead. */
+  /** If set, `ip addr add` fails with this message. */
   refuses: string | undefined;
   tags = new Map<string, string>();
   virtualIp: VirtualIp | undefined;
   readonly moves: Applied[] = [];
-  /** What it thinks of others that it cannot reach: since when. */
+  /** Time at which each unreachable peer was lost. */
   readonly missed = new Map<string, number>();
-  /** What it knows of others' tags. */
+  /** The peers' tags as known to this machine. */
   readonly known = new Map<string, ReadonlyMap<string, string>>();
 
   constructor(name: string, ip: string) {
@@ -49,14 +49,16 @@ class Machine {
   }
 }
 
-/** Balancers and witnesses in one network, on virtual time. */
+/** Simulates balancers and witnesses on one network, in virtual time. */
 export class VipGroup {
   readonly host = new VirtualHost();
   readonly #machines: Machine[];
-  /** By island, the balancer that announced the address last: clients go there. */
+  /**
+   * For each partition, the machine that last announced the address and so receives client traffic.
+   */
   readonly #neighbours = new Map<number, Machine>();
   readonly #blind = new Set<Machine>();
-  /** Each change of who has it: `lb1`, `lb1 lb2`, ``. */
+  /** The successive sets of holders, such as `lb1`, `lb1 lb2` or an empty string. */
   readonly history: string[] = [];
 
   constructor(balancers: number, witnesses: number) {
@@ -76,7 +78,7 @@ export class VipGroup {
     return this.host.now();
   }
 
-  /** The names of those that have the address, of the living, sorted. */
+  /** Space-separated names of the alive machines that have the address. */
   get holders(): string {
     const having = this.#machines.filter(({ hasAddress, isAlive }) => hasAddress && isAlive);
     return having.map(({ name }) => name).join(" ");
@@ -88,12 +90,12 @@ export class VipGroup {
     return found;
   }
 
-  /** Whether a request from the first island reaches a proxy that serves. */
+  /** Whether a client in partition 0 reaches a working proxy through the virtual IP. */
   get serves(): boolean {
     return this.#reaches(0, shared);
   }
 
-  /** A new run of the agent: it knows nothing, and the address is where it was. */
+  /** Starts or restarts a machine's agent with no state. The address stays where it is. */
   start(name: string): void {
     const machine = this.machine(name);
     void machine.virtualIp?.stop();
@@ -120,7 +122,7 @@ export class VipGroup {
     this.#show(machine);
   }
 
-  /** A machine that takes part in nothing has the address. */
+  /** Assigns the address to a machine that does not take part in the election. */
   claimForStranger(name: string): void {
     this.machine(name).hasAddress = true;
     this.#neighbours.set(0, this.machine(name));
@@ -134,7 +136,7 @@ export class VipGroup {
     this.#separate();
   }
 
-  /** The agent is gone, the machine, its address and its proxy are not. */
+  /** Kills only the agent. The machine, its address and its proxy stay up. */
   killAgent(name: string): void {
     void this.machine(name).virtualIp?.stop();
     this.machine(name).virtualIp = undefined;
@@ -155,7 +157,7 @@ export class VipGroup {
     }
   }
 
-  /** Puts machines on an island of their own. */
+  /** Moves the named machines into a separate partition. */
   cutOff(...names: string[]): void {
     for (const name of names) this.machine(name).island = 1;
     const holder = this.#neighbours.get(0);
@@ -163,12 +165,12 @@ export class VipGroup {
     this.#separate();
   }
 
-  /** These two get no answers from each other. */
+  /** Blocks health checks between two machines. */
   blind(...names: [string, string]): void {
     for (const name of names) this.#blind.add(this.machine(name));
   }
 
-  /** All are together again, and know of each other. */
+  /** Heals the partition and gossips all tags again. */
   heal(): void {
     for (const machine of this.#machines) {
       machine.island = 0;
@@ -188,12 +190,12 @@ export class VipGroup {
     return this.host.advance(span);
   }
 
-  /** How long until `isSo`. */
+  /** Advances until `predicate` is true and returns the elapsed time. */
   until(what: string, isSo: () => boolean, limit?: Millis): Promise<Millis> {
     return this.host.until(what, isSo, limit);
   }
 
-  /** Advances in small steps; how long requests from the first island got nowhere. */
+  /** Advances by `duration` and returns how long the address was unreachable from partition 0. */
   async downtime(span: Millis): Promise<Millis> {
     let down = 0;
     for (let at = 0; at < span; at += 10) {

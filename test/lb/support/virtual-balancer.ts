@@ -16,23 +16,23 @@ const firstText = "global one\n";
 
 export const settleTime: Millis = 1_000;
 
-/** A balancer with its loop and its policy, a proxy in memory and virtual time. */
+/** A complete balancer with an in-memory proxy and file, running in virtual time. */
 export class VirtualBalancer {
   readonly host = new VirtualHost();
   readonly proxy: FakeProxy;
   readonly file = new MemoryFile(firstText);
   readonly audit: AuditEntry[] = [];
-  /** What the agent's chronicle would have. */
+  /** The applied events that the agent's event history would receive. */
   readonly rounds: Applied[] = [];
   readonly members = new Map<string, LbMember>();
-  /** Services that do not answer probes. */
+  /** IP addresses whose health checks fail. */
   readonly silent = new Set<string>();
   readonly probed: string[] = [];
-  /** Something in the status is another than before. */
+  /** Called when the balancer's status changes. */
   onChange: () => void = () => {};
   readonly config: BalancerConfig;
   readonly #notes = new Map<string, unknown>();
-  /** Which process writes notes: none of an earlier one that was killed. */
+  /** Incremented on each restart, so that writes from a killed balancer are ignored. */
   #life = 0;
   balancer: Balancer;
 
@@ -42,7 +42,7 @@ export class VirtualBalancer {
     this.balancer = this.open();
   }
 
-  /** As a process that starts with what an earlier one left. */
+  /** Starts a new balancer from the state that the previous one saved. */
   open(): Balancer {
     const config: LbConfig = {
       stateDir: "/state",
@@ -86,14 +86,14 @@ export class VirtualBalancer {
     return this.balancer;
   }
 
-  /** It ends without a chance to keep anything, and starts anew. */
+  /** Simulates a crash and restart. The old balancer cannot save any more state. */
   async killAndOpen(): Promise<void> {
     const killed = this.balancer;
     this.open();
     await killed.stop();
   }
 
-  /** The members are as told from now on, and the balancer hears it. */
+  /** Adds or updates a member and passes the new view to the balancer. */
   set(
     name: string,
     changes: Partial<LbMember> & { readonly tag?: readonly [string, string] } = {},
@@ -126,7 +126,7 @@ export class VirtualBalancer {
   }
 }
 
-/** One that serves members of these names and has nothing to do. */
+/** Creates a balancer that serves the named members and is in sync. */
 export async function servingBalancer(
   names: readonly string[],
   changes: Partial<BalancerConfig> = {},

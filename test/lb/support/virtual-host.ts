@@ -7,7 +7,7 @@ interface Timer {
   readonly run: () => void;
 }
 
-/** Virtual time for what waits by a host's timers; promises go on between two of them. */
+/** A host with a virtual clock. Pending promises settle between timers. */
 export class VirtualHost {
   readonly log = new RecordedLog();
   #now = 1_000_000;
@@ -30,7 +30,7 @@ export class VirtualHost {
     };
   }
 
-  /** A computation takes so long: meanwhile nothing else happens. */
+  /** Simulates blocking CPU work by advancing the clock without running timers. */
   spend(span: Millis): void {
     this.#now += span;
   }
@@ -42,7 +42,7 @@ export class VirtualHost {
     });
   }
 
-  /** Lets everything that is due happen, up to `span` later. */
+  /** Advances the clock by `duration` and runs all timers that become due. */
   async advance(span: Millis): Promise<void> {
     const end = this.#now + span;
     await settled();
@@ -60,7 +60,7 @@ export class VirtualHost {
     await settled();
   }
 
-  /** Advances until `isSo`, at most `limit`; says after how long. Throws if it never was. */
+  /** Advances until `predicate` is true and returns the elapsed time. Throws after `limit`. */
   async until(what: string, isSo: () => boolean, limit: Millis = 120_000): Promise<Millis> {
     const begin = this.#now;
     await settled();
@@ -72,7 +72,10 @@ export class VirtualHost {
   }
 }
 
-/** All promises that can go on have done so; the clock stands still while the disk is busy. */
+/**
+ * Waits until pending promises and file system requests have finished. Virtual time does not
+ * advance during disk I/O.
+ */
 async function settled(): Promise<void> {
   do {
     await new Promise((resolve) => setImmediate(resolve));

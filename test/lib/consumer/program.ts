@@ -1,4 +1,5 @@
-// A program of a user, compiled and run against the package as it is published; see test/long/package.test.ts.
+// A sample consumer that is compiled and run against the published package. See
+// test/long/package.test.ts.
 import {
   Agent,
   type AgentOptions,

@@ -13,8 +13,8 @@ const allowedOpaque = [
 ];
 
 /**
- * Checks the derived JSON against what the running release says that it offers (`observed`), and returns one
- * message for everything that the derivation misses.
+ * Compares the derived JSON with the interfaces observed on the running release, and returns one
+ * message for each item that the derivation misses.
  */
 export function findCoverageGaps(json: JsonSurface, observed: readonly string[]): string[] {
   const lines = new Set(json.lines);
@@ -35,7 +35,8 @@ export function findCoverageGaps(json: JsonSurface, observed: readonly string[])
       .filter((kind) => !json.lines.some((line) => line.endsWith(`.kind = ${kind}`)))
       .map((kind) => `the OpenAPI document has the kind ${kind}, but no derived output does`),
   ];
-  // Every kind of event in the chronicle also reaches the event stream and the `gossipd-why` response.
+  // Every event kind in the event history also appears in the event stream and the `gossipd-why`
+  // response.
   const chronicle = "GET /v1/chronicle | .entries[].deed.kind = ";
   for (const line of json.lines.filter((one) => one.startsWith(chronicle))) {
     for (const other of [
@@ -52,7 +53,10 @@ export function findCoverageGaps(json: JsonSurface, observed: readonly string[])
   return gaps;
 }
 
-/** Returns the fields of a real document that the lines derived for the output `name` do not have. */
+/**
+ * Returns the fields of a real document that are missing from the lines derived for the output
+ * `name`.
+ */
 export function findUnderivedFields(json: JsonSurface, name: string, sample: unknown): string[] {
   const patterns = json.lines
     .filter((line) => line.startsWith(`${name} | `) && !line.includes(" = "))

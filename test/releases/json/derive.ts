@@ -9,7 +9,10 @@ import { findJsonSites } from "./sites.js";
 export interface JsonSurface {
   /** One fact per line, sorted: `NAME | PATH: TYPE` or `NAME | PATH = "VALUE"`. */
   readonly lines: readonly string[];
-  /** The places in the CLI and the HTTP server that serialize a document that is not in `jsonOutputs`. */
+  /**
+   * Source locations in the CLI and the HTTP server that serialize a document not listed in
+   * `jsonOutputs`.
+   */
   readonly unlistedSites: readonly string[];
 }
 

@@ -12,7 +12,7 @@ export interface JsonOutput {
   readonly directory: string;
   /** The directory in which earlier releases serialize the document, if the code has moved since. */
   readonly formerDirectory?: string;
-  /** Paths that the document has and no other document in `directory` has. */
+  /** JSON paths that distinguish this document from all others in `directory`. */
   readonly identifiedBy: readonly string[];
 }
 

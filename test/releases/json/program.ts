@@ -2,7 +2,7 @@ import { join } from "node:path";
 import type { Node, SourceFile } from "typescript/unstable/ast";
 import { API, type Checker } from "typescript/unstable/sync";
 
-/** The source code of one release, opened with today's compiler. */
+/** The source code of one release, loaded with the current compiler. */
 export interface Program {
   readonly root: string;
   readonly checker: Checker;

@@ -105,7 +105,10 @@ function fieldsOf(checker: Checker, type: Type): Field[] {
   });
 }
 
-/** Fields are listed per kind. Otherwise a field of one kind would hide the loss of its namesake in another. */
+/**
+ * Fields are listed per `kind`. Otherwise, a field of one kind would mask the removal of a field
+ * with the same name from another.
+ */
 function variantsOf(fields: readonly Field[]): string[] {
   const field = fields.find(({ property }) => property.name === discriminant);
   const kinds = field === undefined ? [] : stringLiteralsOf(field.type);

@@ -62,7 +62,8 @@ function argumentsFor({ checker }: Program, calls: readonly CallExpression[], no
   const owner = parameter.parent;
   if (!isFunctionLikeDeclaration(owner)) return [];
   const index = owner.parameters.indexOf(parameter);
-  // Resolving every call in `src` would check the whole program, so names select the candidates.
+  // Resolving every call in `src` would type-check the whole program, so filter the candidates by
+  // name first.
   const names = namesOf(owner, calls);
   return calls
     .filter((call) => names.includes(calleeName(call)))
@@ -70,7 +71,10 @@ function argumentsFor({ checker }: Program, calls: readonly CallExpression[], no
     .flatMap((call) => call.arguments[index] ?? []);
 }
 
-/** Returns the names by which a function is called. A closure has those of the variables that receive it. */
+/**
+ * Returns the names under which a function is called. For a closure returned by a factory, these
+ * are the variables it is assigned to.
+ */
 function namesOf(callee: Node, calls: readonly CallExpression[]): string[] {
   const name = declaredName(callee) ?? declaredName(callee.parent);
   if (name !== undefined) return [name];

@@ -1,7 +1,7 @@
 import { type RunningAgent, rpcToken } from "./agent.js";
 import { fieldsOf } from "./sample.js";
 
-/** Lists commands and flags, as the shell completion has them. */
+/** Lists the commands and flags from the fish completion script. */
 export async function flagLines({ run }: RunningAgent): Promise<string[]> {
   const { out } = await run(["completion", "fish"]);
   const line = /^complete .* -n '\w+_in ([^']+)' -(?:s|o) (\S+) -d '(?:[^'\\]|\\.)*'( -r)?/gm;

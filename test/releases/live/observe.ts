@@ -4,7 +4,7 @@ import { handlerLines } from "./handlers.js";
 import { httpLines } from "./http.js";
 import { rpcLines } from "./rpc.js";
 
-/** Lists the interfaces that a fresh agent and its CLI show when they run, one fact per line, sorted. */
+/** Lists the public interfaces of a running agent and its CLI, one fact per line, sorted. */
 export async function observeSurface(agent: RunningAgent): Promise<readonly string[]> {
   const parts = [
     await flagLines(agent),

@@ -6,18 +6,18 @@ import { identityOf } from "./checkers.js";
 import type { Saying } from "./operator.js";
 import type { Watch } from "./watch.js";
 
-/** What has to be so in the end. */
+/** The actual cluster state, to which all views must converge. */
 interface Expectation {
-  /** The processes that are up and want to stay. */
+  /** The processes that are up and not leaving. */
   readonly here: readonly Process[];
   readonly nodes: readonly WorldNode[];
   readonly tags: ReadonlyMap<Process, ReadonlyMap<string, string>>;
 }
 
 /**
- * What some live views have different from the truth or from each other; undefined if nothing. All
- * that are here are seen as alive, where they are and with their tags; about those that are gone all
- * say the same, or nothing, if they came later.
+ * Describes the first view that differs from the actual state or from another view, or returns
+ * undefined if all agree. Live members must be alive with the right address and tags. Departed
+ * members must have the same status in every view that knows them.
  */
 export function disagreement({ here, nodes, tags }: Expectation): string | undefined {
   const processes = new Map(here.map((process) => [process.name, process]));
@@ -78,8 +78,8 @@ function describeGone(
 }
 
 /**
- * Once a member that is still here was told of an event, all must be that were here all the time, unless
- * more was said since than members remember.
+ * Describes a user event that some live member received but an eligible member did not. Events that
+ * have dropped out of the event buffer are exempt.
  */
 export function unheard(
   here: readonly Process[],
@@ -103,7 +103,10 @@ export function unheard(
   return undefined;
 }
 
-/** Once nothing happens any more, all has been said as often as it is going to be. */
+/**
+ * Describes a member whose broadcast queues have not drained, which they must once the cluster is
+ * idle.
+ */
 export function unsaid(here: readonly Process[]): string | undefined {
   if (here.length < 2) return undefined;
   for (const { name, serf } of here) {
@@ -115,9 +118,9 @@ export function unsaid(here: readonly Process[]): string | undefined {
 }
 
 /**
- * The processes that know of each other, directly or through others, in groups: only an operator can bring
- * two groups together. No member looks for one that has left, or finds one that has moved. A process
- * `remembers` for a while after its start: it looks for the members that its disk tells of.
+ * Groups processes into connected components by whether they know of each other. Only an operator
+ * can merge two components, because members neither look for a peer that has left nor find one that
+ * has moved. While `remembers` is true for a process, the members in its snapshot count as known.
  */
 export function acquainted(
   processes: readonly Process[],

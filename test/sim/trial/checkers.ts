@@ -8,7 +8,7 @@ import type { LamportTime } from "#wire/serf-messages.js";
 import { decodeText } from "#wire/text.js";
 import type { MemberEventKind } from "../../../src/base/member.js";
 
-/** What the checks read of a process. */
+/** The parts of a process that the invariant checks read. */
 export interface Watched {
   readonly name: string;
   readonly serf: Pick<
@@ -17,12 +17,12 @@ export interface Watched {
   >;
 }
 
-/** What a view held of one member when it was looked at last. */
+/** A view's record of one member at the previous check. */
 type Seen = Pick<SwimMember, "address" | "changedAt" | "incarnation" | "state">;
 
 /**
- * Incarnations never fall in a view. They may where the rules say that an old claim counts again: of a
- * member that moved, and of one that was gone for longer than members gossip to the dead.
+ * Returns a check that incarnations never decrease in a view. A decrease is allowed for a member
+ * that changed its address, or that was dead or left for longer than the gossip-to-the-dead time.
  */
 export function incarnationCheck(process: Watched, graceTime: Millis): (now: Instant) => void {
   const seen = new Map<string, Seen>();
@@ -46,7 +46,7 @@ export function incarnationCheck(process: Watched, graceTime: Millis): (now: Ins
   };
 }
 
-/** Lamport clocks only grow, also over the end of a process whose disk remembers them. */
+/** Returns a check that Lamport clocks never decrease, even across a restart with a snapshot. */
 export function clockCheck(process: Watched, recovered?: SnapshotState): () => void {
   let { clock = 0, eventClock = 0, queryClock = 0 } = recovered ?? {};
   return () => {
@@ -63,15 +63,15 @@ export function clockCheck(process: Watched, recovered?: SnapshotState): () => v
   };
 }
 
-/** What a process may hold at most, in a group whose names and messages are counted. */
+/** The cluster totals from which each process's resource limits are derived. */
 export interface Bounds {
-  /** Names that there ever were. */
+  /** Number of distinct member names that have ever existed. */
   readonly names: number;
-  /** User events and queries that were ever sent, those of Serf's own included. */
+  /** Number of user events and queries ever sent, including Serf's internal ones. */
   readonly messages: number;
 }
 
-/** Tables hold no names that no member bears, and queues no more than was said. */
+/** Checks that tables and queues stay proportional to the number of names and messages. */
 export function checkBounds({ name, serf }: Watched, { messages, names }: Bounds): void {
   const { eventQueue, members, queryQueue } = serf.stats();
   const check = (what: string, count: number, most: number): void => {
@@ -80,19 +80,20 @@ export function checkBounds({ name, serf }: Watched, { messages, names }: Bounds
     }
   };
   check("members", members, names);
-  // One under each name, and one refutation of each under its address.
+  // One update per name, plus one refutation per member keyed by its address.
   check("queued claims", serf.queuedClaims, 2 * names);
   check("queued events", eventQueue, messages);
   check("queued queries", queryQueue, messages + names);
   const holdings = serf.holdings();
-  // Those of a probe, of pings for others, and of questions.
+  // Acks awaited for the probe, for relayed pings and for name probes.
   check("pendingAcks", holdings.pendingAcks, 44 + 4 * names);
-  // Two of an inquiry, and of each of 16 looks at who claims a name; a few about our own.
+  // Two per address change verification, two for each of 16 name conflict checks, and a few for the
+  // local name.
   check("questions", holdings.questions, 36 + 2 * names);
   check("inquiries", holdings.inquiries, names);
-  // A probe, a push/pull, joins, two to find out about a name; and the same of all others.
+  // A probe, a push/pull, joins and two name probes, plus the same from every peer.
   check("openStreams", holdings.openStreams, 44 + 4 * names);
-  // One of each stream until its time is over, three of a suspicion, one of a query.
+  // One timeout per stream, three timers per suspicion and one per query.
   check("timers", holdings.timers, 100 + 12 * names);
   check("coordinates", holdings.coordinates, names);
   check("intents", holdings.intents, names);
@@ -100,11 +101,11 @@ export function checkBounds({ name, serf }: Watched, { messages, names }: Bounds
   check("queriesRemembered", holdings.queriesRemembered, messages + names);
   check("queriesRunning", holdings.queriesRunning, messages + names);
   check("queriesOpen", holdings.queriesOpen, messages + names);
-  // What was told last, and what is to be told.
+  // The last emitted event and the pending one for each name.
   check("namesTold", holdings.namesTold, 2 * names);
 }
 
-/** A member sees itself as alive until it leaves. */
+/** Checks that a node never marks itself dead or left unless it is leaving. */
 export function checkSelf({ name, serf }: Watched): void {
   if (serf.state !== "alive") return;
   for (const member of serf.swimMembers()) {
@@ -114,7 +115,7 @@ export function checkSelf({ name, serf }: Watched): void {
   }
 }
 
-/** What memberlist puts into one datagram, and its checksum. */
+/** memberlist's maximum datagram size plus the checksum header. */
 const packetBudget = 1_400 + 5;
 
 export function checkPacket(name: string, payload: Bytes): void {
@@ -123,19 +124,19 @@ export function checkPacket(name: string, payload: Bytes): void {
   }
 }
 
-/** What tells one user event of a simulation from all others. */
+/** Returns a key that uniquely identifies a user event within a simulation. */
 export function identityOf(name: string, text: string): string {
   return `${name} ${text}`;
 }
 
-/** What is told to users of one process: each user event at most once, also after a restart. */
+/** Checks that a process delivers each user event at most once, even across a restart. */
 export class DeliveryCheck {
   readonly name: string;
-  /** As many as the plan has. */
+  /** Keys of the delivered events. Bounded by the plan. */
   readonly #told = new Set<string>();
-  /** By name: when, in Lamport time, the latest was said of those that were told. */
+  /** The highest delivered Lamport time for each event name. */
   readonly #latest = new Map<string, LamportTime>();
-  /** Times up to this were recorded as delivered before the process began. */
+  /** The snapshot records events up to this Lamport time as already delivered. */
   readonly #recordedUntil: number;
 
   constructor(name: string, recovered: SnapshotState | undefined) {
@@ -164,7 +165,9 @@ export class DeliveryCheck {
     return this.#told.has(identity);
   }
 
-  /** True if one of this name was told that was said at `ltime` or later. */
+  /**
+   * Returns true if an event with this name and a Lamport time of at least `ltime` was delivered.
+   */
   wasToldSince(name: string, ltime: LamportTime): boolean {
     return (this.#latest.get(name) ?? -1) >= ltime;
   }
@@ -172,19 +175,22 @@ export class DeliveryCheck {
 
 type Presence = "unknown" | "here" | "left" | "failed";
 
-/** What a member must have been for each event to make sense, and what it is afterwards. */
+/** The states from which each member event is valid, and the resulting state. */
 const transitions: Readonly<Record<MemberEventKind, { from: Presence[]; to: Presence }>> = {
   "member-join": { from: ["unknown", "left", "failed"], to: "here" },
   "member-update": { from: ["here"], to: "here" },
   "member-failed": { from: ["here"], to: "failed" },
-  // An operator may say so of a member that failed.
+  // A force-leave turns a failed member into a left one.
   "member-leave": { from: ["here", "failed"], to: "left" },
   "member-reap": { from: ["left", "failed"], to: "unknown" },
 };
 
-/** The member events of one process follow {@link transitions}, and only a join changes an address. */
+/**
+ * Returns a check that a process's member events follow {@link transitions} and that only a join
+ * changes an address.
+ */
 export function sequenceCheck(viewer: string): (event: SerfEvent) => void {
-  /** As many as there are names. */
+  /** One entry per member name. */
   const known = new Map<string, { presence: Presence; address: Address }>();
   return (event) => {
     if (!("members" in event)) return;
@@ -202,10 +208,10 @@ export function sequenceCheck(viewer: string): (event: SerfEvent) => void {
   };
 }
 
-/** The group did what it must never do, or did not do what it must. The simulation ends with it. */
+/** Thrown when the cluster violates a safety or liveness invariant. It ends the simulation. */
 export class Violation extends Error {
   override readonly name = "Violation";
-  /** Which rule was broken; the same for all ways to break it. */
+  /** Name of the violated invariant, independent of the details in the message. */
   readonly rule: string;
 
   constructor(rule: string, message: string) {

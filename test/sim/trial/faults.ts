@@ -2,55 +2,55 @@ import type { Instant } from "#base/units.js";
 import type { DiskFate } from "#sim/disk.js";
 import type { NetworkFault } from "#sim/network.js";
 
-/** Whether, and where, a process that ended is started again. */
+/** Whether and where a stopped process is restarted. */
 export type Comeback = "never" | "same" | "elsewhere";
 
-/** What happens to one process. If its host ends too, no peer learns that connections are gone. */
+/** A fault that affects one process. With `hostEnds`, peers do not see their connections reset. */
 type ProcessFault = (
   | Readonly<{ kind: "crash"; disk: DiskFate; hostEnds: boolean; comeback: Comeback }>
   | Readonly<{ kind: "leave"; comeback: Comeback }>
-  /** The event loop stands still: nothing is read, no timer runs, the system takes what comes. */
+  /** The event loop is paused: nothing is read and no timers run, but the kernel buffers input. */
   | Readonly<{ kind: "pause" }>
-  /** It neither sends nor handles messages, and its timers run. */
+  /** The process neither sends nor handles messages, but its timers run. */
   | Readonly<{ kind: "block" }>
-  /** Its keyring cannot be saved. */
+  /** Saving the keyring fails. */
   | Readonly<{ kind: "full-disk" }>
 ) & { readonly node: number };
 
-/** What an operator does at `node`; it takes no time. */
+/** An instantaneous operator action on `node`. */
 export type OperatorAction = (
   | Readonly<{ kind: "event"; name: string; bytes: number; coalesce: boolean }>
-  /** So many events at once, possibly more than members remember. */
+  /** Sends `count` events at once, possibly more than the event buffer holds. */
   | Readonly<{ kind: "burst"; name: string; count: number }>
   | Readonly<{ kind: "query"; name: string; relayFactor: number }>
   | Readonly<{ kind: "tags"; value: string }>
   | Readonly<{ kind: "force-leave"; target: number; prune: boolean }>
-  /** The group is to encrypt with another key, 1 to 15, and to forget the one it had. */
+  /** Rotates the cluster to another key (1 to 15) and removes the old one. */
   | Readonly<{ kind: "rotation"; key: number }>
-  /** A second process by the name of `node` is started, at an address of its own. */
+  /** Starts a second process with the name of `node` at a different address. */
   | Readonly<{ kind: "twin" }>
 ) & { readonly node: number };
 
 export type Fault = NetworkFault | ProcessFault | OperatorAction;
 
 /**
- * One thing that is done to the group. It stands for itself: any step can be left out, and the others
- * still mean the same; one that is not possible (a leave of a member that is down) does nothing.
+ * One step of a plan. Steps are independent, so any can be removed without changing the meaning of
+ * the others. An impossible step, such as a leave of a node that is down, does nothing.
  */
 export type TrialStep = Fault & {
-  /** In virtual time, as {@link end}. */
+  /** Start time, in virtual time. */
   readonly begin: Instant;
-  /** The same instant for what takes no time. */
+  /** End time. Equals `begin` for instantaneous steps. */
   readonly end: Instant;
 };
 
-/** The nodes that `step` does something to, as long as it lasts. */
+/** Returns the nodes that `step` affects while it lasts. */
 export function nodesOf(step: TrialStep): readonly number[] {
   if ("from" in step) return [...new Set([...step.from, ...step.to])];
   return "nodes" in step ? step.nodes : [step.node];
 }
 
-/** A step in one line, for the history and for reports. */
+/** Formats a step as one line, for the trace and failure reports. */
 export function describeStep({ begin, end, kind, ...details }: TrialStep): string {
   const time = (at: Instant): string => `${(at / 1_000).toFixed(1)}s`;
   const span = end === begin ? time(begin) : `${time(begin)} to ${time(end)}`;
@@ -58,7 +58,7 @@ export function describeStep({ begin, end, kind, ...details }: TrialStep): strin
   return `${span}: ${[kind, ...texts].join(", ")}`;
 }
 
-/** What the plan calls node 0 is called n1. */
+/** Formats a step field, converting node indices to names (0 becomes n1). */
 function nodeNames(key: string, value: unknown): string {
   if (!["node", "nodes", "target", "from", "to"].includes(key)) return String(value);
   return [value]

@@ -4,16 +4,17 @@ import type { WorldHistory } from "#sim/world.js";
 const prime = 0x01000193;
 
 /**
- * All that happened, as a number: two FNV-1a hashes side by side, 64 bits together. The same seed gives
- * the same digest on every machine and version; what differs in one byte of one packet differs here.
+ * A digest of everything that happens in a simulation: two FNV-1a hashes, 64 bits in total. A seed
+ * yields the same digest on every machine and Node.js version, and any changed packet byte changes
+ * it.
  *
- * The last lines are kept as text, for a failure to be told with what led to it.
+ * The most recent lines are also kept as text, to show what led to a failure.
  */
 export class History implements WorldHistory {
   #low = 0x811c9dc5;
   #high = 0xcbf29ce4;
   readonly #keep: number;
-  /** The latest lines; at most twice {@link #keep}. */
+  /** The most recent lines. Holds at most twice {@link #maxLines}. */
   #lines: { readonly at: Instant; readonly text: string }[] = [];
   readonly #word = new DataView(new ArrayBuffer(8));
 
@@ -21,13 +22,13 @@ export class History implements WorldHistory {
     this.#keep = keep;
   }
 
-  /** The latest lines, oldest first. */
+  /** The most recent lines, oldest first. */
   get lines(): readonly string[] {
     const latest = this.#lines.slice(-this.#keep);
     return latest.map(({ at, text }) => `${(at / 1_000).toFixed(3)} ${text}`);
   }
 
-  /** 16 hexadecimal digits. */
+  /** The digest, as 16 hex digits. */
   get digest(): string {
     return [this.#high, this.#low].map((part) => part.toString(16).padStart(8, "0")).join("");
   }

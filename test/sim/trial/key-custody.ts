@@ -7,22 +7,25 @@ import type { World } from "#sim/world.js";
 import { Keyring } from "#wire/keyring.js";
 import type { Operator } from "./operator.js";
 
-/** Before an operation that some have not done is tried again. */
+/** Delay before retrying a key operation that not all members have applied. */
 const retryInterval: Millis = seconds(5);
 
-/** The member that was asked to tell the group may have ended: after this another one is. */
+/** Timeout after which a key operation is retried, in case the member that ran it has stopped. */
 const patience: Millis = seconds(30);
 
-/** Keys by their numbers, the one in use first. */
+/** Key IDs, with the primary key first. */
 type Keys = readonly number[];
 
-/** What all members have to do before a rotation goes on. */
+/** One stage of a rotation, which all members must apply before the next begins. */
 interface KeyOrder {
   readonly change: KeyChange;
   readonly key: number;
-  /** The node that tells the group, if it can. */
+  /** The node that should run the operation, if it is running. */
   readonly node: number;
-  /** The rings that are of use meanwhile. A member that starts with another one is given the first. */
+  /**
+   * The keyrings that are valid during this stage. A node that starts with any other gets the
+   * first.
+   */
   readonly useful: readonly [Keys, ...Keys[]];
 }
 
@@ -33,21 +36,21 @@ const hasDone: Readonly<Record<KeyChange, (keys: Keys, key: number) => boolean>>
 };
 
 /**
- * The keys of an encrypted group and its operator, who keeps to the rule: a key is used when all have
- * it, and removed when all use the next one. A member that was down meanwhile, and has a ring on its disk that
- * is of no use any more, is given another before it starts.
+ * Manages the keys of an encrypted cluster as a careful operator would: a key is used only after
+ * all members have it, and removed only after all use its successor. A node that was down and has
+ * an outdated keyring on disk gets a valid one before it starts.
  */
 export class KeyCustody {
   readonly #world: World;
   readonly #operator: Operator;
-  /** By node: the keys on its disk, and the ring of its latest process. */
+  /** For each node, the keys on its disk and the keyring of its latest process. */
   readonly #files = new Map<number, Keys>();
   readonly #rings = new Map<number, Keyring>();
-  /** Nodes whose disks take nothing. */
+  /** Nodes whose disks are full. */
   readonly full = new Set<number>();
-  /** The first is under way; three for each rotation of the plan. */
+  /** Pending stages, three per rotation. The first is in progress. */
   readonly #orders: KeyOrder[] = [];
-  /** The only key once all orders are done. */
+  /** The only key that should remain once all stages are done. */
   #wanted = 0;
 
   constructor(world: World, operator: Operator) {
@@ -55,7 +58,7 @@ export class KeyCustody {
     this.#operator = operator;
   }
 
-  /** The ring that the node starts with: its own if that is of use. */
+  /** Returns the keyring that a node starts with: its saved one if that is still valid. */
   ringFor(node: number): Keyring {
     const useful: KeyOrder["useful"] = this.#orders[0]?.useful ?? [[this.#wanted]];
     const saved = namesOf(this.#files.get(node));
@@ -71,7 +74,7 @@ export class KeyCustody {
     this.#files.set(node, keys.map(numberOf));
   }
 
-  /** From now on the group is to use another key, when what was wanted before is done. */
+  /** Queues a rotation to `key`, after any rotations in progress. */
   rotate(node: number, key: number): void {
     const former = this.#wanted;
     if (key === former) return;
@@ -87,7 +90,7 @@ export class KeyCustody {
     if (wasIdle) this.#advance();
   }
 
-  /** What is not as it was wanted; undefined if all is. */
+  /** Describes an unfinished rotation or a wrong keyring, or returns undefined if there is none. */
   difference(here: readonly Process[]): string | undefined {
     const [order] = this.#orders;
     if (order !== undefined) return `not all have done ${order.change}`;
@@ -100,7 +103,10 @@ export class KeyCustody {
     return undefined;
   }
 
-  /** Tells the group until all have done it; members that are down or leave do not count. */
+  /**
+   * Repeats the current stage until all members have applied it, ignoring those that are down or
+   * leaving.
+   */
   #advance(): void {
     const here = this.#operator.staying();
     const isDone = ({ change, key }: KeyOrder) =>
@@ -133,7 +139,7 @@ function bytesOf(key: number): Bytes {
   return Uint8Array.from({ length: 16 }, (_, index) => (index + 16 * key) & 0xff);
 }
 
-/** Not a number for a key that the operator never gave. */
+/** Returns the ID of a key, or NaN if the operator never issued it. */
 function numberOf(bytes: Bytes): number {
   const key = (bytes[0] ?? 0) / 16;
   return sameBytes(bytes, bytesOf(key)) ? key : Number.NaN;

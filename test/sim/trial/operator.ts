@@ -12,38 +12,43 @@ import { Violation } from "./checkers.js";
 import type { OperatorAction } from "./faults.js";
 import { pick } from "./plan.js";
 
-/** A process that could not join tries again after this. */
+/** Delay before retrying a failed join. */
 const retryInterval: Millis = seconds(5);
 
-/** How many nodes a process tries to join at once; in its first life, nodes with lower numbers. */
+/**
+ * Number of seeds per join attempt. On its first start, a node picks only nodes with lower indices.
+ */
 const joinTargets = 2;
 
-/** A user event, and who has to hear of it. */
+/** A user event that was sent, and the processes that must receive it. */
 export interface Saying {
   readonly name: string;
   readonly text: string;
   readonly ltime: LamportTime;
-  /** True if one of the same name that was said later does instead. */
+  /** Whether a later event with the same name may replace this one. */
   readonly coalesce: boolean;
-  /** The processes that have no reason to take it for something from before they joined. */
+  /** The processes that had joined before the event was sent. */
   readonly listeners: readonly Process[];
 }
 
-/** A member that reaches no other tries for ever, and each attempt may take a while. */
+/**
+ * How long a join may be pending. A node that reaches no peer retries forever, and each attempt can
+ * be slow.
+ */
 const joinTime: Millis = seconds(60);
 
-/** Gives the commands, and keeps in mind what has to come of them. */
+/** The simulated operator, which issues commands and tracks their expected results. */
 export class Operator {
-  /** The tags that processes were told to have. */
+  /** The tags that were set on each process. */
   readonly tags = new Map<Process, ReadonlyMap<string, string>>();
   readonly said: Saying[] = [];
   readonly #world: World;
   readonly #random: Random;
-  /** Commands that have not ended. */
+  /** Commands that have not completed. */
   readonly #pending = new Set<{ what: string; by: Process; since: Instant }>();
   /**
-   * The event clocks of those that have joined another, or were the first, at that moment: they want
-   * to hear of nothing that was said before.
+   * Each process's event clock at the time when it joined, or started as the first node. It need
+   * not receive older events.
    */
   readonly #joined = new Map<Process, LamportTime>();
   readonly leaving = new Set<Process>();
@@ -57,7 +62,10 @@ export class Operator {
     return this.#world.processes().filter((process) => !this.leaving.has(process));
   }
 
-  /** Takes over a process that has just been started; without `introduced` it finds others itself. */
+  /**
+   * Joins a newly started process to the cluster, unless it has a snapshot and `introduced` is
+   * false.
+   */
   tend(process: Process, introduced: boolean): void {
     const remembers = (process.recovered?.alive.size ?? 0) > 0;
     if (introduced || !remembers) this.#join(process);
@@ -67,12 +75,12 @@ export class Operator {
     const { process } = node;
     if (process?.runs !== true || this.leaving.has(process)) return;
     this.leaving.add(process);
-    // The process ends when what it still wants to say is on its way.
+    // Stop the process only after its remaining outputs have been sent.
     const end = () => this.#world.at(this.#world.now, () => this.#world.crash(node));
     this.#command(process, "leave", (now, done) => process.serf.leave(now, done), end);
   }
 
-  /** Has `process` tell the group to do something with a key. */
+  /** Runs a cluster-wide key operation on `process`. */
   changeKeys(process: Process, change: KeyChange, key: Bytes, then: () => void): void {
     const { serf } = process;
     this.#command(process, `${change}-key`, (now, done) => serf.keys(now, change, key, done), then);
@@ -102,7 +110,8 @@ export class Operator {
       }
       case "force-leave": {
         const { name } = this.#world.node(action.target);
-        // A member declared to have left before it joins may join at a Lamport time from before.
+        // Skip unknown members: one that is forced to leave before it joins may then join with an
+        // older Lamport time.
         if (!serf.members().some((member) => member.name === name)) return;
         this.#command(process, "force-leave", (now, done) =>
           serf.forceLeave(now, name, action.prune, done),
@@ -111,7 +120,7 @@ export class Operator {
     }
   }
 
-  /** Has `process` join another one, which must succeed. */
+  /** Joins `process` to `peer`. A failure is an invariant violation. */
   introduce(process: Process, other: Process): void {
     this.#contact(process, [other], true, ({ contacted }) => {
       if (contacted > 0) return;
@@ -119,7 +128,7 @@ export class Operator {
     });
   }
 
-  /** A command for whose end a living member still waits. */
+  /** Describes a command on a live process that has not completed, if there is one. */
   unkept(): string | undefined {
     for (const { by, since, what } of this.#pending) {
       if (what === "join" && this.#world.now - since < joinTime) continue;
@@ -139,7 +148,7 @@ export class Operator {
     process.feed((now) => serf.userEvent(now, name, encodeText(text), coalesce));
   }
 
-  /** As `-retry-join` does: until a member answers, or we have met one in another way. */
+  /** Retries joining until a seed responds, like `-retry-join`. */
   #join(process: Process): void {
     const { lives } = this.#world.node(process.node);
     const others = this.#world.nodes.filter(({ index }) =>
@@ -199,7 +208,7 @@ export class Operator {
     });
   }
 
-  /** Gives a command that has to end, and only once. */
+  /** Runs a command and checks that it completes exactly once. */
   #command<Result extends unknown[]>(
     process: Process,
     what: string,
@@ -215,7 +224,7 @@ export class Operator {
     try {
       process.feed((now) => give(now, done));
     } catch (thrown) {
-      // Refused, as an operator would have been told.
+      // An `OperatorError` means that the command was rejected, which is a valid outcome.
       if (!(thrown instanceof OperatorError)) throw thrown;
       this.#pending.delete(command);
     }

@@ -4,7 +4,7 @@ import type { DiskFate } from "#sim/disk.js";
 import type { Conditions, Links } from "#sim/network.js";
 import type { Fault, TrialStep } from "./faults.js";
 
-/** All that decides a simulation. */
+/** Everything that determines a simulation run. Plans are saved as JSON fixtures. */
 export interface TrialPlan {
   readonly seed: number;
   readonly profile: "lan" | "wan" | "local";
@@ -12,30 +12,30 @@ export interface TrialPlan {
   readonly conditions: Conditions;
   readonly settings: Settings;
   readonly nodes: readonly NodePlan[];
-  /** From the start until everything heals. */
+  /** Duration of the fault phase, from the start until all faults heal. */
   readonly trouble: Millis;
   readonly steps: readonly TrialStep[];
 }
 
-/** What all members are configured with alike; plans from before there was evidence do not name it. */
+/** Settings shared by all members. Older saved plans lack the failure detector extensions. */
 type Settings = ReturnType<typeof drawSettings> & Partial<ReturnType<typeof drawEvidence>>;
 
 interface NodePlan {
   readonly startAt: Instant;
   readonly snapshot: boolean;
-  /** True: it remembers the others also after it has left. */
+  /** Whether the node rejoins from its snapshot even after a leave. */
   readonly rejoins: boolean;
-  /** False: if it remembers others the operator does not tell it whom to join. */
+  /** If false, the operator does not join the node when its snapshot already lists peers. */
   readonly introduced: boolean;
-  /** How fast its clock runs; 1 is right. */
+  /** Clock speed relative to virtual time; 1 means no drift. */
   readonly rate: number;
-  /** What its clock shows when the simulation begins. */
+  /** Clock reading at the start of the simulation. */
   readonly offset: Instant;
 }
 
 type Kind = TrialStep["kind"];
 
-/** How often each kind is drawn into the mix of a seed. */
+/** The probability that each step kind is enabled for a seed. */
 const odds: Readonly<Record<Kind, number>> = {
   partition: 0.4,
   filter: 0.15,
@@ -60,13 +60,16 @@ const odds: Readonly<Record<Kind, number>> = {
   "force-leave": 0.2,
 };
 
-/** One seed in so many has a larger group. */
+/** One in this many seeds uses a large cluster. */
 const largeGroups = 40;
 
-/** One seed in so many of the others has trouble for so long that what is slow can be seen. */
+/** One in this many of the other seeds has a long fault phase, to expose slow effects. */
 const longTroubles = 12;
 
-/** The plan of a seed: each draws a mix of its own, of which a few kinds then happen often. */
+/**
+ * Generates the plan for a seed. Each seed enables its own subset of step kinds, so that those
+ * occur often (swarm testing).
+ */
 export function drawPlan(seed: number): TrialPlan {
   const random = new SeededRandom(seed, 0xa1b);
   const large = intBelow(random, largeGroups) === 0;
@@ -88,7 +91,8 @@ export function drawPlan(seed: number): TrialPlan {
     nodes: Array.from({ length: size }, () => drawNode(random, drift)),
     trouble,
     steps: Array.from({ length: count }, (_, index) => {
-      // Each from chance of its own, so that one more or less does not change the others.
+      // Each step has its own random stream, so that adding or removing one does not change the
+      // others.
       const own = new SeededRandom(seed, 0xb000 + index);
       const kind = pick(own, kinds);
       const begin = intBelow(own, trouble);
@@ -100,12 +104,15 @@ export function drawPlan(seed: number): TrialPlan {
 }
 
 /**
- * Without a keyring these mean nothing, or too much: memberlist's checksum is not in all packets, and a
- * name that changed on the way is another member.
+ * Step kinds that need encryption. Without it, key steps do nothing and corruption does too much:
+ * not every packet has a checksum, and a corrupted name becomes a new member.
  */
 const onlyEncrypted: ReadonlySet<Kind> = new Set<Kind>(["corruption", "full-disk", "rotation"]);
 
-/** What goes beyond memberlist: as agents have it in most groups, and without it in some. */
+/**
+ * Enables each extension to memberlist's failure detector in most plans, as agents do, and disables
+ * it in the rest.
+ */
 function drawEvidence(random: Random) {
   return { refusals: chance(random, 0.9), isolation: chance(random, 0.9) };
 }
@@ -113,7 +120,7 @@ function drawEvidence(random: Random) {
 function drawSettings(random: Random) {
   const forgets = chance(random, 0.1);
   return {
-    // With the fewest, so much is said that what is late is too old.
+    // With the smallest buffer, late events are dropped as too old.
     eventBuffer: pick<number>(random, [2, 16, 512, 512]),
     coalescePeriod: pick<Millis>(random, [0, 3_000]),
     userCoalescePeriod: pick<Millis>(random, [0, 3_000]),
@@ -122,7 +129,7 @@ function drawSettings(random: Random) {
   };
 }
 
-/** Its clock is wrong by at most `drift`. */
+/** Generates a node whose clock rate deviates by at most `drift`. */
 function drawNode(random: Random, drift: number): NodePlan {
   return {
     startAt: intBelow(random, 2_000),
@@ -200,10 +207,14 @@ function drawFault(random: Random, kind: Kind, index: number, size: number): Fau
   }
 }
 
-/** Between some and the others, or between some and all, there, or there and back. */
+/**
+ * Picks the links between a random subset and the other nodes or all nodes, in one or both
+ * directions.
+ */
 function drawLinks(random: Random, size: number): Links {
   const [some, rest] = drawGroup(random, size);
-  // The others, or one of them: the more are left in peace, the more can be expected of them.
+  // Sometimes affect only one other node, because the invariants are stricter for nodes without
+  // faults.
   const one = rest[intBelow(random, Math.max(1, rest.length))];
   const others = one !== undefined && chance(random, 0.3) ? [one] : rest;
   const both = chance(random, 0.6);
@@ -212,7 +223,7 @@ function drawLinks(random: Random, size: number): Links {
   return pick(random, [apart, apart, { from: some, to: all, both }, { from: all, to: some, both }]);
 }
 
-/** Some of all, at least one, and the others. */
+/** Randomly splits the nodes into a non-empty subset and the rest. */
 function drawGroup(random: Random, size: number): [number[], number[]] {
   const share = random.next();
   const some: number[] = [];

@@ -2,18 +2,18 @@ import { describeStep } from "./faults.js";
 import type { TrialPlan } from "./plan.js";
 import { simulate, type TrialOutcome } from "./trial.js";
 
-/** The last lines of the history that are shown with a failure. */
+/** Number of trailing trace lines shown with a failure. */
 const shownLines = 40;
 
-/** `plan` with only the steps of these numbers; with all if undefined. */
+/** Returns `plan` with only the steps at `indices`, or unchanged if `indices` is undefined. */
 export function withSteps(plan: TrialPlan, numbers: readonly number[] | undefined): TrialPlan {
   if (numbers === undefined) return plan;
   return { ...plan, steps: plan.steps.filter((_, number) => numbers.includes(number)) };
 }
 
 /**
- * What is told of a plan that failed: the rule, the fewest steps, what happened, and the command;
- * `which` is how the plan is named in it.
+ * Formats a failure report with the violated invariant, the minimised steps, the end of the trace
+ * and the command that replays it. `planArg` identifies the plan in that command.
  */
 export function explain(
   plan: TrialPlan,
@@ -40,7 +40,7 @@ export function explain(
   ].join("\n");
 }
 
-/** A plan as a file that can be read: one line for each node and step. */
+/** Formats a plan as JSON with one line per node and step. */
 export function formatPlan(plan: TrialPlan): string {
   const lines = Object.entries(plan).map(([name, value]) => {
     const text = Array.isArray(value)
@@ -52,9 +52,9 @@ export function formatPlan(plan: TrialPlan): string {
 }
 
 /**
- * The fewest `items` that still fail, as far as leaving out finds them (Zeller's delta debugging): first
- * halves are left out, then ever smaller parts, in the end single items. `fails` is asked at most
- * `budget` times; what was found by then is the answer.
+ * Returns a minimal subset of `items` that still fails, using Zeller's delta debugging: it removes
+ * halves, then ever smaller chunks, and finally single items. After `budget` calls of `fails` it
+ * returns the best subset so far.
  */
 export function minimise<Item>(
   items: readonly Item[],

@@ -13,36 +13,36 @@ import { Operator } from "./operator.js";
 import type { TrialPlan } from "./plan.js";
 import { Watch } from "./watch.js";
 
-/** How one simulation ended. */
+/** The result of one simulation run. */
 export interface TrialOutcome {
-  /** 16 hexadecimal digits of all that happened. */
+  /** Digest of the trace, as 16 hex digits. */
   readonly digest: string;
-  /** The rule that was broken and how; undefined if all was well. */
+  /** The violated invariant, or undefined if the run passed. */
   readonly failure: { readonly rule: string; readonly message: string } | undefined;
-  /** How long after the last fault all agreed. */
+  /** Time from the end of the fault phase until the cluster converged. */
   readonly healedAfter: Millis;
-  /** What happened last, for a failure. */
+  /** The last lines of the trace, for failure reports. */
   readonly lines: readonly string[];
-  /** What all members counted together, in all their lives. */
+  /** Counters summed over all processes of all nodes. */
   readonly counts: Readonly<Record<string, number>>;
 }
 
-/** How long after all faults the group may take until all agree; wan takes more. */
+/** Maximum time to converge after the fault phase. The WAN profile gets longer. */
 const healTime: Millis = seconds(600);
 const wanHealTime: Millis = seconds(1_200);
 
-/** How long it must stay so. */
+/** How long the cluster must stay converged. */
 const steadyTime: Millis = seconds(15);
 
 const lookInterval: Millis = seconds(1);
 
-/** How often the views of failed members are checked while there is trouble. */
+/** Interval between checks for wrongly failed members during the fault phase. */
 const pairsInterval: Millis = seconds(5);
 
-/** How often groups that have forgotten each other are told of each other once all is well. */
+/** Interval at which disconnected components are joined after the fault phase. */
 const introduceInterval: Millis = seconds(60);
 
-/** Runs a plan: trouble first, then everything heals, and all have to agree. */
+/** Runs a plan: injects its faults, heals them all, and requires the cluster to converge. */
 export function simulate(plan: TrialPlan, newSerf?: StartOptions["newSerf"]): TrialOutcome {
   return new Trial(plan, newSerf).run();
 }
@@ -66,7 +66,8 @@ class Trial {
     this.#world = world;
     this.#operator = new Operator(world, new SeededRandom(seed, 0xf003));
     if (encrypted) this.#keys = new KeyCustody(world, this.#operator);
-    // Each return elsewhere asks all a few times where they hold the one that returned.
+    // Each restart at a new address sends a few queries about where peers have that member on
+    // record.
     const messages = 20 * (steps.length + plan.nodes.length) + countSaid(steps);
     this.#watch = new Watch(world, timing, { names: plan.nodes.length, messages });
     world.observer = this.#watch;
@@ -152,10 +153,10 @@ class Trial {
 
   #start(node: WorldNode, elsewhere = false): void {
     if (node.process?.up === true) return;
-    // A vote finds out which process bears a name: at most one name is in doubt at a time.
+    // Name conflicts are resolved by a vote, so allow at most one conflicting name at a time.
     const names = this.#world.processes().map(({ name }) => name);
     if (names.includes(node.name) && new Set(names).size < names.length) return;
-    // By name, so that a twin is like its original.
+    // Look the plan up by name, so that a twin is configured like its original.
     const plan = this.#plan.nodes.find((_, index) => nodeName(index) === node.name);
     assert(plan !== undefined, "all nodes are of the plan");
     const { introduced, offset, rate, rejoins, snapshot } = plan;
@@ -171,7 +172,7 @@ class Trial {
     this.#operator.tend(process, introduced);
   }
 
-  /** The time of trouble passes, and then all that is wrong ends. */
+  /** Runs the fault phase and then heals all faults. */
   #endure(): void {
     const world = this.#world;
     const { disturbances } = this.#watch;
@@ -213,7 +214,7 @@ class Trial {
     }
   }
 
-  /** Groups that know nothing of each other are told, as by an operator. */
+  /** Joins components that do not know of each other, as an operator would. */
   #introduce(): void {
     const { reconnectTimeout } = this.#plan.settings;
     const remembers = ({ startedAt }: Process): boolean =>
@@ -225,13 +226,16 @@ class Trial {
     }
   }
 
-  /** `names` were in use when all healed: a member that gives one up leaves it to another. */
+  /**
+   * Describes why the cluster has not converged. `names` were in use when the faults healed, and
+   * each must still be held by some process.
+   */
   #difference(names: readonly string[]): string | undefined {
     const { leaving, said, tags } = this.#operator;
     const here = this.#world.processes();
     const leaver = here.find((process) => leaving.has(process));
     if (leaver !== undefined) return `${leaver.name} has not left`;
-    // Two processes of one name both stay if no other member is there to vote.
+    // Two processes with the same name both survive if no other member can vote.
     if (here.length === 2 && here[0]?.name === here[1]?.name) return undefined;
     const lost = names.find((name) => !here.some((process) => process.name === name));
     if (lost !== undefined) return `nobody has the name ${lost} any more`;
@@ -245,7 +249,10 @@ class Trial {
   }
 }
 
-/** The user events that a plan has said, and the queries for its keys. */
+/**
+ * Returns an allowance for the events that a plan's bursts send and the queries of its key
+ * rotations.
+ */
 function countSaid(steps: readonly TrialStep[]): number {
   const bursts = steps.map((step) => (step.kind === "burst" ? step.count : 0));
   const rotations = steps.filter(({ kind }) => kind === "rotation").length;

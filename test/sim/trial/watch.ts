@@ -16,41 +16,53 @@ import {
   Violation,
 } from "./checkers.js";
 
-/** Groups larger than this are looked at now and then only: a look costs as much as the group is large. */
+/**
+ * Larger clusters are checked only on a sample of steps, because each check is linear in the
+ * cluster size.
+ */
 const smallGroup = 40;
 
-/** A member that takes another's name was here so shortly before at least: time to vote, and to end. */
+/**
+ * A node may give up its name only if a conflicting process was active within this time, which
+ * covers the vote and shutdown.
+ */
 const rivalTime: Millis = 30_000;
 
-/** A member that had no trouble for so long is not to blame for what comes of it. */
+/** A node counts as healthy once it has had no fault for this long. */
 const sparedTime: Millis = 10_000;
 
-/** The checks of one life, and what the watch remembers of it. */
+/** Creates the invariant checks and monitoring state for one process. */
 function lifeOf(process: Process, timing: Timing) {
   return {
     checkIncarnations: incarnationCheck(process, timing.gossipToTheDeadTime),
     checkClocks: clockCheck(process, process.recovered),
     checkSequence: sequenceCheck(process.name),
     delivery: new DeliveryCheck(process.name, process.recovered),
-    /** When it was given an input last, in virtual time. */
+    /** Virtual time of the process's last input. */
     lastAt: process.startedAt,
-    /** Since when it sees a name as gone, at each look at all pairs. */
+    /**
+     * Time since which the process has seen each member as failed or leaving, updated by
+     * `checkFailedViews`.
+     */
     goneSince: new Map<string, Instant>(),
   };
 }
 
-/** Looks at every process after every step: what must never happen, has it? Throws {@link Violation}. */
+/**
+ * Checks the safety invariants after every step of every process. Throws {@link Violation} if one
+ * fails.
+ */
 export class Watch implements Observer {
   readonly #world: World;
   readonly #timing: Timing;
   readonly #bounds: Bounds;
   readonly disturbances = new Disturbances();
-  /** All processes that there were. */
+  /** The checks of every process that has ever run. */
   readonly lives = new Map<Process, ReturnType<typeof lifeOf>>();
   #touches = 0;
   /**
-   * How often a member in no trouble was told that another failed that was in none either. That may
-   * be, while others are in trouble; but seldom.
+   * Number of times that a healthy member declared another healthy member failed. This can happen
+   * while other members have faults, but should be rare.
    */
   falseAlarms = 0;
 
@@ -108,8 +120,9 @@ export class Watch implements Observer {
   }
 
   /**
-   * Also while others are in trouble: if a member, its viewer and half of the group were spared for long,
-   * the viewer does not see the member as failed all that time. To be called now and then.
+   * Checks that a healthy member does not stay failed in a healthy member's view, provided that at
+   * least half of the cluster has been healthy for long enough. Call this periodically, also while
+   * faults are active.
    */
   lookAtPairs(): void {
     const { now } = this.#world;
@@ -143,7 +156,7 @@ export class Watch implements Observer {
     return up && now - startedAt >= time && this.disturbances.spares(node, now, time);
   }
 
-  /** The one process of this name that is up; undefined if there are none or more. */
+  /** Returns the running process with this name, or undefined unless there is exactly one. */
   #only(name: string): Process | undefined {
     const [one, another] = this.#world.processes().filter((process) => process.name === name);
     return another === undefined ? one : undefined;
@@ -151,8 +164,8 @@ export class Watch implements Observer {
 }
 
 /**
- * After so long without any fault no member has reason to see another as failed: the longest suspicion
- * of a small group, and a few exchanges.
+ * Returns the fault-free time after which no member should consider another failed: the longest
+ * suspicion timeout of a small cluster plus two push/pull intervals.
  */
 function calmTime(timing: Timing): Millis {
   const { probeInterval, pushPullInterval, suspicionMaxTimeoutMult, suspicionMult } = timing;
@@ -160,9 +173,9 @@ function calmTime(timing: Timing): Millis {
   return Math.max(120_000, suspicion + 2 * pushPullInterval);
 }
 
-/** Keeps in mind for which nodes something was wrong, and until when. */
+/** Tracks which nodes have active faults and when their last fault ended. */
 class Disturbances {
-  /** By node: how many faults it has now, and when the last one ended. */
+  /** For each node, the number of active faults and the time at which the last one ended. */
   readonly #active = new Map<number, number>();
   readonly #endedAt = new Map<number, Instant>();
   #allEndedAt: Instant = Number.NEGATIVE_INFINITY;
@@ -182,18 +195,18 @@ class Disturbances {
     }
   }
 
-  /** Something went wrong for all, at this moment. */
+  /** Records an instantaneous fault that affects the whole cluster. */
   strike(now: Instant): void {
     this.#allEndedAt = now;
   }
 
-  /** True if nothing was wrong with `node` for so long. */
+  /** Returns true if `node` has had no fault for at least `time`. */
   spares(node: number, now: Instant, time: Millis): boolean {
     if ((this.#active.get(node) ?? 0) > 0) return false;
     return now - (this.#endedAt.get(node) ?? Number.NEGATIVE_INFINITY) >= time;
   }
 
-  /** True if nothing was wrong with any member for so long. */
+  /** Returns true if no node has had a fault for at least `time`. */
   sparesAll(now: Instant, time: Millis): boolean {
     return this.#anyActive === 0 && now - this.#allEndedAt >= time;
   }

@@ -11,7 +11,7 @@ export interface AgentOptions extends AgentProgramOptions {
   readonly kind: Kind;
 }
 
-/** A member as an agent shows it. */
+/** An entry in an agent's member list. */
 export interface SeenMember {
   readonly name: string;
   readonly ip: string;
@@ -19,7 +19,7 @@ export interface SeenMember {
   readonly tags: Readonly<Record<string, string>>;
 }
 
-/** A real agent, gossipd's or Serf's, with its stock settings. */
+/** A gossipd or Serf agent process with default settings. */
 export class AgentProcess extends AgentProgram {
   readonly kind: Kind;
 
@@ -28,12 +28,12 @@ export class AgentProcess extends AgentProgram {
     this.kind = options.kind;
   }
 
-  /** Starts it and waits until its RPC answers. */
+  /** Starts the agent and waits until it accepts RPC connections. */
   static start(options: AgentOptions): Promise<AgentProcess> {
     return new AgentProcess(options).started();
   }
 
-  /** The members that it shows, by name. */
+  /** Returns the agent's member list, keyed by name. */
   async members(): Promise<Map<string, SeenMember>> {
     return await this.#ask(async (client) => {
       const members = await client.members();
@@ -46,18 +46,18 @@ export class AgentProcess extends AgentProgram {
     });
   }
 
-  /** Has it join the cluster of the member at `address`. */
+  /** Joins the cluster through the seed at `address`. */
   async join(address: string): Promise<void> {
     await this.#ask((client) => client.join([address], false));
   }
 
-  /** As a service manager asks it to end, in order. */
+  /** Sends the signal that makes the agent leave gracefully. */
   askToLeave(): void {
-    // Serf's agent leaves only at an interrupt.
+    // Serf leaves gracefully only on SIGINT.
     this.signal(this.kind === "serf" ? "SIGINT" : "SIGTERM");
   }
 
-  /** Changes its tags while it runs. */
+  /** Sets and removes tags at runtime. */
   async setTags(
     tags: Readonly<Record<string, string>>,
     gone: readonly string[] = [],
@@ -75,7 +75,7 @@ export class AgentProcess extends AgentProgram {
   }
 }
 
-/** Serf's agents give an IPv4 address in 4 or in 16 bytes. */
+/** Serf encodes an IPv4 address in either 4 or 16 bytes. */
 function textOf(address: Uint8Array): string {
   return address.slice(-4).join(".");
 }

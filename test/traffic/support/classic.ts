@@ -4,16 +4,15 @@ import { join } from "node:path";
 import type { HaproxyPlace } from "./haproxy.js";
 
 /**
- * What people drive HAProxy with from Serf's member events, as tutorials show it (Serf's own
- * web-load-balancer demo, and labs built on it): a script for each event keeps one file per backend in
- * a folder, puts the configuration together from them over the live one, and starts a new process
- * that takes over by `-sf`. Here with the proxy's settings of these tutorials as well.
+ * The baseline setup from Serf tutorials such as the web-load-balancer demo. A handler script per
+ * event keeps one file per server in a directory, concatenates them over the live config, and
+ * starts a new HAProxy with `-sf`. The HAProxy settings also follow those tutorials.
  */
 export class Classic {
   readonly #place: HaproxyPlace;
   readonly #pids: string;
 
-  /** Writes the scripts beside the proxy's file. `port` is that of all web servers. */
+  /** Writes the handler scripts next to the proxy's config. All web servers listen on `port`. */
   constructor(place: HaproxyPlace, port: number) {
     this.#place = place;
     this.#pids = join(place.folder, "pids");
@@ -27,7 +26,7 @@ export class Classic {
     }
   }
 
-  /** For the balancer's agent. */
+  /** Command-line flags that register the scripts with the proxy's agent. */
   get handlers(): string[] {
     return [
       `-event-handler=member-join=${this.#script("join")}`,
@@ -35,11 +34,14 @@ export class Classic {
     ];
   }
 
-  /** The processes that the scripts started, and that nobody else ends. */
+  /**
+   * Kills the HAProxy processes that the scripts started. They are daemonized, so nothing else
+   * stops them.
+   */
   end(): void {
     if (!existsSync(this.#pids)) return;
     for (const pid of new Set(readFileSync(this.#pids, "utf8").split("\n").filter(Boolean))) {
-      // The number may be another's by now.
+      // The PID may have been reused.
       const { stdout } = spawnSync("cat", [`/proc/${pid}/cmdline`], { encoding: "utf8" });
       if (stdout.includes(this.#place.folder)) process.kill(Number(pid), "SIGKILL");
     }
@@ -64,7 +66,10 @@ cat ${pidFile} >> pids
 `;
 }
 
-/** As in the tutorials: checks that find out in six seconds, and no second try elsewhere. */
+/**
+ * Returns the tutorials' HAProxy config, in which health checks take six seconds to detect a
+ * failure and requests are not redispatched.
+ */
 export function classicConfig({ ip, port, statsSocket }: HaproxyPlace): string {
   return `global
     maxconn 2000

@@ -2,21 +2,24 @@ import { spawnSync } from "node:child_process";
 import { type FSWatcher, readFileSync, watch, writeFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 
-/** The command that checks a copy of a file of HAProxy. */
+/** Returns the command that validates a copy of an HAProxy config. */
 function haproxyCheck(copy: string): readonly [string, ...string[]] {
   return ["haproxy", "-c", "-f", copy];
 }
 
-/** Looks at every content that a configuration file ever has, and has the proxy's checker look too. */
+/**
+ * Records every version of a config file, so that each can be validated with the proxy's binary
+ * afterwards.
+ */
 export class ConfigWatch {
   readonly #file: string;
   readonly #check: typeof haproxyCheck;
   readonly #watcher: FSWatcher;
   readonly #seen = new Set<string>();
-  /** What the checker said of contents that it refused. */
+  /** Validation failures, and read errors for moments when the file was missing. */
   readonly faults: string[] = [];
 
-  /** `check`: the checker's command for a copy of the file. */
+  /** `validateCommand` returns the command that validates a copy of the file. */
   constructor(file: string, check = haproxyCheck) {
     this.#file = file;
     this.#check = check;
@@ -27,17 +30,20 @@ export class ConfigWatch {
     });
   }
 
-  /** Different contents so far. */
+  /** Number of distinct versions seen so far. */
   get count(): number {
     return this.#seen.size;
   }
 
-  /** All contents so far. */
+  /** Contents of every version seen so far. */
   get texts(): readonly string[] {
     return [...this.#seen];
   }
 
-  /** Has all contents checked, now that there is time. */
+  /**
+   * Stops watching and validates every recorded version. Validation is deferred so that it cannot
+   * make the watcher miss a version.
+   */
   end(): void {
     this.#watcher.close();
     const copy = join(dirname(this.#file), "watched.cfg");
@@ -57,7 +63,7 @@ export class ConfigWatch {
     try {
       this.#seen.add(readFileSync(this.#file, "utf8"));
     } catch (error) {
-      // Between the moments of a rename there is always a file.
+      // The file is replaced by an atomic rename, so it must always exist.
       this.faults.push(`no file: ${(error as Error).message}`);
     }
   }

@@ -5,27 +5,34 @@ import { Stage, type StageOptions, type WebNode } from "./stage.js";
 
 export interface CrashResult {
   readonly report: LoadReport;
-  /** From the fault to the proxy having taken the server out, ms. */
+  /** Time from the fault until the proxy removed the server, in ms. */
   readonly rewired: number;
-  /** How many requests failed after the fault, and from the fault to the last of them, ms. */
+  /** Number of requests that failed after the fault. */
   readonly lost: number;
+  /** Time from the fault until the last failed request, in ms. */
   readonly suffered: number;
-  /** The lost requests that were sent after the proxy had taken the server out. */
+  /** Failed requests that were sent after the proxy had removed the server. */
   readonly lostAfterRemoval: readonly LostRequest[];
 }
 
 export interface CrashOptions extends StageOptions {
-  /** How many web nodes; one of them is hit. */
+  /** Number of web nodes. The fault is injected into one of them. */
   readonly nodes: number;
   /** Requests per second. */
   readonly rate: number;
   readonly fault: (node: WebNode) => unknown;
   readonly patience?: number;
-  /** Taken out by what is known of members (the default), or found down by the proxy's own checks. */
+  /**
+   * What counts as removal: taken out by the balancer (the default), or marked down by the proxy's
+   * own health checks.
+   */
   readonly outOfService?: "by membership" | "by checks";
 }
 
-/** One web node is lost under load: what clients notice, and when the proxy is without it. */
+/**
+ * Injects a fault into one web node under load, and measures the failed requests and the time until
+ * the proxy removes the server.
+ */
 export async function crash(options: CrashOptions): Promise<CrashResult> {
   const stage = await Stage.open(options);
   let load: Load | undefined;
@@ -46,7 +53,7 @@ export async function crash(options: CrashOptions): Promise<CrashResult> {
     await waitUntil(
       "the proxy is without the node that was lost",
       async () => {
-        // In the moment of a reload the socket may refuse.
+        // The socket may refuse connections during a reload.
         const servers = await stage.haproxy.servers().catch(() => undefined);
         const mine = servers?.filter(({ ip }) => ip === victim.web.ip);
         if (options.outOfService === "by checks") return mine?.every(({ up }) => !up) === true;
@@ -55,7 +62,7 @@ export async function crash(options: CrashOptions): Promise<CrashResult> {
       { timeout: 60_000 },
     );
     const rewired = performance.now() - began;
-    // What waits for an answer of the one that is gone finds out, one way or the other.
+    // Let the requests in flight to the failed server complete or time out.
     await load.more(2 * options.rate);
     const report = await load.stop();
     const after = report.lost.filter(({ at }) => at >= began);

@@ -3,10 +3,12 @@ import { packageRoot } from "#kit/agent-program.js";
 import { Program } from "#kit/program.js";
 import { type Stage, webPort } from "./stage.js";
 
-/** Many web nodes in one process, on the addresses of a stage; see `crowd.ts`. */
+/**
+ * Runs many web nodes in one child process, on addresses allocated by a testbed. See `crowd.ts`.
+ */
 export class CrowdProcess {
   readonly names: readonly string[];
-  /** `ip:port` of each. */
+  /** `ip:port` of each web server. */
   readonly addresses: readonly string[];
   readonly child: Program;
 
@@ -16,7 +18,10 @@ export class CrowdProcess {
     this.addresses = places.map(([, ip]) => `${ip}:${webPort}`);
   }
 
-  /** Their web servers listen when this resolves; they join when they are told, over `spread` ms. */
+  /**
+   * Resolves when all web servers are listening. The agents do not join until `join` is called, and
+   * then do so staggered over `spread` ms.
+   */
   static async start(
     stage: Stage,
     { prefix, count, spread = 0 }: { prefix: string; count: number; spread?: number },
@@ -42,24 +47,24 @@ export class CrowdProcess {
     return new CrowdProcess(child, places);
   }
 
-  /** All join; resolves when each has. */
+  /** Joins all agents to the cluster and resolves when they have joined. */
   async join(): Promise<void> {
     this.child.write("join\n");
     await this.child.becomes("has joined", () => this.child.said.includes("joined"));
   }
 
-  /** From now on each dies and comes back once in `period` ms. */
+  /** Makes each node crash and restart once every `period` ms. */
   flap(period: number): void {
     this.child.write(`flap ${period}\n`);
   }
 
-  /** All leave in peace; resolves when each has left. */
+  /** Makes all agents leave gracefully and resolves when they have left. */
   async leave(): Promise<void> {
     this.child.write("leave\n");
     await this.child.becomes("has left", () => this.child.said.includes("left"));
   }
 
-  /** They come back a last time. */
+  /** Stops the flapping and resolves when all nodes are back up. */
   async stay(): Promise<void> {
     this.child.write("stay\n");
     await this.child.becomes("stays", () => this.child.said.includes("stays"));

@@ -3,16 +3,17 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Agent } from "#lib/index.js";
 
 /**
- * The process `crowd.js JOIN PORT SPREAD NAME=IP...`: many members with a web server each, in one
- * process, since fifty programs cannot start within two seconds on a small machine. Orders come on
- * stdin, one per line:
+ * Usage: `crowd.js JOIN PORT SPREAD NAME=IP...`
  *
- *   join          all join, one after the other, over SPREAD ms; their agents run already
- *   flap PERIOD   each dies, server and all, and comes back, again and again: PERIOD ms in all
- *   stay          they come back a last time and stay
- *   leave         all leave, and their web servers stay
+ * Runs many members, each with a web server, in one process, because a small machine cannot start
+ * fifty processes within two seconds. Reads one command per line from stdin:
  *
- * What was done is told on stdout: `listening`, then `joined`, `stays`, `left`.
+ * - `join`: joins the running agents to the cluster, staggered over SPREAD ms.
+ * - `flap PERIOD`: crashes and restarts each agent and its web server once every PERIOD ms.
+ * - `stay`: stops flapping and leaves all members up.
+ * - `leave`: makes all agents leave. The web servers keep running.
+ *
+ * Reports progress on stdout as `listening`, `joined`, `stays` and `left`.
  */
 const [join = "", port = "", spread = "", ...places] = process.argv.slice(2);
 
@@ -38,7 +39,7 @@ class CrowdMember {
     this.#server = server;
   }
 
-  /** Its agent runs, alone. */
+  /** Starts the agent without joining. */
   async start(): Promise<void> {
     const { ip, name } = this;
     this.#agent ??= await Agent.start({ name, bind: ip, tags: { role: "web", port } });
@@ -54,7 +55,7 @@ class CrowdMember {
     await agent?.leave();
   }
 
-  /** As if its machine had lost its power. */
+  /** Stops the web server and the agent abruptly, as in a power failure. */
   async fall(): Promise<void> {
     const server = this.#server;
     const agent = this.#agent;
@@ -75,7 +76,10 @@ class CrowdMember {
 const members = places.map((place) => new CrowdMember(place));
 let flapping = false;
 
-/** Down for two thirds of the period: long enough to be missed. */
+/**
+ * The member stays down for two thirds of each period, which is long enough for the failure to be
+ * detected.
+ */
 async function flap(member: CrowdMember, period: number, offset: number): Promise<void> {
   await sleep(offset);
   while (flapping) {
@@ -122,7 +126,7 @@ process.stdin.setEncoding("utf8").on("data", (text: string) => {
     });
   }
 });
-// Our parent process is gone.
+// Exit when the parent process closes stdin.
 process.stdin.on("end", () => process.exit(0));
 for (const member of members) {
   await member.listen();

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { type Haproxy, inService, type RuntimeServer } from "./haproxy.js";
 
-/** A server line between the markers, read without the help of what wrote it. */
+/** A server line in the managed block, parsed independently of the code under test. */
 interface FileServer {
   readonly name: string;
   readonly address: string;
@@ -9,15 +9,18 @@ interface FileServer {
   readonly disabled: boolean;
 }
 
-/** What the file and the runtime socket say of the pool `web`, each as lines to be compared. */
+/**
+ * The servers of pool `web` according to the config file and the runtime API, formatted for
+ * comparison.
+ */
 export interface FileAndRuntime {
   readonly file: readonly string[];
   readonly runtime: readonly string[];
 }
 
 /**
- * What a cold start would serve beside what is served now: `s01 127.1.2.3:8080 weight 100`, or
- * `s01 not in service`.
+ * Returns the on-disk state, which a cold start would serve, and the live state. Each line looks
+ * like `s01 127.1.2.3:8080 weight 100` or `s01 not in service`.
  */
 export async function fileAndRuntime(haproxy: Haproxy): Promise<FileAndRuntime> {
   const servers = await haproxy.servers();
@@ -42,7 +45,7 @@ function serversOf(text: string): FileServer[] {
     ([, name = "", address = "", options = ""]) => ({
       name,
       address,
-      // 100 by the default-server line of our configuration.
+      // The `default-server` line of the test config sets weight 100.
       weight: Number(/\bweight (\d+)/.exec(options)?.[1] ?? 100),
       disabled: /\bdisabled\b/.test(options),
     }),

@@ -6,11 +6,11 @@ import { freePort } from "#kit/loopback.js";
 import { Program } from "#kit/program.js";
 import { patience, waitUntil } from "#kit/waiting.js";
 
-/** Where a proxy of a test has its things. */
+/** The address and file paths of a test HAProxy. */
 export interface HaproxyPlace {
   readonly ip: string;
   readonly port: number;
-  /** Its own temporary folder. */
+  /** Temporary directory of this instance. */
   readonly folder: string;
   readonly config: string;
   readonly statsSocket: string;
@@ -21,35 +21,40 @@ export interface HaproxyPlace {
 
 export interface HaproxyOptions {
   readonly ip: string;
-  /** The text of its file; the default is {@link recommendedConfig}. */
+  /** Renders the config file. Defaults to {@link recommendedConfig}. */
   readonly text?: (place: HaproxyPlace) => string;
-  /** `master`: with a master process and its socket. `single`: for those who reload by `-sf`. */
+  /**
+   * `master` runs in master-worker mode with a master socket. `single` runs one process, for setups
+   * that reload with `-sf`.
+   */
   readonly processes?: "master" | "single";
-  /** Its arguments and its variables, for one that is started in another way. */
+  /** Overrides the command-line arguments and environment. */
   readonly start?: (place: HaproxyPlace) => {
     readonly args: readonly string[];
     readonly env?: Readonly<Record<string, string>>;
   };
   /**
-   * Gives health checks 20 s instead of 500 ms. On a busy machine HAProxy otherwise marks a healthy server
-   * down and closes its sessions. For every test that does not rely on the checks to find a hung server.
+   * Raises the health check timeout from 500 ms to 20 s. On a busy machine, HAProxy would otherwise
+   * mark a healthy server down and close its sessions. Set this unless the test relies on health
+   * checks to detect a hung server.
    */
   readonly patientChecks?: boolean;
   /** See {@link Program}. */
   readonly within?: readonly string[];
 }
 
-/** What the master says of itself. */
+/** The parsed output of `show proc` on the master socket. */
 export interface MasterState {
   readonly reloads: number;
-  /** Failed reloads since the last that went well. */
+  /** Number of failed reloads since the last successful one. */
   readonly failed: number;
-  /** Process ids: the one that serves, and those that only finish. */
+  /** PID of the current worker. */
   readonly worker: number;
+  /** PIDs of old workers that are still finishing their connections. */
   readonly lingering: readonly number[];
 }
 
-/** A server line as the runtime socket tells it. */
+/** A server as reported by the runtime API. */
 export interface RuntimeServer {
   readonly pool: string;
   readonly name: string;
@@ -57,11 +62,11 @@ export interface RuntimeServer {
   readonly port: number;
   readonly weight: number;
   readonly state: "ready" | "drain" | "maint";
-  /** What the proxy's checks say. */
+  /** Whether HAProxy's health checks consider the server up. */
   readonly up: boolean;
 }
 
-/** A real HAProxy, on a port and in a folder of its own. */
+/** An HAProxy process with its own port and temporary directory. */
 export class Haproxy {
   readonly place: HaproxyPlace;
   readonly #options: HaproxyOptions;
@@ -72,20 +77,20 @@ export class Haproxy {
     this.place = place;
   }
 
-  /** Writes its file and starts it, until it listens. */
+  /** Writes the config, starts HAProxy and waits until it is ready. */
   static async start(options: HaproxyOptions): Promise<Haproxy> {
     const haproxy = await Haproxy.prepare(options);
     await haproxy.run();
     return haproxy;
   }
 
-  /** Only writes the file. */
+  /** Writes the config without starting HAProxy. */
   static async prepare(options: HaproxyOptions): Promise<Haproxy> {
     const { ip, text = recommendedConfig } = options;
     const folder = mkdtempSync(join(tmpdir(), "gossipd-haproxy-"));
     const place = {
       ip,
-      // On a machine of its own all ports are free.
+      // In a dedicated network namespace, every port is free.
       port: (options.within ?? []).length === 0 ? await freePort(ip) : 8_000,
       folder,
       config: join(folder, "haproxy.cfg"),
@@ -102,7 +107,7 @@ export class Haproxy {
     return new Haproxy(options, place);
   }
 
-  /** Starts it from the file as it is now. */
+  /** Starts HAProxy with the config that is currently on disk. */
   async run(): Promise<void> {
     const { config, masterSocket, pidFile, statsSocket } = this.place;
     const { processes = "master", start, within = [] } = this.#options;
@@ -113,11 +118,11 @@ export class Haproxy {
       env: { PATH: `${process.env.PATH}:/usr/sbin:/sbin`, ...env },
     });
     this.#child = child;
-    // In the foreground it writes none.
+    // HAProxy does not write a PID file when it runs in the foreground.
     if (processes === "single") writeFileSync(pidFile, `${child.pid}\n`);
     const answers = async (): Promise<boolean> =>
       (await ask(statsSocket, "show info").catch(() => "")).includes("Pid:") &&
-      // The worker may be faster than its master.
+      // The worker may be ready before the master.
       (processes === "single" ||
         start !== undefined ||
         (await ask(masterSocket, "show proc").catch(() => "")).includes("worker"));
@@ -128,25 +133,28 @@ export class Haproxy {
     return { host: this.place.ip, port: this.place.port };
   }
 
-  /** The process that was started: the master, if there is one. */
+  /** The spawned process, which is the master in master-worker mode. */
   get child(): Program {
     if (this.#child === undefined) throw new Error("haproxy was not started");
     return this.#child;
   }
 
-  /** What the runtime socket answers, on a connection of its own: an old one may lead to an old worker. */
+  /**
+   * Runs a runtime API command on a new connection, because an existing connection may belong to an
+   * old worker.
+   */
   ask(command: string): Promise<string> {
     return ask(this.place.statsSocket, command);
   }
 
-  /** The servers as they are, in the order of the file. */
+  /** Returns the live servers in config order. */
   async servers(): Promise<RuntimeServer[]> {
     return readServersState(await this.ask("show servers state"));
   }
 
   async master(): Promise<MasterState> {
     let text = "";
-    // While it takes itself over in a reload it refuses.
+    // The master refuses connections while it re-executes itself during a reload.
     await waitUntil("the master answers", async () => {
       text = await ask(this.place.masterSocket, "show proc").catch(() => "");
       return text !== "";
@@ -154,31 +162,31 @@ export class Haproxy {
     return readMaster(text);
   }
 
-  /** A process that took over by `-sf` is not our child. */
+  /** Stops a process that took over with `-sf`, which is not our child. */
   #endSuccessor(): void {
     const { config, pidFile } = this.place;
     for (const pid of readIfThere(pidFile)
       .split(/\s+/)
       .filter((text) => text !== "")) {
-      // The number may be another program's by now.
+      // The PID may have been reused.
       if (readIfThere(`/proc/${pid}/cmdline`).includes(config)) process.kill(Number(pid));
     }
   }
 
   async end(): Promise<void> {
-    // Its workers end with the master, short of a SIGKILL.
+    // The workers exit with the master, unless the master gets SIGKILL.
     await this.#child?.stop(3_000);
     if (this.#options.processes === "single") this.#endSuccessor();
     rmSync(this.place.folder, { recursive: true, force: true, maxRetries: 3 });
   }
 }
 
-/** A server with the address and port of `place` or not in use: what a slot has that is free. */
+/** Returns true unless the server is in maintenance, which is also the state of an unused slot. */
 export function inService({ state }: RuntimeServer): boolean {
   return state !== "maint";
 }
 
-/** `show servers state`: its columns are named in the second line. */
+/** Parses `show servers state`. The second line holds the column names. */
 function readServersState(text: string): RuntimeServer[] {
   const lines = text.split("\n");
   const names = (lines.find((line) => line.startsWith("# ")) ?? "").slice(2).split(" ");
@@ -192,14 +200,15 @@ function readServersState(text: string): RuntimeServer[] {
       ip: cell("srv_addr"),
       port: Number(cell("srv_port")),
       weight: Number(cell("srv_uweight")),
-      // The bits of all kinds of maintenance, and of drain; 0x40 says that its name comes from elsewhere, as DNS.
+      // 0x23 covers the maintenance flags and 0x18 the drain flags. 0x40 only means that the
+      // hostname was set externally, for example by DNS.
       state: (admin & 0x23) !== 0 ? "maint" : (admin & 0x18) !== 0 ? "drain" : "ready",
       up: cell("srv_op_state") !== "0",
     };
   });
 }
 
-/** The master's `show proc`. */
+/** Parses the output of `show proc`. */
 export function readMaster(text: string): MasterState {
   const [, reloads = "0", failed = "0"] = /\bmaster\s+(\d+) \[failed: (\d+)\]/.exec(text) ?? [];
   const [, workers = "", old = ""] =
@@ -214,7 +223,7 @@ export function readMaster(text: string): MasterState {
   };
 }
 
-/** What every configuration of ours has, with one pool `web` in marker mode. */
+/** Returns the recommended HAProxy config, with a managed block for one pool, `web`. */
 export function recommendedConfig(place: HaproxyPlace): string {
   return `${globalSection(place)}
 ${defaultsSection}
@@ -269,11 +278,11 @@ function readIfThere(path: string): string {
   }
 }
 
-/** One command, one connection, the whole answer. */
+/** Sends one command to an HAProxy socket on a new connection and returns the full response. */
 export function ask(path: string, command: string): Promise<string> {
   return new Promise((resolve, reject) => {
     let text = "";
-    // A master answers and then waits for our end of the connection to be closed.
+    // After responding, the master waits for the client to close its side of the connection.
     const socket = connect({ path, allowHalfOpen: true }, () => socket.end(`${command}\n`));
     socket.setTimeout(patience, () =>
       socket.destroy(new Error(`${path}: no answer to ${command}`)),
@@ -287,7 +296,10 @@ export function ask(path: string, command: string): Promise<string> {
   });
 }
 
-/** Waits until exactly the servers at these addresses (`ip:port`) are in service and found well. */
+/**
+ * Waits until the servers in service are exactly those at `addresses` (`ip:port`), and all are
+ * ready. Returns the elapsed ms.
+ */
 export async function serves(
   haproxy: Haproxy,
   addresses: readonly string[],

@@ -2,12 +2,14 @@ import { createInterface } from "node:readline";
 import { Agent } from "#lib/index.js";
 
 /**
- * The process `hostile-crowd.js JOIN`: members that say whatever they are told to, many in one process.
- * Orders come on stdin, one JSON list per line: of `{name, bind, tags}`, each of which becomes a member,
- * or changes its tags if it is one. When all is done it says `done`.
+ * Usage: `hostile-crowd.js JOIN`
+ *
+ * Runs many members with arbitrary names and tags in one process. Each line on stdin is a JSON
+ * array of `{name, bind, tags}`. Each entry starts a member, or replaces its tags if it already
+ * exists. Prints `done` after each line.
  */
 const [join = ""] = process.argv.slice(2);
-/** So many changes at once take their time, ms. */
+/** In ms. Generous, because many simultaneous tag updates take a while to broadcast. */
 const broadcastTimeout = 60_000;
 const members = new Map<string, Agent>();
 
@@ -28,7 +30,7 @@ async function carryOut({ name, bind, tags }: HostileOrder): Promise<void> {
   members.set(name, agent);
 }
 
-// Our parent process is gone.
+// Exit when the parent process closes stdin.
 const lines = createInterface({ input: process.stdin }).on("close", () => process.exit(0));
 for await (const line of lines) {
   await Promise.all((JSON.parse(line) as HostileOrder[]).map(carryOut));

@@ -9,45 +9,50 @@ export interface Request {
 
 export type Outcome = Answer | Loss;
 
-/** A complete answer with status 200. */
+/** A complete response with status 200. */
 interface Answer {
   readonly kind: "answer";
-  /** Which server says that it answered. */
+  /** Name of the server that sent the response. */
   readonly by: string;
-  /** The other side will close the connection. */
+  /** Whether the peer will close the connection after this response. */
   readonly closes: boolean;
 }
 
 /**
- * `connect`: no connection came about. `write`: it broke before the request was sent. `reused`: a kept
- * connection ended without a byte of an answer. `read`: a new one did. `cut`: the answer began and is
- * incomplete. `timeout`: nothing, or not all, came in time. `status`: a whole answer that is no 200.
+ * How a request failed:
+ *
+ * - `connect`: the connection could not be established.
+ * - `write`: the connection broke before the request was sent.
+ * - `reused`: a reused keep-alive connection closed before the first response byte.
+ * - `read`: a new connection closed before the first response byte.
+ * - `cut`: the response was truncated.
+ * - `timeout`: the response did not complete in time.
+ * - `status`: the status was not 200.
  */
 export type LossKind = "connect" | "write" | "reused" | "read" | "cut" | "timeout" | "status";
 
 interface Loss {
   readonly kind: "loss";
   readonly how: LossKind;
-  /** One line: the error's code, the status. */
+  /** A one-line description, such as the error code or HTTP status. */
   readonly detail: string;
-  /** Which server's answer was cut or was an error, if it said so. */
+  /** Name of the server that sent the truncated or error response, if known. */
   readonly by: string | undefined;
 }
 
-/** What a POST sends. */
 const body = "a few bytes";
 
-/** Longer heads than this are no answer of ours, bytes. */
+/** Maximum size of the response head. A longer one cannot have come from a test server. */
 const maxHeadBytes = 16_384;
 
-/** How much of a body is kept, to read a server's name in it, bytes. */
+/** Number of leading body bytes to keep, in order to read the server's name. */
 const keptBodyBytes = 64;
 
-/** One connection for one request after the other. */
+/** A minimal HTTP/1.1 client connection that sends one request at a time. */
 export class HttpConnection {
   readonly #socket: Socket;
   #connected = false;
-  /** Requests that were answered in full. */
+  /** Number of requests completed on this connection. */
   #served = 0;
   #ended = false;
   #reading: Reading | undefined;
@@ -65,12 +70,12 @@ export class HttpConnection {
     this.#socket.on("close", () => this.#close("closed"));
   }
 
-  /** False as soon as the other side has closed it. */
+  /** False as soon as the peer has closed the connection. */
   get usable(): boolean {
     return !this.#ended && !this.#socket.destroyed;
   }
 
-  /** Sends one request and reads its answer; never rejects, never repeats. */
+  /** Sends one request and reads the response. Never rejects and never retries. */
   ask(request: Request, patience: number): Promise<Outcome> {
     return new Promise((resolve) => {
       const timer = setTimeout(() => {
@@ -111,25 +116,28 @@ function textOf({ method, path, host, keepAlive }: Request): string {
     : `${head}content-type: text/plain\r\ncontent-length: ${body.length}\r\n\r\n${body}`;
 }
 
-/** The answer to one request, as it comes in. */
+/** Incremental parser for one HTTP response. */
 class Reading {
   readonly #done: (outcome: Outcome) => void;
   #head = "";
   #status = 0;
   #by: string | undefined;
   #closes = false;
-  /** Bytes of the body that are due; undefined while the head is read; infinite: until the end. */
+  /**
+   * Expected body length. Undefined until the head has been parsed, and Infinity if there is no
+   * Content-Length.
+   */
   #due: number | undefined;
   #got = 0;
   #start = "";
-  /** Of a body in chunks, what is not read yet. */
+  /** Set if the response uses chunked transfer encoding. */
   #chunks: Chunks | undefined;
 
   constructor(done: (outcome: Outcome) => void) {
     this.#done = done;
   }
 
-  /** At least a byte has come. */
+  /** Whether at least one byte has been received. */
   get begun(): boolean {
     return this.#head !== "";
   }
@@ -139,7 +147,7 @@ class Reading {
       this.#takeBody(chunk);
       return;
     }
-    // A head in several pieces is rare, so its text may be put together again.
+    // The head rarely spans several chunks, so concatenating strings is cheap enough.
     const before = this.#head.length;
     this.#head += chunk.toString("latin1");
     const end = this.#head.indexOf("\r\n\r\n");
@@ -152,7 +160,7 @@ class Reading {
     if (rest.length > 0 || this.#due === 0) this.#takeBody(rest);
   }
 
-  /** The other side has closed the connection after the answer began. */
+  /** Called when the peer closes the connection after the response has started. */
   end(detail: string): void {
     if (this.#due === Number.POSITIVE_INFINITY && this.#chunks === undefined) this.#complete();
     else this.fail("cut", `${detail} after ${this.#got} of ${this.#due ?? "?"} bytes`);
@@ -185,20 +193,20 @@ class Reading {
       this.fail("status", `status ${this.#status}`);
       return;
     }
-    // The first line of a body in chunks is the size of the first chunk.
+    // The first line of a chunked body is the chunk size, so skip it.
     const name = this.#chunks === undefined ? /^[^\r\n]*/ : /(?<=^[^\n]*\n)[^\r\n]*/;
     const by = this.#by ?? name.exec(this.#start)?.[0] ?? "";
     this.#done({ kind: "answer", by, closes: this.#closes });
   }
 }
 
-/** Finds the end of a body that comes in chunks. */
+/** Detects the end of a chunked body. */
 class Chunks {
-  /** Of the present chunk and its line end, bytes to come. */
+  /** Bytes remaining in the current chunk, including its CRLF. */
   #left = 0;
   #line = "";
 
-  /** True at the end of the last chunk. */
+  /** Returns true when the last chunk has been reached. */
   take(bytes: Buffer): boolean {
     let at = 0;
     while (at < bytes.length) {
@@ -213,7 +221,7 @@ class Chunks {
       if (!this.#line.endsWith("\r\n")) continue;
       const size = Number.parseInt(this.#line, 16);
       this.#line = "";
-      // No trailers: the empty line comes in the same breath.
+      // Test servers send no trailers, so the final CRLF arrives together with the last chunk.
       if (size === 0) return true;
       this.#left = size + 2;
     }

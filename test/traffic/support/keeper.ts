@@ -4,9 +4,11 @@ import { LoadBalancer } from "#lb/load-balancer.js";
 import type { LbMember, View } from "#lb/model.js";
 
 /**
- * The process `keeper.js CONFIG MEMBERS [DEATH]`: a load balancer without an agent. MEMBERS is a file of
- * JSON lines of members, read at the start and at SIGHUP; at the DEATH-th boundary between two steps after
- * the first SIGHUP the process kills itself, as a kill -9 at that moment would.
+ * Usage: `keeper.js CONFIG MEMBERS [CRASH_AT]`
+ *
+ * Runs a balancer without an agent. MEMBERS is a file with one JSON member per line, read at
+ * startup and on SIGHUP. The process sends itself SIGKILL at the CRASH_AT-th checkpoint after the
+ * first SIGHUP.
  */
 const [config = "", members = "", death = "0"] = process.argv.slice(2);
 

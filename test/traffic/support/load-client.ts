@@ -3,21 +3,21 @@ import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promi
 import { HttpConnection, type Request } from "./http-connection.js";
 import { LoadRecord, type LoadReport } from "./load-record.js";
 
-/** What a client does with its connection and what it asks for. */
+/** The request that a client sends, and whether it reuses its connection. */
 interface ClientKind {
   readonly method: "GET" | "POST";
   readonly path: string;
-  /** Keeps its connection for as long as the other side allows. */
+  /** Whether the client reuses its connection for as long as the peer allows. */
   readonly keepAlive: boolean;
 }
 
-/** The kinds of clients; the paths are those of our web server. */
+/** The available client types. The paths are served by web-server.ts. */
 const clientKinds = {
   fresh: { method: "GET", path: "/", keepAlive: false },
   kept: { method: "GET", path: "/", keepAlive: true },
   post: { method: "POST", path: "/", keepAlive: true },
   freshPost: { method: "POST", path: "/", keepAlive: false },
-  /** The server takes 300 ms. */
+  /** The server responds after 300 ms. */
   slow: { method: "GET", path: "/slow?ms=300", keepAlive: true },
   slowPost: { method: "POST", path: "/slow?ms=300", keepAlive: true },
   /** 1 MB over 2 s. */
@@ -33,38 +33,39 @@ export interface LoadOptions {
   /** How many clients of each kind. */
   readonly clients: Readonly<Partial<Record<ClientName, number>>>;
   /**
-   * Requests per second of all clients but the slow ones and the downloads, which ask without a pause:
-   * each client has its own beat, and latency counts from the beat, so that what waits behind a slow
-   * answer is not forgotten. undefined: everyone asks as soon as it has its answer.
+   * Total requests per second across the paced clients. Slow, download and held clients send back
+   * to back. Each paced client follows a fixed schedule, and latency is measured from the scheduled
+   * time to avoid coordinated omission. If undefined, all clients send back to back.
    */
   readonly rate?: number;
-  /** After so long without a complete answer a request is lost, ms; default 5 s. */
+  /** Time in ms after which an incomplete request counts as lost (default 5 s). */
   readonly patience?: number;
 }
 
-/** Clients of these kinds have their pace from the server. */
+/** Client types whose request rate is set by the server's response time. */
 const unpaced: ReadonlySet<string> = new Set(["slow", "slowPost", "download", "held"]);
 
 /**
- * A stream of requests over raw sockets. No request is ever sent twice: what fails is lost, as its user
- * would see it, and the report says how. Like every real client it looks for a FIN before it uses a
- * kept connection again (ordinary HTTP libraries repeat what fails on one, and so hide these losses).
+ * An HTTP load generator on raw sockets. It never retries, so every failure that a user would see
+ * appears in the report. Like a real client, it checks for a FIN before reusing a keep-alive
+ * connection. Ordinary HTTP libraries retry requests that fail on a reused connection, which would
+ * hide these failures.
  */
 export class Load {
   readonly #options: LoadOptions;
   readonly #record = new LoadRecord();
   readonly #clients: Promise<void>[] = [];
-  /** Ends the pauses of all clients. */
+  /** Aborted by `stop` to wake all sleeping clients. */
   readonly #end = new AbortController();
 
   private constructor(options: LoadOptions) {
     this.#options = options;
   }
 
-  /** Every client begins at once, at a beat of its own. */
+  /** Starts all clients, with their schedules evenly staggered. */
   static start(options: LoadOptions): Load {
     const load = new Load(options);
-    // Every client waits for it.
+    // Every client adds an abort listener to the signal.
     setMaxListeners(0, load.#end.signal);
     const { clients, rate } = options;
     const names = (Object.keys(clients) as ClientName[]).flatMap((name) =>
@@ -83,46 +84,48 @@ export class Load {
     return load;
   }
 
-  /** What happened so far. */
+  /** Returns the results so far. */
   report(): LoadReport {
     return this.#record.report();
   }
 
-  /** How many were answered so far, by `server` if given. */
+  /** Returns the number of successful responses so far, optionally only those from `server`. */
   answered(server?: string): number {
     return this.#record.answered(server);
   }
 
-  /** How many were lost so far. */
+  /** Number of failed requests so far. */
   get lost(): number {
     return this.#record.lost;
   }
 
   /**
-   * The first answer of `server` to a request that was sent at `since` or later, as time of its
-   * arrival (`performance.now()`); undefined if there was none.
+   * Returns the arrival time (`performance.now()`) of the first response from `server` to a request
+   * sent at or after `since`, or undefined if there is none.
    */
   firstOn(server: string, since: number): number | undefined {
     return this.#record.firstOn(server, since);
   }
 
-  /** When the last request was sent that `server` answered. */
+  /** Returns the send time of the last request that `server` responded to. */
   lastOn(server: string): number | undefined {
     return this.#record.lastOn(server);
   }
 
-  /** The servers that answered requests sent at `since` or later, sorted. */
+  /**
+   * Returns the sorted names of the servers that responded to requests sent at or after `since`.
+   */
   servedBy(since: number): string[] {
     return this.#record.servedBy(since);
   }
 
-  /** Waits for `count` more outcomes, so that something was under way meanwhile. */
+  /** Waits until `count` more requests have succeeded or failed. */
   async more(count: number): Promise<void> {
     const goal = this.#record.total + count;
     while (this.#record.total < goal) await sleep(5);
   }
 
-  /** No client sends anything more; resolves with the report when the last one has its answer or lost it. */
+  /** Stops sending, waits for the requests in flight and returns the report. */
   async stop(): Promise<LoadReport> {
     this.#end.abort();
     await Promise.all(this.#clients);
@@ -139,7 +142,7 @@ export class Load {
       if (pace !== undefined) await this.#sleepUntil(beat);
       else await polled();
       if (this.#end.signal.aborted) break;
-      // A timer may come a little before its beat.
+      // A timer may fire slightly before the scheduled time.
       const began = pace === undefined ? performance.now() : Math.min(beat, performance.now());
       if (pace !== undefined) beat += pace.gap;
       if (connection !== undefined && !connection.usable) {
@@ -160,7 +163,8 @@ export class Load {
       if (outcome.kind === "loss" || !keepAlive || outcome.closes) {
         connection.destroy();
         connection = undefined;
-        // A client that is refused at once would ask thousands of times a second.
+        // Back off, or a client whose connections are refused would send thousands of requests per
+        // second.
         if (outcome.kind === "loss" && pace === undefined) await this.#sleepUntil(at + 20);
       }
     }
@@ -174,9 +178,9 @@ export class Load {
   }
 }
 
-/** Lets the event loop look at all sockets, so that a FIN that has arrived is seen. */
+/** Waits for the event loop's poll phase, so that a FIN that has already arrived is noticed. */
 async function polled(): Promise<void> {
-  // The first turn may still be that in which the answer came.
+  // The first tick may still be in the event loop iteration that delivered the response.
   await nextTurn();
   await nextTurn();
 }

@@ -1,13 +1,11 @@
 import type { LossKind } from "./http-connection.js";
 
-/** A request that was answered. All times are `performance.now()` of this process. */
+/** A successful request. All times are `performance.now()` values of this process. */
 interface AnsweredRequest {
   readonly client: string;
-  /** When it was due. */
+  /** Time at which the request was scheduled to be sent. */
   readonly began: number;
-  /** When it was sent. */
   readonly sent: number;
-  /** When its answer was complete. */
   readonly at: number;
   readonly by: string;
 }
@@ -22,39 +20,40 @@ export interface LostRequest {
   readonly by: string | undefined;
 }
 
-/** Milliseconds. */
+/** Latency percentiles in milliseconds. */
 interface Latency {
   readonly p50: number;
   readonly p99: number;
   readonly max: number;
 }
 
-/** What one server answered. */
+/** Statistics for the responses from one server. */
 export interface ServedByOne {
   readonly count: number;
-  /** When the first of its answers arrived, and when the last request was sent that it answered. */
+  /** Arrival time of the server's first response. */
   readonly firstAnswer: number;
+  /** Send time of the last request that the server responded to. */
   readonly lastRequest: number;
 }
 
 export interface LoadReport {
   readonly total: number;
   readonly answered: number;
-  /** In the order in which they were lost. */
+  /** Failed requests, in order of failure. */
   readonly lost: readonly LostRequest[];
-  /** How many of each kind: `{"fresh connect ECONNREFUSED": 3}`. */
+  /** Failure counts by category, such as `{"fresh connect ECONNREFUSED": 3}`. */
   readonly losses: Readonly<Record<string, number>>;
-  /** By the kind of client. */
+  /** Keyed by client type. */
   readonly latency: Readonly<Record<string, Latency>>;
-  /** Kept connections that the other side closed while they were idle, which is no loss. */
+  /** Number of idle keep-alive connections that the peer closed. These are not failures. */
   readonly closedIdle: number;
-  /** By the server's name. */
+  /** Keyed by server name. */
   readonly servers: Readonly<Record<string, ServedByOne>>;
 }
 
-/** What became of every request. */
+/** Records the outcome of every request. */
 export class LoadRecord {
-  /** All of a test: some hundred thousand at most. */
+  /** Holds every successful request of a test, which is at most a few hundred thousand. */
   readonly #answers: AnsweredRequest[] = [];
   readonly #lost: LostRequest[] = [];
   readonly #counts = new Map<string, number>();
@@ -127,7 +126,7 @@ export class LoadRecord {
     };
   }
 
-  /** Those that arrived at `time` or later, the newest first. */
+  /** Yields the requests that completed at or after `time`, newest first. */
   *#since(time: number): Iterable<AnsweredRequest> {
     for (let index = this.#answers.length - 1; index >= 0; index -= 1) {
       const answer = this.#answers[index];
@@ -150,7 +149,10 @@ export class LoadRecord {
   }
 }
 
-/** One line for people: `1200 requests, 3 lost (kept reused closed: 3), kept 1.2/8.0/31 ms`. */
+/**
+ * Formats a one-line summary, such as `1200 requests, 3 lost (kept reused closed: 3); p50/p99/max
+ * ms: kept 1.2/8.0/31`.
+ */
 export function reportLine(report: LoadReport): string {
   const { total, lost, losses, latency, closedIdle } = report;
   const classes = Object.entries(losses).map(([text, count]) => `${text}: ${count}`);

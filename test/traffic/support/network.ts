@@ -1,40 +1,44 @@
 import { spawnSync } from "node:child_process";
 import { waitUntil } from "#kit/waiting.js";
 
-/** A machine of its own, as far as the network goes. */
+/** A simulated host, backed by a network namespace. */
 export interface Host {
   readonly ip: string;
-  /** What goes in front of a program that is to run there. */
+  /** Command prefix that runs a program in the host's namespace. */
   readonly within: readonly string[];
 }
 
-/** What gets lost on its way, without a word. */
+/** Selects packets to drop silently. */
 export interface Loss {
   readonly from: Host;
-  /** All others if undefined. */
+  /** Destination host. Matches all hosts if undefined. */
   readonly to?: Host | undefined;
-  /** All protocols if undefined. */
+  /** Matches all protocols if undefined. */
   readonly protocol?: "udp" | "tcp" | undefined;
-  /** All ports of the receiver if undefined. */
+  /** Destination port. Matches all ports if undefined. */
   readonly port?: number | undefined;
 }
 
 let networks = 0;
 
 /**
- * Machines on one switch, made of network namespaces. Cables can be pulled, and packets can be lost in one
- * direction: by policy routing into a cable that leads to no machine, for which every kernel is good.
+ * A set of network namespaces connected by a bridge. Links can be taken down, and packets can be
+ * dropped in one direction. Dropping uses policy routing to a dead-end veth, which works on any
+ * kernel.
  */
 export class Network {
   readonly hosts: readonly Host[];
-  /** Where the test itself is, if it is connected. */
+  /** The test process's own address on the bridge, if `connected` is set. */
   readonly ip: string;
   readonly #names: readonly string[];
   readonly #switch: string;
   readonly #ownCable: string | undefined;
   #lastRule = 10;
 
-  /** `connected`: the test has a cable of its own to the switch. `net`: the first three bytes of all addresses. */
+  /**
+   * If `connected` is set, the test's own namespace is also attached to the bridge. `net` is the
+   * first three octets of every address.
+   */
   constructor(
     count: number,
     { connected = false, net = `10.79.${(process.pid + networks) % 250}` } = {},
@@ -63,13 +67,13 @@ export class Network {
     return host;
   }
 
-  /** Takes the cable out, or puts it in. */
+  /** Sets the host's bridge port up or down. */
   plug(host: Host, isIn: boolean): void {
     const port = `port${this.hosts.indexOf(host)}`;
     ip([`link set ${port} ${isIn ? "up" : "down"}`], this.#switch);
   }
 
-  /** Loses packets; what comes back ends that. */
+  /** Drops the matching packets. Returns a function that removes the rules. */
   lose(...losses: readonly Loss[]): () => void {
     const rules = new Map<string, string[]>();
     for (const { from, port, protocol, to } of losses) {
@@ -95,7 +99,10 @@ export class Network {
     return () => change("del");
   }
 
-  /** Loses all between `host` and the other machines, or what goes to `port`; the test still reaches it. */
+  /**
+   * Drops all traffic between `host` and the other hosts, or only traffic to `port`. The test
+   * process can still reach the host.
+   */
   isolate(host: Host, port?: number): () => void {
     const protocols = port === undefined ? [undefined] : (["udp", "tcp"] as const);
     const others = this.hosts.filter((other) => other !== host);
@@ -109,7 +116,7 @@ export class Network {
     );
   }
 
-  /** Until the machines have their IPv6 addresses, which a kernel gives after a look around. */
+  /** Waits until every host's link-local IPv6 address has passed duplicate address detection. */
   async settled(): Promise<void> {
     for (const name of this.#names) {
       await waitUntil("the IPv6 address is ready", () => {
@@ -120,7 +127,7 @@ export class Network {
   }
 
   remove(): void {
-    // With the namespaces go their cables.
+    // Deleting a namespace also deletes its veth pairs.
     for (const name of [...this.#names, this.#switch]) spawnSync("ip", ["netns", "del", name]);
   }
 
@@ -169,7 +176,7 @@ export class Network {
   }
 }
 
-/** Commands of `ip`, one after the other, in a namespace; what they say. */
+/** Runs `ip` commands as a batch, optionally in a namespace, and returns their output. */
 function ip(commands: readonly string[], name?: string): string {
   const within = name === undefined ? [] : ["-n", name];
   const input = `${commands.join("\n")}\n`;

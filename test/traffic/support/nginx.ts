@@ -4,13 +4,13 @@ import { join } from "node:path";
 import { freePort } from "#kit/loopback.js";
 import { Program } from "#kit/program.js";
 
-/** Where an nginx of a test has its things. */
+/** The address and file paths of a test nginx. */
 export interface NginxPlace {
   readonly ip: string;
   readonly port: number;
-  /** Of the location that tells which configuration answers. */
+  /** Port of the location that reports which config generation is serving. */
   readonly generationPort: number;
-  /** Its own temporary folder. */
+  /** Temporary directory of this instance. */
   readonly folder: string;
   readonly config: string;
   readonly pidFile: string;
@@ -18,13 +18,13 @@ export interface NginxPlace {
 
 export interface NginxOptions {
   readonly ip: string;
-  /** The text of its file; the default is {@link recommendedNginx}. */
+  /** Renders the config file. Defaults to {@link recommendedNginxConfig}. */
   readonly text?: (place: NginxPlace) => string;
   /** See {@link Program}. */
   readonly within?: readonly string[];
 }
 
-/** A real nginx, on ports and in a folder of its own. */
+/** An nginx process with its own ports and temporary directory. */
 export class Nginx {
   readonly place: NginxPlace;
   readonly #options: NginxOptions;
@@ -35,14 +35,14 @@ export class Nginx {
     this.place = place;
   }
 
-  /** Writes its file and starts it, until it listens. */
+  /** Writes the config, starts nginx and waits until it is running. */
   static async start(options: NginxOptions): Promise<Nginx> {
     const nginx = await Nginx.prepare(options);
     await nginx.run();
     return nginx;
   }
 
-  /** Only writes the file. */
+  /** Writes the config without starting nginx. */
   static async prepare(options: NginxOptions): Promise<Nginx> {
     const { ip, text = recommendedNginx } = options;
     const folder = mkdtempSync(join(tmpdir(), "gossipd-nginx-"));
@@ -58,7 +58,7 @@ export class Nginx {
     return new Nginx(options, place);
   }
 
-  /** Starts it from the file as it is now. */
+  /** Starts nginx with the config that is currently on disk. */
   async run(): Promise<void> {
     const { config, folder, pidFile } = this.place;
     const child = new Program(
@@ -80,7 +80,7 @@ export class Nginx {
     return this.#child;
   }
 
-  /** All that it logged. */
+  /** Contents of the error log. */
   get log(): string {
     const file = join(this.place.folder, "error.log");
     return existsSync(file) ? readFileSync(file, "utf8") : "";
@@ -92,7 +92,7 @@ export class Nginx {
   }
 }
 
-/** What every configuration of ours has, with one pool `web` in marker mode. */
+/** Returns the recommended nginx config, with a managed block for one pool, `web`. */
 export function recommendedNginx({ ip, port, folder, pidFile }: NginxPlace): string {
   return `pid ${pidFile};
 worker_processes 2;

@@ -1,17 +1,17 @@
-/** What is done to one node. */
+/** An action applied to one node. */
 export type Deed =
   | { readonly kind: "join"; readonly node: string }
   | { readonly kind: "join elsewhere"; readonly node: string }
   | { readonly kind: "leave"; readonly node: string }
   | { readonly kind: "crash"; readonly node: string }
-  /** Only the agent dies and comes back; the web server serves on. */
+  /** Kills and restarts only the agent. The web server keeps running. */
   | { readonly kind: "restart agent"; readonly node: string }
   | { readonly kind: "weigh"; readonly node: string; readonly weight: number }
-  /** To and from maintenance, by the tag. */
+  /** Enters or leaves maintenance by setting a tag. */
   | { readonly kind: "maintain"; readonly node: string }
   | { readonly kind: "make ready"; readonly node: string };
 
-/** What a node should be like after all deeds so far. */
+/** The expected state of a node after the actions so far. */
 export interface PlannedNode {
   readonly up: boolean;
   readonly weight: number;
@@ -20,10 +20,13 @@ export interface PlannedNode {
 
 const down: PlannedNode = { up: false, weight: 100, maintained: false };
 
-/** Fewer than this are never up and ready. */
+/** Minimum number of nodes that stay up and ready. */
 const fewest = 2;
 
-/** `count` deeds that make sense one after the other, `up` being up at first, and what comes of them. */
+/**
+ * Generates a valid sequence of `count` random actions, starting with the nodes in `up` running.
+ * Also returns the expected final state.
+ */
 export function planDeeds(
   { names, up, count }: { names: readonly string[]; up: readonly string[]; count: number },
   below: (limit: number) => number,
@@ -69,7 +72,7 @@ function after(deed: Deed, node: PlannedNode): PlannedNode {
     case "leave":
     case "crash":
       return down;
-    // Its tags were set while it ran, and are lost.
+    // Tags that were set at runtime do not survive a restart.
     case "restart agent":
       return { ...down, up: true };
     case "weigh":

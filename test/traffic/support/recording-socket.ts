@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, createServer, type Server } from "node:net";
 
-/** Stands before a unix socket and keeps all that is sent to it. */
+/** A proxy for a Unix socket that records everything that clients send. */
 export class RecordingSocket {
   readonly #server: Server;
   readonly #parts: Buffer[] = [];
@@ -10,7 +10,7 @@ export class RecordingSocket {
     this.#server = server;
   }
 
-  /** Listens at `path` and hands everything over to `target`. */
+  /** Listens on `path` and forwards connections to `target`. */
   static async open(path: string, target: string): Promise<RecordingSocket> {
     const server = createServer({ allowHalfOpen: true });
     const recording = new RecordingSocket(server);
@@ -18,7 +18,7 @@ export class RecordingSocket {
       const proxy = connect({ path: target, allowHalfOpen: true });
       client.on("data", (part: Buffer) => recording.#parts.push(part));
       client.pipe(proxy).pipe(client);
-      // Either side may be gone first; the other then is to go as well.
+      // If either side fails, close the other.
       client.once("error", () => proxy.destroy());
       proxy.once("error", () => client.destroy());
     });
@@ -27,7 +27,7 @@ export class RecordingSocket {
     return recording;
   }
 
-  /** All that was sent so far. */
+  /** Everything that clients have sent so far. */
   get sent(): string {
     return Buffer.concat(this.#parts).toString();
   }

@@ -1,7 +1,10 @@
-/** Whether all rounds, sizes and kinds are to be taken (`npm run test:lb -- --full`), or what CI has time for. */
+/**
+ * Whether to run the full test matrix (`npm run test:lb -- --full`) instead of the reduced one for
+ * CI.
+ */
 export const full = process.env.TEST_LB_FULL !== undefined;
 
-/** One of two sizes. */
+/** Selects a test parameter according to {@link isFullRun}. */
 export function size(quick: number, whole: number): number {
   return full ? whole : quick;
 }

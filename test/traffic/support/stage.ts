@@ -12,37 +12,45 @@ import type { Network } from "./network.js";
 import { WebProcess } from "./web-process.js";
 
 /**
- * Who keeps the proxy in step. `built-in`: gossipd's load balancer, in the agent. `sidecar`: the same
- * beside Serf's agents, by `gossipd lb watch`. `dns`: HAProxy itself, which asks gossipd's agent. `handlers`: Serf's agents and our shell handler. `classic`: Serf's agents and the scripts of the tutorials; see {@link Classic}.
+ * How the proxy learns about membership:
+ *
+ * - `built-in`: gossipd's balancer, inside the agent.
+ * - `sidecar`: `gossipd lb watch` next to a Serf agent.
+ * - `dns`: HAProxy queries the gossipd agent's DNS server.
+ * - `handlers`: Serf agents with our shell handler.
+ * - `classic`: Serf agents with the tutorial scripts (see {@link TutorialHandlers}).
  */
 type Wiring = "built-in" | "dns" | "sidecar" | "handlers" | "classic";
 
 export interface StageOptions {
   readonly wiring: Wiring;
-  /** Of all agents; default lan. */
+  /** Timing profile of all agents (default `lan`). */
   readonly profile?: "lan" | "local";
-  /** Keys of the balancer, for `built-in`, over those that the stage sets. */
+  /** Overrides for the balancer's config. */
   readonly balancer?: Readonly<Record<string, unknown>>;
-  /** Keys of its pool `web`. */
+  /** Overrides for the config of pool `web`. */
   readonly pool?: Readonly<Record<string, unknown>>;
-  /** Keys beside `balancers`. */
+  /** Top-level config keys, next to `balancers`. */
   readonly lb?: Readonly<Record<string, unknown>>;
-  /** The proxy's file; default: the one that belongs to the wiring. */
+  /** Renders the proxy's config. The default depends on `integration`. */
   readonly text?: (place: HaproxyPlace) => string;
-  /** See `HaproxyOptions.patientChecks`. */
+  /** See `HaproxyOptions.lenientChecks`. */
   readonly patientChecks?: boolean;
-  /** Machines of their own: the first for the proxy and its agent, the others for web nodes. */
+  /**
+   * Runs each node in its own network namespace. The first host runs the proxy and its agent, and
+   * the rest run web nodes.
+   */
   readonly network?: Network;
 }
 
 const dnsPort = 8_600;
 
-/** The proxy's file where it is not {@link recommendedConfig}. */
+/** Proxy configs for the integrations that do not use {@link recommendedConfig}. */
 const ownConfigs: Partial<Record<Wiring, (place: HaproxyPlace) => string>> = {
   classic: classicConfig,
   dns: (place) => {
     const text = recommendedConfig(place).replace(/ *# gossipd begin web\n.*\n/, "");
-    // A server that is in no answer any more may finish what it has begun.
+    // Let a server that has dropped out of the DNS response finish its in-flight requests.
     return `${text.replace("on-marked-down shutdown-sessions ", "")}
     server-template web 16 _web._tcp.gossipd resolvers gossipd init-addr none check
 
@@ -53,10 +61,10 @@ resolvers gossipd
   },
 };
 
-/** The port of every web server; each has an address of its own. */
+/** The port of every web server. Each server has its own IP address. */
 export const webPort = 8_080;
 
-/** A web server and the agent beside it. */
+/** A web server and its agent. */
 export class WebNode {
   readonly web: WebProcess;
   agent: AgentProcess;
@@ -74,19 +82,22 @@ export class WebNode {
     return this.web.address;
   }
 
-  /** As a service manager stops them: the agent, which sees to it that nobody needs us, then the server. */
+  /**
+   * Shuts down in the order that a service manager would: first the agent, which waits for the
+   * server to be drained, then the web server.
+   */
   async leave(): Promise<void> {
     this.agent.askToLeave();
     await this.agent.ended;
     await this.web.child.stop();
   }
 
-  /** `kill -9` to both, as if the machine had lost its power. */
+  /** Sends SIGKILL to both processes, as in a power failure. */
   async kill(): Promise<void> {
     await Promise.all([this.agent.kill(), this.web.child.kill()]);
   }
 
-  /** Both stand still, and keep their connections. */
+  /** Suspends both processes. Their connections stay open. */
   freeze(): void {
     this.agent.freeze();
     this.web.child.freeze();
@@ -99,26 +110,29 @@ export class WebNode {
 }
 
 export interface NodeOptions {
-  /** One that nobody had yet unless given. */
+  /** Defaults to an unused address. */
   readonly ip?: string;
   readonly tags?: Readonly<Record<string, string>>;
-  /** What its web server calls itself; default: the node's name. */
+  /** The name that the web server reports in responses. Defaults to the node name. */
   readonly says?: string;
-  /** Whether its agent joins at its start; default: yes. */
+  /** Whether the agent joins the cluster at startup (default true). */
   readonly joins?: boolean;
 }
 
-/** A proxy, the agent that keeps it in step, and web nodes that come and go; all real processes. */
+/**
+ * An end-to-end setup of real processes: a proxy, the agent that manages it, and a changing set of
+ * web nodes.
+ */
 export class Stage {
   readonly haproxy: Haproxy;
   balancer: AgentProcess;
-  /** Those that are up, by name. */
+  /** Running web nodes by name. */
   readonly nodes = new Map<string, WebNode>();
   readonly #options: StageOptions;
   readonly #classic: Classic | undefined;
   readonly #start: () => Promise<AgentProcess>;
   readonly #net: (host: number) => string;
-  /** All that was ever started, for the end. */
+  /** Every process that was started, for cleanup. */
   readonly #children: Program[] = [];
   #hosts = 1;
 
@@ -138,7 +152,7 @@ export class Stage {
     this.#net = net;
   }
 
-  /** A proxy and a balancer's agent, without a web node. */
+  /** Starts the proxy and its agent, without any web nodes. */
   static async open(options: StageOptions): Promise<Stage> {
     const { wiring, profile = "lan" } = options;
     const loopback = freshNet();
@@ -186,7 +200,7 @@ export class Stage {
     }
   }
 
-  /** The balancer's agent dies; the proxy goes on. */
+  /** Kills the balancer's agent and leaves the proxy running. */
   async killBalancer(): Promise<void> {
     await this.balancer.kill();
   }
@@ -202,23 +216,23 @@ export class Stage {
     await child.becomes("has begun", () => child.said !== "");
   }
 
-  /** It starts again as it did at first: alone. */
+  /** Restarts the balancer's agent with its original arguments, which include no seeds. */
   async startBalancer(): Promise<void> {
     this.balancer = await this.#start();
   }
 
-  /** Where the balancer keeps its status. */
+  /** Path of the balancer's status file. */
   get statusFile(): string {
     return join(this.haproxy.place.folder, "lb", "status.json");
   }
 
-  /** The address of a host that nobody had yet. */
+  /** Allocates an unused host address. */
   freshIp(): string {
     this.#hosts += 1;
     return this.#net(this.#hosts);
   }
 
-  /** Starts a web server, then its agent, which joins; what the balancer makes of it is not awaited. */
+  /** Starts a web server and its agent. Does not wait for the balancer to add the server. */
   async add(
     name: string,
     { ip = this.freshIp(), tags = {}, says = name, joins = true }: NodeOptions = {},
@@ -232,14 +246,14 @@ export class Stage {
     return node;
   }
 
-  /** {@link add} for each, two at a time: more would only wait for each other. */
+  /** Calls {@link add} for each name, two at a time. More parallelism would only add contention. */
   async addAll(names: readonly string[]): Promise<void> {
     for (let at = 0; at < names.length; at += 2) {
       await Promise.all(names.slice(at, at + 2).map((name) => this.add(name)));
     }
   }
 
-  /** The agent of a web node alone. */
+  /** Starts only the agent of a web node. */
   async startAgent(
     name: string,
     ip: string,
@@ -259,7 +273,7 @@ export class Stage {
     return agent;
   }
 
-  /** It leaves, in order; see {@link WebNode.leave}. */
+  /** Removes a node gracefully. See {@link WebNode.leave}. */
   async remove(name: string): Promise<void> {
     const node = this.node(name);
     this.nodes.delete(name);
@@ -272,7 +286,10 @@ export class Stage {
     return node;
   }
 
-  /** The addresses in service, `ip:port`, with the state of those that are not ready. Sorted. */
+  /**
+   * Returns the sorted `ip:port` of the servers in service. A server that is not ready has its
+   * state appended.
+   */
   async served(): Promise<string[]> {
     const servers = await this.haproxy.servers();
     return servers
@@ -281,14 +298,14 @@ export class Stage {
       .sort();
   }
 
-  /** Waits until exactly the nodes that are up are in service; how long that took, ms. */
+  /** Waits until the servers in service are exactly the running nodes. Returns the elapsed ms. */
   async inStep(timeout?: number): Promise<number> {
     const wanted = [...this.nodes.values()].map(({ address }) => address).sort();
     let seen: string[] = [];
     return await waitUntil(
       `served are ${wanted.join(", ")}`,
       async () => {
-        // In the moment of a reload the socket may refuse.
+        // The socket may refuse connections during a reload.
         seen = await this.served().catch((error: Error) => [error.message]);
         return seen.join() === wanted.join();
       },
@@ -301,7 +318,7 @@ export class Stage {
   }
 
   async end(): Promise<void> {
-    // SIGKILL ends also what is frozen.
+    // SIGKILL also terminates suspended processes.
     await Promise.all(this.#children.map((child) => child.kill()));
     await this.balancer.kill();
     await this.haproxy.end();
@@ -329,7 +346,7 @@ function handlerEnvironment(place: HaproxyPlace): Record<string, string> {
   };
 }
 
-/** The file for `-lb`. */
+/** Builds the contents of the `-lb` config file. */
 export function lbConfig(
   place: Pick<HaproxyPlace, "folder" | "config" | "masterSocket">,
   { lb = {}, balancer = {}, pool = {} }: Pick<StageOptions, "lb" | "balancer" | "pool">,

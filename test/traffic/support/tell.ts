@@ -1,4 +1,4 @@
-/** Says in the report of a run what was measured. */
+/** Prints a measurement to the test output. */
 export function tell(line: string): void {
   process.stdout.write(`    ${line}\n`);
 }

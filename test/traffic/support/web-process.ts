@@ -7,13 +7,13 @@ import type { Arrivals } from "./web-server.js";
 export interface WebOptions {
   readonly name: string;
   readonly ip: string;
-  /** One that is free unless given. */
+  /** Defaults to a free port. */
   readonly port?: number;
   /** See {@link Program}. */
   readonly within?: readonly string[];
 }
 
-/** A backend in a process of its own, so that it can be killed and frozen. */
+/** A backend web server in its own process, so that it can be killed or suspended. */
 export class WebProcess {
   readonly name: string;
   readonly ip: string;
@@ -51,7 +51,7 @@ export class WebProcess {
     await fetch(`http://${this.address}/release`, { headers: { connection: "close" } });
   }
 
-  /** What has arrived at it, asked by a way around all proxies. */
+  /** Fetches the server's request counters directly, bypassing the proxy. */
   async arrivals(): Promise<Arrivals> {
     const answer = await fetch(`http://${this.address}/count`, {
       headers: { connection: "close" },

@@ -2,27 +2,29 @@ import { createServer, type IncomingMessage, type ServerResponse } from "node:ht
 import { setTimeout as sleep } from "node:timers/promises";
 
 /**
- * The process `web-server.js NAME IP PORT`: a backend that says its name, in a header and in the body.
+ * Usage: `web-server.js NAME IP PORT`
  *
- *   /                        at once
- *   /slow?ms=300             after so long
- *   /download?ms=2000&bytes=1000000   so much over so long
- *   /held                    the first byte at once, the rest after /release
- *   /release                 completes all held responses: not counted
- *   /health                  for the proxy's checks: not counted
- *   /count                   what arrived (see Arrivals): not counted
+ * A test backend that returns its name in a header and in the body.
  *
- * Idle connections are kept for longer than any proxy keeps them, so that it is never this side that
- * closes one at the moment at which the proxy uses it again. SIGTERM: as web servers do, what is under
- * way is finished, and nobody new is let in.
+ * - `/`: responds immediately.
+ * - `/slow?ms=300`: responds after a delay.
+ * - `/download?ms=2000&bytes=1000000`: streams `bytes` over `ms`.
+ * - `/held`: sends the first byte immediately and the rest after `/release`.
+ * - `/release`: completes all held responses (not counted).
+ * - `/health`: target of the proxy's health checks (not counted).
+ * - `/count`: returns {@link RequestCounts} (not counted).
+ *
+ * The keep-alive timeout is longer than any proxy's, so this side never closes a connection just as
+ * the proxy reuses it. On SIGTERM, the server stops accepting connections and finishes the requests
+ * in flight.
  */
 const [name = "", ip = "", port = ""] = process.argv.slice(2);
 
-/** What `/count` answers, as JSON. */
+/** The JSON response of `/count`. */
 export interface Arrivals {
   readonly arrived: number;
   readonly answered: number;
-  /** When the last request arrived, milliseconds since 1970; 0 if none did. */
+  /** Arrival time of the last request in epoch ms, or 0 if there was none. */
   readonly last: number;
 }
 
@@ -31,7 +33,7 @@ const arrivals = { arrived: 0, answered: 0, last: 0 };
 /** Each function completes one held response. */
 const held: (() => void)[] = [];
 
-/** Pieces of a download per second of its time. */
+/** Number of writes per second during a download. */
 const piecesPerSecond = 20;
 
 const server = createServer({ keepAliveTimeout: 75_000 }, (request, response) => {
