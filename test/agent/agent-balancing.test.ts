@@ -58,7 +58,7 @@ async function untilServed({ servers }: Site, ...lines: string[]): Promise<void>
   });
 }
 
-test("an agent keeps the file of a proxy in step, and says where it tells how it is", async ({
+test("keeps the proxy config in sync with the members and reports the status file in info", async ({
   site,
   start,
 }) => {
@@ -89,7 +89,7 @@ test("an agent keeps the file of a proxy in step, and says where it tells how it
   expect(site.servers()).toEqual([`server web2 ${other.ip}:80`]);
 });
 
-test("wait -lb-applied ends when the balancer serves whom the asked agent sees, and not before", async ({
+test("wait -lb-applied returns only after the balancer has applied the agent's view", async ({
   site,
   start,
 }) => {
@@ -107,7 +107,7 @@ test("wait -lb-applied ends when the balancer serves whom the asked agent sees, 
   expect(site.servers()).toEqual([`server web1 ${web.ip}:80`, `server web2 ${other.ip}:80`]);
 });
 
-test("a restarted balancer leaves the file alone until it has joined again", async ({
+test("leaves the proxy config unchanged after a restart until the agent has rejoined", async ({
   directory,
   site,
   start,
@@ -136,7 +136,7 @@ test("a restarted balancer leaves the file alone until it has joined again", asy
   web.signal("SIGCONT");
 });
 
-test("SIGHUP takes over another file, and keeps the old one if it is wrong", async ({
+test("applies a new load balancer config on SIGHUP and keeps the old one if it is invalid", async ({
   site,
   start,
 }) => {
@@ -159,7 +159,7 @@ test("SIGHUP takes over another file, and keeps the old one if it is wrong", asy
   });
 });
 
-test("what is wrong in it keeps an agent from starting, and config check tells it all", async ({
+test("fails to start with an invalid load balancer config, and config check lists all errors", async ({
   site,
 }) => {
   const path = site.write({
@@ -178,7 +178,7 @@ test("what is wrong in it keeps an agent from starting, and config check tells i
   expect(shown.stdout).toMatch(new RegExp(`^load_balancer +\\{.*\\} +file ${path}$`, "m"));
 });
 
-test("two agents do not keep the same files", async ({ site, start }) => {
+test("refuses to start a second agent that manages the same files", async ({ site, start }) => {
   const path = site.write({ load_balancer: site.section() });
   const first = await start([`-config-file=${path}`], { name: "lb" });
   const { code, lines } = await runAgent(`-config-file=${path}`);

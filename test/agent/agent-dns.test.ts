@@ -13,7 +13,7 @@ function dnsOf({ output }: Agent): string {
   return address;
 }
 
-test("programs find a role's members as they come, drain and fail", async ({ start }) => {
+test("updates a role's DNS records as members join, drain and fail", async ({ start }) => {
   const tags = ["-tag=role=web", "-profile=local"];
   const one = await start([...tags, "-tag=port=8080", "-dns-addr=127.0.0.1:0"], { name: "web1" });
   const two = await start([...tags, `-join=${one.gossip}`], { name: "web2" });
@@ -59,7 +59,7 @@ test("programs find a role's members as they come, drain and fail", async ({ sta
   expect(result).toBe("empty");
 });
 
-test("a question from the first second waits for the cluster", async ({ start }) => {
+test("holds a DNS query until the agent has joined", async ({ start }) => {
   const one = await start(["-tag=role=web", "-profile=local"], { name: "web1" });
   const seeds = ["-retry-join=127.0.0.1:1", "-profile=local", "-dns-addr=127.0.0.1:0"];
   const late = await start(seeds, { name: "late" });
@@ -68,7 +68,7 @@ test("a question from the first second waits for the cluster", async ({ start })
   expect((await asked).answers).toEqual([one.ip]);
 });
 
-test("an address that is taken is named, and nothing starts", async ({ start }) => {
+test("fails to start and names the address when the DNS port is in use", async ({ start }) => {
   const one = await start(["-dns-addr=127.0.0.1:0"]);
   await expect(start([`-dns-addr=${dnsOf(one)}`], { name: "b" })).rejects.toThrow(
     `Error starting DNS listener: listen ${dnsOf(one)}: address already in use`,

@@ -41,7 +41,7 @@ interface Group {
 }
 
 test.for(["a signal", "leave"])(
-  "an agent that ends by %s stays until the load balancer has taken it out",
+  "waits for the load balancer to remove the member before leaving via %s",
   async (how, { directory, group }) => {
     const tags = join(directory, "tags.json");
     writeFileSync(tags, '{"role":"web"}');
@@ -62,9 +62,7 @@ test.for(["a signal", "leave"])(
   },
 );
 
-test("an agent leaves after drain_timeout though a balancer did not let it go", async ({
-  group,
-}) => {
+test("leaves after drain_timeout if a balancer does not remove the member", async ({ group }) => {
   const agent = await group.join(["-drain-timeout=5s"]);
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);
@@ -74,7 +72,7 @@ test("an agent leaves after drain_timeout though a balancer did not let it go", 
   expect(await group.balancer.statuses()).toEqual({ lb: "alive", web: "left" });
 });
 
-test("a second signal ends the wait at once", async ({ group }) => {
+test("aborts the drain on a second signal", async ({ group }) => {
   const agent = await group.join(["-drain-timeout=1h"]);
   agent.signal("SIGTERM");
   await untilPrinted(agent, "waiting until load balancers");
@@ -85,7 +83,7 @@ test("a second signal ends the wait at once", async ({ group }) => {
 test.for([
   { what: "a drain_timeout of 0", flags: ["-drain-timeout=0"] },
   { what: "a balancer that failed", flags: [] },
-])("with $what an agent leaves as ever", async ({ flags }, { group }) => {
+])("leaves without draining given $what", async ({ flags }, { group }) => {
   const agent = await group.join(flags);
   if (flags.length === 0) {
     group.balancer.signal("SIGKILL");
@@ -98,10 +96,7 @@ test.for([
   expect(lines[at + 1]).toBe("    TIME [INFO] agent: requesting graceful leave from Serf");
 });
 
-test("an agent whose queries may not be long enough leaves all the same", async ({
-  directory,
-  group,
-}) => {
+test("leaves even if the drain query exceeds query_size_limit", async ({ directory, group }) => {
   const file = join(directory, "c.json");
   writeFileSync(file, '{"query_size_limit":50}');
   const agent = await group.join([`-config-file=${file}`]);
@@ -110,7 +105,7 @@ test("an agent whose queries may not be long enough leaves all the same", async 
   expect(agent.output).toContain("[WARN] agent: load balancers cannot be asked reason=");
 });
 
-test("an agent in maintenance stays so while it is taken out", async ({ group }) => {
+test("keeps the maint state while draining", async ({ group }) => {
   const agent = await group.join();
   expect(await agent.cli(["maint", "-no-wait"])).toMatchObject({
     code: 0,
@@ -123,7 +118,7 @@ test("an agent in maintenance stays so while it is taken out", async ({ group })
   expect(group.balancer.output).not.toContain("draining");
 });
 
-test("a node is drained, and made ready, by a command on any other", async ({ group }) => {
+test("drains and restores a member with commands run on another agent", async ({ group }) => {
   const agent = await group.join();
   const drained = group.balancer.cli(["drain", "web"]);
   await until("it is draining", async () => (await group.stateSeen()) === "draining");
@@ -139,9 +134,7 @@ test("a node is drained, and made ready, by a command on any other", async ({ gr
   expect(await group.stateSeen()).toBeUndefined();
 });
 
-test("only the node that is meant follows lb-state, and says what it does not know", async ({
-  group,
-}) => {
+test("applies lb-state only on the named member and rejects unknown states", async ({ group }) => {
   await group.join();
   const ask = async (payload: string) => {
     const args = ["query", "-format=json", "-early", "-node=web", "-timeout=4s", "lb-state"];

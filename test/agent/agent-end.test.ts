@@ -14,24 +14,27 @@ const test = agentTest.concurrent;
 test.for([
   { signal: "SIGINT", name: "interrupt" },
   { signal: "SIGTERM", name: "terminated" },
-] as const)("$signal leaves: peers see it, exit 0", async ({ signal, name }, { start }) => {
-  const other = await start([], { name: "b" });
-  const agent = await start([`-join=${other.ip}`]);
-  agent.signal(signal);
-  expect(await agent.exited).toBe(0);
-  const lines = linesOf(agent);
-  const at = lines.indexOf(`==> Caught signal: ${name}`);
-  expect(lines[at + 1]).toBe("==> Gracefully shutting down agent...");
-  expect(lines[at + 2]).toBe("    TIME [INFO] agent: requesting graceful leave from Serf");
-  expect(lines.at(-2)).toBe("    TIME [INFO] agent: shutdown complete");
-  expect(await other.statuses()).toEqual({ a: "left", b: "alive" });
-});
+] as const)(
+  "leaves gracefully and exits with 0 on $signal",
+  async ({ signal, name }, { start }) => {
+    const other = await start([], { name: "b" });
+    const agent = await start([`-join=${other.ip}`]);
+    agent.signal(signal);
+    expect(await agent.exited).toBe(0);
+    const lines = linesOf(agent);
+    const at = lines.indexOf(`==> Caught signal: ${name}`);
+    expect(lines[at + 1]).toBe("==> Gracefully shutting down agent...");
+    expect(lines[at + 2]).toBe("    TIME [INFO] agent: requesting graceful leave from Serf");
+    expect(lines.at(-2)).toBe("    TIME [INFO] agent: shutdown complete");
+    expect(await other.statuses()).toEqual({ a: "left", b: "alive" });
+  },
+);
 
 test.for([
   { signal: "SIGTERM", config: { leave_on_terminate: false } },
   { signal: "SIGINT", config: { skip_leave_on_interrupt: true } },
 ] as const)(
-  "$signal with $config stops at once: peers see a failure, exit 1",
+  "stops without leaving and exits with 1 on $signal with $config",
   async ({ signal, config }, { directory, start }) => {
     const file = join(directory, "c.json");
     writeFileSync(file, JSON.stringify(config));
@@ -46,7 +49,7 @@ test.for([
   },
 );
 
-test("a second signal cuts the leave off, exit 1", async ({ start }) => {
+test("aborts the leave and exits with 1 on a second signal", async ({ start }) => {
   const agent = await start();
   agent.signal("SIGTERM");
   await untilPrinted(agent, "requesting graceful leave");
@@ -55,7 +58,7 @@ test("a second signal cuts the leave off, exit 1", async ({ start }) => {
   expect(agent.output).toContain("[WARN] serf: Shutdown without a Leave");
 });
 
-test("a leave of more than three seconds is cut off, exit 1", async ({ start }) => {
+test("aborts a leave that takes longer than three seconds and exits with 1", async ({ start }) => {
   // With the wan profile, the two leave broadcasts alone take four seconds.
   const other = await start(["-profile=wan"], { name: "b" });
   const agent = await start(["-profile=wan", `-join=${other.ip}`]);
@@ -64,7 +67,7 @@ test("a leave of more than three seconds is cut off, exit 1", async ({ start }) 
   expect(agent.output).toContain("[WARN] serf: Shutdown without a Leave");
 });
 
-test("a client's leave answers, then ends the agent, exit 0", async ({ start }) => {
+test("responds to the leave command and then exits with 0", async ({ start }) => {
   const agent = await start();
   const answer = { code: 0, stdout: "Graceful leave complete\n" };
   expect(await agent.cli(["leave"])).toMatchObject(answer);
@@ -76,7 +79,7 @@ test.for([
   { config: {}, code: 0, status: "left" },
   { config: { leave_on_terminate: false }, code: 1, status: "alive" },
 ])(
-  "a signal during the start join counts like later: $config",
+  "handles SIGTERM during the initial join as it does later, with $config",
   async (row, { directory, start }) => {
     const file = join(directory, "c.json");
     writeFileSync(file, JSON.stringify(row.config));
@@ -104,7 +107,7 @@ test.for([
   },
 );
 
-test("handlers under way are ended with the agent", async ({ directory, start }) => {
+test("terminates running handlers on shutdown", async ({ directory, start }) => {
   const pid = join(directory, "pid");
   const script = `echo $$ > ${pid}.new; mv ${pid}.new ${pid}; exec sleep 60`;
   const agent = await start([`-event-handler=member-join=${script}`]);

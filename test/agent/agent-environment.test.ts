@@ -8,7 +8,7 @@ import { agentTest } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
-test("an agent is configured by variables, and hands its secrets to no handler", async ({
+test("reads its configuration from the environment and hides secrets from handlers", async ({
   directory,
   start,
 }) => {
@@ -42,7 +42,7 @@ test("an agent is configured by variables, and hands its secrets to no handler",
   expect(agent.output).not.toContain(encryptKey);
 });
 
-test("a variable with a value that cannot be is refused in one line, exit 1", async () => {
+test("prints one error line and exits with 1 for an invalid environment variable", async () => {
   const ip = freshIp();
   const args = ["agent", `-bind=${ip}:7946`, `-rpc-addr=${ip}:7373`];
   const env = { GOSSIPD_RETRY_MAX_ATTEMPTS: "many" };

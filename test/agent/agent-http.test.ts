@@ -13,7 +13,7 @@ async function getJson(agent: Agent, path: string): Promise<unknown> {
   return await (await fetch(httpUrl(agent) + path)).json();
 }
 
-test("a running agent answers all that is documented, as it is documented", async ({
+test("serves every documented GET route with a response that matches its schema", async ({
   directory,
   start,
 }) => {
@@ -45,7 +45,7 @@ test("a running agent answers all that is documented, as it is documented", asyn
   expect(await getJson(a, "/v1/self")).toMatchObject({ name: "a", members: { alive: 2 } });
 });
 
-test("what happens is told as it happens, across a break of the connection", async ({ start }) => {
+test("streams events live and resumes after a reconnect", async ({ start }) => {
   const a = await withHttp(start);
   const events = await eventsOf(a);
   const b = await start(["-profile=local"], { name: "b" });
@@ -75,7 +75,7 @@ test("what happens is told as it happens, across a break of the connection", asy
   again.close();
 });
 
-test("events and queries go out by HTTP", async ({ start }) => {
+test("sends user events and queries through the HTTP API", async ({ start }) => {
   const token = { GOSSIPD_HTTP_TOKEN: "s3cret" };
   const a = await withHttp(start, ["-event-handler=query:load=echo 0.5"], { env: token });
   const post = async (path: string, body: object): Promise<unknown> => {
@@ -98,7 +98,7 @@ test("events and queries go out by HTTP", async ({ start }) => {
   events.close();
 });
 
-test("the load balancer of a running agent is shown and told by HTTP", async ({
+test("reports load balancer status and accepts commands over HTTP", async ({
   directory,
   start,
 }) => {
@@ -147,7 +147,7 @@ test("the load balancer of a running agent is shown and told by HTTP", async ({
   events.close();
 });
 
-test("the banner names the addresses, and the sockets go with the agent", async ({
+test("prints the HTTP addresses in the banner and removes the Unix socket on exit", async ({
   directory,
   start,
 }) => {
@@ -162,7 +162,7 @@ test("the banner names the addresses, and the sockets go with the agent", async 
   events.close();
 });
 
-test("a leaving agent is not ready", async ({ start }) => {
+test("fails /readyz while the agent is leaving", async ({ start }) => {
   const agent = await withHttp(start);
   const ready = async (): Promise<boolean | undefined> =>
     (await fetch(`${httpUrl(agent)}/readyz`).catch(() => undefined))?.ok;
@@ -172,7 +172,7 @@ test("a leaving agent is not ready", async ({ start }) => {
   await agent.exited;
 });
 
-test("an address that cannot be listened at ends the start in one line", async ({ start }) => {
+test("fails to start with a one-line error when the HTTP port is in use", async ({ start }) => {
   const agent = await withHttp(start);
   const { code, lines } = await runAgent(`-http-addr=${agent.ip}:7380`);
   const fault = `listen tcp ${agent.ip}:7380: bind: address already in use`;

@@ -11,7 +11,7 @@ const test = agentTest.concurrent;
 
 const key = "cg8StVXbQJ0gPvMd9o7yrg==";
 
-test("an agent that is killed while a handler runs: the next one knows, and has it told again who was lost", async ({
+test("replays a member-leave event that was interrupted when the agent was killed", async ({
   directory,
   start,
 }) => {
@@ -63,7 +63,10 @@ test("an agent that is killed while a handler runs: the next one knows, and has 
   expect((await second.cli(["info"])).stdout).toContain(`retry:member-leave: = ${body}`);
 });
 
-test("a journal that cannot be one is refused at the start", async ({ directory, start }) => {
+test("fails to start when the journal path holds an unrelated file", async ({
+  directory,
+  start,
+}) => {
   const path = join(directory, "notes.txt");
   writeFileSync(path, "mine\n");
   await expect(start([`-handler-journal=${path}`])).rejects.toThrow(
@@ -72,10 +75,7 @@ test("a journal that cannot be one is refused at the start", async ({ directory,
   expect(readFileSync(path, "utf8")).toBe("mine\n");
 });
 
-test("an agent starts beside the journal of a later release, and keeps it", async ({
-  directory,
-  start,
-}) => {
+test("backs up a journal from a newer release and starts", async ({ directory, start }) => {
   const path = join(directory, "journal");
   const later = '{"gossipdHandlerJournal":2,"nextId":7}\n{"ran":6}\n';
   writeFileSync(path, later);
@@ -85,7 +85,7 @@ test("an agent starts beside the journal of a later release, and keeps it", asyn
   expect(readFileSync(path, "utf8")).toBe('{"gossipdHandlerJournal":1,"nextId":1}\n');
 });
 
-test("a reload adds and takes away handlers that run again", async ({ directory, start }) => {
+test("replaces a retrying handler on reload", async ({ directory, start }) => {
   const config = join(directory, "c.json");
   const handlers = (...list: string[]): void =>
     writeFileSync(config, JSON.stringify({ event_handlers: list }));

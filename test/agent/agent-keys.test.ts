@@ -14,7 +14,7 @@ const [oldKey, newKey] = [1, 2].map((fill) => Buffer.alloc(16, fill).toString("b
 const clientOf = (agent: Agent): Promise<RpcClient> =>
   RpcClient.connect({ host: agent.ip, port: 7_373, authKey: "" });
 
-test("a key is in the file when the agent says that it is installed", async ({
+test("writes an installed key to the keyring file before responding", async ({
   start,
   directory,
 }) => {
@@ -28,7 +28,10 @@ test("a key is in the file when the agent says that it is installed", async ({
   client.close();
 });
 
-test("a key that cannot be saved is not installed", async ({ start, directory }) => {
+test("does not install a key if the keyring file cannot be written", async ({
+  start,
+  directory,
+}) => {
   const file = join(directory, "keys.json");
   writeFileSync(file, JSON.stringify([oldKey]));
   const agent = await start([`-keyring-file=${file}`]);
@@ -46,7 +49,7 @@ test("a key that cannot be saved is not installed", async ({ start, directory })
   client.close();
 });
 
-test("without a keyring file keys are changed and kept nowhere", async ({ start }) => {
+test("installs keys in memory when there is no keyring file", async ({ start }) => {
   const client = await clientOf(await start([`-encrypt=${oldKey}`]));
   expect(await client.keys("install", newKey)).toMatchObject({ error: undefined });
   expect((await client.keys("list")).keys).toEqual(

@@ -111,7 +111,7 @@ function application(): Companion {
   };
 }
 
-test("an agent with an application starts, reloads, leaves and stops", async () => {
+test("calls the lifecycle hooks in order on start, reload, leave and stop", async () => {
   const { code } = await started(application());
   expect(taken()).toMatchInlineSnapshot(`
     "hub.setHandlers
@@ -153,7 +153,7 @@ test("an agent with an application starts, reloads, leaves and stops", async () 
   `);
 });
 
-test("an agent that is told to end while it starts does not start its application", async () => {
+test("does not start the application if SIGTERM arrives during startup", async () => {
   const { code } = await started(application(), {}, (text) => {
     if (text.includes("agent RPC...")) process.emit("SIGTERM");
   });
@@ -161,7 +161,7 @@ test("an agent that is told to end while it starts does not start its applicatio
   expect(taken()).not.toContain("companion.begin");
 });
 
-test("a second signal cuts the leave short", async () => {
+test("skips the leave broadcast on a second signal", async () => {
   const { code } = await started();
   taken();
   process.emit("SIGTERM");
@@ -186,7 +186,7 @@ test("a second signal cuts the leave short", async () => {
   `);
 });
 
-test("an agent that is not to leave stops", async () => {
+test("stops without leaving when leave_on_terminate is false", async () => {
   const { code } = await started(undefined, { GOSSIPD_LEAVE_ON_TERMINATE: "false" });
   taken();
   process.emit("SIGTERM");

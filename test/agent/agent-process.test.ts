@@ -4,13 +4,16 @@ import { agentTest as test } from "./agent-process.js";
 
 const seen: { directory: string; atTheEnd: Promise<boolean> }[] = [];
 
-test("a handler has its directory", async ({ directory, start }) => {
+test("agentTest provides a temporary directory while the agent runs", async ({
+  directory,
+  start,
+}) => {
   const agent = await start();
   seen.push({ directory, atTheEnd: agent.exited.then(() => existsSync(directory)) });
   expect(existsSync(directory)).toBe(true);
 });
 
-test("until the agent has ended, and no longer", async () => {
+test("agentTest removes the temporary directory only after the agent has exited", async () => {
   expect(await Promise.all(seen.map(({ atTheEnd }) => atTheEnd))).toEqual([true]);
   expect(seen.map(({ directory }) => existsSync(directory))).toEqual([false]);
 });

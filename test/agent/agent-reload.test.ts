@@ -5,7 +5,7 @@ import { agentTest, linesOf, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
-test("takes over log level, handlers and tags; tags set at run time stay", async ({
+test("reloads the log level, handlers and tags and preserves tags set at runtime", async ({
   directory,
   start,
 }) => {
@@ -28,7 +28,7 @@ test("takes over log level, handlers and tags; tags set at run time stay", async
   expect(info).toContain(`user:go = ${handler.slice("user:go=".length)}`);
 });
 
-test("a level that says less takes effect at once", async ({ directory, start }) => {
+test("applies a less verbose log level immediately on reload", async ({ directory, start }) => {
   const config = join(directory, "c.json");
   writeFileSync(config, '{"log_level":"debug"}');
   const agent = await start(["-log-level=", `-config-file=${config}`]);
@@ -42,7 +42,10 @@ test("a level that says less takes effect at once", async ({ directory, start })
   expect(agent.output).not.toContain("EventMemberUpdate");
 });
 
-test("with a bad configuration keeps the old one", async ({ directory, start }) => {
+test("keeps the old configuration when the reloaded one is invalid", async ({
+  directory,
+  start,
+}) => {
   const config = join(directory, "c.json");
   writeFileSync(config, '{"tags":{"a":"1"}}');
   const agent = await start([`-config-file=${config}`]);
@@ -56,7 +59,7 @@ test("with a bad configuration keeps the old one", async ({ directory, start }) 
   expect((await agent.members())[0]?.tags).toEqual({ a: "1" });
 });
 
-test("with a level that does not exist keeps the level and takes over the rest", async ({
+test("keeps the log level and applies the other settings when the new level is invalid", async ({
   directory,
   start,
 }) => {
@@ -70,7 +73,10 @@ test("with a level that does not exist keeps the level and takes over the rest",
   expect(await agent.exited).toBe(1);
 });
 
-test("leaves the tags file as it is, and the next start reads it", async ({ directory, start }) => {
+test("preserves the tags file across a reload and reads it on the next start", async ({
+  directory,
+  start,
+}) => {
   const file = join(directory, "tags.json");
   const agent = await start([`-tags-file=${file}`]);
   await agent.cli(["tags", "-set=b=1", "-set=a=1"]);
@@ -84,7 +90,7 @@ test("leaves the tags file as it is, and the next start reads it", async ({ dire
   expect((await again.members())[0]?.tags).toEqual({ a: "1", b: "1" });
 });
 
-test("the log tells what changed, what needs a restart, and that nothing did", async ({
+test("logs changed settings, settings that need a restart, and reloads without changes", async ({
   directory,
   start,
 }) => {
@@ -113,7 +119,10 @@ test("the log tells what changed, what needs a restart, and that nothing did", a
   await untilPrinted(agent, "[INFO] agent: configured tag changed tag=a from=1");
 });
 
-test("reads the environment again with the files", async ({ directory, start }) => {
+test("merges the environment with the config files again on reload", async ({
+  directory,
+  start,
+}) => {
   const config = join(directory, "c.json");
   writeFileSync(config, '{"tags":{"f":"1"}}');
   const agent = await start([], { env: { GOSSIPD_CONFIG: config, GOSSIPD_TAGS: "e=1" } });

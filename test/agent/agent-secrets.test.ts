@@ -22,7 +22,7 @@ const secrets = {
 const timeout = 60_000;
 
 agentTest(
-  "no key, token or secret of the environment is in whatever the agent tells",
+  "never exposes keys, tokens or environment secrets in any output",
   { timeout },
   async ({ directory, start }) => {
     const journal = join(directory, "journal");

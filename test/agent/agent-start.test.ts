@@ -9,7 +9,7 @@ import { agentTest, linesOf, runAgent, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
-test("it prints what Serf prints, in its order, and then the log", async ({ start }) => {
+test("prints the same startup output as Serf, followed by the log", async ({ start }) => {
   const other = await start();
   const agent = await start([
     "-role=web",
@@ -44,14 +44,14 @@ test("it prints what Serf prints, in its order, and then the log", async ({ star
   ]);
 });
 
-test("an advertised address without a port has the bind port", async ({ start }) => {
+test("uses the bind port when the advertise address has none", async ({ start }) => {
   const agent = await start(["-advertise=127.9.9.9", "-bind=127.0.0.1:0"]);
   const port = /Bind addr: '127\.0\.0\.1:(\d+)'/.exec(agent.output)?.[1];
   expect(port).not.toBe("0");
   expect(agent.output).toContain(`Advertise addr: '127.9.9.9:${port}'`);
 });
 
-test("it calls itself as it was called", async ({ directory }) => {
+test("uses the invoked program name in the startup output", async ({ directory }) => {
   const link = join(directory, "serf");
   symlinkSync(gossipdBin, link);
   const ip = freshIp();
@@ -69,7 +69,7 @@ test("it calls itself as it was called", async ({ directory }) => {
   ]);
 });
 
-test("a start join that fails shows its causes, then the log, and exits", async () => {
+test("prints the errors and the log and exits with 1 when the initial join fails", async () => {
   const { code, lines } = await runAgent("-join=127.0.0.77:1", "-join=/x");
   expect(code).toBe(1);
   const at = lines.indexOf("==> Joining cluster...(replay: false)");
@@ -84,7 +84,7 @@ test("a start join that fails shows its causes, then the log, and exits", async 
   expect(lines.join("\n")).toContain("[WARN] serf: Shutdown without a Leave");
 });
 
-test("retries that are exhausted end it", async () => {
+test("exits with 1 when the retry-join attempts are exhausted", async () => {
   const { code, lines } = await runAgent(
     "-retry-join=127.0.0.77:1",
     "-retry-max=1",
@@ -95,7 +95,9 @@ test("retries that are exhausted end it", async () => {
   expect(lines.join("\n")).toContain("[ERR] agent: maximum retry join attempts made, exiting");
 });
 
-test("ports that are taken are named", async ({ start }) => {
+test("names the address and suggests other ports when the gossip or RPC port is in use", async ({
+  start,
+}) => {
   const agent = await start();
   const gossip = await runAgent(`-bind=${agent.gossip}`);
   expect(gossip).toMatchObject({ code: 1 });
@@ -114,7 +116,7 @@ test("ports that are taken are named", async ({ start }) => {
   expect(rpc.lines[2]).toBe(gossip.lines[2]);
 });
 
-test("an unknown flag gives the help, exit 1", async () => {
+test("prints the help and exits with 1 for an unknown flag", async () => {
   const { code, lines } = await runAgent("-bogus");
   expect(code).toBe(1);
   expect(lines[0]).toContain("gossipd agent [options]");

@@ -10,7 +10,9 @@ const test = agentTest.concurrent;
 const clientOf = (agent: Agent): Promise<RpcClient> =>
   RpcClient.connect({ host: agent.ip, port: 7_373, authKey: "" });
 
-test("an agent tells of itself and of the others what it knows", async ({ start }) => {
+test("reports local status and member details through the self and members topics", async ({
+  start,
+}) => {
   const first = await start();
   const second = await start([`-join=${first.ip}`, "-tag=role=web"], { name: "b" });
   const client = await clientOf(second);
@@ -36,9 +38,7 @@ test("an agent tells of itself and of the others what it knows", async ({ start 
   client.close();
 });
 
-test("an agent that was stopped knows it afterwards, and why others thought ill of it", async ({
-  start,
-}) => {
+test("records a stall on a paused agent and the suspicion on its peer", async ({ start }) => {
   const first = await start(["-profile=local"]);
   const second = await start(["-profile=local", `-join=${first.ip}`], { name: "b" });
   // A third member is needed. With only two, the remaining agent would consider itself isolated.
@@ -73,9 +73,7 @@ test("an agent that was stopped knows it afterwards, and why others thought ill 
   two.close();
 });
 
-test("what an agent sees that hears nobody is not settled, though it accuses nobody", async ({
-  start,
-}) => {
+test("reports an isolated agent as not settled without suspecting its peer", async ({ start }) => {
   const first = await start(["-profile=local"]);
   const second = await start(["-profile=local", `-join=${first.ip}`], { name: "b" });
   const client = await clientOf(first);

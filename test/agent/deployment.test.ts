@@ -31,7 +31,7 @@ function at(value: unknown, ...path: readonly (string | number)[]): unknown {
   );
 }
 
-describe("the manifest for Kubernetes", () => {
+describe("Kubernetes manifest", () => {
   const documents = parseAllDocuments(text("kubernetes/gossipd.yaml"), { strict: true });
   const objects = documents.map((document) => document.toJS() as unknown);
   const find = (kind: string, name: string): unknown =>
@@ -42,7 +42,7 @@ describe("the manifest for Kubernetes", () => {
     ({ name, value = "" }) => [name, value] as const,
   );
 
-  test("it is YAML without errors and warnings", () => {
+  test("parses as YAML without errors or warnings", () => {
     expect(documents.flatMap(({ errors, warnings }) => [...errors, ...warnings])).toEqual([]);
     expect(objects.map((one) => at(one, "kind"))).toEqual([
       "Service",
@@ -53,7 +53,7 @@ describe("the manifest for Kubernetes", () => {
     ]);
   });
 
-  test("the seed is the name of all members, those too that are not ready", () => {
+  test("uses a headless Service that includes unready pods as the seed", () => {
     const seed = find("Service", "gossip");
     expect(at(seed, "spec", "clusterIP")).toBe("None");
     expect(at(seed, "spec", "publishNotReadyAddresses")).toBe(true);
@@ -61,7 +61,7 @@ describe("the manifest for Kubernetes", () => {
     expect(Object.fromEntries(environment).GOSSIPD_RETRY_JOIN).toBe("gossip");
   });
 
-  test("its variables are ones that gossipd knows and can read", () => {
+  test("sets only known environment variables with valid values", () => {
     for (const [name] of environment)
       expect([name, isUnknownVariable(name, "x")]).toEqual([name, false]);
     const faults: string[] = [];
@@ -69,12 +69,12 @@ describe("the manifest for Kubernetes", () => {
     expect(faults).toEqual([]);
   });
 
-  test("its command lines are ones that gossipd takes", async () => {
+  test("uses valid gossipd command lines for the container and its readiness probe", async () => {
     await checkCommand(at(container, "command") as string[]);
     await checkCommand(at(container, "readinessProbe", "exec", "command") as string[]);
   });
 
-  test("gossip passes over TCP and UDP, and so does what the Service serves", () => {
+  test("allows gossip over TCP and UDP and the Service's target port in the NetworkPolicy", () => {
     const rules = at(find("NetworkPolicy", "gossip"), "spec", "ingress");
     const ports = at(rules, 0, "ports") as { port: number; protocol: string }[];
     expect(ports).toEqual([
@@ -87,17 +87,17 @@ describe("the manifest for Kubernetes", () => {
     expect(open.map(({ name }) => name)).toContain(served);
   });
 
-  test("a stop has time for drain, application and leave", () => {
+  test("sets a termination grace period that covers drain, application stop and leave", () => {
     expect(at(pod, "spec", "terminationGracePeriodSeconds")).toBeGreaterThan(15);
   });
 });
 
-describe("the unit for systemd", () => {
+describe("systemd unit", () => {
   const unit = text("systemd/gossipd.service");
   const values = (key: string): string[] =>
     [...unit.matchAll(new RegExp(`^${key}=(.*)$`, "gm"))].map(([, value = ""]) => value);
 
-  test("its command and variables are ones that gossipd knows", async () => {
+  test("uses a valid gossipd command line and known environment variables", async () => {
     const [start = ""] = values("ExecStart");
     await checkCommand(start.replace("/usr/local/bin/", "").split(" "));
     for (const variable of values("Environment")) {
@@ -107,7 +107,7 @@ describe("the unit for systemd", () => {
   });
 
   test.skipIf(missingPrograms("systemd-analyze").length > 0)(
-    "systemd has nothing to object to, and calls its exposure OK",
+    "passes systemd-analyze verify and the security exposure threshold",
     () => {
       const path = join(tempDir(), "gossipd.service");
       // gossipd may not be installed on the test machine.

@@ -5,7 +5,7 @@ import { gossipdBin } from "../../src/kit/agent-program.js";
 import { until } from "../../src/kit/waiting.js";
 import { agentTest as test } from "./agent-process.js";
 
-test("a handler that names no agent asks the one that runs it", async ({ directory, start }) => {
+test("points a handler's CLI commands at the agent that runs it", async ({ directory, start }) => {
   const answer = join(directory, "answer");
   const members = `'${process.execPath}' '${gossipdBin}' members`;
   const script = `${members} >'${answer}.new'; mv '${answer}.new' '${answer}'`;
@@ -16,7 +16,7 @@ test("a handler that names no agent asks the one that runs it", async ({ directo
   expect(readFileSync(answer, "utf8")).toBe(`a  ${agent.gossip}  alive\n`);
 });
 
-test("a handler asks another agent if the environment says so", async ({ directory, start }) => {
+test("keeps an explicit SERF_RPC_ADDR in a handler's environment", async ({ directory, start }) => {
   const answer = join(directory, "answer");
   const script = `echo $SERF_RPC_ADDR >'${answer}.new'; mv '${answer}.new' '${answer}'`;
   await start([`-event-handler=member-join=${script}`], { env: { SERF_RPC_ADDR: "10.0.0.2:2" } });

@@ -5,7 +5,7 @@ import { until } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { agentTest as test } from "./agent-process.js";
 
-test("5,000 events while a handler is blocked: the agent serves, and the handler ends up right", async ({
+test("stays responsive during 5,000 events with a blocked handler and delivers the final state", async ({
   directory,
   start,
 }) => {

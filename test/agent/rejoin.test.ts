@@ -7,10 +7,7 @@ import { agentTest, linesOf, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
-test("an agent that was killed finds its cluster by its snapshot alone", async ({
-  directory,
-  start,
-}) => {
+test("rejoins the cluster from its snapshot after being killed", async ({ directory, start }) => {
   const file = join(directory, "snapshot");
   const ip = freshIp();
   const other = await start([], { name: "b b" });
@@ -29,7 +26,10 @@ test("an agent that was killed finds its cluster by its snapshot alone", async (
   );
 });
 
-test("it goes on trying until one of the snapshot is there", async ({ directory, start }) => {
+test("retries the rejoin until a member from the snapshot is reachable", async ({
+  directory,
+  start,
+}) => {
   const ip = freshIp();
   const file = join(directory, "snapshot");
   const config = join(directory, "c.json");
@@ -46,7 +46,7 @@ test.for([
   { rejoin: [], members: ["a"] },
   { rejoin: ["-rejoin"], members: ["a", "b"] },
 ])(
-  "after a leave, started with '$rejoin', it knows $members",
+  "knows the members $members when restarted with '$rejoin' after a leave",
   async (row, { directory, start }) => {
     const file = join(directory, "snapshot");
     const ip = freshIp();
@@ -65,10 +65,7 @@ test.for([
   },
 );
 
-test("what it cannot read it says, keeps aside and starts all the same", async ({
-  directory,
-  start,
-}) => {
+test("backs up a corrupt snapshot, logs a warning and starts", async ({ directory, start }) => {
   const file = join(directory, "snapshot");
   writeFileSync(file, "alive: gone 127.0.0.1\nclock: 41\nclo");
   const agent = await start([`-snapshot=${file}`]);

@@ -69,13 +69,13 @@ test.for([
     arg: "-rpc-addr=nonsense",
     line: "==> Error starting RPC listener: listen tcp: address nonsense: missing port in address",
   },
-])("$arg is refused in one line, exit 1", async ({ arg, line }) => {
+])("rejects $arg with one error line and exit code 1", async ({ arg, line }) => {
   const { code, lines } = await refused(arg);
   expect(code).toBe(1);
   expect(lines.filter((one) => !one.startsWith("==> Starting"))).toEqual([line]);
 });
 
-test("a name with an underscore is refused if names are to be checked", async () => {
+test("rejects a node name with an underscore when validate_node_names is set", async () => {
   const config = join(tempDir({ "c.json": '{"validate_node_names":true}' }), "c.json");
   const { code, lines } = await refused("-node=a_b", `-config-file=${config}`);
   expect(code).toBe(1);
@@ -85,12 +85,12 @@ test("a name with an underscore is refused if names are to be checked", async ()
   ]);
 });
 
-test("tags beside a tags file are refused", async () => {
+test("rejects -tag together with -tags-file", async () => {
   const { lines } = await refused("-tags-file=/nonexistent", "-tag=a=b");
   expect(lines.at(-1)).toBe(`${setup}Tags config not allowed while using tag files`);
 });
 
-test("warnings come before what is refused", async () => {
+test("prints warnings before the startup error", async () => {
   const { lines } = await refused("-role=x", "-profile=moon");
   expect(lines).toEqual([
     "==> Deprecation warning: 'Role' has been replaced with 'Tags'",
@@ -98,7 +98,7 @@ test("warnings come before what is refused", async () => {
   ]);
 });
 
-test("a signal that comes before there is an agent ends the start", async () => {
+test("aborts startup on a signal that arrives before the agent exists", async () => {
   const ip = freshNet()(1);
   let output = "";
   const out = (text: string): void => {

@@ -10,14 +10,14 @@ const test = runTest.concurrent;
 /** A script that ignores SIGTERM and runs until it is killed. */
 const deaf = "trap '' TERM; echo deaf; while :; do sleep 0.1; done";
 
-test("the application has stdin and stdout to itself, and its status is ours", async ({ run }) => {
+test("passes stdin and stdout to the application and exits with its status", async ({ run }) => {
   const own = run(["sh", "-c", 'cat; echo "$0/$1"; exit 7', "a b", "-x"], { input: "in\n" });
   expect(await own.exited).toBe(7);
   expect(own.stdout).toBe("in\na b/-x\n");
   expect(own.stderr).toContain('application ended end="exit status 7"');
 });
 
-test("it finds the agent in its environment, and none of its secrets", async ({ script }) => {
+test("sets SERF_RPC_ADDR for the application and hides the agent's secrets", async ({ script }) => {
   const own = script('echo "$SERF_RPC_ADDR,$GOSSIPD_RPC_AUTH,$GOSSIPD_RESTART"', {
     env: { GOSSIPD_RPC_AUTH: "secret", GOSSIPD_RESTART: "no", SERF_RPC_ADDR: "" },
   });
@@ -29,12 +29,15 @@ test.for([
   { app: "no-such-program", status: 127, reason: "no such program in PATH" },
   { app: "/no/such/file", status: 127, reason: "no such file" },
   { app: "/usr", status: 126, reason: "is a directory" },
-])("$app: $reason, status $status", async ({ app, reason, status }, { run }) => {
-  const own = run([app]);
-  expect(await own.exited).toBe(status);
-  const line = `application could not be started end=${JSON.stringify(`${JSON.stringify(app)}: ${reason}`)}`;
-  expect(own.stderr).toContain(`[ERR] agent: ${line}`);
-});
+])(
+  "fails to start $app with '$reason' and exit status $status",
+  async ({ app, reason, status }, { run }) => {
+    const own = run([app]);
+    expect(await own.exited).toBe(status);
+    const line = `application could not be started end=${JSON.stringify(`${JSON.stringify(app)}: ${reason}`)}`;
+    expect(own.stderr).toContain(`[ERR] agent: ${line}`);
+  },
+);
 
 test.for([
   {
@@ -43,27 +46,30 @@ test.for([
     reason: /the interpreter that .*app needs is missing/,
   },
   { text: "#!/bin/sh\n", mode: 0o644, reason: /permission denied: it is not executable/ },
-])("a file of mode $mode with $text: 126", async ({ mode, reason, text }, { folder, run }) => {
-  const file = join(folder, "app");
-  writeFileSync(file, text);
-  chmodSync(file, mode);
-  const own = run([file]);
-  expect(await own.exited).toBe(126);
-  expect(own.stderr).toMatch(reason);
-});
+])(
+  "exits with 126 for a file with mode $mode and content $text",
+  async ({ mode, reason, text }, { folder, run }) => {
+    const file = join(folder, "app");
+    writeFileSync(file, text);
+    chmodSync(file, mode);
+    const own = run([file]);
+    expect(await own.exited).toBe(126);
+    expect(own.stderr).toMatch(reason);
+  },
+);
 
 test.for([
   { flag: "-check-tcp=0", fault: '-check-tcp (check_tcp): "0" is no port' },
   { flag: "-restart=often", fault: '-restart (restart): "often" is none of no, on-failure' },
   { flag: "-stop-signal=FOO", fault: '-stop-signal (stop_signal): there is no signal "FOO"' },
-])("$flag is refused before anything starts", async ({ fault, flag }, { script }) => {
+])("rejects $flag before starting the application", async ({ fault, flag }, { script }) => {
   const own = script("echo here", { flags: [flag] });
   expect(await own.exited).toBe(1);
   expect(own.stdout).toBe("");
   expect(own.stderr).toContain(fault);
 });
 
-test("an application that ends takes its member along, at once and by a leave", async ({
+test("leaves the cluster without draining when the application exits", async ({
   folder,
   peer,
   script,
@@ -81,7 +87,7 @@ test("an application that ends takes its member along, at once and by a leave", 
   expect(await other.statuses()).toEqual({ app: "left", peer: "alive" });
 });
 
-test("members see it starting from the first moment, and ready when its checks pass", async ({
+test("advertises starting from the first join and ready once the checks pass", async ({
   folder,
   peer,
   script,
@@ -106,7 +112,7 @@ test("members see it starting from the first moment, and ready when its checks p
   expect([...states].map(([, state]) => state)).toEqual(["starting", "ready"]);
 });
 
-test("each kind of check is asked, and all of them have to pass", async ({ folder, run }) => {
+test("requires all TCP, HTTP and exec checks to pass before ready", async ({ folder, run }) => {
   const server = `
     let status = 503;
     process.on("SIGUSR1", () => (status = 302));
@@ -135,7 +141,7 @@ test("each kind of check is asked, and all of them have to pass", async ({ folde
   await second.untilState("ready");
 });
 
-test("checks that fail take ready back, and an operator's order stands above them", async ({
+test("clears ready when checks fail, and lets maint override the check results", async ({
   folder,
   script,
 }) => {
@@ -156,7 +162,7 @@ test("checks that fail take ready back, and an operator's order stands above the
   expect(await own.state()).toBe("starting");
 });
 
-test("maintenance that was ordered while it started outlasts the start", async ({
+test("keeps a maint state that was set during startup after the checks pass", async ({
   folder,
   script,
 }) => {
@@ -177,7 +183,7 @@ test("maintenance that was ordered while it started outlasts the start", async (
   expect(JSON.parse(readFileSync(tags, "utf8"))).toEqual({ role: "web" });
 });
 
-test("one that fails is started again, starting meanwhile, until it is enough", async ({
+test("restarts a failing application with backoff until the restart limit", async ({
   folder,
   peer,
   script,
@@ -196,7 +202,10 @@ test("one that fails is started again, starting meanwhile, until it is enough", 
   expect(await other.statuses()).toEqual({ app: "left", peer: "alive" });
 });
 
-test("what was missing is found when it is there", async ({ folder, run }) => {
+test("starts a missing program once it appears when -restart=always is set", async ({
+  folder,
+  run,
+}) => {
   const app = join(folder, "late");
   const own = run([app], { flags: ["-restart=always"] });
   await own.untilWritten("no such file");
@@ -208,7 +217,7 @@ test("what was missing is found when it is there", async ({ folder, run }) => {
   expect(await own.exited).toBe(143);
 });
 
-test("an agent that stops without a leave begins none while its application rests", async ({
+test("does not start a leave when stopped during restart backoff with leave_on_terminate false", async ({
   script,
 }) => {
   const env = { GOSSIPD_LEAVE_ON_TERMINATE: "false" };
@@ -221,7 +230,7 @@ test("an agent that stops without a leave begins none while its application rest
 });
 
 test.for(["TERM", "leave"])(
-  "%s: drained, acknowledged, stopped, left, in this order",
+  "drains, waits for the balancer, stops the application and then leaves on %s",
   async (how, { folder, peer, script }) => {
     const go = join(folder, "go");
     const state = join(folder, "state");
@@ -254,7 +263,7 @@ test.for(["TERM", "leave"])(
   },
 );
 
-test("with a delay it serves on for a balancer that does not acknowledge", async ({ script }) => {
+test("waits for -stop-delay before signalling the application", async ({ script }) => {
   const own = script("trap 'date +%s%N; exit 0' TERM; echo up; while :; do sleep 0.02; done", {
     flags: ["-stop-delay=2s"],
   });
@@ -266,7 +275,7 @@ test("with a delay it serves on for a balancer that does not acknowledge", async
   expect(told - began).toBeGreaterThan(1_900);
 });
 
-test("a ctrl-C that comes twice at once counts once", async ({ script }) => {
+test("treats two SIGINTs in quick succession as one", async ({ script }) => {
   const own = script("trap 'sleep 0.5; exit 6' TERM; echo up; while :; do sleep 0.02; done");
   await own.untilWritten("up");
   own.signal("SIGINT");
@@ -275,7 +284,11 @@ test("a ctrl-C that comes twice at once counts once", async ({ script }) => {
   expect(await own.exited).toBe(6);
 });
 
-test("without a balancer its members still see it draining", async ({ folder, peer, script }) => {
+test("advertises draining on shutdown even without a balancer", async ({
+  folder,
+  peer,
+  script,
+}) => {
   const go = join(folder, "go");
   const other = await peer();
   const wait = `until test -e ${go}; do sleep 0.05; done`;
@@ -292,7 +305,7 @@ test("without a balancer its members still see it draining", async ({ folder, pe
   expect(await own.exited).toBe(0);
 });
 
-test("one that does not heed its stop signal is killed, with all it started", async ({
+test("kills the process group when the application ignores the stop signal", async ({
   folder,
   script,
 }) => {
@@ -307,14 +320,14 @@ test("one that does not heed its stop signal is killed, with all it started", as
   expect(runs(Number(readFileSync(file, "utf8")))).toBe(false);
 });
 
-test("what an application leaves running ends with it", async ({ folder, script }) => {
+test("terminates leftover processes when the application exits", async ({ folder, script }) => {
   const file = join(folder, "pid");
   const own = script(`sleep 60 & echo $! > ${file}; exit 0`);
   expect(await own.exited).toBe(0);
   expect(runs(Number(readFileSync(file, "utf8")))).toBe(false);
 });
 
-test("signals that are not ours are the application's", async ({ script }) => {
+test("forwards HUP, QUIT, USR1, USR2, ALRM and WINCH to the application", async ({ script }) => {
   const traps = ["HUP", "QUIT", "USR1", "USR2", "ALRM", "WINCH"].map(
     (name) => `trap 'echo ${name}' ${name};`,
   );
@@ -330,7 +343,7 @@ test("signals that are not ours are the application's", async ({ script }) => {
   expect(own.stderr).not.toContain("Metrics");
 });
 
-test("an image's own stop signal that we do not know of is named when it ends the application", async ({
+test("suggests -stop-signal when a forwarded signal terminates the application", async ({
   script,
 }) => {
   const own = script("trap 'exit 0' QUIT; echo up; while :; do sleep 0.05; done");
@@ -341,7 +354,7 @@ test("an image's own stop signal that we do not know of is named when it ends th
   expect(own.stderr).toContain("give -stop-signal QUIT");
 });
 
-test("the stop signal ends agent and application, and is what the latter hears", async ({
+test("leaves gracefully on the configured stop signal and sends it to the application", async ({
   script,
 }) => {
   const own = script("trap 'echo quit; exit 0' QUIT; echo up; while :; do sleep 0.05; done", {
@@ -354,7 +367,7 @@ test("the stop signal ends agent and application, and is what the latter hears",
   expect(own.stderr).toContain("requesting graceful leave");
 });
 
-test("a second signal kills", async ({ script }) => {
+test("kills the application on a second SIGTERM", async ({ script }) => {
   const own = script(deaf);
   await own.untilWritten("deaf");
   own.signal("SIGTERM");
@@ -364,7 +377,10 @@ test("a second signal kills", async ({ script }) => {
   expect(await own.exited).toBe(137);
 });
 
-test("an application that ends while its agent joins is seen to leave", async ({ peer, run }) => {
+test("leaves gracefully when the application exits during the initial join", async ({
+  peer,
+  run,
+}) => {
   const other = await peer();
   const own = run(["true"], { flags: [`-join=${other.ip}`] });
   expect(await own.exited).toBe(0);
@@ -389,7 +405,7 @@ test("leaves without waiting for the join of an unresponsive seed when the appli
   silent.close();
 });
 
-test("an agent that cannot join ends its application", async ({ script }) => {
+test("stops the application when the initial join fails", async ({ script }) => {
   // The seed closes the connection once the application has printed its PID.
   const seed = createServer((caller) => own.untilWritten("I am ").then(() => caller.destroy()));
   await new Promise<void>((resolve) => seed.listen(0, "127.0.0.1", resolve));
@@ -401,7 +417,10 @@ test("an agent that cannot join ends its application", async ({ script }) => {
   expect(runs(Number(own.stdout.replace("I am ", "")))).toBe(false);
 });
 
-test("an agent that is killed leaves no orphan", async ({ folder, script }) => {
+test("terminates the application when the agent is killed with SIGKILL", async ({
+  folder,
+  script,
+}) => {
   const file = join(folder, "pid");
   const own = script(`echo $$ > ${file}; ${deaf}`);
   await own.untilWritten("deaf");
@@ -411,7 +430,7 @@ test("an agent that is killed leaves no orphan", async ({ folder, script }) => {
   await until("the application is gone", () => !runs(pid));
 });
 
-test("nor does one that is killed while its application starts, and what left that before lives", async ({
+test("terminates a starting application when the agent is killed, but not an earlier run's daemon", async ({
   folder,
   run,
 }) => {

@@ -66,57 +66,63 @@ class Person {
   }
 }
 
-describe.skipIf(missingPrograms("script", "stty", "ps", "bash").length > 0)("at a terminal", () => {
-  const shell = ["bash", "--norc", "--noprofile", "-i"];
+describe.skipIf(missingPrograms("script", "stty", "ps", "bash").length > 0)(
+  "gossipd run in a terminal",
+  () => {
+    const shell = ["bash", "--norc", "--noprofile", "-i"];
 
-  test("a shell has its jobs and its terminal, and its status is ours", async () => {
-    const person = await Person.start(shell);
-    person.types("sh -c 'echo first $((40 + 2)); exec sleep 100'\r");
-    await person.sees("first 42");
-    person.types(interrupt);
-    await person.sees("^C");
-    person.types("sh -c 'echo second $((40 + 2)); exec sleep 100'\r");
-    await person.sees("second 42");
-    person.types(suspend);
-    await person.sees("Stopped");
-    // Bash refuses to exit while it has a stopped job.
-    person.types("kill -KILL %1; disown -a; : < /dev/tty && echo has $((40 + 2))\r");
-    await person.sees("has 42");
-    person.types("exit 5\r");
-    expect(await person.leavesWith()).toBe(5);
-  });
+    test("supports job control in an interactive shell and exits with its status", async () => {
+      const person = await Person.start(shell);
+      person.types("sh -c 'echo first $((40 + 2)); exec sleep 100'\r");
+      await person.sees("first 42");
+      person.types(interrupt);
+      await person.sees("^C");
+      person.types("sh -c 'echo second $((40 + 2)); exec sleep 100'\r");
+      await person.sees("second 42");
+      person.types(suspend);
+      await person.sees("Stopped");
+      // Bash refuses to exit while it has a stopped job.
+      person.types("kill -KILL %1; disown -a; : < /dev/tty && echo has $((40 + 2))\r");
+      await person.sees("has 42");
+      person.types("exit 5\r");
+      expect(await person.leavesWith()).toBe(5);
+    });
 
-  test("a shell, which heeds no TERM, ends at once when gossipd is told to end", async () => {
-    const person = await Person.start(shell, ["-stop-timeout=100s"]);
-    person.types("echo up $((40 + 2))\r");
-    await person.sees("up 42");
-    person.signals("SIGTERM");
-    expect(await person.leavesWith()).toBe(129);
-  });
+    test("stops an interactive shell that ignores SIGTERM with SIGHUP", async () => {
+      const person = await Person.start(shell, ["-stop-timeout=100s"]);
+      person.types("echo up $((40 + 2))\r");
+      await person.sees("up 42");
+      person.signals("SIGTERM");
+      expect(await person.leavesWith()).toBe(129);
+    });
 
-  test("ctrl-Z does not suspend an application, whose member would fail", async () => {
-    const deaf = `process.on("SIGINT", () => console.log("heard"));
+    test("resumes an application that is suspended with Ctrl-Z", async () => {
+      const deaf = `process.on("SIGINT", () => console.log("heard"));
       setInterval(() => {}, 1_000);
       console.log("up");`;
-    const person = await Person.start([process.execPath, "-e", deaf]);
-    await person.sees("up");
-    person.types(suspend);
-    await person.insists(interrupt, "heard");
-    person.signals("SIGTERM");
-    expect(await person.leavesWith()).toBe(143);
-  });
+      const person = await Person.start([process.execPath, "-e", deaf]);
+      await person.sees("up");
+      person.types(suspend);
+      await person.insists(interrupt, "heard");
+      person.signals("SIGTERM");
+      expect(await person.leavesWith()).toBe(143);
+    });
 
-  test("one that ctrl-C has ended is not started again", async () => {
-    const person = await Person.start(["sh", "-c", "echo up; exec sleep 100"], ["-restart=always"]);
-    await person.sees("up");
-    person.types(interrupt);
-    expect(await person.leavesWith()).toBe(130);
-  });
+    test("does not restart an application that Ctrl-C terminated", async () => {
+      const person = await Person.start(
+        ["sh", "-c", "echo up; exec sleep 100"],
+        ["-restart=always"],
+      );
+      await person.sees("up");
+      person.types(interrupt);
+      expect(await person.leavesWith()).toBe(130);
+    });
 
-  test("variables reach it there as well, whatever their names", async () => {
-    const inner = [process.execPath, gossipdBin, "run", ...agentFlags(), "--", "env"];
-    const person = await Person.start(["env", "discovery.type=single node", ...inner]);
-    await person.sees("discovery.type=single node");
-    expect(await person.leavesWith()).toBe(0);
-  });
-});
+    test("passes environment variables whose names are not shell identifiers", async () => {
+      const inner = [process.execPath, gossipdBin, "run", ...agentFlags(), "--", "env"];
+      const person = await Person.start(["env", "discovery.type=single node", ...inner]);
+      await person.sees("discovery.type=single node");
+      expect(await person.leavesWith()).toBe(0);
+    });
+  },
+);

@@ -15,7 +15,7 @@ test.for<Row>([
   { signal: "SIGTERM", leaveOnTerminate: false, skipLeaveOnInterrupt: false, reaction: "stop" },
   { signal: "SIGHUP", leaveOnTerminate: false, skipLeaveOnInterrupt: true, reaction: "reload" },
 ])(
-  "$signal with leave_on_terminate $leaveOnTerminate and skip_leave_on_interrupt $skipLeaveOnInterrupt: $reaction",
+  "maps $signal with leave_on_terminate $leaveOnTerminate and skip_leave_on_interrupt $skipLeaveOnInterrupt to $reaction",
   ({ signal, reaction, ...settings }) => {
     expect(reactionTo(signal, settings)).toBe(reaction);
   },

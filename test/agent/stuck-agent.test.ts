@@ -7,9 +7,7 @@ import { agentTest, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
-test("clients of an agent that stands still end with an error, and are served when it goes on", async ({
-  start,
-}) => {
+test("times out clients of a stopped agent and serves them after it resumes", async ({ start }) => {
   const agent = await start();
   // The kernel still accepts connections for a stopped process.
   agent.signal("SIGSTOP");
@@ -21,7 +19,7 @@ test("clients of an agent that stands still end with an error, and are served wh
   expect(await agent.cli(["members"])).toMatchObject({ code: 0 });
 });
 
-test("clients of an agent that is killed end with an error, and ask the next one", async ({
+test("fails in-flight clients when the agent is killed and connects to its replacement", async ({
   onTestFinished,
   start,
 }) => {

@@ -7,6 +7,9 @@ test.for([
   { spent: 6_000, given: 0, time: 1_000 },
   { spent: 60_000, given: 0, time: 1_000 },
   { spent: 6_000, given: 30_000, time: 30_000 },
-])("after a drain of $spent ms, $given ms being set: $time ms", ({ given, spent, time }) => {
-  expect(stopTime({ stopTimeout: given }, spent)).toBe(time);
-});
+])(
+  "after a $spent ms drain with stop_timeout $given ms, allows $time ms to stop",
+  ({ given, spent, time }) => {
+    expect(stopTime({ stopTimeout: given }, spent)).toBe(time);
+  },
+);

@@ -11,13 +11,13 @@ const web = {
 };
 const hours = { days: ["mon"], from: "08:00", to: "18:00" };
 
-test("the file of the stack is right", () => {
+test("parses the stack's autoscale.json", () => {
   const config = parseConfig(readFileSync(example, "utf8"), "autoscale.json");
   expect(config.services.map(({ name }) => name)).toEqual(["web"]);
   expect(config.services[0]?.businessHours).toMatchObject({ from: 420, to: 1140 });
 });
 
-test("what is not given is as in the README", () => {
+test("applies the defaults documented in the README", () => {
   const config = parseConfig(JSON.stringify({ services: { web } }), "f");
   expect(config).toMatchObject({
     checkInterval: 30_000,
@@ -59,11 +59,11 @@ test.for([
     given: { services: { web: { ...web, business_hours: { ...hours, days: ["day"] } } } },
     error: "days must be some of mon, tue",
   },
-])("wrong: $error", ({ given, error }) => {
+])("rejects an invalid config: $error", ({ given, error }) => {
   expect(() => parseConfig(JSON.stringify(given), "f")).toThrow(error);
 });
 
-test("all that is wrong is told at once", () => {
+test("reports all config problems in one error", () => {
   const text = JSON.stringify({ services: { web: { ...web, image: "", maximum: "x" } } });
   expect(() => parseConfig(text, "f")).toThrow(/^f: .*maximum.*; .*image/);
   expect(() => parseConfig("{", "f")).toThrow("f is not JSON");

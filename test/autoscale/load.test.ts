@@ -8,7 +8,7 @@ web,web-1-9e77,0,0,4,9,,120,120,2,
 web,BACKEND,3,5,11,20,190,240,236,1,
 `;
 
-test("the numbers of a backend are found by their names", () => {
+test("reads backend statistics by column name", () => {
   expect(backendNumbers(csv, "web")).toEqual({ inFlight: 11, queued: 3, requests: 236 });
 });
 
@@ -18,7 +18,7 @@ test.for([
   { what: "nothing", text: "", backend: "web" },
   { what: "no numbers", text: csv.replace("11,20", "x,20"), backend: "web" },
   { what: "an empty column", text: csv.replace("11,20", ",20"), backend: "web" },
-])("$what is not taken for no load", ({ text, backend }) => {
+])("returns undefined instead of zero load for $what", ({ text, backend }) => {
   expect(backendNumbers(text, backend)).toBeUndefined();
 });
 
@@ -31,7 +31,7 @@ function looks(...seen: { inFlight?: number; requests: number }[]): LoadWindow {
   return window;
 }
 
-test("requests under way are averaged, requests per second counted exactly", () => {
+test("averages requests in flight and derives the request rate from the counter", () => {
   const window = looks(
     { inFlight: 100, requests: 0 },
     { inFlight: 100, requests: 1_000 },
@@ -43,12 +43,12 @@ test("requests under way are averaged, requests per second counted exactly", () 
   expect(window.load(5_000)).toEqual({ requestsInFlight: 5, queued: 0, requestsPerSecond: 12.5 });
 });
 
-test("a balancer that started anew has another counter", () => {
+test("discards earlier samples when the counter resets", () => {
   const window = looks({ requests: 5_000 }, { requests: 10 }, { requests: 30 });
   expect(window.load(2_000)?.requestsPerSecond).toBe(20);
 });
 
-test("one that was not heard lately, or only once, says nothing", () => {
+test("reports an unknown load with a single sample or only expired samples", () => {
   expect(looks({ requests: 5 }).load(0)).toBeUndefined();
   const window = looks({ requests: 5 }, { requests: 6 });
   expect(window.load(1_000)).toBeDefined();

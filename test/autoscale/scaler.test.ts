@@ -29,11 +29,11 @@ test.for([
   { inFlight: 38, target: 4 },
   // The pool at most doubles, because a backlog overstates the real load.
   { inFlight: 70, target: 4 },
-])("$inFlight requests at a time make $target of two", ({ inFlight, target }) => {
+])("$inFlight requests in flight scale two servers to $target", ({ inFlight, target }) => {
   expect(pool(2)(10, inFlight).target).toBe(target);
 });
 
-test("any measure alone makes it grow", () => {
+test("scales up when any single metric exceeds its threshold", () => {
   const load = new Map<Metric, number>([
     ["requests_in_flight", 0],
     ["cpu_percent", 250],
@@ -45,7 +45,7 @@ test("any measure alone makes it grow", () => {
   });
 });
 
-test("it grows no further while some start, are missing, or grew just now", () => {
+test("does not scale up while servers are starting or missing, or during the cooldown", () => {
   const decide = pool(2);
   expect(decide(10, 40).target).toBe(4);
   expect(decide(11, 80, { ready: 2, starting: 2 })).toMatchObject({ target: 4, change: "none" });
@@ -57,7 +57,7 @@ test("it grows no further while some start, are missing, or grew just now", () =
   expect(decide(30, 200).reason).toMatch(/but this is the maximum$/);
 });
 
-test("it shrinks by one when load was low for the whole cooldown", () => {
+test("scales down by one after the load has been low for the whole cooldown", () => {
   const decide = pool(4);
   expect(decide(100, 10).reason).toBe("little load; one less if it stays so for 60 s");
   expect(decide(159, 10).target).toBe(4);
@@ -73,7 +73,7 @@ test("it shrinks by one when load was low for the whole cooldown", () => {
   expect(decide(400, 0).reason).toBe("little load, but this is the minimum");
 });
 
-test("one moment of load starts the cooldown again", () => {
+test("restarts the scale-down cooldown after a load spike", () => {
   const decide = pool(4);
   decide(100, 10);
   expect(decide(150, 16).reason).toBe("the load fits");
@@ -82,7 +82,7 @@ test("one moment of load starts the cooldown again", () => {
   expect(decide(211, 10).target).toBe(3);
 });
 
-test("what cannot be measured makes nothing smaller, and does not hinder growth", () => {
+test("a missing metric prevents scaling down but not scaling up", () => {
   const decide = pool(4);
   for (const second of [100, 200, 300]) {
     expect(decide(second, undefined)).toEqual({
@@ -95,13 +95,13 @@ test("what cannot be measured makes nothing smaller, and does not hinder growth"
   expect(decide(301, undefined, { load }).target).toBe(5);
 });
 
-test("nothing is taken away while a server is missing", () => {
+test("does not scale down while a server is not ready", () => {
   const decide = pool(4);
   decide(100, 0);
   expect(decide(200, 0, { ready: 3, starting: 1 }).target).toBe(4);
 });
 
-test("its bounds hold at once, also when they change", () => {
+test("enforces the size bounds immediately, including when they change", () => {
   const decide = pool(0);
   expect(decide(0, undefined)).toMatchObject({ target: 2, reason: "at least 2 servers now" });
   expect(decide(1, 0, { size: { minimum: 4, maximum: 8 } }).target).toBe(4);
@@ -112,7 +112,7 @@ test("its bounds hold at once, also when they change", () => {
   });
 });
 
-test("over a day of load that comes and goes it neither flaps nor leaves its bounds", () => {
+test("stays within bounds and does not flap over a day of varying load", () => {
   const decide = pool(2);
   let changes = 0;
   const wrong: string[] = [];

@@ -16,7 +16,7 @@ test.for([
   { at: "2026-07-17T06:00:00Z", within: true },
   // A Saturday, which is not a business day.
   { at: "2026-11-21T10:00:00Z", within: false },
-])("at $at it is business hours in Berlin: $within", ({ at, within }) => {
+])("$at is within Berlin business hours: $within", ({ at, within }) => {
   expect(isWithin(day, Date.parse(at))).toBe(within);
 });
 
@@ -26,6 +26,6 @@ test.for([
   { at: "2026-11-21T05:59:00Z", within: true },
   { at: "2026-11-21T06:00:00Z", within: false },
   { at: "2026-11-20T05:00:00Z", within: false },
-])("the night of Friday ends on Saturday: $at $within", ({ at, within }) => {
+])("$at is within a Friday period that ends on Saturday: $within", ({ at, within }) => {
   expect(isWithin(night, Date.parse(at))).toBe(within);
 });

@@ -30,7 +30,7 @@ function history(...seen: [number, Member?, Partial<Container>?][]): string[] {
   });
 }
 
-test("a server starts, is ready, wants out and leaves", () => {
+test("tracks a server from starting through ready and away to ended", () => {
   expect(
     history(
       [0],
@@ -46,7 +46,7 @@ test("a server starts, is ready, wants out and leaves", () => {
   ).toEqual(["starting", "starting", "ready", "away", "ready", "away", "away", "away", "ended"]);
 });
 
-test("it is lost if the others say so while its container runs", () => {
+test("marks a running container as lost while its member is failed", () => {
   expect(history([0, member("alive")], [1, member("failed")], [2, member("alive")])).toEqual([
     "ready",
     "lost",
@@ -54,7 +54,7 @@ test("it is lost if the others say so while its container runs", () => {
   ]);
 });
 
-test("what gossip knows of one before it is not held against it", () => {
+test("ignores the stale member of an earlier container with the same name", () => {
   expect(
     history(
       // The same name at another address, then at the same address. Docker reuses both names and
@@ -68,7 +68,7 @@ test("what gossip knows of one before it is not held against it", () => {
   ).toEqual(["starting", "starting", "starting", "starting", "ready"]);
 });
 
-test("one that is not ready in time is late, until it is", () => {
+test("marks a server as late after the start timeout until it becomes ready", () => {
   expect(
     history(
       [0],
@@ -84,7 +84,7 @@ test("one that is not ready in time is late, until it is", () => {
   ).toEqual(["starting", "starting", "late", "late", "ready", "starting", "starting", "late"]);
 });
 
-test("one that was told to stop is stopping, whatever it says", () => {
+test("reports stopping for a container being stopped regardless of its member's state", () => {
   const servers = new Servers(30_000);
   const [server] = servers.update(0, [container], [member("alive")], new Set(["c1"]));
   expect(server?.phase).toBe("stopping");

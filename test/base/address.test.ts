@@ -14,7 +14,7 @@ import "../support/seed.js";
 
 const bytes = (hex: string): Uint8Array => Uint8Array.from(Buffer.from(hex, "hex"));
 
-describe("an IP address", () => {
+describe("formatIp and parseIp", () => {
   test.for([
     { ip: "7f000001", text: "127.0.0.1" },
     { ip: "00000000", text: "0.0.0.0" },
@@ -28,7 +28,7 @@ describe("an IP address", () => {
     { ip: "20010db8000100020003000400050000", text: "2001:db8:1:2:3:4:5:0" },
     { ip: "fe800000000000000000000000000000", text: "fe80::" },
     { ip: "0001000200030004000500060000abcd", text: "1:2:3:4:5:6:0:abcd" },
-  ])("$ip is written $text and read back", ({ ip, text }) => {
+  ])("round-trips $ip as $text", ({ ip, text }) => {
     expect(formatIp(bytes(ip))).toBe(text);
     expect(parseIp(text)).toEqual(bytes(ip));
   });
@@ -38,7 +38,7 @@ describe("an IP address", () => {
     { ip: "", text: "<nil>" },
     { ip: "01", text: "?01" },
     { ip: "0102030405", text: "?0102030405" },
-  ])("$ip is written $text, as by Go", ({ ip, text }) => {
+  ])("formats $ip as $text, like Go", ({ ip, text }) => {
     expect(formatIp(bytes(ip))).toBe(text);
   });
 
@@ -50,7 +50,7 @@ describe("an IP address", () => {
     { text: "1::", ip: "00010000000000000000000000000000" },
     { text: "1:2:3:4:5:6:7::", ip: "00010002000300040005000600070000" },
     { text: "::2:3:4:5:6:7:8", ip: "00000002000300040005000600070008" },
-  ])("$text is read as $ip", ({ text, ip }) => {
+  ])("parses $text as $ip", ({ text, ip }) => {
     expect(parseIp(text)).toEqual(bytes(ip));
   });
 
@@ -78,11 +78,11 @@ describe("an IP address", () => {
     "1:2:3:4:5:6:7:1.2.3.4",
     "fe80::1%eth0",
     "[::1]",
-  ])("«%s» is none", (text) => {
+  ])('rejects "%s" as an IP address', (text) => {
     expect(parseIp(text)).toBeUndefined();
   });
 
-  test("is read back from what was written, as the operating system would", () => {
+  test("round-trips any IP address through a string that net.isIP accepts", () => {
     const ip = fc.oneof(
       fc.uint8Array({ minLength: 4, maxLength: 4 }),
       fc.array(fc.constantFrom(0, 0, 0, 1, 0xff), { minLength: 16, maxLength: 16 }),
@@ -99,7 +99,7 @@ describe("an IP address", () => {
     );
   });
 
-  test("is read if and only if the operating system reads it", () => {
+  test("accepts exactly the strings that net.isIP accepts", () => {
     const part = fc.constantFrom(
       "0",
       "1",
@@ -124,16 +124,16 @@ describe("an IP address", () => {
   });
 });
 
-describe("an address", () => {
+describe("address formatting and comparison", () => {
   test.for([
     { ip: "7f000001", port: 7_946, text: "127.0.0.1:7946" },
     { ip: "00000000000000000000ffff7f000001", port: 1, text: "127.0.0.1:1" },
     { ip: "20010db8000000000000000000000001", port: 0, text: "[2001:db8::1]:0" },
-  ])("is written $text", ({ ip, port, text }) => {
+  ])("formats an address as $text", ({ ip, port, text }) => {
     expect(formatAddress({ ip: bytes(ip), port })).toBe(text);
   });
 
-  test("is the same only if IP address and port are", () => {
+  test("treats addresses as equal only if both IP and port match", () => {
     const one = { ip: bytes("7f000001"), port: 1 };
     expect(sameAddress(one, { ip: bytes("7f000001"), port: 1 })).toBe(true);
     expect(sameAddress(one, { ...one, port: 2 })).toBe(false);
@@ -146,7 +146,7 @@ describe("an address", () => {
     { one: "0102", other: "0102", same: true },
     { one: "0102", other: "0103", same: false },
     { one: "0102", other: "010203", same: false },
-  ])("«$one» and «$other» as bytes: $same", ({ one, other, same }) => {
+  ])('sameBytes("$one", "$other") returns $same', ({ one, other, same }) => {
     expect(sameBytes(bytes(one), bytes(other))).toBe(same);
   });
 });
@@ -158,14 +158,14 @@ test.for([
   ["::ffff:10.0.0.1", "10.0.0.2", false],
   ["fd00::10.0.0.1", "10.0.0.1", false],
   ["fd00::1", "fd00::1", true],
-] as const)("%s and %s are one address: %s", ([one, other, same]) => {
+] as const)("sameAddress for %s and %s returns %s", ([one, other, same]) => {
   const address = { ip: parseIp(one) as Uint8Array, port: 7946 };
   const from = { ip: parseIp(other) as Uint8Array, port: 7946 };
   expect(sameAddress(address, from)).toBe(same);
   expect(sameAddress(address, { ...from, port: 7947 })).toBe(false);
 });
 
-test("an IPv4 address has a long form and a short one, an IPv6 address one", () => {
+test("converts IPv4 to and from the mapped form and leaves IPv6 unchanged", () => {
   const [short, long] = [bytes("0a000001"), bytes("00000000000000000000ffff0a000001")];
   const ipv6 = bytes("fd000000000000000000000000000001");
   expect([short, long, ipv6].map(mapped)).toEqual([long, long, ipv6]);

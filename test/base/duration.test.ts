@@ -13,7 +13,7 @@ test.for([
   { text: "1s1ms", millis: 1_001 },
   { text: "100us", millis: 0.1 },
   { text: "100µs", millis: 0.1 },
-])("$text is $millis ms", ({ text, millis }) => {
+])("parses $text as $millis ms", ({ text, millis }) => {
   expect(parseDuration(text)).toBeCloseTo(millis, 9);
 });
 
@@ -27,7 +27,7 @@ test.for([
   { text: "-", fault: 'time: invalid duration "-"' },
   { text: "soon", fault: 'time: invalid duration "soon"' },
   { text: ".s", fault: 'time: invalid duration ".s"' },
-])("$text is refused in Go's words", ({ text, fault }) => {
+])("rejects $text with Go's error message", ({ text, fault }) => {
   expect(() => parseDuration(text)).toThrow(fault);
 });
 
@@ -41,6 +41,6 @@ test.for([
   { millis: 5_400_000, text: "1h30m0s" },
   { millis: 86_400_000, text: "24h0m0s" },
   { millis: -5_000, text: "-5s" },
-])("$millis ms prints as $text", ({ millis, text }) => {
+])("formats $millis ms as $text", ({ millis, text }) => {
   expect(formatDuration(millis)).toBe(text);
 });

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { assert, InvariantError, OperatorError, reasonOf } from "../../src/base/errors.js";
 
 describe("errors", () => {
-  test("an assertion that holds is silent, one that does not is ours", () => {
+  test("assert throws InvariantError only when the condition is false", () => {
     expect(() => assert(true, "all is well")).not.toThrow();
     expect(() => assert(false, "a ring has an end")).toThrow(InvariantError);
     expect(() => assert(false, "a ring has an end")).toThrow("a ring has an end");
@@ -13,11 +13,11 @@ describe("errors", () => {
     { thrown: "text", reason: "text" },
     { thrown: undefined, reason: "undefined" },
     { thrown: 7, reason: "7" },
-  ])("what $thrown says is $reason", ({ thrown, reason }) => {
+  ])("errorMessage($thrown) returns $reason", ({ thrown, reason }) => {
     expect(reasonOf(thrown)).toBe(reason);
   });
 
-  test("each kind has its name, so that a log tells them apart", () => {
+  test("includes the error class name when an error is stringified", () => {
     expect(String(new OperatorError("x"))).toBe("OperatorError: x");
     expect(String(new InvariantError("x"))).toBe("InvariantError: x");
   });

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { EventQueue } from "../../src/base/event-queue.js";
 import "../support/seed.js";
 
-test("what is due first comes first, and of equal instants what was added first", () => {
+test("pops items in time order, and in insertion order for equal times", () => {
   const times = fc.array(fc.integer({ min: 0, max: 20 }), { maxLength: 3_000 });
   fc.assert(
     fc.property(times, (instants) => {
@@ -18,7 +18,7 @@ test("what is due first comes first, and of equal instants what was added first"
   );
 });
 
-test("items that are added between others keep the order", () => {
+test("keeps the order when adds and pops are interleaved", () => {
   const queue = new EventQueue<number>();
   queue.add(5, 5);
   queue.add(1, 1);

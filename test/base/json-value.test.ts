@@ -10,11 +10,11 @@ test.for([
   { text: "null trailing", value: null },
   { text: "12,", value: 12 },
   { text: '"x" y', value: "x" },
-])("the first value of $text counts", ({ text, value }) => {
+])("parses only the first JSON value in $text", ({ text, value }) => {
   expect(parseFirstJson(text)).toEqual(value);
 });
 
-test("a string of any length is read, and the fault behind it found", () => {
+test("locates a syntax error after very long strings", () => {
   const text = `["${"x".repeat(9_000_000)}", "${"\\n".repeat(1_000_000)}" 1]`;
   const index = text.length - 2;
   expect(findJsonFault(text, 0)).toEqual({ index, expected: ", or ]" });
@@ -46,11 +46,11 @@ test.for([
   { text: "[}]", fault: at(1, 2, "a value") },
   { text: "nonsense", fault: at(1, 1, "a value") },
   { text: "}", fault: at(1, 1, "a value") },
-])("$text is refused", ({ text, fault }) => {
+])("rejects invalid JSON $text with a descriptive error", ({ text, fault }) => {
   expect(() => parseFirstJson(text)).toThrow(fault);
 });
 
-describe("a fault is found in what JSON.parse refuses, and in nothing else", () => {
+describe("findJsonSyntaxError", () => {
   const isJson = (text: string): boolean => {
     try {
       JSON.parse(text);
@@ -60,7 +60,7 @@ describe("a fault is found in what JSON.parse refuses, and in nothing else", () 
     }
   };
 
-  test("among all texts of JSON's own characters", () => {
+  test("agrees with JSON.parse on random sequences of JSON tokens", () => {
     const character = fc.constantFrom(...'[[]]{{}},,::""\\u0123-+.eE tfn \n');
     const word = fc.constantFrom("true", "null", '"a"', '"a":', "1", "-0.5e3", "[", "]", "{", "}");
     const texts = fc.array(fc.oneof(character, word), { maxLength: 12 });
@@ -76,7 +76,7 @@ describe("a fault is found in what JSON.parse refuses, and in nothing else", () 
     );
   });
 
-  test("among values that were written as JSON", () => {
+  test("reports no error for valid JSON", () => {
     fc.assert(
       fc.property(fc.json(), (text) => {
         expect(findJsonFault(text, 0)).toBeUndefined();
@@ -85,7 +85,7 @@ describe("a fault is found in what JSON.parse refuses, and in nothing else", () 
   });
 });
 
-test("a fault says nothing of what stands around it", () => {
+test("does not quote the input in a syntax error", () => {
   const key = "c2VjcmV0IGtleSBvZiAxNg==";
   for (const text of [`["${key}", x]`, `["${key}" "${key}"]`, `{"rpc_auth": ${key}}`, key]) {
     expect(() => parseFirstJson(text)).toThrow(/^(?!.*(c2V|MTY|Ng==)).*line 1/);

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { lateModule } from "../../src/base/late-module.js";
 
-test("a part of the program that is gone says what to do", async () => {
+test("asks for a restart when an ES module is missing", async () => {
   const gone = "../../src/base/gone.js";
   const loading = lateModule(
     () => import(/* @vite-ignore */ `file://${import.meta.dirname}/${gone}`),
@@ -12,12 +12,12 @@ test("a part of the program that is gone says what to do", async () => {
   await expect(loading).rejects.toThrow("restart the agent");
 });
 
-test("so does one that is loaded as CommonJS", async () => {
+test("asks for a restart when a CommonJS module is missing", async () => {
   const load = async (): Promise<unknown> => createRequire(import.meta.url)("./gone.cjs");
   await expect(lateModule(load)).rejects.toThrow("restart the agent");
 });
 
-test("a part that fails by itself fails as it does", async () => {
+test("rethrows other load errors unchanged", async () => {
   const fault = new Error("ours");
   await expect(lateModule(() => Promise.reject(fault))).rejects.toBe(fault);
 });

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { OutputTail } from "../../src/base/output-tail.js";
 
-test("whatever the chunks, the end of all of them is kept", () => {
+test("keeps the last bytes of the output for any chunking", () => {
   fc.assert(
     fc.property(fc.array(fc.uint8Array({ maxLength: 20 })), (chunks) => {
       const tail = new OutputTail(8);

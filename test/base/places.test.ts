@@ -15,7 +15,7 @@ function places() {
   };
 }
 
-test("the client that was silent longest, and may go, makes way", () => {
+test("evicts the least recently active evictable connection", () => {
   const { places: table, told } = places();
   for (const guest of ["a", "B", "c"]) expect(table.take(guest)).toBe(true);
   table.hear("a");
@@ -24,7 +24,7 @@ test("the client that was silent longest, and may go, makes way", () => {
   expect(told).toEqual(["full", "c goes", "a goes"]);
 });
 
-test("those who stay keep their places, and who comes then is refused until one leaves", () => {
+test("rejects new connections while full if none can be evicted", () => {
   const { places: table, told } = places();
   for (const guest of ["A", "B", "C"]) table.take(guest);
   expect(table.take("d")).toBe(false);
@@ -34,7 +34,7 @@ test("those who stay keep their places, and who comes then is refused until one 
   expect(told).toEqual(["full"]);
 });
 
-test("that all places are taken is told again after half of them were free", () => {
+test("calls onFull again only after usage has dropped to half the limit", () => {
   const { places: table, told } = places();
   for (const guest of ["A", "B", "C", "D"]) table.take(guest);
   for (const guest of ["A", "B"]) table.leave(guest);

@@ -23,8 +23,8 @@ function* reference(seed: number, stream: number): Generator<number> {
   }
 }
 
-describe("chance from a seed", () => {
-  test("is sfc32, for every seed and stream", () => {
+describe("SeededRandom", () => {
+  test("matches the sfc32 reference for any seed and stream", () => {
     fc.assert(
       fc.property(fc.nat(0xffff_ffff), fc.nat(0xffff_ffff), (seed, stream) => {
         const expected = reference(seed, stream);
@@ -34,7 +34,7 @@ describe("chance from a seed", () => {
     );
   });
 
-  test("is the same for the same seed, and another for another seed or stream", () => {
+  test("repeats for the same seed and differs for another seed or stream", () => {
     const first = draw(new SeededRandom(1), 20);
     expect(draw(new SeededRandom(1), 20)).toEqual(first);
     expect(draw(new SeededRandom(2 ** 32 + 1), 20)).toEqual(first);
@@ -42,7 +42,7 @@ describe("chance from a seed", () => {
     expect(draw(new SeededRandom(1, 1), 20)).not.toEqual(first);
   });
 
-  test("fills [0, 1) evenly", () => {
+  test("is uniformly distributed over [0, 1)", () => {
     const buckets = new Array<number>(16).fill(0);
     const values = draw(new SeededRandom(3), 160_000);
     expect(values.every((value) => value >= 0 && value < 1)).toBe(true);
@@ -54,7 +54,7 @@ describe("chance from a seed", () => {
     for (const count of buckets) expect(Math.abs(count - 10_000)).toBeLessThan(400);
   });
 
-  test("gives whole numbers from 0 to below the bound, each of them", () => {
+  test("randomIntBelow returns every integer in [0, bound) and no others", () => {
     const random = new SeededRandom(4);
     for (const bound of [1, 2, 3, 10]) {
       const seen = new Set(Array.from({ length: 500 }, () => intBelow(random, bound)));
@@ -64,8 +64,8 @@ describe("chance from a seed", () => {
   });
 });
 
-describe("a shuffle", () => {
-  test("keeps every item", () => {
+describe("shuffle", () => {
+  test("preserves the set of items", () => {
     fc.assert(
       fc.property(fc.array(fc.integer()), fc.nat(), (items, seed) => {
         const shuffled = [...items];
@@ -75,7 +75,7 @@ describe("a shuffle", () => {
     );
   });
 
-  test("gives each order the same chance", () => {
+  test("produces every permutation with equal probability", () => {
     const random = new SeededRandom(5);
     const counts = new Map<string, number>();
     for (let round = 0; round < 24_000; round += 1) {

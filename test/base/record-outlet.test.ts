@@ -29,7 +29,7 @@ class Reader implements TextStream {
 const outletOf = (limit?: number) =>
   new RecordOutlet((lost, error) => `${lost} lost${error ? `: ${error.message}` : ""}\n`, limit);
 
-test("a reader that hangs costs the lines beyond the limit, and is told of them once", () => {
+test("drops lines beyond the limit while the stream is stalled and reports them once", () => {
   const reader = new Reader();
   const outlet = outletOf(10);
   reader.hangs = true;
@@ -42,7 +42,7 @@ test("a reader that hangs costs the lines beyond the limit, and is told of them 
   expect(reader.taken).toBe("0\n1\n2\n3\n4\n5\n994 lost\nnext\nlast\n");
 });
 
-test("a full disk costs the lines that come meanwhile, whose count says why", () => {
+test("drops lines while the disk is full and reports the count with the error", () => {
   const reader = new Reader();
   const outlet = outletOf();
   reader.fault = new Error("no space");
@@ -54,7 +54,7 @@ test("a full disk costs the lines that come meanwhile, whose count says why", ()
   expect(outlet.lost).toBe(0);
 });
 
-test("without a reader lines are lost until there is one", () => {
+test("drops lines while there is no stream and reports them later", () => {
   const reader = new Reader();
   const outlet = outletOf();
   outlet.write(undefined, "one\n");

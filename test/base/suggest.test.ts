@@ -13,10 +13,10 @@ test.for([
   ["x", undefined],
   ["leave_on_interrupt", undefined],
   ["", undefined],
-] as const)("'%s' was meant to be %s", ([given, meant]) => {
+] as const)("maps '%s' to the suggestion %s", ([given, meant]) => {
   expect(suggest(given, known)).toBe(meant);
 });
 
-test("where nothing is known nothing is suggested", () => {
+test("returns undefined when there are no candidates", () => {
   expect(suggest("bind", [])).toBeUndefined();
 });

@@ -13,8 +13,8 @@ function ask(queue: TimerQueue, instants: readonly number[]): number[] {
   return called;
 }
 
-describe("timers", () => {
-  test("run in the order of their instants, and not before", () => {
+describe("TimerQueue", () => {
+  test("runs timers in time order and only when they are due", () => {
     const queue = new TimerQueue();
     const called = ask(queue, [30, 10, 20]);
     expect(queue.deadline()).toBe(10);
@@ -28,14 +28,14 @@ describe("timers", () => {
     expect(queue.deadline()).toBeUndefined();
   });
 
-  test("of one instant run in the order in which they were asked for", () => {
+  test("runs timers with the same due time in scheduling order", () => {
     const queue = new TimerQueue();
     const called = ask(queue, new Array<number>(50).fill(7));
     queue.runDue(7);
     expect(called).toEqual(Array.from({ length: 50 }, (_, place) => place));
   });
 
-  test("are told the instant that was fed, not the one asked for", () => {
+  test("passes the current time, not the scheduled time, to the callback", () => {
     const queue = new TimerQueue();
     const told: number[] = [];
     queue.at(10, (now) => told.push(now));
@@ -43,7 +43,7 @@ describe("timers", () => {
     expect(told).toEqual([25]);
   });
 
-  test("asked for by a timer run at once if they are due", () => {
+  test("runs a timer scheduled by a callback in the same pass if it is due", () => {
     const queue = new TimerQueue();
     const called: string[] = [];
     queue.at(10, (now) => {
@@ -58,7 +58,7 @@ describe("timers", () => {
     expect(queue.deadline()).toBe(11);
   });
 
-  test("run as a sorted list would, whatever is asked for and whenever", () => {
+  test("matches a sorted-list model for any sequence of operations", () => {
     const step = fc.oneof(fc.record({ at: fc.nat(100) }), fc.record({ run: fc.nat(120) }));
     fc.assert(
       fc.property(fc.array(step, { maxLength: 200 }), (steps) => {

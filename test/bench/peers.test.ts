@@ -13,22 +13,22 @@ describe("statistics", () => {
     { values: [10, 9, 1, 2], middle: 5.5 },
     { values: [7], middle: 7 },
     { values: [], middle: Number.NaN },
-  ])("the middle of $values is $middle", ({ values, middle }) => {
+  ])("the median of $values is $middle", ({ values, middle }) => {
     expect(median(values)).toBe(middle);
   });
 
-  test("a summary has the ends as well, and there is none of nothing", () => {
+  test("summarize returns the median, min and max, or undefined for no values", () => {
     expect(summaryOf([5, 1, 9])).toEqual({ median: 5, least: 1, most: 9, count: 3 });
     expect(summaryOf([])).toBeUndefined();
   });
 
-  test("nothing is as much as nothing, and no multiple of it is anything else", () => {
+  test("ratio returns 1 for 0/0 and undefined for any other division by zero", () => {
     expect([ratio(0, 0), ratio(3, 0), ratio(3, 2)]).toEqual([1, undefined, 1.5]);
   });
 });
 
-describe("the sheet", () => {
-  test("puts values of one figure under one condition into one row, in the order of the figures", () => {
+describe("BenchResults", () => {
+  test("groups samples by metric and condition and sorts the rows by metric", () => {
     const sheet = new Sheet();
     sheet.add("serf", "10 agents", [{ figure: "killLast", value: 6_000 }]);
     sheet.add("serf", "1 agent", [{ figure: "start", value: 10 }]);
@@ -59,12 +59,12 @@ describe("the sheet", () => {
       reached: false,
     },
     { says: "there is nothing of Serf's", serf: [], ours: [2_000], reached: undefined },
-  ])("tells whether an aim is reached: $says", ({ serf, ours, reached }) => {
+  ])("evaluates a target: $says", ({ serf, ours, reached }) => {
     const values = { serf, gossipd: ours, floor: [] };
     expect(compare({ figure: "killLast", condition: "", values }).reached).toBe(reached);
   });
 
-  test("an aim can be over the floor, and more can be better", () => {
+  test("supports targets relative to the Node.js baseline and lower-bound targets", () => {
     const start = { serf: [1], gossipd: [45], floor: [30] };
     expect(compare({ figure: "start", condition: "", values: start })).toMatchObject({
       overSerf: 45,
@@ -76,7 +76,7 @@ describe("the sheet", () => {
   });
 });
 
-describe("tables", () => {
+describe("result tables", () => {
   const sheet = new Sheet();
   sheet.add("serf", "1 agent", [
     { figure: "start", value: 8.04 },
@@ -88,7 +88,7 @@ describe("tables", () => {
   sheet.add("serf", "50 agents", [{ figure: "falseFailed", value: 0 }]);
   sheet.add("gossipd", "50 agents", [{ figure: "falseFailed", value: 2 }]);
 
-  test("in a document", () => {
+  test("renders a Markdown table", () => {
     expect(markdownTable(sheet.rows())).toBe(
       [
         "| figure | at | unit | Serf | gossipd | x Serf | x floor | aim |  |",
@@ -100,7 +100,7 @@ describe("tables", () => {
     );
   });
 
-  test("in a terminal the columns stand under each other", () => {
+  test("aligns the columns of the text table", () => {
     const [first = "", second = ""] = textTable(sheet.rows()).split("\n");
     expect(first.indexOf("gossipd")).toBe(second.indexOf("48.0"));
   });
@@ -112,17 +112,17 @@ describe("tables", () => {
     [9.994, "9.99"],
     [47.3, "47.3"],
     [12_345.6, "12346"],
-  ] as const)("%f is shown as %s", ([value, text]) => {
+  ] as const)("formats %f as %s", ([value, text]) => {
     expect(shown(value)).toBe(text);
   });
 
-  test("what failed is a line", () => {
+  test("formats a failure as one line", () => {
     const failure = sheet.fail("kill, 50 serf", new Error("waited in vain"));
     expect(failureLines([failure])).toBe("FAILED kill, 50 serf: waited in vain\n");
   });
 });
 
-describe("what is read of the agents", () => {
+describe("agent output parsers", () => {
   test.for([
     ["[INFO] serf: EventMemberJoin: n7 127.0.1.7", { kind: "join", member: "n7" }],
     ["[INFO] serf: EventMemberFailed: n7 127.0.1.7", { kind: "failed", member: "n7" }],
@@ -130,7 +130,7 @@ describe("what is read of the agents", () => {
     ["[INFO] serf: EventMemberLeave (forced): n7 127.0.1.7", { kind: "leave", member: "n7" }],
     ["[INFO] serf: EventMemberUpdate: n7", undefined],
     ["[INFO] agent: Received event: member-failed", undefined],
-  ] as const)("%s", ([line, change]) => {
+  ] as const)("parses the log line %s", ([line, change]) => {
     expect(parseChange(`2026/11/21 17:25:31 ${line}`)).toEqual(change);
   });
 
@@ -144,7 +144,7 @@ describe("what is read of the agents", () => {
     `[2026-11-21 17:25:40 +0000 UTC][S] 'serf-agent.memberlist.gossip': Count: 40 Sum: 1.018 ${stamp}`,
   ].join("\n");
 
-  test("what went out is summed over the intervals that were asked for", () => {
+  test("sums the traffic of the requested intervals only", () => {
     const from = Date.parse("2026-11-21T17:25:40Z");
     expect(parseTraffic(dump, from, from + 20_000)).toEqual({
       packets: 21,
@@ -153,7 +153,7 @@ describe("what is read of the agents", () => {
     });
   });
 
-  test("memory is what is shared and what is not", () => {
+  test("parses RSS, PSS and private memory from smaps_rollup", () => {
     const text = [
       "55d0c0a00000-7ffd [rollup]",
       "Rss:               10240 kB",
@@ -166,10 +166,10 @@ describe("what is read of the agents", () => {
   });
 });
 
-describe("options", () => {
+describe("parsePeersOptions", () => {
   const names = ["start", "kill"];
 
-  test("are all scenarios, ten and fifty agents and two rounds by default", () => {
+  test("defaults to all scenarios, 10 and 50 agents, and two rounds", () => {
     expect(parsePeersOptions([], names)).toEqual({
       only: undefined,
       agents: [10, 50],
@@ -179,7 +179,7 @@ describe("options", () => {
     });
   });
 
-  test("choose scenarios and sizes, which come in ascending order", () => {
+  test("parses the selected scenarios and sorts the cluster sizes", () => {
     const args = ["--only", "kill,start", "--agents=30,5", "--rounds", "7", "--json", "all.json"];
     expect(parsePeersOptions(args, names)).toMatchObject({
       only: ["kill", "start"],
@@ -193,7 +193,7 @@ describe("options", () => {
     [["--only", "sleep"], "sleep is not one of start, kill"],
     [["--agents", "1"], '--agents: "1" is not a whole number from 2 to 250'],
     [["--rounds", "many"], '--rounds: "many" is not a whole number from 1 to 1000'],
-  ] as const)("%j is refused", ([args, message]) => {
+  ] as const)("rejects %j", ([args, message]) => {
     expect(() => parsePeersOptions([...args], names)).toThrow(message);
   });
 });

@@ -3,7 +3,7 @@ import { botheredMembers, hostileMembers, otherMembers } from "./hostile.js";
 import { Sandbox, shells } from "./sandbox.js";
 
 describe.for(shells)("backends.sh in $name", (shell) => {
-  test("lists who is alive and has the role, sorted", async () => {
+  test("lists the alive members with the role, sorted by name", async () => {
     const box = new Sandbox(shell);
     box.members([
       { name: "web2", ip: "10.0.0.2", tags: { port: "8080", role: "web", zone: "x" } },
@@ -26,7 +26,7 @@ describe.for(shells)("backends.sh in $name", (shell) => {
     expect(box.read("asked")).toBe("members -format=json\n");
   });
 
-  test("leaves out who says that it is not ready, and takes that for a leave", async () => {
+  test("omits members whose state is not ready and treats them as having left", async () => {
     const box = new Sandbox(shell);
     const member = (name: string, state: string) => ({ name, tags: { role: "web", state } });
     const waiting = [member("a", "draining"), member("b", "maint"), member("c", "whatever")];
@@ -39,7 +39,7 @@ describe.for(shells)("backends.sh in $name", (shell) => {
     expect(await box.run("backends.sh")).toEqual({ status: 3, stdout: "", stderr: "" });
   });
 
-  test("role and port can be chosen", async () => {
+  test("honours BACKEND_ROLE and BACKEND_PORT", async () => {
     const box = new Sandbox(shell);
     box.members([
       { name: "db1", tags: { role: "d.b" } },
@@ -50,7 +50,7 @@ describe.for(shells)("backends.sh in $name", (shell) => {
     expect(stdout).toBe("db1 10.0.0.1 5432\n");
   });
 
-  test("a role is a word, not a pattern", async () => {
+  test("matches the role literally, not as a pattern", async () => {
     const box = new Sandbox(shell);
     box.members([
       { name: "a", tags: { role: "c++" } },
@@ -60,7 +60,7 @@ describe.for(shells)("backends.sh in $name", (shell) => {
     expect(stdout).toBe("a 10.0.0.1 80\n");
   });
 
-  test("nothing that a member can call itself gets through", async () => {
+  test("skips every member with a hostile name, address or port", async () => {
     const box = new Sandbox(shell);
     box.members([...hostileMembers, ...otherMembers, ...botheredMembers]);
     const { status, stdout, stderr } = await box.run("backends.sh");
@@ -96,13 +96,13 @@ describe.for(shells)("backends.sh in $name", (shell) => {
       ],
       status: 0,
     },
-  ])("when nobody is alive because $what, status $status", async ({ members, status }) => {
+  ])("when no member is alive because $what, exits with $status", async ({ members, status }) => {
     const box = new Sandbox(shell);
     box.members(members);
     expect(await box.run("backends.sh")).toEqual({ status, stdout: "", stderr: "" });
   });
 
-  test("an agent that cannot be asked is an error", async () => {
+  test("exits with 1 when the agent is unreachable", async () => {
     const box = new Sandbox(shell);
     box.write("unable", "");
     box.write("members", "Error connecting to Serf agent: dial tcp\n");
@@ -112,7 +112,7 @@ describe.for(shells)("backends.sh in $name", (shell) => {
   });
 
   test.for(["", "\n", "web1  10.0.0.1:7946  alive  role=web\n", "{}\n"])(
-    "%j is not a list of members",
+    "exits with 2 for the malformed member list %j",
     async (text) => {
       const box = new Sandbox(shell);
       box.write("members", text);
@@ -120,7 +120,7 @@ describe.for(shells)("backends.sh in $name", (shell) => {
     },
   );
 
-  test("5,000 members are listed", async () => {
+  test("lists 5,000 members", async () => {
     const box = new Sandbox(shell);
     box.members(
       Array.from({ length: 5_000 }, (_, index) => ({ name: `w${String(index).padStart(4, "0")}` })),

@@ -39,11 +39,11 @@ describe.for(shells)("lb-drained.sh in $name", (shell) => {
       is: line("draining", 1),
     },
     { what: "is at a proxy that cannot be asked", stats: [], is: line("unknown", 0) },
-  ])("a node that $what: $is", async ({ is, proc, stats }) => {
+  ])("reports a node that $what as $is", async ({ is, proc, stats }) => {
     expect(await ask("web1", stats, proc)).toEqual({ status: 0, stdout: is, stderr: "" });
   });
 
-  test("a name that cannot be a server gets no answer", async () => {
+  test("exits with 1 and no response for an invalid server name", async () => {
     for (const name of ['web1"', "we b", "$(id)", "a,b"]) {
       expect(await ask(name, [header])).toMatchObject({ status: 1, stdout: "" });
     }

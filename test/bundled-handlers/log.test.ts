@@ -35,7 +35,7 @@ describe.for(shells)("log.sh in $name", (shell) => {
       stdin: "y".repeat(9_000),
       lines: [`user ${"e".repeat(300 - 26)} ${"y".repeat(1_000)}`],
     },
-  ])("$what", async ({ event, stdin, lines }) => {
+  ])("writes $what", async ({ event, stdin, lines }) => {
     const box = new Sandbox(shell);
     box.write("events.log", "before\n");
     const environment = { ...event, GOSSIPD_EVENT_LOG: box.path("events.log") };

@@ -20,15 +20,18 @@ describe.for(shells)("router.sh in $name", (shell) => {
     { event: { SERF_EVENT: "state" }, script: "state" },
     { event: { SERF_EVENT: "user", SERF_USER_EVENT: "deploy" }, script: "user-deploy" },
     { event: { SERF_EVENT: "query", SERF_QUERY_NAME: "load.1_x-y" }, script: "query-load.1_x-y" },
-  ])("gives $event its script, stdin and exit status", async ({ event, script }) => {
-    const box = folder(shell);
-    const environment = { ...event, ROUTER_DIR: box.path("on") };
-    expect(await box.run("router.sh", environment, "a\nb\n")).toEqual({
-      status: 7,
-      stdout: `${script}:${event.SERF_EVENT}\na\nb\n`,
-      stderr: "",
-    });
-  });
+  ])(
+    "routes $event to its script with stdin and returns its exit status",
+    async ({ event, script }) => {
+      const box = folder(shell);
+      const environment = { ...event, ROUTER_DIR: box.path("on") };
+      expect(await box.run("router.sh", environment, "a\nb\n")).toEqual({
+        status: 7,
+        stdout: `${script}:${event.SERF_EVENT}\na\nb\n`,
+        stderr: "",
+      });
+    },
+  );
 
   test.for([
     { SERF_EVENT: "member-leave" },
@@ -36,7 +39,7 @@ describe.for(shells)("router.sh in $name", (shell) => {
     { SERF_EVENT: "query", SERF_QUERY_NAME: "deploy" },
     { SERF_EVENT: "query", SERF_QUERY_NAME: "x".repeat(10_000) },
     { SERF_EVENT: "member-join", SERF_USER_EVENT: "deploy", ROUTER_DIR: "/no/such" },
-  ])("does nothing and says nothing for %j, which has no script", async (event) => {
+  ])("silently ignores %j, which has no script", async (event) => {
     const box = folder(shell);
     const environment = { ROUTER_DIR: box.path("on"), ...event };
     expect(await box.run("router.sh", environment)).toEqual({ status: 0, stdout: "", stderr: "" });
@@ -56,7 +59,7 @@ describe.for(shells)("router.sh in $name", (shell) => {
     "*",
     "deploy?",
     "déploy",
-  ])("refuses the name %j", async (name) => {
+  ])("rejects the event or query name %j", async (name) => {
     const box = folder(shell);
     for (const event of [
       { SERF_EVENT: "user", SERF_USER_EVENT: name },
@@ -73,14 +76,14 @@ describe.for(shells)("router.sh in $name", (shell) => {
   });
 
   test.for(["", "deploy", "member-join/../canary", "../canary"])(
-    "refuses the event %j",
+    "rejects the event type %j",
     async (event) => {
       const ran = await folder(shell).run("router.sh", { SERF_EVENT: event });
       expect(ran).toMatchObject({ status: 1, stdout: "" });
     },
   );
 
-  test("leaves alone what is not executable", async () => {
+  test("ignores a script that is not executable", async () => {
     const box = folder(shell);
     chmodSync(box.path("on/member-join.sh"), 0o644);
     const environment = { SERF_EVENT: "member-join", ROUTER_DIR: box.path("on") };
@@ -88,7 +91,7 @@ describe.for(shells)("router.sh in $name", (shell) => {
   });
 });
 
-test("router.sh looks beside itself unless told otherwise", async () => {
+test("router.sh defaults to the scripts in its own directory", async () => {
   const box = new Sandbox();
   const environment = { SERF_EVENT: "member-join", HAPROXY_CFG: "/no/such.cfg" };
   expect(await box.run("router.sh", environment)).toMatchObject({

@@ -7,7 +7,7 @@ import { handlersDir, Sandbox } from "./sandbox.js";
 
 const scripts = readdirSync(handlersDir).filter((name) => name.endsWith(".sh"));
 
-test("the scripts that users copy are there", () => {
+test("ships the documented handler scripts", () => {
   expect(scripts).toEqual(
     expect.arrayContaining([
       "haproxy.sh",
@@ -20,7 +20,7 @@ test("the scripts that users copy are there", () => {
   );
 });
 
-test.for(scripts)("%s is executable, plain sh and below 80 lines", (name) => {
+test.for(scripts)("%s is an executable POSIX sh script of fewer than 80 lines", (name) => {
   const text = readFileSync(join(handlersDir, name), "utf8");
   expect(statSync(join(handlersDir, name)).mode & 0o111).toBe(0o111);
   expect(text.startsWith("#!/bin/sh\n")).toBe(true);
@@ -30,7 +30,7 @@ test.for(scripts)("%s is executable, plain sh and below 80 lines", (name) => {
 
 const shellcheck = findProgram("shellcheck") ?? "shellcheck";
 
-test.skipIf(missingPrograms("shellcheck").length > 0)("shellcheck has nothing to say", () => {
+test.skipIf(missingPrograms("shellcheck").length > 0)("all scripts pass shellcheck", () => {
   const { stdout, status } = spawnSync(shellcheck, ["-s", "sh", ...scripts], {
     cwd: handlersDir,
     encoding: "utf8",
@@ -39,7 +39,7 @@ test.skipIf(missingPrograms("shellcheck").length > 0)("shellcheck has nothing to
 });
 
 describe.for(["member-join.sh", "member-leave.sh"])("%s", (name) => {
-  test("is haproxy.sh", async () => {
+  test("updates the config like haproxy.sh", async () => {
     const box = new Sandbox();
     box.members([{ name: "web1" }]);
     box.write("proxy.cfg", "# gossipd begin\n# gossipd end\n");

@@ -89,7 +89,7 @@ const both = one + haproxy.line("web2", "10.0.0.2:8080");
 
 describe.for([haproxy, nginx])("$handler", (proxy) => {
   describe.for(shells)("in $name", (shell) => {
-    test("writes the block anew on any event, checks and reloads once per change", async () => {
+    test("regenerates the block on any member event and validates and reloads once per change", async () => {
       const box = new Balancer(proxy, shell);
       box.members([web2, web1]);
       expect(await box.update({ SERF_EVENT: "member-join" })).toEqual({
@@ -111,7 +111,7 @@ describe.for([haproxy, nginx])("$handler", (proxy) => {
       expect(box.files("proxy.cfg")).toEqual(["proxy.cfg"]);
     });
 
-    test("no name and no tag comes through as anything but a server of its own", async () => {
+    test("writes no hostile name or tag into the config", async () => {
       const box = new Balancer(proxy, shell);
       box.members([...hostileMembers, ...otherMembers, ...botheredMembers]);
       expect(await box.update()).toMatchObject({ status: 0, stdout: "" });
@@ -124,7 +124,7 @@ describe.for([haproxy, nginx])("$handler", (proxy) => {
     });
   });
 
-  test("when all have left, what is valid for the proxy remains", async () => {
+  test("writes a valid empty block when all members have left", async () => {
     const box = new Balancer(proxy);
     box.members([web1]);
     await box.update();
@@ -133,14 +133,14 @@ describe.for([haproxy, nginx])("$handler", (proxy) => {
     expect(box.block()).toBe(proxy.none);
   });
 
-  test.for(["user", "query"])("a %s event is not acted upon, nor answered", async (event) => {
+  test.for(["user", "query"])("ignores a %s event and prints no response", async (event) => {
     const box = new Balancer(proxy);
     box.members([web1]);
     expect(await box.update({ SERF_EVENT: event })).toEqual({ status: 0, stdout: "", stderr: "" });
     expect(box.read("asked")).toBe("");
   });
 
-  test("options follow each address, IPv6 is in brackets", async () => {
+  test("appends the server options and brackets IPv6 addresses", async () => {
     const box = new Balancer(proxy);
     box.members([{ name: "a", ip: "[::1]" }]);
     await box.update({ [`${proxy.variables}_SERVER_OPTIONS`]: "check weight 1\\2" });
@@ -148,8 +148,8 @@ describe.for([haproxy, nginx])("$handler", (proxy) => {
   });
 });
 
-describe("the file from before stays", () => {
-  test("when the check refuses the new one", async () => {
+describe("error handling", () => {
+  test("keeps the old config when validation fails", async () => {
     const box = new Balancer();
     box.members([web1]);
     await box.update();
@@ -168,7 +168,7 @@ describe("the file from before stays", () => {
     expect(box.files("proxy.cfg")).toEqual(["proxy.cfg"]);
   });
 
-  test("and comes back when the reload fails, and is loaded", async () => {
+  test("restores and reloads the old config when the reload fails", async () => {
     const box = new Balancer();
     box.members([web1]);
     await box.update();
@@ -188,7 +188,7 @@ describe("the file from before stays", () => {
   test.for([
     { what: "the agent cannot be asked", file: "unable", text: "" },
     { what: "the answer is not a list", file: "members", text: "junk\n" },
-  ])("when $what", async ({ file, text }) => {
+  ])("keeps the old config when $what", async ({ file, text }) => {
     const box = new Balancer();
     box.members([web1]);
     await box.update();
@@ -198,7 +198,7 @@ describe("the file from before stays", () => {
     expect(box.calls()).toBe("check reload");
   });
 
-  test("when nobody is alive, but not all have left", async () => {
+  test("keeps the old config when no member is alive but not all have left", async () => {
     const box = new Balancer();
     box.members([web1, web2]);
     await box.update();
@@ -218,7 +218,7 @@ describe("the file from before stays", () => {
     { what: "begin twice", text: "# gossipd begin\n# gossipd begin\n# gossipd end\n" },
     { what: "end twice", text: "# gossipd begin\n# gossipd end\n# gossipd end\n" },
     { what: "words beside", text: "# gossipd begin here\n# gossipd end here\n" },
-  ])("when the marker lines are not as they should be: $what", async ({ text }) => {
+  ])("keeps the config and fails when the markers are invalid: $what", async ({ text }) => {
     const box = new Balancer();
     box.members([web1]);
     box.write("proxy.cfg", text);
@@ -231,7 +231,7 @@ describe("the file from before stays", () => {
     expect(box.calls()).toBe("");
   });
 
-  test("when there is no file", async () => {
+  test("fails when the config file does not exist", async () => {
     const box = new Balancer();
     const { status, stderr } = await box.update({ HAPROXY_CFG: "/no/such.cfg" });
     expect({ status, stderr }).toEqual({
@@ -241,7 +241,7 @@ describe("the file from before stays", () => {
   });
 });
 
-test("a proxy that does not run gets the file, and the reload as soon as it can", async () => {
+test("writes the config while the proxy is down and retries the reload on the next run", async () => {
   const box = new Balancer();
   box.members([web1]);
   box.write("stuck", "2");
@@ -260,7 +260,7 @@ test("a proxy that does not run gets the file, and the reload as soon as it can"
   expect(box.calls()).toBe("check reload check reload check reload");
 });
 
-test("a run that was killed before its reload is made up for", async () => {
+test("completes the reload of a run that was killed after writing the config", async () => {
   const box = new Balancer();
   box.members([web1]);
   await box.update();
@@ -272,7 +272,7 @@ test("a run that was killed before its reload is made up for", async () => {
   expect(box.files("proxy.cfg")).toEqual(["proxy.cfg"]);
 });
 
-test("the file keeps its mode, and a link to it stays a link", async () => {
+test("preserves the config file's mode and a symlink to it", async () => {
   const box = new Balancer();
   box.members([web1]);
   renameSync(box.path("proxy.cfg"), box.path("real.cfg"));
@@ -284,7 +284,7 @@ test("the file keeps its mode, and a link to it stays a link", async () => {
   expect(box.block("real.cfg")).toBe(one);
 });
 
-test("markers can be chosen, so that a file can have several blocks", async () => {
+test("supports custom markers for several blocks in one file", async () => {
   const box = new Balancer();
   const db: ListedMember = { name: "db1", ip: "10.0.0.9", tags: { role: "db", port: "5432" } };
   box.members([web1, db]);
@@ -300,11 +300,11 @@ test("markers can be chosen, so that a file can have several blocks", async () =
   );
 });
 
-describe.for(shells)("the lock in $name", (shell) => {
+describe.for(shells)("locking in $name", (shell) => {
   /** A slow reload command that logs when it starts and ends. */
   const slowly = 'echo begin >>"$DIR/order"; sleep 0.05; echo end >>"$DIR/order"';
 
-  test("lets no two runs interleave, and the last one sees the last state", async () => {
+  test("serialises concurrent runs, and the last one sees the latest state", async () => {
     const box = new Balancer(haproxy, shell);
     box.script("reload", slowly);
     box.script(
@@ -319,7 +319,7 @@ describe.for(shells)("the lock in $name", (shell) => {
     expect(box.files("proxy.cfg")).toEqual(["proxy.cfg"]);
   });
 
-  test("of a run that died is broken, by one only", async () => {
+  test("lets exactly one run break the lock of a dead process", async () => {
     const box = new Balancer(haproxy, shell);
     const dead = spawnSync("sh", ["-c", "echo $$"], { encoding: "utf8" }).stdout.trim();
     symlinkSync(dead, box.path("proxy.cfg.gossipd-lock"));
@@ -335,7 +335,7 @@ describe.for(shells)("the lock in $name", (shell) => {
     expect(box.files("proxy.cfg")).toEqual(["proxy.cfg"]);
   });
 
-  test("is broken after ten minutes, for then its owner is another process", async () => {
+  test("breaks a lock older than ten minutes, whose PID must have been reused", async () => {
     const box = new Balancer(haproxy, shell);
     box.members([web1]);
     const lock = box.path("proxy.cfg.gossipd-lock");
@@ -347,7 +347,7 @@ describe.for(shells)("the lock in $name", (shell) => {
     expect(box.files("proxy.cfg")).toEqual(["proxy.cfg"]);
   });
 
-  test("of a run that lives is respected", async () => {
+  test("waits for a lock held by a running process", async () => {
     const box = new Balancer(haproxy, shell);
     box.members([web1]);
     const lock = box.path("proxy.cfg.gossipd-lock");
@@ -363,7 +363,7 @@ describe.for(shells)("the lock in $name", (shell) => {
     expect(box.block()).toBe(one);
   });
 
-  test("goes with a run that is told to end", async () => {
+  test("releases the lock on SIGTERM", async () => {
     const box = new Balancer(haproxy, shell);
     box.members([web1]);
     box.script(

@@ -28,7 +28,7 @@ function follow(bench: Bench, interval: number, isPatient = false) {
 
 const values = (states: readonly FeedState<number>[]) => states.map(({ value }) => value);
 
-test("an event of the members has it read at once", async () => {
+test("reads immediately after a member event", async () => {
   const bench = await Bench.start();
   const { ran, states, stop } = follow(bench, hour);
   await until("it has read", () => states.length === 1);
@@ -40,14 +40,14 @@ test("an event of the members has it read at once", async () => {
   await ran;
 });
 
-test("without events it reads from time to time", async () => {
+test("polls at the interval when there are no events", async () => {
   const bench = await Bench.start();
   const { states } = follow(bench, 10);
   await until("it has read again", () => states.length === 3);
   expect(new Set(values(states))).toEqual(new Set([0]));
 });
 
-test("what an agent said last is kept while it is away", async () => {
+test("keeps the last value while the agent is unreachable", async () => {
   const bench = await Bench.start();
   bench.api.known = [member("a")];
   const { states } = follow(bench, hour);
@@ -57,7 +57,7 @@ test("what an agent said last is kept while it is away", async () => {
   expect(states.at(-1)).toMatchObject({ kind: "away", value: 1 });
 });
 
-test("the first failure is its own, unless it is patient", async () => {
+test("rejects on the first connection failure unless waitForAgent is set", async () => {
   const bench = await Bench.start();
   await bench.server.close();
   await expect(follow(bench, hour).ran).rejects.toThrow(OperatorError);

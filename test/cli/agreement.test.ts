@@ -40,7 +40,7 @@ function answersOf(
 const all = ["a", "b", "c", "d"].map((name) => member(name, { tags: { role: "web" } }));
 
 describe("members -agree", () => {
-  test("says that all see the same", async () => {
+  test("reports agreement and exits with 0 when all views match", async () => {
     const { code, stdout } = await run(
       await cluster({ a: all, b: all, c: all, d: all }),
       "members",
@@ -51,7 +51,7 @@ describe("members -agree", () => {
     expect(code).toBe(0);
   });
 
-  test("names those that see something else, and what", async () => {
+  test("lists the members that differ and their differences", async () => {
     const odd = [
       member("a", { tags: { role: "web" }, status: "failed" }),
       member("b", { tags: { role: "web" } }),
@@ -77,20 +77,20 @@ describe("members -agree", () => {
     expect(code).toBe(1);
   });
 
-  test("says so if it is the asked agent that most contradict", async () => {
+  test("notes when the local agent is in the minority", async () => {
     const bench = await cluster({ a: all.slice(0, 3), b: all, c: all, d: all });
     const { stdout } = await run(bench, "members", "-agree");
     expect(stdout).toContain("do not agree; most see it otherwise than a\n");
   });
 
-  test("agents of Serf are silent, and not waited for", async () => {
+  test("lists Serf agents as unresponsive and still reports agreement", async () => {
     const bench = await cluster({ a: all, b: all, c: "serf", d: "serf" });
     const { code, stdout } = await run(bench, "members", "-agree");
     expect(stdout).toContain("2 of 4 answered and agree\nsame here:  a, b\nno answer:  c, d (");
     expect(code).toBe(0);
   });
 
-  test("an agent of Serf can be asked as well", async () => {
+  test("compares views when the local agent is a Serf agent", async () => {
     const bench = await cluster({ a: all, b: all, c: all.slice(0, 2), d: all });
     const answer = bench.api.answering;
     bench.api.answering = (question) =>
@@ -115,7 +115,7 @@ describe("members -agree", () => {
     expect(code).toBe(1);
   });
 
-  test("an agent that only remembers a member that is gone does not contradict", async () => {
+  test("does not count a remembered left member as disagreement", async () => {
     const gone = [...all, member("old", { status: "left" })];
     const bench = await cluster({ a: all, b: gone, c: all, d: all });
     const { code, stdout } = await run(bench, "members", "-agree");
@@ -123,12 +123,12 @@ describe("members -agree", () => {
     expect(code).toBe(0);
   });
 
-  test("nobody else answers: nothing is known, exit code 2", async () => {
+  test("exits with 2 when no other member responds", async () => {
     const bench = await cluster({ a: all, b: "serf", c: "serf", d: "serf" });
     expect((await run(bench, "members", "-agree")).code).toBe(2);
   });
 
-  test("of hundreds of members that differ the first are told", async () => {
+  test("truncates the list when hundreds of members differ", async () => {
     const many = Array.from({ length: 400 }, (_, index) =>
       member(`web-${index}`, { status: "leaving" }),
     );
@@ -141,7 +141,7 @@ describe("members -agree", () => {
   });
 });
 
-test("real agents answer each other", async () => {
+test("members -agree reports agreement between two real agents", async () => {
   const one = await embed({ name: "one", rpcAddr: "127.0.0.1:0", tags: { role: "lb" } });
   const two = await embed({ name: "two", join: [gossipOf(one)], tags: { role: "web" } });
   await until("both know both", () =>

@@ -38,7 +38,7 @@ test.for([
   ["--detailed=T -detailed=0", ["detailed:true", "detailed:false"], []],
   ["-name a -- -name b", ["name:a"], ["-name", "b"]],
   ["-protocol -3", ["protocol:-3"], []],
-] as const)("'%s' is read as Go reads it", ([line, given, rest]) => {
+] as const)("parses '%s' like Go's flag package", ([line, given, rest]) => {
   expect(parse(line)).toEqual({ given, rest });
 });
 
@@ -48,7 +48,7 @@ test.for([
   ["a -- -name b", [], ["a", "-name", "b"]],
   ["a -x -name b", ["name:b"], ["a", "-x"]],
   ["-name a - b", ["name:a"], ["-", "b"]],
-] as const)("'%s' has its flags before, between and after names", ([line, given, rest]) => {
+] as const)("parses interspersed flags in '%s'", ([line, given, rest]) => {
   expect(parse(line)).toEqual({ given, rest });
 });
 
@@ -61,21 +61,21 @@ test.for([
   ["deploy -name=a", [], ["deploy", "-name=a"]],
   ["deploy -rpc-auth=a", ["rpc-auth:a"], ["deploy"]],
   ["deploy -- -rpc-auth=a", [], ["deploy", "-rpc-auth=a"]],
-] as const)(
-  "'%s' has the payload that it has in Serf, or else its flags anywhere",
-  ([line, given, rest]) => {
-    expect(parse(line, "payload")).toEqual({ given, rest });
-  },
-);
+] as const)("separates flags from the payload in '%s'", ([line, given, rest]) => {
+  expect(parse(line, "payload")).toEqual({ given, rest });
+});
 
 test.for([
   ["-name a app -name b -h", ["name:a"], ["app", "-name", "b", "-h"]],
   ["-name a -- app -- -x", ["name:a"], ["app", "--", "-x"]],
-] as const)("'%s' leaves an application its own arguments", ([line, given, rest]) => {
-  expect(parse(line, "application")).toEqual({ given, rest });
-});
+] as const)(
+  "passes the application's arguments in '%s' through unparsed",
+  ([line, given, rest]) => {
+    expect(parse(line, "application")).toEqual({ given, rest });
+  },
+);
 
-test("help is wanted where a flag may stand", () => {
+test("throws HelpWanted for -h in a flag position but not as a flag's value", () => {
   expect(() => parse("-name a -h app", "application")).toThrow(HelpWanted);
   expect(parse("-name -h app", "application").given).toEqual(["name:-h"]);
 });
@@ -97,7 +97,7 @@ test.for([
     "-protocol=99999999999999999999",
     'invalid value "99999999999999999999" for flag -protocol: value out of range',
   ],
-] as const)("'%s' is refused: %s", ([line, error]) => {
+] as const)("rejects '%s' with: %s", ([line, error]) => {
   expect(() => parse(line)).toThrow(FlagError);
   expect(() => parse(line)).toThrow(error);
 });
@@ -111,11 +111,11 @@ test.for([
   ["017", 15],
   ["0o17", 15],
   ["-0b11", -3],
-] as const)("the integer %s is %i", ([text, value]) => {
+] as const)("parses the integer %s as %i", ([text, value]) => {
   expect(parseArguments({ options }, [`-protocol=${text}`]).integer("protocol")).toBe(value);
 });
 
-test("the last value of a flag counts, and a repeatable one has all", () => {
+test("returns the last value of a flag and all values of a repeatable flag", () => {
   const args = parseArguments(
     { options },
     "-name a -name b -tag x=1 -tag y=2 -detailed".split(" "),
@@ -136,11 +136,11 @@ test.for([
   [["-name", "-help"], true],
   [["--", "-h"], false],
   [["-hh", "h", "help"], false],
-] as const)("%j asks for help: %s", ([argv, asks]) => {
+] as const)("hasHelpFlag(%j) returns %s", ([argv, asks]) => {
   expect(asksForHelp(argv)).toBe(asks);
 });
 
-test("a tag's key ends at the first equals sign and is not empty", () => {
+test("splits a tag at the first equals sign and rejects an empty key", () => {
   expect([...parseTagPairs(["a=b=c", "d=", "a=e"])]).toEqual([
     ["a", "e"],
     ["d", ""],

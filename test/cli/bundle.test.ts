@@ -38,7 +38,7 @@ const clients = registry
   .map(({ name }) => name)
   .filter((name) => !["agent", "config", "completion", "doctor", "run"].includes(name));
 
-describe("modules that are evaluated at start-up", () => {
+describe("modules evaluated at startup", () => {
   test.for(clients)("%s does not load the agent, the protocol core or the logger", (name) => {
     // Clients share the text codec with the agent.
     const unwanted =

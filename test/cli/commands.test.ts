@@ -12,7 +12,7 @@ const cluster = [
   member("web-1", { ip: [10, 0, 0, 1], tags: { role: "web" }, status: "leaving" }),
 ];
 
-test("members are listed by name", async () => {
+test("members lists members sorted by name", async () => {
   const bench = await Bench.start();
   bench.api.known = cluster;
   expect(await run(bench, "members", "ignored")).toEqual(
@@ -26,7 +26,7 @@ test("members are listed by name", async () => {
   );
 });
 
-test("-detailed adds two columns", async () => {
+test("members -detailed adds the protocol version columns", async () => {
   const bench = await Bench.start();
   bench.api.known = cluster.slice(0, 2);
   const versions = "Protocol Version: 5  Available Protocol Range: [2, 5]";
@@ -37,7 +37,7 @@ test("-detailed adds two columns", async () => {
   );
 });
 
-test("members come as JSON in Serf's form", async () => {
+test("members -format=json matches Serf's format", async () => {
   const bench = await Bench.start();
   bench.api.known = cluster.slice(0, 1);
   expect(await run(bench, "members", "-format=json", "-detailed")).toEqual(
@@ -64,13 +64,13 @@ test("members come as JSON in Serf's form", async () => {
   );
 });
 
-test("no member is an empty line, and null in JSON", async () => {
+test("members prints an empty line, or null in JSON, when nothing matches", async () => {
   const bench = await Bench.start();
   expect(await run(bench, "members", "-name", "nobody")).toEqual(good("\n"));
   expect(await run(bench, "members", "-format", "json")).toEqual(good('{\n  "members": null\n}\n'));
 });
 
-test("names and tags cannot break rows, columns or the terminal", async () => {
+test("members escapes control characters and spaces in names and tags", async () => {
   const bench = await Bench.start();
   bench.api.known = [
     member("evil  10.9.9.9:1  alive\nx", { tags: { a: "1\n2", b: "3\t4", c: "5|6", d: "7,8=9" } }),
@@ -107,7 +107,7 @@ test.for([
     ["-tag", "role="],
     ["db", "web-1", "web-2"],
   ],
-] as const)("members %j are %j", async ([flags, names]) => {
+] as const)("members %j selects %j", async ([flags, names]) => {
   const bench = await Bench.start();
   bench.api.known = cluster;
   const { stdout } = await run(bench, "members", ...flags);
@@ -119,7 +119,7 @@ test.for([
   ).toEqual(names);
 });
 
-test("the old -role warns on stdout, but in front of JSON or a template on stderr", async () => {
+test("members -role prints its deprecation warning to stdout for text and to stderr otherwise", async () => {
   const bench = await Bench.start();
   bench.api.known = cluster;
   const warning = "Deprecation warning: 'Role' has been replaced with 'Tags'\n";
@@ -172,7 +172,7 @@ test.for([
   [["force-leave", "a"], "Error force leaving: no such luck\n"],
   [["members"], "Error retrieving members: no such luck\n"],
   [["tags", "-delete=a"], "Error setting tags: no such luck\n"],
-] as const)("%j says why the agent refused", async ([words, line]) => {
+] as const)("%j prints the agent's error with Serf's prefix", async ([words, line]) => {
   const bench = await Bench.start();
   bench.api.failure = "no such luck";
   expect(await run(bench, ...words)).toEqual(bad(line));
@@ -187,13 +187,16 @@ test.for([
     "A node name must be specified to force leave.\n\nUsage: gossipd force-leave ",
   ],
   [["tags"], "Usage: gossipd tags [options]\n"],
-] as const)("%j lacks something: the help on stdout", async ([words, start]) => {
-  const ran = await run(await Bench.start(), ...words);
-  expect(ran.stdout.startsWith(start)).toBe(true);
-  expect(ran).toMatchObject({ code: 1, stderr: "" });
-});
+] as const)(
+  "%j prints the usage to stdout when arguments are missing or extra",
+  async ([words, start]) => {
+    const ran = await run(await Bench.start(), ...words);
+    expect(ran.stdout.startsWith(start)).toBe(true);
+    expect(ran).toMatchObject({ code: 1, stderr: "" });
+  },
+);
 
-test("join counts the addresses that answered, or tells the failures", async () => {
+test("join reports the number of nodes contacted, or the failures", async () => {
   const bench = await Bench.start();
   bench.api.joined = { contacted: 2, error: "" };
   expect(await run(bench, "join", "a", "-replay", "b", "--", "-x")).toEqual(
@@ -206,7 +209,7 @@ test("join counts the addresses that answered, or tells the failures", async () 
   expect(bench.api.calls).toEqual(["join a b -x true", "join a false"]);
 });
 
-test("leave, force-leave and tags do what they say", async () => {
+test("leave, force-leave and tags send the matching RPC requests", async () => {
   const bench = await Bench.start();
   expect(await run(bench, "force-leave", "a")).toEqual(good(""));
   expect(await run(bench, "force-leave", "-prune", "a")).toEqual(good(""));
@@ -222,7 +225,7 @@ test("leave, force-leave and tags do what they say", async () => {
   ]);
 });
 
-test("info is sorted, as text and as JSON", async () => {
+test("info prints sorted sections as text and as JSON", async () => {
   const bench = await Bench.start();
   bench.api.sections = new Map([
     ["tags", new Map([["role", "web\nx"]])],
@@ -239,7 +242,7 @@ test("info is sorted, as text and as JSON", async () => {
   );
 });
 
-test("the address and the token come from the flag, then the environment", async () => {
+test("-rpc-addr and -rpc-auth take precedence over SERF_RPC_ADDR and SERF_RPC_AUTH", async () => {
   const bench = await Bench.start({ authKey: "secret" });
   const here = `127.0.0.1:${bench.port}`;
   const outcome = async (env: Record<string, string>, ...flags: string[]): Promise<string> => {
@@ -258,7 +261,7 @@ test("the address and the token come from the flag, then the environment", async
   expect(await outcome(env, "-rpc-addr", here, "-rpc-auth=")).toBe(wanted);
 });
 
-test("what the agent of an image is told counts after Serf's own variables", async () => {
+test("falls back to GOSSIPD_RPC_ADDR and GOSSIPD_RPC_AUTH when the SERF_ variables are unset", async () => {
   const bench = await Bench.start({ authKey: "secret" });
   const here = `127.0.0.1:${bench.port}`;
   const outcome = async (env: Record<string, string>): Promise<string> => {
@@ -275,7 +278,7 @@ test("what the agent of an image is told counts after Serf's own variables", asy
   expect(await outcome({ SERF_RPC_ADDR: "", GOSSIPD_RPC_ADDR: "" })).not.toBe("\n");
 });
 
-test("monitor follows until it is interrupted", async () => {
+test("monitor streams logs and events until interrupted", async () => {
   const bench = await Bench.start();
   bench.api.backlog = ["2020/01/01 00:00:00 [INFO] agent: hello"];
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${bench.port}` });
@@ -293,7 +296,7 @@ test("monitor follows until it is interrupted", async () => {
   expect(terminal.stderr).toBe("");
 });
 
-test("monitor ends with an error when the agent goes away", async () => {
+test("monitor exits with 1 when the agent disconnects", async () => {
   const bench = await Bench.start();
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${bench.port}` });
   const code = runCommandLine(["monitor"], terminal);

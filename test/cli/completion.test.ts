@@ -9,8 +9,8 @@ async function completion(args: readonly string[], program = "gossipd") {
   return { code, stdout: terminal.stdout, stderr: terminal.stderr };
 }
 
-describe.for(["bash", "zsh", "fish"])("the script for %s", (shell) => {
-  test("has every command and every flag of each, inner commands too", async () => {
+describe.for(["bash", "zsh", "fish"])("%s completion script", (shell) => {
+  test("includes every command, subcommand and flag", async () => {
     const { code, stdout } = await completion([shell]);
     expect(code).toBe(0);
     for (const entry of registry) {
@@ -23,21 +23,21 @@ describe.for(["bash", "zsh", "fish"])("the script for %s", (shell) => {
     }
   });
 
-  test("has the values of flags that take a few words", async () => {
+  test("includes the values of enumerated flags", async () => {
     const { stdout } = await completion([shell]);
     for (const words of ["lan wan local", "text json", "bash zsh fish", "trace debug info"]) {
       expect(stdout).toContain(words);
     }
   });
 
-  test("calls the program as it was called", async () => {
+  test("uses the name that the program was invoked as", async () => {
     const { stdout } = await completion([shell], "serf");
     expect(stdout).toMatch(/_serf/);
     expect(stdout).not.toContain("gossipd");
   });
 });
 
-test("no value of a secret or a free text is invented", async () => {
+test("offers no completions for secret or free-text flags", async () => {
   const { stdout } = await completion(["bash"]);
   expect(stdout).not.toMatch(/agent:-(encrypt|node)'\)|:-rpc-auth'\)/);
 });
@@ -46,13 +46,13 @@ test.for([
   [[], /^Say bash, zsh or fish\.\n\nUsage: gossipd completion bash\|zsh\|fish\n/],
   [["tcsh"], /^There is no completion for "tcsh", but for bash, zsh and fish\.\n$/],
   [["__proto__"], /^There is no completion for "__proto__"/],
-] as const)("completion %j is refused", async ([args, text]) => {
+] as const)("completion rejects the arguments %j", async ([args, text]) => {
   const { code, stdout } = await completion(args);
   expect(code).toBe(1);
   expect(stdout).toMatch(text);
 });
 
-test("the help says how to enable it", async () => {
+test("completion -h explains how to enable completion in each shell", async () => {
   const { stdout } = await completion(["-h"]);
   for (const line of [
     "source <(gossipd completion bash)",

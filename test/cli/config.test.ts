@@ -18,8 +18,8 @@ const key = Buffer.alloc(32, 7).toString("base64");
 /** Bind to loopback so that no test depends on the host's network interfaces. */
 const bind = "-bind=127.0.0.1";
 
-describe("check", () => {
-  test("says that a configuration is valid, and starts nothing", async () => {
+describe("config check", () => {
+  test("reports a valid configuration and exits with 0", async () => {
     expect(await config(["check", bind, "-node=a", `-encrypt=${key}`])).toEqual({
       code: 0,
       stdout: "The configuration is valid.\n",
@@ -27,7 +27,7 @@ describe("check", () => {
     });
   });
 
-  test("shows warnings, which are no faults", async () => {
+  test("prints warnings and still exits with 0", async () => {
     const { code, stdout } = await config(["check", bind, "-role=web"], { GOSSIPD_NODENAME: "a" });
     expect({ code, lines: stdout.split("\n") }).toEqual({
       code: 0,
@@ -40,7 +40,7 @@ describe("check", () => {
     });
   });
 
-  test("warns of an RPC that other machines reach without a token", async () => {
+  test("warns about a non-loopback rpc_addr without rpc_auth", async () => {
     const open = ["check", bind, "-rpc-addr=0.0.0.0:7373"];
     const { code, stdout } = await config(open);
     expect({ code, stdout }).toEqual({
@@ -54,7 +54,7 @@ describe("check", () => {
     );
   });
 
-  test("warns of handlers whose script cannot be run, and of quotes that are part of a value", async () => {
+  test("warns about unrunnable handler scripts and literal quotes in values", async () => {
     const folder = tempDir({ "plain.sh": "#!/bin/sh\n" });
     const [plain, missing] = [join(folder, "plain.sh"), join(folder, "missing.sh")];
     const args = [`-event-handler=member-join=${plain} x`, `-event-handler=sh ${plain}`];
@@ -75,7 +75,7 @@ describe("check", () => {
     });
   });
 
-  test("lists all that is wrong at once, each with where it came from", async () => {
+  test("lists every error with its source", async () => {
     const directory = tempDir({
       "a.json": '{"nodename":"x","protocol":9,"start_join":["/x","ok"]}',
       "b.json": "{",
@@ -142,7 +142,7 @@ describe("check", () => {
     ],
     ["-bind=127.0.0.1:x", "Invalid bind address: address tcp/x: unknown port (flag -bind)"],
     ["-advertise=1:2:3", "Invalid advertise address: address 1:2:3: too many colons in address"],
-  ] as const)("%s is refused", async ([arg, line]) => {
+  ] as const)("rejects the flag %s", async ([arg, line]) => {
     const { code, stdout } = await config(["check", bind, arg]);
     expect(code).toBe(1);
     expect(stdout).toContain(line);
@@ -161,13 +161,13 @@ describe("check", () => {
       "failed to open snapshot: open /nonexistent/x: no such file or directory",
     ],
     [{ GOSSIPD_SNAPSHOT_PATH: "/" }, "failed to open snapshot: open /: is a directory"],
-  ] as const)("%j is refused", async ([env, line]) => {
+  ] as const)("rejects the environment %j", async ([env, line]) => {
     const { code, stdout } = await config(["check", bind], env);
     const variable = Object.keys(env).at(-1);
     expect({ code, stdout }).toEqual({ code: 1, stdout: `${line} (environment ${variable})\n` });
   });
 
-  test("refuses a snapshot behind a link that leads to itself", async () => {
+  test("rejects a snapshot path that is a symlink loop", async () => {
     const loop = join(tempDir(), "loop");
     symlinkSync(loop, loop);
     const { code, stdout } = await config(["check", bind, `-snapshot=${loop}`]);
@@ -178,7 +178,7 @@ describe("check", () => {
     });
   });
 
-  test("names both sources of what contradicts itself", async () => {
+  test("names both sources of conflicting settings", async () => {
     const { stdout } = await config(["check", bind, "-tags-file=/nonexistent", "-tag=a=1"]);
     expect(stdout).toBe(
       "Tags config not allowed while using tag files (flag -tag, flag -tags-file)\n",
@@ -186,8 +186,8 @@ describe("check", () => {
   });
 });
 
-describe("show", () => {
-  test("prints each value and where it came from", async () => {
+describe("config show", () => {
+  test("prints each value with its source", async () => {
     const file = {
       node_name: "f",
       start_join: ["f1"],
@@ -219,7 +219,7 @@ describe("show", () => {
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
   });
 
-  test("as JSON has the values as a file could have them, and their sources", async () => {
+  test("prints values in config file form with their sources as JSON", async () => {
     const { code, stdout } = await config(["show", bind, "-join=a", "-format", "json"], {
       GOSSIPD_TAGS: "a=1",
     });
@@ -236,7 +236,7 @@ describe("show", () => {
     expect(code).toBe(0);
   });
 
-  test.for([[], ["-format=json"]])("never prints a secret: %j", async (format) => {
+  test.for([[], ["-format=json"]])("hides secrets with the flags %j", async (format) => {
     const { stdout, stderr } = await config(["show", bind, ...format], {
       GOSSIPD_ENCRYPT_KEY: key,
       GOSSIPD_RPC_AUTH: "s3cret",
@@ -245,7 +245,7 @@ describe("show", () => {
     expect(stdout.match(/\(hidden\)/g)).toHaveLength(2);
   });
 
-  test("shows what is right beside what is wrong, which goes to stderr", async () => {
+  test("prints the settings to stdout and errors to stderr", async () => {
     const { code, stdout, stderr } = await config(["show", bind, "-profile=moon"]);
     expect(stdout).toMatch(/^profile +"moon" +flag -profile$/m);
     expect({ code, stderr }).toEqual({
@@ -255,12 +255,12 @@ describe("show", () => {
   });
 });
 
-describe("the command itself", () => {
+describe("config usage", () => {
   test.for([
     [[], "Say check or show."],
     [["shwo"], "There is no config shwo, did you mean show?"],
     [["bogus", "-node=a"], "There is no config bogus"],
-  ] as const)("config %j explains its usage", async ([args, line]) => {
+  ] as const)("config %j prints an error and the usage", async ([args, line]) => {
     const { code, stdout } = await config(args);
     expect(code).toBe(1);
     expect(stdout).toMatch(
@@ -272,13 +272,13 @@ describe("the command itself", () => {
     [["-h"], "Usage: gossipd config check|show "],
     [["check", "-h"], "Usage: gossipd config check [agent options]"],
     [["show", "-bind=x", "-h"], "Usage: gossipd config show [agent options]"],
-  ] as const)("config %j shows its help", async ([args, first]) => {
+  ] as const)("config %j prints the help", async ([args, first]) => {
     const { code, stderr, stdout } = await config(args);
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
     expect(stdout.startsWith(first)).toBe(true);
   });
 
-  test("a flag that is not the agent's is refused with a suggestion", async () => {
+  test("rejects an unknown flag and suggests a similar one", async () => {
     const { code, stderr } = await config(["check", "-nodes=a"]);
     expect({ code, stderr }).toEqual({
       code: 1,

@@ -22,7 +22,7 @@ function well(): readonly Finding[] {
   return findings.all;
 }
 
-test("what clients see comes first, then causes before what comes of them, each with its remedy", () => {
+test("prints symptoms first, then failures from cause to effect with their remedies", () => {
   const findings = [
     ...fault("pool", "backend web"),
     ...fault("backend", "web1"),
@@ -47,12 +47,12 @@ test("what clients see comes first, then causes before what comes of them, each 
 `);
 });
 
-test("a pool that is all there is to tell is a fault of its own", () => {
+test("lists a pool failure as a cause when it is the only failure", () => {
   const text = diagnosisText({ findings: fault("pool", "backend web"), cutOff: [] }, false);
   expect(text).toMatch(/^1 fault:\n\n1\. backend web: backend web is wrong\n/);
 });
 
-test("nobody reads that there is no fault below what is to be looked at", () => {
+test('does not print "No fault found" when there are warnings', () => {
   const findings = new Findings("members", "member web1");
   findings.warn("is taken for failed");
   const text = diagnosisText({ findings: findings.all, cutOff: [] }, false);
@@ -64,7 +64,7 @@ Nothing else found: 0 checks well, 0 skipped.
 `);
 });
 
-test("scripts learn from the exit status and from JSON", () => {
+test("reports the verdict through the exit code, JSON and the summary line", () => {
   const faults = { findings: fault("pool", "web"), cutOff: [] };
   const unable = { findings: well(), cutOff: ["the cluster"] };
   const fine = { findings: well(), cutOff: [] };
@@ -91,7 +91,7 @@ test("scripts learn from the exit status and from JSON", () => {
   );
 });
 
-test("what others wrote reaches no terminal as it is, and no shell", () => {
+test("escapes control characters in findings and quotes shell arguments", () => {
   const text = diagnosisText({ findings: fault("members", "a\u001b[2Jb\nc"), cutOff: [] }, false);
   expect(text).toContain("a\\x1b[2Jb\\nc");
   expect(["web-1", "a b", "$(x)", "it's"].map(shellWord)).toEqual([
@@ -102,7 +102,7 @@ test("what others wrote reaches no terminal as it is, and no shell", () => {
   ]);
 });
 
-test("names that begin with a dash are no flags of the commands that they are pasted into", () => {
+test("quotes paths and names with a leading dash so that they are not parsed as flags", () => {
   expect(["-rf", "-a b", "/etc/-x", "x-"].map(pathWord)).toEqual([
     "./-rf",
     "'./-a b'",

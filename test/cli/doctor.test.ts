@@ -18,12 +18,12 @@ async function diagnosisWith(address: string): Promise<string> {
   return terminal.stdout;
 }
 
-test("SERF_RPC_ADDR may stand in quotes, as an env file of Docker leaves it", async () => {
+test("doctor strips the quotes that a Docker env file leaves around SERF_RPC_ADDR", async () => {
   const address = `127.0.0.1:${await portOfNoAgent()}`;
   expect(await diagnosisWith(`"${address}"`)).toContain(`agent at ${address}: it is not running`);
 });
 
-test("an IPv6 address of the agent keeps its brackets", async () => {
+test("doctor prints an IPv6 agent address in brackets", async () => {
   const address = `[::ffff:127.0.0.1]:${await portOfNoAgent()}`;
   expect(await diagnosisWith(address)).toContain(`agent at ${address}: it is not running`);
 });
@@ -31,7 +31,7 @@ test("an IPv6 address of the agent keeps its brackets", async () => {
 test.for([
   { flags: [], result: "fail", verdict: "faults", code: 1 },
   { flags: ["-service=/bin/sh"], result: "warn", verdict: "well", code: 0 },
-])("an SERF_RPC_ADDR that is no address weighs as a missing agent does: $result", async (row) => {
+])("doctor treats an invalid SERF_RPC_ADDR like a missing agent: $result", async (row) => {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:99999" });
   expect(await runCommandLine(["doctor", "-format=json", ...row.flags], terminal)).toBe(row.code);
   const { findings, verdict } = JSON.parse(terminal.stdout);

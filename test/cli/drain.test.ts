@@ -37,7 +37,7 @@ describe.for([
 ])("$command", ({ command, set, state, wanted }) => {
   const outcome = wanted === "out" ? "gets no requests any more" : "gets requests";
 
-  test("sets the tag of the agent, asks the balancers that are alive, and says what they said", async () => {
+  test("sets the local tag, queries the alive balancers and prints their responses", async () => {
     const bench = await cluster(says("lb1", line("edge", wanted)), done);
     expect(await run(bench, command)).toEqual(
       good(`web1 is ${state}\nedge on lb1: ${wanted}\nweb1 ${outcome}\n`),
@@ -49,7 +49,7 @@ describe.for([
     ]);
   });
 
-  test("ends with 1 and the names of those that did not acknowledge", async () => {
+  test("exits with 1 and names the balancers that did not acknowledge", async () => {
     const other = wanted === "out" ? "serving" : "draining";
     const bench = await cluster(says("lb1", line("edge", other, 1)), done);
     expect(await run(bench, command, "-timeout=0.3s")).toEqual(
@@ -60,7 +60,7 @@ describe.for([
     );
   });
 
-  test("waits for nobody where there is nobody", async () => {
+  test("returns immediately when the cluster has no balancers", async () => {
     const bench = await cluster();
     bench.api.known = [member("web1")];
     expect(await run(bench, command)).toEqual(
@@ -68,13 +68,13 @@ describe.for([
     );
   });
 
-  test("does not wait if it is not to", async () => {
+  test("only sets the tag with -no-wait", async () => {
     const bench = await cluster();
     expect(await run(bench, command, "-no-wait")).toEqual(good(`web1 is ${state}\n`));
     expect(bench.api.calls).toEqual([`setTags ${set}`]);
   });
 
-  test("asks another member to set its own tag", async () => {
+  test("sends an lb-state query to change another member's tag", async () => {
     const bench = await cluster(says("web 2", `${state}\n`), done);
     expect(await run(bench, command, "-no-wait", "web 2")).toEqual(good(`web 2 is ${state}\n`));
     expect(bench.api.calls).toEqual([
@@ -82,7 +82,7 @@ describe.for([
     ]);
   });
 
-  test("says what to do where an agent of Serf does not answer", async () => {
+  test("suggests serf tags when the target member does not respond", async () => {
     const bench = await cluster(done);
     const how = state === "ready" ? "-delete state" : `-set state=${state}`;
     expect(await run(bench, command, "web 2")).toEqual(
@@ -97,18 +97,18 @@ test.for([
   ["nobody", "There is no member nobody\n"],
   ["web3", "web3 is left, only a member that is alive can be asked\n"],
   ["no\nbody", "There is no member no\\nbody\n"],
-])("drain %j says why it cannot", async ([node, text]) => {
+])("drain %j fails for an unknown or departed member", async ([node, text]) => {
   expect(await run(await cluster(), "drain", node as string)).toEqual(bad(text as string));
 });
 
-test("what the member refuses is said", async () => {
+test("drain prints the target member's error with control characters escaped", async () => {
   const bench = await cluster(says("web 2", "error: tags too long\u001b[2J\n"), done);
   expect(await run(bench, "drain", "web 2")).toEqual(
     bad("web 2 refused: error: tags too long\\x1b[2J\n"),
   );
 });
 
-test("two nodes are one too many", async () => {
+test("drain rejects more than one node", async () => {
   const ran = await run(await cluster(), "drain", "a", "b");
   expect(ran.code).toBe(1);
   expect(ran.stdout).toMatch(
@@ -116,7 +116,7 @@ test("two nodes are one too many", async () => {
   );
 });
 
-test("on a terminal it shows for whom it waits, and leaves nothing behind", async () => {
+test("drain shows a progress line on a TTY and clears it afterwards", async () => {
   const bench = await cluster(says("lb1", line("edge", "draining", 3)));
   const { ran, terminal } = begin(bench, "drain", "-timeout=20s");
   terminal.errColumns = 60;
@@ -127,7 +127,7 @@ test("on a terminal it shows for whom it waits, and leaves nothing behind", asyn
   expect(terminal.stderr).toSatisfy((text: string) => text.endsWith("\r\x1b[K"));
 });
 
-test("an interrupt ends it with 1", async () => {
+test("drain exits with 1 when interrupted", async () => {
   const bench = await cluster(says("lb1", line("edge", "serving")), done);
   const { ran, terminal } = begin(bench, "drain");
   await until("it asks", () => bench.api.calls.some((call) => call.startsWith("query")));

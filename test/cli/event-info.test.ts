@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { eventInfo } from "../../src/cli/go-syntax.js";
 import { member } from "../rpc/scripted-api.js";
 
-test("a member event is shown as Serf's monitor shows it", () => {
+test("formats a member event as serf monitor does", () => {
   const one = member("a1", { ip: [127, 0, 0, 31], port: 27901, tags: { x: "a b", d: "" } });
   const map = "map[interface {}]interface {}";
   expect(eventInfo({ kind: "member", event: "member-update", members: [one] })).toBe(
@@ -13,13 +13,13 @@ test("a member event is shown as Serf's monitor shows it", () => {
   );
 });
 
-test("tags are in the order of their keys, also where one key begins with another", () => {
+test("sorts tags by key when one key is a prefix of another", () => {
   const one = member("a1", { tags: { "c++": "17", c: "99" } });
   const text = eventInfo({ kind: "member", event: "member-join", members: [one] });
   expect(text).toContain('{"c":"99", "c++":"17"}');
 });
 
-test("a user event has its payload in Go's syntax, and nil if it is empty", () => {
+test("formats a user event payload in Go syntax, or as nil if it is empty", () => {
   const event = { kind: "user", ltime: 1, name: "deploy", coalesce: true } as const;
   expect(eventInfo({ ...event, payload: Buffer.from("hello") })).toBe(
     'Event Info:\n\tCoalesce: true\n\tEvent: "user"\n\tLTime: 1\n\tName: "deploy"\n\tPayload: []byte{0x68, 0x65, 0x6c, 0x6c, 0x6f}\n',
@@ -27,7 +27,7 @@ test("a user event has its payload in Go's syntax, and nil if it is empty", () =
   expect(eventInfo({ ...event, payload: Buffer.alloc(0) })).toContain("\tPayload: <nil>\n");
 });
 
-test("a query has its id, and large numbers are in hex", () => {
+test("formats a query with its ID, hex for large numbers and Go string escapes", () => {
   const query = {
     kind: "query",
     id: 2,

@@ -21,19 +21,19 @@ async function read(given: readonly Buffer[], commandLine?: () => Buffer) {
 
 const latin = Buffer.from("caf\u00e9", "latin1");
 
-test("arguments keep the bytes that are not UTF-8", async () => {
+test("recovers argument bytes that are not valid UTF-8", async () => {
   const given = [Buffer.from("event"), latin, Buffer.from(""), Buffer.from("\ufffd é")];
   expect(await read(given)).toEqual({ bytes: given, warnings: [] });
 });
 
-test("the system is not asked for arguments that are all UTF-8", async () => {
+test("does not read /proc when all arguments are valid UTF-8", async () => {
   const refuse = () => {
     throw new Error("nobody should ask");
   };
   expect((await read([Buffer.from("é")], refuse)).warnings).toEqual([]);
 });
 
-test("where the system does not tell them, the user is told", async () => {
+test("warns when the original bytes cannot be recovered", async () => {
   const missing = () => {
     throw new Error("ENOENT");
   };

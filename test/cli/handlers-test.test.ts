@@ -51,7 +51,7 @@ async function tried(script: string, more: Partial<BenchTask> = {}) {
 
 const readRows = `while IFS="$(printf '\\t')" read -r name ip role tags`;
 
-describe("what it warns of", () => {
+describe("handlers test warnings", () => {
   test.for([
     {
       what: "nothing, if all is quoted",
@@ -105,11 +105,11 @@ describe("what it warns of", () => {
       script: "grep -q touch && exit 4; true",
       ids: ["hostile-failed"],
     },
-  ])("$what", async ({ ids, script }) => {
+  ])("warns about $what", async ({ ids, script }) => {
     expect((await tried(script)).ids).toEqual(ids);
   });
 
-  test("a process that it leaves behind, and ends that", async () => {
+  test("warns about a leftover process and terminates it", async () => {
     const { ids, report } = await tried("cat >/dev/null; sleep 300 >/dev/null 2>&1 &", {
       hostile: false,
     });
@@ -119,7 +119,7 @@ describe("what it warns of", () => {
     await until("it has ended", () => isGone(left?.pid ?? 0), { every: 5 });
   });
 
-  test("output that something holds open after its end", async () => {
+  test("warns when a background process holds the output open until the timeout", async () => {
     const { ids, report } = await tried("cat >/dev/null; sleep 300 &", {
       hostile: false,
       timeout: 300,
@@ -128,7 +128,7 @@ describe("what it warns of", () => {
     expect(report.trial.exitStatus).toBe(0);
   });
 
-  test("output that something holds open after its end, also if that ends in time", async () => {
+  test("warns when a background process holds the output open briefly", async () => {
     const { ids, report, warnings } = await tried("cat >/dev/null; sleep 0.5 &", {
       hostile: false,
     });
@@ -137,7 +137,7 @@ describe("what it warns of", () => {
     expect(warnings[0]?.text).toMatch(/leaves something behind .* for \d+(\.\d+)?m?s here/);
   });
 
-  test("what it writes elsewhere, if it names the place", async () => {
+  test("warns about a redirect to a file outside the watched directories", async () => {
     const elsewhere = join(folder(), "proxy.cfg");
     const { ids, report } = await tried(`cat >${elsewhere}`);
     expect(ids).toEqual(["wrote-outside"]);
@@ -145,7 +145,7 @@ describe("what it warns of", () => {
   });
 });
 
-test("the changes to files are shown as they are after the run as the agent does it", async () => {
+test("handlers test shows the diff of the first run only", async () => {
   const { dir, report, warnings } = await tried("cat >>list; rm -f none");
   expect(await benchText(report, warnings)).toContain(`  created: ${dir}/list
     --- /dev/null
@@ -160,7 +160,7 @@ Warnings: none
   expect(readFileSync(join(dir, "list"), "utf8").split("\n")).toHaveLength(3);
 });
 
-describe("the hostile run", () => {
+describe("handlers test with hostile tags", () => {
   test("changes only a private copy when the script uses relative paths", async () => {
     const cwd = folder();
     const names = ["changed", "mode", "removed"];
@@ -242,7 +242,7 @@ describe("the hostile run", () => {
   });
 });
 
-describe("writes by another program", () => {
+describe("handlers test with concurrent writes by another program", () => {
   /** Tests a script that writes no watched file, and calls `write` in the middle of its hostile run. */
   async function testDuring(cwd: string, write: () => void, command = "true") {
     const signals = folder();
@@ -258,7 +258,7 @@ describe("writes by another program", () => {
     return await result;
   }
 
-  test("are reported, are not reverted, and cause no warning", async () => {
+  test("reports concurrent writes without reverting them or warning", async () => {
     const cwd = folder();
     for (const name of ["log", "old"]) writeFileSync(join(cwd, name), "one\n");
     const { ids, report } = await testDuring(cwd, () => {
@@ -277,7 +277,7 @@ describe("writes by another program", () => {
     ]);
   });
 
-  test("to an outside file that the script only reads cause no warning", async () => {
+  test("does not warn when another program writes an outside file that the script only reads", async () => {
     const log = join(folder(), "app.log");
     writeFileSync(log, "one\n");
     const write = (): void => writeFileSync(log, "two\n");
@@ -286,7 +286,7 @@ describe("writes by another program", () => {
     expect(report).toMatchObject({ outside: [], outsideUnattributed: [log] });
   });
 
-  test("may exceed the limit on watched files, which applies only at the start", async () => {
+  test("applies the limit on watched files only at the start", async () => {
     const cwd = folder();
     const { ids } = await testDuring(cwd, () => {
       for (let index = 0; index <= 5_000; index += 1) writeFileSync(join(cwd, `${index}`), "");
@@ -296,7 +296,7 @@ describe("writes by another program", () => {
   });
 });
 
-test("a script is given what the agent gives, and no secret", async () => {
+test("handlers test passes the same environment and stdin as the agent, without secrets", async () => {
   const { dir, task } = await tried('env >"$DIR/env"; cat >"$DIR/in"', { hostile: false });
   const { environment, stdin } = givenTo(task);
   expect(Buffer.from(stdin)).toEqual(Buffer.from(handlerInput(task.told)));
@@ -307,14 +307,14 @@ test("a script is given what the agent gives, and no secret", async () => {
   for (const line of expected) expect(found).toContain(line);
 });
 
-describe("the command", () => {
+describe("handlers test command", () => {
   async function show(...words: string[]) {
     const terminal = new FakeTerminal({ SERF_RPC_AUTH: "secret" });
     const code = await runCommandLine(["handlers", "test", ...words], terminal);
     return { code, stdout: terminal.stdout };
   }
 
-  test("prints environment and standard input without running anything", async () => {
+  test("-show prints the environment and stdin without running the script", async () => {
     const dir = folder();
     const file = join(dir, "nodes.json");
     const members = [
@@ -355,14 +355,14 @@ Standard input:
     { event: "query:load", line: "SERF_QUERY_NAME=load", stdin: "    | v1\n" },
     { event: "state", line: "SERF_EVENT=state", stdin: "    | web1" },
     { event: "state+json", line: "SERF_EVENT=state", stdin: '    | {"members":[{"name":"web1"' },
-  ])("knows $event", async ({ event, line, stdin }) => {
+  ])("builds the input for the event $event", async ({ event, line, stdin }) => {
     const { code, stdout } = await show("true", "-show", "-event", event, "-payload", "v1");
     expect(code).toBe(0);
     expect(stdout).toContain(line);
     expect(stdout).toContain(stdin);
   });
 
-  test("refuses what it cannot use", async () => {
+  test("rejects an invalid members file, an unknown event and extra arguments", async () => {
     const path = join(folder(), "nodes.json");
     for (const [text, fault] of [
       ["", "EOF"],
@@ -382,7 +382,7 @@ Standard input:
   });
 });
 
-test("a path in a script that cannot be looked at counts as not written", async () => {
+test("handlers test treats an unreadable path in a script as not written", async () => {
   const loop = join(folder(), "loop");
   symlinkSync(loop, loop);
   const { report } = await tried(`cat >/dev/null # ${loop}`, { hostile: false });

@@ -46,7 +46,7 @@ function stateOf(more: Partial<HandlerState> = {}): HandlerState {
   };
 }
 
-test("each handler says what it does, how its last run was and whom it knows", () => {
+test("handlers prints each handler's activity, last run and known members", () => {
   const failed = ranOf({ result: "failed", failure: "exit status 3", exitStatus: 3 });
   const states = [
     stateOf({ seen: { present: 2, gone: ["x"], unknown: [] } }),
@@ -89,7 +89,7 @@ test.for([
   { result: "failed", code: 1 },
   { result: "interrupted", code: 1 },
 ] as const)(
-  "handlers: the exit code of one whose last run was $result is $code",
+  "handlers exits with $code when the last run's result is $result",
   async ({ code, result }) => {
     const bench = await Bench.start();
     const handlers = [stateOf({ lastRun: ranOf({ result }) })];
@@ -100,7 +100,7 @@ test.for([
   },
 );
 
-test("handlers log asks for what is meant, and prints a row for each run", async () => {
+test("handlers log sends the filters and prints one row per run", async () => {
   const bench = await Bench.start();
   const runs = [
     ranOf({ output: "one\nrow 2\u0007\n" }),
@@ -148,24 +148,27 @@ test.for([
     code: 1,
   },
   { words: ["-wait", "0s"], asked: { wait: 0 }, ended: null, code: 2 },
-] as const)("handlers rerun $words", async ({ asked, code, ended, words }) => {
-  const bench = await Bench.start();
-  const answer: Rerun = {
-    script: "a b",
-    event: "member-join",
-    nodes: ["x"],
-    count: 1,
-    leftOut: ["y"],
-    run: ended,
-  };
-  bench.api.topics = new Map([["handlers-rerun", answer]]);
-  const ran = await run(bench, "handlers", "rerun", ...words);
-  expect(bench.api.calls).toEqual([`ask handlers-rerun ${JSON.stringify(asked)}`]);
-  expect(ran.code).toBe(code);
-  expect(ran.stdout).toContain("Ran 'a b' again for member-join x\nLeft out, because");
-});
+] as const)(
+  "handlers rerun $words sends the request and exits according to the result",
+  async ({ asked, code, ended, words }) => {
+    const bench = await Bench.start();
+    const answer: Rerun = {
+      script: "a b",
+      event: "member-join",
+      nodes: ["x"],
+      count: 1,
+      leftOut: ["y"],
+      run: ended,
+    };
+    bench.api.topics = new Map([["handlers-rerun", answer]]);
+    const ran = await run(bench, "handlers", "rerun", ...words);
+    expect(bench.api.calls).toEqual([`ask handlers-rerun ${JSON.stringify(asked)}`]);
+    expect(ran.code).toBe(code);
+    expect(ran.stdout).toContain("Ran 'a b' again for member-join x\nLeft out, because");
+  },
+);
 
-test("an agent of Serf is told apart from one without handlers", async () => {
+test("handlers distinguishes a Serf agent from an agent without handlers", async () => {
   const bench = await Bench.start();
   bench.api.topics = undefined;
   const ran = await run(bench, "handlers");

@@ -33,7 +33,7 @@ test.for([
   ["draining", {}, "3 members alive, state draining"],
   ["maint", {}, "3 members alive, state maint"],
   ["", { isolated: true }, "3 members alive, but it hears nobody"],
-] as const)("state '%s' with %j is healthy", async ([state, parts, words]) => {
+] as const)("health passes for the state '%s' with %j", async ([state, parts, words]) => {
   const bench = await agent(state, parts);
   expect(await run(bench, "health")).toEqual(good(`web is healthy: ${words}\n`));
 });
@@ -42,22 +42,22 @@ test.for([
   ["starting", {}, "its state is starting, the application has not passed its checks"],
   ["", { joined: false }, "nobody whom it is to join has answered yet"],
   ["starting", { joined: false }, "nobody whom it is to join has answered yet"],
-] as const)("state '%s' with %j is not", async ([state, parts, words]) => {
+] as const)("health fails for the state '%s' with %j", async ([state, parts, words]) => {
   const bench = await agent(state, parts);
   expect(await run(bench, "health")).toEqual(bad(`web is not healthy: ${words}\n`));
 });
 
-test.for(["draining", "maint"])("-ready is not content with %s", async (state) => {
+test.for(["draining", "maint"])("health -ready fails for the state %s", async (state) => {
   const ran = await run(await agent(state), "health", "-ready");
   expect(ran).toEqual(bad(`web is not ready: its state is ${state}\n`));
 });
 
-test("-ready is content with ready, and with no state at all", async () => {
+test("health -ready passes for the state ready and for no state", async () => {
   expect((await run(await agent("ready"), "health", "-ready")).code).toBe(0);
   expect((await run(await agent(""), "health", "-ready")).code).toBe(0);
 });
 
-test("an agent of Serf's is healthy if it answers, and its scripts set no starting", async () => {
+test("health passes for a responsive Serf agent unless its state is starting", async () => {
   const bench = await agent("");
   bench.api.sections = sections("", "go1.21");
   expect(await run(bench, "health")).toEqual(good("web is healthy: it answers\n"));
@@ -65,18 +65,18 @@ test("an agent of Serf's is healthy if it answers, and its scripts set no starti
   expect((await run(bench, "health")).code).toBe(1);
 });
 
-test("what the agent says of itself cannot break the line", async () => {
+test("health escapes control characters in the state tag", async () => {
   const ran = await run(await agent("a\nb\u001b[2J"), "health");
   expect(ran).toEqual(good("web is healthy: 3 members alive, state a\\nb\\x1b[2J\n"));
 });
 
-test("without an agent it says that in one line", async () => {
+test("health prints one line and exits with 1 when no agent is running", async () => {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:1" });
   expect(await runCommandLine(["health"], terminal)).toBe(1);
   expect(terminal.stdout).toMatch(/^Error connecting to Serf agent: dial tcp .*refused\n$/);
 });
 
-test("an agent that does not answer is waited for no longer than -timeout", async () => {
+test("health gives up on an unresponsive agent after -timeout", async () => {
   const sockets: Socket[] = [];
   const server = createServer((socket) => void sockets.push(socket.resume()));
   server.listen(0, "127.0.0.1");
@@ -93,14 +93,14 @@ test("an agent that does not answer is waited for no longer than -timeout", asyn
   );
 });
 
-test("a -timeout longer than the longest timer of Node.js is not cut to a millisecond", async () => {
+test("health accepts a -timeout above Node's maximum timer delay", async () => {
   const warn = vi.spyOn(process, "emitWarning");
   onTestFinished(() => warn.mockRestore());
   expect((await run(await agent(""), "health", "-timeout=1000h")).code).toBe(0);
   expect(warn).not.toHaveBeenCalled();
 });
 
-test("only the local agent is asked", async () => {
+test("health rejects a node name argument", async () => {
   const ran = await run(await agent(""), "health", "web");
   expect(ran.code).toBe(1);
   expect(ran.stdout.split("\n")[0]).toBe("Only the local agent can be asked.");

@@ -104,8 +104,8 @@ class Place {
   }
 }
 
-describe("a look", () => {
-  test("prints what the file should hold, and writes nothing", async () => {
+describe("lb render and lb diff", () => {
+  test("render prints the desired config without writing it", async () => {
     const place = await Place.make(web2, web1);
     expect(await place.lb("render")).toEqual({
       code: 0,
@@ -115,7 +115,7 @@ describe("a look", () => {
     expect(place.text).toBe(before);
   });
 
-  test("shows the difference, what would be done and who is refused", async () => {
+  test("diff shows the file diff, the planned reload and rejected members", async () => {
     const place = await Place.make(web1, member("web2", { tags: { role: "web", port: "none" } }));
     const { code, stdout } = await place.lb("diff");
     expect(code).toBe(1);
@@ -126,7 +126,7 @@ describe("a look", () => {
     expect(place.text).toBe(before);
   });
 
-  test("is 2 when it cannot be told, and says why away from stdout", async () => {
+  test("diff exits with 2 and writes to stderr when it cannot compute the diff", async () => {
     const place = await Place.make(web1);
     writeFileSync(place.file, "no markers\n");
     expect(await place.lb("diff")).toMatchObject({
@@ -142,14 +142,14 @@ describe("a look", () => {
     });
   });
 
-  test("goes beside a process that keeps it", async () => {
+  test("diff works while another process holds the state lock", async () => {
     const place = await Place.make(web1);
     const state = await StateDir.open(join(place.folder, "state"), new RecordedLog());
     onTestFinished(() => state.close());
     expect(await place.lb("diff")).toMatchObject({ code: 1, stderr: "" });
   });
 
-  test("finds the configuration of the agent that keeps it", async () => {
+  test("diff asks the agent for its configuration file when -lb is not set", async () => {
     const place = await Place.make(web1);
     await place.lb("apply");
     const { api, port } = place.bench;
@@ -171,7 +171,7 @@ describe("a look", () => {
     });
   });
 
-  test("wants to know which balancer is meant", async () => {
+  test("render selects a balancer by -balancer and rejects an unknown name", async () => {
     const place = await Place.make(web1);
     expect(await place.lb("render", "-balancer=edge")).toMatchObject({ code: 0 });
     expect(await place.lb("render", "-balancer=other")).toEqual({
@@ -182,8 +182,8 @@ describe("a look", () => {
   });
 });
 
-describe("a pass", () => {
-  test("writes, loads and says what was done; the next one has nothing to do", async () => {
+describe("lb apply", () => {
+  test("writes the config and reloads once, and a second run is a no-op", async () => {
     const place = await Place.make(web1, web2);
     const first = await place.lb("apply");
     expect(first).toMatchObject({ code: 0, stderr: "" });
@@ -198,7 +198,7 @@ describe("a pass", () => {
     expect(place.reloads).toBe(1);
   });
 
-  test("says nothing by -q unless something is wrong", async () => {
+  test("prints nothing with -q unless validation fails", async () => {
     const place = await Place.make(web1);
     expect(await place.lb("apply", "-q")).toEqual({ code: 0, stdout: "", stderr: "" });
     place.bench.api.known = [
@@ -214,7 +214,7 @@ describe("a pass", () => {
     expect(place.text).toBe(fileWith("server web1 10.0.0.1:80"));
   });
 
-  test("takes the status with it", async () => {
+  test("writes a status that lb status can read", async () => {
     const place = await Place.make(web1);
     await place.lb("apply");
     const { code, stdout } = await place.lb("status");
@@ -222,7 +222,7 @@ describe("a pass", () => {
     expect(stdout).toContain("Nobody keeps this in step between passes");
   });
 
-  test("waits for another one, but not without end", async () => {
+  test("waits for the state lock until -timeout expires", async () => {
     const place = await Place.make(web1);
     const state = await StateDir.open(join(place.folder, "state"), new RecordedLog());
     const ran = await place.lb("apply", "-timeout=100ms");
@@ -237,7 +237,7 @@ describe("a pass", () => {
     expect(await place.lb("apply")).toMatchObject({ code: 0, stderr: "" });
   });
 
-  test("of many event handlers at the same time ends with what the members are", async () => {
+  test("converges on the latest members when several processes run concurrently", async () => {
     const place = await Place.make(web1);
     const first = [place.process("apply", "-q"), place.process("apply", "-q")];
     place.bench.api.known = [lb, web2];
@@ -251,7 +251,7 @@ describe("a pass", () => {
     expect(await place.lb("diff")).toMatchObject({ code: 0 });
   });
 
-  test("takes no member for configuration", async () => {
+  test("rejects names and tags that would inject configuration", async () => {
     const place = await Place.make(
       web1,
       member("evil\n    server x 1.2.3.4:5", {

@@ -43,7 +43,7 @@ test.for<[string, object]>([
   ["override web1 none", { kind: "override", node: "web1", admission: "none" }],
   ["pause", { kind: "pause" }],
   ["resume -balancer edge", { kind: "resume", balancer: "edge" }],
-])("lb %s is told to all balancers", async ([words, order]) => {
+])("lb %s sends the command to all balancers", async ([words, order]) => {
   const bench = await cluster({ lb2: "done\n", lb1: "done" });
   expect(await run(bench, "lb", ...words.split(" "))).toEqual({
     code: 0,
@@ -53,7 +53,7 @@ test.for<[string, object]>([
   expect(sent(bench)).toEqual({ name: "lb-order", order, nodes: [] });
 });
 
-test("-node says who is asked, and who else is silent does not count", async () => {
+test("lb pause -node queries only that member and ignores other balancers", async () => {
   const bench = await cluster({ lb1: "paused" });
   bench.api.known = [...bench.api.known, member("lb2", { tags: { balancer: "edge" } })];
   expect(await run(bench, "lb", "pause", "-node=lb1")).toMatchObject({
@@ -63,8 +63,8 @@ test("-node says who is asked, and who else is silent does not count", async () 
   expect(sent(bench).nodes).toEqual(["lb1"]);
 });
 
-describe("the exit code is 1", () => {
-  test("if nobody answers", async () => {
+describe("lb control command exit codes", () => {
+  test("exits with 1 when no balancer responds", async () => {
     const bench = await cluster({});
     expect(await run(bench, "lb", "pause")).toEqual({
       code: 1,
@@ -73,7 +73,7 @@ describe("the exit code is 1", () => {
     });
   });
 
-  test("if one refuses", async () => {
+  test("exits with 1 when a balancer returns an error", async () => {
     const bench = await cluster({ lb1: "forgiven", lb2: "error: web1 is not held out" });
     expect(await run(bench, "lb", "forgive", "web1")).toMatchObject({
       code: 1,
@@ -81,7 +81,7 @@ describe("the exit code is 1", () => {
     });
   });
 
-  test("if one that has balancers says nothing", async () => {
+  test("exits with 1 when one of the balancers does not respond", async () => {
     const bench = await cluster({ lb1: "paused", lb2: undefined });
     expect(await run(bench, "lb", "pause")).toMatchObject({
       code: 1,
@@ -89,7 +89,7 @@ describe("the exit code is 1", () => {
     });
   });
 
-  test("but not if it may lack the balancer that was named", async () => {
+  test("ignores unresponsive members when -balancer is set", async () => {
     const bench = await cluster({ lb1: "paused", lb2: undefined });
     expect(await run(bench, "lb", "pause", "-balancer=edge")).toMatchObject({
       code: 0,
@@ -98,7 +98,7 @@ describe("the exit code is 1", () => {
   });
 });
 
-test("an answer cannot forge another line", async () => {
+test("escapes a response so that it cannot forge another output line", async () => {
   const bench = await cluster({ "lb1 x": "paused\nlb2: paused\u001b[2J" });
   expect((await run(bench, "lb", "pause")).stdout).toBe(
     "lb1\\x20x: paused\\nlb2: paused\\x1b[2J\n",
@@ -114,7 +114,7 @@ test.for([
   ["", "There is no lb \n\nUsage: gossipd lb COMMAND"],
   ["statsu", "There is no lb statsu, did you mean status?\n\nUsage: gossipd lb COMMAND"],
   ["apply", "Which load balancer? Give -lb FILE, or set GOSSIPD_LB.\n\nUsage: gossipd lb apply "],
-] as const)("lb %s lacks something: the help on stdout", async ([words, start]) => {
+] as const)("lb %s prints a usage error to stdout", async ([words, start]) => {
   const ran = await run(await Bench.start(), "lb", ...words.split(" "));
   expect(ran.stdout.slice(0, start.length)).toBe(start);
   expect(ran).toMatchObject({ code: 1, stderr: "" });

@@ -103,7 +103,7 @@ class Watched {
 
 const hex = (text: string): string => Buffer.from(text).toString("hex");
 
-test("the members of the agent are what the load balancer is told", async () => {
+test("passes the agent's members to the load balancer as a view", async () => {
   const watched = new Watched(await agentWith(lb, web1));
   const view = await watched.sees("a view", () => true);
   expect(view).toEqual({
@@ -131,7 +131,7 @@ test("the members of the agent are what the load balancer is told", async () => 
   });
 });
 
-test("an event has the members read anew, whatever it says", async () => {
+test("re-reads the member list after any member event, ignoring the event's content", async () => {
   const agent = await agentWith(lb, web1);
   const watched = new Watched(agent);
   await watched.sees("one server", () => watched.names.length === 2);
@@ -141,7 +141,7 @@ test("an event has the members read anew, whatever it says", async () => {
   expect(watched.names).toEqual(["lb1", "web1", "web2"]);
 });
 
-test("what no event tells is found by polling", async () => {
+test("detects a change without an event by polling", async () => {
   const agent = await agentWith(lb, web1);
   const watched = new Watched(agent, { poll: 50 });
   await watched.sees("one server", () => watched.names.length === 2);
@@ -149,8 +149,8 @@ test("what no event tells is found by polling", async () => {
   await watched.sees("the other server", () => watched.names.includes("web2"));
 });
 
-describe("the tag balancer", () => {
-  test("stays as it is if no balancer changes anything", async () => {
+describe("balancer tag", () => {
+  test("does not touch the tag when it manages no balancers", async () => {
     const agent = await agentWith(lb, web1);
     const watched = new Watched(agent, {}, { names: [], mayServeItself: false });
     await until("it follows", () => watched.names.includes("web1"));
@@ -159,7 +159,7 @@ describe("the tag balancer", () => {
     expect(agent.api.calls.filter((call) => call.startsWith("setTags"))).toEqual([]);
   });
 
-  test("tells others whom to ask, and is gone with the sidecar", async () => {
+  test("sets the tag at startup and removes it at shutdown", async () => {
     const agent = await agentWith(lb, web1);
     const watched = new Watched(agent);
     const tagged = 'setTags [["balancer","edge,api"]] []';
@@ -169,7 +169,7 @@ describe("the tag balancer", () => {
     expect(agent.api.calls.at(-1)).toBe('setTags [] ["balancer"]');
   });
 
-  test("is not set again if it is there", async () => {
+  test("does not set the tag again when it already has the right value", async () => {
     const agent = await agentWith(lb, web1);
     agent.api.sections = new Map([
       ["agent", new Map([["name", "lb1"]])],
@@ -180,7 +180,7 @@ describe("the tag balancer", () => {
     expect(agent.api.calls).toEqual([]);
   });
 
-  test("may be refused: all else goes on", async () => {
+  test("logs a warning and keeps running when the tag cannot be set", async () => {
     const agent = await agentWith(lb, web1);
     agent.api.failure = "tags are too long";
     const watched = new Watched(agent, { poll: 50 });
@@ -190,8 +190,8 @@ describe("the tag balancer", () => {
   });
 });
 
-describe("a query", () => {
-  test("of a node that drains is answered from members that are read then", async () => {
+describe("sidecar queries", () => {
+  test("responds to lb-drained from a freshly read member list", async () => {
     const agent = await agentWith(lb, web1);
     const watched = new Watched(agent);
     await watched.sees("a view", () => true);
@@ -211,7 +211,7 @@ describe("a query", () => {
     expect(answer).toBe(`respond 7 ${hex(line)}`);
   });
 
-  test("with an order is carried out", async () => {
+  test("executes an lb-order command and responds with the result", async () => {
     const agent = await agentWith(lb, web1);
     const watched = new Watched(agent);
     await watched.sees("a view", () => true);
@@ -222,8 +222,8 @@ describe("a query", () => {
   });
 });
 
-describe("an agent that is away", () => {
-  test("leaves the last view, marked as isolated", async () => {
+describe("sidecar with an unreachable agent", () => {
+  test("keeps the last view and marks it as isolated", async () => {
     const agent = await agentWith(lb, web1, web2);
     const watched = new Watched(agent);
     await watched.sees("a view", () => true);
@@ -233,7 +233,7 @@ describe("an agent that is away", () => {
     expect(watched.names).toEqual(["lb1", "web1", "web2"]);
   });
 
-  test("and comes back with nobody is not believed before it found the others", async () => {
+  test("ignores a restarted agent's member list until it contains other members", async () => {
     const first = await agentWith(lb, web1, web2);
     const watched = new Watched(first);
     await watched.sees("a view", () => true);
@@ -250,7 +250,7 @@ describe("an agent that is away", () => {
     expect(watched.names).toEqual(["lb1", "web2"]);
   });
 
-  test("and comes back while it still learns of members is not believed before it stands still", async () => {
+  test("ignores a restarted agent's member list until it is stable", async () => {
     const first = await agentWith(lb, web1, web2);
     const watched = new Watched(first, { settleTime: 400 });
     await watched.sees("a view", () => true);
@@ -264,7 +264,7 @@ describe("an agent that is away", () => {
     expect(sizes.every((size) => size === 3)).toBe(true);
   });
 
-  test("is not polled any more, also if it was lost during a poll", async () => {
+  test("stops polling when the connection is lost during a poll", async () => {
     const agent = await agentWith(lb, web1);
     let isCut = false;
     const way = createServer((client) => {
@@ -300,7 +300,7 @@ describe("an agent that is away", () => {
     expect(polls).toBe(before);
   });
 
-  test("is sought again and again, and the end does not wait for it", async () => {
+  test("retries the connection and stops promptly at shutdown", async () => {
     const agent = await agentWith(lb, web1);
     await agent.server.close();
     const watched = new Watched(agent);
@@ -312,14 +312,14 @@ describe("an agent that is away", () => {
   });
 });
 
-describe("an agent that is alone from the start", () => {
-  test("is no view yet", async () => {
+describe("sidecar with an agent that has no peers", () => {
+  test("reports the view as not joined", async () => {
     const watched = new Watched(await agentWith(lb));
     const view = await watched.sees("a view", () => true);
     expect(view).toMatchObject({ joined: false, health: { isolated: false } });
   });
 
-  test("is one if it may be a server itself", async () => {
+  test("reports the view as joined when the local node can be a server", async () => {
     const watched = new Watched(await agentWith(lb), {}, { names: ["edge"], mayServeItself: true });
     expect(await watched.sees("a view", () => true)).toMatchObject({ joined: true });
   });

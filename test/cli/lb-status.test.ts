@@ -76,7 +76,7 @@ const hold = {
   until: null,
 } as const;
 
-describe("the exit code", () => {
+describe("lb status exit code", () => {
   test.for<[string, Partial<BalancerStatus>, number]>([
     ["0 in step", {}, 0],
     ["0 while requests are under way", { condition: "waiting", applied: null }, 0],
@@ -86,12 +86,12 @@ describe("the exit code", () => {
     ["1 if something is held", { holds: [hold] }, 1],
     ["1 while it is paused", { condition: "paused" }, 1],
     ["1 before there is a view", { condition: "warming up" }, 1],
-  ])("is %s", async ([, more, code]) => {
+  ])("exits with %s", async ([, more, code]) => {
     const folder = folderWith(statusOf([balancer("edge"), balancer("api", more)]));
     expect(await statusIn(folder)).toMatchObject({ code, stderr: "" });
   });
 
-  test("is 2 if the process that kept it is gone, and the text says so", async () => {
+  test("exits with 2 and reports a stale status when the managing process is gone", async () => {
     const keeper = { pid: 2 ** 22 + 1, renewedBy: new Date(Date.now() + 60_000).toISOString() };
     const at = new Date(Date.now() - 90_000).toISOString();
     const ran = await statusIn(folderWith(statusOf([balancer("edge")], { at, keeper })));
@@ -101,7 +101,7 @@ describe("the exit code", () => {
     );
   });
 
-  test("is that of the last pass if nobody keeps it", async () => {
+  test("exits according to the last run when no process manages the balancer", async () => {
     const ran = await statusIn(folderWith(statusOf([balancer("edge")], { keeper: null })));
     expect(ran.code).toBe(0);
     expect(ran.stdout).toContain(
@@ -114,7 +114,7 @@ describe("the exit code", () => {
     { status: null, fault: "it is none" },
     { status: { balancers: "edge" }, fault: "it is none" },
     { status: { format: 2 }, fault: "a later release of gossipd wrote it; ask with that" },
-  ])("is 2 if the file says $status", async ({ status, fault }) => {
+  ])("exits with 2 when the status file contains $status", async ({ status, fault }) => {
     const folder = folderWith(status);
     const file = join(folder, "state", "status.json");
     expect(await statusIn(folder)).toEqual({
@@ -124,7 +124,7 @@ describe("the exit code", () => {
     });
   });
 
-  test("is 2 if there is no file", async () => {
+  test("exits with 2 when the status file is missing", async () => {
     const folder = folderWith({});
     rmSync(join(folder, "state", "status.json"));
     expect(await statusIn(folder)).toMatchObject({
@@ -133,7 +133,7 @@ describe("the exit code", () => {
     });
   });
 
-  test("is 2 if there is no configuration, and all its faults are told", async () => {
+  test("exits with 2 and lists every error when the configuration is invalid", async () => {
     const folder = folderWith({});
     writeFileSync(join(folder, "lb.json"), '{"balancers":[{"pools":[{"port":0}]}]}');
     const { code, stderr } = await statusIn(folder);
@@ -156,18 +156,21 @@ test.for([
     runs: false,
     said: "process 1 that kept it is gone; this is 20s old",
   },
-])("kept by $pid until $renewedBy, running: $runs: $said", ({ pid, renewedBy, runs, said }) => {
-  const status = statusOf([], { at: "2026-01-01T12:00:00Z", keeper: { pid, renewedBy } });
-  expect(staleness(status, new Date("2026-01-01T12:00:20Z"), () => runs)).toBe(said);
-});
+])(
+  "staleness of a status from PID $pid, valid until $renewedBy, running: $runs, is: $said",
+  ({ pid, renewedBy, runs, said }) => {
+    const status = statusOf([], { at: "2026-01-01T12:00:00Z", keeper: { pid, renewedBy } });
+    expect(staleness(status, new Date("2026-01-01T12:00:20Z"), () => runs)).toBe(said);
+  },
+);
 
-test("JSON is the status as it was written, and whether it is stale", async () => {
+test("lb status -format=json prints the status file plus a stale field", async () => {
   const status = statusOf([balancer("edge")]);
   const { stdout } = await statusIn(folderWith(status), "-format=json");
   expect(JSON.parse(stdout)).toEqual({ ...status, stale: null });
 });
 
-describe("servers", () => {
+describe("lb status server table", () => {
   const since = new Date(Date.now() - 600_000).toISOString();
   const server = (node: string, more: Partial<ServerStatus> = {}): ServerStatus => ({
     node,
@@ -196,7 +199,7 @@ describe("servers", () => {
   const name = "web-7d9f8b6c5d-x2k4q.production.eu-west-1.compute.internal";
   const draining = { admission: "drain", cause: "draining" } as const;
 
-  test("with long names keep their columns on a terminal, and those in trouble come first", async () => {
+  test("shortens long names on a TTY and lists unhealthy servers first", async () => {
     const servers = [server(name), server("web2", { desired: draining })];
     expect(await tableOf(servers, new FakeScreen())).toEqual([
       "    SERVER          ADDRESS           WANTED            SERVED     IN USE  ",
@@ -205,22 +208,22 @@ describe("servers", () => {
     ]);
   });
 
-  test("are told of in full where there is no terminal", async () => {
+  test("prints full names when stdout is not a TTY", async () => {
     expect((await tableOf([server(name)])).at(-1)).toContain(`    ${name}  10.20.30.40:8080  `);
   });
 
-  test("have columns for the weight and the file where these are unusual", async () => {
+  test("shows the WEIGHT and FILE columns when a server has non-default values", async () => {
     const [titles] = await tableOf([server("web1"), server("web2", { weight: 5, inFile: false })]);
     expect(titles).toMatch(/ADDRESS +WEIGHT +WANTED +FILE +SERVED/);
   });
 
-  test("of a proxy that says nothing of them lack what it would say", async () => {
+  test("omits the live state columns when the proxy reports no server state", async () => {
     const [titles] = await tableOf([server("web1", { served: null })]);
     expect(titles?.trim().split(/ {2,}/)).toEqual(["SERVER", "ADDRESS", "WANTED"]);
   });
 });
 
-describe("the agent's own", () => {
+describe("status of the agent's own balancers", () => {
   async function agentWith(status: LbStatus): Promise<Bench> {
     const bench = await Bench.start();
     const file = join(folderWith(status), "state", "status.json");
@@ -231,14 +234,14 @@ describe("the agent's own", () => {
     return bench;
   }
 
-  test("is found through it", async () => {
+  test("lb status finds the status file through the agent", async () => {
     const bench = await agentWith(statusOf([balancer("edge")]));
     const { code, stdout } = await run(bench, "lb", "status");
     expect(code).toBe(0);
     expect(stdout).toMatch(/^.*edge/);
   });
 
-  test("is not taken for that of an agent elsewhere with the same path", async () => {
+  test("lb status rejects a status file that belongs to another agent", async () => {
     const bench = await agentWith(statusOf([balancer("edge")], { self: "lb2" }));
     expect(await run(bench, "lb", "status")).toMatchObject({
       code: 2,
@@ -246,13 +249,13 @@ describe("the agent's own", () => {
     });
   });
 
-  test("is missing if it has no balancer", async () => {
+  test("lb status exits with 2 when the agent has no balancer", async () => {
     const bench = await Bench.start();
     const text = "The agent has no load balancer. Give -lb FILE for one that it does not run.\n";
     expect(await run(bench, "lb", "status")).toEqual({ code: 2, stdout: "", stderr: text });
   });
 
-  test("shows in members whom it holds out", async () => {
+  test("members shows flap damping holds", async () => {
     const until = new Date(2026, 0, 1, 12, 0, 5).toISOString();
     const damped = [
       { node: "web1", penalty: 3.5, until },
@@ -275,7 +278,7 @@ describe("the agent's own", () => {
     expect(members[1]).not.toHaveProperty("held");
   });
 
-  test("leaves members as they are if its file cannot be read here", async () => {
+  test("members omits holds when the status file belongs to another agent", async () => {
     const bench = await agentWith(statusOf([balancer("edge")], { self: "lb2" }));
     bench.api.known = [member("web1", { tags: { role: "web" } })];
     const { stdout } = await run(bench, "members");
@@ -307,7 +310,7 @@ describe("lb status -all", () => {
     return bench;
   }
 
-  test("says that all agree", async () => {
+  test("reports agreement when all balancers serve the same version", async () => {
     const bench = await cluster({ lb2: line("edge"), lb1: line("edge") });
     expect(await run(bench, "lb", "status", "-all")).toEqual({
       code: 0,
@@ -319,7 +322,7 @@ edge: agree, 2 of 2 on ${version}
     });
   });
 
-  test("does not compare versions that two releases compute in their own ways", async () => {
+  test("compares versions only between balancers with the same version format", async () => {
     const later = (served: string): string =>
       line("edge", { v: 2, version: other, applied: served });
     const agreeing = await cluster({ lb1: line("edge"), lb2: later(other), lb3: later(other) });
@@ -331,7 +334,7 @@ edge: agree, 2 of 2 on ${version}
     expect(await run(behind, "lb", "status", "-all")).toMatchObject({ code: 1 });
   });
 
-  test("says who has the address that moves, and that one of them has to", async () => {
+  test("reports the virtual IP holder and exits with 1 when there are two", async () => {
     const address = (state: string): string =>
       `${JSON.stringify({ address: "192.0.2.10/24", holds: state === "holds", state, holder: "lb1" })}\n`;
     const right = await cluster({
@@ -351,7 +354,7 @@ edge: agree, 2 of 2 on ${version}
     });
   });
 
-  test("says who differs, who failed and why, what is held and who is silent", async () => {
+  test("reports differing versions, failures, holds and unresponsive members", async () => {
     const bench = await cluster({
       lb1: line("edge") + line("api", { applied: null, ok: false, reason: "no\nsocket" }),
       lb2: line("edge", { version: other, applied: other, holds: 2 }),
@@ -370,7 +373,7 @@ edge: differ, 1 of 2 on ${version}, 1 of 2 on ${other}
     });
   });
 
-  test("says the same in JSON", async () => {
+  test("prints balancers, unresponsive members and groups as JSON", async () => {
     const bench = await cluster({ lb1: line("edge"), lb2: undefined });
     const { code, stdout } = await run(bench, "lb", "status", "-all", "-format=json");
     expect(code).toBe(1);
@@ -392,7 +395,7 @@ edge: differ, 1 of 2 on ${version}, 1 of 2 on ${other}
     });
   });
 
-  test("is 2 if nobody answers", async () => {
+  test("exits with 2 when no balancer responds", async () => {
     expect(await run(await cluster({}), "lb", "status", "-all")).toEqual({
       code: 2,
       stdout: "",

@@ -28,8 +28,8 @@ async function shown(...flags: string[]): Promise<string> {
   return stdout;
 }
 
-describe("csv", () => {
-  test("has a header and a record for each member", async () => {
+describe("members -format=csv", () => {
+  test("prints a header and one record per member", async () => {
     expect(await shown("-format=csv")).toBe(
       [
         "name,ip,port,status,protocol,tags",
@@ -46,11 +46,11 @@ describe("csv", () => {
     ["\u001b[2J", "\\x1b[2J"],
     ["=HYPERLINK(1)", "'=HYPERLINK(1)"],
     [" a", '" a"'],
-  ] as const)("the name %j is the cell %s", ([name, cell]) => {
+  ] as const)("encodes the name %j as the cell %s", ([name, cell]) => {
     expect(membersCsv([member(name)]).split("\r\n")[1]).toBe(`${cell},127.0.0.1,7946,alive,5,{}`);
   });
 
-  test("every member is one record of six cells, whatever its name and tags", () => {
+  test("produces one six-cell record for any name and tags", () => {
     const record = /^(?:(?:"(?:[^"]|"")*"|[^",\r\n]*)(?:,|$)){6}$/;
     fc.assert(
       fc.property(
@@ -66,8 +66,8 @@ describe("csv", () => {
   });
 });
 
-describe("hosts", () => {
-  test("has a line for each member that is alive, or as -status says", async () => {
+describe("members -format=hosts", () => {
+  test("lists only alive members unless -status is set", async () => {
     expect(await shown("-format=hosts")).toBe("10.0.0.2\tweb-2\n");
     expect(await shown("-format=hosts", "-status=.*")).toBe("fd00::1\tdb\n10.0.0.2\tweb-2\n");
   });
@@ -95,7 +95,7 @@ describe("hosts", () => {
     "é",
     "a\u001b[2J",
     "x".repeat(64),
-  ])("%j has no line, but a warning", (name) => {
+  ])("omits the name %j with a warning", (name) => {
     const { text, warnings } = membersHosts([member(name), member("web")]);
     expect(text).toBe("127.0.0.1\tweb\n");
     expect(warnings).toEqual([expect.stringMatching(/^"[\x20-\x7eé]*" is left out: /)]);
@@ -105,13 +105,13 @@ describe("hosts", () => {
     { names: ["DB", "Db", "db"], written: "127.0.0.1\tdb\n" },
     { names: ["DB", "Db"], written: "" },
     { names: ["DB"], written: "127.0.0.1\tDB\n" },
-  ])("of $names, one name to resolvers, that in lower case counts", ({ names, written }) => {
+  ])("keeps only the lower-case name when $names collide by case", ({ names, written }) => {
     const { text, warnings } = membersHosts(names.map((name) => member(name)));
     expect(text).toBe(written);
     expect(warnings).toHaveLength(names.length - (written === "" ? 0 : 1));
   });
 
-  test("names with a dot are written if they lie under -domain, and only then", async () => {
+  test("includes dotted names only if they are under -domain", async () => {
     const names = ["web", "db.corp.test", "www.example.com", "evilcorp.test", "corp.test"];
     const bench = await Bench.start();
     bench.api.known = names.map((name) => member(name));
@@ -133,7 +133,7 @@ describe("hosts", () => {
     }
   });
 
-  test("-domain that is none, or for another format, is refused", async () => {
+  test("rejects an invalid -domain, and -domain with another format", async () => {
     const bench = await Bench.start();
     bench.api.known = [member("web")];
     for (const domain of ["", ".", "a b", "*"]) {
@@ -143,7 +143,7 @@ describe("hosts", () => {
     expect((await run(bench, "members", "-domain=corp.test")).code).toBe(1);
   });
 
-  test("warnings go to stderr", async () => {
+  test("writes warnings to stderr", async () => {
     const bench = await Bench.start();
     bench.api.known = [member("localhost")];
     expect(await run(bench, "members", "-format=hosts")).toEqual({
@@ -154,8 +154,8 @@ describe("hosts", () => {
   });
 });
 
-describe("env", () => {
-  test("numbers the members and names their tags", async () => {
+describe("members -format=env", () => {
+  test("prints numbered variables for each member and tag", async () => {
     expect((await shown("-format=env")).split("\n")).toEqual([
       "GOSSIPD_MEMBERS='2'",
       "GOSSIPD_ADDRESSES='[fd00::1]:7946 10.0.0.2:7947'",
@@ -173,7 +173,7 @@ describe("env", () => {
     ]);
   });
 
-  test("tags that are spelt alike do not overwrite each other", () => {
+  test("keeps the first of two tags that map to the same variable", () => {
     const { text, warnings } = membersEnv([member("a", { tags: { "x-y": "1", x_y: "2" } })]);
     expect(text).toContain("TAG_X_Y='1'\n");
     expect(text).not.toContain("'2'");
@@ -182,7 +182,7 @@ describe("env", () => {
     ]);
   });
 
-  test("a shell reads back what members said, and runs none of it", () => {
+  test("round-trips hostile values through eval without executing them", () => {
     const nasty = [
       "'; touch /tmp/owned; '",
       "$(touch owned)`touch owned`",
@@ -207,17 +207,17 @@ describe("env", () => {
   });
 });
 
-describe("template", () => {
+describe("members -format=template", () => {
   const list =
     "{% for m in members %}{{ m.name }} {{ m.address }} {{ m.tags.role | default: '-' }}\\n{% endfor %}";
 
-  test("makes what it says of each member", async () => {
+  test("renders an inline template for each member", async () => {
     const text = "db [fd00::1]:7946 -\nweb-2 10.0.0.2:7947 web\n";
     expect(await shown("-format=template", "-template", list)).toBe(text);
     expect(await shown("-template", list)).toBe(text);
   });
 
-  test("may stand in a file", async () => {
+  test("reads the template from @FILE", async () => {
     const folder = mkdtempSync(join(tmpdir(), "gossipd-test-"));
     onTestFinished(() => rmSync(folder, { recursive: true }));
     const file = join(folder, "t.liquid");
@@ -225,7 +225,7 @@ describe("template", () => {
     expect(await shown("-template", `@${file}`)).toBe("2 \\n members\n");
   });
 
-  test("what is printed is on one line, unless it went through a filter that says otherwise", async () => {
+  test("escapes output unless the json, shell or raw filter is used", async () => {
     const hostile = [member("a\n\u001b[2J'b")];
     const made = (text: string) => renderMembers(hostile, text);
     expect(await made("{{ members[0].name }}")).toBe("a\\n\\x1b[2J'b\n");
@@ -242,7 +242,7 @@ describe("template", () => {
     ["{% include '/etc/passwd' %}", "-template, line 1: "],
     ["{% render 'package.json' %}", "-template, line 1: "],
     ["@/nowhere", "-template=@/nowhere: cannot be read: no such file or directory"],
-  ] as const)("%s is refused: %s", async ([template, words]) => {
+  ] as const)("rejects the template %s with: %s", async ([template, words]) => {
     const bench = await Bench.start();
     bench.api.known = cluster;
     const { code, stdout } = await run(bench, "members", "-template", template);
@@ -251,13 +251,13 @@ describe("template", () => {
     expect(code).toBe(1);
   });
 
-  test("is missed if the format is given without it", async () => {
+  test("requires -template", async () => {
     const bench = await Bench.start();
     const { stdout } = await run(bench, "members", "-format=template");
     expect(stdout).toBe("-format template needs -template TEXT or @FILE\n");
   });
 
-  test("members cannot have the template do more than it says", async () => {
+  test("does not expose prototypes or evaluate template syntax in member names", async () => {
     const template = "{{ members[0].name }} {{ members[0].tags.constructor }}";
     const made = renderMembers([member("{{ 1 }}")], template);
     await expect(made).rejects.toThrow("undefined variable");

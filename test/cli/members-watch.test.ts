@@ -26,7 +26,7 @@ test.for([
   [undefined, "web: new, alive at 127.0.0.1:7946", web],
   [web, "web: gone from the list, was alive", undefined],
   [web, "", web],
-] as const)("%# changes are told in words: %s", ([before, words, after]) => {
+] as const)("diffMemberLists describes change %# of %s", ([before, words, after]) => {
   const list = (one: typeof before) => (one === undefined ? [] : [one]);
   const changes = memberChanges(list(before), list(after));
   expect(changes.map((one) => `${one.member.name}: ${one.words}`).join()).toBe(words);
@@ -36,7 +36,7 @@ function tellOf(bench: Bench): void {
   bench.api.emit({ kind: "member", event: "member-update", members: [] });
 }
 
-test("into a pipe go the list and a line for each change, until it is interrupted", async () => {
+test("members -watch prints the list and then one line per change when piped", async () => {
   const bench = await Bench.start();
   bench.api.known = [web];
   const { terminal, ran } = begin(bench, "members", "-watch");
@@ -55,7 +55,7 @@ test("into a pipe go the list and a line for each change, until it is interrupte
   expect(code).toBe(0);
 });
 
-test("as JSON each member and each change is a line", async () => {
+test("members -watch -format=json prints one line per member and per change", async () => {
   const bench = await Bench.start();
   bench.api.known = [web];
   const { terminal, ran } = begin(bench, "members", "-watch", "-format=json");
@@ -71,13 +71,13 @@ test("as JSON each member and each change is a line", async () => {
   ]);
 });
 
-test("without an agent it ends as members does", async () => {
+test("members -watch exits with 1 when no agent is running", async () => {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:1" });
   expect(await runCommandLine(["members", "-watch"], terminal)).toBe(1);
   expect(terminal.stdout).toMatch(/^Error connecting to Serf agent: .*connection refused\n$/);
 });
 
-test("an agent that goes away is sought, and what it says then is shown", async () => {
+test("members -watch reconnects to a restarted agent and prints the changes", async () => {
   const bench = await Bench.start({ host: freshIp() });
   bench.api.known = [web];
   const { terminal, ran } = begin(bench, "members", "-watch");
@@ -97,7 +97,7 @@ test.for([
   ["-watch", "-format=csv"],
   ["-agree", "-format=env"],
   ["-agree", "-watch"],
-])("%s does not go with %s", async (flags) => {
+])("members rejects %s together with %s", async (flags) => {
   const bench = await Bench.start();
   const { ran } = begin(bench, "members", ...flags);
   expect(await ran).toMatchObject({
@@ -123,7 +123,7 @@ function watched(bench: Bench, columns: number, rows: number) {
   return { terminal, screen, ran, shown };
 }
 
-test("on a terminal the list stands in its place, changes are marked, and q gives it back", async () => {
+test("members -watch redraws in place on a TTY, highlights changes and exits on q", async () => {
   const bench = await Bench.start();
   bench.api.known = [web, member("db")];
   const { ran, screen, shown, terminal } = watched(bench, 80, 6);
@@ -149,7 +149,7 @@ test("on a terminal the list stands in its place, changes are marked, and q give
   );
 });
 
-test("many members scroll, and a smaller terminal shows less of them", async () => {
+test("members -watch scrolls a long list and adapts to a resize", async () => {
   const bench = await Bench.start();
   bench.api.known = Array.from({ length: 30 }, (_, index) => member(`n${10 + index}`));
   const { ran, screen, shown } = watched(bench, 80, 10);

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { escapeControls, escapeWord, layOut, toJson, toObject } from "../../src/cli/output.js";
 import { anyCharacter } from "../support/seed.js";
 
-test("columns are as wide as their widest cell, the last one as its text", () => {
+test("formatColumns pads every column except the last to its widest cell", () => {
   const rows = [
     ["a", "10.0.0.1:7946", "alive", ""],
     ["long-name", "10.0.0.2:1", "leaving", "k=v"],
@@ -25,11 +25,11 @@ test.for([
   ["c1\u009b line\u2028 par\u2029", "c1\\u009b line\\u2028 par\\u2029"],
   ["turned\u202eround\u2066", "turned\\u202eround\\u2066"],
   ["as it is: |,= é日本 \u{1f600} \\n", "as it is: |,= é日本 \u{1f600} \\n"],
-] as const)("%j is shown on one line", ([text, shown]) => {
+] as const)("escapeControls renders %j on one line", ([text, shown]) => {
   expect(escapeControls(text)).toBe(shown);
 });
 
-test("a name is one word, whatever blanks it has", () => {
+test("escapeWord escapes all whitespace so that a name stays one word", () => {
   expect(escapeWord("a b\u00a0c\u3000d\t")).toBe("a\\x20b\\u00a0c\\u3000d\\t");
   fc.assert(
     fc.property(fc.string({ unit: anyCharacter, minLength: 1 }), (name) => {
@@ -38,13 +38,13 @@ test("a name is one word, whatever blanks it has", () => {
   );
 });
 
-test("JSON is indented and escaped as Go's", () => {
+test("toJson indents and escapes like Go's encoder", () => {
   expect(toJson({ a: "<&>\u2028", b: {}, c: null })).toBe(
     '{\n  "a": "\\u003c\\u0026\\u003e\\u2028",\n  "b": {},\n  "c": null\n}',
   );
 });
 
-test("the keys of an object are sorted, and any text can be one", () => {
+test("toSortedObject sorts keys and supports __proto__", () => {
   const pairs = new Map([
     ["b", "1"],
     ["__proto__", "2"],

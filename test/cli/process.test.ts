@@ -38,13 +38,13 @@ const names = [
   "wait",
 ];
 
-test.for(names)("%s -h shows its help on stdout", async (name) => {
+test.for(names)("%s -h prints its help to stdout", async (name) => {
   const { code, stdout, stderr } = await runCli("gossipd", [name, "-h"]);
   expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
   expect(stdout).toMatch(new RegExp(`^Usage: gossipd ${name}[ \\n]`));
 });
 
-test.for(names)("%s refuses a flag that is not there", async (name) => {
+test.for(names)("%s rejects an unknown flag", async (name) => {
   const { code, stdout, stderr } = await runCli("gossipd", [name, "-no-such-flag"]);
   expect({ code, stderr }).toEqual({
     code: 1,
@@ -53,7 +53,7 @@ test.for(names)("%s refuses a flag that is not there", async (name) => {
   expect(stdout).toMatch(new RegExp(`^Usage: gossipd ${name}[ \\n]`));
 });
 
-test("wait ends at once when it is told something wrong, and says nothing else", async () => {
+test("wait exits with 1 on an invalid pattern and prints only the error", async () => {
   const bench = await Bench.start();
   bench.api.members = () => {
     throw new OperatorError("Failed to compile regex for name: x");
@@ -67,7 +67,7 @@ test("wait ends at once when it is told something wrong, and says nothing else",
   });
 });
 
-test.for(clients)("$args.0 says that there is no agent", async ({ args }) => {
+test.for(clients)("$args.0 reports that no agent is running", async ({ args }) => {
   const ran = await runCli("gossipd", args, { env: { SERF_RPC_ADDR: "127.0.0.1:1" } });
   expect(ran).toEqual({
     code: 1,
@@ -76,7 +76,7 @@ test.for(clients)("$args.0 says that there is no agent", async ({ args }) => {
   });
 });
 
-test.for(clients)("$args.0 says that the token is missing or wrong", async ({ args, error }) => {
+test.for(clients)("$args.0 reports a missing or invalid auth token", async ({ args, error }) => {
   const bench = await Bench.start({ authKey: "secret" });
   const env = { SERF_RPC_ADDR: `127.0.0.1:${bench.port}` };
   expect(await runCli("gossipd", args, { env })).toEqual({
@@ -91,7 +91,7 @@ test.for(clients)("$args.0 says that the token is missing or wrong", async ({ ar
   });
 });
 
-test("a process asks an agent and prints its answer", async () => {
+test("members connects with SERF_RPC_ADDR and SERF_RPC_AUTH and prints the list", async () => {
   const bench = await Bench.start({ authKey: "secret" });
   bench.api.known = [member("a", { tags: { role: "web" } })];
   const env = { SERF_RPC_ADDR: `127.0.0.1:${bench.port}`, SERF_RPC_AUTH: "secret" };
@@ -102,7 +102,7 @@ test("a process asks an agent and prints its answer", async () => {
   });
 });
 
-test("an interrupt ends monitor with success", async () => {
+test("monitor exits with 0 on SIGINT", async () => {
   const bench = await Bench.start();
   const address = `-rpc-addr=127.0.0.1:${bench.port}`;
   const child = spawn(process.execPath, [gossipdBin, "monitor", address], { stdio: "ignore" });
@@ -112,7 +112,7 @@ test("an interrupt ends monitor with success", async () => {
   expect(await once(child, "exit")).toEqual([0, null]);
 });
 
-test("an interrupt of a query is no success", async () => {
+test("query exits with 1 on SIGINT", async () => {
   const bench = await Bench.start();
   const address = `-rpc-addr=127.0.0.1:${bench.port}`;
   const child = spawn(process.execPath, [gossipdBin, "query", address, "x"], { stdio: "ignore" });
@@ -122,7 +122,7 @@ test("an interrupt of a query is no success", async () => {
   expect(await once(child, "exit")).toEqual([1, null]);
 });
 
-test("a reader that stops early leaves no stack trace", async () => {
+test("exits without a stack trace when stdout is closed early", async () => {
   const bench = await Bench.start();
   const tags = { long: "x".repeat(400) };
   bench.api.known = Array.from({ length: 5_000 }, (_, index) => member(`m${index}`, { tags }));
@@ -139,7 +139,7 @@ test("a reader that stops early leaves no stack trace", async () => {
   expect({ code, errors }).toEqual({ code: 1, errors: "" });
 });
 
-test("called as serf, the program calls itself so", async () => {
+test("uses the name serf in help when invoked through a serf symlink", async () => {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-test-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const link = join(folder, "serf");

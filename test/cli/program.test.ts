@@ -12,7 +12,7 @@ async function run(line: string, program = "gossipd"): Promise<FakeTerminal & { 
 const usage = "Usage: gossipd [--version] [--help] <command> [<args>]\n\nRun a member:\n";
 
 test.for(["", "-x", "-version"])(
-  "'%s' gives the usage on stderr and exit code 127",
+  "'%s' prints the usage to stderr and exits with 127",
   async (line) => {
     const { code, stderr, stdout } = await run(line);
     expect(stderr.startsWith(usage)).toBe(true);
@@ -20,13 +20,13 @@ test.for(["", "-x", "-version"])(
   },
 );
 
-test.for(["-h", "-help", "--help", "help"])("'%s' gives the usage on stdout", async (line) => {
+test.for(["-h", "-help", "--help", "help"])("'%s' prints the usage to stdout", async (line) => {
   const { code, stderr, stdout } = await run(line);
   expect(stdout.startsWith(usage)).toBe(true);
   expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
 });
 
-test("the usage lists the commands in groups, on 80 columns", async () => {
+test("the usage lists all commands in groups within 80 columns", async () => {
   const { stdout } = await run("-h");
   expect(stdout.match(/^[A-Z][a-z ]+(?=:$)/gm)).toEqual([
     "Run a member",
@@ -53,7 +53,7 @@ test.for([
   ["Members", "Did you mean members?\n"],
   ["force_leave -h", "Did you mean force-leave?\n"],
   ["frobnicate", ""],
-] as const)("the unknown command of '%s' is named, then what was meant", async ([line, meant]) => {
+] as const)("'%s' reports an unknown command and suggests a close match", async ([line, meant]) => {
   const { code, stderr, stdout } = await run(line);
   const [name] = line.split(" ");
   expect(stderr).toBe(`There is no command ${name}.\n${meant}All commands: gossipd -h\n`);
@@ -66,7 +66,7 @@ test.for([
   ["agent -retryjoin=x", "Did you mean -retry-join?\n", "-retry-join"],
   ["members -bogus", "", undefined],
 ] as const)(
-  "the unknown flag of '%s' is told as Go does, then what was meant",
+  "'%s' reports an unknown flag as Go does and suggests a close match",
   async ([line, meant, shown]) => {
     const [command = "", flag = ""] = line.split(/ |=/);
     const { code, stderr, stdout } = await run(line);
@@ -84,13 +84,13 @@ test.for([
   ["top -interval=1ms", "-interval"],
   ["members -agree -format=csv", "-format -agree"],
   ["tags", "-set -delete"],
-] as const)("after the mistake in '%s' the help is about %s", async ([line, flags]) => {
+] as const)("'%s' prints help for only %s after the error", async ([line, flags]) => {
   const { code, stdout } = await run(line);
   expect(code).toBe(1);
   expect(stdout.match(/(?<=^ {2})-\S+/gm)?.join(" ")).toBe(flags);
 });
 
-test("a -v after the command is one of its flags", async () => {
+test("treats -v after the command as one of the command's flags", async () => {
   const ran = await run("members -v");
   expect(ran.stderr).toBe("flag provided but not defined: -v\n");
   expect(ran.code).toBe(1);
@@ -99,11 +99,11 @@ test("a -v after the command is one of its flags", async () => {
 test.for([
   ["-name=x -bogus members", "flag provided but not defined: -bogus\n"],
   ["-node info query -bogus", "flag provided but not defined: -bogus\n"],
-] as const)("the flags of '%s' may stand before the command", async ([line, text]) => {
+] as const)("accepts flags before the command in '%s'", async ([line, text]) => {
   expect((await run(line)).stderr).toBe(text);
 });
 
-test("where no agent runs, people are told what to do, and scripts what Serf says", async () => {
+test("prints Serf's error to stdout and a hint to stderr when no agent is running", async () => {
   const { code, stderr, stdout } = await run("-rpc-addr 127.0.0.1:2 members");
   expect(code).toBe(1);
   expect(stdout).toBe(
@@ -117,18 +117,21 @@ test.for([
   ["handlers -format json log -h", "handlers log"],
   ["handlers -format log -h", "handlers"],
   ["lb -rpc-addr status status -h", "lb status"],
-] as const)("'%s' is for %s, whose flags may stand before it", async ([line, command]) => {
+] as const)("'%s' selects the command %s despite the preceding flags", async ([line, command]) => {
   expect((await run(line)).stdout).toMatch(new RegExp(`^Usage: gossipd ${command} \\[`));
 });
 
 test.for([
   ["event deploy -coalesce=false", /^-coalesce is sent as the payload, as in Serf\./],
   ["event deploy --restart", /^No agent runs/],
-] as const)("'%s' warns of a payload that looks like a flag", async ([line, warning]) => {
-  expect((await run(line)).stderr).toMatch(warning);
-});
+] as const)(
+  "'%s' warns only if the payload is one of the command's flags",
+  async ([line, warning]) => {
+    expect((await run(line)).stderr).toMatch(warning);
+  },
+);
 
-test("the texts name the program as it was called", async () => {
+test("uses the invoked program name in usage and help", async () => {
   expect((await run("", "serf")).stderr).toMatch(/^Usage: serf \[--version\]/);
   expect((await run("members -h", "serf")).stdout).toMatch(/^Usage: serf members \[options\]\n/);
 });
@@ -142,7 +145,7 @@ test("keygen prints 32 random bytes in base64", async () => {
 });
 
 test.for(registry.map(({ name }) => name))(
-  "the help of %s fits a terminal of 80 columns and ends each sentence once",
+  "the help of %s fits in 80 columns and has no doubled full stops",
   async (name) => {
     const { stdout } = await run(`${name} -h`);
     const odd = stdout

@@ -18,7 +18,7 @@ async function answering(...replies: readonly QueryRecord[]): Promise<Bench> {
   return bench;
 }
 
-describe("event", () => {
+describe("event command", () => {
   test.for([
     [["deploy"], "Event 'deploy' dispatched! Coalescing enabled: true\n", "deploy  true"],
     [
@@ -28,13 +28,13 @@ describe("event", () => {
     ],
     [[""], "Event '' dispatched! Coalescing enabled: true\n", "  true"],
     [["a", "-b"], "Event 'a' dispatched! Coalescing enabled: true\n", "a 2d62 true"],
-  ] as const)("%j is sent", async ([words, line, call]) => {
+  ] as const)("sends the user event %j", async ([words, line, call]) => {
     const bench = await Bench.start();
     expect(await run(bench, "event", ...words)).toEqual(good(line));
     expect(bench.api.calls).toEqual([`userEvent ${call}`]);
   });
 
-  test("what the agent refuses is said", async () => {
+  test("prints the agent's error when the event is rejected", async () => {
     const bench = await Bench.start();
     bench.api.failure = "user event exceeds configured limit of 512 bytes before encoding";
     const line = `Error sending event: ${bench.api.failure}\n`;
@@ -57,11 +57,14 @@ test.for([
         `Too many command line arguments. Only a name and payload must be specified.\n\nUsage: gossipd ${name} `,
       ] as const,
   ),
-] as const)("%j lacks something, or has too much: the help on stdout", async ([words, start]) => {
-  const ran = await run(await Bench.start(), ...words);
-  expect(ran.stdout.startsWith(start)).toBe(true);
-  expect(ran).toMatchObject({ code: 1, stderr: "" });
-});
+] as const)(
+  "%j prints the usage to stdout when arguments are missing or extra",
+  async ([words, start]) => {
+    const ran = await run(await Bench.start(), ...words);
+    expect(ran.stdout.startsWith(start)).toBe(true);
+    expect(ran).toMatchObject({ code: 1, stderr: "" });
+  },
+);
 
 test.for([
   [["query", "-format=xml", "a"], "Invalid format: xml\n"],
@@ -76,7 +79,7 @@ test.for([
 });
 
 test.for(["5", "", "1y", "1e3s", "300000000000000000000h"])(
-  "a query does not take the timeout '%s'",
+  "query rejects the timeout '%s'",
   async (timeout) => {
     const ran = await run(await Bench.start(), "query", `-timeout=${timeout}`, "a");
     expect(ran).toMatchObject({
@@ -87,8 +90,8 @@ test.for(["5", "", "1y", "1e3s", "300000000000000000000h"])(
   },
 );
 
-describe("query", () => {
-  test("shows what comes as it comes, and counts", async () => {
+describe("query command", () => {
+  test("prints acks and responses in arrival order, followed by totals", async () => {
     const bench = await answering(ack("b"), response("b", "1\n2\n\n"), ack("a"), done);
     expect(await run(bench, "query", "load")).toEqual(
       good(
@@ -98,7 +101,7 @@ describe("query", () => {
     );
   });
 
-  test("counts no acks where it wants none", async () => {
+  test("omits the ack total with -no-ack", async () => {
     const bench = await answering(response("b", ""), done);
     expect(await run(bench, "query", "-no-ack", "load")).toEqual(
       good("Query 'load' dispatched\nResponse from 'b': \nTotal Responses: 1\n"),
@@ -106,7 +109,7 @@ describe("query", () => {
     expect(bench.api.calls).toEqual(["query load  [[],[]] false,0,"]);
   });
 
-  test("asks what its flags say", async () => {
+  test("sends the filters, timeout and relay factor from its flags", async () => {
     const bench = await answering(done);
     const flags =
       "-node=a -node b -tag role=w.* -tag x= -timeout=1m0.5s -relay-factor=3 load p".split(" ");
@@ -115,7 +118,7 @@ describe("query", () => {
     expect(bench.api.calls).toEqual([`query load 70 ${filters} true,3,60500`]);
   });
 
-  test("gives one JSON object, with payloads as they are", async () => {
+  test("prints one JSON object with untrimmed payloads", async () => {
     const bench = await answering(
       ack("b"),
       ack("a"),
@@ -130,14 +133,14 @@ describe("query", () => {
     );
   });
 
-  test("gives null for no acks, and success for no answer", async () => {
+  test("succeeds without any reply and prints null for Acks", async () => {
     const json = await run(await answering(done), "query", "-format", "json", "load");
     expect(json).toEqual(good('{\n  "Acks": null,\n  "Responses": {}\n}\n'));
     const text = await run(await answering(done), "query", "load");
     expect(text).toEqual(good("Query 'load' dispatched\nTotal Acks: 0\nTotal Responses: 0\n"));
   });
 
-  test("says why the agent refused it", async () => {
+  test("prints the agent's error when the query is rejected", async () => {
     const bench = await Bench.start();
     bench.api.failure = "query exceeds limit of 1024 bytes";
     const line = "Error sending query: query exceeds limit of 1024 bytes\n";
@@ -148,17 +151,20 @@ describe("query", () => {
   test.for([
     { format: "text", stdout: "Query 'load' dispatched\nAck from 'a'\n" },
     { format: "json", stdout: "" },
-  ])("ends with 1 on an interrupt ($format)", async ({ format, stdout }) => {
-    const bench = await answering(ack("a"));
-    const { ran, terminal } = begin(bench, "query", `-format=${format}`, "load");
-    await until("the query to run", () => bench.api.asked.length === 1);
-    if (format === "text") await until("the ack", () => terminal.stdout.includes("Ack"));
-    terminal.interrupt();
-    expect(await ran).toEqual(bad(stdout));
-    await until("the agent to collect no more", () => bench.api.asked.length === 0);
-  });
+  ])(
+    "exits with 1 and cancels the query when interrupted ($format)",
+    async ({ format, stdout }) => {
+      const bench = await answering(ack("a"));
+      const { ran, terminal } = begin(bench, "query", `-format=${format}`, "load");
+      await until("the query to run", () => bench.api.asked.length === 1);
+      if (format === "text") await until("the ack", () => terminal.stdout.includes("Ack"));
+      terminal.interrupt();
+      expect(await ran).toEqual(bad(stdout));
+      await until("the agent to collect no more", () => bench.api.asked.length === 0);
+    },
+  );
 
-  test("does not pass off as complete what an agent that went away has sent", async () => {
+  test("fails without printing totals when the agent disconnects", async () => {
     const bench = await answering(ack("a"));
     const { ran } = begin(bench, "query", "load");
     await until("the query to run", () => bench.api.asked.length === 1);
@@ -169,7 +175,7 @@ describe("query", () => {
     expect(stdout).not.toContain("Total");
   });
 
-  test("waits for the whole time unless told otherwise", async () => {
+  test("waits for the query to end even after all members have responded", async () => {
     const bench = await answering(response("a", "1"));
     bench.api.known = [member("a")];
     const { ran, terminal } = begin(bench, "query", "load");
@@ -198,7 +204,7 @@ describe("query -early", () => {
     { flags: ["-tag", "role=^web-2$", "-node=a", "-node=b"], waitsFor: ["b"] },
     { flags: ["-tag", "absent=^$"], waitsFor: ["a", "b", "c"] },
     { flags: ["-tag", "role=nobody"], waitsFor: [] },
-  ])("$flags waits for $waitsFor", async ({ flags, waitsFor }) => {
+  ])("waits for $waitsFor with $flags", async ({ flags, waitsFor }) => {
     const bench = await Bench.start();
     bench.api.known = members;
     const { ran, terminal } = begin(bench, "query", "-early", ...flags, "load");
@@ -215,7 +221,7 @@ describe("query -early", () => {
     });
   });
 
-  test("is not content with acks, but for the queries that get nothing else", async () => {
+  test("waits for responses rather than acks, except for _serf_ping", async () => {
     const bench = await answering(ack("a"));
     bench.api.known = members.slice(0, 1);
     expect((await run(bench, "query", "-early", "_serf_ping")).code).toBe(0);
@@ -226,21 +232,21 @@ describe("query -early", () => {
     expect((await ran).stdout).toContain("Total Acks: 1\nTotal Responses: 0\n");
   });
 
-  test("says that a pattern does not compile instead of waiting for nobody", async () => {
+  test("reports an invalid tag pattern", async () => {
     const { code, stdout } = await run(await Bench.start(), "query", "-early", "-tag=a=(", "load");
     expect(code).toBe(1);
     expect(stdout).toMatch(/^Error retrieving members: Failed to compile regex/);
   });
 });
 
-describe("keys", () => {
+describe("keys command", () => {
   const key = "MDEyMzQ1Njc4OWFiY2RlRg==";
   const counted = (fields: Partial<KeyReport>): KeyReport => {
     const zero = { numNodes: 2, numResponses: 2, numErrors: 0, error: undefined };
     return { messages: new Map(), keys: new Map(), ...zero, ...fields };
   };
 
-  test("are listed with how many members have them", async () => {
+  test("-list prints each key with the number of members that have it", async () => {
     const bench = await Bench.start();
     bench.api.report = counted({
       keys: new Map([
@@ -269,7 +275,7 @@ describe("keys", () => {
       flag: "remove",
       lines: "==> Removing key on all members...\n==> Successfully removed key!\n",
     },
-  ])("$flag succeeds in two lines", async ({ flag, lines }) => {
+  ])("-$flag prints a progress line and a success line", async ({ flag, lines }) => {
     const bench = await Bench.start();
     expect(await run(bench, "keys", `-${flag}`, key)).toEqual(good(lines));
     expect(bench.api.calls).toEqual([`keys ${flag} ${key}`]);
@@ -280,7 +286,7 @@ describe("keys", () => {
     ["-use=x", "==> Changing primary key on all members...", "Error changing primary key"],
     ["-remove=x", "==> Removing key on all members...", "Error removing key"],
     ["-list", "==> Asking all members for installed keys...", "Failed to gather member keys"],
-  ])("%s says which members failed, and why", async ([flag, first, last]) => {
+  ])("%s lists the members that failed and their errors", async ([flag, first, last]) => {
     const bench = await Bench.start();
     const error = "2/3 nodes reported failure";
     const messages = new Map([
@@ -301,7 +307,7 @@ describe("keys", () => {
   });
 });
 
-describe("reachability", () => {
+describe("reachability command", () => {
   const trio = [
     member("a"),
     member("b"),
@@ -310,7 +316,7 @@ describe("reachability", () => {
   ];
   const head = "Total members: 4, live members: 2\nStarting reachability test...\n";
 
-  test("asks Serf's own ping, and is content if all who live confirm", async () => {
+  test("sends _serf_ping and succeeds when all alive members ack", async () => {
     const bench = await answering(ack("b"), ack("a"), done);
     bench.api.known = trio;
     expect(await run(bench, "reachability", "ignored")).toEqual(
@@ -319,7 +325,7 @@ describe("reachability", () => {
     expect(bench.api.calls).toEqual(["query _serf_ping  [[],[]] true,0,"]);
   });
 
-  test("-verbose shows who, and how long it took", async () => {
+  test("-verbose prints each ack and the timings", async () => {
     const bench = await answering(ack("b"), ack("a"), done);
     bench.api.known = trio;
     const { code, stdout } = await run(bench, "reachability", "-verbose");
@@ -336,7 +342,7 @@ describe("reachability", () => {
       line: "Received more acks than live nodes! Acks from non-live nodes:\n\tc\n",
     },
     { acks: [], line: "Received less acks than live nodes! Missing acks from:\n\ta\n\tb\n" },
-  ])("names who should not, or should, have confirmed: $acks", async ({ acks, line }) => {
+  ])("names the missing or unexpected members for the acks $acks", async ({ acks, line }) => {
     const bench = await answering(...acks.map(ack), done);
     bench.api.known = trio;
     const { code, stdout, stderr } = await run(bench, "reachability");
@@ -345,7 +351,7 @@ describe("reachability", () => {
     expect(stdout.match(/^\* /gm)).toHaveLength(5);
   });
 
-  test("two nodes of one name are an error", async () => {
+  test("fails when two nodes ack with the same name", async () => {
     const bench = await answering(ack("a"), ack("a"), done);
     bench.api.known = trio;
     const { code, stdout } = await run(bench, "reachability");
@@ -354,7 +360,7 @@ describe("reachability", () => {
     expect(stdout).toContain("each needs a name of its own");
   });
 
-  test("waits for the whole time, but with -early for those who live", async () => {
+  test("waits for the full timeout, or with -early only for the alive members", async () => {
     const bench = await answering(ack("a"), ack("c"));
     bench.api.known = trio;
     const { ran, terminal } = begin(bench, "reachability", "-early", "-verbose");
@@ -369,7 +375,7 @@ describe("reachability", () => {
     expect((await late.ran).code).toBe(0);
   });
 
-  test("says that it was interrupted", async () => {
+  test("reports an interrupt and exits with 1", async () => {
     const bench = await Bench.start();
     bench.api.known = trio;
     const { ran, terminal } = begin(bench, "reachability");
@@ -378,7 +384,7 @@ describe("reachability", () => {
     expect(await ran).toEqual(bad(`${head}Test interrupted\n`));
   });
 
-  test("says why the agent refused it", async () => {
+  test("prints the agent's error when the query is rejected", async () => {
     const bench = await Bench.start();
     bench.api.failure = "no such luck";
     expect(await run(bench, "reachability")).toEqual(
@@ -387,12 +393,12 @@ describe("reachability", () => {
   });
 });
 
-describe("rtt", () => {
+describe("rtt command", () => {
   const at = (fields: Partial<RpcCoordinate>): RpcCoordinate => {
     return { vec: [0, 0], error: 1, height: 0.001, adjustment: 0, ...fields };
   };
 
-  test("is the distance of the coordinates", async () => {
+  test("prints the distance between two coordinates", async () => {
     const bench = await Bench.start();
     bench.api.sections = new Map([["agent", new Map([["name", "self"]])]]);
     bench.api.coordinates.set("self", at({}));
@@ -409,7 +415,7 @@ describe("rtt", () => {
     );
   });
 
-  test("is not made up where the coordinates do not go together", async () => {
+  test("fails when the coordinates have different dimensions", async () => {
     const bench = await Bench.start();
     bench.api.coordinates.set("a", at({}));
     bench.api.coordinates.set("b", at({ vec: [0] }));

@@ -24,13 +24,13 @@ async function simulate(...words: readonly string[]): Promise<Ran> {
 /** Flags for a short simulation that takes about a second. */
 const small = ["-steady=2s", "-leave=1", "--kill", "1", "--kill-hosts=20%"];
 
-describe("a run", () => {
+describe("simulate text output", () => {
   let ran: Ran;
   beforeAll(async () => {
     ran = await simulate("-nodes=6,10", ...small);
   });
 
-  test("prints a table for each question, with a row for each size, and nothing else", () => {
+  test("prints one table per metric, with a row for each cluster size", () => {
     expect(ran).toMatchObject({ code: 0, stderr: "" });
     const [, ...tables] = ran.stdout.split("\n\n").map((table) => table.split("\n"));
     expect(tables.map(([title]) => title)).toEqual([
@@ -51,21 +51,21 @@ describe("a run", () => {
     for (const row of rows) expect(row).toMatch(/\d m?s .* 0$/);
   });
 
-  test("says what makes it again", () => {
+  test("prints the parameters and a command line that reproduces the run", () => {
     expect(ran.stdout).toContain(
       "gossipd simulate -nodes=6,10 -steady=2s -leave=1 -kill=1 -kill-hosts=20% -seed=1\n",
     );
     expect(ran.stdout).toMatch(/^Profile lan, 0.2 to 1 ms .*, 0 % .* lost, compressed, seed 1\n/);
   });
 
-  test("ends with the same figures when it is run again", async () => {
+  test("produces the same results for the same seed", async () => {
     const again = await simulate("-nodes=6,10", ...small);
     const figures = ({ stdout }: Ran): string | undefined => stdout.split("THE SIMULATION")[0];
     expect(figures(again)).toBe(figures(ran));
   });
 });
 
-test("JSON has every figure, in milliseconds and per second, and null for what there is none of", async () => {
+test("simulate -format=json includes every metric and uses null for missing values", async () => {
   const { code, stderr, stdout } = await simulate(
     "-nodes=6",
     "-format=json",
@@ -96,7 +96,7 @@ test("JSON has every figure, in milliseconds and per second, and null for what t
   expect(sizes[0].killed.curve).toHaveLength(101);
 });
 
-describe("the page", () => {
+describe("simulate -html report", () => {
   const path = join(folder, "report.html");
   let page = "";
   beforeAll(async () => {
@@ -107,7 +107,7 @@ describe("the page", () => {
   /** Returns the page without the contents of script and style elements. */
   const markup = (): string => page.replace(/(<(script|style)\b[^>]*>)[\s\S]*?(<\/\2>)/g, "$1$3");
 
-  test("asks nobody for anything", () => {
+  test("loads no external resources", () => {
     expect(page).toContain(`content="default-src 'none'; script-src 'unsafe-inline'; style-src`);
     expect(markup()).not.toMatch(/\s(src|href|srcset|action|data)\s*=/i);
     expect(page).not.toMatch(
@@ -116,7 +116,7 @@ describe("the page", () => {
     expect(page.match(/https?:\/\/[^\s"']+/g) ?? []).toEqual([]);
   });
 
-  test("closes every element that it opens", () => {
+  test("has balanced HTML tags", () => {
     const open: string[] = [];
     for (const [, slash, name = ""] of markup().matchAll(/<(\/?)([a-z][a-z0-9]*)[^>]*>/g)) {
       if (["meta", "br"].includes(name)) continue;
@@ -127,7 +127,7 @@ describe("the page", () => {
     expect(page).toMatch(/^<!doctype html>\n<html lang="en">\n/);
   });
 
-  test("has a plot for each place, of values that belong to their axes", () => {
+  test("has one plot per placeholder, with data that is consistent with its axes", () => {
     const [, json = ""] = /id="plots">(.*?)<\/script>/s.exec(page) ?? [];
     const plots = JSON.parse(json) as Plot[];
     expect(plots.map(({ title }) => title)).toEqual([
@@ -151,19 +151,19 @@ describe("the page", () => {
     }
   });
 
-  test("has the tables, the command that made it, and the licence of what draws it", () => {
+  test("includes the tables, the command line and the plot library's licence", () => {
     expect(page).toContain("<td>process</td>");
     expect(page).toMatch(/<code class="command">gossipd simulate [^<]* -seed=1<\/code>/);
     expect(page).toContain("Copyright (c) 2022 Leon Sorokin");
   });
 
-  test("takes the place of an older one, and leaves nothing beside it", async () => {
+  test("replaces an existing report and leaves no temporary file", async () => {
     await simulate("-nodes=5", "-html", path, "-steady=1s", "-watch=1s");
     expect(readFileSync(path, "utf8")).toContain("of 5 members");
     expect(readdirSync(folder)).toEqual(["report.html"]);
   });
 
-  test("does not act on what was typed", async () => {
+  test("escapes HTML in the command line", async () => {
     const file = join(folder, "<img src=x>.html");
     await simulate("-nodes=5", "-html", file, "-steady=1s", "-watch=1s");
     const text = readFileSync(file, "utf8");
@@ -197,11 +197,11 @@ test.for([
     ["-nodes=100000", "-kill=5%"],
     "-nodes=100000: that 94999 members hear of 5001 others cannot be kept; ask for fewer that go",
   ],
-] as const)("%j is refused in one line", async ([words, line]) => {
+] as const)("simulate rejects %j with a one-line error", async ([words, line]) => {
   expect(await simulate(...words)).toEqual(bad(`${line}\n`));
 });
 
-test("a report that cannot be written is refused before anything is simulated", async () => {
+test("simulate rejects an unwritable -html path before it starts", async () => {
   const missing = join(folder, "nowhere", "report.html");
   const { code, stdout } = await simulate("-nodes=1000", `-html=${missing}`);
   expect(code).toBe(1);
@@ -212,13 +212,13 @@ test("a report that cannot be written is refused before anything is simulated", 
   rmSync(join(folder, "taken"), { recursive: true });
 });
 
-test("an argument that is no flag is refused with the help", async () => {
+test("simulate rejects a positional argument and prints the usage", async () => {
   const { code, stdout } = await simulate("1000");
   expect(code).toBe(1);
   expect(stdout).toMatch(/^simulate takes flags only\.\n\nUsage: gossipd simulate \[options\]\n/);
 });
 
-test("a group that does not fit into the memory is said to be too large", async () => {
+test("simulate reports a cluster that exceeds the memory limit", async () => {
   const worker = new URL("../../dist/bundle/simulate/worker.js", import.meta.url);
   const job = readJob(parseArguments({ options: simulateOptions }, ["-nodes=2000"]));
   const never = new Promise<void>(() => {});
@@ -228,7 +228,7 @@ test("a group that does not fit into the memory is said to be too large", async 
   );
 });
 
-test("an interrupt ends it at once, and nothing is printed or written", async () => {
+test("simulate exits with 130 and produces no output when interrupted", async () => {
   const terminal = new FakeTerminal();
   const path = join(folder, "interrupted.html");
   const running = runCommandLine(["simulate", "-nodes=1000", "-html", path], terminal);
@@ -239,8 +239,8 @@ test("an interrupt ends it at once, and nothing is printed or written", async ()
   expect(existsSync(path)).toBe(false);
 });
 
-describe("the progress bar", () => {
-  test("draws on a terminal, within its width, and leaves nothing behind", () => {
+describe("progress bar", () => {
+  test("fits the terminal width and is erased by clear()", () => {
     const terminal = new FakeTerminal();
     terminal.errColumns = 40;
     const line = new StatusLine(terminal);
@@ -253,7 +253,7 @@ describe("the progress bar", () => {
     expect(terminal.stdout).toBe("");
   });
 
-  test("is not there when stderr goes elsewhere, or the run is short", () => {
+  test("draws nothing when stderr is not a TTY or the run is short", () => {
     const terminal = new FakeTerminal();
     const line = new StatusLine(terminal);
     progressBar(line, 0)(0.5, "");
@@ -282,6 +282,6 @@ test.for([
   [bytes(3_210_000), "3.21 MB"],
   [count(1_000_000), "1,000,000"],
   [memory(3 * 2 ** 30), "3.00 GiB"],
-])("%s is written %s", ([written, text]) => {
+])("formats %s as %s", ([written, text]) => {
   expect(written).toBe(text);
 });

@@ -19,7 +19,7 @@ function outputTo(path: string): { output: StandardOutput; faults: string[] } {
   return { output, faults };
 }
 
-test("what a command says is whole, or it fails", () => {
+test("StandardOutput writes a file completely or reports the error", () => {
   const path = join(tempDir(), "out");
   const { output } = outputTo(path);
   output.write("a text\n");
@@ -30,7 +30,7 @@ test("what a command says is whole, or it fails", () => {
   expect(full.faults).toEqual(["no space left on device"]);
 });
 
-test("a process that outlives its readers goes on without them", () => {
+test("StandardOutput ignores write errors in log mode", () => {
   const { faults, output } = outputTo("/dev/full");
   output.outlive();
   for (let line = 0; line < 3; line += 1) output.write(`${line}\n`);

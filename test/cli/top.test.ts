@@ -110,7 +110,7 @@ const table = [
   "n2         10.0.0.1:7946  alive      1.23ms  12.3ms     0                role=web",
 ];
 
-test("without a terminal all is printed once, without colours", async () => {
+test("top prints one uncoloured snapshot when stdout is not a TTY", async () => {
   const { code, stdout } = await run(await bench(), "top");
   const lines = stdout.replace(/\b(\d+h)?(\d+m)?\d+s\b/g, "AGE").split("\n");
   expect(lines.slice(0, 4)).toEqual([
@@ -123,7 +123,7 @@ test("without a terminal all is printed once, without colours", async () => {
   expect(code).toBe(0);
 });
 
-test("each load balancer has a line: its condition, who serves of who should, and what is wrong", async () => {
+test("top shows each balancer's condition, server count and error", async () => {
   const started = await bench();
   const folder = await mkdtemp(join(tmpdir(), "gossipd-top-"));
   onTestFinished(() => rm(folder, { recursive: true }));
@@ -166,7 +166,7 @@ test("each load balancer has a line: its condition, who serves of who should, an
   ]);
 });
 
-test("as JSON it says all that was read", async () => {
+test("top -format=json prints the whole snapshot", async () => {
   const { stdout } = await run(await bench(), "top", "-format=json");
   expect(JSON.parse(stdout)).toMatchObject({
     node: "n1",
@@ -181,7 +181,7 @@ test.for([
   ["name", ["n1", "n2", "n3", "n4\\x1b[2J"]],
   ["trouble", ["n4\\x1b[2J", "n3", "n1", "n2"]],
   ["rtt", ["n4\\x1b[2J", "n2", "n1", "n3"]],
-] as const)("sorted by %s it begins with %j", async ([order, names]) => {
+] as const)("top -sort %s orders the members as %j", async ([order, names]) => {
   const { stdout } = await run(await bench(), "top", "-sort", order);
   expect(
     stdout
@@ -195,12 +195,12 @@ test.for([
   ["-sort=age", "-sort=age: must be trouble, name or rtt"],
   ["-interval=1ms", "-interval must be 200ms or more."],
   ["-format=csv", 'Encoding error: Invalid output format "csv"'],
-] as const)("%s is refused", async ([flag, words]) => {
+] as const)("top rejects %s", async ([flag, words]) => {
   const ran = await run(await bench(), "top", flag);
   expect({ code: ran.code, first: ran.stdout.split("\n")[0] }).toEqual({ code: 1, first: words });
 });
 
-test("long names leave the other columns their places on 80 characters", () => {
+test("top shortens long names to fit all columns in 80 characters", () => {
   const name = (end: string): string => `web-frontend-production-7d9c8b6f5-${end}.example.internal`;
   const members = ["k2x9p", "q8w4z"].map((end) => ({
     ...info(name(end), { address: "10.100.200.30:7946", tags: { role: "web" } }),
@@ -213,7 +213,7 @@ test("long names leave the other columns their places on 80 characters", () => {
   expect(lines[2]).toMatch(/^web-\S*…\S*q8w4z… {2}/);
 });
 
-test("of an agent of Serf it shows what that knows, with times from its coordinates", async () => {
+test("top estimates RTTs from coordinates for a Serf agent", async () => {
   const serf = await bench();
   serf.api.topics = undefined;
   serf.api.known = [member("n1"), member("n2", { tags: { role: "web" } })];
@@ -231,7 +231,7 @@ test("of an agent of Serf it shows what that knows, with times from its coordina
   ]);
 });
 
-test("an agent that tells no health score is not called well", async () => {
+test("top omits the health score when the agent does not report one", async () => {
   const serf = await bench();
   serf.api.topics = undefined;
   serf.api.known = [member("n1")];
@@ -240,7 +240,7 @@ test("an agent that tells no health score is not called well", async () => {
   expect(stdout.split("\n")[1]).toBe("1 member: 1 alive");
 });
 
-test("on a terminal it is drawn again and again, in colours, until q", async () => {
+test("top refreshes in colour on a TTY until q is pressed", async () => {
   const started = await bench();
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${started.port}` });
   const screen = new FakeScreen();
@@ -269,7 +269,7 @@ test("on a terminal it is drawn again and again, in colours, until q", async () 
   expect(screen.user).toBeUndefined();
 });
 
-test("a real agent and its members are shown", async () => {
+test("top shows a real agent and its filtered members", async () => {
   const one = await embed({ name: "one", rpcAddr: "127.0.0.1:0" });
   await embed({ name: "two", join: [gossipOf(one)], tags: { role: "web" } });
   await until("both are members", () => one.members().length === 2);

@@ -32,7 +32,7 @@ async function benchWith(...members: Member[]): Promise<Bench> {
   return bench;
 }
 
-describe("members", () => {
+describe("wait -members", () => {
   test.for([
     [["-members=2"], 0, "3 members alive\n"],
     [["--members", "3", "--exactly"], 0, "3 of 3 members alive\n"],
@@ -42,13 +42,13 @@ describe("members", () => {
     [["-tag", "role=web", "-name=a"], 0, "1 member alive with name a, tag role=web\n"],
     [["-members=0", "-exactly", "-status=failed"], 2, "Not: 1 of 0 members failed\n"],
     [["-status=left"], 2, "Not: 0 of 1 member left\n"],
-  ] as const)("%j gives %i: %s", async ([flags, code, stdout]) => {
+  ] as const)("%j exits with %i and prints %s", async ([flags, code, stdout]) => {
     const bench = await benchWith(web("a"), web("b"), member("db"), web("c", "failed"));
     const ran = await run(bench, "wait", "-timeout=0", ...flags);
     expect(ran).toEqual({ code, stdout, stderr: "" });
   });
 
-  test("it ends as soon as there are enough", async () => {
+  test("returns as soon as enough members have joined", async () => {
     const bench = await benchWith(web("a"));
     const { ran, terminal } = begin(bench, "wait", "-members=2");
     await until("it has looked", () => bench.api.calls.length > 1);
@@ -58,7 +58,7 @@ describe("members", () => {
     expect(await ran).toEqual({ code: 0, stdout: "2 members alive\n", stderr: "" });
   });
 
-  test("a time that is too long for a timer is not over at once", async () => {
+  test("accepts a -timeout above Node's maximum timer delay", async () => {
     const bench = await benchWith(web("a"));
     const { ran } = begin(bench, "wait", "-members=2", "-timeout=1000h");
     await until("it has looked", () => bench.api.calls.length > 1);
@@ -66,7 +66,7 @@ describe("members", () => {
     expect(await ran).toEqual({ code: 0, stdout: "2 members alive\n", stderr: "" });
   });
 
-  test("when the time is over it says what was missing", async () => {
+  test("exits with 2 and prints the unmet condition on timeout", async () => {
     const ran = await run(await benchWith(web("a")), "wait", "-members=2", "-timeout=2s");
     expect(ran).toEqual({
       code: 2,
@@ -81,13 +81,13 @@ test.for([
   [["-exactly"], "-exactly goes with -members."],
   [["-members=-1"], "-members must be 0 or more."],
   [["-members=1", "5"], "Everything is said by flags."],
-] as const)("wait %j is refused", async ([flags, words]) => {
+] as const)("wait rejects %j", async ([flags, words]) => {
   const ran = await run(await benchWith(), "wait", ...flags);
   expect(ran.code).toBe(1);
   expect(ran.stdout.split("\n")[0]).toBe(words);
 });
 
-test("a pattern that is none, and a wrong token, are no reason to go on", async () => {
+test("wait fails immediately on an invalid pattern or auth token", async () => {
   expect(await run(await benchWith(), "wait", "-name=(")).toMatchObject({
     code: 1,
     stdout: expect.stringContaining("Failed to compile regex: ("),
@@ -99,7 +99,7 @@ test("a pattern that is none, and a wrong token, are no reason to go on", async 
   });
 });
 
-test("an agent that is not there yet is waited for, and one that went away", async () => {
+test("wait keeps retrying while the agent is not running or restarts", async () => {
   const bench = await Bench.start({ host: freshIp() });
   const { host, port } = bench;
   await bench.server.close();
@@ -118,7 +118,7 @@ test("an agent that is not there yet is waited for, and one that went away", asy
   expect(await ran).toMatchObject({ code: 0, stdout: "2 members alive\n" });
 });
 
-test("an agent that says nothing holds nobody longer than there is time", async () => {
+test("wait honours -timeout when the agent accepts the connection but does not respond", async () => {
   const sockets: Socket[] = [];
   const server = createServer((socket) => void sockets.push(socket.resume()));
   server.listen(0, "127.0.0.1");
@@ -136,7 +136,7 @@ test("an agent that says nothing holds nobody longer than there is time", async 
   );
 });
 
-test("without an agent it says so when the time is over", async () => {
+test("wait reports the connection error and a hint on timeout when no agent is running", async () => {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: "127.0.0.1:1" });
   expect(await runCommandLine(["wait", "-members=1", "-timeout=1s"], terminal)).toBe(2);
   expect(terminal.stdout).toMatch(/^Not within 1s: .*connection refused\n$/);
@@ -145,7 +145,7 @@ test("without an agent it says so when the time is over", async () => {
   );
 });
 
-test("on a terminal a line says what is missing, cut to its width and gone at the end", async () => {
+test("wait shows a progress line truncated to the terminal width", async () => {
   const bench = await benchWith(web("a"));
   const { ran, terminal } = begin(bench, "wait", "-members=2", "-timeout=10s");
   terminal.errColumns = 30;
@@ -156,19 +156,19 @@ test("on a terminal a line says what is missing, cut to its width and gone at th
   expect(lines[0]).toBe("Waiting 0s: 1 of 2 members al\u001b[K");
 });
 
-describe("settled", () => {
+describe("wait -settled", () => {
   test.for([
     [selfInfo({ settled: true }), 0, "settled\n"],
     [selfInfo({}), 2, "Not: not settled: the members have just changed\n"],
     [selfInfo({ joined: false }), 2, "Not: not settled: it has not joined yet\n"],
     [selfInfo({ isolated: true }), 2, "Not: not settled: it hears nobody\n"],
-  ] as const)("%j gives %i: %s", async ([self, code, stdout]) => {
+  ] as const)("the self status %j exits with %i and prints %s", async ([self, code, stdout]) => {
     const bench = await benchWith(web("a"));
     bench.api.topics = new Map([["self", self]]);
     expect(await run(bench, "wait", "-settled", "-timeout=0")).toMatchObject({ code, stdout });
   });
 
-  test("of an agent of Serf it is taken from its list standing still", async () => {
+  test("treats a Serf agent as settled after two seconds without changes", async () => {
     const bench = await benchWith(web("a"));
     bench.api.topics = undefined;
     const agent = await RpcClient.connect({ host: "127.0.0.1", port: bench.port, authKey: "" });
@@ -218,14 +218,14 @@ function answering(
   };
 }
 
-describe("agree", () => {
+describe("wait -agree", () => {
   const all = [web("a"), web("b")];
 
   test.for([
     ["both see the same", { a: all, b: all }, 0, "2 of 2 told what they see, and agree\n"],
     ["one remembers who is gone", { a: all, b: [...all, web("c", "left")] }, 0, "2 of 2 told"],
     ["one sees less", { a: all, b: all.slice(1) }, 2, "Not: b sees other members than the agent\n"],
-  ] as const)("%s", async ([_, views, code, words]) => {
+  ] as const)("reports the result when %s", async ([_, views, code, words]) => {
     const bench = await benchWith(...all);
     bench.api.answering = answering(views);
     const ran = await run(bench, "wait", "-agree", "-timeout=0");
@@ -234,7 +234,7 @@ describe("agree", () => {
   });
 });
 
-describe("lb-applied", () => {
+describe("wait -lb-applied", () => {
   const lb = member("lb", { tags: { balancer: "edge" } });
   const all = [lb, web("a")];
 
@@ -249,7 +249,7 @@ describe("lb-applied", () => {
     ],
     ["it is held", { holds: 2 }, 2, "Not: edge on lb: 2 held\n"],
     ["it knows nobody", { version: null, applied: null }, 2, "does not know the members yet"],
-  ] as const)("%s", async ([_, status, code, words]) => {
+  ] as const)("reports the balancer status (%s)", async ([_, status, code, words]) => {
     const bench = await benchWith(...all);
     bench.api.answering = answering({ lb: all }, { lb: status });
     const ran = await run(bench, "wait", "-lb-applied", "-timeout=0");
@@ -257,20 +257,20 @@ describe("lb-applied", () => {
     expect(ran.code).toBe(code);
   });
 
-  test("what it has applied does not count while it sees other members", async () => {
+  test("is not met while the balancer's member has a different view", async () => {
     const bench = await benchWith(...all);
     bench.api.answering = answering({ lb: [lb] }, { lb: {} });
     const ran = await run(bench, "wait", "-lb-applied", "-timeout=0");
     expect(ran.stdout).toBe("Not: lb sees other members than the agent\n");
   });
 
-  test("without a balancer there is nothing that could be applied", async () => {
+  test("is not met when the cluster has no balancer", async () => {
     const ran = await run(await benchWith(web("a")), "wait", "-lb-applied", "-timeout=0");
     expect(ran).toMatchObject({ code: 2, stdout: "Not: no member has a load balancer\n" });
   });
 });
 
-test("real agents: it ends when two have found each other, settled, and agree", async () => {
+test("wait succeeds once real agents have joined, settled and agree", async () => {
   const one = await embed({ name: "one", rpcAddr: "127.0.0.1:0" });
   const port = Number(/:(\d+)$/.exec(one.rpcAddress ?? "")?.[1]);
   const flags = ["-members=2", "-tag", "role=web", "-settled", "-agree", "-timeout=60s"];

@@ -88,8 +88,8 @@ const gone = (node: string, by: string): Deed => ({
 /** Replaces timestamps with `TIME`. */
 const timeless = (text: string): string => text.replaceAll(/\d\d:\d\d:\d\d\.\d{3}/g, "TIME");
 
-describe("why", () => {
-  test("says what happened, why, who saw it, and who said nothing", async () => {
+describe("why command", () => {
+  test("prints the cause, the timeline and which members responded", async () => {
     const group = await Group.of("a", "b", "serf1", "mute", "web");
     group.tell("a", 9_000, refused("web"), gone("web", "a"));
     group.tell("b", 8_800, { ...gone("web", "a"), why: "told" } as Deed);
@@ -114,7 +114,7 @@ Did not answer: mute.
     expect(code).toBe(0);
   });
 
-  test("leaves room for the words where those who saw it have long names", async () => {
+  test("abbreviates long reporter names in the timeline", async () => {
     const [one = "", two = ""] = ["one", "two"].map(
       (name) => `${name}.production.example.internal`,
     );
@@ -125,7 +125,7 @@ Did not answer: mute.
     expect(stdout).toMatch(/ {2}(one|two)\.production\.example\.internal,\+1 {2}web failed/);
   });
 
-  test("-format=json has the same for programs, with names as they are", async () => {
+  test("prints the report with unescaped names for -format=json", async () => {
     const name = "w\u202eeb\n1";
     const group = await Group.of("a", name);
     group.tell("a", 9_000, refused(name), gone(name, "a"));
@@ -143,7 +143,7 @@ Did not answer: mute.
     expect(code).toBe(0);
   });
 
-  test("shows hostile names and texts on one line, as text", async () => {
+  test("escapes control characters in member names and handler errors", async () => {
     const name = "w\u202eeb\n1";
     const group = await Group.of("a", name);
     const script = "x\u001b[31m";
@@ -163,7 +163,7 @@ Did not answer: mute.
     expect(stdout).not.toMatch(/[\u0000-\u0009\u000b-\u001f\u202e]/);
   });
 
-  test("asks again only those that have more to tell, and has all of it", async () => {
+  test("requests further pages only from members that have more", async () => {
     const group = await Group.of("a", "b", "web");
     for (let number = 1; number <= 200; number += 1) {
       const by = `member-${(number * 7_919) % 1_000}`;
@@ -179,7 +179,7 @@ Did not answer: mute.
     expect(stdout).not.toContain("Had more to tell");
   });
 
-  test("looks back as far as it is told", async () => {
+  test("ignores events older than -since", async () => {
     const group = await Group.of("a", "web");
     group.tell("a", 600_000, refused("web"), gone("web", "a"));
     const { stdout } = await run(group.bench, "why", "-since=5m", "web");
@@ -187,7 +187,7 @@ Did not answer: mute.
     expect(stdout).not.toContain("Time line");
   });
 
-  test("ends with 2 if nobody who keeps records answers, or nothing explains what was seen", async () => {
+  test("exits with 2 when no member has a history or the cause is unknown", async () => {
     const group = await Group.of("serf1", "web");
     group.acksOnly("serf1");
     group.acksOnly("web");
@@ -201,7 +201,7 @@ Did not answer: mute.
     expect(puzzled.code).toBe(2);
   });
 
-  test("of a name that nobody knows it says so, and who may be meant", async () => {
+  test("rejects an unknown member and suggests a similar name", async () => {
     const group = await Group.of("a", "web1");
     group.tell("a", 5_000, refused("web1"));
     const { code, stdout } = await run(group.bench, "why", "web2");
@@ -211,7 +211,7 @@ Did not answer: mute.
     expect(code).toBe(1);
   });
 
-  test("of a member that is forgotten it has what is on record", async () => {
+  test("explains a reaped member from the recorded events", async () => {
     const group = await Group.of("a");
     group.tell("a", 5_000, refused("web"), gone("web", "a"));
     const { code, stdout } = await run(group.bench, "why", "web");
@@ -220,17 +220,20 @@ Did not answer: mute.
     expect(code).toBe(0);
   });
 
-  test("its help tells each exit code", async () => {
+  test("documents each exit code in its help", async () => {
     const group = await Group.of("a");
     const { stdout } = await run(group.bench, "why", "-help");
     for (const told of ["exit code is 0 if", "; 1 if NODE is unknown", "; 2 if no cause"])
       expect(stdout.replace(/\s+/g, " ")).toContain(told);
   });
 
-  test.for([[[]], [["a", "b"]], [[""]]])("one name must be given, not %j", async ([names]) => {
-    const group = await Group.of("a");
-    const { code, stdout } = await run(group.bench, "why", ...(names ?? []));
-    expect(stdout).toContain("One name of a member must be given");
-    expect(code).toBe(1);
-  });
+  test.for([[[]], [["a", "b"]], [[""]]])(
+    "rejects the arguments %j because exactly one name is required",
+    async ([names]) => {
+      const group = await Group.of("a");
+      const { code, stdout } = await run(group.bench, "why", ...(names ?? []));
+      expect(stdout).toContain("One name of a member must be given");
+      expect(code).toBe(1);
+    },
+  );
 });

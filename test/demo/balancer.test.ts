@@ -62,7 +62,7 @@ async function requestsThrough(balancer: BuiltinBalancer) {
   return { tally, stop, more, until, answersBy };
 }
 
-test("no request is lost while backends come and go", async () => {
+test("loses no request while backends are added and removed", async () => {
   const [one, two, three] = [
     await webServer("web1"),
     await webServer("web2"),
@@ -84,7 +84,7 @@ test("no request is lost while backends come and go", async () => {
   expect(Object.fromEntries(tally.lostBecause)).toEqual({});
 });
 
-test("a backend that refuses connections costs no request", async () => {
+test("retries on the next backend when a connection is refused", async () => {
   const [one, dead] = [await webServer("web1"), await webServer("web2")];
   dead.server.close();
   await once(dead.server, "close");
@@ -96,7 +96,7 @@ test("a backend that refuses connections costs no request", async () => {
   expect(Object.fromEntries(tally.lostBecause)).toEqual({});
 });
 
-test("without a backend every request is refused, and counted as lost", async () => {
+test("responds 503 to every request when there are no backends", async () => {
   const balancer = new BuiltinBalancer();
   const { tally, stop, until } = await requestsThrough(balancer);
   await until(() => tally.lost >= 30);
@@ -105,7 +105,7 @@ test("without a backend every request is refused, and counted as lost", async ()
   expect(tally.answered).toBe(0);
 });
 
-test("a request whose backend breaks off is lost, and only that", async () => {
+test("loses only the in-flight requests when a backend drops its connections", async () => {
   const [one, two] = [await webServer("web1"), await webServer("web2")];
   const balancer = new BuiltinBalancer();
   balancer.backends = [one.backend, two.backend];

@@ -19,10 +19,13 @@ test.for([
     change: { kind: "return", name: "web2", address: "127.0.0.15:1005" },
     serves: ["127.0.0.11:1001", "127.0.0.15:1005", "127.0.0.13:1003"],
   },
-] as const)("after $change.kind $change.name the balancer serves $serves", ({ change, serves }) => {
-  expect([...after(three, change).values()]).toEqual(serves);
-  expect([...three.values()]).toEqual(all);
-});
+] as const)(
+  "after $change.kind $change.name the expected backends are $serves",
+  ({ change, serves }) => {
+    expect([...after(three, change).values()]).toEqual(serves);
+    expect([...three.values()]).toEqual(all);
+  },
+);
 
 test.for([
   { served: all, found: [] },
@@ -36,17 +39,17 @@ test.for([
     served: ["127.0.0.11:1001", "127.0.0.12:1002", "127.0.0.13:9"],
     found: ["web3 (127.0.0.13:1003) is missing", "127.0.0.13:9 should not be there"],
   },
-])("of $served the differences are $found", ({ served, found }) => {
+])("diffServers reports $found for $served", ({ served, found }) => {
   expect(differences(three, served)).toEqual(found);
 });
 
-test("a crash has more time than a planned change, and more in a larger group", () => {
+test("the convergence timeout is longer for a crash and grows with the cluster size", () => {
   expect(settleBound("kill", 5)).toBe(8_000 + 4_000 + 6_000);
   expect(settleBound("kill", 9)).toBeGreaterThan(settleBound("kill", 5));
   expect(settleBound("stop", 5)).toBe(12_000);
 });
 
-describe("a watch over the stop of web2", () => {
+describe("ConvergenceChecker after stopping web2", () => {
   const expected = after(three, { kind: "stop", name: "web2" });
   const right = [...expected.values()];
   const watch = (views: readonly (readonly [number, readonly string[] | undefined])[]) => {
@@ -55,7 +58,7 @@ describe("a watch over the stop of web2", () => {
     return { after: watched.settledAfter, faults: watched.faults };
   };
 
-  test("settles when the view is right, and is content while it stays so", () => {
+  test("records the convergence time and no errors while the backends stay correct", () => {
     const views = [
       [1_200, all],
       [3_000, right],
@@ -64,7 +67,7 @@ describe("a watch over the stop of web2", () => {
     expect(watch(views)).toEqual({ after: 2_000, faults: [] });
   });
 
-  test("finds a view that becomes wrong again, and says so once", () => {
+  test("reports once when the backends become wrong after converging", () => {
     const views = [
       [1_200, right],
       [1_400, all],
@@ -74,7 +77,7 @@ describe("a watch over the stop of web2", () => {
     expect(watch(views)).toEqual({ after: 200, faults });
   });
 
-  test("finds that a backend was lost that has nothing to do with it", () => {
+  test("reports an unaffected backend that is missing during the transition", () => {
     const faults = ["on the way, web3 (127.0.0.13:1003) was missing"];
     const views = [
       [1_200, ["127.0.0.11:1001"]],
@@ -83,7 +86,7 @@ describe("a watch over the stop of web2", () => {
     expect(watch(views)).toEqual({ after: 400, faults });
   });
 
-  test("finds that the balancer took too long", () => {
+  test("reports a balancer that does not converge in time", () => {
     const faults = ["not settled in 5000 ms: 127.0.0.12:1002 should not be there"];
     const views = [
       [5_900, all],
@@ -92,7 +95,7 @@ describe("a watch over the stop of web2", () => {
     expect(watch(views)).toEqual({ after: undefined, faults });
   });
 
-  test("forgives silence during a reload, but not for long", () => {
+  test("tolerates an unresponsive balancer for up to two seconds", () => {
     expect(watch([[2_900, undefined]]).faults).toEqual([]);
     expect(watch([[3_100, undefined]]).faults).toEqual(["the balancer does not answer"]);
   });

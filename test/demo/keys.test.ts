@@ -28,7 +28,7 @@ test.for([
   { keys: "3k", step: { kind: "kill", name: "web3" } },
   { keys: "31k", step: { kind: "kill", name: "web1" } },
   { keys: "r", step: { kind: "return", name: "web2" } },
-])("the keys $keys mean $step", async ({ keys, step }) => {
+])("the keys $keys run the step $step", async ({ keys, step }) => {
   const { press, steps } = keyboard();
   await press(keys);
   expect(steps).toEqual([step]);
@@ -45,14 +45,14 @@ test.for([
   },
   { keys: "h", cluster: nodes, text: /this help/ },
   { keys: "x", cluster: nodes, text: /^$/ },
-])("the key $keys does nothing, and the user reads $text", async ({ cluster, keys, text }) => {
+])("the key $keys runs no step and prints $text", async ({ cluster, keys, text }) => {
   const { press, said, steps } = keyboard(cluster);
   await press(keys);
   expect(said()).toMatch(text);
   expect(steps).toEqual([]);
 });
 
-test.for(["q", "\x03", "\x04"])("%j quits, and the end gives the terminal back", async (key) => {
+test.for(["q", "\x03", "\x04"])("%j quits, and aborting restores the terminal", async (key) => {
   const modes: boolean[] = [];
   const input: PassThrough = Object.assign(new PassThrough(), {
     setRawMode: (isRaw: boolean) => {

@@ -14,7 +14,7 @@ test.for([
   { line: `${stamp} [INFO] serf: EventMemberFailed: web1 127.0.0.11`, news: ["failed", "web1"] },
   { line: `${stamp} [INFO] serf: EventMemberUpdate: web1`, news: ["was updated", "web1"] },
   { line: `${stamp} [INFO] agent: Received event: member-join`, news: undefined },
-])("the news of $line are $news", ({ line, news }) => {
+])("parses the member event $news from $line", ({ line, news }) => {
   const read = readNews(line);
   expect(read && [read.what, read.name]).toEqual(news);
 });
@@ -30,11 +30,11 @@ test.for([
     complaint: "failed: exit status 3",
   },
   { line: `${stamp} [INFO] serf: EventMemberJoin: a 127.0.0.1`, complaint: undefined },
-])("the complaint in $line is $complaint", ({ line, complaint }) => {
+])("parses the handler error $complaint from $line", ({ line, complaint }) => {
   expect(readComplaint(line)).toBe(complaint);
 });
 
-test("HAProxy's servers are read by the names of the columns", () => {
+test("parses HAProxy's server state by column name", () => {
   const head =
     "1\n# be_id be_name srv_id srv_name srv_addr srv_op_state srv_admin_state srv_uweight " +
     "srv_iweight srv_time_since_last_change srv_check_status srv_check_result srv_check_health " +
@@ -47,7 +47,7 @@ test("HAProxy's servers are read by the names of the columns", () => {
   expect(readServersState(`${head}\n`)).toEqual([]);
 });
 
-test("nginx's servers are those that are not down", () => {
+test("parses nginx upstream servers and skips those marked down", () => {
   const config = `
   upstream web {
     # gossipd begin
@@ -60,7 +60,7 @@ test("nginx's servers are those that are not down", () => {
   expect(upstreamServers(config)).toEqual(["127.0.0.11:24170", "127.0.0.12:22098"]);
 });
 
-test("a backend list is taken as a whole or not at all", () => {
+test("rejects the whole backend list if any line is invalid", () => {
   const first = { name: "web1", ip: "127.0.0.11", port: 8080 };
   expect(parseBackendList("web1 127.0.0.11 8080\n")).toEqual([first]);
   expect(parseBackendList("")).toEqual([]);
@@ -69,11 +69,11 @@ test("a backend list is taken as a whole or not at all", () => {
   }
 });
 
-test("of a written file the new and the missing lines are told", () => {
+test("diffLines returns the added and removed lines", () => {
   expect(lineChanges("  a\n  b\n", "  b\n  c\n\n")).toEqual({ added: ["c"], removed: ["a"] });
 });
 
-test("options are read, and what they do not know is refused", () => {
+test("parses options and rejects unknown options and proxies", () => {
   const none = { help: false, script: false, proxy: "auto", agent: undefined };
   expect(parseOptions([])).toEqual(none);
   expect(parseOptions(["--script", "--proxy", "nginx"])).toEqual({

@@ -25,7 +25,7 @@ function phase(title: string, planned: boolean, began: number): Phase {
   return new Phase(title, planned, watch);
 }
 
-test("a run without faults is summed up in a table and a sentence", () => {
+test("summarises a passing run as a table and a success message", () => {
   const start = phase("1 nodes", true, 0);
   const crash = phase("kill -9 web2", false, 1_000);
   start.add(answered(600, "web1"));
@@ -46,7 +46,7 @@ test("a run without faults is summed up in a table and a sentence", () => {
   });
 });
 
-test("a planned change may lose nothing", () => {
+test("fails a run in which a graceful change lost a request", () => {
   const stop = phase("stop web1", true, 0);
   stop.add(lost(100));
   expect(verdict([stop])).toEqual({
@@ -55,7 +55,7 @@ test("a planned change may lose nothing", () => {
   });
 });
 
-test("a crash may lose nothing once the balancer is rewired", () => {
+test("fails a run that lost a request after converging from a crash", () => {
   const crash = phase("kill -9 web1", false, 0);
   crash.add(lost(400));
   crash.add(lost(600));
@@ -64,7 +64,7 @@ test("a crash may lose nothing once the balancer is rewired", () => {
   ]);
 });
 
-test("a balancer that never settled is a fault", () => {
+test("fails a run in which the balancer never converged", () => {
   const never = new Phase("add web4", true, new ExpectationWatch(nodes, nodes, 0, 5_000));
   expect(verdict([never])).toEqual({
     right: false,
@@ -80,11 +80,14 @@ test.for([
   { began: 995, took: 10, title: "kill" },
   // The request started during the crash phase and failed in a later one.
   { began: 1_500, took: 5_000, title: "kill" },
-])("a request from $began that took $took belongs to $title", ({ began, took, title }) => {
-  const phases = [
-    phase("start", true, 0),
-    phase("kill", false, 1_000),
-    phase("return", true, 2_000),
-  ];
-  expect(phaseOf(lost(began, took), phases)?.title).toBe(title);
-});
+])(
+  "assigns a request that started at $began and took $took to the phase $title",
+  ({ began, took, title }) => {
+    const phases = [
+      phase("start", true, 0),
+      phase("kill", false, 1_000),
+      phase("return", true, 2_000),
+    ];
+    expect(phaseOf(lost(began, took), phases)?.title).toBe(title);
+  },
+);

@@ -12,7 +12,7 @@ const variants = [
 ];
 
 test.for(variants)(
-  "each step is possible when its turn comes (killed ones return: $killedReturn)",
+  "every scripted step is valid when it runs (restart killed nodes: $killedReturn)",
   ({ killedReturn, kinds, last }) => {
     const steps = scriptedSteps(killedReturn);
     let expected: ExpectedServers = new Map(

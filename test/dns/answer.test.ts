@@ -20,7 +20,7 @@ function many(count: number): LbMember[] {
   );
 }
 
-test("the addresses of a role's ready members, each first as often as others", () => {
+test("returns the addresses of a role's ready members in random order", () => {
   const counts = new Map<string, number>();
   for (let round = 0; round < 100; round += 1) {
     const { aa, answers, rcode, ttls } = hear("A web.gossipd");
@@ -31,7 +31,7 @@ test("the addresses of a role's ready members, each first as often as others", (
   for (const ip of both) expect(counts.get(ip)).toBeGreaterThanOrEqual(20);
 });
 
-test("their ports and weights, with the addresses along", () => {
+test("returns SRV records with ports, weights and additional address records", () => {
   const { additionals, answers } = hear("SRV _web._tcp.gossipd");
   expect([...answers].sort()).toEqual([
     "1 12800 8081 web2.node.gossipd",
@@ -58,7 +58,7 @@ test.for([
   ["A one.gossipd", "NOERROR"],
   ["TXT web.gossipd", "NOERROR"],
   ["A gossipd", "NOERROR"],
-] as const)("%s has no records, and says for how long: %s", ([asked, rcode]) => {
+] as const)("%s returns no records, an SOA and rcode %s", ([asked, rcode]) => {
   expect(hear(asked)).toMatchObject({ aa: true, answers: [], authorities: [soa], rcode });
 });
 
@@ -82,25 +82,25 @@ test.for([
     "SRV _serf._tcp.gossipd",
     [1, 2, 3].map((n) => `1 25600 7946 ${n === 3 ? "db" : "web"}${n === 3 ? 1 : n}.node.gossipd`),
   ],
-] as const)("%s", ([asked, answers]) => {
+] as const)("resolves %s", ([asked, answers]) => {
   expect([...hear(asked).answers].sort()).toEqual([...answers].sort());
 });
 
 test.for(["A example.com", "PTR 1.2.0.192.in-addr.arpa", "A xgossipd", "A gossipd.com"])(
-  "%s is another server's to answer",
+  "refuses %s, which is outside the zone",
   (asked) => {
     expect(hear(asked)).toMatchObject({ aa: false, authorities: [], rcode: "REFUSED" });
   },
 );
 
-test("the question comes back with the same letters, and answers bear its name", () => {
+test("preserves the case of the question name in the response", () => {
   const answered = hear("A wEB.GoSSipd");
   expect(answered.question).toBe("wEB.GoSSipd");
   expect([...answered.answers].sort()).toEqual(both);
   expect(answered.bytes.includes("gossipd")).toBe(false);
 });
 
-describe("the members in an answer", () => {
+describe("member selection", () => {
   const having = (...members: LbMember[]) => hear("A web.gossipd", { members });
 
   test.for([
@@ -113,31 +113,31 @@ describe("the members in an answer", () => {
     { is: "leaves", status: "leaving" },
     { is: "has left", status: "left" },
     { is: "has failed", status: "failed" },
-  ] as const)("not who $is", ({ is: _, ...how }) => {
+  ] as const)("excludes a member that $is", ({ is: _, ...how }) => {
     const tags = new Map([...web1.tags, ...Object.entries("tags" in how ? how.tags : {})]);
     const other = { ...web1, ...("status" in how ? { status: how.status } : {}), tags };
     expect(having(other, web2).answers).toEqual(["10.0.0.2"]);
     expect(having(other)).toMatchObject({ answers: [], rcode: "NOERROR" });
   });
 
-  test("a suspected member comes last", () => {
+  test("lists a suspected member last", () => {
     for (let round = 0; round < 20; round += 1) {
       expect(having(web1, { ...web2, suspected: true }).answers).toEqual(both);
     }
   });
 
-  test("nobody once all are forgotten: then the role does not exist", () => {
+  test("returns NXDOMAIN for a role without any known member", () => {
     expect(having(db1).rcode).toBe("NXDOMAIN");
   });
 
-  test("one address once, whichever member names it", () => {
+  test("deduplicates members that share an address", () => {
     const twin = member("twin", 1, { role: "web", port: "8080" });
     const how = { members: [{ ...web1, suspected: true }, twin] };
     expect(hear("A web.gossipd", how).answers).toEqual(["10.0.0.1"]);
     expect(hear("SRV _web._tcp.gossipd", how).answers).toEqual(["1 25600 8080 twin.node.gossipd"]);
   });
 
-  test("a member that serves elsewhere has that address, by a name that leads there", () => {
+  test("uses lb_addr as the address, with a resolvable addr name as SRV target", () => {
     const elsewhere = member("web3", 7, { role: "web", port: "80", lb_addr: "fd00::7" });
     const how = { members: [elsewhere] };
     const target = "fd000000000000000000000000000007.addr.gossipd";
@@ -149,14 +149,14 @@ describe("the members in an answer", () => {
     expect(hear("A web.gossipd", how).answers).toEqual([]);
   });
 
-  test("a member without a port has an address and no SRV record", () => {
+  test("returns an A record but no SRV record for a member without a port", () => {
     const how = { members: [member("job", 7, { role: "job" })] };
     expect(hear("A job.gossipd", how).answers).toEqual(["10.0.0.7"]);
     expect(hear("SRV job.gossipd", how)).toMatchObject({ answers: [], rcode: "NOERROR" });
   });
 });
 
-test("a name that is no host name is reached by its address", () => {
+test("uses an addr name as SRV target when the member name is not a valid hostname", () => {
   const members = ["a:b", "Web 4", "x".repeat(64)].map((name, index) =>
     member(name, index + 7, { role: "web", port: "80" }),
   );
@@ -168,14 +168,14 @@ test("a name that is no host name is reached by its address", () => {
   expect(hear("A 0a636363.addr.gossipd", { members }).rcode).toBe("NXDOMAIN");
 });
 
-test("a member's name may have dots, and what is above it exists", () => {
+test("resolves a member name with dots and treats its parents as empty non-terminals", () => {
   const members = [member("a.b.c", 7, {})];
   expect(hear("A a.b.c.node.gossipd", { members }).answers).toEqual(["10.0.0.7"]);
   expect(hear("A b.c.node.gossipd", { members }).rcode).toBe("NOERROR");
   expect(hear("A a.b.node.gossipd", { members }).rcode).toBe("NXDOMAIN");
 });
 
-test("what the configuration names is found in all forms, and comes before roles", () => {
+test("resolves configured services in all name forms, ahead of roles", () => {
   const services = { writes: "app=Shop,state!=gone", db: "role=web" };
   const members = [web1, member("db2", 4, { role: "db", app: "Shop", port: "1" })];
   const how = { services, members };
@@ -187,7 +187,7 @@ test("what the configuration names is found in all forms, and comes before roles
   expect(hear("A writes.gossipd", { ...how, members: [] }).rcode).toBe("NOERROR");
 });
 
-test("a balancer is where its shared address is, if one holds it", () => {
+test("resolves a balancer to its virtual IP when a member holds it", () => {
   const keeper = (name: string, last: number, vip?: string): LbMember =>
     member(name, last, {
       role: "lb",
@@ -203,8 +203,8 @@ test("a balancer is where its shared address is, if one holds it", () => {
   expect(hear("A 0a000064.addr.gossipd", { members }).answers).toEqual(["10.0.0.100"]);
 });
 
-describe("what does not fit", () => {
-  test("the names of many members at one address", () => {
+describe("truncation", () => {
+  test("truncates PTR records over UDP when many members share an address", () => {
     const members = Array.from({ length: 40 }, (_, index) => member(`m${index}`, 1, {}));
     const asked = "PTR 1.0.0.10.in-addr.arpa";
     const short = hear(asked, { members });
@@ -215,7 +215,7 @@ describe("what does not fit", () => {
     expect({ tc: whole.tc, count: whole.answers.length }).toEqual({ tc: false, count: 40 });
   });
 
-  test("by UDP a part with the flag for that, by TCP all", () => {
+  test("sets TC on a partial UDP response and returns all records over TCP", () => {
     const members = many(100);
     const short = hear("A web.gossipd", { members });
     expect({ tc: short.tc, count: short.answers.length }).toEqual({ tc: true, count: 30 });
@@ -224,7 +224,7 @@ describe("what does not fit", () => {
     expect({ tc: whole.tc, count: new Set(whole.answers).size }).toEqual({ tc: false, count: 100 });
   });
 
-  test("an asker is told of the same members each time, others of others", () => {
+  test("returns a stable subset per client and different subsets to different clients", () => {
     const members = many(40);
     const parts = (ip: string): Set<string> =>
       new Set(
@@ -240,7 +240,7 @@ describe("what does not fit", () => {
     expect(new Set(all).size).toBeGreaterThan(5);
   });
 
-  test("one that goes changes one member of the part", () => {
+  test("removing one member changes at most one record of a truncated response", () => {
     const members = many(40);
     const how = { takes: 1_232 };
     const before = hear("SRV _web._tcp.gossipd", { ...how, members }).answers;
@@ -248,7 +248,7 @@ describe("what does not fit", () => {
     expect(after.filter((one) => !before.includes(one)).length).toBeLessThanOrEqual(1);
   });
 
-  test("a suspected member is left out first", () => {
+  test("drops suspected members first when truncating", () => {
     const members = many(31).map((one, index) => ({ ...one, suspected: index === 7 }));
     expect(hear("A web.gossipd", { members }).answers).not.toContain("10.0.1.8");
   });
@@ -258,18 +258,21 @@ describe("what does not fit", () => {
     { takes: 8_192, isLocal: false, count: 74 },
     { takes: 8_192, isLocal: true, count: 200 },
     { takes: 100, isLocal: true, count: 29 },
-  ])("$takes bytes with EDNS0 hold $count addresses (local: $isLocal)", ({ count, ...how }) => {
-    expect(hear("A web.gossipd", { ...how, members: many(200) }).answers).toHaveLength(count);
-  });
+  ])(
+    "an EDNS0 size of $takes bytes holds $count addresses (local: $isLocal)",
+    ({ count, ...how }) => {
+      expect(hear("A web.gossipd", { ...how, members: many(200) }).answers).toHaveLength(count);
+    },
+  );
 });
 
-test("the names of SRV records stand in full: Go refuses others", () => {
+test("does not compress SRV target names, which Go rejects", () => {
   const { bytes } = hear("SRV _web._tcp.gossipd");
   const target = Buffer.from("\x04web1\x04node\x07gossipd\x00", "latin1");
   expect(bytes.indexOf(target)).toBeGreaterThan(0);
 });
 
-test("a balancer's name and a role named balancer are not taken for each other", () => {
+test("does not confuse a balancer name with a role named balancer", () => {
   const members = [
     member("keeper", 1, { balancer: "main" }),
     member("served", 2, { role: "balancer", zone: "main" }),
@@ -286,7 +289,7 @@ test("a balancer's name and a role named balancer are not taken for each other",
   expect(targetsOf("main.balancer")).toEqual(["keeper.node.gossipd"]);
 });
 
-test("'one.' leads to one of them, to each in turn", () => {
+test("the one. prefix returns a single random member", () => {
   const seen = new Set<string>();
   for (let round = 0; round < 100; round += 1) {
     const { answers } = hear("A one.web.gossipd");
@@ -296,7 +299,7 @@ test("'one.' leads to one of them, to each in turn", () => {
   expect([...seen].sort()).toEqual(both);
 });
 
-test("before the members are known only its own names have to wait", () => {
+test("before joining, returns a provisional SERVFAIL in the zone and REFUSED outside it", () => {
   const early = ask(question("A web.gossipd"), { isJoined: false });
   expect(early).toMatchObject({ rcode: "SERVFAIL", isEarly: true });
   expect(ask(question("A example.com"), { isJoined: false })).toMatchObject({
@@ -305,7 +308,7 @@ test("before the members are known only its own names have to wait", () => {
   });
 });
 
-describe("what is no question", () => {
+describe("invalid and unsupported messages", () => {
   const changed = (change: (bytes: Buffer) => void): Buffer => {
     const bytes = question("A web.gossipd");
     change(bytes);
@@ -322,28 +325,28 @@ describe("what is no question", () => {
       rcode: "REFUSED",
       change: (bytes: Buffer) => bytes.writeUInt8(3, bytes.length - 1),
     },
-  ])("$is: $rcode", ({ change, rcode }) => {
+  ])("a message that is $is gets rcode $rcode", ({ change, rcode }) => {
     const answered = ask(changed(change));
     expect(answered?.rcode).toBe(rcode);
     if (answered !== undefined) expect(heard(answered.bytes)).toMatchObject({ rcode, answers: [] });
   });
 
-  test("fewer bytes than a header has are not answered", () => {
+  test("ignores a packet shorter than the header", () => {
     expect(ask(question("A web.gossipd").subarray(0, 11))).toBeUndefined();
   });
 
-  test.for(["AXFR gossipd", "IXFR gossipd"])("%s: NOTIMP", (asked) => {
+  test.for(["AXFR gossipd", "IXFR gossipd"])("responds NOTIMP to %s", (asked) => {
     expect(hear(asked).rcode).toBe("NOTIMP");
   });
 
-  test("a later version of EDNS: BADVERS", () => {
+  test("responds BADVERS to a newer EDNS version", () => {
     const bytes = question("A web.gossipd", 1_232);
     // The message ends with the OPT record; this byte is its EDNS version.
     bytes.writeUInt8(1, bytes.length - 5);
     expect(ask(bytes)?.rcode).toBe("BADVERS");
   });
 
-  test("whatever was changed on the way, an answer can be read and an answer gets none", () => {
+  test("responds to corrupted queries with the same ID and never responds to a response", () => {
     const asked = ["A web.gossipd", "SRV _web._tcp.gossipd", "PTR 1.0.0.10.in-addr.arpa"].map(
       (one) => question(one, 1_232),
     );
@@ -361,7 +364,7 @@ describe("what is no question", () => {
     }
   });
 
-  test("junk of any kind is read or refused, never more", () => {
+  test("never throws on arbitrary bytes", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 600 }), (bytes) => {
         ask(Buffer.from(bytes));

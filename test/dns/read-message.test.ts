@@ -23,11 +23,11 @@ test.for([
     is: "an address of three bytes",
     bytes: message(1, "\0", [0, 1], txt.slice(2), [0, 3, 1, 2, 3]),
   },
-])("$is is no message", ({ bytes }) => {
+])("rejects a message with $is", ({ bytes }) => {
   expect(readMessage(bytes)).toBeUndefined();
 });
 
-test("what others say of services is read, whichever program compressed it", () => {
+test("parses compressed and escaped names in an mDNS service response", () => {
   const bytes = message(
     3,
     "\x04_ipp\x04_tcp\x05local\0",

@@ -40,7 +40,7 @@ function tellLogsOnFailure(): void {
   });
 }
 
-test("its pages tell who is there and why, also where a user asks for them", async () => {
+test("the controller API reports pools and servers, and the published ports respond", async () => {
   tellLogsOnFailure();
   expect(await stack.page("/")).toMatchObject({ services: [{ name: "web", target: 2 }] });
   expect(await stack.page("/status")).toMatchObject({
@@ -61,7 +61,7 @@ test("its pages tell who is there and why, also where a user asks for them", asy
   }
 });
 
-test("load makes it grow, without a lost request", async () => {
+test("scales up under load without losing requests", async () => {
   tellLogsOnFailure();
   const load = requests(130);
   const began = performance.now();
@@ -78,7 +78,7 @@ test("load makes it grow, without a lost request", async () => {
   expect(lost).toEqual([]);
 });
 
-test("a container that is killed is replaced, and its name comes back", async () => {
+test("replaces a killed container and reuses its name", async () => {
   tellLogsOnFailure();
   const load = requests(130);
   await stack.untilReady(4);
@@ -107,7 +107,7 @@ test("a container that is killed is replaced, and its name comes back", async ()
   ).toBe(true);
 });
 
-test("a controller that is killed changes nothing, and takes over what runs when it is back", async () => {
+test("the pool keeps serving while the controller is down and is adopted after its restart", async () => {
   tellLogsOnFailure();
   const load = requests(130);
   await stack.untilReady(4);
@@ -140,7 +140,7 @@ test("a controller that is killed changes nothing, and takes over what runs when
   expect(kinds.filter((kind) => /^st(?:art|op) /.test(kind))).toEqual([]);
 });
 
-test("less load makes it shrink: drained, then stopped, without a lost request", async () => {
+test("scales down by draining and then stopping servers, without losing requests", async () => {
   tellLogsOnFailure();
   const load = requests(20);
   const began = performance.now();
@@ -158,7 +158,7 @@ test("less load makes it shrink: drained, then stopped, without a lost request",
   expect(lost).toEqual([]);
 });
 
-test("Prometheus scrapes all, and everything on the dashboard has a value", async () => {
+test("Prometheus scrapes all targets and every dashboard query returns data", async () => {
   tellLogsOnFailure();
   const dashboard = new URL("../../docker/autoscale/dashboard.json", import.meta.url);
   const { panels } = JSON.parse(readFileSync(dashboard, "utf8")) as {
@@ -184,7 +184,7 @@ test("Prometheus scrapes all, and everything on the dashboard has a value", asyn
   expect(await stack.prometheus("gossipd_balancer_in_step")).toEqual(["1"]);
 });
 
-test("the control plane needs less than 150 MB", async () => {
+test("the control plane uses less than 150 MB", async () => {
   tellLogsOnFailure();
   const used = await stack.megabytes(["controller", "balancer", "prometheus"]);
   const all = Object.values(used).reduce((sum, one) => sum + one, 0);

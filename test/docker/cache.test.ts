@@ -98,7 +98,7 @@ function load(): Load {
   return requests;
 }
 
-test("at birth all answers are 503, and say how to learn why", async () => {
+test("initially responds with 503 and a hint to run doctor", async () => {
   for (const response of [await get(), await fetch("http://127.0.0.1:8090/")]) {
     expect(response.status).toBe(503);
     expect(response.headers.get("retry-after")).toBe("1");
@@ -106,7 +106,7 @@ test("at birth all answers are 503, and say how to learn why", async () => {
   }
 });
 
-test("in the balancer's container the doctor names what each node lacks, and the remedy", async () => {
+test("doctor on the balancer reports each node's problem and remedy", async () => {
   await waitUntil("the node with the wrong port listens", async () =>
     (await diagnose(project, "cache4")).faults.some((one) => /9084/.test(one.found)),
   );
@@ -133,14 +133,14 @@ test("in the balancer's container the doctor names what each node lacks, and the
   });
 });
 
-test.for(nodes)("in the container of %s it names what that lacks", async (service) => {
+test.for(nodes)("doctor on %s reports that node's problem and remedy", async (service) => {
   const { exitCode, faults } = await diagnose(project, service);
   expect(exitCode).toBe(1);
   const said = faults.map(wordsOf).join("\n\n");
   for (const word of mistakes[service] ?? []) expect(said).toContain(word);
 });
 
-test("an operator who types the remedies has a stack that is well, by itself", async () => {
+test("the stack recovers on its own after the suggested remedies are run", async () => {
   const { faults } = await diagnose(project, "balancer");
   const commands = commandsOf(faults);
   expect(new Set(commands.map(({ service }) => service))).toEqual(new Set(nodes));
@@ -163,7 +163,7 @@ test("an operator who types the remedies has a stack that is well, by itself", a
   });
 });
 
-test("keys stay with their nodes, and all nodes have some", async () => {
+test("routes each key to a stable node and spreads keys across all nodes", async () => {
   const homes = new Map<string, string>();
   for (let key = 0; key < 40; key += 1) {
     const url = `http://${host}:8080/key/${key}`;
@@ -181,7 +181,7 @@ test("keys stay with their nodes, and all nodes have some", async () => {
   }
 });
 
-test("a node that is restarted loses no request, and neither what was mended nor its values", async () => {
+test("a restarted node keeps its fixes and data, and no request is lost", async () => {
   const service = await answering();
   const container = await project.container(service);
   const words = await (await get()).text();
@@ -206,7 +206,7 @@ test("a node that is restarted loses no request, and neither what was mended nor
   });
 });
 
-test("a program that is killed is started again", async () => {
+test("restarts a killed cache server", async () => {
   const service = await answering();
   const requests = load();
   await requests.more(100);
@@ -232,7 +232,7 @@ test("a program that is killed is started again", async () => {
   });
 });
 
-test("nodes that are all killed are named, and served again when they are back", async () => {
+test("doctor names all killed nodes, and they serve again after a restart", async () => {
   const containers = await Promise.all(nodes.map((service) => project.container(service)));
   const began = performance.now();
   await docker("kill", ...containers);

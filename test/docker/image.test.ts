@@ -21,8 +21,8 @@ afterAll(async () => {
   await docker("rmi", copied, toolsImage).catch(() => {});
 });
 
-describe("what is in the image", () => {
-  test("it is small, not root, and has no tools that built it", async () => {
+describe("image contents", () => {
+  test("is under 200 MB, runs as non-root and contains no build tools", async () => {
     const [size, user] = await Promise.all([
       docker("image", "inspect", "-f", "{{.Size}}", gossipdImage),
       docker("image", "inspect", "-f", "{{.Config.User}}", gossipdImage),
@@ -40,7 +40,7 @@ describe("what is in the image", () => {
     process.stdout.write(`image: ${megabytes} MB\n`);
   });
 
-  test("one COPY line puts it into another image", async () => {
+  test("can be copied into another image with one COPY instruction", async () => {
     await buildImage(copied, [
       "FROM debian:bookworm-slim",
       `COPY --from=${gossipdImage} /usr/local /usr/local`,
@@ -53,7 +53,7 @@ describe("what is in the image", () => {
     expect(processes).toBe("tini");
   });
 
-  test("its user starts from the compiled code, and without a warning", async () => {
+  test("starts from the V8 code cache as the default user, without warnings", async () => {
     const home = "/usr/local/lib/gossipd";
     const watch = `const vm = require("node:vm");
       vm.Script = class extends vm.Script {
@@ -87,7 +87,7 @@ describe("what is in the image", () => {
     );
   });
 
-  test("it needs neither a writable file system nor a capability", async () => {
+  test("runs with a read-only file system and no capabilities", async () => {
     const host = await hosts.start("bare", {
       flags: ["--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"],
     });
@@ -96,8 +96,8 @@ describe("what is in the image", () => {
   });
 });
 
-describe("health", () => {
-  test("follows the member's state", async () => {
+describe("gossipd health", () => {
+  test("follows the member's state tag", async () => {
     const host = await hosts.start("web", { env: { GOSSIPD_TAGS: "role=web,state=starting" } });
     await waitUntil("the agent answers", async () =>
       (await host.tries("gossipd", "health")).said.includes("starting"),
@@ -129,7 +129,7 @@ describe("health", () => {
     });
   });
 
-  test("an agent that finds nobody whom it is to join is not well until a member comes", async () => {
+  test("reports unhealthy until the agent has joined a seed", async () => {
     const network = await hosts.network("join");
     const web = await hosts.start("web", {
       networks: [network],
@@ -143,7 +143,7 @@ describe("health", () => {
   });
 });
 
-test("all is set by environment, and docker stop is a leave", async () => {
+test("is configurable through environment variables and leaves gracefully on docker stop", async () => {
   const network = await hosts.network("env");
   const key = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
   const common = { GOSSIPD_ENCRYPT_KEY: key, GOSSIPD_PROFILE: "local" };
@@ -167,7 +167,7 @@ test("all is set by environment, and docker stop is a leave", async () => {
   await waitUntil("it has left", async () => ((await lb.members()).web ?? "").startsWith("left"));
 });
 
-test("of two networks the one is advertised in which the others are", async () => {
+test("advertises the address of the network that contains the seed", async () => {
   const front = await hosts.network("front");
   const back = await hosts.network("back");
   const lb = await hosts.start("lb", { networks: [back] });
@@ -184,7 +184,7 @@ test("of two networks the one is advertised in which the others are", async () =
   expect(await one.logs()).not.toContain("WARN");
 });
 
-test("behind address translation it says so once, and where it is seen", async () => {
+test("warns about NAT with the observed address, and not after the advertise address is fixed", async () => {
   const inside = await hosts.network("inside");
   const outside = await hosts.network("outside");
   const lb = await hosts.start("lb", { networks: [outside] });
@@ -226,11 +226,11 @@ test("behind address translation it says so once, and where it is seen", async (
   expect((await lb.members()).web).toBe(`alive ${routerIp}:7946`);
 });
 
-describe("UDP that is let through in one direction only", () => {
+describe("one-way UDP filtering", () => {
   test.for([
     ["in", "INPUT", "datagrams of another member do not arrive here"],
     ["out", "OUTPUT", "datagrams of this agent do not reach another member"],
-  ] as const)("none comes %s", async ([, chain, words]) => {
+  ] as const)("warns once when UDP cannot get %s", async ([, chain, words]) => {
     const network = await hosts.network("udp");
     const lb = await hosts.start("lb", { networks: [network] });
     const web = await hosts.start("web", {
@@ -246,7 +246,7 @@ describe("UDP that is let through in one direction only", () => {
   });
 });
 
-test("beside a real Serf agent the way is found, and UDP that does not come is told", async () => {
+test("picks the right network and detects blocked UDP with a Serf peer", async () => {
   const front = await hosts.network("front");
   const back = await hosts.network("back");
   const lb = await hosts.start("lb", {
@@ -269,7 +269,7 @@ test("beside a real Serf agent the way is found, and UDP that does not come is t
   await waitUntil("it warns", async () => (await web.logs()).includes(words));
 });
 
-test("pods as the manifest for Kubernetes has them join, become ready and leave", async () => {
+test("pods from the Kubernetes manifest join, become ready and leave", async () => {
   const network = await hosts.network("pods");
   const { command, env } = manifestContainer();
   // The stand-in for the application starts to listen when the test creates a file.

@@ -27,13 +27,13 @@ afterEach(async () => {
   strangers = [];
 });
 
-test("the nodes folder and the file name the living and nobody else", async () => {
+test("the nodes directory and the HAProxy config list exactly the running containers", async () => {
   const { nodes, file } = await written();
   expect(nodes).toEqual(await lab.living());
   expect([...file.matchAll(/^ {4}server (\S+) /gm)].map(([, name]) => name)).toEqual(nodes);
 });
 
-test("a member with the name of a path or of two words becomes no file and no server", async () => {
+test("skips members whose names contain a path, a space or a newline", async () => {
   const before = await written();
   const [web = ""] = await lab.project.containers("web");
   const image = await docker("inspect", "-f", "{{.Image}}", web);
@@ -57,7 +57,7 @@ test("a member with the name of a path or of two words becomes no file and no se
   expect(await written()).toEqual(before);
 });
 
-test("a template that HAProxy refuses changes nothing, until it is mended", async () => {
+test("keeps the current config while the template is invalid and recovers once it is fixed", async () => {
   const before = await written();
   const ha = await lab.project.container("ha");
   const asRoot = (command: string) => docker("exec", "-u", "0", ha, "sh", "-c", command);

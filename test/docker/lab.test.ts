@@ -8,7 +8,7 @@ const lab = new Lab({ file: "docker-compose.yml" });
 
 testLab(lab, "lab");
 
-test("the web servers find the counters by name, while these are scaled and killed", async () => {
+test("web servers resolve the counters by DNS while counters are scaled and killed", async () => {
   /** Returns the counter that the web server reached, or its error. */
   const counter = async (): Promise<string> => {
     const answer = await fetch(`http://${lab.target.host}:${lab.target.port}/?count`);

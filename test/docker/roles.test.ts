@@ -25,7 +25,7 @@ afterEach(async ({ task }) => {
   if (task.result?.state === "fail") process.stderr.write(await project.logs(20));
 });
 
-test("port 5000 leads to the primary, and port 5001 to the replica", async () => {
+test("routes port 5000 to the primary and port 5001 to the replica", async () => {
   const { primary, replica } = await settled();
   expect(await database.behind(5000, replica)).toBe(`${primary} primary`);
   expect(await database.behind(5001, replica)).toBe(`${replica} replica`);
@@ -34,7 +34,7 @@ test("port 5000 leads to the primary, and port 5001 to the replica", async () =>
   expect(await firstByte(5001)).toBe("N");
 });
 
-test("what was uploaded can be read at once, from the replica", async () => {
+test("acknowledged uploads are immediately readable from the replica", async () => {
   const { replica } = await settled();
   const uploads = await beginUploads();
   await waitUntil("twenty uploads", () => uploads.acknowledged().size >= 20);
@@ -60,7 +60,7 @@ test("a planned switchover loses no upload", async () => {
   await tell("a planned switchover", "writes wait for the new primary", took, report);
 });
 
-test("a primary that is killed is replaced without a lost upload, and comes back as a replica", async () => {
+test("fails over from a killed primary without losing uploads, and it rejoins as a replica", async () => {
   const { primary, replica } = await settled();
   const uploads = await beginUploads();
   const began = performance.now();
@@ -75,7 +75,7 @@ test("a primary that is killed is replaced without a lost upload, and comes back
   await tell("the primary is killed", "the replica is promoted", took, report);
 });
 
-test("a primary that was frozen does not get writes again when it thaws", async () => {
+test("sends no writes to a paused primary after it resumes", async () => {
   const { primary, replica } = await settled();
   const uploads = await beginUploads();
   const began = performance.now();
@@ -89,7 +89,7 @@ test("a primary that was frozen does not get writes again when it thaws", async 
   await tell("the primary hangs", "the replica is promoted", took, report);
 });
 
-test("writes go on when the replica is killed, and reads come from the primary", async () => {
+test("keeps accepting writes and routes reads to the primary when the replica is killed", async () => {
   const { primary, replica } = await settled();
   const uploads = await beginUploads();
   const began = performance.now();
@@ -108,7 +108,7 @@ test("writes go on when the replica is killed, and reads come from the primary",
   await tell("the replica is killed", "writes go on without it", took, report);
 });
 
-test("nothing changes when one of three etcd is killed", async () => {
+test("keeps the roles unchanged when one of three etcd nodes is killed", async () => {
   const before = await settled();
   const uploads = await beginUploads();
   const restore = await disable("kill", "etcd1");

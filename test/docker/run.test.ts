@@ -55,8 +55,8 @@ const createOrphans = [
   "while :; do sleep 0.02; done",
 ].join("; ");
 
-describe("as a container's first process", () => {
-  test("Node.js alone would leave zombies", async () => {
+describe("gossipd run as PID 1", () => {
+  test("plain Node.js as PID 1 leaves zombies (control case)", async () => {
     const box = await start({
       name: "control",
       image: image("web"),
@@ -84,26 +84,32 @@ describe("as a container's first process", () => {
       args: [program, "run", "--"],
     },
     { how: "below Docker's own init", first: "docker-init", flags: ["--init"], args: [] },
-  ])("$how it leaves none, and passes signals and the status on", async ({ how: _, ...box }) => {
-    const { args = [], first, ...options } = box;
-    const one = await start({
-      name: "first",
-      image: image("web"),
-      ...options,
-      args: [...args, "sh", "-c", `trap 'exit 42' TERM; ${createOrphans}`],
-    });
-    await one.untilLogged("up\n");
-    expect(await one.exec("cat /proc/1/comm")).toBe(`${first}\n`);
-    const listUnreaped =
-      "for pid in $(cat /tmp/orphans); do [ ! -e /proc/$pid ] || echo $pid; done";
-    expect(await one.exec("wc -l < /tmp/orphans")).toBe("30\n");
-    await waitUntil("all orphans are reaped", async () => (await one.exec(listUnreaped)) === "\n");
-    expect((await one.stop()).status).toBe(42);
-    expect(await one.logs()).toContain("shutdown complete");
-  });
+  ])(
+    "reaps orphans and forwards signals and the exit status when started $how",
+    async ({ how: _, ...box }) => {
+      const { args = [], first, ...options } = box;
+      const one = await start({
+        name: "first",
+        image: image("web"),
+        ...options,
+        args: [...args, "sh", "-c", `trap 'exit 42' TERM; ${createOrphans}`],
+      });
+      await one.untilLogged("up\n");
+      expect(await one.exec("cat /proc/1/comm")).toBe(`${first}\n`);
+      const listUnreaped =
+        "for pid in $(cat /tmp/orphans); do [ ! -e /proc/$pid ] || echo $pid; done";
+      expect(await one.exec("wc -l < /tmp/orphans")).toBe("30\n");
+      await waitUntil(
+        "all orphans are reaped",
+        async () => (await one.exec(listUnreaped)) === "\n",
+      );
+      expect((await one.stop()).status).toBe(42);
+      expect(await one.logs()).toContain("shutdown complete");
+    },
+  );
 });
 
-test("told to end in its first moment, a container ends", async () => {
+test("exits on a SIGTERM received immediately after startup", async () => {
   const box = await start({ name: "brief", image: image("web"), args: ["sleep", "100"] });
   expect((await box.stop()).status).toBe(143);
 });
@@ -111,29 +117,32 @@ test("told to end in its first moment, a container ends", async () => {
 test.for([
   { how: "by the image's launcher", entrypoint: "gossipd", first: "" },
   { how: "without any init", entrypoint: "node", first: program },
-])("docker run -it, $how: ctrl-C ends what runs in the shell", async ({ entrypoint, first }) => {
-  const run = `docker run --rm -it --network ${network} --entrypoint ${entrypoint}`;
-  const command = `${run} ${image("web")} ${first} run -- bash --norc`;
-  const child = spawn("script", ["-qec", command, "/dev/null"], {
-    stdio: ["pipe", "pipe", "inherit"],
-  });
-  const ended = once(child, "close");
-  let output = "";
-  child.stdout.setEncoding("utf8").on("data", (text: string) => {
-    output += text;
-  });
-  const type = async (keys: string, answer: string): Promise<void> => {
-    child.stdin.write(keys);
-    await waitUntil(`${answer} is seen`, async () => output.includes(answer));
-  };
-  await type("sh -c 'echo runs $((40 + 2)); exec sleep 100'\r", "runs 42");
-  await type("\u0003", "^C");
-  await type(": < /dev/tty && echo has $((40 + 2))\r", "has 42");
-  child.stdin.write("exit 5\r");
-  expect((await ended)[0]).toBe(5);
-});
+])(
+  "Ctrl-C interrupts the shell's foreground job under docker run -it ($how)",
+  async ({ entrypoint, first }) => {
+    const run = `docker run --rm -it --network ${network} --entrypoint ${entrypoint}`;
+    const command = `${run} ${image("web")} ${first} run -- bash --norc`;
+    const child = spawn("script", ["-qec", command, "/dev/null"], {
+      stdio: ["pipe", "pipe", "inherit"],
+    });
+    const ended = once(child, "close");
+    let output = "";
+    child.stdout.setEncoding("utf8").on("data", (text: string) => {
+      output += text;
+    });
+    const type = async (keys: string, answer: string): Promise<void> => {
+      child.stdin.write(keys);
+      await waitUntil(`${answer} is seen`, async () => output.includes(answer));
+    };
+    await type("sh -c 'echo runs $((40 + 2)); exec sleep 100'\r", "runs 42");
+    await type("\u0003", "^C");
+    await type(": < /dev/tty && echo has $((40 + 2))\r", "has 42");
+    child.stdin.write("exit 5\r");
+    expect((await ended)[0]).toBe(5);
+  },
+);
 
-describe("before a real HAProxy", () => {
+describe("gossipd run behind HAProxy", () => {
   const join = ["-e", "GOSSIPD_RETRY_JOIN=gossipd-test-run-balancer"];
   const clients = { fresh: 5, kept: 5, post: 2 };
 
@@ -161,7 +170,7 @@ describe("before a real HAProxy", () => {
     return { balancer, webs, load, target };
   }
 
-  test("docker stop loses no request, and one that starts gets none before it is ready", async () => {
+  test("loses no requests on docker stop and sends none to a container before it is ready", async () => {
     const { balancer, webs, load } = await stage(2);
     const [web1] = webs as [Box];
     const before = load.answered();
@@ -202,7 +211,7 @@ describe("before a real HAProxy", () => {
     });
   });
 
-  test("an application that is killed is out until it is ready again", async () => {
+  test("takes a killed application out of the pool until it is ready again", async () => {
     const { balancer, webs, load } = await stage(2, ["-e", "GOSSIPD_RESTART=on-failure"]);
     const [web1] = webs as [Box];
     const before = load.report().total;
@@ -227,7 +236,7 @@ describe("before a real HAProxy", () => {
     });
   });
 
-  test("docker stop kills an application that ignores SIGTERM and leaves, though no balancer answers", async () => {
+  test("docker stop kills an application that ignores SIGTERM and leaves even if no balancer responds", async () => {
     // This agent has a balancer tag but never responds to drain queries.
     const mute = await start({
       name: "mute",
@@ -252,7 +261,7 @@ describe("before a real HAProxy", () => {
     });
   });
 
-  test("under s6 as process 1 it is the same", async () => {
+  test("drains and leaves gracefully under s6 as PID 1", async () => {
     const { balancer, load } = await stage(1);
     const box = await start({ name: "s6", image: image("s6"), flags: join });
     await balancer.untilState("s6", "ready");

@@ -16,7 +16,7 @@ describe.for([
   // flight.
   { by: "keepalived", file: "docker-compose.yml", network: "172.31.71", underWay: 5 },
   { by: "gossipd", file: "docker-compose.elected.yml", network: "172.31.72", underWay: 2 },
-])("two balancers behind an address that $by moves", ({ by, file, network, underWay }) => {
+])("two balancers sharing a virtual IP managed by $by", ({ by, file, network, underWay }) => {
   const project = new Project({ stack: "stateless-ha", file });
   const host = `${network}.100`;
   const stack = `stateless-ha, ${by}`;
@@ -161,7 +161,7 @@ describe.for([
     });
   }
 
-  test("a web server that comes back with another address gets traffic again, without DNS", async () => {
+  test("routes to a web server that restarts at a new address, without DNS", async () => {
     expect(await project.exec("balancer1", "cat /etc/haproxy/haproxy.cfg")).not.toContain(
       "\nresolvers",
     );
@@ -203,7 +203,7 @@ describe.for([
 
   // Connections do not move with the virtual IP. A client that has connected but not yet sent its
   // request at that moment is reset.
-  test("a planned move of the address keeps nobody from connecting", async () => {
+  test("a planned move of the virtual IP affects only requests in flight", async () => {
     for (const balancer of balancers) await inStep(balancer);
     undoAfterTest(() => project.exec("balancer1", "gossipd lb prefer none"));
     for (let round = 0; round < 2; round += 1) {
@@ -229,7 +229,7 @@ describe.for([
     }
   });
 
-  test("a balancer whose container is killed is replaced by the other one", async () => {
+  test("fails over when the active balancer's container is killed", async () => {
     for (const balancer of balancers) await inStep(balancer);
     const { holder, other } = await holders();
     const container = await project.container(holder);
@@ -252,7 +252,7 @@ describe.for([
     expect((await holders()).holder).toBe(other);
   });
 
-  test("a proxy that is killed is restarted or replaced", async () => {
+  test("recovers when the active HAProxy is killed", async () => {
     for (const balancer of balancers) await inStep(balancer);
     const { holder } = await holders();
     const { report, took } = await failOver(
@@ -270,7 +270,7 @@ describe.for([
     await inStep(holder);
   });
 
-  test("a proxy that hangs is replaced by the other one", async () => {
+  test("fails over when the active HAProxy hangs", async () => {
     for (const balancer of balancers) await inStep(balancer);
     const { holder, other } = await holders();
     undoAfterTest(() => project.exec(holder, "kill -CONT $(pidof haproxy) || :"));
@@ -290,7 +290,7 @@ describe.for([
     await inStep(holder);
   });
 
-  test("a balancer that is stopped on purpose keeps nobody from connecting", async () => {
+  test("a graceful stop of the active balancer affects only requests in flight", async () => {
     for (const balancer of balancers) await inStep(balancer);
     const { holder, other } = await holders();
     const container = await project.container(holder);

@@ -22,7 +22,7 @@ function isPackaged(path: string): boolean {
   return [...always, ...manifest.files].some((one) => path === one || path.startsWith(`${one}/`));
 }
 
-test.for(pages)("the links of %s lead somewhere, in the installed package as well", (page) => {
+test.for(pages)("all links in %s resolve, also in the published package", (page) => {
   const links = Array.from(textOf(page).matchAll(/\]\((?!https?:)([^)#]*)(?:#([^)]*))?\)/g));
   const broken = links.flatMap(([link, path = "", anchor]) => {
     const target = path === "" ? page : normalize(join(dirname(page), path));
@@ -35,7 +35,7 @@ test.for(pages)("the links of %s lead somewhere, in the installed package as wel
   expect(broken).toEqual([]);
 });
 
-test("the README leads to every page", () => {
+test("the README links to every page", () => {
   const missing = pages.filter(
     (page) => page.startsWith("docs/") && !textOf("README.md").includes(`](${page})`),
   );
@@ -76,7 +76,7 @@ function flagFault(command: Command, words: readonly string[]): string | undefin
   }
 }
 
-test.for(pages)("the commands in %s exist, with their flags", async (page) => {
+test.for(pages)("all commands and flags in %s exist", async (page) => {
   const faults: string[] = [];
   for (const line of commandsIn(page)) {
     const fault = await faultOf(line);
@@ -85,7 +85,7 @@ test.for(pages)("the commands in %s exist, with their flags", async (page) => {
   expect(faults).toEqual([]);
 });
 
-test.for(pages)("the scripts that %s runs by npm exist", (page) => {
+test.for(pages)("all npm scripts mentioned in %s exist", (page) => {
   const named = Array.from(
     textOf(page).matchAll(/npm run (?:--silent )?([\w:]+)/g),
     ([, one]) => one,

@@ -36,7 +36,7 @@ async function listening(host = "0.0.0.0"): Promise<{ child: ChildProcess; port:
 
 const check = (port: number) => ({ kind: "tcp" as const, target: `127.0.0.1:${port}` });
 
-test("what it lacks comes first, then how it ended and when it is tried again", async () => {
+test("reports a missing program first, followed by the exit status and the next restart", async () => {
   const folder = new Folder();
   const found = await examined({ command: [`${folder.path}/bin/server`, "--port", "80"] });
   expect(told(found)).toEqual([
@@ -45,14 +45,14 @@ test("what it lacks comes first, then how it ended and when it is tried again", 
   ]);
 });
 
-test("one that lacks nothing and ends all the same is a fault by itself", async () => {
+test("reports an exit as a failure when no prerequisite is missing", async () => {
   const found = words(await examined({ lastEnd: "ended by SIGKILL" }));
   expect(found).toContain("does not run: ended by SIGKILL");
   expect(found).toContain("took more memory than it may");
   expect(words(await examined({ phase: "ended" }))).toContain("it is not started again");
 });
 
-test("of files with the same ending the one is meant that the command line names", async () => {
+test("suggests the config file whose name appears on the command line", async () => {
   const folder = new Folder();
   for (const node of ["node1", "node2", "node3"]) folder.file(`config/${node}.yaml`, "");
   const config = `${folder.path}/config/cache_config.yaml`;
@@ -61,12 +61,12 @@ test("of files with the same ending the one is meant that the command line names
   expect(found).toContain(`cp ${folder.path}/config/node2.yaml ${config}`);
 });
 
-test("one behind a shell is looked at as well", async () => {
+test("checks the program inside a sh -c command", async () => {
   const command = ["/bin/sh", "-c", "exec /nowhere/at/all --x"];
   expect(words(await examined({ command }))).toContain("program /nowhere/at/all");
 });
 
-test("one that listens elsewhere is told, with the line that says so and what changes it", async () => {
+test("reports a port mismatch with the config line or argument that causes it", async () => {
   const folder = new Folder();
   const { child, port } = await listening();
   const wanted = closedPort;
@@ -94,7 +94,7 @@ test("one that listens elsewhere is told, with the line that says so and what ch
   );
 });
 
-test("one that listens on 127.0.0.1 alone, or nowhere, is told", async () => {
+test("reports an application that listens only on 127.0.0.1 or on no port", async () => {
   const { child, port } = await listening("127.0.0.1");
   const running = { phase: "running" as const, pid: child.pid ?? null };
   expect(words(await examined(running, port))).toContain("127.0.0.1 alone");
@@ -104,7 +104,7 @@ test("one that listens on 127.0.0.1 alone, or nowhere, is told", async () => {
   expect(words(nowhere)).toContain("runs, but listens on no port; the tag port=80");
 });
 
-test("a check that fails for another reason is told with it, one that was not tried is not", async () => {
+test("reports a failing health check with its error and skips one that has not run yet", async () => {
   const { child, port } = await listening();
   const running = { phase: "running" as const, pid: child.pid ?? null };
   const http = { kind: "http" as const, target: `http://127.0.0.1:${port}/health` };
@@ -117,7 +117,7 @@ test("a check that fails for another reason is told with it, one that was not tr
   ]);
 });
 
-test("what it lacks is no fault while it runs and passes its checks", async () => {
+test("downgrades a missing path to a warning while the application is ready", async () => {
   const { child, port } = await listening();
   const command = ["/bin/sleep", "--data-dir", "/nowhere/at/all"];
   const found = await examined(
@@ -133,6 +133,6 @@ test.for([
   ["65536", undefined],
   ["80x", undefined],
   [undefined, undefined],
-] as const)("the tag port=%s names port %s", ([text, port]) => {
+] as const)("parses the tag port=%s as %s", ([text, port]) => {
   expect(readPortTag(text)).toBe(port);
 });

@@ -41,7 +41,7 @@ async function examined(answers: readonly StatusAnswer[], isOurs: boolean): Prom
   return `${words(findings)}\n${told(findings).join("\n")}`;
 }
 
-test("what only the agent can see of its proxy is believed when it says that all is served", async () => {
+test("trusts an in-sync agent about a proxy that doctor cannot access", async () => {
   const found = await examined([served], false);
   expect(found).not.toMatch(/^(fail|warn)/m);
   expect(found).toContain("the agent says that it is well");
@@ -51,10 +51,10 @@ test.for([
   { said: "nothing", answers: [], isOurs: false },
   { said: "that it waits", answers: [{ ...served, applied: null }], isOurs: false },
   { said: "that it is served, and may no more than we", answers: [served], isOurs: true },
-])("a proxy that is not there is a fault if the agent says $said", async ({ answers, isOurs }) => {
+])("reports a missing proxy when the agent reports $said", async ({ answers, isOurs }) => {
   expect(await examined(answers, isOurs)).toMatch(/^fail.*there is no program/m);
 });
 
-test("the operator of the balancers is told how, with the file that there is", async () => {
+test("suggests starting an agent with the actual -lb file", async () => {
   expect(await examined([], false)).toMatch(/gossipd agent -lb \/\S+\/lb\.json,/);
 });

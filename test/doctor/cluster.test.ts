@@ -95,19 +95,19 @@ const answerOf = (over: object): object => ({
   ...over,
 });
 
-test("a member whose name looks like a flag is none in the commands", async () => {
+test("puts -- before a member name that looks like a flag in remedies", async () => {
   const gone: Reach = { address: "127.0.0.2:7946", tcp: "refused", udp: "silent" };
   const found = words(await examined({ name: "-prune", status: "failed", reach: gone }));
   expect(found).toContain("gossipd force-leave -- -prune");
 });
 
-test("a file whose name looks like a flag is none in the commands", () => {
+test("prefixes ./ to a file name that looks like a flag in remedies", () => {
   const findings = new Findings("proxy-files", "file");
   expect(isReadableFile("-no-such", findings, "handlers/haproxy.cfg")).toBe(false);
   expect(words(findings.all)).toMatch(/install -D \/\S+\/handlers\/haproxy\.cfg \.\/-no-such/);
 });
 
-test("a cluster in which all answer is well", async () => {
+test("reports no problems when all members respond", async () => {
   expect(words(await examined())).toBe("");
   expect(told(await examined())).toContain("ok: those of others agree with ours (asked of 1)");
 });
@@ -115,7 +115,7 @@ test("a cluster in which all answer is well", async () => {
 test.for([
   { ms: 60_000, says: "ahead of" },
   { ms: -60_000, says: "behind" },
-])("a clock that is $ms ms off is to be looked at", async ({ ms, says }) => {
+])("warns about a clock skew of $ms ms", async ({ ms, says }) => {
   const found = words(
     await examined({
       answer: answerOf({
@@ -129,7 +129,7 @@ test.for([
   expect(found).toContain("timedatectl");
 });
 
-test("a view that is another one is told", async () => {
+test("warns when a peer sees a different number of alive members", async () => {
   expect(words(await examined({ answer: answerOf({ alive: 5 }) }))).toContain(
     "sees 2 members that are alive, web1 sees 5",
   );
@@ -142,13 +142,13 @@ test.for([
     { tcp: "silent", udp: "silent" },
     "nobody reaches self at 127.0.0.1:7946, the address that it advertises",
   ],
-] as const)("how others reach us: %j", async ([ways, says]) => {
+] as const)("reports inbound connectivity problems for %j", async ([ways, says]) => {
   expect(words(await examined({ answer: answerOf({ reach: { ...well, ...ways } }) }))).toContain(
     says,
   );
 });
 
-test("answers that are none, from anybody, change nothing", async () => {
+test("ignores malformed reach responses", async () => {
   for (const answer of [
     7,
     {},
@@ -162,7 +162,7 @@ test("answers that are none, from anybody, change nothing", async () => {
   }
 });
 
-test("a failed member whose agent is there, is there over TCP alone, or has ended", async () => {
+test("distinguishes a split cluster, blocked UDP and a stopped agent for a failed member", async () => {
   const failed = { status: "failed" } as const;
   expect(words(await examined(failed))).toContain("the cluster is in two parts");
   const tcp = { ...well, udp: "silent" as const };
@@ -175,7 +175,7 @@ test("a failed member whose agent is there, is there over TCP alone, or has ende
   );
 });
 
-test("a failed member whose packets come from another address is not blamed on a firewall", async () => {
+test("reports a changed address instead of a firewall when a failed member sends from elsewhere", async () => {
   const reach: Reach = { ...well, tcp: "silent", udp: "silent" };
   const strayed = {
     kind: "strayed",
@@ -191,7 +191,7 @@ test("a failed member whose packets come from another address is not blamed on a
   expect(later).toContain("firewall");
 });
 
-test("of many failed members each is named, and looked at beside the others", async () => {
+test("probes 64 failed members concurrently and lists the rest", async () => {
   const names = Array.from({ length: 70 }, (_, index) => `web${index}`);
   const reach: Reach = { ...well, tcp: "refused", udp: "refused" };
   const found = await examined({ alone: true, lost: names, reach, together: 64 });
@@ -202,7 +202,7 @@ test("of many failed members each is named, and looked at beside the others", as
   );
 });
 
-test("keys that are not everywhere are counted, and never shown", async () => {
+test("counts partially installed keys without printing them", async () => {
   const key = "MDEyMzQ1Njc4OWFiY2RlRg==";
   const everywhere = { keys: new Map([[key, 2]]) };
   expect(words(await examined({ encrypted: true, keys: everywhere }))).toBe("");
@@ -217,7 +217,7 @@ test("keys that are not everywhere are counted, and never shown", async () => {
   expect(JSON.stringify(found)).not.toContain(key);
 });
 
-test("an agent that is alone is a fault only if it is to join a member", async () => {
+test("fails for a lone agent with seeds and only warns for one without", async () => {
   expect(told(await examined({ alone: true }))).toContain("warn: the agent is alone");
   const found = words(await examined({ alone: true, seeds: ["seed.internal"] }));
   expect(found).toContain("is alone, though it is to join seed.internal");

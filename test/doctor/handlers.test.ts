@@ -13,7 +13,7 @@ test.for([
   ["a && b", ["a"], false],
   ["a $(b)", ["a", "$"], false],
   ["", [], true],
-] as const)("%j begins with %j", ([line, expected, isWhole]) => {
+] as const)("firstCommand parses %j as %j", ([line, expected, isWhole]) => {
   expect(firstCommand(line)).toEqual({ words: expected, isWhole });
 });
 
@@ -24,7 +24,7 @@ test.for([
   ["TOKEN=$(cat secret) x", "sh"],
   ['"$(curl https://me:secret@x)"', "sh"],
   ["env -u TOKEN x secret", "sh"],
-] as const)("%j runs %s, as others are told", ([line, program]) => {
+] as const)("reduces %j to the program name %s, without secrets", ([line, program]) => {
   expect(programOf(line)).toBe(program);
 });
 
@@ -34,8 +34,8 @@ async function examined(script: string, folder = "/", pathOf = path) {
   return await examineHandler({ filters: ["*"], script }, { folder, path: pathOf });
 }
 
-describe("a handler", () => {
-  test("that can be run is well", async () => {
+describe("checkHandler", () => {
+  test("passes an executable script, a sh invocation and a shell builtin", async () => {
     const script = new Folder().file(
       "h.sh",
       '#!/bin/sh\nset -eu\nwhile read -r name; do echo "$name"; done\n',
@@ -49,7 +49,7 @@ describe("a handler", () => {
   });
 
   test.for(["haproxy.sh", "nginx.sh", "log.sh", "router.sh", "lb-drained.sh", "backends.sh"])(
-    "that comes along is well: %s",
+    "passes the bundled handler %s",
     async (name) => {
       const tools = new Folder();
       tools.file("socat", "#!/bin/sh\n");
@@ -59,7 +59,7 @@ describe("a handler", () => {
     },
   );
 
-  test("that is missing is named, with what is there instead", async () => {
+  test("reports a missing script and suggests a similar file", async () => {
     const folder = new Folder();
     const there = folder.file("haproxy.sh", "#!/bin/sh\necho\n");
     const found = await examined(there.replace("haproxy.sh", "haprxy.sh"));
@@ -69,7 +69,7 @@ describe("a handler", () => {
     expect(words(deeper)).toContain(`there is no folder ${folder.path}/no either`);
   });
 
-  test("that is not executable is made so by the remedy", async () => {
+  test("suggests chmod +x for a script that is not executable", async () => {
     const script = new Folder().file("h.sh", "#!/bin/sh\necho\n", 0o644);
     const found = await examined(script);
     expect(told(found)).toEqual(["fail: is not executable"]);
@@ -77,7 +77,7 @@ describe("a handler", () => {
     expect(told(await examined(`sh ${script}`))).toEqual(["ok: can be run"]);
   });
 
-  test("with Windows line endings, or a byte order mark, is told how to lose them", async () => {
+  test("reports CRLF line endings and a byte-order mark", async () => {
     const folder = new Folder();
     const crlf = await examined(folder.file("a.sh", "#!/bin/sh\r\necho\r\n"));
     expect(words(crlf)).toMatch(/CRLF.*line 1[\s\S]*sed -i 's\/\\r\$\/\/'/);
@@ -88,7 +88,7 @@ describe("a handler", () => {
   test.for([
     ["#!/opt/nowhere/bash\necho\n", "/opt/nowhere/bash, which is not there", "#!/"],
     ["#!/usr/bin/env fishy\necho\n", "fishy in the PATH, which is not there", "install fishy"],
-  ])("whose interpreter is missing: %j", async ([text, found, remedy]) => {
+  ])("reports the missing interpreter of %j", async ([text, found, remedy]) => {
     const script = new Folder().file("h.sh", text as string);
     expect(words(await examined(script))).toContain(found);
     expect(words(await examined(script))).toContain(remedy);
@@ -100,7 +100,7 @@ describe("a handler", () => {
     ["#!/bin/sh\nlist=(a b)\n", 2],
     ['#!/bin/sh\ncat <<< "$x"\n', 2],
     ["#!/bin/sh\n# [[ in a comment\nawk '[[ x'\ndeclare -A map\n", 4],
-  ] as const)("for bash under /bin/sh: %j", async ([text, line]) => {
+  ] as const)("reports the bashism in the /bin/sh script %j", async ([text, line]) => {
     const found = await examined(new Folder().file("h.sh", text));
     expect(words(found)).toMatch(new RegExp(`line ${line} is for bash`));
     expect(words(found)).toMatch(/change line 1 of .* to: #!.*bash/);
@@ -108,12 +108,12 @@ describe("a handler", () => {
     expect(words(asked)).not.toContain("is for bash");
   });
 
-  test("that its shell cannot read is shown with the shell's words", async () => {
+  test("reports a syntax error with the shell's message", async () => {
     const found = await examined(new Folder().file("h.sh", "#!/bin/sh\nif true; then\necho\n"));
     expect(words(found)).toMatch(/cannot read it: .*(unexpected|fi)/);
   });
 
-  test("that calls a program which is missing, or writes into a folder which is", async () => {
+  test("reports a missing tool and a missing output directory", async () => {
     const folder = new Folder();
     const script = folder.file(
       "h.sh",
@@ -127,7 +127,7 @@ describe("a handler", () => {
     expect(words(await examined(script, "/", `${folder.path}/empty`))).toBe("");
   });
 
-  test("by a relative path counts from where the agent began", async () => {
+  test("resolves a relative path against the agent's working directory", async () => {
     const folder = new Folder();
     folder.file("h.sh", "#!/bin/sh\necho\n");
     expect(told(await examined("./h.sh", folder.path))).toEqual(["ok: can be run"]);
@@ -172,8 +172,8 @@ const failed = (fields: Partial<HandlerRun>): HandlerState => ({
   lastRun: { ...run, result: "failed", failure: "exit status 1", exitStatus: 1, ...fields },
 });
 
-describe("the runs of a handler", () => {
-  test("that ended well are well", () => {
+describe("checkHandlerRuns", () => {
+  test("passes a successful handler and skips one that has not run", () => {
     expect(told(examineRuns(state, now))).toEqual(["ok: 1 runs, the last one ended well"]);
     expect(told(examineRuns({ ...state, lastRun: null }, now))).toEqual([
       "skipped: it has not been run yet",
@@ -199,12 +199,12 @@ describe("the runs of a handler", () => {
     ],
     [{ result: "timed out", tookMillis: 60_000 }, ["longer than handler_timeout"]],
     [{ result: "interrupted" }, ["under way when the agent ended"]],
-  ] as const)("that failed: %j", ([fields, expected]) => {
+  ] as const)("explains the failed run %j", ([fields, expected]) => {
     const text = words(examineRuns(failed(fields), now));
     for (const part of expected) expect(text).toContain(part);
   });
 
-  test("that hang, are slow or were missed are to be looked at", () => {
+  test("warns about hanging runs, slow runs and missed membership changes", () => {
     const hangs = { ...state, running: { ...run, result: "running" as const, tookMillis: null } };
     expect(words(examineRuns(hangs, now))).toContain("has not ended for 1m");
     const slow = { ...state, times: { sumMillis: 9_000, buckets: [] } };

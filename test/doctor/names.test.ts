@@ -13,14 +13,14 @@ const resolution: Resolution = {
   servers: ["0.0.0.0:8600"],
 };
 
-test("names that the system finds are well", async () => {
+test("passes when the system resolver returns the member's address", async () => {
   const lookUp = async (): Promise<string[]> => ["10.0.0.1"];
   expect(told(await examineNames(resolution, lookUp))).toEqual([
     `ok: programs on this machine find ${name}`,
   ]);
 });
 
-test("a resolver that does not ask the agent is told what to write", async () => {
+test("suggests resolver configuration when the lookup fails", async () => {
   const lookUp = () => Promise.reject(new Error("ENOTFOUND"));
   const found = words(await examineNames(resolution, lookUp));
   expect(found).toContain(`programs on this machine do not find ${name}`);
@@ -29,7 +29,7 @@ test("a resolver that does not ask the agent is told what to write", async () =>
   expect(found).toContain("server=/my.cluster/127.0.0.1#8600");
 });
 
-test("an agent that answers no DNS, or has a name that is none, is passed over", async () => {
+test("skips the check without a DNS server or a valid host name", async () => {
   const lookUp = () => expect.fail("it was looked up");
   const places = [{ ...resolution.places[0], target: "0a000001.addr.my.cluster" }];
   for (const one of [{ ...resolution, servers: [] }, { ...resolution, places }, undefined]) {

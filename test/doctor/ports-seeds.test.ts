@@ -21,7 +21,7 @@ async function listen(): Promise<number> {
   return typeof address === "object" && address !== null ? address.port : 0;
 }
 
-test("ports that are free are well, and are free afterwards", async () => {
+test("passes for free ports and releases them afterwards", async () => {
   const port = 7_946;
   for (const _ of [1, 2]) {
     expect(told(await examinePorts("gossip", { host, port }))).toEqual([
@@ -30,7 +30,7 @@ test("ports that are free are well, and are free afterwards", async () => {
   }
 });
 
-test("a port that is taken is told with who has it", async () => {
+test("names the process that holds a TCP port", async () => {
   const port = await listen();
   const found = words(await examinePorts("gossip", { host, port }));
   expect(found).toContain(`TCP port ${port} is taken by node`);
@@ -38,7 +38,7 @@ test("a port that is taken is told with who has it", async () => {
   expect(found).toContain(`-bind ${host}:${port + 1}`);
 });
 
-test("UDP alone may be taken", async () => {
+test("reports a port that is in use for UDP only", async () => {
   const socket = createSocket("udp4").bind(7_947, host);
   await once(socket, "listening");
   onTestFinished(() => void socket.close());
@@ -48,7 +48,7 @@ test("UDP alone may be taken", async () => {
   expect(found).not.toContain("TCP port");
 });
 
-test("an address of another machine is told with those that there are", async () => {
+test("lists the local addresses when the bind address is not local", async () => {
   const found = words(await examinePorts("gossip", { host: "192.0.2.7", port: 7_946 }));
   expect(found).toContain("192.0.2.7 is no address of this machine");
   expect(found).toContain("127.0.0.1");
@@ -69,14 +69,14 @@ function deps(keyring?: Keyring): SeedDeps {
   };
 }
 
-test("a member to join that answers is well", async () => {
+test("passes for a seed that responds over TCP and UDP", async () => {
   const seed = formatAddress((await startMember("a", "127.0.0.1")).address);
   expect(told(await examineSeeds([seed], deps()))).toEqual([
     `ok: an agent answers at ${seed}, over TCP and UDP`,
   ]);
 });
 
-test("names that nobody knows, and addresses at which nobody listens, are told", async () => {
+test("reports an unresolvable seed, a closed port and a listener that is not an agent", async () => {
   const port = await listen();
   expect(words(await examineSeeds(["nowhere"], deps()))).toContain("getent hosts nowhere");
   const refused = words(await examineSeeds(["127.31.7.10:9"], deps()));
@@ -85,13 +85,13 @@ test("names that nobody knows, and addresses at which nobody listens, are told",
   expect(other).toContain("or what listens there is no agent");
 });
 
-test("one that answers makes the others something to be looked at, no more", async () => {
+test("downgrades unreachable seeds to warnings when one seed responds", async () => {
   const seed = formatAddress((await startMember("a", "127.0.0.1")).address);
   const found = await examineSeeds([seed, "nowhere"], deps());
   expect(found.map(({ result }) => result).sort()).toEqual(["ok", "warn"]);
 });
 
-test("keys that differ are told from keys that one of both does not have", async () => {
+test("distinguishes mismatched keys from encryption on only one side", async () => {
   const plain = formatAddress((await startMember("a", "127.0.0.1")).address);
   const sealed = formatAddress((await startMember("b", "127.0.0.1", { keyring: key(1) })).address);
   expect(words(await examineSeeds([sealed], deps(key(2))))).toContain("its keys are others");
@@ -104,7 +104,7 @@ test("keys that differ are told from keys that one of both does not have", async
   expect(words(await examineSeeds([sealed], deps(key(1))))).toBe("");
 });
 
-test("nc is given an IPv6 address without brackets, which it would take for a name", async () => {
+test("passes an IPv6 address to nc without brackets in the remedy", async () => {
   const found = await examineSeeds(["db"], {
     encrypted: false,
     resolveSeed: async () => [{ ip: ipOf("2001:db8::1"), port: 7_946 }],

@@ -5,7 +5,7 @@ import { Applications } from "../../src/doctor/peers.js";
 import { examineProxy } from "../../src/doctor/proxy.js";
 import { Folder, told } from "./files.js";
 
-test("a pool is not called well for servers that the doctor did not try", async () => {
+test("does not count untested servers as healthy in a large pool", async () => {
   const server = createServer((socket) => socket.on("error", () => {}).write("hello"));
   await once(server.listen(0, "127.0.0.1"), "listening");
   onTestFinished(() => void server.close());

@@ -44,24 +44,24 @@ const web1 = (over: object = {}): Partial<ServerDeps> => ({
   ],
 });
 
-test("a server that accepts connections is well", async () => {
+test("passes a server that accepts connections", async () => {
   const port = await open(createServer());
   expect(told(await examined(ip, port))).toEqual(["ok: accepts connections"]);
 });
 
-test("one that cuts them at once is to be looked at", async () => {
+test("warns about a server that closes connections immediately", async () => {
   const port = await open(createServer((socket) => socket.end()));
   expect(words(await examined(ip, port))).toContain("cuts them at once");
 });
 
-test("a port at which nobody listens is said to be one of a service that is not running", async () => {
+test("reports a closed port as a service that is not running", async () => {
   const found = words(await examined(ip, closedPort, web1()));
   expect(found).toContain("connection refused: nothing listens");
   expect(found).toContain("start the service on web1");
   expect(found).toContain("on web1: gossipd doctor -service");
 });
 
-test("another port that is open at the address is named as the one that may be meant", async () => {
+test("suggests another open port at the same address", async () => {
   const [wrong, right] = [closedPort, await open(createServer())];
   const file = words(await examined(ip, wrong));
   expect(file).toContain(`the port may be wrong: ${right} (node`);
@@ -74,12 +74,12 @@ test("another port that is open at the address is named as the one that may be m
   expect(words(own)).not.toContain(`${right} (node`);
 });
 
-test("a service that listens on 127.0.0.1 alone is told", async () => {
+test("reports a service that listens only on 127.0.0.1", async () => {
   const port = await open(createServer(), "127.0.0.1");
   expect(words(await examined(ip, port))).toContain(`listens on port ${port} of 127.0.0.1 alone`);
 });
 
-test("a name that nobody knows is told, with the line it stands in", async () => {
+test("reports an unresolvable host name with its config line", async () => {
   // The label is too long for a DNS query, so the lookup fails locally.
   const name = `${"x".repeat(64)}.invalid`;
   const found = words(await examined(name, 80));
@@ -87,12 +87,12 @@ test("a name that nobody knows is told, with the line it stands in", async () =>
   expect(found).toContain("in line 9 of x.cfg");
 });
 
-test("that the member itself has failed is told with it", async () => {
+test("mentions that the server's member has failed", async () => {
   const found = words(await examined(ip, closedPort, web1({ status: "failed" })));
   expect(found).toContain("member web1 is failed: its agent does not run either");
 });
 
-test("what is wrong with a member's application is told in place of guesses, and once", async () => {
+test("reports a member's application problems once, instead of generic advice", async () => {
   const fault = {
     about: "program /opt/x",
     found: "there is no such file",
@@ -109,7 +109,7 @@ test("what is wrong with a member's application is told in place of guesses, and
   expect(words(await examined(ip, closedPort, deps))).not.toContain("/opt/x");
 });
 
-test("what listens is read as the system tells it", () => {
+test("parses listening sockets from /proc/net/tcp", () => {
   const text = `  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
    0: 0100007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 111 1
    1: 00000000:1F91 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 112 1
@@ -126,7 +126,7 @@ test("what listens is read as the system tells it", () => {
   expect(portStateOf(undefined, 8080)).toMatchObject({ listens: "unknown" });
 });
 
-test("IPv6 listeners are read, and those of IPv4 within it", () => {
+test("parses IPv6 and IPv4-mapped listening sockets", () => {
   const line = (where: string) =>
     `   0: ${where}:1F90 00000000000000000000000000000000:0000 0A 0:0 00:0 0 0 0 7 1\n`;
   const ips = [

@@ -17,7 +17,7 @@ async function open(port = 0): Promise<number> {
   return typeof address === "object" && address !== null ? address.port : 0;
 }
 
-test("all that is missing for a service is named, each with what makes it good", async () => {
+test("reports every missing path of a service with a remedy", async () => {
   const folder = new Folder();
   const near = folder.file("config/node1.yaml", "");
   const { path } = folder;
@@ -34,7 +34,7 @@ test("all that is missing for a service is named, each with what makes it good",
   expect(found).toContain(`mkdir -p ${path}/logs`);
 });
 
-test("the rights behind the path of a socket of HAProxy are no part of the path", async () => {
+test("ignores the options after an HAProxy socket path", async () => {
   const folder = new Folder();
   const program = folder.file("bin/haproxy", "#!/bin/sh\nexec sleep 9\n");
   const socket = folder.file("master.sock", "");
@@ -42,14 +42,14 @@ test("the rights behind the path of a socket of HAProxy are no part of the path"
   expect(words(found)).not.toContain("there is no such file");
 });
 
-test("a program that lies elsewhere in the same tree is found there", async () => {
+test("finds a misplaced program elsewhere in the same tree", async () => {
   const folder = new Folder();
   const there = folder.file("app/build/release/cache_server", "#!/bin/sh\necho\n");
   const asked = `${folder.path}/app/bin/cache_server`;
   expect(words(await examined(asked, folder))).toContain(`cp ${there} ${asked}`);
 });
 
-test("a service with all of it that listens is well", async () => {
+test("passes a service whose files exist and whose port is open", async () => {
   const folder = new Folder();
   const program = folder.file("bin/server", "#!/bin/sh\nexec sleep 9\n");
   const config = folder.file("a.yaml", "port: 1\n", 0o644);
@@ -72,12 +72,12 @@ test.for([
     says: "not there",
   },
   { name: "empty", mode: 0o755, text: "", says: "is empty" },
-])("a program that is $name is told", async ({ mode, says, text }) => {
+])("reports a program that is $name", async ({ mode, says, text }) => {
   const folder = new Folder();
   expect(words(await examined(folder.file("server", text, mode), folder))).toContain(says);
 });
 
-test("a program for another C library is told", async () => {
+test("reports a binary built for another C library", async () => {
   const folder = new Folder();
   const elf = Buffer.alloc(256);
   elf.write("\x7fELF\x02\x01", "latin1");
@@ -92,7 +92,7 @@ test("a program for another C library is told", async () => {
   expect(found).toContain("it needs /lib/ld-musl-nowhere.so.1");
 });
 
-test("what a configuration file names is looked for, but certificates only where they are used", async () => {
+test("checks paths in a config file, and certificates only when TLS is enabled", async () => {
   const folder = new Folder();
   const server = folder.file("server", "#!/bin/sh\necho\n");
   const text = (tls: boolean) =>
@@ -107,14 +107,14 @@ test("what a configuration file names is looked for, but certificates only where
   expect(words(await examined(`${server} -c ${config}`, folder))).not.toContain("c.crt");
 });
 
-test("a folder in the place of a file, as a mount makes it, is told", async () => {
+test("reports a directory where a file is expected", async () => {
   const folder = new Folder();
   const server = folder.file("server", "#!/bin/sh\necho\n");
   const config = folder.folder("app.yaml");
   expect(words(await examined(`${server} --config=${config}`, folder))).toContain("is a folder");
 });
 
-test("a port that is shut is told with those that are open", async () => {
+test("reports a closed port and lists the open ones", async () => {
   const folder = new Folder();
   const server = folder.file("server", "#!/bin/sh\necho\n");
   const config = folder.file("a.yaml", "network:\n  listen_port: 9\n", 0o644);
@@ -124,14 +124,14 @@ test("a port that is shut is told with those that are open", async () => {
   expect(found).toContain(String(other));
 });
 
-test("one that is tried says why it ends", async () => {
+test("reports the exit status and output of a trial run", async () => {
   const folder = new Folder();
   const server = folder.file("server", "#!/bin/sh\necho cannot bind: in use >&2\nexit 3\n");
   const found = words(await examined(server, folder, true));
   expect(found).toContain("ended at once, with status 3\nit says: cannot bind: in use");
 });
 
-test("one that only a shell can read is left out", async () => {
+test("reports an unexpanded shell variable as a missing program", async () => {
   expect(told(await examined("$SERVER --x", new Folder()))).toEqual([
     "fail: there is no such program in the PATH",
   ]);

@@ -11,13 +11,13 @@ import {
 const text = '{"node_name": "Zürich 日本 🚦"}\r\n';
 const utf16 = Buffer.from(text, "utf16le");
 
-describe("a file that is meant for us", () => {
+describe("decodeFileText", () => {
   test.for([
     { saved: "UTF-8", bytes: Buffer.from(text) },
     { saved: "UTF-8 with a mark", bytes: Buffer.from(`\ufeff${text}`) },
     { saved: "UTF-16LE with a mark", bytes: Buffer.from(`\ufeff${text}`, "utf16le") },
     { saved: "UTF-16BE with a mark", bytes: Buffer.from(`\ufeff${text}`, "utf16le").swap16() },
-  ])("is read as $saved", ({ bytes }) => {
+  ])("decodes a file saved as $saved", ({ bytes }) => {
     expect(decodeFileText(bytes)).toBe(text);
   });
 
@@ -43,14 +43,14 @@ describe("a file that is meant for us", () => {
       bytes: Buffer.from(`\ufeff${text}`, "utf16le").subarray(0, -1),
       says: /NUL/,
     },
-  ])("is refused as $saved, with the remedy and nothing of its content", ({ bytes, says }) => {
+  ])("rejects $saved with a remedy and without quoting the content", ({ bytes, says }) => {
     const reading = () => decodeFileText(bytes);
     expect(reading).toThrow(OperatorError);
     expect(reading).toThrow(says);
     expect(reading).not.toThrow(/rich|node/);
   });
 
-  test("is text or refused, whatever it holds", () => {
+  test("returns text or throws OperatorError for arbitrary bytes", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
         try {
@@ -63,10 +63,10 @@ describe("a file that is meant for us", () => {
   });
 });
 
-describe("the file of another program", () => {
+describe("decodeLossless and encodeFileText", () => {
   const marks = fc.constantFrom([], [0xef, 0xbb, 0xbf], [0xff, 0xfe], [0xfe, 0xff]);
 
-  test("is written back byte for byte, whatever it holds", () => {
+  test("round-trips arbitrary bytes exactly", () => {
     fc.assert(
       fc.property(marks, fc.uint8Array({ maxLength: 60 }), (mark, rest) => {
         const bytes = Buffer.from([...mark, ...rest]);
@@ -75,19 +75,19 @@ describe("the file of another program", () => {
     );
   });
 
-  test("keeps its encoding when its text changes", () => {
+  test("keeps the original encoding when the text is edited", () => {
     const file = decodeAnyText(Buffer.from("\ufeffold", "utf16le"));
     const changed = encodeFileText({ ...file, text: `${file.text} and new` });
     expect(changed).toEqual(Buffer.from("\ufeffold and new", "utf16le"));
   });
 
-  test("becomes UTF-8 when its single bytes cannot say the new text", () => {
+  test("switches to UTF-8 when the new text does not fit in Latin-1", () => {
     const { encoding } = decodeAnyText(Buffer.from("Zürich", "latin1"));
     expect(encodeFileText({ text: "日本", encoding })).toEqual(Buffer.from("日本"));
   });
 });
 
-test("a file of our own loses the mark that an editor gave it, and nothing else", () => {
+test("stripBom converts a file with a BOM to UTF-8 and leaves truncated UTF-8 unchanged", () => {
   expect(withoutMark(Buffer.from("\ufeffleave\n", "utf16le"))).toEqual(Buffer.from("leave\n"));
   const cutOff = Buffer.from([0xf0, 0x9f, 0x9a]);
   expect(withoutMark(cutOff)).toBe(cutOff);

@@ -5,7 +5,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { rewriteFile, writesInPlace } from "../../src/files/in-place.js";
 
-test("after each write a file is the whole old text or the whole new one, and room comes first", () => {
+test("planInPlaceWrites reserves space first and leaves the complete old or new text after each write", () => {
   fc.assert(
     fc.property(
       fc.string({ unit: "binary-ascii" }),
@@ -33,7 +33,7 @@ test("after each write a file is the whole old text or the whole new one, and ro
 });
 
 test.for(["", "short", "a text that is longer than the one that was there"])(
-  "a file becomes %j",
+  "writeFileInPlace replaces the content with %j",
   (text) => {
     const folder = mkdtempSync(join(tmpdir(), "gossipd-"));
     const path = join(folder, "file");

@@ -9,6 +9,6 @@ test.for([
   ["HTTPS", 443],
   ["-1", undefined],
   ["no-such-service", undefined],
-] as const)("the port %j is %j, as in Go", ([text, port]) => {
+] as const)("parses the port %j as %j, like Go", ([text, port]) => {
   expect(portNumber(text)).toBe(port);
 });

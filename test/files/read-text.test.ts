@@ -5,13 +5,13 @@ import { OperatorError } from "../../src/base/errors.js";
 import { readTextFile, readTextIfThere } from "../../src/files/read-text.js";
 import { tempDir } from "../agent/temp-dir.js";
 
-test("the whole text of a file is read", () => {
+test("readTextFile reads a file that spans several chunks", () => {
   const text = "é\n".repeat(100_000);
   const folder = tempDir({ long: text });
   expect(readTextFile(join(folder, "long"))).toBe(text);
 });
 
-test("what is not there is an error only where it has to be", () => {
+test("readTextFileIfExists returns undefined for a missing file but throws for a directory", () => {
   const missing = join(tempDir(), "missing");
   expect(() => readTextFile(missing)).toThrow(new OperatorError("no such file or directory"));
   expect(readTextIfThere(missing)).toBeUndefined();
@@ -19,7 +19,7 @@ test("what is not there is an error only where it has to be", () => {
   expect(() => readTextIfThere(missing)).toThrow(new OperatorError("is a directory"));
 });
 
-test("a file that is far too long is refused at once, also if it does not say how long it is", () => {
+test("readTextFile rejects an oversized file and an endless device", () => {
   const path = join(tempDir({ long: "x".repeat(2 * 1_048_576 + 1) }), "long");
   const tooLong = new OperatorError("it is longer than 2 MiB");
   expect(() => readTextFile(path, 2 * 1_048_576)).toThrow(tooLong);

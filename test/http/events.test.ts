@@ -56,7 +56,7 @@ function tell({ host }: Served, name: string, size = 0): void {
   host.api.emit({ kind: "user", ltime: 1, name, payload, coalesce: false });
 }
 
-test("a reader is told what happens from then on", async () => {
+test("a new stream receives only events that occur after it opens", async () => {
   const served = await serve();
   tell(served, "before");
   const reader = await Reader.open(served);
@@ -66,7 +66,7 @@ test("a reader is told what happens from then on", async () => {
   expect(served.server.figures.streams).toBe(1);
 });
 
-test("a reader that comes back gets what it missed, once", async () => {
+test("a reconnecting client receives each missed event once", async () => {
   const served = await serve();
   const reader = await Reader.open(served);
   tell(served, "one");
@@ -81,7 +81,7 @@ test("a reader that comes back gets what it missed, once", async () => {
   await byParameter.untilTold("two", "three");
 });
 
-test("a reader that was told nothing yet comes back to what it missed as well", async () => {
+test("a client can resume even if it had received no event", async () => {
   const served = await serve();
   const reader = await Reader.open(served);
   reader.socket.destroy();
@@ -90,7 +90,7 @@ test("a reader that was told nothing yet comes back to what it missed as well", 
   await again.untilTold("one");
 });
 
-test("a reader can begin at a time", async () => {
+test("since with a timestamp starts the stream at that time", async () => {
   const served = await serve();
   tell(served, "one");
   await (await Reader.open(served, `?since=${at}`)).untilTold("one");
@@ -102,7 +102,7 @@ test("a reader can begin at a time", async () => {
 test.for([
   { of: "another run", id: "0123456789ab-1", why: "restarted" },
   { of: "another server", id: "17", why: "restarted" },
-])("a reader that comes back from $of is told to ask anew", async ({ id, why }) => {
+])("sends a reset to a client that resumes with an ID from $of", async ({ id, why }) => {
   const served = await serve();
   tell(served, "before");
   const reader = await Reader.open(served, "", `Last-Event-ID: ${id}\r\n`);
@@ -111,7 +111,7 @@ test.for([
   expect(reader.text).toContain(`event: reset\ndata: {"why":"${why}"}`);
 });
 
-test("a reader that comes back too late is told to ask anew", async () => {
+test("sends a reset to a client whose resume point has been evicted", async () => {
   const served = await serve({ eventBytes: 2_000 });
   const reader = await Reader.open(served);
   for (let count = 0; count < 20; count += 1) tell(served, "missed", 100);
@@ -121,13 +121,13 @@ test("a reader that comes back too late is told to ask anew", async () => {
   expect(late.text).toContain('{"why":"forgotten"}');
 });
 
-test("a stream that has nothing to say shows that it is there", async () => {
+test("sends keep-alive comments on an idle stream", async () => {
   const served = await serve({ heartbeat: 10 });
   const reader = await Reader.open(served);
   await until("a comment comes", () => reader.text.includes("\n:\n\n"), { every: 5 });
 });
 
-test("a reader that does not read is cut off, and the others are not", async () => {
+test("disconnects a stalled client without affecting the others", async () => {
   const served = await serve({ eventBytes: 100_000_000, heartbeat: 10, stallTimeout: 300 });
   const [slow, quick] = [await Reader.open(served), await Reader.open(served)];
   slow.socket.pause();
@@ -149,7 +149,7 @@ test("a reader that does not read is cut off, and the others are not", async () 
   await closed;
 });
 
-test("a reader is told to ask anew if more happens at once than is kept", async () => {
+test("sends a reset when a burst of events overflows the buffer", async () => {
   const served = await serve({ eventBytes: 2_000 });
   const reader = await Reader.open(served);
   for (let count = 0; count < 20; count += 1) tell(served, "missed", 100);
@@ -158,7 +158,7 @@ test("a reader is told to ask anew if more happens at once than is kept", async 
   await reader.untilTold("one");
 });
 
-test("a reader that is slow is told to ask anew when its place is forgotten", async () => {
+test("sends a reset to a slow client whose position has been evicted", async () => {
   const served = await serve({ eventBytes: 100_000 });
   const slow = await Reader.open(served);
   slow.socket.pause();
@@ -171,7 +171,7 @@ test("a reader that is slow is told to ask anew when its place is forgotten", as
   expect(served.server.figures.streamsCut).toBe(0);
 });
 
-test("there are only so many streams, and a free place is given to the next", async () => {
+test("responds 503 at the stream limit until a stream closes", async () => {
   const served = await serve({ streams: 2 });
   const [first] = [await Reader.open(served), await Reader.open(served)];
   const refused = await fetch(`${served.url}/v1/events`);
@@ -183,7 +183,7 @@ test("there are only so many streams, and a free place is given to the next", as
   expect(served.server.figures.streams).toBe(2);
 });
 
-test("all readers get all that happens, however many there are", async () => {
+test("delivers every event to 120 concurrent clients", async () => {
   const served = await serve();
   const readers = await Promise.all(Array.from({ length: 120 }, () => Reader.open(served)));
   const names = Array.from({ length: 30 }, (_, index) => `${index}`);
@@ -191,7 +191,7 @@ test("all readers get all that happens, however many there are", async () => {
   await Promise.all(readers.map((reader) => reader.untilTold(...names)));
 });
 
-test("streams end with the server, with what was told last, and it follows nothing any more", async () => {
+test("close flushes and ends all streams and unsubscribes from the agent", async () => {
   const served = await serve();
   const reader = await Reader.open(served);
   const closed = once(reader.socket, "close");
@@ -202,14 +202,14 @@ test("streams end with the server, with what was told last, and it follows nothi
   expect([served.host.followers, served.host.api.subscriptions]).toEqual([0, 0]);
 });
 
-test("a request for the headers of the stream opens none", async () => {
+test("HEAD returns the stream headers without opening a stream", async () => {
   const served = await serve();
   const answer = await fetch(`${served.url}/v1/events`, { method: "HEAD" });
   expect(answer.headers.get("content-type")).toMatch("text/event-stream");
   expect(served.server.figures.streams).toBe(0);
 });
 
-test("what is kept of the past has a bound, and the last event is always kept", () => {
+test("EventLog evicts old events at its size limit but keeps the latest", () => {
   const log = new EventLog(1_000);
   const told = (name: string) => log.append("query", at, { at, name, ltime: 1 });
   for (let count = 0; count < 1_000; count += 1) told("x");
@@ -222,7 +222,7 @@ test("what is kept of the past has a bound, and the last event is always kept", 
   expect(log.from(1_000, 1)).toBeUndefined();
 });
 
-test("a client that asks for more of the past than is kept is told that some is missing", () => {
+test("EventLog returns a reset for a time before its oldest retained event", () => {
   const log = new EventLog(1_000);
   const told = (time: string) => log.append("query", time, { at: time, name: "x", ltime: 1 });
   told("2026-01-01T00:00:01.000Z");
@@ -234,7 +234,7 @@ test("a client that asks for more of the past than is kept is told that some is 
   expect(log.since("2026-01-02").reset).toBeUndefined();
 });
 
-test("an event with more than ASCII, or with newlines, is one event", () => {
+test("EventLog escapes newlines so that event data cannot inject another event", () => {
   const log = new EventLog(10_000);
   log.append("query", at, { at, name: "a\n\nevent: evil\r\nü", ltime: 1 });
   expect(log.from(1, 1)?.text.match(/^event:/gm)).toHaveLength(1);

@@ -61,7 +61,7 @@ test.for([
   "127.9.9.9:1",
   "[::1]:80",
   hostname(),
-])("a client that calls this machine %s is answered", async (host) => {
+])("accepts the local Host header %s", async (host) => {
   const { address } = await serve();
   expect((await ask(portOf(address), { headers: { host } })).status).toBe(200);
 });
@@ -72,13 +72,13 @@ test.for([
   "localhost.example:7380",
   "10.0.0.1",
   "[fe80::1]",
-])("a name that was made to point at this machine is refused: '%s'", async (host) => {
+])("rejects the Host header '%s' on loopback to prevent DNS rebinding", async (host) => {
   const { address } = await serve();
   const { body, status } = await ask(portOf(address), { headers: { host } });
   expect([status, body.error?.code]).toEqual([403, "forbidden"]);
 });
 
-test("a name that the operator allows is answered", async () => {
+test("accepts a Host header that is configured as allowed", async () => {
   const host = new ScriptedHost();
   host.names = ["Status.example"];
   const { address } = await serve({}, host);
@@ -86,7 +86,7 @@ test("a name that the operator allows is answered", async () => {
   expect((await ask(portOf(address), { headers })).status).toBe(200);
 });
 
-describe("at an address that others reach", () => {
+describe("Host check on a non-loopback address", () => {
   const isRight = (headers: IncomingHttpHeaders, named: readonly string[] = []): boolean =>
     isCalledRightly({ headers, socket: { localAddress: "10.0.0.5" } }, named);
   const browser = { "accept-language": "en" };
@@ -98,18 +98,18 @@ describe("at an address that others reach", () => {
     "gossipd",
     "raspberry.local",
     hostname(),
-  ])("a browser may call it %s", (host) => {
+  ])("accepts a browser request for %s", (host) => {
     expect(isRight({ ...browser, host })).toBe(true);
   });
 
-  test("a page is refused whose name was made to point there", () => {
+  test("rejects a browser request for a public hostname unless it is allowed", () => {
     const host = "rebound.example:7380";
     expect(isRight({ ...browser, host })).toBe(false);
     expect(isRight({ "accept-language": "", host })).toBe(false);
     expect(isRight({ ...browser, host }, ["rebound.example"])).toBe(true);
   });
 
-  test("Prometheus, scripts and programs may call it by any name", () => {
+  test("accepts any hostname from non-browser clients", () => {
     const host = "lb1.prod.example:7380";
     expect(isRight({ host, "user-agent": "Prometheus/2.42.0" })).toBe(true);
     expect(isRight({ host, "accept-language": "*", "sec-fetch-mode": "cors" })).toBe(true);
@@ -117,7 +117,7 @@ describe("at an address that others reach", () => {
   });
 });
 
-test("no page of another site may hold a stream, and none may read an answer", async () => {
+test("rejects cross-site stream requests and sends no CORS headers", async () => {
   const { address } = await serve();
   const headers = { "sec-fetch-site": "cross-site", "sec-fetch-mode": "cors", origin: "http://x" };
   const held = await ask(portOf(address), { path: "/v1/events", headers });
@@ -127,7 +127,7 @@ test("no page of another site may hold a stream, and none may read an answer", a
   expect(read.headers["cross-origin-resource-policy"]).toBe("same-origin");
 });
 
-test("a link on another site leads to the page", async () => {
+test("allows cross-site navigation", async () => {
   const { address } = await serve();
   const headers = { "sec-fetch-site": "cross-site", "sec-fetch-mode": "navigate" };
   expect((await ask(portOf(address), { headers })).status).toBe(200);
@@ -141,7 +141,7 @@ test.for([
   { sent: "right", status: 401 },
   { sent: "Bearer right", status: 200 },
   { sent: "bearer  right", status: 200 },
-])("an event is sent only with the token: $sent gives $status", async ({ sent, status }) => {
+])("POST /v1/event with Authorization $sent responds $status", async ({ sent, status }) => {
   const { address, host } = await serve();
   const headers = sent === undefined ? json : { ...json, authorization: sent };
   const answer = await ask(portOf(address), { ...event, headers });
@@ -150,7 +150,7 @@ test.for([
   if (status === 401) expect(answer.headers["www-authenticate"]).toMatch(/^Bearer/);
 });
 
-test("without a token nothing can be changed over TCP, and the answer says what to do", async () => {
+test("rejects writes over TCP with a hint when no token is configured", async () => {
   const host = new ScriptedHost();
   host.token = "";
   const { address } = await serve({}, host);
@@ -168,7 +168,7 @@ async function serveAt(path: string, host = new ScriptedHost()): Promise<HttpSer
   return server;
 }
 
-test("a client that may open the Unix socket may change things, by whatever name", async () => {
+test("allows writes over the Unix socket without a token and with any Host header", async () => {
   const host = new ScriptedHost();
   const socketPath = join(tempDir(), "http.sock");
   await serveAt(socketPath, host);
@@ -178,14 +178,14 @@ test("a client that may open the Unix socket may change things, by whatever name
   expect(host.api.calls).toHaveLength(1);
 });
 
-test("the Unix socket goes with the server", async () => {
+test("removes the Unix socket on close", async () => {
   const path = join(tempDir(), "http.sock");
   const server = await serveAt(path);
   await server.close();
   expect(existsSync(path)).toBe(false);
 });
 
-test("the socket of a process that was killed is replaced", async () => {
+test("replaces a stale Unix socket left by a killed process", async () => {
   const path = join(tempDir(), "http.sock");
   // Leave a socket file without a listener behind, as SIGKILL would.
   const before = createServer().listen(path);
@@ -198,7 +198,7 @@ test("the socket of a process that was killed is replaced", async () => {
   expect((await ask({ socketPath: path })).status).toBe(200);
 });
 
-test("a socket at which a process listens, or a file, is not touched", async () => {
+test("does not replace a Unix socket that is in use, or a regular file", async () => {
   const path = join(tempDir({ file: "mine" }), "http.sock");
   await serveAt(path);
   const second = new HttpServer(new ScriptedHost(), 12);
@@ -209,7 +209,7 @@ test("a socket at which a process listens, or a file, is not touched", async () 
   await expect(second.listen({ kind: "unix", path: file })).rejects.toThrow("no socket");
 });
 
-test("an address that is taken is named in the error", async () => {
+test("names the address in the error when the port is in use", async () => {
   const { address } = await serve();
   const second = new HttpServer(new ScriptedHost(), 12);
   onTestFinished(() => second.close());

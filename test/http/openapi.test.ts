@@ -73,7 +73,7 @@ function hostFor(given: Call["given"]): ScriptedHost {
   return host;
 }
 
-test.for(calls)("$method $path answers $status as documented", async (call) => {
+test.for(calls)("$method $path responds $status with the documented schema", async (call) => {
   const { given, method, path, status, body } = call;
   const limits = given === "nothing is taken" ? { unsentBytes: -1 } : {};
   const { url } = await serve(limits, hostFor(given), given === "no page");
@@ -87,7 +87,7 @@ test.for(calls)("$method $path answers $status as documented", async (call) => {
   expect(text).not.toContain(secret);
 });
 
-test("every documented answer is asked for above", () => {
+test("the test calls cover every documented response", () => {
   const asked = new Set(
     calls.map(({ method, path, status }) => `${method} ${path.replace(/\?.*/, "")} ${status}`),
   );
@@ -101,7 +101,7 @@ test("every documented answer is asked for above", () => {
 
 const routed = new Set([...routes.map(({ path }) => path), ...Object.keys(paths)]);
 
-test.for([...routed])("%s takes the documented methods and no others", async (path) => {
+test.for([...routed])("%s accepts exactly the documented methods", async (path) => {
   const { url } = await serve();
   const served: string[] = [];
   for (const method of ["DELETE", "GET", "OPTIONS", "PATCH", "POST", "PUT"]) {
@@ -132,12 +132,12 @@ const kinds: Readonly<Record<Deed["kind"], true>> = {
   leaving: true,
 };
 
-test("every kind of deed is documented", () => {
+test("documents every agent event kind", () => {
   const { Deed } = openapi.components.schemas as Readonly<Record<string, Schema>>;
   expect(Deed?.properties?.kind?.enum?.toSorted()).toEqual(Object.keys(kinds).toSorted());
 });
 
-test("every event of the stream is as documented", async () => {
+test("every stream event matches its documented schema", async () => {
   const { host, url } = await serve();
   const stop = new AbortController();
   const answer = await fetch(`${url}/v1/events`, {

@@ -26,7 +26,7 @@ test.for([
   { what: "a header with a newline", sent: requestFor("/", "X: a\n b\x00\r\n") },
   { what: "a host that is none", sent: "GET / HTTP/1.1\r\nHost: a b/c?\r\n\r\n" },
   { what: "a target that is none", sent: "GET http:// HTTP/1.1\r\nHost: localhost\r\n\r\n" },
-])("$what is refused and harms nobody", async ({ sent }) => {
+])("rejects $what and keeps serving other clients", async ({ sent }) => {
   const served = await serve();
   const client = await RawClient.open(served.address);
   client.send(sent);
@@ -44,7 +44,7 @@ test.for([
     what: "target",
     sent: "GET http:// HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
   },
-])("a $what that is none is refused in the form of all refusals", async ({ sent }) => {
+])("rejects an invalid $what with a JSON 400 error", async ({ sent }) => {
   const served = await serve();
   const client = await RawClient.open(served.address);
   client.send(sent);
@@ -53,7 +53,7 @@ test.for([
   expect(errorCodeIn(client.text)).toBe("bad_request");
 });
 
-test("headers that are too long are refused in the form of all refusals", async () => {
+test("rejects oversized headers with a JSON 431 error", async () => {
   const served = await serve();
   const client = await RawClient.open(served.address);
   client.send(requestFor("/healthz", `X: ${"x".repeat(20_000)}\r\n`));
@@ -63,7 +63,7 @@ test("headers that are too long are refused in the form of all refusals", async 
   await isWell(served);
 });
 
-test("half a request is waited for, but not for ever", async () => {
+test("responds 408 to incomplete headers or an incomplete body", async () => {
   const served = await serve({ headersTimeout: 200, requestTimeout: 400 });
   const [halfHeader, halfBody] = [
     await RawClient.open(served.address),
@@ -79,7 +79,7 @@ test("half a request is waited for, but not for ever", async () => {
   expect(served.host.api.calls).toEqual([]);
 });
 
-test("a body without an end is cut off at its limit", async () => {
+test("responds 413 to a chunked body that exceeds the limit", async () => {
   const served = await serve();
   const client = await RawClient.open(served.address);
   const headers =
@@ -92,7 +92,7 @@ test("a body without an end is cut off at its limit", async () => {
   await isWell(served);
 });
 
-test("requests in one packet are answered in order", async () => {
+test("responds to pipelined requests in order", async () => {
   const served = await serve();
   const client = await RawClient.open(served.address);
   client.send(requestFor("/healthz") + requestFor("/nothing") + requestFor("/v1/self"));
@@ -100,7 +100,7 @@ test("requests in one packet are answered in order", async () => {
   expect(client.statuses).toEqual([200, 404, 200]);
 });
 
-test("between two of many requests that come at once the event loop goes round", async () => {
+test("yields to the event loop between queued requests", async () => {
   const served = await serve();
   let rounds = 0;
   const turn = (): void => {
@@ -119,7 +119,7 @@ test("between two of many requests that come at once the event loop goes round",
   expect(rounds).toBeGreaterThanOrEqual(99);
 });
 
-test("a client that sends requests without end before it reads is cut off", async () => {
+test("disconnects a client that exceeds the pipelining limit", async () => {
   const served = await serve();
   const client = await RawClient.open(served.address);
   client.send(requestFor("/v1/members").repeat(5_000));
@@ -128,7 +128,7 @@ test("a client that sends requests without end before it reads is cut off", asyn
   await isWell(served);
 });
 
-test("a client that leaves in the middle is forgotten, and so is its query", async () => {
+test("cancels a query and releases the connection when the client disconnects", async () => {
   const served = await serve();
   const client = await RawClient.open(served.address);
   const body = '{"name":"load","timeoutMillis":60000}';
@@ -151,7 +151,7 @@ function makeLongAnswer({ host }: Served): void {
   }));
 }
 
-test("a client that does not take its answer is cut off", async () => {
+test("disconnects a client that does not read its response", async () => {
   const served = await serve({ idleTimeout: 200 });
   makeLongAnswer(served);
   const client = await RawClient.open(served.address);
@@ -161,7 +161,7 @@ test("a client that does not take its answer is cut off", async () => {
   await until("it is cut off", () => served.server.figures.connections === 0, { every: 5 });
 });
 
-test("while clients leave answers untaken, only whether the agent is well is answered", async () => {
+test("serves only health checks while unread responses exceed the limit", async () => {
   const served = await serve({ unsentBytes: 10_000_000 });
   makeLongAnswer(served);
   const clients: RawClient[] = [];
@@ -178,7 +178,7 @@ test("while clients leave answers untaken, only whether the agent is well is ans
   await until("they are forgotten", async () => (await status("/v1/members")) === 200);
 });
 
-test("an answer whose client has gone before it was ready does not count as untaken", async () => {
+test("does not count the response to a disconnected client as unsent", async () => {
   const served = await serve({ unsentBytes: 10_000 });
   const { api } = served.host;
   api.answering = () => [{ kind: "response", from: "web1", payload: Buffer.alloc(20_000, "x") }];
@@ -192,7 +192,7 @@ test("an answer whose client has gone before it was ready does not count as unta
   await isWell(served);
 });
 
-test("of more connections than allowed, idle ones make way, and without any the newest is closed", async () => {
+test("evicts an idle connection at the limit, and rejects the new one if none is idle", async () => {
   const served = await serve({ connections: 3 });
   const clients = await Promise.all([1, 2, 3].map(() => RawClient.open(served.address)));
   const [idle, ...readers] = clients as [RawClient, RawClient, RawClient];
@@ -211,7 +211,7 @@ test("of more connections than allowed, idle ones make way, and without any the 
   expect(served.host.log.at("warn")).toEqual(["too many http clients, idle ones are closed"]);
 });
 
-test("of idle connections the one makes way that was silent longest", async () => {
+test("evicts the least recently active idle connection", async () => {
   const served = await serve({ connections: 2 });
   const asking = await RawClient.open(served.address);
   const silent = await RawClient.open(served.address);
@@ -223,7 +223,7 @@ test("of idle connections the one makes way that was silent longest", async () =
   await until("it is answered again", () => asking.statuses.length === 2, { every: 5 });
 });
 
-test("what only the agent can mend is logged, and not told to clients", async () => {
+test("logs an internal error and hides its message from the client", async () => {
   const served = await serve();
   served.host.api.fault = new Error("the secret of line 7");
   const answer = await fetch(`${served.url}/v1/self`);
@@ -232,7 +232,7 @@ test("what only the agent can mend is logged, and not told to clients", async ()
   expect(served.host.log.at("error")).toEqual(["http request failed"]);
 });
 
-test("if what answers cannot be loaded, that is an answer, and it is tried again", async () => {
+test("responds 500 if the request handler fails to load and retries on the next request", async () => {
   const host = new ScriptedHost();
   let tries = 0;
   const load = (): Promise<never> => {
@@ -249,7 +249,7 @@ test("if what answers cannot be loaded, that is an answer, and it is tried again
 });
 
 test.for(["__proto__", "constructor", "toString", "hasOwnProperty"])(
-  "a parameter or field called %s is one that is not known",
+  "rejects a parameter or field named %s as unknown",
   async (name) => {
     const { url } = await serve();
     const asked = await fetch(`${url}/v1/members?${name}=1`);
@@ -260,7 +260,7 @@ test.for(["__proto__", "constructor", "toString", "hasOwnProperty"])(
   },
 );
 
-test("what the asker can mend is told to it", async () => {
+test("returns an OperatorError to the client as a 400", async () => {
   const served = await serve();
   served.host.api.fault = new OperatorError("Failed to compile regex for name: missing )");
   const answer = await fetch(`${served.url}/v1/members?name=(`);
@@ -270,7 +270,7 @@ test("what the asker can mend is told to it", async () => {
   ]);
 });
 
-test("the server ends though a client does not", async () => {
+test("close completes although a client has an incomplete request", async () => {
   const served = await serve({ closeTimeout: 30 });
   const client = await RawClient.open(served.address);
   client.send("GET / HTTP/1.1\r\nHost: loc");

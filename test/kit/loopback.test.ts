@@ -4,7 +4,7 @@ import { createServer, isIPv4 } from "node:net";
 import { expect, test } from "vitest";
 import { freePort, freshIp } from "../../src/kit/loopback.js";
 
-test("ports are free, below those of outgoing connections, and never given twice", async () => {
+test("findFreePort returns distinct, bindable ports below the ephemeral range", async () => {
   const ip = freshIp();
   const ports = new Set<number>();
   for (let count = 0; count < 20; count += 1) ports.add(await freePort(ip));
@@ -17,12 +17,12 @@ test("ports are free, below those of outgoing connections, and never given twice
   server.close();
 });
 
-test("fresh addresses do not run out with their net", () => {
+test("freshIp returns unique addresses beyond the first subnet", () => {
   const addresses = Array.from({ length: 600 }, freshIp);
   expect(new Set(addresses.filter(isIPv4)).size).toBe(600);
 });
 
-test("a process whose preferred address block is taken gets another one", () => {
+test("a process whose preferred address block is taken claims another one", () => {
   const block = (ip: string): string | undefined => ip.split(".")[1];
   const own = freshIp();
   // The preferred block follows from the process ID.

@@ -3,7 +3,7 @@ import { type AddressInfo, createServer, type Socket } from "node:net";
 import { expect, test } from "vitest";
 import { Program } from "../../src/kit/program.js";
 
-test("a child that does not listen to SIGTERM is killed, with what it started", async () => {
+test("stop kills a child that ignores SIGTERM, together with its process group", async () => {
   // The grandchild holds a connection open, so its close shows that the grandchild has died.
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -18,21 +18,21 @@ test("a child that does not listen to SIGTERM is killed, with what it started", 
   server.close();
 });
 
-test("a child that ends before it is ready is an error that quotes it", async () => {
+test("waitFor rejects with the child's output if it exits early", async () => {
   const child = new Program("web1", ["/bin/sh", "-c", "echo port in use; exit 3"]);
   await expect(child.becomes("is ready", () => false)).rejects.toThrow(
     /^web1 ended with exit status 3\n {4}port in use$/,
   );
 });
 
-test("a program that is not there is an error like any other", async () => {
+test("waitFor rejects with ENOENT if the program does not exist", async () => {
   const child = new Program("haproxy", ["/nonexistent/haproxy"]);
   await expect(child.becomes("is ready", () => false)).rejects.toThrow(
     /haproxy ended with .*ENOENT/,
   );
 });
 
-test("one that is not ready in time is ended", async () => {
+test("waitFor stops a child that is not ready in time", async () => {
   const child = new Program("web1", ["sleep", "60"]);
   await expect(child.becomes("is ready", () => false, 0)).rejects.toThrow("in vain: web1 is ready");
   expect(await child.ended).toBe("signal SIGTERM");

@@ -56,13 +56,13 @@ const words = ({ balancer, done, inUse, member, state }: Acknowledgement): strin
 
 const one = () => ({ lb1: "edge" });
 
-describe("a node that wants to stop", () => {
-  test("waits for nobody if there is no balancer", async () => {
+describe("waitForBalancerAcks: draining", () => {
+  test("returns immediately when there are no balancers", async () => {
     const result = await ask({ members: () => ({}), says: () => undefined });
     expect(result).toEqual({ took: 0, asked: [], news: [], answers: [] });
   });
 
-  test("waits until its requests have ended, and asks less and less often", async () => {
+  test("polls with backoff until the in-flight requests have finished", async () => {
     const result = await ask({
       members: one,
       says: (_, now) => line("edge", now < 3_000 ? "draining" : "out", now < 3_000 ? 7 : 0),
@@ -72,7 +72,7 @@ describe("a node that wants to stop", () => {
     expect(result.news).toEqual(["edge@lb1:draining(7)", "edge@lb1:out!"]);
   });
 
-  test("gives up at the limit, and knows who did not answer", async () => {
+  test("stops at the timeout and reports the balancers that did not respond", async () => {
     const result = await ask({
       members: () => ({ lb1: "edge", lb2: "edge" }),
       says: (member) => (member === "lb1" ? line("edge", "serving", 2) : undefined),
@@ -81,7 +81,7 @@ describe("a node that wants to stop", () => {
     expect(result.answers).toEqual(["edge@lb1:serving(2)", "edge@lb2:undefined"]);
   });
 
-  test("waits for each balancer that the tag names, and for no other of the member", async () => {
+  test("waits for every balancer in the member's tag and ignores its other balancers", async () => {
     const result = await ask({
       members: () => ({ lb1: "edge,inner" }),
       says: (_, now) => {
@@ -93,7 +93,7 @@ describe("a node that wants to stop", () => {
     expect(result.took).toBeGreaterThan(1_000);
   });
 
-  test("believes a script that calls its balancer otherwise than the tag does", async () => {
+  test("accepts responses whose balancer names are not in the tag", async () => {
     const answer = (state: State) => `${line("haproxy", state)}\n${line("nginx", "out")}`;
     const { answers } = await ask({
       members: () => ({ lb1: "yes" }),
@@ -102,7 +102,7 @@ describe("a node that wants to stop", () => {
     expect(answers).toEqual(["haproxy@lb1:out!", "nginx@lb1:out!"]);
   });
 
-  test("waits no longer for a balancer that goes, and for one that comes", async () => {
+  test("drops a balancer that leaves and waits for one that joins", async () => {
     const result = await ask({
       members: (now) => (now < 1_000 ? { lb1: "edge" } : { lb2: "edge" }),
       says: (member, now) => line("edge", member === "lb2" && now > 2_000 ? "out" : "serving"),
@@ -110,7 +110,7 @@ describe("a node that wants to stop", () => {
     expect(result.answers).toEqual(["edge@lb2:out!"]);
   });
 
-  test("takes a proxy that cannot be asked for one that is gone, but only after two seconds", async () => {
+  test("stops waiting for an unreachable proxy only after two seconds", async () => {
     const { answers, took } = await ask({ members: one, says: () => line("edge", "unknown") });
     expect(answers).toEqual(["edge@lb1:unknown!"]);
     expect(took).toBeGreaterThanOrEqual(2_000);
@@ -127,12 +127,12 @@ describe("a node that wants to stop", () => {
     ["another node", line("edge", "out", 0, "web2")],
     ["a state that there is not", '{"balancer":"edge","node":"web1","state":"gone"}'],
     ["no object", "[]\nnull\n1"],
-  ])("is not acknowledged by an answer that is %s", async ([, text]) => {
+  ])("ignores an invalid response (%s)", async ([, text]) => {
     const result = await ask({ members: one, says: () => text });
     expect(result.answers).toEqual(["edge@lb1:undefined"]);
   });
 
-  test("is not acknowledged by who runs no balancer", async () => {
+  test("ignores responses from members that run no balancer", async () => {
     const result = await ask({
       members: () => ({ lb1: "edge", db: "", "db,2": "," }),
       says: (member) => (member === "lb1" ? line("edge", "serving") : line("edge", "out")),
@@ -141,8 +141,8 @@ describe("a node that wants to stop", () => {
   });
 });
 
-describe("a node that is ready", () => {
-  test("waits until it is served", async () => {
+describe("waitForBalancerAcks: returning to rotation", () => {
+  test("waits until the balancer reports the node as serving", async () => {
     const { answers } = await ask({
       members: one,
       says: (_, now) => line("edge", now < 1_000 ? "out" : "serving"),
@@ -151,7 +151,7 @@ describe("a node that is ready", () => {
     expect(answers).toEqual(["edge@lb1:serving!"]);
   });
 
-  test("waits two seconds for a balancer in whose pools it may not be, once another serves it", async () => {
+  test("stops waiting after two seconds for a balancer that reports out while another serves the node", async () => {
     const { answers, took } = await ask({
       members: () => ({ lb1: "edge", lb2: "other" }),
       says: (member) => (member === "lb1" ? line("edge", "serving") : line("other", "out")),
@@ -162,7 +162,7 @@ describe("a node that is ready", () => {
     expect(took).toBeLessThan(4_000);
   });
 
-  test("does not take it for served if nobody serves it", async () => {
+  test("does not complete when no balancer serves the node", async () => {
     const { answers } = await ask({
       members: one,
       says: () => line("edge", "out"),

@@ -4,7 +4,7 @@ import { servingBalancer, VirtualBalancer } from "./support/virtual-balancer.js"
 /** Virtual time to allow for an immediate change. View updates are coalesced for 5 ms. */
 const atOnce = 10;
 
-test("the first round tells of all that are served then", async () => {
+test("the first reconciliation emits an applied event with all served nodes", async () => {
   const world = new VirtualBalancer();
   for (const name of ["web1", "web2"]) world.set(name);
   await world.host.until("in step", () => world.isInStep);
@@ -18,7 +18,7 @@ test("the first round tells of all that are served then", async () => {
   });
 });
 
-test("a round tells whom it let in, how, why, and with which version", async () => {
+test("an applied event includes the added node, the method, the cause and the version", async () => {
   const world = await servingBalancer(["web1"]);
   world.rounds.length = 0;
   world.set("web2");
@@ -39,7 +39,7 @@ test("a round tells whom it let in, how, why, and with which version", async () 
   expect(world.rounds).toHaveLength(1);
 });
 
-test("one that failed is told of, though it was taken out before the round", async () => {
+test("an applied event includes a failed node that was evicted before the reconciliation", async () => {
   const world = await servingBalancer(["web1", "web2", "web3"]);
   world.rounds.length = 0;
   world.set("web2", { status: "failed" });
@@ -49,7 +49,7 @@ test("one that failed is told of, though it was taken out before the round", asy
   ]);
 });
 
-test("a file that is refused is told once, with the reason, and its recovery", async () => {
+test("a rejected file emits one failure event with the reason, then a recovery event", async () => {
   const world = await servingBalancer(["web1", "web2", "web3"]);
   world.rounds.length = 0;
   const good = world.file.text;
@@ -66,7 +66,7 @@ test("a file that is refused is told once, with the reason, and its recovery", a
   expect(world.rounds.at(-1)?.failure).toBeUndefined();
 });
 
-test("of many only the first are named", async () => {
+test("an applied event names at most 16 nodes and counts the rest", async () => {
   const world = await servingBalancer(["web1"]);
   world.rounds.length = 0;
   for (let number = 10; number < 50; number += 1) world.set(`web${number}`);
@@ -76,7 +76,7 @@ test("of many only the first are named", async () => {
   expect(all).toBe(40);
 });
 
-test("nothing that is not done is told: not before the view stood still, nor in a dry run", async () => {
+test("emits no applied event during warm-up or in a dry run", async () => {
   const world = new VirtualBalancer({ dryRun: true });
   world.set("web1");
   await world.host.advance(60_000);

@@ -42,14 +42,14 @@ const hostile = [
   "\n".repeat(10_000),
 ];
 
-describe("values of members", () => {
+describe("member validation", () => {
   test.for<[string, (value: string) => LbMember]>([
     ["name", (value) => ({ ...member("web2"), name: value })],
     ["address", (value) => ({ ...member("web2"), ip: value })],
     ["address tag", (value) => member("web2", { tags: { lb_addr: value } })],
     ["port tag", (value) => member("web2", { tags: { port: value } })],
     ["weight tag", (value) => member("web2", { tags: { weight: value } })],
-  ])("that are hostile as a %s refuse their member and nobody else", ([_, build]) => {
+  ])("rejects only the member that has a malicious %s", ([_, build]) => {
     for (const value of hostile) {
       const found = candidates([member("web1"), build(value), member("web3")]);
       expect(nodes(found)).toEqual(["web1", "web3"]);
@@ -62,7 +62,7 @@ describe("values of members", () => {
     }
   });
 
-  test("that are hostile in other tags never reach a server", () => {
+  test("strips malicious names and values from other tags", () => {
     for (const value of hostile) {
       const found = candidates([member("web1", { tags: { note: value, [value]: "x" } })]);
       const [server] = found.byKey.values();
@@ -85,12 +85,12 @@ describe("values of members", () => {
       { tags: { port: "x", weight: "y" } },
       'tag port: the port "x" must be a number from 1 to 65535; tag weight: the weight "y" must be a number from 0 to 256',
     ],
-  ])("like %j are refused with all that is wrong", ([traits, reason]) => {
+  ])("rejects a member with %j and lists every error", ([traits, reason]) => {
     expect(told(candidates([member("web1", traits)]).refused)).toEqual([`web1: ${reason}`]);
     expect(candidates([member("web1", { ...traits, status: "failed" })]).refused).toEqual([]);
   });
 
-  test("need a port from somewhere", () => {
+  test("rejects a member without a port tag when the pool has no default port", () => {
     const members = [member("web1"), member("web2", { tags: { port: "81" } })];
     const found = candidates(members, { port: undefined });
     expect(nodes(found)).toEqual(["web2"]);
@@ -99,7 +99,7 @@ describe("values of members", () => {
     ]);
   });
 
-  test("are told one by one up to a bound", () => {
+  test("reports the first 100 rejections individually and summarises the rest", () => {
     const found = candidates(webs(1_000, { tags: { port: "x" } }));
     expect(found.refused).toHaveLength(101);
     expect(found.refused.at(-1)?.reason).toBe(
@@ -108,10 +108,10 @@ describe("values of members", () => {
   });
 });
 
-describe("an address", () => {
+describe("address conflicts", () => {
   const same = { ip: "10.0.0.1" };
 
-  test("belongs to the first by name of those who live", () => {
+  test("gives a shared address to the first alive member by name", () => {
     const found = candidates([member("web3", same), member("web2", same), member("web4")]);
     expect(nodes(found)).toEqual(["web2", "web4"]);
     expect(told(found.refused)).toEqual([
@@ -119,7 +119,7 @@ describe("an address", () => {
     ]);
   });
 
-  test("may be shared on several ports", () => {
+  test("accepts members that share an IP address on different ports", () => {
     const found = candidates([
       member("web1", same),
       member("web2", { ...same, tags: { port: "81" } }),
@@ -127,12 +127,12 @@ describe("an address", () => {
     expect(nodes(found)).toEqual(["web1", "web2"]);
   });
 
-  test("belongs to who serves there before who does not", () => {
+  test("prefers a ready member over a starting member at the same address", () => {
     const starting = member("web1", { ...same, tags: { state: "starting" } });
     expect(nodes(candidates([starting, member("web2", same)]))).toEqual(["web2"]);
   });
 
-  test("belongs to who is there before who only names it", () => {
+  test("prefers the member that owns an address over one that names it in a tag", () => {
     const thief = member("aaa", { ip: "10.6.6.6", tags: { lb_addr: "10.0.0.1" } });
     const found = candidates([thief, member("web1")]);
     expect(nodes(found)).toEqual(["web1"]);
@@ -140,7 +140,7 @@ describe("an address", () => {
   });
 
   test.for(["failed", "leaving", "left"] as const)(
-    "of a member that is %s is free for another",
+    "lets another member use the address of a member that is %s",
     (status) => {
       const found = candidates([member("web1", { ...same, status }), member("web2", same)]);
       expect(nodes(found)).toEqual(["web2"]);
@@ -148,7 +148,7 @@ describe("an address", () => {
     },
   );
 
-  test("is compared in its one canonical form", () => {
+  test("compares addresses in canonical form", () => {
     const found = candidates([
       member("web1", { ip: "::ffff:10.0.0.1" }),
       member("web2", { ip: "10.0.0.1" }),
@@ -159,8 +159,8 @@ describe("an address", () => {
   });
 });
 
-describe("a pool", () => {
-  test("is full at its limit, whatever the dead ones are", () => {
+describe("PoolCandidates", () => {
+  test("enforces max_servers without counting failed members", () => {
     const members = [...webs(2, { status: "failed" }), ...webs(7).slice(2)];
     const found = candidates(members, { maxServers: 3 });
     expect(nodes(found)).toEqual(["web1", "web2", "web3", "web4", "web5"]);
@@ -170,7 +170,7 @@ describe("a pool", () => {
     ]);
   });
 
-  test("knows what became of its members", () => {
+  test("reports the absence reason for each member", () => {
     const found = candidates([
       member("web1"),
       member("web2", { status: "left" }),
@@ -191,7 +191,7 @@ describe("a pool", () => {
     ]);
   });
 
-  test("takes one member per name", () => {
+  test("keeps one member per name", () => {
     expect(nodes(candidates([member("web1"), member("web1", { status: "failed" })]))).toEqual([
       "web1",
     ]);

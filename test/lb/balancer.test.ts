@@ -7,8 +7,8 @@ import { servingBalancer, settleTime, VirtualBalancer } from "./support/virtual-
 /** Virtual time to allow for an immediate change. View updates are coalesced for 5 ms. */
 const atOnce = 10;
 
-describe("members become servers", () => {
-  test("nothing is written before the view stood still", async () => {
+describe("Balancer: membership changes", () => {
+  test("writes nothing until membership is stable", async () => {
     const world = new VirtualBalancer();
     world.set("web1");
     await world.host.advance(settleTime - 100);
@@ -19,7 +19,7 @@ describe("members become servers", () => {
     expect(world.status).toMatchObject({ condition: "in step" });
   });
 
-  test("one that joins is served at once, by the runtime socket", async () => {
+  test("adds a joining member immediately through the runtime API", async () => {
     const world = await servingBalancer(["web1"]);
     world.set("web2");
     await world.host.advance(atOnce);
@@ -34,7 +34,7 @@ describe("members become servers", () => {
     });
   });
 
-  test("one that has to answer first is served as soon as it does", async () => {
+  test("adds a joining member only after its health check passes", async () => {
     const [pool] = sampleBalancerPools();
     const probe = { path: undefined, timeout: 200, tries: 1 };
     const world = await servingBalancer(["web1"], { pools: [{ ...pool, probe }] });
@@ -52,7 +52,7 @@ describe("members become servers", () => {
     await world.host.until("web2 is served", () => world.proxy.ready.includes("web2"), 6_000);
   });
 
-  test("one that failed is taken out at once, whatever a round is doing", async () => {
+  test("evicts a failed member immediately while config validation hangs", async () => {
     const world = await servingBalancer(["web1", "web2", "web3"]);
     world.file.text = `foreign two\n${world.file.text}`;
     world.proxy.taking.set("check", Number.POSITIVE_INFINITY);
@@ -65,7 +65,7 @@ describe("members become servers", () => {
     expect(world.status.counters.urgentSteps).toBe(1);
   });
 
-  test("the log warns of one that failed and cannot be taken out at once", async () => {
+  test("logs a warning when a failed member cannot be evicted immediately", async () => {
     const world = await servingBalancer(["web1", "web2", "web3"]);
     world.proxy.performNow = () => {
       throw new OperatorError("Permission denied");
@@ -75,7 +75,7 @@ describe("members become servers", () => {
     expect(world.host.log.at("warn")).toContain("server not taken out at once");
   });
 
-  test("200 changes in 10 s cause no reload where the runtime socket serves", async () => {
+  test("applies 200 changes in 10 s without a reload when the runtime API is available", async () => {
     const world = await servingBalancer(["web1", "web2"]);
     for (let change = 0; change < 200; change += 1) {
       world.set("web2", { tag: ["weight", String(change + 1)] });
@@ -86,7 +86,7 @@ describe("members become servers", () => {
     expect(world.status.counters.reloads).toBe(0);
   });
 
-  test("decisions that take long leave most of the time for all else", async () => {
+  test("spends less than 25% of the time on slow policy decisions", async () => {
     const world = await servingBalancer(["web1"]);
     let spent = 0;
     const slow = {
@@ -110,7 +110,7 @@ describe("members become servers", () => {
     expect(spent / (world.host.now() - begin)).toBeLessThan(0.25);
   });
 
-  test("and at most 3 where it does not", async () => {
+  test("reloads at most 3 times for 200 changes in 10 s without a runtime API", async () => {
     const world = await servingBalancer(["web1", "web2"], {}, false);
     await world.host.advance(20_000);
     const before = world.status.counters.reloads;
@@ -124,7 +124,7 @@ describe("members become servers", () => {
   });
 });
 
-test("servers in a pool's place serve until the first member is ready", async () => {
+test("keeps existing static servers until the first member is ready", async () => {
   const world = new VirtualBalancer();
   const old = "global one\nserver web old 10.9.9.9 80 100 ready\n";
   world.file.text = old;
@@ -140,8 +140,8 @@ test("servers in a pool's place serve until the first member is ready", async ()
   expect(world.status.holds).toEqual([]);
 });
 
-describe("a node that wants to stop is told whether it may", () => {
-  test("serving, draining with what is under way, out", async () => {
+describe("Balancer: drain status", () => {
+  test("reports serving, then draining with the in-flight count, then out", async () => {
     const world = await servingBalancer(["web1", "web2"]);
     const answer = () => world.balancer.drained("web2");
     expect(answer()).toEqual({ balancer: "edge", node: "web2", state: "serving", inUse: 0 });
@@ -157,7 +157,7 @@ describe("a node that wants to stop is told whether it may", () => {
     expect(answer()).toMatchObject({ state: "out", inUse: 0 });
   });
 
-  test("also while no file can be written", async () => {
+  test("completes a drain while the config file fails validation", async () => {
     const world = await servingBalancer(["web1", "web2", "web3"]);
     world.file.text = `bad line\n${world.file.text}`;
     world.set("web3", { status: "left" });
@@ -175,7 +175,7 @@ describe("a node that wants to stop is told whether it may", () => {
     expect(world.status.counters.failures - failures).toBeLessThanOrEqual(2);
   });
 
-  test("also while the checker hangs", async () => {
+  test("completes a drain while config validation hangs", async () => {
     const world = await servingBalancer(["web1", "web2", "web3"]);
     world.file.text = `foreign two\n${world.file.text}`;
     world.proxy.taking.set("check", Number.POSITIVE_INFINITY);
@@ -192,36 +192,39 @@ describe("a node that wants to stop is told whether it may", () => {
   test.for([
     { way: "a step", runtime: true },
     { way: "a reload", runtime: false },
-  ])("one that $way has just put in is not out, though not seen yet", async ({ runtime }) => {
-    const world = await servingBalancer(["web1"], {}, runtime);
-    await world.host.advance(20_000);
-    world.proxy.taking.set("observe", 100);
-    const state = () => world.balancer.drained("web2").state;
-    let first: string | undefined;
-    world.proxy.onChange = () => {
-      first ??= state();
-    };
-    world.set("web2");
-    await world.host.until("web2 gets requests", () => world.proxy.ready.includes("web2"));
-    expect([first, state()]).toEqual(["draining", "draining"]);
-    world.set("web2", { tag: ["state", "draining"] });
-    await world.host.until("web2 may stop", () => state() === "out");
-    expect(world.proxy.ready).toEqual(["web1"]);
-  });
+  ])(
+    "reports draining, not out, for a server that $way has added but that is not observed yet",
+    async ({ runtime }) => {
+      const world = await servingBalancer(["web1"], {}, runtime);
+      await world.host.advance(20_000);
+      world.proxy.taking.set("observe", 100);
+      const state = () => world.balancer.drained("web2").state;
+      let first: string | undefined;
+      world.proxy.onChange = () => {
+        first ??= state();
+      };
+      world.set("web2");
+      await world.host.until("web2 gets requests", () => world.proxy.ready.includes("web2"));
+      expect([first, state()]).toEqual(["draining", "draining"]);
+      world.set("web2", { tag: ["state", "draining"] });
+      await world.host.until("web2 may stop", () => state() === "out");
+      expect(world.proxy.ready).toEqual(["web1"]);
+    },
+  );
 
-  test("one whom nobody knows is out", async () => {
+  test("reports an unknown node as out", async () => {
     const world = await servingBalancer(["web1"]);
     expect(world.balancer.drained("web9")).toMatchObject({ state: "out" });
   });
 
-  test("nobody knows while the proxy cannot be asked", async () => {
+  test("reports unknown while the proxy is unreachable", async () => {
     const world = await servingBalancer(["web1"]);
     world.proxy.isAway = true;
     await world.host.advance(2_500);
     expect(world.balancer.drained("web1")).toMatchObject({ state: "unknown" });
   });
 
-  test("old workers may still serve it: it waits for their end", async () => {
+  test("reports draining until the old workers have exited", async () => {
     const world = await servingBalancer(["web1", "web2"], {}, false);
     await world.host.advance(20_000);
     world.proxy.lingering = 1;
@@ -235,8 +238,8 @@ describe("a node that wants to stop is told whether it may", () => {
   });
 });
 
-describe("what goes wrong is said, and ends without an operator", () => {
-  test("a checker that refuses", async () => {
+describe("Balancer: error reporting and recovery", () => {
+  test("reports a validation error and recovers once the file is fixed", async () => {
     const world = await servingBalancer(["web1"]);
     world.file.text = `bad line\n${world.file.text}`;
     world.set("web2");
@@ -255,7 +258,7 @@ describe("what goes wrong is said, and ends without an operator", () => {
     expect(world.status.last?.lastError).toBe("checker: unknown keyword 'bad line'");
   });
 
-  test("a proxy that was away is served again as soon as a look finds it", async () => {
+  test("resyncs a restarted proxy at the next drift check", async () => {
     const world = await servingBalancer(["web1"]);
     world.proxy.isAway = true;
     world.set("web2");
@@ -267,7 +270,7 @@ describe("what goes wrong is said, and ends without an operator", () => {
     expect(world.proxy.ready).toEqual(["web1", "web2"]);
   });
 
-  test("a change by hand is found by the next look and repaired", async () => {
+  test("detects and repairs a manual runtime change at the next drift check", async () => {
     const world = await servingBalancer(["web1"]);
     world.proxy.server("web1").state = "maint";
     const took = await world.host.until("repaired", () => world.proxy.ready.length === 1);
@@ -276,7 +279,7 @@ describe("what goes wrong is said, and ends without an operator", () => {
     expect(world.host.log.at("warn")).toContain("balancer has drifted, it is repaired");
   });
 
-  test("failures come again later and later, and are logged once", async () => {
+  test("retries failures with backoff and logs the error once", async () => {
     const world = await servingBalancer(["web1"]);
     world.proxy.failing.set("render", "template: broken");
     world.set("web2");
@@ -287,7 +290,7 @@ describe("what goes wrong is said, and ends without an operator", () => {
   });
 });
 
-describe("at rest", () => {
+describe("Balancer: steady state", () => {
   async function largePool(): Promise<VirtualBalancer> {
     const world = await servingBalancer(["web1"]);
     const first = world.members.get("web1") as LbMember;
@@ -301,7 +304,7 @@ describe("at rest", () => {
     return world;
   }
 
-  test("a server that was admitted is not probed again", async () => {
+  test("does not health-check a server again after admitting it", async () => {
     const [pool] = sampleBalancerPools();
     const probe = { path: undefined, timeout: 200, tries: 1 };
     const world = await servingBalancer(["web1"], { pools: [{ ...pool, probe }] });
@@ -311,7 +314,7 @@ describe("at rest", () => {
     expect(world.probed.slice(before)).toEqual(["10.0.0.2"]);
   });
 
-  test("1,000 servers are listed every ten seconds, which finds a change by hand", async () => {
+  test("lists 1,000 servers every ten seconds and repairs drift", async () => {
     const world = await largePool();
     const before = world.proxy.listings;
     await world.host.advance(15_000);
@@ -322,7 +325,7 @@ describe("at rest", () => {
     expect(world.proxy.ready).toHaveLength(1_000);
   });
 
-  test("while one of them is out, each look lists them", async () => {
+  test("lists a large pool at every drift check while a server is out of rotation", async () => {
     const world = await largePool();
     world.set("web7", { tag: ["state", "maint"] });
     await world.host.advance(1_000);
@@ -331,7 +334,7 @@ describe("at rest", () => {
     expect(world.proxy.listings - before).toBeGreaterThanOrEqual(3);
   });
 
-  test("a driver that lists its servers in any case is believed at once", async () => {
+  test("repairs drift at the next check when the driver always lists its servers", async () => {
     const world = await largePool();
     world.proxy.observe = async () => world.proxy.observeNow();
     world.proxy.server("web7").state = "maint";
@@ -339,7 +342,7 @@ describe("at rest", () => {
     expect(world.proxy.ready).toHaveLength(1_000);
   });
 
-  test("that their proxy is gone is seen by the next look", async () => {
+  test("detects an unreachable proxy at the next drift check of a large pool", async () => {
     const world = await largePool();
     world.proxy.isAway = true;
     await world.host.advance(2_100);
@@ -347,8 +350,8 @@ describe("at rest", () => {
   });
 });
 
-describe("orders", () => {
-  test("paused, the proxy is left as it is; resumed, all is made up for", async () => {
+describe("Balancer: operator commands", () => {
+  test("leaves the proxy unchanged while paused and catches up on resume", async () => {
     const world = await servingBalancer(["web1", "web2", "web3"]);
     expect(world.balancer.order({ kind: "pause" })).toBe(
       "edge: paused, the proxy is left as it is",
@@ -363,7 +366,7 @@ describe("orders", () => {
     expect(world.proxy.ready).toEqual(["web1", "web3"]);
   });
 
-  test("apply tries at once what was to be tried later", async () => {
+  test("apply retries a failed reconciliation immediately", async () => {
     const world = await servingBalancer(["web1"]);
     world.proxy.failing.set("check", "checker: no");
     world.file.text = `foreign two\n${world.file.text}`;
@@ -375,7 +378,7 @@ describe("orders", () => {
     expect(world.proxy.ready).toEqual(["web1", "web2"]);
   });
 
-  test("an override is carried out at once", async () => {
+  test("applies an override immediately", async () => {
     const world = await servingBalancer(["web1", "web2"]);
     world.balancer.order({ kind: "override", node: "web2", admission: "out" });
     await world.host.advance(atOnce);
@@ -383,8 +386,8 @@ describe("orders", () => {
   });
 });
 
-describe("a single pass", () => {
-  test("needs no warm-up and ends when the proxy is in step", async () => {
+describe("Balancer: one-shot mode", () => {
+  test("skips the warm-up and resolves when the proxy is in sync", async () => {
     const world = new VirtualBalancer();
     world.set("web1");
     const view = {
@@ -402,22 +405,25 @@ describe("a single pass", () => {
     expect(world.proxy.ready).toEqual(["web1"]);
   });
 
-  test.for(["once", "preview"] as const)("%s heeds services that answer at once", async (how) => {
-    const [pool] = sampleBalancerPools();
-    const probe = { path: undefined, timeout: 200, tries: 1 };
-    const world = await servingBalancer(["web1"], { pools: [{ ...pool, probe }] });
-    const view = viewOf(webs(2));
-    let text: string | undefined;
-    const pass = async (): Promise<void> => {
-      if (how === "once") await world.balancer.once(view, world.host.now() + 30_000);
-      text = how === "once" ? world.file.text : (await world.balancer.preview(view)).after;
-    };
-    void pass();
-    await world.host.until("the end", () => text !== undefined);
-    expect(text).toContain("web2 10.0.0.2 80 100 ready");
-  });
+  test.for(["once", "preview"] as const)(
+    "%s waits for health check results and includes a healthy new member",
+    async (how) => {
+      const [pool] = sampleBalancerPools();
+      const probe = { path: undefined, timeout: 200, tries: 1 };
+      const world = await servingBalancer(["web1"], { pools: [{ ...pool, probe }] });
+      const view = viewOf(webs(2));
+      let text: string | undefined;
+      const pass = async (): Promise<void> => {
+        if (how === "once") await world.balancer.once(view, world.host.now() + 30_000);
+        text = how === "once" ? world.file.text : (await world.balancer.preview(view)).after;
+      };
+      void pass();
+      await world.host.until("the end", () => text !== undefined);
+      expect(text).toContain("web2 10.0.0.2 80 100 ready");
+    },
+  );
 
-  test("ends at once when it failed", async () => {
+  test("resolves immediately when the reconciliation fails", async () => {
     const world = new VirtualBalancer();
     world.proxy.failing.set("render", "template: broken");
     const health = { isolated: false, awareness: 0 };
@@ -431,7 +437,7 @@ describe("a single pass", () => {
   });
 });
 
-test("a process that ends and starts anew goes on where it was", async () => {
+test("makes no changes after a clean restart", async () => {
   const world = await servingBalancer(["web1", "web2"]);
   const text = world.file.text;
   await world.balancer.stop();
@@ -444,7 +450,7 @@ test("a process that ends and starts anew goes on where it was", async () => {
   expect(world.status.counters).toMatchObject({ changes: 0, reloads: 0, drift: 0 });
 });
 
-test("a process that is killed right after changes remembers whom it served", async () => {
+test("restores its servers from saved state when killed shortly after a change", async () => {
   const world = await servingBalancer(["web1", "web2"]);
   world.set("web3");
   await world.host.until("in step", () => world.isInStep);

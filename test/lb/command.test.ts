@@ -38,7 +38,7 @@ function opened(folder: string, changes: Partial<CommandConfig>, notes: Notes = 
 
 const web1 = server("web1", "10.0.0.1");
 
-test("lines are filled in and stand between the markers", async () => {
+test("renders the line format for each ready server between the markers", async () => {
   const proxy = opened(tempDir(), { emptyLine: "nobody" });
   const observed = await proxy.observe();
   const servers = [
@@ -55,7 +55,7 @@ test("lines are filled in and stand between the markers", async () => {
   expect(await proxy.render(marked, desiredOf(), observed)).toContain("  nobody\n");
 });
 
-test("a program is told of a text once, and again when it forgot", async () => {
+test("reloads once per content and again when the confirm command fails", async () => {
   const folder = tempDir({ "some.conf": "text" });
   const notes = noted();
   const told = ["grep", "-q", "text", join(folder, "loaded")];
@@ -75,7 +75,7 @@ test("a program is told of a text once, and again when it forgot", async () => {
   expect(await reason()).toBe("the program was not told of this content");
 });
 
-test("what failed is tried again, though the file is the same", async () => {
+test("requires another reload after a failed one, even if the file is unchanged", async () => {
   const folder = tempDir({ "some.conf": "text" });
   const notes = noted();
   const works = opened(folder, {}, notes);
@@ -85,7 +85,7 @@ test("what failed is tried again, though the file is the same", async () => {
   expect(works.plan(0, desiredOf(web1), "text", await works.observe()).reload).toBeDefined();
 });
 
-test("after a roll-back it serves the servers of the old text, not those that were wanted", async () => {
+test("reports the previous servers as live after a rollback", async () => {
   const folder = tempDir({ "some.conf": "old" });
   const proxy = opened(folder, { reload: ["grep", "-q", "old", "%f"] });
   await proxy.reload(desiredOf(web1), "old");
@@ -96,14 +96,14 @@ test("after a roll-back it serves the servers of the old text, not those that we
   expect((await proxy.observe()).servers).toMatchObject([{ node: "web1" }]);
 });
 
-test("the staged file is checked, by a name that is only an argument", async () => {
+test("passes the staged file name to the check command without shell expansion", async () => {
   const folder = tempDir();
   const proxy = opened(folder, { check: ["test", "%f", "=", "/x/$(id) &"] });
   await proxy.check("/x/$(id) &", "", undefined);
   await expect(proxy.check("/y", "", undefined)).rejects.toThrow("test ended with status 1");
 });
 
-test("a pool that waits for its first member is decided about in a file without its markers", async () => {
+test("applies no takeover hold to a file without markers, and fails on render instead", async () => {
   const proxy = opened(tempDir(), {});
   const desired = { ...desiredOf(), pools: [{ name: "web", servers: [], awaited: true }] };
   expect(takingOver(desired, "# by hand\n", proxy, noted())).toBe(desired);

@@ -30,10 +30,10 @@ function faultsOf(value: unknown): string[] {
   return [];
 }
 
-describe("an address that moves", () => {
+describe("virtual_ip", () => {
   const address = (keys: object): object => one({}, {}, { virtual_ip: keys });
 
-  test("has little to be said of it", () => {
+  test("applies defaults when only address and port are set", () => {
     expect(decode(address({ address: "192.0.2.10/24", port: 80 })).virtualIp).toEqual({
       address: "192.0.2.10/24",
       interface: undefined,
@@ -45,7 +45,7 @@ describe("an address that moves", () => {
     });
   });
 
-  test("is one of IPv4 with its prefix, and has a port", () => {
+  test("rejects an address without a prefix length and a missing port", () => {
     expect(faultsOf(address({ address: "192.0.2.10" }))).toEqual([
       expect.stringMatching(/^virtual_ip.address: "192.0.2.10" is no IPv4 address with its prefix/),
       expect.stringMatching(/^virtual_ip.port: is missing/),
@@ -53,12 +53,12 @@ describe("an address that moves", () => {
   });
 });
 
-describe("the least that has to be said", () => {
+describe("minimal configuration", () => {
   const config = decode({
     balancers: [{ config: "/etc/haproxy/haproxy.cfg", pools: [{ members: "role=web" }] }],
   });
 
-  test("is a file and who belongs to its pool", () => {
+  test("infers the balancer name, proxy kind and pool name from config and members", () => {
     const [balancer] = config.balancers;
     expect(balancer?.name).toBe("haproxy");
     expect(balancer?.file).toBe("/etc/haproxy/haproxy.cfg");
@@ -66,7 +66,7 @@ describe("the least that has to be said", () => {
     expect(balancer?.pools.map(({ name }) => name)).toEqual(["web"]);
   });
 
-  test("all else has a default", () => {
+  test("applies defaults to all other keys", () => {
     expect(config).toMatchObject({
       stateDir: "/var/lib/gossipd/lb",
       interval: 30_000,
@@ -104,7 +104,7 @@ describe("the least that has to be said", () => {
   });
 });
 
-test("every key can be said", () => {
+test("decodes a configuration that overrides the defaults of all three proxy kinds", () => {
   const config = decode({
     state_dir: "state",
     interval: "1m",
@@ -398,11 +398,11 @@ test.for<[object, string]>([
   [one({}, {}, { ballancers: [] }), 'ballancers: there is no such key, did you mean "balancers"?'],
   [{}, "balancers: is missing; a list of one or more would be right"],
   [[], 'a list is no object, {"balancers": [...]} is one'],
-])("%j is refused: %s", ([value, fault]) => {
+])("rejects %j with: %s", ([value, fault]) => {
   expect(faultsOf(value)).toEqual([fault]);
 });
 
-test("all faults are told at once", () => {
+test("reports all validation errors together", () => {
   const value = {
     interval: 5,
     balancers: [
@@ -420,14 +420,14 @@ test("all faults are told at once", () => {
   ]);
 });
 
-test("no more faults are told than can be read", () => {
+test("reports the first 50 errors and counts the rest", () => {
   const pools = Array.from({ length: 200 }, () => ({ members: "role=web", port: 0 }));
   const faults = faultsOf({ balancers: [{ config: "/haproxy.cfg", pools }] });
   expect(faults.length).toBe(51);
   expect(faults.at(-1)).toBe("and 150 faults more");
 });
 
-test("two balancers neither bear one name nor write one file, two pools bear no one name", () => {
+test("rejects duplicate balancer names, config files and pool names", () => {
   const [balancer] = decode(one({})).balancers;
   expect(balancer).toBeDefined();
   const same = {
@@ -444,7 +444,7 @@ test("two balancers neither bear one name nor write one file, two pools bear no 
   ]);
 });
 
-describe("of which kind a proxy is", () => {
+describe("proxy kind detection", () => {
   test.for([
     { text: "# ours\nglobal\n    maxconn 100\n", kind: "haproxy" },
     { text: "backend web\n  balance leastconn\n", kind: "haproxy" },
@@ -454,11 +454,11 @@ describe("of which kind a proxy is", () => {
     { text: "listen web\n  bind :80\n  # gossipd begin a\n  # server {\n", kind: "haproxy" },
     { text: "vrrp_instance x {\n}\n", kind: undefined },
     { text: "", kind: undefined },
-  ])("is seen in $text: $kind", ({ text, kind }) => {
+  ])("detects the kind of $text as $kind", ({ text, kind }) => {
     expect(kindOfText(text)).toBe(kind);
   });
 
-  test("is seen by the file that is there, whatever its name says", () => {
+  test("prefers the file's content over its name", () => {
     const file = join(folder, "haproxy.conf");
     writeFileSync(file, "upstream web {\n}\n");
     const [balancer] = decode(one({}, { config: file })).balancers;
@@ -466,7 +466,7 @@ describe("of which kind a proxy is", () => {
   });
 });
 
-describe("the file", () => {
+describe("readLbConfig", () => {
   const least = { balancers: [{ config: "haproxy.cfg", pools: [{ members: "role=web" }] }] };
   const write = (text: string): string => {
     const file = join(folder, "lb.json");
@@ -474,26 +474,26 @@ describe("the file", () => {
     return file;
   };
 
-  test("has paths that begin at its folder", () => {
+  test("resolves relative paths against the config file's directory", () => {
     const { balancers } = readLbConfig(write(JSON.stringify(least)));
     expect(balancers[0]?.file).toBe(join(folder, "haproxy.cfg"));
   });
 
-  test("may be an agent's, with the section load_balancer in it", () => {
+  test("reads the load_balancer section of an agent config file", () => {
     const file = write(JSON.stringify({ node_name: "lb1", load_balancer: least }));
     expect(readLbConfig(file)).toEqual(readLbConfig(write(JSON.stringify(least))));
     const wrong = write(JSON.stringify({ load_balancer: {} }));
     expect(() => readLbConfig(wrong)).toThrow(`${wrong}: load_balancer: balancers: is missing`);
   });
 
-  test("says where it is no JSON", () => {
+  test("reports the line and column of a JSON syntax error", () => {
     const file = write('{\n  "balancers": [\n    config\n  ]\n}\n');
     expect(() => readLbConfig(file)).toThrow(
       new OperatorError(`${file}: invalid JSON at line 3, column 5: expected a value`),
     );
   });
 
-  test("says that it cannot be read", () => {
+  test("reports a missing file", () => {
     const missing = join(folder, "missing.json");
     expect(() => readLbConfig(missing)).toThrow(
       new OperatorError(
@@ -503,7 +503,7 @@ describe("the file", () => {
   });
 });
 
-describe("whatever stands there", () => {
+describe("decodeLbConfig fuzzing", () => {
   const keyed = fc.letrec((tie) => ({
     value: fc.oneof(
       { depthSize: "small" },
@@ -534,7 +534,7 @@ describe("whatever stands there", () => {
     ),
   }));
 
-  test("is a configuration or an operator's fault, nothing else", () => {
+  test("returns a configuration or throws OperatorError for arbitrary JSON", () => {
     fc.assert(
       fc.property(fc.oneof(fc.jsonValue(), keyed.value), (value) => {
         try {
@@ -551,7 +551,7 @@ describe("whatever stands there", () => {
     );
   });
 
-  test("replaces any one value of a good one", () => {
+  test("reports errors at the pool's key for arbitrary pool values", () => {
     const keys = ["members", "port", "probe", "exclusive", "on_suspect", "drain_limit", "name"];
     fc.assert(
       fc.property(fc.constantFrom(...keys), fc.jsonValue(), (key, value) => {

@@ -7,7 +7,7 @@ const file = new URL("../../handlers/lb/README.md", import.meta.url);
 const begin = "<!-- keys: held true by a test, UPDATE_REFERENCE=1 writes them -->\n";
 const end = "<!-- end of keys -->\n";
 
-test("the reference has every key with its default, its range and its meaning", () => {
+test("the README reference matches the key definitions", () => {
   const text = readFileSync(file, "utf8");
   const [before = "", rest = ""] = text.split(begin);
   const [keys, after = ""] = rest.split(end);
@@ -17,7 +17,7 @@ test("the reference has every key with its default, its range and its meaning", 
   } else expect(keys).toBe(wanted);
 });
 
-test("every example in it is a configuration", () => {
+test("every JSON example in the README is a valid configuration", () => {
   const examples = [...readFileSync(file, "utf8").matchAll(/^```json\n([\s\S]*?)^```$/gm)];
   expect(examples.length).toBeGreaterThan(2);
   for (const [, example = ""] of examples) {

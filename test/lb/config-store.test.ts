@@ -46,7 +46,7 @@ async function replace(store: ConfigStore, text: string): Promise<void> {
   await store.commit();
 }
 
-test("a file is replaced by one of the same owner and mode, and nothing else is left beside it", async () => {
+test("replaces the file atomically, preserves owner and mode, and leaves no temporary files", async () => {
   const { file, open, text } = place();
   chmodSync(file, 0o640);
   if (process.getuid?.() === 0) chownSync(file, 65_534, 65_534);
@@ -65,7 +65,7 @@ test("a file is replaced by one of the same owner and mode, and nothing else is 
   expect(readdirSync(join(file, ".."))).toEqual(["proxy.cfg"]);
 });
 
-test("a file keeps its byte-order mark, which is no part of its text", async () => {
+test("preserves a byte order mark and excludes it from the text", async () => {
   const { file, open } = place("\ufeffZürich\r\n");
   const store = await open();
   expect(await store.read()).toBe("Zürich\r\n");
@@ -73,7 +73,7 @@ test("a file keeps its byte-order mark, which is no part of its text", async () 
   expect(readFileSync(file)).toEqual(Buffer.from("\ufeffZürich\r\nnew\r\n"));
 });
 
-test("a file that is not there yet is made for its owner alone", async () => {
+test("creates a missing file with mode 0600", async () => {
   const root = tempDir();
   const file = join(root, "new.cfg");
   const store = await ConfigStore.open({ file, folder: join(root, "state"), backups: 3 });
@@ -83,7 +83,7 @@ test("a file that is not there yet is made for its owner alone", async () => {
   expect(readFileSync(file, "utf8")).toBe("new\n");
 });
 
-test("a link stays, and the file behind it is replaced", async () => {
+test("replaces the target of a symlink and keeps the link", async () => {
   const { file, folder } = place();
   const link = join(tempDir(), "link.cfg");
   symlinkSync(file, link);
@@ -93,7 +93,7 @@ test("a link stays, and the file behind it is replaced", async () => {
   expect(readFileSync(file, "utf8")).toBe("new\n");
 });
 
-test("what is staged and not wanted is removed, and so is what a crash left", async () => {
+test("removes a staged file on discard and on the next open", async () => {
   const { file, open } = place();
   const store = await open();
   await store.read();
@@ -105,8 +105,8 @@ test("what is staged and not wanted is removed, and so is what a crash left", as
   expect(readdirSync(join(file, ".."))).toEqual(["proxy.cfg"]);
 });
 
-describe("going back", () => {
-  test("gives the last content that was confirmed, also after a restart", async () => {
+describe("ConfigStore.restore", () => {
+  test("restores the last confirmed contents after a restart", async () => {
     const { open, text } = place();
     const store = await open();
     await replace(store, "good\n");
@@ -119,7 +119,7 @@ describe("going back", () => {
     expect(text()).toBe("good\n");
   });
 
-  test("gives what was found at first if nothing was confirmed yet", async () => {
+  test("restores the original contents if none were confirmed", async () => {
     const { open, text } = place();
     const store = await open();
     expect(store.lastGood()).toBeUndefined();
@@ -129,7 +129,7 @@ describe("going back", () => {
     expect(text()).toBe("old\n");
   });
 
-  test("keeps what an operator wrote meanwhile", async () => {
+  test("backs up manual edits before restoring", async () => {
     const { open, file, folder } = place();
     const store = await open();
     await replace(store, "good\n");
@@ -143,7 +143,7 @@ describe("going back", () => {
   });
 });
 
-test("as many earlier contents are kept as wanted, and always the last good one", async () => {
+test("keeps the configured number of backups plus the last good version", async () => {
   const { open, folder } = place("0", 2);
   const store = await open();
   await store.read();
@@ -157,7 +157,7 @@ test("as many earlier contents are kept as wanted, and always the last good one"
   expect(kept()).toEqual(["3", "4"]);
 });
 
-test("what an operator changes between reading and writing is not overwritten", async () => {
+test("does not overwrite a file that changed between read and commit", async () => {
   const { open, file, text } = place();
   const store = await open();
   await store.read();
@@ -169,7 +169,7 @@ test("what an operator changes between reading and writing is not overwritten", 
   expect(text()).toBe("new\n");
 });
 
-test("bytes that are no UTF-8 stay as they are", async () => {
+test("preserves bytes that are not valid UTF-8", async () => {
   const { open, file } = place();
   const foreign = Buffer.from([0x23, 0xfc, 0xff, 0x0d, 0x0a]);
   writeFileSync(file, foreign);
@@ -183,7 +183,7 @@ test("bytes that are no UTF-8 stay as they are", async () => {
   expect(readFileSync(file)).toEqual(foreign);
 });
 
-test("a folder, or a pipe, is no configuration file", async () => {
+test("rejects a path that is not a regular file", async () => {
   const root = tempDir();
   const store = await ConfigStore.open({ file: root, folder: join(root, "state"), backups: 1 });
   await expect(store.read()).rejects.toThrow(`${root} is not an ordinary file`);
@@ -214,9 +214,9 @@ describe.for([
   // Each step needs a full run on a real disk, which may be under load.
   { how: "by another file", pinned: false },
   { how: "in place", pinned: true },
-])("a file that is replaced $how", { timeout: 90_000 }, ({ pinned }) => {
+])("replacing a file $how", { timeout: 90_000 }, ({ pinned }) => {
   test.for(pinned ? ["new and longer\n", "n\n"] : ["new\n"])(
-    "is whole after a crash at any step (%j)",
+    "leaves the old or the new contents after a crash at any step (%j)",
     async (next) => {
       const { all } = await stepsOfRound(pinned);
       for (let at = 1; at <= all; at += 1) {
@@ -240,7 +240,7 @@ describe.for([
     },
   );
 
-  test("is whole after an error of the disk at any step", async () => {
+  test("leaves the old or the new contents after an I/O error at any step", async () => {
     const { opening, all } = await stepsOfRound(pinned);
     for (let at = opening + 1; at <= all; at += 1) {
       const { file, open, text } = place();
@@ -258,7 +258,7 @@ describe.for([
   });
 });
 
-test("through any number of crashes the file is always one that was meant to be", {
+test("the file always holds a complete version after repeated crashes", {
   timeout: 90_000,
 }, async () => {
   const life = fc.record({ at: fc.integer({ min: 1, max: 60 }), pinned: fc.boolean() });

@@ -33,7 +33,7 @@ const replica = (name: string): LbMember => member(name, { tags: { role: "replic
 
 const said = (decision: Decision): readonly string[] => told(decision, "primary");
 
-describe("of an exclusive pool", () => {
+describe("ExclusivePool", () => {
   test.for<[string, readonly LbMember[], readonly string[], boolean]>([
     ["one claimant", [primary("db1"), replica("db2")], ["db1 ready alive"], false],
     [
@@ -60,13 +60,13 @@ describe("of an exclusive pool", () => {
       ["db1 drain draining"],
       false,
     ],
-  ])("%s is served", ([_, members, expected, held]) => {
+  ])("elects %s as primary", ([_, members, expected, held]) => {
     const decision = new Bench(withPrimary(), members).decide();
     expect(said(decision)).toEqual(expected);
     expect(holdsOf(decision)).toEqual(held ? ["no single primary: db1 db2"] : []);
   });
 
-  test("the old primary is out when the new one is ready", () => {
+  test("marks the old primary out when a new primary becomes ready", () => {
     const bench = new Bench(withPrimary(), [primary("db1", "1"), replica("db2")]);
     bench.decide();
     const decision = bench.see([replica("db1"), primary("db2", "2")]);
@@ -74,7 +74,7 @@ describe("of an exclusive pool", () => {
     expect(said(bench.pass(10_000))).toEqual(["db2 ready alive"]);
   });
 
-  test("a draining primary is out when the new one is ready", () => {
+  test("marks a draining primary out when a new primary becomes ready", () => {
     const bench = new Bench(withPrimary(), [primary("db1", "1")]);
     const draining = primary("db1", "1", { tags: { state: "draining" } });
     expect(said(bench.see([draining]))).toEqual(["db1 drain draining"]);
@@ -84,7 +84,7 @@ describe("of an exclusive pool", () => {
     ]);
   });
 
-  test("the current one stays while two claim it without a difference", () => {
+  test("keeps the current primary when two members claim the same epoch", () => {
     const bench = new Bench(withPrimary(), [primary("db2", "4")]);
     const decision = bench.see([primary("db1", "4"), primary("db2", "4")]);
     expect(said(decision)).toEqual(["db1 out rival", "db2 ready alive"]);
@@ -102,7 +102,7 @@ describe("of an exclusive pool", () => {
     expect(ready(bench.decide(), "primary")).toEqual(["db1"]);
   });
 
-  test("a primary that restarts at another address is another server", () => {
+  test("treats a primary that restarts at another address as a new server", () => {
     const bench = new Bench(withPrimary(), [primary("db1", "1")]);
     const decision = bench.see([primary("db1", "1", { ip: "10.9.9.9" })]);
     expect(decision.desired.pools[0]?.servers).toMatchObject([
@@ -111,7 +111,7 @@ describe("of an exclusive pool", () => {
     ]);
   });
 
-  test("neither suspicion nor flapping moves the primary", () => {
+  test("keeps the primary despite suspicion and flapping", () => {
     const bench = new Bench(withPrimary(), [primary("db1")]);
     expect(said(bench.see([primary("db1", undefined, { suspected: true })]))).toEqual([
       "db1 ready alive",
@@ -139,7 +139,7 @@ describe("of an exclusive pool", () => {
       ["db1 drain maintenance"],
       ["db1 drain maintenance"],
     ],
-  ])("without a primary, the last that %s is held or refused", ([_, members, held, refused]) => {
+  ])("applies no_primary when the last primary %s", ([_, members, held, refused]) => {
     const keeper = new Bench(holding, [primary("db1", "1")]);
     keeper.pass(60_000);
     const decision = keeper.see(members);
@@ -151,7 +151,7 @@ describe("of an exclusive pool", () => {
     expect(said(refuser.see(members))).toEqual(refused);
   });
 
-  test("a held primary gives way to a new one, and to an operator", () => {
+  test("releases a held primary for a new primary or on accept", () => {
     const bench = new Bench(holding, [primary("db1", "1")]);
     bench.see([replica("db1")]);
     expect(said(bench.see([replica("db1"), primary("db2", "2")]))).toEqual([
@@ -164,7 +164,7 @@ describe("of an exclusive pool", () => {
     expect(bench.order({ kind: "accept" })).toBe("nothing is held");
   });
 
-  test("a primary that failed and still answers stays, until another claims its place", () => {
+  test("keeps a failed primary that passes health checks until another member claims the role", () => {
     const bench = new Bench(withPrimary({ probe: tcpProbe }), [primary("db1", "1")]);
     const failed = primary("db1", "1", { status: "failed" });
     expect(said(bench.see([failed]))).toEqual(["db1 drain failed"]);
@@ -181,7 +181,7 @@ describe("of an exclusive pool", () => {
   });
 
   test.for(["hold", "refuse"] as const)(
-    "a primary whose service was silent is gone, whatever answers there (%s)",
+    "does not restore a failed primary after a failed health check, even if later checks pass (%s)",
     (noPrimary) => {
       const exclusive = { epochTag: "role_epoch", noPrimary };
       const bench = new Bench(withPrimary({ exclusive, probe: tcpProbe }), [primary("db1")]);
@@ -198,7 +198,7 @@ describe("of an exclusive pool", () => {
     },
   );
 
-  test("the operator's word stands above all claims", () => {
+  test("gives an operator override precedence over epochs", () => {
     const claims = [primary("db1", "1"), primary("db2", "2"), primary("db3", "3")];
     const bench = new Bench(withPrimary(), claims);
     bench.order({ kind: "override", node: "db1", admission: "ready" });
@@ -216,7 +216,7 @@ describe("of an exclusive pool", () => {
     ]);
   });
 
-  test("the primary outlasts a restart of the agent", () => {
+  test("keeps the primary across an agent restart", () => {
     const bench = new Bench(withPrimary(), [primary("db2", "4")]);
     bench.decide();
     bench.restart();
@@ -228,7 +228,7 @@ describe("of an exclusive pool", () => {
     expect(said(bench.pass(settle.settleLimit))).toEqual([]);
   });
 
-  test("a primary stays while the agent hears nobody", () => {
+  test("holds a failed primary while the agent is isolated", () => {
     const bench = new Bench(withPrimary(), [primary("db1", "1")]);
     const alone = { health: { isolated: true, awareness: 0 } };
     expect(said(bench.see([primary("db1", "1", { status: "failed" })], alone))).toEqual([
@@ -236,7 +236,7 @@ describe("of an exclusive pool", () => {
     ]);
   });
 
-  test("an epoch that is none refuses its member and moves nobody", () => {
+  test("rejects a member with an invalid role_epoch and keeps the current primary", () => {
     const bench = new Bench(withPrimary(), [primary("db1", "1")]);
     const decision = bench.see([primary("db1", "1"), primary("db2", "9e9")]);
     expect(said(decision)).toEqual(["db1 ready alive"]);
@@ -249,7 +249,7 @@ describe("of an exclusive pool", () => {
     ]);
   });
 
-  test("a primary that left is out when the new one is ready", () => {
+  test("marks a primary that left as out when a new primary becomes ready", () => {
     const bench = new Bench(withPrimary(), [primary("db1", "1")]);
     bench.decide();
     bench.see([primary("db1", "1", { status: "left" })]);
@@ -273,7 +273,7 @@ describe("of an exclusive pool", () => {
   });
 
   test.for(["hold", "refuse"] as const)(
-    "never two are ready, and who was is out when another is (%s)",
+    "never has two ready servers and marks the previous primary out on failover (%s)",
     (noPrimary) => {
       const config = withPrimary({ exclusive: { epochTag: "role_epoch", noPrimary } });
       fc.assert(

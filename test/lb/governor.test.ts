@@ -18,12 +18,12 @@ function governor(name = "edge"): Governor {
   return new Governor(config, name);
 }
 
-describe("rounds", () => {
-  test("nothing is due while nothing happens", () => {
+describe("ReloadThrottle: debounce", () => {
+  test("schedules nothing without changes", () => {
     expect(governor().next(100)).toBeUndefined();
   });
 
-  test("the first change after a quiet time goes at once, and others do not put it off", () => {
+  test("runs the first change after a quiet period immediately, even if more follow", () => {
     const one = governor();
     one.changed(1_000);
     one.changed(1_001);
@@ -38,7 +38,7 @@ describe("rounds", () => {
       changes: Array.from({ length: 30 }, (_, index) => 1_020 + index * 40),
       due: 1_520,
     },
-  ])("soon after a round $why", ({ changes, due }) => {
+  ])("debounces after a reconciliation: $why", ({ changes, due }) => {
     const one = governor();
     one.changed(1_000);
     one.begin();
@@ -47,7 +47,7 @@ describe("rounds", () => {
     expect(one.next(0)).toBe(due);
   });
 
-  test("a change during a round makes one more afterwards", () => {
+  test("schedules another reconciliation for a change made during one", () => {
     const one = governor();
     one.changed(1_000);
     one.begin();
@@ -56,7 +56,7 @@ describe("rounds", () => {
     expect(one.next(1_030)).toBe(1_055);
   });
 
-  test("a round that failed is tried again, later and later, up to a limit", () => {
+  test("retries a failed reconciliation with capped exponential backoff", () => {
     const one = governor();
     const pauses = Array.from({ length: 7 }, () => {
       one.begin();
@@ -69,7 +69,7 @@ describe("rounds", () => {
     expect(one.next(0)).toBeUndefined();
   });
 
-  test("a change does not wait for the pause after a failure", () => {
+  test("does not delay a new change by the failure backoff", () => {
     const one = governor();
     one.begin();
     one.end(0, false);
@@ -78,12 +78,12 @@ describe("rounds", () => {
   });
 });
 
-describe("reloads", () => {
-  test("the first may begin at once", () => {
+describe("ReloadThrottle: reloads", () => {
+  test("allows the first reload immediately", () => {
     expect(governor().reloadDelay(0, 0)).toBeUndefined();
   });
 
-  test("the next waits for the gap, stretched by up to a fifth that the name gives", () => {
+  test("delays the next reload by reloadGap plus up to 20% of jitter derived from the name", () => {
     const gaps = ["edge", "inner", "a", "b", "c"].map((name) => {
       const one = governor(name);
       one.reloading(0);
@@ -96,7 +96,7 @@ describe("reloads", () => {
     expect(new Set(gaps).size).toBe(gaps.length);
   });
 
-  test("the gap doubles while reloads fail, up to the longest pause", () => {
+  test("doubles the reload gap after each failure, up to the maximum backoff", () => {
     const one = governor();
     const gaps = Array.from({ length: 6 }, () => {
       one.reloading(0);
@@ -107,7 +107,7 @@ describe("reloads", () => {
     expect(gaps).toEqual([2, 4, 8, 15, 15, 15]);
   });
 
-  test("old workers that pile up put it off, but not for ever", () => {
+  test("delays a reload for old workers, up to reloadPatience", () => {
     const one = governor();
     expect(one.reloadDelay(0, 2)).toBeUndefined();
     const delay = one.reloadDelay(100, 3);
@@ -115,7 +115,7 @@ describe("reloads", () => {
     expect(one.reloadDelay(30_000, 3)).toBeUndefined();
   });
 
-  test("a dead server that gets requests waits for the gap alone, not for old workers nor for others", () => {
+  test("skips the stagger and the old worker limit for an urgent reload, but not the gap", () => {
     const one = governor();
     one.stagger = 500;
     expect(one.reloadDelay(100, 99, true)).toBeUndefined();
@@ -126,7 +126,7 @@ describe("reloads", () => {
     });
   });
 
-  test("balancers whose turn is later let the others go before", () => {
+  test("delays a reload by the stagger", () => {
     const one = governor();
     one.stagger = 500;
     expect(one.reloadDelay(100, 0)).toMatchObject({ at: 600 });
@@ -165,10 +165,10 @@ function reloadsOf(one: Governor, changes: readonly Instant[], took: number): In
   return reloads;
 }
 
-describe("a storm", () => {
+describe("ReloadThrottle: storms", () => {
   const bound = 10_000 * 1.2;
 
-  test("200 changes in 10 s cause at most 3 reloads, and each is applied within the bound", () => {
+  test("reloads at most 3 times for 200 changes in 10 s and applies each within 12 s", () => {
     const storms = fc.array(fc.integer({ min: 0, max: 10_000 }), {
       minLength: 200,
       maxLength: 200,
@@ -188,7 +188,7 @@ describe("a storm", () => {
     );
   });
 
-  test("a change now and then does not wait for the rule of storms", () => {
+  test("does not apply the storm limit to occasional changes", () => {
     const reloads = reloadsOf(governor(), [0, 3_000, 6_000, 9_000], 0);
     expect(reloads).toEqual([0, 3_000, 6_000, 9_000]);
   });

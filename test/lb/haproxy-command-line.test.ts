@@ -31,12 +31,12 @@ test.for([
     read: { configurations: ["a"] },
   },
   { title: "cut off", line: "-W -f", read: { configurations: [] } },
-])("$title command line", ({ line, read }) => {
+])("parses an HAProxy command line ($title)", ({ line, read }) => {
   const nothing = { folder: undefined, masterSocket: undefined, pidFile: undefined };
   expect(readCommandLine(line.split(" "))).toEqual({ ...nothing, ...read });
 });
 
-test("Debian's settings change its command line", () => {
+test("applies /etc/default/haproxy to Debian's command line", () => {
   const text = `# Defaults file for HAProxy
 #CONFIG="/etc/haproxy/haproxy.cfg"
 export CONFIG='/srv/haproxy.cfg'

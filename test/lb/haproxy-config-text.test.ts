@@ -3,7 +3,7 @@ import { OperatorError } from "../../src/base/errors.js";
 import { serversOf } from "../../src/lb/haproxy/config-servers.js";
 import { ConfigText, expandWords, settingOf } from "../../src/lb/haproxy/config-text.js";
 
-describe("words", () => {
+describe("tokenizeLine", () => {
   const variables = { HOST: "10.0.0.1", EMPTY: "" };
 
   test.for([
@@ -23,7 +23,7 @@ describe("words", () => {
     ['a "never ends', ["a", "never ends"]],
     ["bind :80\r", ["bind", ":80"]],
     ['a"b"c ""', ["abc", ""]],
-  ] as const)("of %j are %j", ([line, words]) => {
+  ] as const)("tokenises %j as %j", ([line, words]) => {
     expect(expandWords(line, variables)).toEqual(words);
   });
 });
@@ -63,23 +63,23 @@ listen db from other
     # gossipd end db
 `;
 
-describe("a file", () => {
+describe("ParsedConfig", () => {
   const config = new ConfigText(sample, { variables: {} });
 
-  test("tells the socket that may change something, the file of states, and its limits", () => {
+  test("finds the admin socket, the state file and maxconn", () => {
     expect(config.statsSocket).toBe("/run/haproxy/admin.sock");
     expect(config.stateFile).toBe("/var/lib/states");
     expect(config.maxconn).toBe(1900);
   });
 
-  test("tells where it listens, with variables of the process that reads it", () => {
+  test("expands environment variables in bind directives", () => {
     const binds = (variables: Record<string, string>): string[] =>
       new ConfigText(sample, { variables }).binds.map(({ words }) => words[1] ?? "");
     expect(binds({})).toEqual([":80", ":443", "127.0.0.1:5432"]);
     expect(binds({ BIND: "10.0.0.5:8080" })[0]).toBe("10.0.0.5:8080");
   });
 
-  test("inherits from the files beside it, and has no lines of theirs", () => {
+  test("inherits settings from other files but excludes their bind directives", () => {
     const text = "backend web\n    # gossipd begin web\n    # gossipd end web\n";
     const before = ["global\n    stats socket /run/one\ndefaults\n    http-reuse never\n"];
     const after = ["frontend users\n    bind :80\nbackend web\n    server a 10.0.0.1:80\n"];
@@ -92,7 +92,7 @@ describe("a file", () => {
     expect(serversOf(one).map(({ name }) => name)).toEqual(["a"]);
   });
 
-  test("has its pools in the sections around their markers", () => {
+  test("locates each pool in the section that contains its markers", () => {
     const places = config.places(["db", "web"], "haproxy.cfg");
     expect(places.map(({ pool, section }) => [pool, section.keyword, section.name])).toEqual([
       ["db", "listen", "db"],
@@ -108,14 +108,14 @@ describe("a file", () => {
     ]);
   });
 
-  test("has settings of a section or of the defaults that it inherits", () => {
+  test("looks up a setting in the section, then in its defaults", () => {
     const [web, db] = config.backends;
     expect(web && settingOf(web, "http-reuse")?.words[1]).toBe("never");
     expect(db && settingOf(db, "http-reuse")?.words[1]).toBe("safe");
     expect(web && settingOf(web, "balance")).toBeUndefined();
   });
 
-  test("has servers with what default-server gives them", () => {
+  test("applies default-server options to servers", () => {
     expect(
       serversOf(config).map(({ name, ip, weight, checked, disabled }) => ({
         name,
@@ -133,7 +133,7 @@ describe("a file", () => {
   });
 });
 
-test("servers may be names, IPv6, without port, and made from templates", () => {
+test("parses host names, IPv6 addresses, missing ports and server-template", () => {
   const config = new ConfigText(
     `backend b
     server a web.example:80
@@ -163,7 +163,7 @@ test("servers may be names, IPv6, without port, and made from templates", () => 
   ]);
 });
 
-test("without markers a pool is the backend of its name", () => {
+test("locates a pool by backend name in a file without markers", () => {
   const config = new ConfigText("backend web\n  balance random\n  server a 10.0.0.1:80\r\n", {
     variables: {},
   });
@@ -185,7 +185,7 @@ test.for([
     "backend other\n",
     'haproxy.cfg has neither markers of the pool web nor a backend of that name: add the lines "# gossipd begin web" and "# gossipd end web" around its servers',
   ],
-] as const)("a file in which no server of the pool can be says so: %j", ([text, words]) => {
+] as const)("reports a pool that is not in a backend: %j", ([text, words]) => {
   expect(() => new ConfigText(text, { variables: {} }).places(["web"], "haproxy.cfg")).toThrow(
     new OperatorError(words),
   );

@@ -15,7 +15,7 @@ const answer = `#<PID>          <type>          <reloads>       <uptime>        
 # programs
 `;
 
-test("a master tells its processes and its failures", () => {
+test("parses the workers and reload counts from show proc", () => {
   expect(parseProcesses(answer)).toEqual({
     master: 17336,
     reloads: 5,
@@ -25,7 +25,7 @@ test("a master tells its processes and its failures", () => {
   });
 });
 
-test("a master may be without a worker for a moment, and older ones tell no failures", () => {
+test("parses pre-2.5 output that has no worker and no failure count", () => {
   expect(
     parseProcesses(
       "#<PID> <type> <relative PID> <reloads> <uptime> <version>\n7 master 0 3 0d00h00m08s 2.4.0\n# workers\n# programs",
@@ -34,7 +34,7 @@ test("a master may be without a worker for a moment, and older ones tell no fail
 });
 
 test.for(["", "Unknown command: 'show proc'", "# workers\n17 worker 0 0d00h00m01s 2.6"])(
-  "%j is no answer of a master",
+  "returns undefined for output without a master: %j",
   (text) => {
     expect(parseProcesses(text)).toBeUndefined();
   },
@@ -48,7 +48,7 @@ async function masterThat(serve: (socket: Socket) => void): Promise<string> {
   return path;
 }
 
-test("a master answers when our side of the connection is closed, not before", async () => {
+test("half-closes the connection so that the master responds", async () => {
   const path = await masterThat((socket) => {
     let asked = "";
     socket.setEncoding("utf8").on("data", (part: string) => {
@@ -59,7 +59,7 @@ test("a master answers when our side of the connection is closed, not before", a
   expect(await new MasterSocket(path, 5_000).state()).toMatchObject({ worker: 30132 });
 });
 
-test("what is wrong with a master socket is told with what to do", async () => {
+test("reports a missing, wrong or unresponsive master socket with a hint", async () => {
   const socket = (path: string, timeout = 5_000): Promise<unknown> =>
     new MasterSocket(path, timeout).state();
   await expect(socket("/no/such.sock")).rejects.toThrow(

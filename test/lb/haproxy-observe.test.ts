@@ -30,14 +30,14 @@ function read(states: readonly string[], stats: readonly string[] = [], pools = 
   return readObservation(pools, answers);
 }
 
-test("one batch asks for the process and for each backend once", () => {
+test("queries process info once and each distinct backend once", () => {
   expect(questionsAbout([pool, { ...pool, pool: "others" }, { ...pool, backend: "b" }])).toEqual([
     ...["show info", "show servers state web", "show stat web 4 -1"],
     ...["show servers state b", "show stat b 4 -1"],
   ]);
 });
 
-test("the process has its number and its start, so that it is another one after each reload", () => {
+test("identifies the process by PID and start time", () => {
   expect(read([])).toMatchObject({ process: "17500@1795294210", trouble: undefined });
 });
 
@@ -53,12 +53,12 @@ test.for([
   [12, "drain"],
   [16, "drain"],
   [9, "maint"],
-] as const)("the bits %i mean %s", ([bits, state]) => {
+] as const)("maps srv_admin_state %i to %s", ([bits, state]) => {
   expect(read([stateOf("s01", "10.0.0.1", 2, bits)]).servers[0]).toMatchObject({ state });
 });
 
-describe("a server", () => {
-  test("is whose the file says, at the address that the file says", () => {
+describe("parseObservation: servers", () => {
+  test("takes the owner from the file only if the live address matches", () => {
     const { servers } = read([
       stateOf("s03", "10.0.0.3", 2, 4),
       stateOf("s02", "2001:db8:0::2", 2, 0),
@@ -77,19 +77,19 @@ describe("a server", () => {
     ["connections in use whose session has just ended", "web,s01,0,0,0,9,,0,1,", 1, 0],
     ["kept connections alone", "web,s01,0,0,0,9,,4,0,", 0, 4],
     ["a description with commas", 'web,s01,0,0,3,9,"a,""b"",c",2,0,', 3, 2],
-  ] as const)("has in use what its %s say", ([, row, inUse, idle]) => {
+  ] as const)("derives the in-use and idle counts from a row with %s", ([, row, inUse, idle]) => {
     const [server] = read([stateOf("s01", "10.0.0.1", 2, 0)], [row]).servers;
     expect(server).toMatchObject({ pool: "users", inUse, idle, weight: 55, unchangedFor: 7_000 });
   });
 
-  test("of the file that is not between the markers is none of ours", () => {
+  test("omits unmanaged servers outside the markers", () => {
     const foreign = new Set(["sorry"]);
     const states = [stateOf("sorry", "10.0.0.9", 2, 0), stateOf("s01", "10.0.0.1", 2, 0)];
     const { servers } = read(states, [], [{ ...pool, foreign }]);
     expect(servers.map(({ name }) => name)).toEqual(["s01"]);
   });
 
-  test("of another pool in the same backend belongs there", () => {
+  test("assigns servers in a shared backend to their own pools", () => {
     const other = { ...pool, pool: "api", lines: parseServerLines(["server a01 10.0.0.8:80"]) };
     const states = [stateOf("a01", "10.0.0.8", 2, 0), stateOf("s01", "10.0.0.1", 2, 0)];
     const { servers } = read(states, [], [pool, other]);
@@ -100,7 +100,7 @@ describe("a server", () => {
   });
 });
 
-test("a backend that the running process does not have has no servers", () => {
+test("returns no servers for a backend that the running process lacks", () => {
   expect(readObservation([pool], [info, "Can't find backend.", ""]).servers).toEqual([]);
 });
 
@@ -108,6 +108,6 @@ test.for([
   ["a process that is none of HAProxy's", ["hello", stateHead, statHead]],
   ["a state of a later kind", [info, "2\n# a b", statHead]],
   ["a refusal", [info, "Permission denied", "Permission denied"]],
-] as const)("%s is told to the operator", ([, answers]) => {
+] as const)("throws OperatorError for %s", ([, answers]) => {
   expect(() => readObservation([pool], answers)).toThrow(OperatorError);
 });

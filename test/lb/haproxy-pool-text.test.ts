@@ -14,7 +14,7 @@ function judge(text: string): void {
   refuseSharedBackends(new ConfigText(text).places(["web", "api"], "proxy.cfg"), "proxy.cfg");
 }
 
-test("two pools of slots in one backend are refused, in words that say what to do", () => {
+test("rejects two slot pools in one backend and suggests a fix", () => {
   expect(() => judge(`backend all\n${markers("web")}${markers("api")}`)).toThrow(
     'proxy.cfg: the pools web and api stand in "backend all": give each a backend of its own, or set mode to "dynamic"',
   );
@@ -75,12 +75,12 @@ test.for([
     given: "check",
     options: "check ",
   },
-])("a server gets $title", ({ others = [], block = [], given, options }) => {
+])("infers server options: $title", ({ others = [], block = [], given, options }) => {
   const lines = [...others, "# gossipd begin", ...block, "# gossipd end"];
   expect(lineIn(lines, "slots", given)).toBe(`${options}# web1`);
 });
 
-test("a server gets what those had that left before it", () => {
+test("reuses the options of previous servers after the block became empty", () => {
   const notes = noted();
   const block = (...lines: string[]) => ["# gossipd begin", ...lines, "# gossipd end"];
   const options = "ssl verify none check # web1";
@@ -90,7 +90,7 @@ test("a server gets what those had that left before it", () => {
   expect(lineIn(block(), "named", undefined, notes)).toBe(options);
 });
 
-test("a server has a cookie of its own if its backend goes by them", () => {
+test("adds a per-server cookie when the backend uses cookie persistence", () => {
   const lines = ["cookie SRV insert indirect nocache", "# gossipd begin", "# gossipd end"];
   expect(lineIn(lines, "slots")).toBe("cookie s01 # web1");
   expect(lineIn(lines, "named")).toMatch(/^cookie [0-9a-f]{12} # web1$/);

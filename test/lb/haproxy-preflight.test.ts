@@ -16,7 +16,7 @@ const file = "/etc/haproxy/haproxy.cfg";
 const withBinds = (...binds: string[]): ConfigText =>
   new ConfigText(`frontend f\n${binds.map((bind) => `  bind ${bind}\n`).join("")}`, {});
 
-describe("bind lines", () => {
+describe("bind directives", () => {
   test.for<[string, string[]]>([
     [":80", ["0.0.0.0 80"]],
     ["*:80", ["0.0.0.0 80"]],
@@ -34,18 +34,18 @@ describe("bind lines", () => {
     ["10.0.0.1:80 interface eth0", []],
     ["10.0.0.1", []],
     [":0", []],
-  ])("%s means %j", ([bind, addresses]) => {
+  ])("parses bind %s as %j", ([bind, addresses]) => {
     const [line] = withBinds(bind).binds;
     const found = line === undefined ? [] : bindAddresses(line);
     expect(found.map(({ host, port }) => `${host} ${port}`)).toEqual(addresses);
   });
 
-  test("of equal lines those are new of which there are more", () => {
+  test("subtracts duplicate bind directives as a multiset", () => {
     const { binds } = withBinds(":80", ":80", ":81");
     expect(notAmong(binds, withBinds(":80").binds).map(formOf)).toEqual(["bind :80", "bind :81"]);
   });
 
-  test("are not changed unasked", () => {
+  test("rejects added and removed bind directives", () => {
     const live = withBinds(":80", ":81").binds;
     expect(() => refuseBindChanges(withBinds(":81", ":80").binds, live, file)).not.toThrow();
     expect(() => refuseBindChanges(withBinds(":80", ":81", ":82 ssl").binds, live, file)).toThrow(
@@ -56,7 +56,7 @@ describe("bind lines", () => {
     );
   });
 
-  test("that HAProxy follows already, as their owner had it load them, are in force", () => {
+  test("treats new bind directives as effective if HAProxy already listens on them", () => {
     const inForce = (next: ConfigText, ...ports: number[]): string[] =>
       bindsInForce(withBinds(":80", ":81").binds, next.binds, new Set(ports)).map(formOf);
     const next = withBinds(":80", ":82");
@@ -67,7 +67,7 @@ describe("bind lines", () => {
     expect(bindsInForce(next.binds, [], undefined)).toEqual(next.binds);
   });
 
-  test("are tried: an address that another program has, or that nobody can have, is refused", async () => {
+  test("rejects a new address that is occupied or not local", async () => {
     const server = createServer().listen(0, "127.0.0.1");
     onTestFinished(() => void server.close());
     const address = await until("it listens", () => server.address() ?? undefined);
@@ -91,14 +91,14 @@ describe("bind lines", () => {
   });
 });
 
-describe("file descriptors", () => {
+describe("file descriptor estimate", () => {
   const text = (maxconn: string, servers: number, more = ""): ConfigText =>
     new ConfigText(
       `global\n${maxconn}\n${more}\nbackend b\n${Array.from({ length: servers }, (_, index) => `  server s${index} 10.0.0.1:80 check\n`).join("")}`,
       {},
     );
 
-  test("are what the running process needs, and the difference", () => {
+  test("adds the config difference to the running process's Ulimit-n", () => {
     const running = "Name: HAProxy\nUlimit-n: 441\nMaxsock: 441\nMaxconn: 200\n";
     const live = text("maxconn 200", 3);
     expect(neededDescriptors(running, live, live)).toBe(441);
@@ -110,7 +110,7 @@ describe("file descriptors", () => {
     ).toBeUndefined();
   });
 
-  test("are refused if there are not so many", () => {
+  test("rejects a configuration that exceeds the limit", () => {
     expect(() => checkDescriptors(2_000, 2_000, file)).not.toThrow();
     expect(() => checkDescriptors(2_000, undefined, file)).not.toThrow();
     expect(() => checkDescriptors(2_001, 2_000, file)).toThrow(
@@ -118,13 +118,13 @@ describe("file descriptors", () => {
     );
   });
 
-  test("of an answer without them nothing is known", () => {
+  test("returns undefined if show info lacks the values", () => {
     const live = text("maxconn 200", 3);
     expect(neededDescriptors("Permission denied", live, live)).toBeUndefined();
   });
 });
 
-test("of what the checker says those lines are shown that say what is wrong, with the real file", () => {
+test("summarizeAlerts keeps the alert lines and substitutes the real file name", () => {
   const output = `[NOTICE]   (17) : haproxy version is 2.6.12
 [NOTICE]   (17) : path to executable is /usr/sbin/haproxy
 [WARNING]  (17) : config : something harmless

@@ -39,7 +39,7 @@ function haproxy(version: string, looks: number) {
 }
 
 test.for(["2.9.1", "3.0.11-1+deb13u4", "3.2.26-1"])(
-  "%s, which moves servers late, gives requests to none before it is where it should be",
+  "enables a server only after its address change is visible on HAProxy %s",
   async (version) => {
     const { readyAt, socket } = haproxy(version, 3);
     await performSteps(socket, [admission, removal]);
@@ -47,21 +47,21 @@ test.for(["2.9.1", "3.0.11-1+deb13u4", "3.2.26-1"])(
   },
 );
 
-test("2.6, which moves them at once, is told all in one batch", async () => {
+test("sends all commands in one batch on HAProxy 2.6", async () => {
   const { asked, readyAt, socket } = haproxy("2.6.12-1", 0);
   await performSteps(socket, [admission, removal]);
   expect(asked).toEqual([["show info"], [...admission.commands, ...removal.commands]]);
   expect(readyAt).toEqual(["10.0.0.2"]);
 });
 
-test("a server that does not move holds up no other, and gets no requests", async () => {
+test("skips a server whose address change times out and applies the other steps", async () => {
   const { asked, readyAt, socket } = haproxy("3.2.26", Number.POSITIVE_INFINITY);
   await performSteps(socket, [admission, removal]);
   expect(asked.at(-1)).toEqual(removal.commands);
   expect(readyAt).toEqual([]);
 });
 
-test("what is refused is told, when all else has been done; another process is told nothing", async () => {
+test("reports a rejected command after running the rest, and aborts if the process has changed", async () => {
   const { asked, socket } = haproxy("3.2.26", 0);
   const refused = step("nobody", "weight 1");
   await expect(performSteps(socket, [refused, removal])).rejects.toThrow(

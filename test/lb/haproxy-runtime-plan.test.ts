@@ -84,7 +84,7 @@ const web2 = "server s02 10.0.0.2:80 weight 100 # web2";
 const gone1 = "server s01 10.0.0.1:80 weight 100 disabled # web1";
 const free1 = "server s01 127.0.0.1:1 disabled";
 
-describe("a server", () => {
+describe("planSlots: server transitions", () => {
   test.for<[string, Situation, readonly string[]]>([
     [
       "joins by an address while in maintenance, then by being ready",
@@ -165,30 +165,30 @@ describe("a server", () => {
       { members: ["web2 10.0.0.2"], lines: [web2], served: ["sorry 10.0.0.1", "s02 10.0.0.2"] },
       [],
     ],
-  ])("%s", ([, situation, expected]) => {
+  ])("plans the commands for a server (%s)", ([, situation, expected]) => {
     expect(commands(situation)).toEqual(expected);
     expect(plan(situation).waits).toEqual([]);
   });
 });
 
-describe("a drain", () => {
+describe("planSlots: draining", () => {
   const draining = { lines: [gone1], served: ["s01 10.0.0.1 drain 3"] };
 
-  test("waits for what is under way, and looks again soon", () => {
+  test("waits for in-flight requests and rechecks after 20 ms", () => {
     const { steps, waits, lookAgain } = plan(draining);
     expect(steps).toEqual([]);
     expect(waits).toEqual(["web/s01: 3 requests under way"]);
     expect(lookAgain).toBe(20);
   });
 
-  test("is looked at less often as it takes longer, and at its limit", () => {
+  test("polls less often as a drain ages, and again at the drain limit", () => {
     const drains = plan(draining).drains;
     expect(plan({ ...draining, drains, now: 1_000 }).lookAgain).toBe(50);
     expect(plan({ ...draining, drains, now: 9_000 }).lookAgain).toBe(250);
     expect(plan({ ...draining, drains, now: 9_990 }).lookAgain).toBe(10);
   });
 
-  test("ends by force at its limit", () => {
+  test("closes the sessions at the drain limit", () => {
     const { drains } = plan({ ...draining, served: ["s01 10.0.0.1 ready 3"] });
     expect(commands({ ...draining, drains, now: 10_000 })).toEqual([
       "set server be/s01 state maint",
@@ -196,13 +196,13 @@ describe("a drain", () => {
     ]);
   });
 
-  test("that begins anew has all its time anew", () => {
+  test("resets the drain timer when the server becomes ready again", () => {
     const { drains } = plan(draining);
     const again = { members: ["web1 10.0.0.1"], lines: [web1], served: ["s01 10.0.0.1"] };
     expect(plan({ ...again, drains, now: 9_000 }).drains.size).toBe(0);
   });
 
-  test("of sessions that do not end is told again once a second", () => {
+  test("repeats shutdown sessions once per second while sessions remain", () => {
     const out = { members: ["web1 10.0.0.1 out failed"], lines: [gone1] };
     const first = plan({ ...out, served: ["s01 10.0.0.1 ready 2"] });
     const stuck = { ...out, served: ["s01 10.0.0.1 maint 2"] };
@@ -217,21 +217,21 @@ describe("a drain", () => {
   });
 });
 
-describe("the order", () => {
+describe("planSlots: step order", () => {
   const swap = {
     members: ["web2 10.0.0.2"],
     lines: [gone1, web2],
     served: ["s01 10.0.0.1 ready 1", "s02 127.0.0.1 maint"],
   };
 
-  test("is those that come before those that go", () => {
+  test("adds servers before removing others", () => {
     expect(plan(swap).steps.map(({ words }) => words)).toEqual([
       "web/s02: ready (web2, alive)",
       "web/s01: drain (web1, gone)",
     ]);
   });
 
-  test("is the other way round where there must be one at most, and at once", () => {
+  test("closes the old primary before enabling the new one in an exclusive pool", () => {
     expect(commands({ ...swap, exclusive: true })).toEqual([
       "set server be/s01 state maint",
       "shutdown sessions server be/s01",
@@ -244,7 +244,7 @@ describe("the order", () => {
     ["draining", "drain"],
     ["suspected", "drain"],
     ["failed", "out"],
-  ])("is the same where the one before is %s", ([cause, admission]) => {
+  ])("removes a %s primary before enabling its successor", ([cause, admission]) => {
     const members = [`web1 10.0.0.1 ${admission} ${cause}`, "web2 10.0.0.2"];
     const { steps } = plan({ ...swap, members, exclusive: true });
     expect(steps.map(({ commands: [first] }) => first)).toEqual([
@@ -255,14 +255,14 @@ describe("the order", () => {
     expect(new Set(steps.map(({ urgent }) => urgent)).size).toBe(1);
   });
 
-  test("of an exclusive pool without a successor is a drain in peace", () => {
+  test("drains a primary gracefully when it has no successor", () => {
     const members = ["web1 10.0.0.1 drain draining"];
     expect(commands({ ...swap, members, exclusive: true, lines: [gone1] })).toEqual([
       "set server be/s01 state drain",
     ]);
   });
 
-  test("is what concerns the dead first, before the file", () => {
+  test("marks the removal of a suspect server as urgent and puts it first", () => {
     const { steps } = plan({
       members: ["web1 10.0.0.1 drain suspected", "web2 10.0.0.2", "web3 10.0.0.3 ready alive 5"],
       lines: [gone1, web2, "server s03 10.0.0.3:80 weight 5 # web3"],
@@ -274,7 +274,7 @@ describe("the order", () => {
     ]);
   });
 
-  test("takes a successor along when the dead one is the last", () => {
+  test("makes the replacement urgent too when the failed server is the last one", () => {
     const members = ["web1 10.0.0.1 out failed", "web2 10.0.0.2"];
     expect(
       plan({ ...swap, members }).steps.map(({ words, urgent }) => `${urgent} ${words}`),
@@ -282,10 +282,10 @@ describe("the order", () => {
   });
 });
 
-describe("a reload is needed", () => {
+describe("planSlots: reloads", () => {
   const serving = { members: ["web1 10.0.0.1"], lines: [web1], served: ["s01 10.0.0.1"] };
 
-  test("when the running process has too few slots, and what fits goes at once", () => {
+  test("requires a reload when a server has no live slot, and applies the steps that fit", () => {
     const { reload, steps } = plan({
       members: ["web1 10.0.0.1", "web2 10.0.0.2"],
       lines: [web1, web2],
@@ -295,19 +295,19 @@ describe("a reload is needed", () => {
     expect(steps).toHaveLength(1);
   });
 
-  test("when free slots are missing, too", () => {
+  test("requires a reload when the running process lacks free slots from the file", () => {
     const { reload } = plan({ ...serving, lines: [web1, "server s02 127.0.0.1:1 disabled"] });
     expect(reload).toBe("web: 1 of 2 slots of the file are not in the running process");
   });
 
-  test("when the only servers that are ready would have to be emptied for their successors", () => {
+  test("requires a reload when the only ready server must change its address", () => {
     const { reload, steps, waits } = plan({ ...serving, served: ["s01 10.0.0.9 ready 1"] });
     expect(reload).toBe("web: the only servers that are ready must change their addresses");
     expect(steps).toEqual([]);
     expect(waits).toEqual(["web/s01: drains once another server is ready"]);
   });
 
-  test("before the last one drains for the sake of one that has no slot yet", () => {
+  test("does not drain the last server while its replacement has no live slot", () => {
     const { steps, reload } = plan({
       members: ["web2 10.0.0.2"],
       lines: [gone1, web2],
@@ -317,12 +317,12 @@ describe("a reload is needed", () => {
     expect(reload).toContain("no slot");
   });
 
-  test("never when nothing is wrong", () => {
+  test("requires no reload when the live state matches", () => {
     expect(plan(serving).reload).toBeUndefined();
   });
 });
 
-test("a proxy that cannot be asked is left alone", async () => {
+test("plans no changes for an unreachable proxy", async () => {
   const trouble = "runtime socket /run/s: not there";
   const balancers = [{ config: "haproxy.cfg", pools: [{ members: "role=web", port: 80 }] }];
   const file = join(tempDir({ "lb.json": JSON.stringify({ balancers }) }), "lb.json");
@@ -478,7 +478,7 @@ function withOneReady(servers: readonly Server[]): readonly Server[] {
   );
 }
 
-test("however members and requests change, the file's state is reached, without a gap or a live slot moved", () => {
+test("converges under random changes without an outage or readdressing a live slot", () => {
   fc.assert(
     fc.property(fc.array(happening, { maxLength: 60 }), (happenings) => {
       const balancer = new Balancer();
@@ -490,7 +490,7 @@ test("however members and requests change, the file's state is reached, without 
   );
 });
 
-test("an exclusive pool reaches it as well, and never has two", () => {
+test("converges in an exclusive pool without ever having two ready servers", () => {
   fc.assert(
     fc.property(fc.array(happening, { maxLength: 60 }), (happenings) => {
       const balancer = new Balancer({ exclusive: true });
@@ -502,7 +502,7 @@ test("an exclusive pool reaches it as well, and never has two", () => {
   );
 });
 
-test("servers that are added and deleted reach it as well, and none is deleted with a connection", () => {
+test("converges in dynamic mode without reloads or deleting a server that has connections", () => {
   fc.assert(
     fc.property(fc.array(happening, { maxLength: 60 }), fc.boolean(), (happenings, exclusive) => {
       const balancer = new Balancer({ exclusive, dynamic: true });
@@ -518,7 +518,7 @@ test("servers that are added and deleted reach it as well, and none is deleted w
   );
 });
 
-describe("a server that is added", () => {
+describe("planSlots: dynamic servers", () => {
   const line = "server web1-00aa 10.0.0.1:80 id 7 weight 5 check fall 3 # web1";
 
   function dynamicPlan(situation: Situation, defaults = "") {
@@ -531,7 +531,7 @@ describe("a server that is added", () => {
     return planSlots(0, [pool], served.map(running), situation.drains ?? new Map());
   }
 
-  test("gets everything that the file would give it, and its checks before it is ready", () => {
+  test("adds a server with its default options and enables checks before making it ready", () => {
     const joining = { members: ["web1 10.0.0.1 ready alive 5"], lines: [line] };
     const { steps } = dynamicPlan(joining, "inter 1s fall 2 weight 100");
     expect(steps.flatMap((step) => step.commands)).toEqual([
@@ -541,7 +541,7 @@ describe("a server that is added", () => {
     ]);
   });
 
-  test("waits for a reload if it has what only the file can give", () => {
+  test("requires a reload for options that add server does not support", () => {
     const joining = { members: ["web1 10.0.0.1 ready alive 5"], lines: [line] };
     for (const defaults of ["init-addr none", "resolvers dns", 'check-sni "a;b"']) {
       const { steps, reload } = dynamicPlan(joining, defaults);
@@ -565,7 +565,7 @@ describe("a server that is added", () => {
       ["set server be/web1-00aa state drain", "set server be/web1-00aa state maint"],
     ],
     ["is none of ours if it is not called so", "sorry 10.0.0.1 ready 0", []],
-  ] as const)("and is to go %s", ([, served, expected]) => {
+  ] as const)("plans the removal of a dynamic server (%s)", ([, served, expected]) => {
     const { steps } = dynamicPlan({ served: [served] });
     expect(steps.flatMap((step) => step.commands)).toEqual(expected);
   });

@@ -41,8 +41,8 @@ function answering(answers: Readonly<Record<string, string>>): (client: Socket) 
   };
 }
 
-describe("answers", () => {
-  test("come one for each command, whether they end in no newline, one, or are empty", async () => {
+describe("RuntimeSocket: responses", () => {
+  test("returns one response per command, whether it is empty or lacks a trailing newline", async () => {
     const path = await listening(
       answering({ "show info": "Name: HAProxy\nPid: 7\n", "del server a/b": "Server deleted." }),
     );
@@ -52,7 +52,7 @@ describe("answers", () => {
     ]);
   });
 
-  test("may come in any pieces", async () => {
+  test("reassembles responses that arrive one character at a time", async () => {
     const path = await listening((client) => {
       const text = "\n> one\ntwo\n\n> \n> ";
       for (const [index, sign] of [...text].entries()) {
@@ -62,11 +62,11 @@ describe("answers", () => {
     expect(await new RuntimeSocket(path, 5_000).ask(["a", "b"])).toEqual(["one\ntwo", ""]);
   });
 
-  test("to no commands need no connection", async () => {
+  test("does not connect for an empty batch", async () => {
     expect(await new RuntimeSocket("/nowhere", 10).ask([])).toEqual([]);
   });
 
-  test("to each batch come on a connection of its own", async () => {
+  test("opens a new connection for each batch", async () => {
     let connections = 0;
     const path = await listening((client) => {
       connections += 1;
@@ -79,11 +79,11 @@ describe("answers", () => {
   });
 });
 
-describe("a socket that", () => {
+describe("RuntimeSocket: errors", () => {
   const ask = (path: string, timeout = 5_000): Promise<readonly string[]> =>
     new RuntimeSocket(path, timeout).ask(["show info", "show stat"]);
 
-  test("is not there is named, with what to do", async () => {
+  test("reports a missing socket with its path and a hint", async () => {
     const path = freshPath();
     await expect(ask(path)).rejects.toThrow(
       new OperatorError(
@@ -92,7 +92,7 @@ describe("a socket that", () => {
     );
   });
 
-  test("was left behind by a process that ended is told from one that is missing", async () => {
+  test("distinguishes a stale socket file from a missing one", async () => {
     const path = await listening(() => {});
     const server = createServer();
     // Leave a socket file without a listener, as a killed process does.
@@ -104,31 +104,31 @@ describe("a socket that", () => {
     await expect(ask(`${path}.left`)).rejects.toThrow("nobody listens there: has HAProxy stopped?");
   });
 
-  test("never answers is given up at the limit", async () => {
+  test("times out when the socket never responds", async () => {
     const path = await listening(() => {});
     await expect(ask(path, 50)).rejects.toThrow(
       `runtime socket ${path}: only 0 of 2 answers within 50 ms: is HAProxy stuck?`,
     );
   });
 
-  test("falls silent in the middle is given up as well, however it began", async () => {
+  test("times out when the socket stalls in the middle of a response", async () => {
     const path = await listening((client) => client.write("\n> Pid: 7\n\n> half an ans"));
     await expect(ask(path, 50)).rejects.toThrow("only 1 of 2 answers within 50 ms");
   });
 
-  test("closes in the middle has not done what it was told", async () => {
+  test("rejects when the socket closes before all responses have arrived", async () => {
     const path = await listening((client) => client.end("\n> Pid: 7\n\n> "));
     await expect(ask(path)).rejects.toThrow(
       "closed after 1 of 2 answers: did HAProxy stop or reload?",
     );
   });
 
-  test("answers more than it was asked is not believed", async () => {
+  test("rejects when there are more responses than commands", async () => {
     const path = await listening((client) => client.write("\n> a\n> b\n> c\n> d"));
     await expect(ask(path)).rejects.toThrow(OperatorError);
   });
 
-  test("is none of HAProxy's is no reason to wait for ever", async () => {
+  test("rejects without hanging when the peer is not HAProxy", async () => {
     const path = await listening((client) => client.end("HTTP/1.1 400 Bad Request\r\n\r\n"));
     await expect(ask(path)).rejects.toThrow("closed after 0 of 2 answers");
   });
@@ -142,7 +142,7 @@ test.for([
   "show info # and more",
   "set server web/s\u{e9} state ready",
   "",
-])("%j is never sent", async (command) => {
+])("throws before connecting for the unsafe command %j", async (command) => {
   let connected = false;
   const path = await listening((client) => {
     connected = true;

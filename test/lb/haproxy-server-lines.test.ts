@@ -45,7 +45,7 @@ test.for<[string, Partial<ServerLine>, string]>([
     { id: 77, options: "" },
     "server s01 10.0.0.1:80 id 77 weight 100 # web1",
   ],
-])("the line %s", ([, changes, text]) => {
+])("renders and parses the line %s", ([, changes, text]) => {
   const line = { ...web1, ...changes };
   expect(renderServerLine(line)).toBe(text);
   expect(parseServerLine(text)).toEqual(line);
@@ -70,33 +70,33 @@ test.for<[string, string, Partial<ServerLine> | undefined]>([
   ["that is a comment", "# server s01 10.0.0.1:80", undefined],
   ["that is cut off", "server s01", undefined],
   ["that is empty", "", undefined],
-])("a line %s is read as HAProxy would", ([, text, expected]) => {
+])("parses a server line %s as HAProxy would", ([, text, expected]) => {
   if (expected === undefined) expect(parseServerLine(text)).toBeUndefined();
   else expect(parseServerLine(text)).toMatchObject(expected);
 });
 
-test("of two lines with one name the first counts", () => {
+test("keeps the first of two lines with the same name", () => {
   const lines = parseServerLines(["server s01 10.0.0.1:80", "junk", "server s01 10.0.0.2:80"]);
   expect(lines.map(({ ip }) => ip)).toEqual(["10.0.0.1"]);
 });
 
-test("whatever stands in a file is read or left, never thrown at", () => {
+test("parseServerLine never throws on arbitrary input", () => {
   fc.assert(fc.property(fc.string(), (text) => void parseServerLine(`server s01 ${text}`)));
   fc.assert(fc.property(fc.string(), (text) => void parseServerLine(text)));
 });
 
-test("what members change in a slot's line does not change its shape", () => {
+test("the slot shape ignores address, weight, state and owner, but not options", () => {
   const other = { ...web1, ip: "10.0.0.2", port: 81, weight: 3, disabled: true, node: "web2" };
   expect(shapeOfSlot(other)).toBe(shapeOfSlot(web1));
   expect(shapeOfSlot({ ...web1, options: "check" })).not.toBe(shapeOfSlot(web1));
 });
 
-describe("names for servers without slots", () => {
+describe("buildNamedLines", () => {
   const server = (node: string, ip: string): Server => {
     return { node, ip, port: 80, weight: 1, admission: "ready", cause: "alive", tags: new Map() };
   };
 
-  test("say whose a server is, and differ when its address does", () => {
+  test("names a server after its node and gives each address its own name and ID", () => {
     const [one, other] = namedLines(
       [server("web1", "10.0.0.1"), server("web1", "10.0.0.2")],
       "",
@@ -107,7 +107,7 @@ describe("names for servers without slots", () => {
     expect(other?.id).not.toBe(one?.id);
   });
 
-  test("and ids are the same on every balancer", () => {
+  test("derives the same names and IDs on every balancer", () => {
     const servers = ["web1", "web2", "web3"].map((node, index) => server(node, `10.0.0.${index}`));
     expect(namedLines(servers, "", true)).toEqual(
       namedLines(servers, "check", true).map((line) => ({ ...line, options: "" })),
@@ -116,7 +116,7 @@ describe("names for servers without slots", () => {
     expect(namedLines(servers, "", true)[1]).toEqual(alone);
   });
 
-  test("never come twice, nor do ids, whichever server is in service already", () => {
+  test("never duplicates a name or ID, or reuses the ID of an existing server", () => {
     const nodes = fc.constantFrom("a", "b", "a-0", "B");
     const servers = fc.uniqueArray(
       fc

@@ -46,8 +46,8 @@ const texts = (lines: readonly ServerLine[]): readonly string[] => lines.map(ren
 
 const free = (name: string): string => `server ${name} 127.0.0.1:1 disabled`;
 
-describe("slots", () => {
-  test("are laid out at first with some to spare", () => {
+describe("assignSlots", () => {
+  test("creates the initial slots with spares", () => {
     expect(texts(assign([], [], undefined))).toEqual(["s01", "s02", "s03", "s04"].map(free));
     expect(texts(assign(["web1 10.0.0.1"], [], undefined, { slots: 3 }))).toEqual([
       "server s01 10.0.0.1:80 weight 100 # web1",
@@ -55,7 +55,7 @@ describe("slots", () => {
     ]);
   });
 
-  test("of a sticky backend are a member's again when it comes back, also from another address", () => {
+  test("gives a returning member its previous slot in a sticky backend, even at a new address", () => {
     const sticky = { options: "check", sticky: true };
     const before = ["web1 10.0.0.1", "web2 10.0.0.2"];
     const first = texts(assign(before, [], undefined, sticky));
@@ -73,7 +73,7 @@ describe("slots", () => {
     expect(nodes).toContain("web0");
   });
 
-  test("are kept, whichever member comes and goes before in the order of names", () => {
+  test("keeps a server's slot when a member that sorts before it joins", () => {
     const lines = ["server s01 10.0.0.2:80 weight 100 # web2", free("s02"), free("s03")];
     const served = ["s01 10.0.0.2", "s02 127.0.0.1 maint", "s03 127.0.0.1 maint"];
     expect(texts(assign(["web1 10.0.0.1", "web2 10.0.0.2"], lines, served))).toEqual([
@@ -83,7 +83,7 @@ describe("slots", () => {
     ]);
   });
 
-  test("of servers that are to get nothing are disabled, so that a cold start gives them nothing", () => {
+  test("disables the slots of servers that are draining or out", () => {
     const lines = ["server s01 10.0.0.1:80 weight 100 # web1", free("s02")];
     for (const admission of ["drain", "out"]) {
       expect(texts(assign([`web1 10.0.0.1 ${admission}`], lines, ["s01 10.0.0.1"]))[0]).toBe(
@@ -92,7 +92,7 @@ describe("slots", () => {
     }
   });
 
-  test("a changed address is a new server in another slot", () => {
+  test("assigns a new slot when a member's address changes", () => {
     const lines = ["server s01 10.0.0.1:80 weight 100 # web1", free("s02")];
     const served = ["s01 10.0.0.1 ready 3", "s02 127.0.0.1 maint"];
     expect(texts(assign(["web1 10.0.0.9"], lines, served))).toEqual([
@@ -113,19 +113,19 @@ describe("slots", () => {
       "s01 10.0.0.1 maint 1",
       "server s01 10.0.0.1:80 weight 100 disabled # web1",
     ],
-  ])("the slot of one that has gone is free again when %s", ([, state = "", line]) => {
+  ])("frees the slot of a removed server only when idle (%s)", ([, state = "", line]) => {
     const lines = ["server s01 10.0.0.1:80 weight 100 disabled # web1"];
     expect(texts(assign([], lines, [state]))[0]).toBe(line);
   });
 
-  test("one that comes back while it drains gets its slot back", () => {
+  test("returns its slot to a member that comes back while draining", () => {
     const lines = ["server s01 10.0.0.1:80 weight 100 disabled # web1", free("s02")];
     expect(texts(assign(["web1 10.0.0.1"], lines, ["s01 10.0.0.1 drain 2"]))[0]).toBe(
       "server s01 10.0.0.1:80 weight 100 # web1",
     );
   });
 
-  test("the one that is longest unused is taken first", () => {
+  test("reuses the slot that has been unused longest", () => {
     const lines = [free("s01"), free("s02"), free("s03")];
     const served = ["s01", "s02", "s03"].map((name, index) => ({
       ...running(`${name} 127.0.0.1 maint`),
@@ -146,7 +146,7 @@ describe("slots", () => {
     [4, 8],
     [8, 12],
     [20, 30],
-  ])("%i that are not enough become %i", ([has = 0, then]) => {
+  ])("grows %i slots to %i when they run out", ([has = 0, then]) => {
     const members = Array.from({ length: has + 1 }, (_, index) => `w${index} 10.0.1.${index}`);
     const lines = Array.from({ length: has }, (_, index) =>
       free(`s${String(index + 1).padStart(2, "0")}`),
@@ -154,7 +154,7 @@ describe("slots", () => {
     expect(assign(members, lines, undefined)).toHaveLength(then ?? 0);
   });
 
-  test("become fewer only when the file is loaded anew anyway, and never those in use", () => {
+  test("removes slots only when a reload is pending, and never slots in use", () => {
     const lines = assign([], [], undefined, { slots: 40 }).map(renderServerLine);
     expect(assign(["web1 10.0.0.1"], lines, [])).toHaveLength(40);
     expect(assign(["web1 10.0.0.1"], lines, [], { mayShrink: true })).toHaveLength(5);
@@ -162,13 +162,13 @@ describe("slots", () => {
     expect(assign(["web1 10.0.0.1"], lines, busy, { mayShrink: true })).toHaveLength(30);
   });
 
-  test("while HAProxy cannot be asked those of servers that have gone are used before there are more", () => {
+  test("reuses the slots of removed servers before adding slots when HAProxy is unreachable", () => {
     const lines = ["server s01 10.0.0.1:80 weight 100 disabled # web1", free("s02")];
     const assigned = assign(["web2 10.0.0.2", "web3 10.0.0.3"], lines, undefined);
     expect(assigned.map(({ node }) => node)).toEqual(["web3", "web2"]);
   });
 
-  test("what people did to the lines is mended", () => {
+  test("repairs manually edited lines", () => {
     const lines = [
       "server s01 10.0.0.1:80 weight 7 # web1",
       "server s01 10.0.0.3:80 # web3",
@@ -186,7 +186,7 @@ describe("slots", () => {
     ]);
   });
 
-  test("a block that was emptied by mistake is found again in the process", () => {
+  test("recovers the assignments of an emptied block from the running process", () => {
     const served = ["s01 10.0.0.2 ready 1", "s02 10.0.0.1", "s03 127.0.0.1 maint"];
     expect(
       assign(["web1 10.0.0.1", "web2 10.0.0.2"], [], served)
@@ -195,7 +195,7 @@ describe("slots", () => {
     ).toEqual(["web2", "web1"]);
   });
 
-  test("there are never more than 5,000, and those without one are named", () => {
+  test("caps the slots at 5,000 and reports the members without one", () => {
     const members = Array.from({ length: 5_001 }, (_, index) =>
       member(`w${index} 10.0.${index >> 8}.${index & 255}`),
     );
@@ -208,7 +208,7 @@ describe("slots", () => {
   });
 });
 
-test("however members change, each has exactly one slot, keeps it, and takes none that is in use", () => {
+test("gives every server exactly one stable slot and never reassigns a busy one under random changes", () => {
   const pools = fc.array(
     fc.uniqueArray(
       fc.record({

@@ -16,7 +16,7 @@ async function haproxy(folder: string, ...args: readonly string[]): Promise<numb
   return child.pid ?? 0;
 }
 
-test("the HAProxy that serves a file is found beside one that checks it", async () => {
+test("finds the HAProxy that serves a file and ignores a haproxy -c process", async () => {
   const folder = tempDir();
   symlinkSync("/bin/sh", join(folder, "haproxy"));
   writeFileSync(join(folder, "wait"), "echo ready; read end\n");

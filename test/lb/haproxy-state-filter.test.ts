@@ -34,7 +34,7 @@ const ready = "server s01 10.0.0.1:80 weight 100 check";
 const disabled = "server s01 10.0.0.1:80 weight 100 check disabled";
 const unchecked = "server s01 10.0.0.1:80 weight 100";
 
-describe("of our servers", () => {
+describe("filterServerStates: managed servers", () => {
   test.for<[string, string, Admission, State, State | undefined]>([
     ["what is as it should be passes", ready, "ready", {}, {}],
     ["what is down stays down", ready, "ready", { op: 0 }, { op: 0 }],
@@ -54,37 +54,37 @@ describe("of our servers", () => {
     ],
     ["what is out does not come back by an old line", disabled, "out", { admin: 4 }, undefined],
     ["the weight is that of the file", ready, "ready", { weights: "10 20" }, {}],
-  ])("%s", ([_, line, admission, before, after]) => {
+  ])("filters the state of a managed server (%s)", ([_, line, admission, before, after]) => {
     expect(filtered(line, admission, before)).toEqual(
       after === undefined ? undefined : [rowOf(after)],
     );
   });
 });
 
-describe("of servers that others wrote", () => {
-  test("what an operator did to them stays", () => {
+describe("filterServerStates: unmanaged servers", () => {
+  test("preserves runtime changes made by an operator", () => {
     for (const state of [{ admin: 1, op: 0 }, { admin: 8 }, { weights: "10 100" }]) {
       expect(filtered(unchecked, undefined, state)).toEqual([rowOf(state)]);
     }
   });
 
-  test("another address is not taken over", () => {
+  test("drops a row whose address differs from the config", () => {
     expect(filtered(ready, undefined, { addr: "10.0.0.2" })).toBeUndefined();
   });
 
-  test("a name is known by its name", () => {
+  test("matches a server with a host name by its FQDN", () => {
     const line = "server s01 web.example:80 check";
     expect(filtered(line, undefined, { fqdn: "web.example" })).toHaveLength(1);
     expect(filtered(line, undefined, { fqdn: "old.example" })).toBeUndefined();
   });
 });
 
-test("servers that the new file does not have are left out, and nothing at all is no file", () => {
+test("drops servers that are not in the new config and returns undefined if none remain", () => {
   expect(filtered(ready, "ready", { name: "gone" })).toBeUndefined();
   expect(filtered(ready, "ready", { name: "gone" }, {})).toEqual([rowOf({})]);
 });
 
-test("what is no answer to that question is not handed over", () => {
+test("returns undefined for output that is not a version 1 state dump", () => {
   expect(filterStates("", [])).toBeUndefined();
   expect(filterStates("Permission denied", [])).toBeUndefined();
   expect(filterStates(`2\n${header}\n${rowOf({})}\n`, [])).toBeUndefined();

@@ -28,7 +28,7 @@ test.for(
     { seed, runtime: false },
   ]),
 )(
-  "500 random steps end with the members as servers, and none is served that is gone (SEED=$seed, runtime $runtime)",
+  "converges after 500 random steps and removes departed servers in time (SEED=$seed, runtime $runtime)",
   async ({ seed, runtime }) => {
     const world = await servingBalancer(steady, {}, runtime);
     const history = new History(world, seed, runtime ? promptly : byReload);

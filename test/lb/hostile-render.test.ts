@@ -167,35 +167,38 @@ function wanted(desired: Desired, ready: boolean): string[] {
   return servers.map((one) => `${one.node} ${one.ip} ${one.port} ${one.weight}`).sort();
 }
 
-describe("whatever members call themselves, the lines of servers are those accepted", () => {
-  test.for(["auto", "reload", "dynamic"])("haproxy, %s, between markers", async (mode) => {
-    const config = configOf("haproxy", tempDir(), { mode, slots: 4 });
-    const file = files.haproxy ?? "";
-    await fc.assert(
-      fc.asyncProperty(members, async (view) => {
-        const desired = decided(config, view);
-        expectSorted(desired, view);
-        const rendered = await render(config, file, desired);
-        const [block] = findBlocks(rendered, ["web"]);
-        const own = block?.lines ?? [];
-        const parsed = parseServerLines(own).flatMap((line) =>
-          line.node === undefined ? [] : [`${line.node} ${line.ip} ${line.port} ${line.weight}`],
-        );
-        expect(parsed.sort()).toEqual(wanted(desired, false));
-        for (const line of own)
-          expect(line).toMatch(
-            /^ {2}server [\w.:-]+ [\w.:[\]]+( id \d+)?( weight \d+)?( disabled)?( # [\w.:-]+)?$/,
+describe("rendering with malicious member names and tags", () => {
+  test.for(["auto", "reload", "dynamic"])(
+    "renders exactly the accepted servers between HAProxy markers in %s mode",
+    async (mode) => {
+      const config = configOf("haproxy", tempDir(), { mode, slots: 4 });
+      const file = files.haproxy ?? "";
+      await fc.assert(
+        fc.asyncProperty(members, async (view) => {
+          const desired = decided(config, view);
+          expectSorted(desired, view);
+          const rendered = await render(config, file, desired);
+          const [block] = findBlocks(rendered, ["web"]);
+          const own = block?.lines ?? [];
+          const parsed = parseServerLines(own).flatMap((line) =>
+            line.node === undefined ? [] : [`${line.node} ${line.ip} ${line.port} ${line.weight}`],
           );
-        const [before = "", after = ""] = file.split("  # gossipd end web");
-        expect(rendered).toBe(
-          `${before}${own.map((line) => `${line}\n`).join("")}  # gossipd end web${after}`,
-        );
-      }),
-      settings,
-    );
-  });
+          expect(parsed.sort()).toEqual(wanted(desired, false));
+          for (const line of own)
+            expect(line).toMatch(
+              /^ {2}server [\w.:-]+ [\w.:[\]]+( id \d+)?( weight \d+)?( disabled)?( # [\w.:-]+)?$/,
+            );
+          const [before = "", after = ""] = file.split("  # gossipd end web");
+          expect(rendered).toBe(
+            `${before}${own.map((line) => `${line}\n`).join("")}  # gossipd end web${after}`,
+          );
+        }),
+        settings,
+      );
+    },
+  );
 
-  test("nginx, between markers", async () => {
+  test("renders exactly the accepted servers between nginx markers", async () => {
     const config = configOf("nginx", tempDir(), {});
     await fc.assert(
       fc.asyncProperty(members, async (view) => {
@@ -222,44 +225,47 @@ describe("whatever members call themselves, the lines of servers are those accep
     haproxy:
       "server {{ s.name }} {{ s | host_port }} weight {{ s.weight }} cookie {{ s.tags.zone | quote }} # {{ s.node }}",
   };
-  test.for(["nginx", "haproxy"] as const)("%s, by a template that prints a tag", async (kind) => {
-    const folder = tempDir();
-    const template = join(folder, "live.liquid");
-    const loop = `{% for s in pools[0].servers %}${templates[kind]}\n{% endfor %}`;
-    writeFileSync(template, `first {{ pools.size }}\n${loop}second\n`);
-    const config = configOf(kind, folder, { template });
-    await fc.assert(
-      fc.asyncProperty(members, async (view) => {
-        const desired = decided(config, view);
-        const rendered = await render(
-          config,
-          "global\n stats socket /run/h level admin\n",
-          desired,
-        );
-        const lines = rendered.split("\n");
-        expect([lines[0], ...lines.slice(-2)]).toEqual(["first 1", "second", ""]);
-        const own = lines.slice(1, -2);
-        const ready = (desired.pools[0]?.servers ?? []).filter(
-          ({ admission }) => admission === "ready",
-        );
-        expect(own).toHaveLength(ready.length);
-        for (const [index, server] of ready.entries()) {
-          const { node, ip: address, port, weight, tags } = server;
-          const where = address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
-          const zone = tags.get("zone");
-          expect(own[index]).toBe(
-            kind === "nginx"
-              ? `server ${where} weight=${weight}; # ${node} ${zone}`
-              : `server ${node} ${where} weight ${weight} cookie "${zone}" # ${node}`,
+  test.for(["nginx", "haproxy"] as const)(
+    "renders exactly the accepted servers from a %s template that prints a tag",
+    async (kind) => {
+      const folder = tempDir();
+      const template = join(folder, "live.liquid");
+      const loop = `{% for s in pools[0].servers %}${templates[kind]}\n{% endfor %}`;
+      writeFileSync(template, `first {{ pools.size }}\n${loop}second\n`);
+      const config = configOf(kind, folder, { template });
+      await fc.assert(
+        fc.asyncProperty(members, async (view) => {
+          const desired = decided(config, view);
+          const rendered = await render(
+            config,
+            "global\n stats socket /run/h level admin\n",
+            desired,
           );
-        }
-      }),
-      settings,
-    );
-  });
+          const lines = rendered.split("\n");
+          expect([lines[0], ...lines.slice(-2)]).toEqual(["first 1", "second", ""]);
+          const own = lines.slice(1, -2);
+          const ready = (desired.pools[0]?.servers ?? []).filter(
+            ({ admission }) => admission === "ready",
+          );
+          expect(own).toHaveLength(ready.length);
+          for (const [index, server] of ready.entries()) {
+            const { node, ip: address, port, weight, tags } = server;
+            const where = address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
+            const zone = tags.get("zone");
+            expect(own[index]).toBe(
+              kind === "nginx"
+                ? `server ${where} weight=${weight}; # ${node} ${zone}`
+                : `server ${node} ${where} weight ${weight} cookie "${zone}" # ${node}`,
+            );
+          }
+        }),
+        settings,
+      );
+    },
+  );
 });
 
-test("a template that prints a tag which its pool does not require says who stops it", async () => {
+test("names the member that lacks a tag used by the template, unless required_tags rejects it", async () => {
   const folder = tempDir();
   const template = join(folder, "live.liquid");
   writeFileSync(template, "{% for s in pools[0].servers %}# {{ s.tags.zone }}\n{% endfor %}");

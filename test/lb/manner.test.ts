@@ -16,9 +16,12 @@ test.for([
   { options: "send-proxy", manner: { ...plainly, proxyHeader: 1 } },
   { options: "ssl send-proxy-v2-ssl-cn", manner: { tls: { name: undefined }, proxyHeader: 2 } },
   { options: "send-proxy-v2 no-send-proxy-v2", manner: plainly },
-] as const)("HAProxy speaks so with $options", ({ options, manner }) => {
-  expect(mannerWith(options)).toEqual(manner);
-});
+] as const)(
+  "derives the check transport from the HAProxy options $options",
+  ({ options, manner }) => {
+    expect(mannerWith(options)).toEqual(manner);
+  },
+);
 
 const upstream = "upstream app {\n  # gossipd begin web\n  # gossipd end web\n}\n";
 
@@ -31,29 +34,34 @@ test.for([
     rest: "server {\n proxy_protocol on;\n proxy_pass app;\n}",
     manner: { ...plainly, proxyHeader: 1 },
   },
-] as const)("nginx speaks so with $rest", ({ rest, manner }) => {
+] as const)("derives the check transport from the nginx config $rest", ({ rest, manner }) => {
   expect(mannerIn(upstream + rest, "web")).toEqual(manner);
 });
 
-describe("a probe", () => {
+describe("runHealthCheck", () => {
   test.for([
     { proxyHeader: 1, header: "PROXY UNKNOWN\r\n" },
     { proxyHeader: 2, header: "\r\n\r\n\0\r\nQUIT\n \0\0\0" },
-  ] as const)("says first that it is nobody's connection, by version $proxyHeader", async (one) => {
-    const web = createHttp((_, answer) => answer.end());
-    const behind = createTcp((socket) => {
-      socket.once("readable", () => {
-        if (socket.read(one.header.length)?.toString("latin1") !== one.header) socket.destroy();
-        else web.emit("connection", socket);
+  ] as const)(
+    "sends a PROXY protocol v$proxyHeader header without a client address",
+    async (one) => {
+      const web = createHttp((_, answer) => answer.end());
+      const behind = createTcp((socket) => {
+        socket.once("readable", () => {
+          if (socket.read(one.header.length)?.toString("latin1") !== one.header) socket.destroy();
+          else web.emit("connection", socket);
+        });
       });
-    });
-    await new Promise<void>((resolve) => {
-      behind.listen(0, "127.0.0.1", resolve);
-    });
-    onTestFinished(() => void behind.close());
-    const { port } = behind.address() as { port: number };
-    const question = { ip: "127.0.0.1", port, probe: { path: "/", timeout: 2_000, tries: 1 } };
-    expect(await askService(question, { ...plainly, proxyHeader: one.proxyHeader })).toBeDefined();
-    expect(await askService(question)).toBeUndefined();
-  });
+      await new Promise<void>((resolve) => {
+        behind.listen(0, "127.0.0.1", resolve);
+      });
+      onTestFinished(() => void behind.close());
+      const { port } = behind.address() as { port: number };
+      const question = { ip: "127.0.0.1", port, probe: { path: "/", timeout: 2_000, tries: 1 } };
+      expect(
+        await askService(question, { ...plainly, proxyHeader: one.proxyHeader }),
+      ).toBeDefined();
+      expect(await askService(question)).toBeUndefined();
+    },
+  );
 });

@@ -13,14 +13,14 @@ backend api
 \t# gossipd begin api
 \t# gossipd end api`;
 
-test("the blocks of the pools are found with their lines and indentation", () => {
+test("finds each pool's block with its lines and indentation", () => {
   expect(findBlocks(file, ["api", "web"])).toEqual([
     { name: "web", line: 3, indent: "  ", lines: ["  server old 10.0.0.9:80"] },
     { name: "api", line: 7, indent: "\t", lines: [] },
   ]);
 });
 
-test("new lines take the indentation of the marker, all else stays", () => {
+test("indents new lines like the marker and preserves all other text", () => {
   const blocks = new Map([
     ["api", ["server s01 10.0.0.1:80", "", "server s02 10.0.0.2:80"]],
     ["web", []],
@@ -37,17 +37,17 @@ backend api
 \t# gossipd end api`);
 });
 
-test("lines get the line ends of their marker's line", () => {
+test("uses the line ending of the begin marker for new lines", () => {
   const text = "a\r\n  # gossipd begin\r\n  x\n  # gossipd end\r\n\rb\n";
   expect(replaceBlocks(text, new Map([["web", ["y"]]]))).toBe(
     "a\r\n  # gossipd begin\r\n  y\r\n  # gossipd end\r\n\rb\n",
   );
 });
 
-describe("markers without a name", () => {
+describe("unnamed markers", () => {
   const plain =
     "# gossipd begin\n# gossipd end\n# gossipd begin generation\n# gossipd end generation\n";
-  test("are those of the only pool, and never of an optional part", () => {
+  test("assigns unnamed markers to the only pool, never to an optional block", () => {
     expect(findBlocks(plain, ["web"]).map(({ name }) => name)).toEqual(["web"]);
     const blocks = new Map([
       ["web", ["a"]],
@@ -61,7 +61,7 @@ describe("markers without a name", () => {
       "# gossipd begin\na\n# gossipd end\n",
     );
   });
-  test("are not enough for two pools", () => {
+  test("rejects unnamed markers when there are two pools", () => {
     expect(() => findBlocks(plain, ["web", "api"])).toThrow("no place for the servers of web, api");
   });
 });
@@ -100,15 +100,18 @@ test.for([
     error:
       "f.cfg has two blocks for the pool web, on the lines 1 and 3, one of them without its name: remove one",
   },
-])("$error", ({ text, error }) => {
+])("rejects invalid markers with: $error", ({ text, error }) => {
   expect(() => findBlocks(text, ["web"], { file: "f.cfg" })).toThrow(new OperatorError(error));
 });
 
-test.for(["a\nb", "a\r", "  # gossipd end web", "# gossipd begin"])("%j is no line", (line) => {
-  expect(() => replaceBlocks(file, new Map([["web", [line]]]))).toThrow("must each be one line");
-});
+test.for(["a\nb", "a\r", "  # gossipd end web", "# gossipd begin"])(
+  "rejects the block line %j, which contains a newline or a marker",
+  (line) => {
+    expect(() => replaceBlocks(file, new Map([["web", [line]]]))).toThrow("must each be one line");
+  },
+);
 
-test("whatever else is in the file stays byte for byte, and a second time changes nothing", () => {
+test("replaceBlocks preserves unmanaged bytes and is idempotent", () => {
   const end = fc.constantFrom("\n", "\r\n");
   const foreign = fc
     .array(fc.tuple(fc.string({ unit: anyCharacter, maxLength: 20 }), end), { maxLength: 4 })
@@ -147,7 +150,7 @@ test("whatever else is in the file stays byte for byte, and a second time change
   );
 });
 
-test("takes the blocks of another text into its own lines", () => {
+test("copyBlocks copies blocks from another text and keeps the unmanaged lines", () => {
   const text = "mine\n  # gossipd begin web\n  server b\n  # gossipd end web\nnew\n";
   const other = "old\n# gossipd begin web\nserver a\n\n  # why\n# gossipd end web\n";
   expect(withBlocksOf(text, other, ["web"])).toBe(

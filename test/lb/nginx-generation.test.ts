@@ -23,7 +23,7 @@ async function location(answers: readonly string[]): Promise<{ url: string; aske
 
 const text = `return 200 "${newer}\\n";`;
 
-test("a generation serves when five answers in a row show it", async () => {
+test("confirms a generation after five consecutive matching responses", async () => {
   const { url, asked } = await location([older, newer, newer, newer, newer, older, `${newer}\n`]);
   await confirmGeneration(url, text, 20_000);
   expect(asked()).toBe(6 + 5);
@@ -33,12 +33,12 @@ test.for([
   [older, `answers "${older}", which is not the generation of the file`],
   ["", 'answers "", which is not the generation of the file'],
   ["x".repeat(100_000), 'answers "xxxx'],
-])("an answer is no generation of the file: %s", async ([answer, words]) => {
+])("rejects a response that is not the file's generation: %s", async ([answer, words]) => {
   const { url } = await location([answer as string]);
   await expect(confirmGeneration(url, text, 50)).rejects.toThrow(`${url} ${words}`);
 });
 
-test("nobody who answers is no answer", async () => {
+test("reports the connection error when nothing listens", async () => {
   const refused = confirmGeneration("http://127.0.0.1:1/", text, 50);
   await expect(refused).rejects.toThrow("http://127.0.0.1:1/ answers connect ECONNREFUSED");
 });

@@ -15,7 +15,7 @@ function server(node: string, more: Partial<Server> = {}): Server {
 
 const pool = (...servers: Server[]) => ({ name: "web", servers });
 
-test("a server is a line with its weight, the pool's options, and whose it is", () => {
+test("renders a server line with weight, options and owner", () => {
   const servers = pool(
     server("web1"),
     server("web2", { ip: "2001:db8::1", port: 8080, weight: 3 }),
@@ -27,7 +27,7 @@ test("a server is a line with its weight, the pool's options, and whose it is", 
   expect(poolLines(servers, "max_conns=5")).toContain("server 10.0.0.1:80 max_conns=5; # web1");
 });
 
-test("a server that gets no requests has no line, and an empty pool has one that nginx takes", () => {
+test("omits servers without traffic and renders a placeholder for an empty pool", () => {
   const nobody = pool(
     server("web1", { admission: "drain" }),
     server("web2", { admission: "out" }),
@@ -37,7 +37,7 @@ test("a server that gets no requests has no line, and an empty pool has one that
   expect(parseLines("web", poolLines(nobody, ""))).toEqual([]);
 });
 
-test("lines are read back as they were written", () => {
+test("parses rendered lines back into the same servers", () => {
   const servers = [server("web1"), server("web2", { ip: "2001:db8::1", weight: 256 })];
   expect(parseLines("web", poolLines(pool(...servers), ""))).toEqual(
     servers.map(({ node, ip, port, weight }) => ({
@@ -63,13 +63,13 @@ test.for([
   ["server 10.0.0.1:80 weight=x;", undefined],
   ["# server 10.0.0.1:80;", undefined],
   ["keepalive 32;", undefined],
-] as const)("%s", ([line, read]) => {
+] as const)("parses or skips the upstream line %s", ([line, read]) => {
   const [found] = parseLines("web", [line]);
   if (read === undefined) expect(found).toBeUndefined();
   else expect(found).toMatchObject(read);
 });
 
-test("the generation is that of the lines, and of nothing else", () => {
+test("the generation depends only on the lines, not on the pool order", () => {
   const one = new Map([
     ["web", ["a"]],
     ["api", ["b"]],

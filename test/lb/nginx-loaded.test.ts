@@ -24,7 +24,7 @@ function loaded(generation: string, workers: readonly Worker[], ...nodes: string
   return { generation, workers: workers.map(({ id }) => id), servers: nodes.map(served) };
 }
 
-test("what workers have loaded is known as long as one of them serves, also after a restart of ours", () => {
+test("finds the loaded config after a gossipd restart while one recorded worker is active", () => {
   const notes = noted();
   new LoadedByWorkers(notes).note(loaded("one", [worker(1), worker(2)], "web1"));
   const later = new LoadedByWorkers(notes);
@@ -34,7 +34,7 @@ test("what workers have loaded is known as long as one of them serves, also afte
   expect(later.of([{ ...worker(1), id: "1-99" }])).toBeUndefined();
 });
 
-test("servers that only workers have that finish are drained as long as those live", () => {
+test("reports servers of old workers as draining until those workers exit", () => {
   const notes = noted();
   const noting = new LoadedByWorkers(notes);
   noting.note(loaded("one", [worker(1), worker(2)], "web1", "web2"));
@@ -54,7 +54,7 @@ test("servers that only workers have that finish are drained as long as those li
   expect(JSON.stringify(notes.read("nginx"))).not.toContain("web1");
 });
 
-test("no more earlier ones are remembered than may linger", () => {
+test("tracks at most 32 old worker generations", () => {
   const notes = noted();
   const noting = new LoadedByWorkers(notes);
   for (let pid = 1; pid <= 100; pid += 1) noting.note(loaded("one", [worker(pid)], "web1"));
@@ -68,7 +68,7 @@ test.for([
   { current: 7, earlier: 7 },
   { current: { workers: ["1-1"], servers: 7 }, earlier: [7, null, {}] },
   { current: { workers: ["1-1"], servers: [{ pool: "web", ip: "0.0.0.0" }, null] } },
-])("notes like %j are as good as none", (kept) => {
+])("ignores the corrupt stored state %j", (kept) => {
   const noting = new LoadedByWorkers({ read: () => kept, write: () => {} });
   expect(noting.of([worker(1)])?.servers ?? []).toEqual([]);
   expect(noting.lingering([worker(1, true)], [])).toEqual([]);

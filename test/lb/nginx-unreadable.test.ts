@@ -17,7 +17,7 @@ function files() {
   return { loop, mainFile: join(folder, "nginx.conf"), file: join(folder, "pool.conf") };
 }
 
-test("a main file that cannot be read is the operator's to mend", async () => {
+test("throws OperatorError for an unreadable main file", async () => {
   const { file, loop } = files();
   const start = { process: undefined, program: undefined, mainFile: undefined };
   const found = findInstallation({ binary, mainFile: loop }, file, "", start, timeout);
@@ -25,7 +25,7 @@ test("a main file that cannot be read is the operator's to mend", async () => {
   await expect(found).rejects.toThrow(`cannot read ${loop}: too many levels of symbolic links`);
 });
 
-test("an included file that cannot be read is the operator's to mend", async () => {
+test("throws OperatorError for an unreadable included file", async () => {
   const { file, loop, mainFile } = files();
   const checked = checkNginx({ binary, file, staged: file, mainFile, timeout });
   await expect(checked).rejects.toThrow(OperatorError);

@@ -295,8 +295,8 @@ function expectSettled(history: History): void {
   expect(ready(history.bench.decide())).toEqual(rightful);
 }
 
-describe("whatever happens to a group", () => {
-  test("nothing is wrong on the way, and what is served in the end is what lives", () => {
+describe("Policy under random membership changes", () => {
+  test("keeps its invariants and converges to the eligible members", () => {
     fc.assert(
       fc.property(
         fc.array(anyStep, { maxLength: 60 }),
@@ -318,7 +318,7 @@ describe("whatever happens to a group", () => {
     181, // A starting member took an address from a ready one.
   ];
   test.for([...seeds(8), ...found])(
-    "500 steps end as a naive look would have it (SEED=%i)",
+    "matches the reference model after 500 steps (SEED=%i)",
     (seed) => {
       const random = new SeededRandom(seed);
       const history = new History(configOf(seed), seed % 2 === 0);

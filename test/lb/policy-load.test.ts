@@ -52,7 +52,7 @@ class CountedMember implements LbMember {
   }
 }
 
-describe("at scale", () => {
+describe("Policy at scale", () => {
   const pools = ["a", "b", "c", "d", "e"].map((zone) => ({
     ...webPool,
     name: zone,
@@ -84,14 +84,14 @@ describe("at scale", () => {
     return reads / rounds / count;
   }
 
-  test("a member costs five pools the same among a thousand as among a few", () => {
+  test("keeps the per-member cost with 1,000 members below twice that with 100", () => {
     const [few, lots] = [looks(100), looks(1_000)];
     expect(few).toBeGreaterThan(5);
     // Sorting adds a logarithmic factor for ten times as many members.
     expect(lots).toBeLessThan(2 * few);
   });
 
-  test("and what it remembers of them is bounded", () => {
+  test("keeps its state bounded under member churn", () => {
     const bench = new Bench(edge, webs(4));
     for (let round = 0; round < 300; round += 1) {
       const names = Array.from({ length: 50 }, (_, index) => `guest${round * 50 + index}`);
@@ -112,8 +112,8 @@ describe("at scale", () => {
   });
 });
 
-describe("ten of thirty members that flap once a second for a minute", () => {
-  test("are held out after a few turns, while the others are never touched", () => {
+describe("flap damping at scale", () => {
+  test("suppresses 10 of 30 members that flap every second and leaves the others ready", () => {
     const members = webs(30);
     const flapping = new Set(members.slice(0, 10).map(({ name }) => name));
     const bench = new Bench(edge, members);

@@ -33,7 +33,7 @@ function withPool(
   return { ...edge, ...more, pools: [{ ...webPool, ...changes }] };
 }
 
-describe("what a member says of itself", () => {
+describe("Policy: member status and tags", () => {
   test.for<[MemberTraits, string | undefined]>([
     [{}, "web2 ready alive"],
     [{ tags: { state: "ready" } }, "web2 ready alive"],
@@ -49,7 +49,7 @@ describe("what a member says of itself", () => {
     [{ status: "none" }, undefined],
     [{ suspected: true }, "web2 drain suspected"],
     [{ tags: { role: "db" } }, undefined],
-  ])("%j becomes %s", ([traits, expected]) => {
+  ])("maps a member with %j to %s", ([traits, expected]) => {
     const members = webs(4);
     const bench = new Bench(edge, members);
     const decision = bench.see(but(members, { web2: traits }));
@@ -57,7 +57,7 @@ describe("what a member says of itself", () => {
     expect(ready(decision).filter((node) => node !== "web2")).toEqual(["web1", "web3", "web4"]);
   });
 
-  test("is taken from its tags", () => {
+  test("takes the address, port and weight from tags", () => {
     const bench = new Bench(edge, [
       member("web1", { tags: { lb_addr: "2001:db8::0:1", port: "8080", weight: "256" } }),
     ]);
@@ -66,7 +66,7 @@ describe("what a member says of itself", () => {
     ]);
   });
 
-  test("is out of the list when its sessions have been ended for sure", () => {
+  test("drops a failed server from the list after the removal delay", () => {
     const members = webs(4);
     const bench = new Bench(edge, members);
     bench.see(but(members, { web1: { status: "failed" } }));
@@ -79,7 +79,7 @@ describe("what a member says of itself", () => {
     expect(bench.decide().deadline).toBeUndefined();
   });
 
-  test("does not make a server of the balancer itself, unless it shall", () => {
+  test("excludes the local member unless include_self is set", () => {
     const members = [member("lb1"), member("web2")];
     expect(ready(new Bench(edge, members).decide())).toEqual(["web2"]);
     expect(ready(new Bench(withPool({ includeSelf: true }), members).decide())).toEqual([
@@ -89,8 +89,8 @@ describe("what a member says of itself", () => {
   });
 });
 
-describe("a member at another address", () => {
-  test("is another server, and the old one drains", () => {
+describe("Policy: address changes", () => {
+  test("replaces the server when a member's address changes", () => {
     const members = webs(3);
     const bench = new Bench(edge, members);
     const decision = bench.see(but(members, { web2: { ip: "10.9.9.9" } }));
@@ -102,7 +102,7 @@ describe("a member at another address", () => {
     expect(decision.desired.holds).toEqual([]);
   });
 
-  test("leaves the old server out if it had failed", () => {
+  test("keeps the old server out when a failed member returns at a new address", () => {
     const members = webs(3);
     const bench = new Bench(edge, members);
     bench.see(but(members, { web2: { status: "failed" } }));
@@ -115,7 +115,7 @@ describe("a member at another address", () => {
     ]);
   });
 
-  test("that held its old server lets it go", () => {
+  test("releases a held server when its member returns at a new address", () => {
     const bench = new Bench(edge, webs(1));
     expect(told(bench.see(webs(1, { status: "failed" })))).toEqual(["web1 ready held"]);
     const decision = bench.see([member("web1", { ip: "10.9.9.9" })]);
@@ -125,7 +125,7 @@ describe("a member at another address", () => {
     ]);
   });
 
-  test("takes over the address of a member that failed, and nothing is done to it", () => {
+  test("drops a failed server when a new member takes over its address", () => {
     const members = webs(3);
     const bench = new Bench(edge, members);
     const failed = but(members, { web1: { status: "failed" } });
@@ -136,12 +136,12 @@ describe("a member at another address", () => {
   });
 });
 
-describe("of two members at one address of the group", () => {
+describe("Policy: two members at one gossip address", () => {
   const at = (name: string, traits: MemberTraits = {}): LbMember =>
     member(name, { ip: "10.0.0.1", gossipPort: 7946, ...traits });
   const other = member("web2");
 
-  test("the one that came later is there, and the other is not back when that leaves", () => {
+  test("evicts the earlier member and does not restore it when the later one leaves", () => {
     const bench = new Bench(edge, [at("web1"), other]);
     expect(ready(bench.see([at("web1"), other, at("web9")]))).toEqual(["web2", "web9"]);
     expect(told(bench.see([at("web1"), other, at("web9", { status: "leaving" })]))).toEqual([
@@ -154,7 +154,7 @@ describe("of two members at one address of the group", () => {
     expect(ready(bench.see([at("web1"), other, left]))).toEqual(["web1", "web2"]);
   });
 
-  test("the other is back if the group never finds it dead", () => {
+  test("restores an evicted member after 30 s if the cluster never declares it dead", () => {
     const bench = new Bench(edge, [at("web1"), other]);
     bench.see([at("web1"), other, at("web9")]);
     bench.see([at("web1"), other]);
@@ -162,7 +162,7 @@ describe("of two members at one address of the group", () => {
     expect(ready(bench.pass(1))).toEqual(["web1", "web2"]);
   });
 
-  test("the other is dead, whatever answers there, though the later one is of another pool", () => {
+  test("marks an evicted member out despite passing health checks, even if the new member is in another pool", () => {
     const bench = new Bench(withPool({ probe: tcpProbe }), [at("web1"), other]);
     bench.answers.set("10.0.0.1:80", "yes").set("10.0.0.2:80", "yes");
     bench.decide();
@@ -173,14 +173,14 @@ describe("of two members at one address of the group", () => {
     ]);
   });
 
-  test("both are there if they have ports of their own", () => {
+  test("serves both members when their gossip ports differ", () => {
     const bench = new Bench(edge, [at("web1"), other]);
     const neighbour = at("web9", { gossipPort: 7947, tags: { port: "81" } });
     expect(ready(bench.see([at("web1"), other, neighbour]))).toEqual(["web1", "web2", "web9"]);
   });
 });
 
-describe("suspicion", () => {
+describe("Policy: suspect members", () => {
   const members = webs(8);
   const suspected = (count: number): LbMember[] => [
     ...webs(count, { suspected: true }),
@@ -196,7 +196,7 @@ describe("suspicion", () => {
     { servers: 8, share: 1, out: 7 },
     { servers: 8, share: 0, out: 0 },
     { servers: 100, share: 0.29, out: 29 },
-  ])("of all $servers takes out $out when $share may go", ({ servers, share, out }) => {
+  ])("drains $out of $servers suspects with max_suspects $share", ({ servers, share, out }) => {
     const bench = new Bench(withPool({ maxSuspects: share }), webs(servers));
     const decision = bench.see(webs(servers, { suspected: true }));
     expect(serversOf(decision).filter(({ admission }) => admission === "drain")).toHaveLength(out);
@@ -205,7 +205,7 @@ describe("suspicion", () => {
     );
   });
 
-  test("leaves those out that are out already", () => {
+  test("prefers already suspended servers over new suspects", () => {
     const bench = new Bench(edge, members);
     const late = but(members, { web7: { suspected: true }, web8: { suspected: true } });
     bench.see(late);
@@ -213,7 +213,7 @@ describe("suspicion", () => {
     expect(ready(decision)).toEqual(["web1", "web2", "web3", "web4", "web5", "web6"]);
   });
 
-  test("can be told to end its sessions, to lower the weight, or to do nothing", () => {
+  test("applies the on_suspect modes out, weight and none", () => {
     const ended = new Bench(withPool({ onSuspect: "out" }), members).see(suspected(1));
     expect(told(ended)).toContain("web1 out suspected");
     const light = new Bench(withPool({ onSuspect: "weight" }), members).see(suspected(1));
@@ -227,14 +227,14 @@ describe("suspicion", () => {
     ).toHaveLength(8);
   });
 
-  test("by an agent that is unwell itself counts for nothing", () => {
+  test("ignores suspicion while the local agent is degraded", () => {
     const bench = new Bench(edge, members);
     const unwell = { health: { isolated: false, awareness: 1 } };
     expect(ready(bench.see(suspected(2), unwell))).toHaveLength(8);
     expect(ready(bench.see(suspected(2)))).toHaveLength(6);
   });
 
-  test("stays as it is when the agent begins to doubt itself over it", () => {
+  test("keeps a server suspended when the awareness score rises afterwards", () => {
     const bench = new Bench(edge, members);
     expect(told(bench.see(suspected(1)))).toContain("web1 drain suspected");
     const unwell = { health: { isolated: false, awareness: 8 } };
@@ -243,7 +243,7 @@ describe("suspicion", () => {
     expect(ready(bench.see(members, unwell))).toHaveLength(8);
   });
 
-  test("counts with a probe of our own although the silence makes the agent doubt itself", () => {
+  test("suspends a suspect whose health check fails at an awareness score of up to 3", () => {
     const bench = new Bench(withPool({ probe: tcpProbe }), members);
     for (const { ip } of members) bench.answers.set(`${ip}:80`, "yes");
     bench.decide();
@@ -253,7 +253,7 @@ describe("suspicion", () => {
     expect(told(bench.see(suspected(1), unwell(3)))).toContain("web1 drain suspected");
   });
 
-  test("asks the service first, and believes it", () => {
+  test("suspends a suspect only while its health check fails", () => {
     const bench = new Bench(withPool({ probe: tcpProbe }), members);
     for (const { ip } of members) bench.answers.set(`${ip}:80`, "yes");
     bench.decide();
@@ -270,27 +270,27 @@ describe("suspicion", () => {
   });
 });
 
-describe("the guard against mass losses", () => {
+describe("Policy: panic threshold", () => {
   const members = webs(8);
   const failed = (count: number): LbMember[] => [
     ...webs(count, { status: "failed" }),
     ...members.slice(count),
   ];
 
-  test("lets half of a pool go", () => {
+  test("removes failed servers while half of the pool remains", () => {
     const decision = new Bench(edge, members).see(failed(4));
     expect(ready(decision)).toEqual(["web5", "web6", "web7", "web8"]);
     expect(decision.desired.holds).toEqual([]);
   });
 
-  test("holds all of it when more fails at once", () => {
+  test("holds all failed servers when more than half fail at once", () => {
     const decision = new Bench(edge, members).see(failed(5));
     expect(ready(decision)).toHaveLength(8);
     expect(holdsOf(decision)).toEqual(["mass loss: web1 web2 web3 web4 web5"]);
     expect(told(decision)).toContain("web1 ready held");
   });
 
-  test("holds all of it when more fails one after the other, as partitions are seen", () => {
+  test("holds all failed servers when they fail one by one, as in a partition", () => {
     const bench = new Bench(edge, members);
     for (let count = 1; count <= 8; count += 1) {
       const decision = bench.see(failed(count));
@@ -307,19 +307,19 @@ describe("the guard against mass losses", () => {
     expect(told(bench.decide())).toEqual(members.map(({ name }) => `${name} ready alive`));
   });
 
-  test("holds for good when nothing changes", () => {
+  test("holds failed servers indefinitely while nothing changes", () => {
     const bench = new Bench(edge, members);
     bench.see(failed(5));
     expect(ready(bench.pass(86_400_000))).toHaveLength(8);
   });
 
-  test("still takes joins", () => {
+  test("adds joining members while servers are held", () => {
     const bench = new Bench(edge, members);
     bench.see(failed(8));
     expect(ready(bench.see([...failed(8), member("web9")]))).toContain("web9");
   });
 
-  test("lets go what is missing when enough others stood still for a while", () => {
+  test("releases held servers once enough others have been stable for settle_limit", () => {
     const bench = new Bench(edge, members);
     bench.see(failed(5));
     const joined = [...failed(5), ...webs(14).slice(8)];
@@ -335,7 +335,7 @@ describe("the guard against mass losses", () => {
     ["members that the group forgot", (bench) => bench.see(members.slice(5)), 3],
     ["whose loss the operator accepts", (bench) => bench.order({ kind: "accept" }), 3],
     ["that are back", (bench) => bench.see(members), 8],
-  ])("lets go those %s", ([_, end, count]) => {
+  ])("ends the hold on servers (%s)", ([_, end, count]) => {
     const bench = new Bench(edge, members);
     bench.see(failed(5));
     end(bench);
@@ -344,7 +344,7 @@ describe("the guard against mass losses", () => {
     expect(ready(bench.pass(60_000))).toHaveLength(count);
   });
 
-  test("compares with the pool as it was scaled down, not as it once was", () => {
+  test("lowers the threshold after a graceful scale-down", () => {
     const bench = new Bench(edge, webs(20));
     bench.see([...webs(4), ...webs(20, { status: "left" }).slice(4)]);
     const decision = bench.see([
@@ -355,7 +355,7 @@ describe("the guard against mass losses", () => {
     expect(ready(decision)).toEqual(["web2", "web3", "web4"]);
   });
 
-  test("remembers for its window how many there were", () => {
+  test("uses the peak pool size only within the guard window", () => {
     const bench = new Bench(edge, members);
     bench.see(failed(2));
     bench.pass(599_000);
@@ -366,14 +366,14 @@ describe("the guard against mass losses", () => {
     expect(ready(later.see(failed(5)))).toHaveLength(3);
   });
 
-  test("keeps as many as it is told", () => {
+  test("holds failed servers below min_servers", () => {
     const guard = { ...edge.guard, keepShare: 0, minServers: 6 };
     const bench = new Bench({ ...edge, guard }, members);
     expect(ready(bench.see(failed(2)))).toHaveLength(6);
     expect(ready(bench.see(failed(3)))).toHaveLength(8);
   });
 
-  test("holds everything while the agent hears nobody", () => {
+  test("holds all failed servers while the agent is isolated", () => {
     const bench = new Bench(edge, members);
     const isolated = { health: { isolated: true, awareness: 0 } };
     const decision = bench.see(failed(1), isolated);
@@ -383,14 +383,14 @@ describe("the guard against mass losses", () => {
     expect(ready(bench.pass(settle.settleLimit))).toHaveLength(7);
   });
 
-  test("holds those of whom nobody knows any more", () => {
+  test("holds vanished members for the guard window", () => {
     const bench = new Bench(edge, members);
     const decision = bench.see(members.slice(5));
     expect(ready(decision)).toHaveLength(8);
     expect(ready(bench.pass(edge.guard.window))).toHaveLength(3);
   });
 
-  test("holds servers whose values went wrong all at once", () => {
+  test("holds the servers when all members get invalid tags at once", () => {
     const bench = new Bench(edge, members);
     const decision = bench.see(webs(8, { tags: { port: "8o" } }));
     expect(told(decision)).toEqual(members.map(({ name }) => `${name} ready held`));
@@ -400,7 +400,7 @@ describe("the guard against mass losses", () => {
     expect(serversOf(mended).every(({ port }) => port === 81)).toBe(true);
   });
 
-  test("never takes the last server for a failure", () => {
+  test("holds the last server when it fails", () => {
     const bench = new Bench(edge, webs(1));
     const decision = bench.see(webs(1, { status: "failed" }));
     expect(told(decision)).toEqual(["web1 ready held"]);
@@ -410,17 +410,20 @@ describe("the guard against mass losses", () => {
   test.for([
     { allowEmpty: false, left: ["web1 ready held"] },
     { allowEmpty: true, left: [] },
-  ])("takes the last that leaves only if told so: $allowEmpty", ({ allowEmpty, left }) => {
-    const bench = new Bench({ ...edge, guard: { ...edge.guard, allowEmpty } }, webs(2));
-    bench.see([...webs(1), ...webs(2, { status: "left" }).slice(1)]);
-    expect(told(bench.see(webs(2, { status: "left" })))).toEqual(left);
-    expect(told(bench.see([]))).toEqual(left);
-    expect(ready(bench.see([member("web3")]))).toEqual(["web3"]);
-    bench.order({ kind: "accept" });
-    expect(ready(bench.see([member("web3")]))).toEqual(["web3"]);
-  });
+  ])(
+    "removes the last server on leave only if allow_empty is true ($allowEmpty)",
+    ({ allowEmpty, left }) => {
+      const bench = new Bench({ ...edge, guard: { ...edge.guard, allowEmpty } }, webs(2));
+      bench.see([...webs(1), ...webs(2, { status: "left" }).slice(1)]);
+      expect(told(bench.see(webs(2, { status: "left" })))).toEqual(left);
+      expect(told(bench.see([]))).toEqual(left);
+      expect(ready(bench.see([member("web3")]))).toEqual(["web3"]);
+      bench.order({ kind: "accept" });
+      expect(ready(bench.see([member("web3")]))).toEqual(["web3"]);
+    },
+  );
 
-  test("obeys a member that asks for itself to be out, even if it is the last", () => {
+  test("drains the last server when its member requests it", () => {
     const bench = new Bench(edge, webs(1));
     expect(told(bench.see(webs(1, { tags: { state: "draining" } })))).toEqual([
       "web1 drain draining",
@@ -428,14 +431,14 @@ describe("the guard against mass losses", () => {
     expect(told(bench.see(webs(1, { status: "left" })))).toEqual([]);
   });
 
-  test("keeps the last one that works, whichever member drains", () => {
+  test("holds a failed server when the only other server is draining", () => {
     const bench = new Bench(edge, webs(2));
     const draining = member("web1", { tags: { state: "draining" } });
     bench.see([draining, member("web2")]);
     expect(ready(bench.see([draining, member("web2", { status: "failed" })]))).toEqual(["web2"]);
   });
 
-  test("holds on over a restart of the agent", () => {
+  test("keeps a hold across an agent restart", () => {
     const bench = new Bench(edge, members);
     bench.see(failed(5));
     bench.restart();
@@ -445,14 +448,14 @@ describe("the guard against mass losses", () => {
     expect(ready(bench.decide())).toHaveLength(3);
   });
 
-  test("does not let an order accept for a pool that there is not", () => {
+  test("rejects accept for an unknown pool", () => {
     expect(() => new Bench().order({ kind: "accept", pool: "wbe" })).toThrow(
       "there is no pool wbe; there are: web",
     );
   });
 });
 
-describe("a second opinion", () => {
+describe("Policy: health checks", () => {
   const members = webs(8);
   const config = withPool({ probe: tcpProbe });
   const answer = (bench: Bench, value: "yes" | "no", from = 1, to = 8): void => {
@@ -465,7 +468,7 @@ describe("a second opinion", () => {
     return bench;
   };
 
-  test("keeps who failed and still answers, with a tenth of its weight and for a while", () => {
+  test("keeps a failed but healthy member at a tenth of its weight until dispute_limit", () => {
     const bench = proven();
     const failed = but(members, { web1: { status: "failed" } });
     const decision = bench.see(failed);
@@ -478,7 +481,7 @@ describe("a second opinion", () => {
     expect(told(bench.pass(1))).toContain("web1 out failed");
   });
 
-  test("keeps nobody whose service was silent once, whatever answers there later", () => {
+  test("does not restore a failed member after a failed check, even if later checks pass", () => {
     const bench = proven();
     const failed = but(members, { web1: { status: "failed" } });
     answer(bench, "no", 1, 1);
@@ -491,7 +494,7 @@ describe("a second opinion", () => {
     expect(ready(bench.see(members))).toContain("web1");
   });
 
-  test("counts from the suspicion on", () => {
+  test("counts a check that failed while the member was suspect", () => {
     const bench = proven();
     answer(bench, "no", 1, 1);
     bench.see(but(members, { web1: { suspected: true } }));
@@ -500,7 +503,7 @@ describe("a second opinion", () => {
     expect(told(bench.see(failed))).toContain("web1 out failed");
   });
 
-  test("of a silent service holds the last server until another one answers there", () => {
+  test("holds a dead last server until something else responds at its address", () => {
     const bench = new Bench(config, webs(1));
     answer(bench, "no", 1, 1);
     const failed = webs(1, { status: "failed" });
@@ -510,7 +513,7 @@ describe("a second opinion", () => {
     expect(ready(bench.see(webs(1)))).toEqual(["web1"]);
   });
 
-  test("of many silent services holds them when they answer again, as after a cut", () => {
+  test("keeps many held servers when they respond again, as after a partition", () => {
     const bench = proven();
     answer(bench, "no");
     bench.see(webs(8, { status: "failed" }));
@@ -518,7 +521,7 @@ describe("a second opinion", () => {
     expect(ready(bench.decide())).toHaveLength(8);
   });
 
-  test("of a service that answers in another way than it did is a stranger's", () => {
+  test("drains a disputed server when its fingerprint changes", () => {
     const bench = new Bench(config, members.slice(0, 7));
     answer(bench, "yes");
     bench.marks.set("10.0.0.1:80", "200 nginx");
@@ -535,7 +538,7 @@ describe("a second opinion", () => {
     expect(told(bench.pass(60_000)).join()).not.toContain("web8");
   });
 
-  test("of many silent services lets those go at whose addresses strangers answer", () => {
+  test("releases a held server whose service port responds while its agent port is refused", () => {
     const placed = webs(3, { gossipPort: 7946 });
     const bench = new Bench(config, placed);
     answer(bench, "no", 1, 3);
@@ -546,7 +549,7 @@ describe("a second opinion", () => {
     expect(ready(bench.decide())).toEqual(["web2", "web3"]);
   });
 
-  test("keeps a whole pool for good whose services answer", () => {
+  test("keeps a whole failed pool indefinitely while its checks pass", () => {
     const bench = proven();
     const failed = webs(8, { status: "failed" });
     expect(ready(bench.see(failed))).toHaveLength(8);
@@ -554,7 +557,7 @@ describe("a second opinion", () => {
     expect(told(bench.see(members))).toEqual(members.map(({ name }) => `${name} ready alive`));
   });
 
-  test("is asked before sessions are ended", () => {
+  test("drains a failed server until the check confirms that it is down", () => {
     const bench = proven();
     bench.answers.delete("10.0.0.1:80");
     const decision = bench.see(but(members, { web1: { status: "failed" } }));
@@ -566,27 +569,27 @@ describe("a second opinion", () => {
     expect(told(bench.decide())).toContain("web1 out failed");
   });
 
-  test("that never comes is not waited for", () => {
+  test("marks a failed server out when no check result arrives in time", () => {
     const bench = proven();
     bench.answers.delete("10.0.0.1:80");
     bench.see(but(members, { web1: { status: "failed" } }));
     expect(told(bench.pass(1_400))).toContain("web1 out failed");
   });
 
-  test("confirms losses: what is dead on the way of the data as well is not held", () => {
+  test("does not hold failed servers whose checks also fail", () => {
     const bench = proven();
     answer(bench, "no", 1, 7);
     const decision = bench.see([...webs(7, { status: "failed" }), member("web8")]);
     expect(ready(decision)).toEqual(["web8"]);
   });
 
-  test("never empties a pool", () => {
+  test("keeps all servers when every member and every check fails", () => {
     const bench = proven();
     answer(bench, "no");
     expect(ready(bench.see(webs(8, { status: "failed" })))).toHaveLength(8);
   });
 
-  test("is wanted of who joins a pool that serves", () => {
+  test("keeps a joining member pending until its first check passes", () => {
     const bench = proven();
     const joined = [...members, member("web9")];
     // The server is not listed until its first result is due, so that a join is a single change.
@@ -600,21 +603,21 @@ describe("a second opinion", () => {
     expect(told(bench.decide())).toContain("web9 ready alive");
   });
 
-  test("that comes at once makes a join a single change", () => {
+  test("adds a joining member in one change when its check passes immediately", () => {
     const bench = proven();
     bench.see([...members, member("web9")]);
     answer(bench, "yes", 9, 9);
     expect(told(bench.decide())).toContain("web9 ready alive");
   });
 
-  test("is wanted again of a server that was drained, which stays where it is meanwhile", () => {
+  test("checks a drained server again before making it ready", () => {
     const bench = proven();
     bench.see([...members.slice(1), member("web1", { tags: { state: "draining" } })]);
     answer(bench, "no", 1, 1);
     expect(told(bench.see(members))).toContain("web1 drain pending");
   });
 
-  test("is not waited for where nobody else serves", () => {
+  test("serves unverified members when the pool has no other server", () => {
     const bench = new Bench(config, webs(2));
     expect(ready(bench.decide())).toEqual(["web1", "web2"]);
     answer(bench, "no", 1, 2);
@@ -623,7 +626,7 @@ describe("a second opinion", () => {
     expect(told(bench.decide())).toEqual(["web1 ready alive", "web2 drain pending"]);
   });
 
-  test("that never comes admits", () => {
+  test("admits a joining member when no check result arrives in time", () => {
     const bench = proven();
     bench.see([...members, member("web9")]);
     expect(told(bench.pass(1_399))).toContain("web9 drain pending");
@@ -631,8 +634,8 @@ describe("a second opinion", () => {
   });
 });
 
-describe("a start", () => {
-  test("with an empty list of members leaves everything as it was", () => {
+describe("Policy: warm-up", () => {
+  test("stays frozen and keeps the saved servers until the agent has joined", () => {
     const bench = new Bench(edge, webs(4));
     bench.decide();
     bench.restart();
@@ -642,7 +645,7 @@ describe("a start", () => {
     expect(bench.pass(3_600_000).desired.frozen).toBe(true);
   });
 
-  test("counts when the group is joined and stood still", () => {
+  test("ends after joining once membership has been stable for settle_time", () => {
     const bench = new Bench(edge, [], true);
     expect(bench.see([], { joined: false }).desired.frozen).toBe(true);
     bench.now += 5_000;
@@ -656,7 +659,7 @@ describe("a start", () => {
     expect(ready(bench.decide())).toEqual(["web1", "web2"]);
   });
 
-  test("counts at the latest after a while, however much moves", () => {
+  test("ends after settle_limit even if membership keeps changing", () => {
     const bench = new Bench(edge, [], true);
     for (let count = 1; count < 20; count += 1) {
       expect(bench.see(webs(count)).desired.frozen).toBe(true);
@@ -666,7 +669,7 @@ describe("a start", () => {
     expect(bench.see(webs(20)).desired.frozen).toBe(false);
   });
 
-  test("keeps who was served before and was not heard of yet", () => {
+  test("holds saved servers whose members are not known yet for settle_limit", () => {
     const bench = new Bench(edge, webs(4));
     bench.decide();
     bench.restart();
@@ -678,7 +681,7 @@ describe("a start", () => {
     expect(ready(bench.pass(settle.settleLimit))).toEqual(["web1", "web2", "web3"]);
   });
 
-  test("without a memory worth reading is a first start", () => {
+  test("ignores invalid saved state", () => {
     for (const junk of [null, 7, "x", [], { version: 1, pools: { web: [{ node: "$(x)" }, 3] } }]) {
       const policy = new Policy(edge, { settleTime: 0, settleLimit: 0 }, junk);
       const decision = policy.decide(0, viewOf(webs(2)), { answer: () => "unknown" });
@@ -686,19 +689,19 @@ describe("a start", () => {
     }
   });
 
-  test("without any patience is a single look", () => {
+  test("skips the warm-up when both settle times are 0", () => {
     const policy = new Policy(edge, { settleTime: 0, settleLimit: 0 });
     const decision = policy.decide(0, viewOf(webs(2)), { answer: () => "unknown" });
     expect(decision.desired.frozen).toBe(false);
   });
 });
 
-describe("a pool is awaited", () => {
+describe("Policy: awaited pools", () => {
   const isAwaited = ({ desired }: ReturnType<Bench["decide"]>): boolean =>
     desired.pools[0]?.awaited === true;
   const config = withPool({ probe: tcpProbe });
 
-  test("until a member serves that has proven it, and never again", () => {
+  test("marks a pool as awaited only until its first verified member is ready", () => {
     const bench = new Bench(config);
     expect(isAwaited(bench.decide())).toBe(true);
     expect(isAwaited(bench.see(webs(1, { tags: { state: "starting" } })))).toBe(true);
@@ -714,7 +717,7 @@ describe("a pool is awaited", () => {
   });
 });
 
-describe("damping", () => {
+describe("Policy: flap damping", () => {
   const members = webs(6);
   const flap = (bench: Bench, times: number, names: readonly string[] = ["web1"]): void => {
     for (let time = 0; time < times; time += 1) {
@@ -727,7 +730,7 @@ describe("damping", () => {
     }
   };
 
-  test("holds out who failed again and again, until the penalty has fallen", () => {
+  test("suppresses a flapping member until its penalty has decayed", () => {
     const bench = new Bench(edge, members);
     flap(bench, 3);
     expect(ready(bench.decide())).toContain("web1");
@@ -746,7 +749,7 @@ describe("damping", () => {
     expect(bench.decide().damped[0]?.penalty).toBeLessThanOrEqual(1.001);
   });
 
-  test("lets nobody in by one more failure that its service denies", () => {
+  test("keeps a suppressed member drained when it fails again with a healthy service", () => {
     const bench = new Bench(withPool({ probe: tcpProbe }), members);
     const says = (answer: "yes" | "no"): void => {
       for (const { ip } of members) bench.answers.set(`${ip}:80`, answer);
@@ -764,14 +767,14 @@ describe("damping", () => {
     expect(told(bench.see(failed))).toContain("web1 drain damped");
   });
 
-  test("never holds anybody longer than the ceiling allows", () => {
+  test("caps the suppression time by the penalty ceiling", () => {
     const bench = new Bench(edge, members);
     flap(bench, 100);
     const [damped] = bench.decide().damped;
     expect((damped?.until ?? 0) - bench.now).toBeLessThanOrEqual(60_000);
   });
 
-  test("leaves as many as the guard wants", () => {
+  test("does not suppress servers below the panic threshold", () => {
     const bench = new Bench(edge, members);
     for (const { name } of members) flap(bench, 4, [name]);
     expect(ready(bench.decide())).toHaveLength(3);
@@ -782,7 +785,7 @@ describe("damping", () => {
     }
   });
 
-  test("does not count leaves, drains and losses that are held", () => {
+  test("does not penalise leaves, drains or held failures", () => {
     const bench = new Bench(edge, members);
     for (let time = 0; time < 9; time += 1) {
       bench.see(
@@ -796,7 +799,7 @@ describe("damping", () => {
     expect(bench.decide().damped).toEqual([]);
   });
 
-  test("is forgiven", () => {
+  test("clears a penalty on forgive", () => {
     const bench = new Bench(edge, members);
     flap(bench, 4);
     expect(bench.order({ kind: "forgive", node: "web1" })).toBe("web1: the penalty is forgiven");
@@ -804,7 +807,7 @@ describe("damping", () => {
     expect(bench.order({ kind: "forgive", node: "web1" })).toBe("web1: there is no penalty");
   });
 
-  test("outlasts the agent", () => {
+  test("keeps penalties across an agent restart", () => {
     const bench = new Bench(edge, members);
     flap(bench, 4);
     const { until } = bench.decide().damped[0] ?? {};
@@ -815,7 +818,7 @@ describe("damping", () => {
     expect((decision.damped[0]?.until ?? 0) - 5_000).toBeCloseTo(left - 2_000);
   });
 
-  test("can be switched off", () => {
+  test("suppresses nothing when damping is disabled", () => {
     const bench = new Bench({ ...edge, damping: undefined }, members);
     flap(bench, 9);
     expect(ready(bench.decide())).toContain("web1");
@@ -823,7 +826,7 @@ describe("damping", () => {
   });
 });
 
-describe("an override", () => {
+describe("Policy: overrides", () => {
   test.for([
     { admission: "out", members: webs(2), expected: "web1 out overridden" },
     { admission: "drain", members: webs(2), expected: "web1 drain overridden" },
@@ -842,16 +845,19 @@ describe("an override", () => {
       members: webs(2, { status: "failed" }),
       expected: "web1 ready overridden",
     },
-  ] as const)("says $expected and ends", ({ admission, members, expected }) => {
-    const bench = new Bench(edge, webs(2));
-    bench.order({ kind: "override", node: "web1", admission, until: bench.now + 60_000 });
-    const decision = bench.see(members);
-    expect(told(decision)).toContain(expected);
-    expect(decision.deadline).toBeLessThanOrEqual(bench.now + 60_000);
-    expect(told(bench.pass(60_000)).join()).not.toContain("overridden");
-  });
+  ] as const)(
+    "reports $expected until the override expires",
+    ({ admission, members, expected }) => {
+      const bench = new Bench(edge, webs(2));
+      bench.order({ kind: "override", node: "web1", admission, until: bench.now + 60_000 });
+      const decision = bench.see(members);
+      expect(told(decision)).toContain(expected);
+      expect(decision.deadline).toBeLessThanOrEqual(bench.now + 60_000);
+      expect(told(bench.pass(60_000)).join()).not.toContain("overridden");
+    },
+  );
 
-  test("is taken back", () => {
+  test("keeps an override across a restart until it is cleared", () => {
     const bench = new Bench(edge, webs(2));
     expect(bench.order({ kind: "override", node: "web1", admission: "out" })).toBe(
       "web1: out, until it is taken back",
@@ -863,7 +869,7 @@ describe("an override", () => {
     expect(ready(bench.decide())).toEqual(["web1", "web2"]);
   });
 
-  test("does not count as a member that serves", () => {
+  test("does not count a server that is overridden to out towards the threshold", () => {
     const bench = new Bench(edge, webs(2));
     bench.order({ kind: "override", node: "web1", admission: "out" });
     bench.decide();
@@ -872,15 +878,15 @@ describe("an override", () => {
     ]);
   });
 
-  test("is refused for a name that is none", () => {
+  test("rejects an override for an invalid node name", () => {
     expect(() => new Bench().order({ kind: "override", node: "a\nb", admission: "out" })).toThrow(
       "must be 1 to 128 letters",
     );
   });
 });
 
-describe("a decision", () => {
-  test("is the same for members in any order, and so is its version", () => {
+describe("Policy: determinism", () => {
+  test("produces the same desired state and version for any member order", () => {
     const members = webs(30);
     const one = new Bench(edge, members).decide().desired;
     const other = new Bench(edge, [...members].reverse()).decide().desired;

@@ -51,8 +51,8 @@ function bench() {
 
 const one: ProbeQuestion = { ip: "10.0.0.1", port: 80, probe };
 
-describe("a prober", () => {
-  test("knows nothing before it asked, and tells when it knows", async () => {
+describe("HealthChecker", () => {
+  test("reports unknown until the first result, then calls onChange", async () => {
     const { host, answering, prober, changes } = bench();
     answering.add("10.0.0.1");
     expect(prober.answer(one)).toBe("unknown");
@@ -64,7 +64,7 @@ describe("a prober", () => {
     expect(changes()).toBe(1);
   });
 
-  test("asks those that do not answer again, later and later, while the policy wants to know", async () => {
+  test("rechecks an unhealthy service with backoff until it is no longer watched", async () => {
     const { host, asked, answering, prober, changes } = bench();
     prober.ask([one]);
     await host.advance(1_000);
@@ -79,7 +79,7 @@ describe("a prober", () => {
     expect(asked).toHaveLength(length);
   });
 
-  test("does not take an old answer for one to a new question", async () => {
+  test("does not reuse a stale result when a target is watched again", async () => {
     const { host, answering, prober } = bench();
     answering.add("10.0.0.1");
     prober.ask([one]);
@@ -95,7 +95,7 @@ describe("a prober", () => {
     expect(prober.answer(one)).toBe("no");
   });
 
-  test("takes the newest answer for a new question, also if nobody asked any more when it came", async () => {
+  test("reuses a fresh result that arrived while the target was unwatched", async () => {
     const host = new VirtualHost();
     let answers = true;
     const prober = proberOf(host, () => host.sleep(10).then(() => answers));
@@ -108,7 +108,7 @@ describe("a prober", () => {
     expect(prober.answer(one)).toBe("no");
   });
 
-  test("asks fifty at a time, and all of them in the end", async () => {
+  test("runs at most 50 checks concurrently and completes all of them", async () => {
     const host = new VirtualHost();
     let running = 0;
     let most = 0;
@@ -127,7 +127,7 @@ describe("a prober", () => {
   });
 });
 
-test("those that nobody asks for any more keep no others waiting", async () => {
+test("queued checks of unwatched targets do not delay other checks", async () => {
   const host = new VirtualHost();
   const probeSlowly = () => host.sleep(10).then(() => true);
   const prober = proberOf(host, probeSlowly);
@@ -139,7 +139,7 @@ test("those that nobody asks for any more keep no others waiting", async () => {
   expect(wanted.map((question) => prober.answer(question))).toEqual(wanted.map(() => "yes"));
 });
 
-test("two pools may ask one service for different things", async () => {
+test("tracks different paths on the same service separately", async () => {
   const host = new VirtualHost();
   const probePath = async (question: ProbeQuestion) => question.probe.path === "/well";
   const prober = proberOf(host, probePath);
@@ -152,7 +152,7 @@ test("two pools may ask one service for different things", async () => {
   expect([prober.answer(well), prober.answer(ill)]).toEqual(["yes", "no"]);
 });
 
-describe("a service", () => {
+describe("runHealthCheck", () => {
   /** These tests use real sockets and timers, so the timeout must allow for a loaded machine. */
   function realQuestion(port: number, path?: string): ProbeQuestion {
     return { ...question(port), probe: { ...probe, path, timeout: 60_000 } };
@@ -177,18 +177,18 @@ describe("a service", () => {
     { path: "/health", status: 302, answers: true },
     { path: "/", status: 404, answers: true },
     { path: "/health", status: 503, answers: false },
-  ])("that answers $path with $status: $answers", async ({ path, status, answers }) => {
+  ])("path $path with status $status is healthy: $answers", async ({ path, status, answers }) => {
     expect((await askService(realQuestion(await service(status), path))) !== undefined).toBe(
       answers,
     );
   });
 
-  test("is told from others by its status and headers", async () => {
+  test("returns the HTTP status as the fingerprint, and an empty one for TCP checks", async () => {
     expect(await askService(realQuestion(await service(404), "/"))).toBe("404");
     expect(await askService(realQuestion(await service(404)))).toBe("");
   });
 
-  test("that speaks something else answers", async () => {
+  test("passes for a service that responds in another protocol", async () => {
     const server = createTcpServer((socket) => socket.end("-ERR unknown command\r\n"));
     server.listen(0, "127.0.0.1");
     await once(server, "listening");
@@ -199,7 +199,7 @@ describe("a service", () => {
     expect(await askService(realQuestion(port, "/"))).toBeDefined();
   });
 
-  test("that nobody offers does not answer", async () => {
+  test("fails when nothing listens on the port", async () => {
     expect(await askService(realQuestion(1))).toBeUndefined();
     expect(await askService(realQuestion(1, "/"))).toBeUndefined();
   });

@@ -62,7 +62,7 @@ class Balancers {
   }
 }
 
-test("whether a node is drained is answered in a line for each balancer", () => {
+test("responds to lb-drained with one line per balancer", () => {
   const balancers = new Balancers();
   balancers.answers.push(
     { balancer: "edge", node: "", state: "out", inUse: 0 },
@@ -74,7 +74,7 @@ test("whether a node is drained is answered in a line for each balancer", () => 
   );
 });
 
-test("an answer that would be too long keeps those that still serve the node", () => {
+test("keeps the balancers that are still draining when the response is too long", () => {
   const balancers = new Balancers();
   for (let count = 0; count < 30; count += 1) {
     const state = count === 29 ? "draining" : "out";
@@ -85,13 +85,13 @@ test("an answer that would be too long keeps those that still serve the node", (
   expect(parseDrainAnswers(bytes(answer))[0]).toMatchObject({ balancer: "balancer-29" });
 });
 
-test("what an agent without balancers is asked is not answered", () => {
+test("does not respond without balancers or to an unknown query", () => {
   expect(new Balancers().ask("lb-drained", "web1")).toBeUndefined();
   expect(new Balancers().ask("lb-status", "")).toBeUndefined();
   expect(new Balancers(statusOf("edge")).ask("uptime", "")).toBeUndefined();
 });
 
-test("the status is read as it was told, and long reasons are cut", () => {
+test("round-trips lb-status and truncates long reasons", () => {
   const failed = statusOf("edge", { ok: false, applied: null, reason: "x".repeat(5_000) });
   const answer = new Balancers(statusOf("api"), failed).ask("lb-status", "") ?? "";
   expect(Buffer.byteLength(answer)).toBeLessThanOrEqual(1_000);
@@ -107,7 +107,7 @@ test("the status is read as it was told, and long reasons are cut", () => {
   });
 });
 
-describe("an order", () => {
+describe("lb-order", () => {
   test.for<[string, LbOrder]>([
     ['{"kind":"pause"}', { kind: "pause" }],
     ['{"kind":"resume","balancer":"edge"}', { kind: "resume", balancer: "edge" }],
@@ -122,7 +122,7 @@ describe("an order", () => {
       '{"kind":"override","node":"web1","admission":"none","for":"1m"}',
       { kind: "override", node: "web1", admission: "none", until: 61_000 },
     ],
-  ])("%s is read", ([text, order]) => {
+  ])("parses %s", ([text, order]) => {
     expect(parseOrder(text, 1_000)).toEqual(order);
   });
 
@@ -143,11 +143,11 @@ describe("an order", () => {
       text: '{"kind":"override","node":"a","admission":"out","for":"soon"}',
       fault: 'time: invalid duration "soon"',
     },
-  ])("$text is refused: $fault", ({ text, fault }) => {
+  ])("rejects $text with: $fault", ({ text, fault }) => {
     expect(() => parseOrder(text, 0)).toThrow(new OperatorError(fault));
   });
 
-  test("is carried out by those whom it names, and the answer says what was done", () => {
+  test("executes a command only on the named balancer and returns the result", () => {
     const balancers = new Balancers(statusOf("edge"));
     expect(balancers.ask("lb-order", '{"kind":"pause"}')).toBe("done: pause");
     expect(balancers.ask("lb-order", '{"kind":"pause","balancer":"other"}')).toBeUndefined();
@@ -158,7 +158,7 @@ describe("an order", () => {
   });
 });
 
-test("no payload of a stranger does more than be refused", () => {
+test("handles arbitrary payloads without throwing or exceeding the response limit", () => {
   const balancers = new Balancers(statusOf("edge"));
   const keys = fc.constantFrom("kind", "node", "pool", "admission", "for", "balancer", "__proto__");
   const near = fc.dictionary(

@@ -52,7 +52,7 @@ test.for([
   { seed: 1, runtime: true },
   { seed: 2, runtime: true },
   { seed: 3, runtime: false },
-])("a recorded history goes on as it was recorded (SEED=$seed)", async ({ seed, runtime }) => {
+])("a random history matches its recorded snapshot (SEED=$seed)", async ({ seed, runtime }) => {
   const world = await servingBalancer(steady, {}, runtime);
   const lines = record(world);
   const history = new History(world, seed, seconds(60));

@@ -5,7 +5,7 @@ function refusal(node: string, reason = "the port is none") {
   return { pool: "web", node, reason };
 }
 
-test("a refusal is told once, however often it is decided", () => {
+test("logs an unchanged rejection only once", () => {
   const log = new RefusalLog();
   expect(log.take(0, [refusal("a")])).toEqual([refusal("a")]);
   for (let now = 1; now < 1_000_000; now += 30_000) {
@@ -14,7 +14,7 @@ test("a refusal is told once, however often it is decided", () => {
   expect(log.take(1_000_000, [refusal("a"), refusal("b")])).toEqual([refusal("b")]);
 });
 
-test("a member that changes its tags all the time has one line a minute", () => {
+test("logs a member whose rejection keeps changing once per minute", () => {
   const log = new RefusalLog();
   let lines = 0;
   for (let now = 0; now < 600_000; now += 100) {
@@ -25,7 +25,7 @@ test("a member that changes its tags all the time has one line a minute", () => 
   expect(lines).toBe(10);
 });
 
-test("names that are made up have 100 lines a minute, and who is still there is told later", () => {
+test("logs at most 100 members per minute and resumes afterwards", () => {
   const log = new RefusalLog();
   let lines = 0;
   for (let now = 0; now < 60_000; now += 100) {

@@ -19,6 +19,6 @@ test.for<[string, Admission, Partial<ServedServer>, boolean]>([
   ["is ready", "ready", {}, false],
   ["is out, and another is served", "out", { port: 81 }, false],
   ["is out, and served in another pool", "out", { pool: "api" }, false],
-])("a server that %s", ([, admission, traits, is]) => {
+])("routesToDeadServer for a server that %s", ([, admission, traits, is]) => {
   expect(servesDead(desired(admission), observed(traits))).toBe(is);
 });

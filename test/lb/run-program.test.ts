@@ -9,7 +9,7 @@ import { isGone } from "../handlers/handler-scripts.js";
 const patience = { timeout: 20_000 };
 const sh = (script: string, ...args: string[]): string[] => ["sh", "-c", script, "sh", ...args];
 
-test("arguments reach the program as they are", async () => {
+test("passes arguments to the program without shell expansion", async () => {
   const hostile = ["$(id)", "a b", "`id`", ";", "\n", "*", ""];
   const result = await runProgram(["printf", "<%s>", ...hostile], patience);
   expect(result).toEqual({
@@ -21,14 +21,14 @@ test("arguments reach the program as they are", async () => {
   });
 });
 
-test("the status and both outputs are told, and standard input is empty", async () => {
+test("returns the exit code and error output, and provides an empty stdin", async () => {
   const argv = sh("cat; echo '[emerg] no such thing' >&2; echo more; exit 3");
   const result = await runProgram(argv, patience);
   expect(result.code).toBe(3);
   expect(result.failure).toBe("sh ended with status 3: [emerg] no such thing");
 });
 
-test("environment and folder are those that are given", async () => {
+test("uses the given environment and working directory", async () => {
   const cwd = tempDir();
   const env = { PATH: process.env.PATH, ONLY: "this" };
   const result = await runProgram(sh('echo "$ONLY$HOME"; pwd'), { ...patience, cwd, env });
@@ -39,13 +39,13 @@ test.for([
   [["/no/such/program"], true, "there is no program /no/such/program"],
   [["/etc/passwd"], false, "passwd could not be started: permission denied"],
   [["printf", "a\0b"], false, "printf could not be started"],
-] as const)("%j does not start", async ([argv, missing, words]) => {
+] as const)("reports a spawn failure for %j", async ([argv, missing, words]) => {
   const result = await runProgram(argv, patience);
   expect(result).toMatchObject({ code: undefined, missing });
   expect(result.failure).toContain(words);
 });
 
-test("a program that hangs is killed with all that it started", async () => {
+test("kills the whole process group on timeout", async () => {
   const pidFile = join(tempDir(), "pid");
   const argv = sh('trap "" TERM; sleep 60 & echo $! >"$1"; echo begun; wait', pidFile);
   const running = runProgram(argv, { timeout: 1_500 });
@@ -56,7 +56,7 @@ test("a program that hangs is killed with all that it started", async () => {
   await until("the child is gone", () => isGone(Number(child)));
 });
 
-test("what a program leaves behind on purpose goes on and is not waited for", async () => {
+test("neither kills nor waits for a background process after a normal exit", async () => {
   const pidFile = join(tempDir(), "pid");
   const result = await runProgram(sh('sleep 60 & echo $! >"$1"; echo done', pidFile), patience);
   expect(result).toMatchObject({ code: 0, timedOut: false, output: "done\n" });
@@ -65,7 +65,7 @@ test("what a program leaves behind on purpose goes on and is not waited for", as
   process.kill(child, "SIGKILL");
 });
 
-test("of a long output the beginning and the end are kept", async () => {
+test("keeps the head and the tail of long output", async () => {
   const script = "echo first; head -c 1000000 /dev/zero | tr '\\0' x; echo; echo last";
   const { output } = await runProgram(sh(script), patience);
   expect(output).toMatch(/^first\nx{8186}\n\[\d+ bytes left out\]\nx+\nlast\n$/);

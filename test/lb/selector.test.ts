@@ -3,7 +3,7 @@ import { parseSelector, selects } from "../../src/lb/selector.js";
 
 const web = { role: "web", zone: "b", app: "" };
 
-describe("a selector", () => {
+describe("selectors", () => {
   test.for<[string, Record<string, string>, boolean]>([
     ["role=web", web, true],
     ["role=db", web, false],
@@ -28,7 +28,7 @@ describe("a selector", () => {
     ["in=x", { in: "x" }, true],
     ["index=1", { index: "1" }, true],
     ["*", {}, true],
-  ])("%s over %o is %s", ([text, tags, expected]) => {
+  ])("matches %s against %o as %s", ([text, tags, expected]) => {
     const selector = parseSelector(text);
     expect(selects(selector, new Map(Object.entries(tags)))).toBe(expected);
     expect(selector.text).toBe(text);
@@ -46,7 +46,7 @@ describe("a selector", () => {
     ['note="open', 6, "expected a value"],
     ["*,role=web", 2, "stands alone"],
     ["rôle=web", 2, 'expected ","'],
-  ] as const)("that reads %o is refused at column %i", ([text, column, problem]) => {
+  ] as const)("rejects %o at column %i", ([text, column, problem]) => {
     expect(() => parseSelector(text)).toThrow(`column ${column}: `);
     expect(() => parseSelector(text)).toThrow(problem);
     expect(() => parseSelector(text)).toThrow("role=web,zone in (a|b),!lb=off");

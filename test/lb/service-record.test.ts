@@ -9,7 +9,7 @@ const serving = new FakeProxy(
   "server web web1 10.0.0.1 80 1 ready",
 ).observeNow();
 
-test("a slow observation does not take the place of one that began later", () => {
+test("ignores an observation that completes after a later one", () => {
   const record = new ServiceRecord();
   const slow = record.begin();
   record.note(record.begin(), serving);
@@ -17,14 +17,14 @@ test("a slow observation does not take the place of one that began later", () =>
   expect(record.drained("web1").state).toBe("serving");
 });
 
-test("a program of which it is not known what it has loaded lets no node go", () => {
+test("reports unknown when the proxy's loaded configuration is unknown", () => {
   const record = new ServiceRecord();
   record.note(record.begin(), serving);
   record.note(record.begin(), { ...serving, process: "", servers: [] });
   expect(record.drained("web1").state).toBe("unknown");
 });
 
-test("old workers count from the first look after a reload, not from the end of its round", async () => {
+test("counts old workers from the first observation after a reload", async () => {
   const world = await servingBalancer(["web1", "web2"], {}, false);
   await world.host.advance(20_000);
   world.proxy.lingering = 1;
@@ -35,7 +35,7 @@ test("old workers count from the first look after a reload, not from the end of 
   expect(world.balancer.drained("web2")).toMatchObject({ state: "draining", inUse: 1 });
 });
 
-test("of a proxy that lists no servers, the file that it has loaded tells", async () => {
+test("uses the loaded file for a proxy that cannot list its servers", async () => {
   const world = await servingBalancer(["web1"], {}, false);
   const { host, proxy } = world;
   const state = () => world.balancer.drained("web2").state;
@@ -56,7 +56,7 @@ test("of a proxy that lists no servers, the file that it has loaded tells", asyn
   expect(state()).toBe("out");
 });
 
-test("a node whose file such a proxy refused is not served, and out when it asks for that", async () => {
+test("reports draining after a failed reload and out after a drain, for a proxy that cannot list its servers", async () => {
   const world = await servingBalancer(["web1"], {}, false);
   const { host, proxy } = world;
   proxy.observe = async () => ({ ...proxy.observeNow(), isBlind: true, servers: [] });
@@ -73,7 +73,7 @@ test("a node whose file such a proxy refused is not served, and out when it asks
   expect(world.balancer.drained("web2").state).toBe("out");
 });
 
-test("while a program loads a file slowly, its old and its new servers have to stay", async () => {
+test("reports neither old nor new servers as out during a slow reload", async () => {
   const world = await servingBalancer(["web1"], {}, false);
   const { host, proxy } = world;
   await host.advance(20_000);

@@ -14,7 +14,7 @@ async function open(path: string, log = new RecordedLog()): Promise<StateDir> {
   return dir;
 }
 
-test("the folder is its owner's alone, and of one process at a time", async () => {
+test("creates the directory with mode 0700 and allows one owner at a time", async () => {
   const path = join(tempDir(), "a", "b");
   const first = await open(path);
   expect(statSync(path).mode & 0o777).toBe(0o700);
@@ -25,19 +25,19 @@ test("the folder is its owner's alone, and of one process at a time", async () =
   await open(path);
 });
 
-test("of many who take it at once, one has it", async () => {
+test("grants the lock to exactly one of many concurrent callers", async () => {
   const path = tempDir({ "lock-7": '{"pid":1,"started":"another boot 1"}' });
   const all = await Promise.allSettled(Array.from({ length: 12 }, () => open(path)));
   expect(all.filter(({ status }) => status === "fulfilled")).toHaveLength(1);
 });
 
-test("the lock of a process that is gone is taken over", async () => {
+test("takes over the lock of a process that has exited", async () => {
   const child = spawn("true");
   await once(child, "exit");
   await open(tempDir({ "lock-1": JSON.stringify({ pid: child.pid, started: "" }) }));
 });
 
-test("the lock of a process whose number another one has by now is taken over", async () => {
+test("takes over a lock whose PID has been reused", async () => {
   const path = tempDir({
     "lock-1": JSON.stringify({ pid: process.ppid, started: "an earlier boot 1" }),
   });
@@ -45,11 +45,14 @@ test("the lock of a process whose number another one has by now is taken over", 
   expect(readdirSync(path)).toEqual(["lock-2"]);
 });
 
-test.for(["", "{", '{"pid":"1"}', "null"])("a lock that says %j says nothing", async (lock) => {
-  await open(tempDir({ "lock-3": lock }));
-});
+test.for(["", "{", '{"pid":"1"}', "null"])(
+  "takes over the malformed lock file %j",
+  async (lock) => {
+    await open(tempDir({ "lock-3": lock }));
+  },
+);
 
-test("what is remembered is there in the next run", async () => {
+test("persists stored values across runs", async () => {
   const path = tempDir();
   const first = await open(path);
   (await first.notes("policy")).write("penalties", { web1: 2 });
@@ -64,7 +67,7 @@ test("what is remembered is there in the next run", async () => {
   expect((await second.notes("other")).read("slots")).toBeUndefined();
 });
 
-test("another file under the same name is another balancer", async () => {
+test("keeps separate state for the same balancer name with a different file", async () => {
   const path = tempDir();
   const first = await open(path);
   const old = await first.balancer("edge", "/etc/old.cfg");
@@ -79,7 +82,7 @@ test("another file under the same name is another balancer", async () => {
 });
 
 test.for(["", "{", "null", "7", '{"format":2,"value":{"a":1}}'])(
-  "what is kept as %j is as good as lost",
+  "discards the invalid state file %j",
   async (text) => {
     const log = new RecordedLog();
     const dir = await open(tempDir({ "policy.json": text }), log);
@@ -87,7 +90,7 @@ test.for(["", "{", "null", "7", '{"format":2,"value":{"a":1}}'])(
   },
 );
 
-test("a folder that cannot be made is named, with the reason", async () => {
+test("reports the path and reason when the directory cannot be created", async () => {
   const path = join(tempDir({ file: "" }), "file", "state");
   const error = (await open(path).catch((thrown: unknown) => thrown)) as OperatorError;
   expect(error.message).toBe(
@@ -95,7 +98,7 @@ test("a folder that cannot be made is named, with the reason", async () => {
   );
 });
 
-test("notes that cannot be kept cost nothing but a warning", async () => {
+test("only logs a warning when the state cannot be written", async () => {
   const log = new RecordedLog();
   const path = tempDir();
   const dir = await open(path, log);
@@ -109,7 +112,7 @@ test("notes that cannot be kept cost nothing but a warning", async () => {
   expect(JSON.stringify(log)).toContain("notes are not kept");
 });
 
-test("notes are written whole and readable for nobody else", async () => {
+test("writes the state file as versioned JSON with mode 0600", async () => {
   const path = tempDir();
   const dir = await open(path);
   (await dir.notes("edge")).write("a", 1);

@@ -106,8 +106,8 @@ async function settledBench(changes: Partial<BalancerConfig> = {}, runtime = tru
 
 const grown = desired({ web1: "ready", web2: "ready" });
 
-describe("a round", () => {
-  test("writes the file first, then changes the proxy, then looks whether it is so", async () => {
+describe("Reconciler", () => {
+  test("writes the file, then updates the proxy, then verifies the result", async () => {
     const bench = await settledBench();
     bench.proxy.calls.length = 0;
     bench.proxy.onChange = () => expect(bench.file.text).toContain("web2");
@@ -123,7 +123,7 @@ describe("a round", () => {
     expect(bench.sync.applied).toBe(grown.version);
   });
 
-  test("does nothing when nothing is to be done", async () => {
+  test("changes nothing when already in sync", async () => {
     const bench = await settledBench();
     await bench.pass();
     expect(bench.proxy.performed).toEqual([]);
@@ -131,21 +131,21 @@ describe("a round", () => {
     expect(bench.counters).toMatchObject({ passes: 2, changes: 0, reloads: 0, drift: 0 });
   });
 
-  test("has a text checked only if it has another shape than one that was right", async () => {
+  test("validates each config shape only once", async () => {
     const bench = await settledBench();
     await bench.pass(grown);
     await bench.pass(desired({ web1: "ready", web3: "ready" }));
     expect(bench.proxy.calls.filter((call) => call === "check")).toHaveLength(1);
   });
 
-  test("writes nothing before there is a view", async () => {
+  test("writes nothing while the desired state is frozen", async () => {
     const bench = new Bench();
     expect(await bench.pass(desired({}, { frozen: true }))).toEqual({ kind: "frozen" });
     expect(bench.file.history).toEqual([]);
     expect(bench.proxy.ready).toEqual(["web1"]);
   });
 
-  test("says what it would do and does nothing in a dry run", async () => {
+  test("lists the changes without applying them in a dry run", async () => {
     const bench = new Bench({ dryRun: true });
     const result = await bench.pass(grown);
     expect(result).toEqual({
@@ -156,7 +156,7 @@ describe("a round", () => {
     expect(bench.proxy.ready).toEqual(["web1"]);
   });
 
-  test("reloads when the proxy needs the file, at most once per gap", async () => {
+  test("reloads when required, at most once per reload gap", async () => {
     const bench = await settledBench({}, false);
     expect(await bench.pass(grown)).toMatchObject({ kind: "confirmed" });
     expect(await bench.pass(desired({ web1: "ready" }))).toMatchObject({
@@ -170,7 +170,7 @@ describe("a round", () => {
     expect(bench.counters.reloads).toBe(2);
   });
 
-  test("waits for what is under way, and ends it when it is over", async () => {
+  test("waits for in-flight requests, then sets the server to maintenance", async () => {
     const bench = await settledBench();
     bench.proxy.server("web1").inUse = 3;
     const waits = ["web web1 10.0.0.1 80: 3 requests under way"];
@@ -182,7 +182,7 @@ describe("a round", () => {
     expect(bench.proxy.served).toEqual(["web1 maint"]);
   });
 
-  test("never gives requests to a server that was taken out meanwhile", async () => {
+  test("never enables a server that was removed during the reconciliation", async () => {
     const bench = await settledBench();
     bench.proxy.taking.set("render", 100);
     const wasReady: string[] = [];
@@ -196,13 +196,13 @@ describe("a round", () => {
   });
 });
 
-describe("a pool that no member has served yet", () => {
+describe("Reconciler: takeover", () => {
   const awaited = (servers: Parameters<typeof desired>[0]): Desired => {
     const wanted = desired(servers);
     return { ...wanted, pools: wanted.pools.map((pool) => ({ ...pool, awaited: true })) };
   };
 
-  test("keeps the servers that others put in its place, and says so", async () => {
+  test("keeps static servers and reports a hold until a member is ready", async () => {
     const bench = new Bench();
     for (const wanted of [awaited({}), awaited({ web2: "drain" })]) {
       expect(await bench.pass(wanted)).toMatchObject({ kind: "confirmed" });
@@ -215,7 +215,7 @@ describe("a pool that no member has served yet", () => {
     expect(bench.sync.holds).toEqual([]);
   });
 
-  test("is written if nothing serves there", async () => {
+  test("writes the pool immediately if its block has no servers", async () => {
     const bench = new Bench();
     bench.file.text = "global one\n";
     await bench.pass(awaited({ web2: "ready" }));
@@ -226,43 +226,49 @@ describe("a pool that no member has served yet", () => {
   });
 });
 
-describe("what fails leaves the last good state, says why, and is mended alone", () => {
+describe("Reconciler: failure recovery", () => {
   test.for([
     { step: "render", reason: "template: unknown filter" },
     { step: "check", reason: "checker: line 7 is wrong" },
-  ] as const)("$step", async ({ step, reason }) => {
-    const bench = await settledBench();
-    bench.proxy.failing.set(step, reason);
-    bench.file.text = `${bench.file.text}foreign two\n`;
-    expect(await bench.pass(grown)).toEqual({ kind: "failed", reason });
-    expect(bench.file.history).toEqual([]);
-    expect(bench.proxy.ready).toEqual(["web1"]);
-    bench.proxy.failing.clear();
-    await bench.host.advance(3_000);
-    expect(await bench.pass()).toMatchObject({ kind: "confirmed" });
-    expect(bench.proxy.ready).toEqual(["web1", "web2"]);
-  });
+  ] as const)(
+    "keeps the last good state when $step fails, and recovers",
+    async ({ step, reason }) => {
+      const bench = await settledBench();
+      bench.proxy.failing.set(step, reason);
+      bench.file.text = `${bench.file.text}foreign two\n`;
+      expect(await bench.pass(grown)).toEqual({ kind: "failed", reason });
+      expect(bench.file.history).toEqual([]);
+      expect(bench.proxy.ready).toEqual(["web1"]);
+      bench.proxy.failing.clear();
+      await bench.host.advance(3_000);
+      expect(await bench.pass()).toMatchObject({ kind: "confirmed" });
+      expect(bench.proxy.ready).toEqual(["web1", "web2"]);
+    },
+  );
 
-  test.for(["stage", "commit", "read"] as const)("the disk when it is to %s", async (step) => {
-    const bench = await settledBench();
-    bench.file.failing.add(step);
-    const reason = `cannot ${step}: no space left on device`;
-    expect(await bench.pass(grown)).toEqual({ kind: "failed", reason });
-    expect(bench.file.text).toBe(before);
-    expect(bench.proxy.ready).toEqual(["web1"]);
-    bench.file.failing.clear();
-    expect(await bench.pass()).toMatchObject({ kind: "confirmed" });
-    expect(bench.proxy.ready).toEqual(["web1", "web2"]);
-  });
+  test.for(["stage", "commit", "read"] as const)(
+    "keeps the last good state when the disk fails to %s, and recovers",
+    async (step) => {
+      const bench = await settledBench();
+      bench.file.failing.add(step);
+      const reason = `cannot ${step}: no space left on device`;
+      expect(await bench.pass(grown)).toEqual({ kind: "failed", reason });
+      expect(bench.file.text).toBe(before);
+      expect(bench.proxy.ready).toEqual(["web1"]);
+      bench.file.failing.clear();
+      expect(await bench.pass()).toMatchObject({ kind: "confirmed" });
+      expect(bench.proxy.ready).toEqual(["web1", "web2"]);
+    },
+  );
 
-  test("a disk that keeps no copy of the good file is no reason to fail", async () => {
+  test("succeeds with a warning when the last good file cannot be saved", async () => {
     const bench = await settledBench();
     bench.file.failing.add("confirm");
     expect(await bench.pass(grown)).toMatchObject({ kind: "confirmed" });
     expect(bench.host.log.at("warn")).toContain("last good file not kept");
   });
 
-  test("perform", async () => {
+  test("reports a rejected runtime command and recovers", async () => {
     const bench = await settledBench();
     bench.proxy.failing.set("perform", "No such server.");
     expect(await bench.pass(grown)).toEqual({ kind: "failed", reason: "No such server." });
@@ -271,23 +277,26 @@ describe("what fails leaves the last good state, says why, and is mended alone",
     expect(bench.proxy.ready).toEqual(["web1", "web2"]);
   });
 
-  test("a proxy that says yes and does nothing", async () => {
+  test("fails when the proxy accepts commands without applying them", async () => {
     const bench = await settledBench();
     bench.proxy.perform = async () => {};
     const reason = "the proxy does not take it: web web2 10.0.0.2 80: add 100";
     expect(await bench.pass(grown)).toEqual({ kind: "failed", reason });
   });
 
-  test.for(["observe", "perform"] as const)("a socket that hangs at %s", async (step) => {
-    const bench = await settledBench();
-    bench.proxy.taking.set(step, Number.POSITIVE_INFINITY);
-    expect(await bench.pass(grown)).toMatchObject({ kind: "failed" });
-    bench.proxy.taking.clear();
-    expect(await bench.pass()).toMatchObject({ kind: "confirmed" });
-    expect(bench.proxy.ready).toEqual(["web1", "web2"]);
-  });
+  test.for(["observe", "perform"] as const)(
+    "fails when the socket hangs during %s, and recovers",
+    async (step) => {
+      const bench = await settledBench();
+      bench.proxy.taking.set(step, Number.POSITIVE_INFINITY);
+      expect(await bench.pass(grown)).toMatchObject({ kind: "failed" });
+      bench.proxy.taking.clear();
+      expect(await bench.pass()).toMatchObject({ kind: "confirmed" });
+      expect(bench.proxy.ready).toEqual(["web1", "web2"]);
+    },
+  );
 
-  test("a checker that hangs", async () => {
+  test("times out a hanging validation and recovers", async () => {
     const bench = await settledBench();
     bench.file.text = `${bench.file.text}foreign two\n`;
     bench.proxy.taking.set("check", Number.POSITIVE_INFINITY);
@@ -299,7 +308,7 @@ describe("what fails leaves the last good state, says why, and is mended alone",
     expect(bench.proxy.ready).toEqual(["web1", "web2"]);
   });
 
-  test("a proxy that is away: the file is right when it comes back", async () => {
+  test("writes the file while the proxy is down, so that a restart loads it", async () => {
     const bench = await settledBench();
     bench.proxy.isAway = true;
     const reason = "the socket refuses";
@@ -312,7 +321,7 @@ describe("what fails leaves the last good state, says why, and is mended alone",
   });
 });
 
-describe("a reload that fails", () => {
+describe("Reconciler: failed reloads", () => {
   const trap = desired({ trap2: "ready", web1: "ready" });
   const reason = "the new process failed: server web trap2 10.0.0.2 80 100 ready";
   const reloadsOf = ({ proxy }: Bench): number =>
@@ -324,7 +333,7 @@ describe("a reload that fails", () => {
     return bench;
   }
 
-  test("is rolled back: the last good file is on the disk and loaded", async () => {
+  test("restores and reloads the last good file", async () => {
     const bench = await trapped();
     expect(bench.file.text).toBe(before);
     expect(bench.proxy.ready).toEqual(["web1"]);
@@ -332,7 +341,7 @@ describe("a reload that fails", () => {
     expect(bench.counters).toMatchObject({ reloadFailures: 1, rollbacks: 1, reloads: 0 });
   });
 
-  test("is not tried again with the same text before a minute has passed", async () => {
+  test("does not retry a rejected file within a minute, but loads a different one", async () => {
     const bench = await trapped();
     await bench.host.advance(30_000);
     expect(await bench.pass()).toEqual({ kind: "failed", reason });
@@ -342,7 +351,7 @@ describe("a reload that fails", () => {
     expect(bench.proxy.ready).toEqual(["web1", "web2"]);
   });
 
-  test("whose roll-back fails as well is rolled back as soon as that is possible", async () => {
+  test("finishes a failed rollback in a later reconciliation", async () => {
     const bench = await settledBench({}, false);
     bench.file.failing.add("restore");
     expect(await bench.pass(trap)).toEqual({ kind: "failed", reason });
@@ -359,7 +368,7 @@ describe("a reload that fails", () => {
     expect(bench.proxy.ready).toEqual(["web1", "web2"]);
   });
 
-  test("takes back nothing that others wrote, and is tried again when they mended it", async () => {
+  test("keeps unmanaged edits in a rollback and retries once they are fixed", async () => {
     const bench = await settledBench({}, false);
     const edited = `${before}trap\n`;
     bench.file.text = edited;
@@ -375,7 +384,7 @@ describe("a reload that fails", () => {
     expect(bench.proxy.ready).toEqual(["web1", "web2"]);
   });
 
-  test("as the proxy was not reached says nothing of the file: it stays, and is loaded later", async () => {
+  test("does not roll back when the proxy was unreachable, and reloads later", async () => {
     const bench = await settledBench({}, false);
     bench.proxy.failing.set("reload", "no such socket");
     expect(await bench.pass(grown)).toEqual({ kind: "failed", reason: "no such socket" });
@@ -387,7 +396,7 @@ describe("a reload that fails", () => {
     expect(bench.proxy.ready).toEqual(["web1", "web2"]);
   });
 
-  test("as the proxy loads a file already is none: it waits for its turn", async () => {
+  test("waits without counting a failure while another reload is in progress", async () => {
     const bench = await settledBench({}, false);
     bench.proxy.isLoading = true;
     expect(await bench.pass(grown)).toMatchObject({
@@ -402,24 +411,27 @@ describe("a reload that fails", () => {
   });
 });
 
-describe("a server that is dead is taken out at once", () => {
+describe("Reconciler: dead server eviction", () => {
   const dead = desired({ web1: "ready", web2: "out" });
 
-  test.for(["check", "render"] as const)("while a round hangs at %s", async (step) => {
-    const bench = await settledBench();
-    await bench.pass(grown);
-    bench.file.text = `${bench.file.text}foreign two\n`;
-    bench.proxy.taking.set(step, Number.POSITIVE_INFINITY);
-    void bench.begin(desired({ web1: "ready", web2: "ready", web3: "ready" }));
-    await bench.host.advance(100);
-    bench.wanted = dead;
-    const began = bench.host.now();
-    await bench.sync.rescue();
-    expect(bench.proxy.ready).toEqual(["web1"]);
-    expect(bench.host.now() - began).toBe(0);
-  });
+  test.for(["check", "render"] as const)(
+    "evicts a dead server immediately while a reconciliation hangs in %s",
+    async (step) => {
+      const bench = await settledBench();
+      await bench.pass(grown);
+      bench.file.text = `${bench.file.text}foreign two\n`;
+      bench.proxy.taking.set(step, Number.POSITIVE_INFINITY);
+      void bench.begin(desired({ web1: "ready", web2: "ready", web3: "ready" }));
+      await bench.host.advance(100);
+      bench.wanted = dead;
+      const began = bench.host.now();
+      await bench.sync.rescue();
+      expect(bench.proxy.ready).toEqual(["web1"]);
+      expect(bench.host.now() - began).toBe(0);
+    },
+  );
 
-  test("while a reload is under way", async () => {
+  test("evicts a dead server immediately during a reload", async () => {
     const bench = await settledBench();
     await bench.pass(grown);
     bench.file.text = `${bench.file.text}foreign two\n`;
@@ -434,7 +446,7 @@ describe("a server that is dead is taken out at once", () => {
     expect(bench.proxy.ready).toEqual(["web1"]);
   });
 
-  test("and the round that follows does not ask the proxy for that again", async () => {
+  test("does not repeat an eviction in the following reconciliation", async () => {
     const bench = await settledBench();
     await bench.pass(grown);
     bench.proxy.taking.set("perform", 20);
@@ -447,7 +459,7 @@ describe("a server that is dead is taken out at once", () => {
     expect(calls.slice(0, calls.indexOf("render"))).toEqual(["observe", "observe", "perform"]);
   });
 
-  test("before the file is written, and although the file cannot be", async () => {
+  test("evicts a dead server even if the file cannot be rendered", async () => {
     const bench = await settledBench();
     await bench.pass(grown);
     bench.proxy.failing.set("render", "template: broken");
@@ -456,8 +468,8 @@ describe("a server that is dead is taken out at once", () => {
   });
 });
 
-describe("what is not as it was left is found, counted once and repaired", () => {
-  test("a server's state", async () => {
+describe("Reconciler: drift", () => {
+  test("detects a changed server state, counts it once and repairs it", async () => {
     const bench = await settledBench();
     bench.proxy.server("web1").state = "drain";
     const drift = "the proxy was changed: web web1 10.0.0.1 80: ready is to be done";
@@ -469,7 +481,7 @@ describe("what is not as it was left is found, counted once and repaired", () =>
     expect(await bench.sync.look()).toBeUndefined();
   });
 
-  test("another process, as after a restart", async () => {
+  test("detects and repairs an external proxy restart", async () => {
     const bench = await settledBench();
     bench.proxy.restart("global one\n");
     expect(await bench.sync.look()).toBe("another process of the proxy serves");
@@ -478,14 +490,14 @@ describe("what is not as it was left is found, counted once and repaired", () =>
     expect(bench.counters.drift).toBe(1);
   });
 
-  test("but not one that a reload of ours began", async () => {
+  test("does not report its own reload as drift", async () => {
     const bench = await settledBench({}, false);
     await bench.pass(grown);
     expect(await bench.sync.look()).toBeUndefined();
     expect(bench.counters.drift).toBe(0);
   });
 
-  test("another process, which has not loaded what was written since it began", async () => {
+  test("does not record a file as good if it changed after the process started", async () => {
     const bench = await settledBench();
     bench.proxy.restart(before);
     bench.proxy.isOutdated = true;
@@ -494,7 +506,7 @@ describe("what is not as it was left is found, counted once and repaired", () =>
     expect(bench.file.lastGood()).toBe(before);
   });
 
-  test("our lines in the file", async () => {
+  test("detects and repairs an edit to the managed block", async () => {
     const bench = await settledBench();
     bench.file.text = "global one\n";
     expect(await bench.sync.look()).toBe("the file was edited by hand");
@@ -503,13 +515,13 @@ describe("what is not as it was left is found, counted once and repaired", () =>
     expect(bench.counters.drift).toBe(1);
   });
 
-  test("the file itself", async () => {
+  test("detects a deleted file", async () => {
     const bench = await settledBench();
     bench.file.text = undefined;
     expect(await bench.sync.look()).toBe("the file is gone");
   });
 
-  test("lines of others are theirs: they stay, and are no drift", async () => {
+  test("keeps and loads unmanaged edits without counting drift", async () => {
     const bench = await settledBench();
     const edited = `# a note\n${before}`;
     bench.file.text = edited;
@@ -519,7 +531,7 @@ describe("what is not as it was left is found, counted once and repaired", () =>
     expect(bench.counters).toMatchObject({ drift: 0, reloads: 1 });
   });
 
-  test("lines of others are not what a process serves that we had load the file before", async () => {
+  test("does not record unmanaged edits made after its own reload as good", async () => {
     const bench = await settledBench({}, false);
     expect(await bench.pass(grown)).toMatchObject({ kind: "confirmed" });
     const loaded = bench.file.text;
@@ -528,7 +540,7 @@ describe("what is not as it was left is found, counted once and repaired", () =>
     expect(bench.file.lastGood()).toBe(loaded);
   });
 
-  test("lines of others that are wrong are never loaded, and stay", async () => {
+  test("keeps invalid unmanaged edits on disk and never loads them", async () => {
     const bench = await settledBench();
     const edited = `bad line\n${before}`;
     bench.file.text = edited;
@@ -540,7 +552,7 @@ describe("what is not as it was left is found, counted once and repaired", () =>
     expect(bench.proxy.served).toEqual(["web1 maint"]);
   });
 
-  test("a file that a template makes is kept before it is replaced", async () => {
+  test("backs up manual edits before overwriting a templated file", async () => {
     const bench = await settledBench({ template: "/etc/proxy.liquid" });
     const edited = before.replace("100", "7");
     bench.file.text = edited;
@@ -550,7 +562,7 @@ describe("what is not as it was left is found, counted once and repaired", () =>
     expect(bench.file.text).toBe(before);
   });
 
-  test("that the proxy cannot be asked is said", async () => {
+  test("reports an unreachable proxy from the drift check", async () => {
     const bench = await settledBench();
     bench.proxy.isAway = true;
     expect(await bench.sync.look()).toBe("the socket refuses");

@@ -48,7 +48,7 @@ async function faultOf(text: string, more: Readonly<Record<string, string>> = {}
   return (error as OperatorError).message.replace(/\/\S*\/gossipd-test-[^/]+\//, "");
 }
 
-test("a template sees pools, servers, addresses and the version, and has all of them in order", async () => {
+test("exposes pools, servers, addresses and the version in order", async () => {
   const text = `{% for pool in pools -%}
 backend {{ pool.name }}
 {%- for s in pool.servers %}
@@ -69,7 +69,7 @@ web1=10.0.0.1 web2=[2001:db8::2] 0123456789ab
 `);
 });
 
-test("the lines that gossipd makes itself stand between their markers, with the indentation of the tag", async () => {
+test("the servers tag outputs a managed block with the tag's indentation", async () => {
   const text =
     'backend web\n  {% servers "web" %}\n{% for p in pools %}{% servers p.name %}\n{% endfor %}';
   expect(await render(text)).toContain(`backend web
@@ -83,7 +83,7 @@ test("the lines that gossipd makes itself stand between their markers, with the 
   );
 });
 
-test("parts come from the template's folder and from nowhere else", async () => {
+test("loads partials only from the template's directory", async () => {
   expect(await render('{% render "head.cfg" %}\n', { "head.cfg": "global" })).toBe("global\n");
   for (const path of ["../secret", "/etc/hostname", "link"]) {
     const folder = tempDir({ secret: "secret" });
@@ -97,7 +97,7 @@ test("parts come from the template's folder and from nowhere else", async () => 
   }
 });
 
-describe("an error names the line and what is wrong", () => {
+describe("template errors", () => {
   test.for([
     ["a\n{{ pool.name }}", "t.liquid, line 2: undefined variable: pool"],
     ["{{ version.x.y }}", "t.liquid, line 1: undefined variable: version.x"],
@@ -117,27 +117,27 @@ describe("an error names the line and what is wrong", () => {
     // Inherited JavaScript properties must not be accessible.
     ["{{ version.constructor }}", "t.liquid, line 1: undefined variable: version.constructor"],
     ["{{ pools.__proto__ }}", "t.liquid, line 1: undefined variable: pools.__proto__"],
-  ])("%j", async ([text, fault]) => {
+  ])("reports the line and cause for %j", async ([text, fault]) => {
     expect(await faultOf(text as string)).toContain(fault);
   });
 
-  test("also in a part", async () => {
+  test("reports the file and line of an error in a partial", async () => {
     expect(await faultOf('a\n{% render "p" %}', { p: "\n\n{{ x }}" })).toMatch(
       /^t\.liquid \(in p\), line 3: undefined variable: x/,
     );
   });
 });
 
-test("a tag that could add something to a line is not there", async () => {
+test("hides tag values that could inject configuration", async () => {
   const text = "{% for s in pools[0].servers %}{{ s.tags.note | default: 'none' }} {% endfor %}";
   expect(await render(text)).toBe("none none ");
 });
 
-test("a word in quotes cannot end them", async () => {
+test("the quote filter escapes quotes and backslashes", async () => {
   expect(await render(`{{ 'a"b\\\\c' | quote }}`)).toBe('"a\\"b\\\\c"');
 });
 
-describe("output that no proxy should get is refused with its line", () => {
+describe("output validation", () => {
   test.for([
     ["server web1 :80\n", "a server without an address"],
     ["server web1\n", "a server without an address"],
@@ -158,7 +158,7 @@ describe("output that no proxy should get is refused with its line", () => {
     ["a\rb\n", "a control character"],
     ["", "an empty file"],
     ["\n \n", "an empty file"],
-  ])("%j: %s", async ([text, fault]) => {
+  ])("rejects the output %j with: %s", async ([text, fault]) => {
     expect(await faultOf(text as string)).toContain(fault);
   });
 
@@ -173,12 +173,12 @@ describe("output that no proxy should get is refused with its line", () => {
     "server { listen 80; server_name _; }\n",
     "\tserver_name undefined.example; # undefined\n".replace("undefined.example", "a.example"),
     "default-server check\n",
-  ])("%j is none", async (text) => {
+  ])("accepts the output %j", async (text) => {
     expect(await render(text)).toBe(text);
   });
 });
 
-test("templates that everybody may write to, or that are not there, are refused", async () => {
+test("rejects a world-writable or missing template", async () => {
   const folder = tempDir({ "t.liquid": "x" });
   const template = join(folder, "t.liquid");
   chmodSync(template, 0o666);
@@ -193,11 +193,11 @@ test.for([
   { text: "{{ version }}".repeat(10_001), fault: /has more than 10000 tags and outputs$/ },
   { text: "{% if true %}".repeat(9_000), fault: /line 1: it is nested too deeply, or in itself$/ },
   { text: "{% render 't.liquid' %}", fault: /nested too deeply|render limit exceeded/ },
-])("what is far too large is refused: $fault", async ({ text, fault }) => {
+])("rejects an oversized or deeply nested template with $fault", async ({ text, fault }) => {
   expect(await faultOf(text)).toMatch(fault);
 });
 
-test("a loop without an end is ended", async () => {
+test("aborts a runaway loop at the render limits", async () => {
   expect(
     await faultOf(
       "{% for a in (1..100000000) %}{% for b in (1..100000000) %}x{% endfor %}{% endfor %}",
@@ -205,7 +205,7 @@ test("a loop without an end is ended", async () => {
   ).toMatch(/line 1: (memory alloc|template render) limit exceeded/);
 });
 
-test("it works where no code may be made from strings", () => {
+test("renders with --disallow-code-generation-from-strings", () => {
   const template = join(
     tempDir({ "t.liquid": "{% for p in pools %}{{ p.name }}{% endfor %}" }),
     "t.liquid",

@@ -30,17 +30,17 @@ test.for([
     preferred: -254,
   },
   { what: "a start", of: [balancer("warming up", null)], value: 0, preferred: 20 },
-])("$what is worth $value, and $preferred if it is preferred", ({ of, value, preferred }) => {
+])("tracks $what as $value, or $preferred when preferred", ({ of, value, preferred }) => {
   expect(trackValue(of, false)).toBe(value);
   expect(trackValue(of, true)).toBe(preferred);
 });
 
-test("a node that is to be drained is worth less than any other, and more than one that cannot serve", () => {
+test("ranks a draining node below normal nodes and above unfit ones", () => {
   expect(trackValue([balancer("in step", "1@2")], true, true)).toBe(-20);
   expect(trackValue([balancer("failed", null)], false, true)).toBe(-254);
 });
 
-test("a value is written when it is another one, and again as soon as it can be", () => {
+test("writes only changed values and retries after a failure", () => {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-track-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const log = new RecordedLog();

@@ -9,13 +9,13 @@ test.for<[cause: Cause, reason: string | undefined]>([
   ["starting", "its application is starting, and has not passed its checks yet"],
   ["draining", undefined],
   ["overridden", undefined],
-])("a member that is out as %s waits for this: %s", ([cause, reason]) => {
+])("gives a member with cause %s the waiting reason: %s", ([cause, reason]) => {
   const server = serverStatus("web2", { desired: { admission: "drain", cause } });
   const told = unservedIn([{ name: "web", servers: [server], free: 0 }]);
   expect(told.map((one) => one.reason)).toEqual(reason === undefined ? [] : [reason]);
 });
 
-test("one that the proxy's own checks find down waits as well", () => {
+test("lists a ready member that fails the proxy's own health checks", () => {
   const served = { name: "s01", state: "ready", weight: 1, up: false, inUse: 0 } as const;
   const servers = [serverStatus("web1"), serverStatus("web2", { served })];
   expect(unservedIn([{ name: "web", servers, free: 0 }])).toMatchObject([

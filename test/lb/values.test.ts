@@ -11,9 +11,9 @@ import {
 } from "../../src/lb/values.js";
 import { anyCharacter } from "../support/seed.js";
 
-describe("a member's name goes into comments, commands and paths", () => {
+describe("validateNodeName", () => {
   test.for(["web1", "web-1.example.com", "_a", "10.0.0.1:80", "a".repeat(128)])(
-    "%s may",
+    "accepts %s",
     (name) => {
       expect(readNodeName(name)).toEqual({ fault: undefined, value: name });
     },
@@ -39,7 +39,7 @@ describe("a member's name goes into comments, commands and paths", () => {
     "web1\n",
     "a".repeat(10_000),
   ];
-  test.for(hostile)("%j may not, and the reason is one short line", (name) => {
+  test.for(hostile)("rejects %j with a short one-line error", (name) => {
     const { fault } = readNodeName(name);
     expect(fault).toMatch(/^the name ".*" must be 1 to 128/);
     expect(fault?.length).toBeLessThan(200);
@@ -47,18 +47,21 @@ describe("a member's name goes into comments, commands and paths", () => {
   });
 });
 
-test.for(["undefined", "web.NaN", "undefined-1"])("nobody is called %s, nor any tag", (word) => {
-  expect(readNodeName(word).fault).toMatch(/stands for no value$/);
-  expect(readTag(word).fault).toMatch(/stands for no value$/);
-});
+test.for(["undefined", "web.NaN", "undefined-1"])(
+  "rejects %s as a node name and as a tag value",
+  (word) => {
+    expect(readNodeName(word).fault).toMatch(/stands for no value$/);
+    expect(readTag(word).fault).toMatch(/stands for no value$/);
+  },
+);
 
-describe("an address is what a connection can be made to", () => {
+describe("validateIp", () => {
   test.for([
     ["10.0.0.1", "10.0.0.1"],
     ["2001:DB8:0:0::1", "2001:db8::1"],
     ["::ffff:10.0.0.1", "10.0.0.1"],
     ["::1", "::1"],
-  ])("%s is %s", ([text, value]) => {
+  ])("canonicalises %s to %s", ([text, value]) => {
     expect(readIp(text as string)).toEqual({ fault: undefined, value });
   });
   test.for([
@@ -77,7 +80,7 @@ describe("an address is what a connection can be made to", () => {
     "fe80::1%eth0",
     "1;2",
     "1".repeat(10_000),
-  ])("%s is none", (text) => {
+  ])("rejects %s", (text) => {
     expect(readIp(text).fault?.length).toBeLessThan(120);
   });
 });
@@ -92,7 +95,7 @@ test.for([
   ["80 ", undefined],
   ["8e1", undefined],
   ["", undefined],
-])("the port %j is read as %s", ([text, value]) => {
+])("parses the port %j as %s", ([text, value]) => {
   const read = readPort(text as string);
   expect(read.fault === undefined ? read.value : undefined).toBe(value);
 });
@@ -103,12 +106,12 @@ test.for([
   ["257", undefined],
   ["-1", undefined],
   ["1.5", undefined],
-])("the weight %j is read as %s", ([text, value]) => {
+])("parses the weight %j as %s", ([text, value]) => {
   const read = readWeight(text as string);
   expect(read.fault === undefined ? read.value : undefined).toBe(value);
 });
 
-test("a tag that a template may print is one word without anything that ends a word or begins another", () => {
+test("accepts only single printable tokens as template tag values", () => {
   for (const good of ["eu-west-1", "", "a/b:c@d,e=f+g", "zürich"]) {
     expect(readTag(good).fault).toBeUndefined();
   }
@@ -127,7 +130,7 @@ test("a tag that a template may print is one word without anything that ends a w
   expect([...templateTags(tags)]).toEqual([["zone", "a"]]);
 });
 
-test("whatever a peer sent becomes one printable line of bounded length", () => {
+test("oneLine turns arbitrary text into one printable line of bounded length", () => {
   fc.assert(
     fc.property(fc.string({ unit: anyCharacter, maxLength: 500 }), fc.nat(100), (text, limit) => {
       const line = oneLine(text, limit);

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { hostIn, isInNetwork, parseNetwork } from "../../src/lb/ipv4-network.js";
 import { formatClaim, parseClaim, termAfter } from "../../src/lb/vip-claim.js";
 
-test("a claim is read as it was written", () => {
+test("round-trips a claim through format and parse", () => {
   const claim = { address: "192.0.2.10", stand: "yields", term: 7 } as const;
   expect(formatClaim(claim)).toBe("192.0.2.10 yields 7");
   expect(parseClaim(formatClaim(claim))).toEqual(claim);
@@ -19,11 +19,11 @@ test.for([
   "192.0.2.10 holds 1e3",
   "192.0.2.10 holds 9999999999999",
   "192.0.2.10 holds 1 more",
-])("%j is no claim", (text) => {
+])("does not parse %j as a claim", (text) => {
   expect(parseClaim(text)).toBeUndefined();
 });
 
-test("no tag of another member is an error, and none leaves us without a term", () => {
+test("yields a valid next term for arbitrary tag values", () => {
   fc.assert(
     fc.property(fc.string(), (text) => {
       const term = parseClaim(text)?.term ?? 0;
@@ -37,7 +37,7 @@ test("no tag of another member is an error, and none leaves us without a term", 
   expect(termAfter([2 ** 40])).toBe(2 ** 40);
 });
 
-test("a network is read from an address in it, and its hosts are neither its first nor its last", () => {
+test("parses a CIDR network and picks hosts between its network and broadcast addresses", () => {
   const network = parseNetwork("172.31.72.100/24");
   expect(network).toEqual({ base: 0xac_1f_48_00, prefix: 24 });
   if (network === undefined) return;

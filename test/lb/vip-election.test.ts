@@ -10,7 +10,7 @@ async function settled(balancers = 2, witnesses = 3): Promise<VipGroup> {
   return group;
 }
 
-test("the first by name takes an address that nobody has, alone and for good", async () => {
+test("the first balancer by name takes a vacant address and keeps it", async () => {
   const group = new VipGroup(3, 2);
   const took = await group.until("a member has it", () => group.serves);
   expect(took).toBeLessThan(2_500);
@@ -18,7 +18,7 @@ test("the first by name takes an address that nobody has, alone and for good", a
   expect(group.history).toEqual(["lb1"]);
 });
 
-test("a holder that dies is replaced within a second, before gossip is sure", async () => {
+test("fails over within a second when the holder crashes, before gossip declares it dead", async () => {
   const group = await settled();
   group.crash("lb1");
   expect(await group.until("the other has it", () => group.serves)).toBeLessThan(1_000);
@@ -26,7 +26,7 @@ test("a holder that dies is replaced within a second, before gossip is sure", as
   expect(group.machine("lb2").moves.at(-1)?.nodes).toEqual(["lb1"]);
 });
 
-test("a holder whose proxy dies is replaced as soon, and does not take it back", async () => {
+test("fails over within a second when the holder's proxy dies, and does not fail back", async () => {
   const group = await settled();
   group.machine("lb1").proxyServes = false;
   group.machine("lb1").proxyAnswers = false;
@@ -38,14 +38,14 @@ test("a holder whose proxy dies is replaced as soon, and does not take it back",
   expect(group.history).toEqual(["lb1", "lb1 lb2", "lb2"]);
 });
 
-test("a proxy that cannot be asked yields the address without a gap", async () => {
+test("hands over without downtime when the holder cannot query its proxy", async () => {
   const group = await settled();
   group.machine("lb1").proxyAnswers = false;
   expect(await group.downtime(5_000)).toBe(0);
   expect(group.history).toEqual(["lb1", "lb1 lb2", "lb2"]);
 });
 
-test("a planned move has two holders for a moment and never none", async () => {
+test("a planned handover overlaps both holders and causes no downtime", async () => {
   const group = await settled();
   for (const [from, to] of [
     ["lb1", "lb2"],
@@ -62,7 +62,7 @@ test("a planned move has two holders for a moment and never none", async () => {
   expect(await group.until("the other has it", () => group.serves)).toBeLessThan(1_000);
 });
 
-test("a move soon after another has no gap either: the old holder ceases to announce", async () => {
+test("a handover shortly after another causes no downtime, because the old holder stops announcing", async () => {
   const gaps: Record<number, number> = {};
   for (let pause = 2_000; pause <= 5_000; pause += 100) {
     const group = await settled();
@@ -77,7 +77,7 @@ test("a move soon after another has no gap either: the old holder ceases to anno
 });
 
 test.for(["draining", "maint", "starting"])(
-  "a node that is %s gives it to another without a gap, and keeps it if there is none",
+  "a holder in state %s hands over without downtime, or keeps the address if no peer is eligible",
   async (state) => {
     const group = await settled();
     group.setTag("lb1", "state", state);
@@ -93,7 +93,7 @@ test.for(["draining", "maint", "starting"])(
   },
 );
 
-test("an agent that ends moves nothing as long as the address serves", async () => {
+test("does not fail over when the holder's agent exits but the address is still served", async () => {
   const group = await settled();
   group.killAgent("lb1");
   expect(await group.downtime(30_000)).toBe(0);
@@ -106,7 +106,7 @@ test("an agent that ends moves nothing as long as the address serves", async () 
   expect(group.machine("lb1").virtualIp?.status()).toMatchObject({ state: "holds", holder: "lb1" });
 });
 
-test("a holder that is cut off drops the address, and does not take it back later", async () => {
+test("a partitioned holder releases the address and does not fail back", async () => {
   const group = await settled();
   group.cutOff("lb1");
   expect(await group.until("the majority has it", () => group.serves)).toBeLessThan(1_000);
@@ -118,7 +118,7 @@ test("a holder that is cut off drops the address, and does not take it back late
   expect(group.holders).toBe("lb2");
 });
 
-test("a group of two keeps its address on both sides of a cut, and agrees after it", async () => {
+test("a two-node cluster has two holders during a partition and one after it heals", async () => {
   const group = await settled(2, 0);
   group.cutOff("lb2");
   await group.advance(30_000);
@@ -128,7 +128,7 @@ test("a group of two keeps its address on both sides of a cut, and agrees after 
   expect(group.holders).toBe("lb2");
 });
 
-test("two that cannot reach each other, though all others can, move it ever more rarely", async () => {
+test("the address flaps less and less often when only the two balancers cannot reach each other", async () => {
   const group = await settled();
   // Neither suspects the other, because indirect probes through the witnesses succeed.
   group.blind("lb1", "lb2");
@@ -138,7 +138,7 @@ test("two that cannot reach each other, though all others can, move it ever more
   expect(group.history.length - early).toBeLessThan(2 * 8);
 });
 
-test("a balancer that cannot put the address on its interface leaves it to the next, and says why", async () => {
+test("the next balancer takes over when one cannot add the address, and the error is reported", async () => {
   const group = await settled(3);
   group.machine("lb2").refuses = "Operation not permitted";
   group.crash("lb1");
@@ -147,7 +147,7 @@ test("a balancer that cannot put the address on its interface leaves it to the n
   expect(group.machine("lb2").virtualIp?.status().trouble).toBe("Operation not permitted");
 });
 
-test("an address that a stranger has is left alone", async () => {
+test("does not take an address that a host without a claim is serving", async () => {
   const group = new VipGroup(2, 1);
   group.claimForStranger("web1");
   await group.advance(20_000);
@@ -155,31 +155,34 @@ test("an address that a stranger has is left alone", async () => {
   expect(group.machine("lb1").virtualIp?.status().reason).toBe("it answers, but no member has it");
 });
 
-test.for([2, 3])("of %i balancers any sequence of faults leaves one holder", async (balancers) => {
-  const group = await settled(balancers);
-  for (let seed = 1; seed <= 12; seed += 1) {
-    const from = group.holders;
-    if (seed % 3 === 0) {
-      group.machine(from).proxyAnswers = false;
+test.for([2, 3])(
+  "exactly one of %i balancers holds the address after each fault in a sequence",
+  async (balancers) => {
+    const group = await settled(balancers);
+    for (let seed = 1; seed <= 12; seed += 1) {
+      const from = group.holders;
+      if (seed % 3 === 0) {
+        group.machine(from).proxyAnswers = false;
+        await group.advance(3_000);
+        group.machine(from).proxyAnswers = true;
+      } else if (seed % 3 === 1) {
+        group.cutOff(from);
+        await group.advance(5_000);
+        group.heal();
+      } else {
+        group.setTag(from, "state", "draining");
+        await group.advance(2_000);
+        group.setTag(from, "state", "ready");
+      }
       await group.advance(3_000);
-      group.machine(from).proxyAnswers = true;
-    } else if (seed % 3 === 1) {
-      group.cutOff(from);
-      await group.advance(5_000);
-      group.heal();
-    } else {
-      group.setTag(from, "state", "draining");
-      await group.advance(2_000);
-      group.setTag(from, "state", "ready");
+      expect(group.holders.split(" ")).toHaveLength(1);
+      expect(group.holders).not.toBe(from);
+      expect(group.serves).toBe(true);
     }
-    await group.advance(3_000);
-    expect(group.holders.split(" ")).toHaveLength(1);
-    expect(group.holders).not.toBe(from);
-    expect(group.serves).toBe(true);
-  }
-});
+  },
+);
 
-test("a balancer that stops while it takes the address says nothing after its stop", async () => {
+test("publishes no claim after stopping in the middle of a takeover", async () => {
   const group = await settled();
   const { virtualIp } = group.machine("lb2");
   expect(virtualIp?.prefer("lb2")).toBe("takes 192.0.2.100");

@@ -24,7 +24,7 @@ async function udpSocket(ip: string): Promise<Socket> {
   return socket;
 }
 
-test("a member knows itself, and others by name, address, tags and status", async () => {
+test("lists the local member and peers with name, address, tags and status", async () => {
   const one = await embed({ name: "one", tags: { role: "lb" } });
   expect(one.members()).toEqual([one.self]);
   const two = await embed({ name: "two", tags: { role: "web" }, join: [gossipOf(one)] });
@@ -36,13 +36,13 @@ test("a member knows itself, and others by name, address, tags and status", asyn
   expect(one.members({ name: "nobody" })).toEqual([]);
 });
 
-test("a tag is found only if the member has it", async () => {
+test("exposes tags without inherited properties", async () => {
   const { self } = await embed({ tags: { ["__proto__"]: "x" } });
   expect(self.tags.constructor).toBeUndefined();
   expect(Object.entries(self.tags)).toEqual([["__proto__", "x"]]);
 });
 
-test("a member that leaves has left for the others, and is forgotten when they say so", async () => {
+test("marks a member as left after leave() and removes it after forceLeave with prune", async () => {
   const watcher = await embed();
   const leaver = await embed({ name: "l", join: [gossipOf(watcher)] });
   await leaver.leave();
@@ -52,7 +52,7 @@ test("a member that leaves has left for the others, and is forgotten when they s
   expect(watcher.members()).toEqual([watcher.self]);
 });
 
-test("after its end an agent refuses what it is asked, and ends no second time", async () => {
+test("rejects operations after stop() and ignores repeated stop() and leave() calls", async () => {
   const agent = await embed();
   const pending = agent.setTags({ a: "b" });
   pending.catch(() => {});
@@ -75,7 +75,7 @@ test("after its end an agent refuses what it is asked, and ends no second time",
   expect(agent.members()).toHaveLength(1);
 });
 
-test("what waits when the agent is stopped is told so", async () => {
+test("rejects a pending leave() when the agent is stopped", async () => {
   const [one, two] = [await embed(), await embed()];
   await one.join([gossipOf(two)]);
   const waiting = one.leave();
@@ -86,7 +86,7 @@ test("what waits when the agent is stopped is told so", async () => {
   );
 });
 
-test("at the end of its scope an agent leaves", async () => {
+test("leaves the cluster at the end of an await using block", async () => {
   let kept: Agent;
   {
     await using agent = await embed();
@@ -95,13 +95,13 @@ test("at the end of its scope an agent leaves", async () => {
   expect(await kept.closed).toBe("left the cluster");
 });
 
-test("its sockets are free once it has ended", async () => {
+test("releases its ports after stop()", async () => {
   const bind = freshIp();
   await (await embed({ bind })).stop();
   await embed({ bind });
 });
 
-test("tags are deleted, then set, and the rest stays", async () => {
+test("setTags deletes tags, then sets tags, and keeps the rest", async () => {
   const agent = await embed({ tags: { a: "1", b: "2", c: "3" } });
   await agent.setTags({ b: "4", d: "5" }, ["a", "b"]);
   expect(agent.self.tags).toEqual({ b: "4", c: "3", d: "5" });
@@ -112,12 +112,12 @@ test("tags are deleted, then set, and the rest stays", async () => {
   );
 });
 
-test("statistics are the agent's own", async () => {
+test("stats() returns the agent's name and member count", async () => {
   const agent = await embed({ name: "me" });
   expect(agent.stats()).toMatchObject({ agent: { name: "me" }, serf: { members: "1" } });
 });
 
-test("a join that nobody answers fails in one line, at the start and later", async () => {
+test("reports a failed join in one line from both start() and join()", async () => {
   const [free, other] = [freshIp(), freshIp()];
   const line = /Failed to join 127\.[\d.]+: .*refused; Failed to join 127\.[\d.]+: .*refused$/;
   const join = [free, other];
@@ -126,7 +126,7 @@ test("a join that nobody answers fails in one line, at the start and later", asy
   await expect(agent.join(join)).rejects.toThrow(line);
 });
 
-test("a snapshot brings an agent back to its cluster", async () => {
+test("rejoins the cluster from a snapshot after a restart", async () => {
   const snapshotPath = join(tempDir({}), "snapshot");
   const other = await embed();
   const before = await embed({ name: "a", snapshotPath, join: [gossipOf(other)] });
@@ -135,7 +135,7 @@ test("a snapshot brings an agent back to its cluster", async () => {
   await until("it is back", () => after.members().length === 2);
 });
 
-test("a statsd server is sent metrics", async () => {
+test("sends metrics to statsdAddr", async () => {
   const server = await udpSocket(freshIp());
   const { address, port } = server.address();
   const packet = once(server, "message");
@@ -144,14 +144,14 @@ test("a statsd server is sent metrics", async () => {
   expect(text.toString()).toMatch(/^[\w.-]*:[\d.]+\|\w/);
 });
 
-test("an agent that gives up its retries ends, and says why", async () => {
+test("stops with a reason after retryMaxAttempts is exhausted", async () => {
   const agent = await embed({ retryJoin: [freshIp()], retryInterval: 1_000, retryMaxAttempts: 1 });
   expect(await agent.closed).toBe("none of the members to join could be reached");
   expect(() => agent.members()).not.toThrow();
   await expect(agent.setTags({})).rejects.toThrow(/^the agent has ended: none of/);
 });
 
-test("RPC clients are served only if an address is given", async () => {
+test("serves RPC only if rpcAddr is set, and enforces rpcAuth", async () => {
   const lone = await embed();
   expect(lone.rpcAddress).toBeUndefined();
   const served = await embed({ rpcAddr: `${freshIp()}:0`, rpcAuth: "secret" });
@@ -167,7 +167,7 @@ test("RPC clients are served only if an address is given", async () => {
   await client.closed;
 });
 
-test("the log is given line by line, from the level that is wanted", async () => {
+test("passes log lines at or above logLevel to the log callback", async () => {
   const lines: string[] = [];
   const agent = await embed({ log: (line) => lines.push(line), retryInterval: 1 });
   expect(lines).toContainEqual(expect.stringMatching(/^\d{4}\/.* \[INFO\] agent: Gossipd agent/));
@@ -212,31 +212,28 @@ test.for<{ options: object; message: string }>([
     options: { rpcAddr: "nonsense" },
     message: "Error starting RPC listener: listen tcp: address nonsense: missing port in address",
   },
-])(
-  "options $options are refused in one line that names what is wrong",
-  async ({ options, message }) => {
-    const started = Agent.start({ bind: `${freshIp()}:0`, ...(options as AgentOptions) });
-    await expect(started).rejects.toThrow(OperatorError);
-    await expect(started).rejects.toMatchObject({
-      message,
-      code: expect.stringMatching(/^GOSSIPD_ERR_INVALID_(ARGUMENT|CONFIG)$/),
-    });
-  },
-);
+])("rejects the options $options with a one-line error", async ({ options, message }) => {
+  const started = Agent.start({ bind: `${freshIp()}:0`, ...(options as AgentOptions) });
+  await expect(started).rejects.toThrow(OperatorError);
+  await expect(started).rejects.toMatchObject({
+    message,
+    code: expect.stringMatching(/^GOSSIPD_ERR_INVALID_(ARGUMENT|CONFIG)$/),
+  });
+});
 
-test("an address that is taken is named", async () => {
+test("names the bind address in the error when it is in use", async () => {
   const socket = await udpSocket(freshIp());
   const bind = `${socket.address().address}:${socket.address().port}`;
   await expect(Agent.start({ bind })).rejects.toThrow(bind);
 });
 
-test("a failed start leaves nothing open", async () => {
+test("releases its ports after a failed start", async () => {
   const bind = freshIp();
   await expect(Agent.start({ bind, join: [freshIp()] })).rejects.toThrow(OperatorError);
   await embed({ bind });
 });
 
-test("a start that is refused lets go of the metrics servers", async () => {
+test("closes the statsd socket after a failed start", async () => {
   const sockets = (): number =>
     process.getActiveResourcesInfo().filter((name) => name === "UDPWrap").length;
   await until("those of other tests are gone", () => sockets() === 0, { every: 10 });
@@ -249,7 +246,7 @@ test("a start that is refused lets go of the metrics servers", async () => {
   await until("no socket is left", () => sockets() === 0, { every: 10 });
 });
 
-test("an agent that is told to end while it starts does not go on", async () => {
+test("aborts startup and releases its ports when closed while starting", async () => {
   const bind = freshIp();
   const life = new Life();
   life.check = (): void => {
@@ -262,7 +259,7 @@ test("an agent that is told to end while it starts does not go on", async () => 
   await embed({ bind });
 });
 
-test("events of a long start wait for the listeners that are added after it", async () => {
+test("delivers events from startup to listeners added after start() resolves", async () => {
   const first = await embed();
   await first.userEvent("deploy", "v1", { coalesce: false });
   const agent = await embed({ join: [gossipOf(first)], replayOnJoin: true });

@@ -47,7 +47,7 @@ test.for<[call: string, call: (to: Untyped) => unknown, fault: string]>([
   ["installKey()", (to) => to.installKey(), '"key" must be a string'],
   ["coordinate()", (to) => to.coordinate(), '"node" must be a string'],
   ["on(name)", (to) => to.on("user"), '"listener" must be a function'],
-])("%s is refused by agent and client before anybody hears of it", async ([, call, fault]) => {
+])("Agent and RpcClient reject %s before sending anything", async ([, call, fault]) => {
   const { agent, client } = await both();
   for (const to of [agent, client]) {
     await expect((async () => call(to))()).rejects.toThrow(
@@ -59,7 +59,7 @@ test.for<[call: string, call: (to: Untyped) => unknown, fault: string]>([
   expect(agent.self.tags).toEqual({});
 });
 
-test("a query that is to last for ever is asked all the same", async () => {
+test("accepts a query timeout of Number.MAX_VALUE", async () => {
   const { agent, client } = await both();
   for (const to of [agent, client]) {
     const replies = to.query("x", "", { requestAck: true, timeout: Number.MAX_VALUE });
@@ -71,7 +71,7 @@ test("a query that is to last for ever is asked all the same", async () => {
   }
 });
 
-test("an end that fails is an end for all who wait for it", async () => {
+test("Lifecycle resolves closed even if the stop function rejects", async () => {
   const life = new Life();
   life.begin(() => Promise.reject(new Error("the disk is gone")));
   await expect(life.end("stopped")).rejects.toThrow("the disk is gone");

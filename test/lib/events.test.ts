@@ -46,7 +46,7 @@ test.for<{ name: EventName; heard: readonly string[] }>([
   { name: "user:a", heard: ["user:a"] },
   { name: "user:a,b", heard: ["user:a,b"] },
   { name: "query:a", heard: ["query:a"] },
-])("a listener of $name hears of $heard", ({ name, heard }) => {
+])("delivers $expected to a listener for $name", ({ name, heard }) => {
   const listeners = open();
   const told: string[] = [];
   listeners.add(name, (event: ClusterEvent) => {
@@ -58,7 +58,7 @@ test.for<{ name: EventName; heard: readonly string[] }>([
   expect(told).toEqual(heard);
 });
 
-test("a listener that is removed while an event is told is told no more", () => {
+test("skips listeners that are added or removed while an event is being dispatched", () => {
   const listeners = open();
   const told: string[] = [];
   let removeOther = (): void => {};
@@ -75,7 +75,7 @@ test("a listener that is removed while an event is told is told no more", () => 
   expect(told).toEqual(["one", "three"]);
 });
 
-test("of too many events before the release the oldest are dropped", () => {
+test("drops the oldest event when more than 1,024 are buffered before flush", () => {
   const listeners = new Listeners();
   const told: string[] = [];
   listeners.add("user", ({ name }) => told.push(name));
@@ -86,7 +86,7 @@ test("of too many events before the release the oldest are dropped", () => {
   expect(told[0]).toBe("1");
 });
 
-test("listeners that fail are warned of, and disturb nobody", async () => {
+test("emits a process warning for a failing listener and still calls the others", async () => {
   const warnings = caughtWarnings();
   const listeners = open();
   const told: string[] = [];
@@ -108,7 +108,7 @@ test("listeners that fail are warned of, and disturb nobody", async () => {
 });
 
 test.for(["member-jion", "user:", "", "member-join,member-leave"])(
-  "there is no event %j to listen to",
+  "on() rejects the invalid event name %j",
   async (name) => {
     const agent = await embed();
     expect(() => agent.on(name as EventName, () => {})).toThrow(
@@ -126,7 +126,7 @@ function heardBy(agent: Agent): ClusterEvent[] {
   return events;
 }
 
-test("members, user events and who fails are told as they come", async () => {
+test("emits member-join, user and member-failed events as they occur", async () => {
   const one = await embed({ name: "one" });
   const heard = heardBy(one);
   one.on("member-join", () => {
@@ -150,7 +150,7 @@ test("members, user events and who fails are told as they come", async () => {
   await until("two has failed", () => heard.some(({ type }) => type === "member-failed"));
 });
 
-test("a user event that is too long is refused", async () => {
+test("rejects a user event that exceeds the size limit", async () => {
   const agent = await embed();
   await expect(agent.userEvent("x", "y".repeat(600))).rejects.toThrow(
     new OperatorError("user event exceeds configured limit of 512 bytes before encoding", {

@@ -26,14 +26,14 @@ async function run(program: string): Promise<{ code: number | null; lines: strin
   return { code, lines: output.trimEnd().split("\n").sort() };
 }
 
-test("the page's two members find each other, tell, ask, and leave", async () => {
+test("the two-member example in docs/library.md joins, sends an event and a query, and leaves", async () => {
   expect(await run(members)).toEqual({
     code: 0,
     lines: ["lb is at 127.0.0.1", "load of web1: 0.7", "web1 deploys v2", "web1 is at 127.0.0.1"],
   });
 });
 
-test("the page's client lists the members of an agent", async () => {
+test("the client example in docs/library.md lists an agent's members", async () => {
   const { rpcAddress, self } = await embed({ rpcAddr: `${freshIp()}:0`, tags: { role: "web" } });
   const program = client.replace("127.0.0.1:7373", rpcAddress as string);
   expect(await run(program)).toEqual({ code: 0, lines: [`${self.name} ${self.address} web`] });

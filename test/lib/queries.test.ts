@@ -32,7 +32,7 @@ async function pair(options: object = {}): Promise<{ one: Agent; two: Agent; cli
   return { one, two, client };
 }
 
-test("a query brings acks and answers, asked by the agent or by a client", async () => {
+test("query() yields the same acks and responses through Agent and RpcClient", async () => {
   const { one, client } = await pair();
   const options = { requestAck: true, timeout: 2_000 };
   const [ours, clients] = await Promise.all([
@@ -46,7 +46,7 @@ test("a query brings acks and answers, asked by the agent or by a client", async
   client.close();
 });
 
-test("a loop that is left gives the query up", async () => {
+test("breaking out of the loop cancels the query and keeps the client usable", async () => {
   const { one, client } = await pair();
   for (const replies of [one.query("load"), client.query("load")]) {
     for await (const reply of replies) {
@@ -58,7 +58,7 @@ test("a loop that is left gives the query up", async () => {
   client.close();
 });
 
-test("a query ends with the agent", async () => {
+test("rejects a running query when the agent stops", async () => {
   const agent = await embed();
   const waiting = all(agent.query("load", "", { timeout: 60_000 }));
   waiting.catch(() => {});
@@ -71,7 +71,7 @@ test("a query ends with the agent", async () => {
   await expect(all(agent.query("load"))).rejects.toThrow(ended);
 });
 
-test("what is no query is refused when it is asked", async () => {
+test("rejects a query with a reserved name, oversized payload or invalid options", async () => {
   const agent = await embed();
   await expect(all(agent.query("_serf_conflict"))).rejects.toThrow(OperatorError);
   await expect(all(agent.query("x", "y".repeat(2_000)))).rejects.toThrow(OperatorError);
@@ -87,7 +87,7 @@ test("what is no query is refused when it is asked", async () => {
   );
 });
 
-test("an answer is given once, and a second one does no harm", async () => {
+test("sends only the first response and rejects later respond() calls", async () => {
   const agent = await embed();
   const refusals: unknown[] = [];
   agent.on("query:once", async (query) => {
@@ -103,7 +103,7 @@ test("an answer is given once, and a second one does no harm", async () => {
 const keys = [Buffer.alloc(16, 1), Buffer.alloc(16, 2)].map((key) => key.toString("base64"));
 const [first, second] = keys as [string, string];
 
-test("keys are installed, used, removed and listed on all members", async () => {
+test("installs, uses, removes and lists keys on all members", async () => {
   const { one, client } = await pair({ encryptKey: first });
   await one.installKey(second);
   expect((await client.listKeys()).keys).toEqual({ [first]: 2, [second]: 2 });
@@ -118,12 +118,12 @@ test("keys are installed, used, removed and listed on all members", async () => 
   client.close();
 });
 
-test("without encryption there are no keys", async () => {
+test("listKeys() rejects when encryption is disabled", async () => {
   const agent = await embed();
   await expect(agent.listKeys()).rejects.toThrow(OperatorError);
 });
 
-test("coordinates tell how far members are from each other", async () => {
+test("estimates the RTT between members from their coordinates", async () => {
   const { one, client } = await pair();
   expect(one.coordinate("nobody")).toBeUndefined();
   expect(one.rtt("nobody")).toBeUndefined();

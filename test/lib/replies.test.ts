@@ -28,7 +28,7 @@ const ack: QueryAnswer = { kind: "ack", from: "a" };
 const response: QueryAnswer = { kind: "response", from: "a", payload: Uint8Array.of(1) };
 const reply: QueryReply = { type: "response", from: "a", payload: Uint8Array.of(1) };
 
-test("nothing is asked before the first reply is wanted", async () => {
+test("does not send the query until the first reply is requested", async () => {
   const query = new ScriptedQuery();
   expect(query.asked).toBe(0);
   const first = query.replies.next();
@@ -37,7 +37,7 @@ test("nothing is asked before the first reply is wanted", async () => {
   expect(await first).toEqual({ done: false, value: { type: "ack", from: "a" } });
 });
 
-test("what came before the end is given before it, and nothing is stopped then", async () => {
+test("yields buffered replies after the query ends and does not call stop", async () => {
   const query = new ScriptedQuery();
   const first = query.replies.next();
   for (const answer of [ack, response]) query.answer(answer);
@@ -48,7 +48,7 @@ test("what came before the end is given before it, and nothing is stopped then",
   expect(query.stopped).toBe(0);
 });
 
-test("a program that leaves the loop stops the query", async () => {
+test("stops the query when the caller ends iteration early", async () => {
   const query = new ScriptedQuery();
   const first = query.replies.next();
   query.answer(response);
@@ -57,7 +57,7 @@ test("a program that leaves the loop stops the query", async () => {
   expect(query.stopped).toBe(1);
 });
 
-test("a connection that ends fails the loop, after what had come", async () => {
+test("yields buffered replies and then rejects when the connection closes", async () => {
   const query = new ScriptedQuery();
   const first = query.replies.next();
   query.answer(response);

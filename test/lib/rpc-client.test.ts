@@ -18,7 +18,7 @@ async function connect(port: number, authKey?: string): Promise<RpcClient> {
   return client;
 }
 
-test("members come as the embedded agent gives them", async () => {
+test("returns members in the same shape as the embedded agent", async () => {
   const bench = await Bench.start({ authKey: "secret" });
   bench.api.known = [
     member("a", { tags: { role: "web" } }),
@@ -31,7 +31,7 @@ test("members come as the embedded agent gives them", async () => {
   expect(await client.members({ name: "a" })).toEqual([a]);
 });
 
-test("an answer that is no payload rejects, as with the embedded agent", async () => {
+test("respond() rejects a payload of the wrong type", async () => {
   const bench = await Bench.start();
   const client = await connect(bench.port);
   const told: QueryEvent[] = [];
@@ -42,7 +42,7 @@ test("an answer that is no payload rejects, as with the embedded agent", async (
   await expect(told[0]?.respond(7 as never)).rejects.toThrow(/^"payload" must be a string or/);
 });
 
-test("what it is told reaches the agent", async () => {
+test("forwards join, tags, events, force-leave and monitor to the agent", async () => {
   const agent = await embed({ rpcAddr: `${freshIp()}:0`, tags: { old: "1" } });
   const other = await embed();
   const client = await RpcClient.connect({ address: agent.rpcAddress });
@@ -71,7 +71,7 @@ test("what it is told reaches the agent", async () => {
   expect(await client.closed).toBe("connection closed");
 });
 
-test("a name with a comma is listened to as a whole", async () => {
+test("subscribes to an event name that contains a comma", async () => {
   const agent = await embed({ rpcAddr: `${freshIp()}:0` });
   const client = await RpcClient.connect({ address: agent.rpcAddress });
   onTestFinished(() => client.close());
@@ -95,13 +95,13 @@ test.for<{ to: object; message: string }>([
     message: "dial tcp 127.0.0.1:1: connect: connection refused",
     code: "GOSSIPD_ERR_CONNECTION_REFUSED" as const,
   },
-])("a client of $to is refused in one line", async ({ to, message, code }) => {
+])("connect() rejects $options with a one-line error", async ({ to, message, code }) => {
   await expect(RpcClient.connect(to)).rejects.toThrow(
     new OperatorError(message, { code: code ?? "GOSSIPD_ERR_INVALID_ARGUMENT" }),
   );
 });
 
-test("there is no event but those of the agent", async () => {
+test("rejects an unknown event name or log level", async () => {
   const bench = await Bench.start();
   const client = await connect(bench.port);
   await expect(client.on("member-jion" as "*", () => {})).rejects.toThrow(

@@ -46,11 +46,11 @@ type OptionNames = {
     : Field;
 }[Exclude<keyof Settings, OfProcesses>];
 
-test("every setting that concerns a member is an option", () => {
+test("AgentOptions covers every setting that applies to an embedded agent", () => {
   expectTypeOf<Exclude<keyof AgentOptions, "log">>().toEqualTypeOf<OptionNames>();
 });
 
-test("a listener is told the events of its name", () => {
+test("on() infers the event type from the event name", () => {
   type On = Agent["on"] & RpcClient["on"];
   const on = (() => () => {}) as unknown as On;
   on("member-join", (event) => expectTypeOf(event).toEqualTypeOf<MemberEvent>());
@@ -62,7 +62,7 @@ test("a listener is told the events of its name", () => {
   on("member-jion", () => {});
 });
 
-test("agent and client have one face, but that reading an agent needs no waiting", () => {
+test("Agent and RpcClient have the same API, except that Agent reads are synchronous", () => {
   type Shared = "join" | "leave" | "forceLeave" | "setTags" | "userEvent" | "query" | "installKey";
   expectTypeOf<Pick<Agent, Shared>>().toEqualTypeOf<Pick<RpcClient, Shared>>();
   expectTypeOf<ReturnType<RpcClient["members"]>>().toEqualTypeOf<
@@ -74,7 +74,7 @@ test("agent and client have one face, but that reading an agent needs no waiting
   expectTypeOf<ReturnType<RpcClient["rtt"]>>().toEqualTypeOf<Promise<ReturnType<Agent["rtt"]>>>();
 });
 
-test("a key error is an operator's, and a reply says what it is", () => {
+test("KeyError extends OperatorError, and an ack reply has no payload", () => {
   expectTypeOf(KeyError.prototype).toExtend<OperatorError>();
   expectTypeOf(OperatorError.prototype).toExtend<Error>();
   expectTypeOf<Extract<QueryReply, { type: "ack" }>>().not.toHaveProperty("payload");

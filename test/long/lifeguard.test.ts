@@ -22,27 +22,35 @@ const patience = { timeout: 120_000 };
 
 const longBlocks: IntervalCell = { concurrent: 6, duration: 16_384, interval: 16 };
 
-describe("members that are blocked again and again", () => {
-  test("make SWIM declare healthy ones failed, and Lifeguard hardly any (SEED=1)", patience, () => {
-    const [without, withIt] = [swim, lifeguard].map(
-      (configuration) => runInterval(configuration, "hang", longBlocks, 1, size).fp,
-    );
-    expect(without).toBeGreaterThan(20);
-    expect(withIt).toBeLessThan((without ?? 0) / 20);
-  });
-
-  test("know with the isolation check that it is they who are cut off (SEED=1)", patience, () => {
-    const cell: IntervalCell = { concurrent: 8, duration: 32_768, interval: 64 };
-    const [without, withIt] = [false, true].map((isolation) =>
-      runInterval({ ...lifeguard, isolation }, "block", cell, 1, size),
-    );
-    expect(without?.fp).toBeGreaterThan(50);
-    expect(withIt?.fp).toBeLessThan((without?.fp ?? 0) / 10);
-    expect(withIt?.messages).toBeLessThan(1.1 * (without?.messages ?? 0));
-  });
+describe("repeatedly blocked members", () => {
+  test(
+    "Lifeguard cuts SWIM's false positives under repeated blocking twentyfold (SEED=1)",
+    patience,
+    () => {
+      const [without, withIt] = [swim, lifeguard].map(
+        (configuration) => runInterval(configuration, "hang", longBlocks, 1, size).fp,
+      );
+      expect(without).toBeGreaterThan(20);
+      expect(withIt).toBeLessThan((without ?? 0) / 20);
+    },
+  );
 
   test(
-    "flapping: refutations get through, and no healthy member is seen as failed (SEED=1)",
+    "isolation detection cuts false positives tenfold with few extra messages (SEED=1)",
+    patience,
+    () => {
+      const cell: IntervalCell = { concurrent: 8, duration: 32_768, interval: 64 };
+      const [without, withIt] = [false, true].map((isolation) =>
+        runInterval({ ...lifeguard, isolation }, "block", cell, 1, size),
+      );
+      expect(without?.fp).toBeGreaterThan(50);
+      expect(withIt?.fp).toBeLessThan((without?.fp ?? 0) / 10);
+      expect(withIt?.messages).toBeLessThan(1.1 * (without?.messages ?? 0));
+    },
+  );
+
+  test(
+    "rapidly flapping members cause no false positives with Lifeguard (SEED=1)",
     patience,
     () => {
       const flapStorm: IntervalCell = { concurrent: 8, duration: 2_048, interval: 1 };
@@ -51,11 +59,11 @@ describe("members that are blocked again and again", () => {
   );
 });
 
-test("members that stand still again and again accuse nobody, even without Lifeguard (SEED=1)", () => {
+test("repeatedly paused members cause no false positives, even without Lifeguard (SEED=1)", () => {
   expect(runInterval(swim, "pause", longBlocks, 1, size)).toMatchObject({ fp: 0 });
 });
 
-test("members that stay silent are found as soon with the isolation check as without (SEED=1)", () => {
+test("isolation detection does not delay the detection of unresponsive members (SEED=1)", () => {
   const cell = { concurrent: 3, duration: 40_000 };
   const [without, withIt] = [false, true].map((isolation) =>
     runThreshold({ ...lifeguard, isolation }, "block", cell, 1, size),

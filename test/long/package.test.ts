@@ -38,7 +38,7 @@ beforeAll(() => {
 
 afterAll(() => rmSync(folder, { recursive: true }));
 
-test("the package holds programs, declarations, handlers, pages with what they show, and licences alone", () => {
+test("the package contains only bundles, type declarations, handlers, docs and licences", () => {
   const wanted =
     /^(?:LICENSE|README\.md|package\.json|bin\/(?:gossipd\.js|package\.json)|handlers\/(?:lb\/)?[\w-]+\.(?:sh|cfg|conf|json|md)|docs\/[\w-]+\.md|bench\/results\.md|src\/page\/screenshots\/[\w-]+\.png|docker\/.+|dist\/bundle\/THIRD-PARTY\.txt|dist\/bundle\/(?:cli|lib)\/[\w.-]+\.c?js(?:\.map)?|dist\/bundle\/simulate\/worker\.js(?:\.map)?|dist\/bundle\/simulate-page\/page\.(?:css|js)|dist\/bundle\/page\/page\.html|dist\/bundle\/gossipd\.1|dist\/bundle\/(?:lib|base|observe)\/[\w-]+\.d\.c?ts)$/;
   expect(files.filter((path) => !wanted.test(path))).toEqual([]);
@@ -74,7 +74,7 @@ function compile(programs: Readonly<Record<string, string>>, options: object): s
   return where;
 }
 
-test("a strict program compiles against it, without the types of Node.js, and runs", () => {
+test("a strict TypeScript program compiles against the package without @types/node and runs", () => {
   const text = readFileSync(join(root, "test/lib/consumer/program.ts"), "utf8");
   const where = compile({ "program.ts": text }, { types: [] });
   const { stdout, stderr, status } = run(where, process.execPath, "program.js");
@@ -85,7 +85,7 @@ test.for([
   { module: "nodenext" },
   { module: "node16" },
   { module: "esnext", moduleResolution: "bundler" },
-])("the examples for the library are strict programs as they stand, with %j", (options) => {
+])("the examples in docs/library.md compile in strict mode with %j", (options) => {
   const programs = blocksOf("docs/library.md", "js").map((text, index) => [
     `example${index}.ts`,
     text,
@@ -95,7 +95,7 @@ test.for([
 });
 
 test.for(["nodenext", "node16"])(
-  "a CommonJS program compiles against it with %s, and runs",
+  "a CommonJS program compiles against the package with module %s and runs",
   (module) => {
     const text = `import { Agent, type AgentOptions } from "gossipd";
     import gossipd = require("gossipd");
@@ -107,7 +107,7 @@ test.for(["nodenext", "node16"])(
   },
 );
 
-test("importing it prints nothing, listens to nothing, needs no other package and keeps nothing running", () => {
+test("importing the package has no side effects and needs no dependencies", () => {
   const program = `
     const before = String(process.eventNames());
     const { Agent, KeyError, OperatorError, RpcClient, ...others } = await import("gossipd");
@@ -121,7 +121,7 @@ test("importing it prints nothing, listens to nothing, needs no other package an
   expect(stdout + stderr).toBe("function function {} true []\n");
 });
 
-test("its program runs from where it is installed", () => {
+test("the CLI runs from the installed package", () => {
   const program = join(installed, "node_modules/gossipd", manifest.bin.gossipd);
   expect(run(installed, process.execPath, program, "version").stdout).toContain(manifest.version);
   expect(run(installed, process.execPath, program, "agent", "-profile=moon").stdout).toContain(
@@ -129,7 +129,7 @@ test("its program runs from where it is installed", () => {
   );
 });
 
-test("its manual page has what the help has, and no text of it is taken for markup", () => {
+test("the man page lists every command and flag and escapes roff markup", () => {
   const target = join(installed, "node_modules/gossipd");
   const program = join(target, manifest.bin.gossipd);
   const page = readFileSync(join(target, manifest.man[0] as string), "utf8").replaceAll("\\-", "-");

@@ -3,25 +3,25 @@ import { runRumours } from "../../bench/storm/rumours.js";
 import { memberlistWays } from "../../bench/storm/storm.js";
 
 describe.for(["event", "tags", "leave"] as const)(
-  "of a group of nine at rest, with news of kind %s,",
+  "dissemination of a %s update in an idle nine-node cluster",
   (kind) => {
     const group = { kind, members: 9, rumours: 100, seed: 1 };
 
-    test("nobody is missed", () => {
+    test("reaches every member", () => {
       expect(runRumours(group)).toMatchObject({ missed: 0 });
     });
 
-    test("a member is missed now and then where all copies go by chance", () => {
+    test("occasionally misses a member with memberlist's random gossip targets", () => {
       expect(runRumours({ ...group, config: memberlistWays }).missed).toBeGreaterThan(0);
     });
 
-    test("nobody is missed if every other one goes memberlist's ways", () => {
+    test("reaches every member when half of the nodes use memberlist's gossip", () => {
       expect(runRumours({ ...group, others: memberlistWays })).toMatchObject({ missed: 0 });
     });
   },
 );
 
-test("what is new needs no turn of gossip to reach all", () => {
+test("eager gossip delivers an event to 30 members within 50 ms", () => {
   const { times } = runRumours({ kind: "event", members: 30, rumours: 20, seed: 1 });
   expect(times.at(-1)).toBeLessThan(50);
 });

@@ -18,15 +18,18 @@ beforeAll(() => {
   expect(unlucky).toHaveLength(2);
 }, 240_000);
 
-describe("members that join one seed at once", () => {
-  test.for(seeds(10))("see each other within two seconds (SEED=%i)", (seed) => {
-    const { convergedAfter, falseFailures, missed } = runStorm({ members, seed });
-    expect(missed).toEqual([]);
-    expect(convergedAfter).toBeLessThan(2_000);
-    expect(falseFailures).toBe(0);
-  });
+describe("join storm", () => {
+  test.for(seeds(10))(
+    "50 members that join one seed simultaneously converge within two seconds (SEED=%i)",
+    (seed) => {
+      const { convergedAfter, falseFailures, missed } = runStorm({ members, seed });
+      expect(missed).toEqual([]);
+      expect(convergedAfter).toBeLessThan(2_000);
+      expect(falseFailures).toBe(0);
+    },
+  );
 
-  test("by memberlist's ways miss a member for long in some runs, and not by ours", () => {
+  test("converges quickly on seeds where memberlist's gossip misses a member", () => {
     for (const seed of unlucky) {
       const thoroughness = { ...memberlistThoroughness, surge: true };
       const [theirs, surge, ours] = [byChance, { thoroughness }, {}].map(
@@ -38,14 +41,14 @@ describe("members that join one seed at once", () => {
     }
   });
 
-  test("see each other sooner also if every other one goes memberlist's ways", () => {
+  test("converges within ten seconds when half of the nodes use memberlist's gossip", () => {
     for (const seed of unlucky) {
       const mixed = runStorm({ members, seed, others: byChance });
       expect(mixed.convergedAfter).toBeLessThan(10_000);
     }
   });
 
-  test("send no more packets for that, and some more over streams", () => {
+  test("sends no more UDP bytes than memberlist and less than five times its TCP bytes", () => {
     const ours = runStorm({ members, seed: 1 });
     const memberlist = runStorm({ members, seed: 1, config: byChance });
     expect(ours.packetBytes).toBeLessThanOrEqual(memberlist.packetBytes);

@@ -206,13 +206,13 @@ test.for(recorded)("%s", ([, accounts, expected]) => {
   expect(why(...accounts)).toMatchObject(expected);
 });
 
-test("a member of which nobody tells anything has no cause, nor one with two late acks", () => {
+test("finds no incident without facts or with only two late acks", () => {
   expect(why(nothing)).toBeUndefined();
   const late = [probe({ outcome: "late" }), probe({ outcome: "late" })];
   expect(why(account("a", late), nothing)).toBeUndefined();
 });
 
-test("what happened long before has a cause of its own", () => {
+test("diagnoses events ten minutes apart as separate incidents", () => {
   const before = account("a", [suspected("a"), cleared]);
   const long = 600_000;
   const [first] = account("a", [probe({ tcp: "refused" })]).facts;
@@ -223,7 +223,7 @@ test("what happened long before has a cause of its own", () => {
   expect(causes).toEqual(["process-gone", "path"]);
 });
 
-test("a member that stands still right after its first start was not restarted", () => {
+test("does not mistake a stall right after the first start for a restart", () => {
   const place = { node: "web", address: "10.0.0.4:7946" };
   const came: Deed = { kind: "appeared", ...place, incarnation: 1 };
   const back: Deed = { ...came, incarnation: 2, before: "failed" };
@@ -232,7 +232,7 @@ test("a member that stands still right after its first start was not restarted",
   expect(why(own, account("a", [back]))?.cause).toBe("restarted");
 });
 
-test("pings that were under way when a cut was mended tell of no one-way cut", () => {
+test("does not diagnose one-way loss from pings in flight when a partition heals", () => {
   const lost = probe({ tcp: "unreachable", took: 1_500 });
   const heard = probe({ tcp: "unreachable", took: 1_500, heard: true });
   const back: Deed = {

@@ -6,7 +6,7 @@ function ran(event: string, failure?: string): Deed {
   return { kind: "handler", run: 1, script: "a", event, nodes: [], count: 0, took: 1, failure };
 }
 
-test("answered queries are told and not kept, so that they push nothing else out", () => {
+test("emits successful query handler runs to listeners without storing them", () => {
   const chronicle = new Chronicle(() => 5, 4);
   const told: number[] = [];
   chronicle.follow(({ seq }) => told.push(seq));

@@ -9,6 +9,6 @@ test.for([
   { code: "EPERM", reached: "unreachable" },
   { code: "ETIMEDOUT", reached: "silent" },
   { code: undefined, reached: "silent" },
-])("a socket that fails with $code finds its address $reached", ({ code, reached }) => {
+])("classifies socket error $code as $reached", ({ code, reached }) => {
   expect(reachedBy(Object.assign(new Error("connect"), { code }))).toBe(reached);
 });

@@ -23,7 +23,7 @@ function entry(name: string, parts: Partial<ViewEntry> = {}): ViewEntry {
 
 const three = [entry("a"), entry("b"), entry("c", { status: "failed" })];
 
-test("the order of members and of tags makes no difference", () => {
+test("digest is independent of member and tag order", () => {
   const tags = (...pairs: [string, string][]) => [entry("a", { tags: new Map(pairs) })];
   const one = new ViewDigest(tags(["x", "1"], ["y", "2"]));
   expect(one.digest).toBe(new ViewDigest(tags(["y", "2"], ["x", "1"])).digest);
@@ -38,24 +38,24 @@ test.for([
   ["a missing tag", [entry("a", { tags: new Map() }), ...three.slice(1)]],
   ["where a key ends", [entry("a", { tags: new Map([["rolew", "eb"]]) }), ...three.slice(1)]],
   ["a missing member", three.slice(1)],
-] as const)("%s makes a difference", ([_, others]) => {
+] as const)("digest changes with a difference in %s", ([_, others]) => {
   expect(new ViewDigest(others).digest).not.toBe(new ViewDigest(three).digest);
   expect(new ViewDigest(others).present).not.toBe(new ViewDigest(three).present);
 });
 
-test("a member that is gone counts in the whole, but not among those present", () => {
+test("a failed member affects the full digest but not the present digest", () => {
   const without = new ViewDigest(three.slice(0, 2));
   expect(without.digest).not.toBe(new ViewDigest(three).digest);
   expect(without.present).toBe(new ViewDigest(three).present);
 });
 
-test("bytes that are no text are the same whether each or all of them were replaced", () => {
+test("digest is the same however invalid UTF-8 was replaced", () => {
   const one = new ViewDigest([entry("x\udcff\udcfe", { tags: new Map([["k", "\udc80"]]) })]);
   const other = new ViewDigest([entry("x\ufffd", { tags: new Map([["k", "\ufffd\ufffd"]]) })]);
   expect(one.digest).toBe(other.digest);
 });
 
-test("all releases give the same view the same digest", () => {
+test("digest of a fixed view is stable across releases", () => {
   const tags = new Map([
     ["role", "web"],
     ["port", "80"],
@@ -66,7 +66,7 @@ test("all releases give the same view the same digest", () => {
   expect(view).toMatchObject(digests);
 });
 
-test("an answer in a later form is not compared", () => {
+test("ignores a digest response with a newer version", () => {
   const answer = answerView(encodeQuestion({ ask: "digest" }), new ViewDigest(three), 900) ?? "";
   expect(parseDigestAnswer(answer)).toBeDefined();
   expect(parseDigestAnswer(answer.replace("{", '{"v":2,'))).toBeUndefined();
@@ -102,10 +102,10 @@ function listOf(view: ViewDigest, buckets: readonly number[], room: number) {
   throw new Error("it never ends");
 }
 
-describe("what agents tell each other", () => {
+describe("view query", () => {
   const all = Array.from({ length: bucketCount }, (_, index) => index);
 
-  test("pages have all members once, and fit", () => {
+  test("pagination returns every member exactly once", () => {
     fc.assert(
       fc.property(entries, (members) => {
         const view = new ViewDigest(members);
@@ -117,7 +117,7 @@ describe("what agents tell each other", () => {
     );
   });
 
-  test("an answer never takes more room than there is, but for a name that alone does", () => {
+  test("a page stays within the size limit unless a single entry exceeds it", () => {
     fc.assert(
       fc.property(entries, fc.string({ maxLength: 5 }), (members, after) => {
         const question = encodeQuestion({ ask: "list", buckets: all, after });
@@ -129,7 +129,7 @@ describe("what agents tell each other", () => {
     );
   });
 
-  test("a thousand members have one bucket more that differs when one has another tag", () => {
+  test("one changed tag among 1,000 members changes exactly one bucket", () => {
     const many = Array.from({ length: 1_000 }, (_, index) => entry(`web-${index}`));
     const view = new ViewDigest(many);
     const other = new ViewDigest([...many.slice(1), entry("web-0", { tags: new Map() })]);
@@ -144,7 +144,7 @@ describe("what agents tell each other", () => {
     ]);
   });
 
-  test("nothing that a stranger sends makes them fail", () => {
+  test("malformed requests and responses never throw", () => {
     const view = new ViewDigest(three);
     const junk = fc.oneof(
       fc.string(),
@@ -172,7 +172,7 @@ describe("what agents tell each other", () => {
   });
 });
 
-describe("differences are told", () => {
+describe("diffViews", () => {
   const listed = (one: ViewEntry) => listOf(new ViewDigest([one]), [...Array(64).keys()], 850);
 
   test.for<[ViewEntry, ViewEntry, object]>([
@@ -201,13 +201,13 @@ describe("differences are told", () => {
       }),
       { what: "tags", here: "role=web", there: "role=db" },
     ],
-  ])("%#", ([here, there, difference]) => {
+  ])("reports a status, address or tag difference (case %#)", ([here, there, difference]) => {
     expect(viewDifferences([here], listed(there))).toEqual([
       { member: "a", remembered: false, ...difference },
     ]);
   });
 
-  test("a member that only one knows is one, and harmless if it is gone", () => {
+  test("reports a member known to one side only, and marks it as a tombstone if it has left", () => {
     expect(viewDifferences([], listed(entry("a")))).toEqual([
       { member: "a", what: "status", here: null, there: "alive", remembered: false },
     ]);
@@ -216,7 +216,7 @@ describe("differences are told", () => {
     ]);
   });
 
-  test("tags that found no room are only said to differ", () => {
+  test("reports a tag difference without values when the tags do not fit in the response", () => {
     const long = entry("a", { tags: new Map([["k", "v".repeat(900)]]) });
     expect(viewDifferences([entry("a")], listed(long))).toEqual([
       { member: "a", what: "tags", here: null, there: null, remembered: false },

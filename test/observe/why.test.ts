@@ -7,32 +7,32 @@ import { plainWords, Witnesses } from "./witnesses.js";
 const others = ["a", "b", "c", "d"];
 const all = [...others, "web"];
 
-describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
+describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (seed) => {
   function group(): Witnesses {
     return new Witnesses(seed, ...all);
   }
 
-  test("nothing was the matter with a member that only joined", () => {
+  test("diagnoses a member without problems as joined", () => {
     const witnesses = group();
     witnesses.cluster.run(60_000);
     expect(witnesses.why("web")).toMatchObject({ cause: "joined", confidence: "certain" });
   });
 
-  test("a member left on purpose", () => {
+  test("diagnoses a graceful leave", () => {
     const witnesses = group();
     witnesses.leave("web");
     witnesses.cluster.run(20_000);
     expect(witnesses.why("web", others)).toMatchObject({ cause: "left", confidence: "certain" });
   });
 
-  test("a process was killed, and its host says so", () => {
+  test("diagnoses a killed process from refused connections", () => {
     const witnesses = group();
     witnesses.cluster.kill(witnesses.node("web"));
     witnesses.cluster.run(20_000);
     expect(witnesses.why("web", others)?.cause).toBe("process-gone");
   });
 
-  test("a process was killed and started again at the same address", () => {
+  test("diagnoses a kill followed by a restart at the same address", () => {
     const witnesses = group();
     witnesses.cluster.kill(witnesses.node("web"));
     witnesses.cluster.run(20_000);
@@ -43,7 +43,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     expect(why?.summary).toContain("stopped or killed");
   });
 
-  test("a process was started again before anybody missed it", () => {
+  test("diagnoses a restart that no member noticed as a failure", () => {
     const witnesses = group();
     witnesses.cluster.kill(witnesses.node("web"));
     witnesses.start("web");
@@ -51,7 +51,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     expect(witnesses.why("web")?.cause).toBe("restarted");
   });
 
-  test("a member left and was started again", () => {
+  test("diagnoses a graceful leave followed by a restart", () => {
     const witnesses = group();
     witnesses.leave("web");
     witnesses.cluster.run(5_000);
@@ -63,7 +63,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     expect(why?.summary).toContain("left on purpose");
   });
 
-  test("a process was killed and started elsewhere", () => {
+  test("diagnoses a restart at a different address", () => {
     const witnesses = group();
     witnesses.cluster.kill(witnesses.node("web"));
     witnesses.cluster.run(500);
@@ -74,7 +74,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     expect(why?.summary).toContain("10.0.0.99:7946 instead of 10.0.0.5:7946");
   });
 
-  test("a second agent was started with the name", () => {
+  test("diagnoses a name conflict when a second agent uses the name", () => {
     const witnesses = group();
     witnesses.start("web", 99);
     witnesses.cluster.run(20_000);
@@ -83,7 +83,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     expect(why?.summary).toContain("at 10.0.0.5:7946 and at 10.0.0.99:7946");
   });
 
-  test("a process stood still, as its kernel shows and as it says itself", () => {
+  test("diagnoses a paused process as likely from peers and as certain from its own report", () => {
     const witnesses = group();
     const web = witnesses.node("web");
     witnesses.cluster.pause(web);
@@ -95,7 +95,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     expect(witnesses.why("web")).toMatchObject({ cause: "paused", confidence: "certain" });
   });
 
-  test("a process was busy for most of the time that it was missed", () => {
+  test("diagnoses overload when the process was busy for most of the outage", () => {
     const witnesses = group();
     const web = witnesses.node("web");
     witnesses.cluster.pause(web);
@@ -106,7 +106,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     expect(witnesses.why("web")).toMatchObject({ cause: "overloaded", confidence: "certain" });
   });
 
-  test("nothing was heard of a host, and it was cut off on its side when it is back", () => {
+  test("diagnoses an unreachable host as host-gone, and as isolated once it reports back", () => {
     const witnesses = group();
     const web = witnesses.node("web");
     witnesses.cluster.silence(web);
@@ -119,7 +119,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     expect(witnesses.why("web")).toMatchObject({ cause: "cut-off" });
   });
 
-  test("UDP is blocked and TCP works", () => {
+  test("diagnoses blocked UDP when only TCP pings succeed", () => {
     const witnesses = group();
     const web = witnesses.node("web");
     witnesses.cluster.udp = (from, to) => from !== web && to !== web;
@@ -127,7 +127,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     expect(witnesses.why("web", others)).toMatchObject({ cause: "udp-blocked", members: [] });
   });
 
-  test("UDP of another member is blocked, which takes all for troubled", () => {
+  test("blames the prober when its own UDP is blocked", () => {
     const witnesses = group();
     const a = witnesses.node("a");
     witnesses.cluster.udp = (from, to) => from !== a && to !== a;
@@ -141,15 +141,18 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     ["on the way back", (from, to) => from === "web" && to === "a"],
   ];
 
-  test.for(losers)("packets between two members get lost, %s", ([, isLost]) => {
-    const witnesses = group();
-    witnesses.cluster.udp = namesPass((from, to) => !isLost(from, to));
-    witnesses.cluster.run(60_000);
-    expect(witnesses.why("web")).toMatchObject({ cause: "path", members: ["a"] });
-    expect(witnesses.why("b")?.cause).toBe("joined");
-  });
+  test.for(losers)(
+    "diagnoses a faulty path when packets between two members are lost %s",
+    ([, isLost]) => {
+      const witnesses = group();
+      witnesses.cluster.udp = namesPass((from, to) => !isLost(from, to));
+      witnesses.cluster.run(60_000);
+      expect(witnesses.why("web")).toMatchObject({ cause: "path", members: ["a"] });
+      expect(witnesses.why("b")?.cause).toBe("joined");
+    },
+  );
 
-  test("packets from a member pass, packets to it do not", () => {
+  test("diagnoses one-way loss when packets to a member are dropped", () => {
     const witnesses = group();
     witnesses.cluster.link = namesPass((_, to) => to !== "web");
     witnesses.cluster.run(30_000);
@@ -161,7 +164,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     expect(why?.summary).toContain("packets to it do not");
   });
 
-  test("packets to a member pass, packets from it do not", () => {
+  test("diagnoses one-way loss when packets from a member are dropped", () => {
     const witnesses = group();
     witnesses.cluster.link = namesPass((from) => from !== "web");
     witnesses.cluster.run(30_000);
@@ -173,7 +176,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     expect(why?.summary).toContain("packets from it did not");
   });
 
-  test("a network was split in two, from both sides and afterwards", () => {
+  test("diagnoses a partition from both sides and after it heals", () => {
     const witnesses = group();
     const { cluster } = witnesses;
     const nodes = (...names: string[]): ClusterNode[] => names.map((name) => witnesses.node(name));
@@ -187,7 +190,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     expect(witnesses.why("web")).toMatchObject({ cause: "partition", confidence: "certain" });
   });
 
-  test("the one who accused it stood still itself", () => {
+  test("blames the suspecting member when it was paused itself", () => {
     const witnesses = group();
     witnesses.pause("a", 12_000);
     witnesses.cluster.run(2_000);
@@ -199,7 +202,7 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
     expect(witnesses.why("a")).toMatchObject({ cause: "paused" });
   });
 
-  test("the one who missed it was cut off itself", () => {
+  test("blames the suspecting member when it was isolated itself", () => {
     const witnesses = group();
     const a = witnesses.node("a");
     witnesses.cluster.silence(a);
@@ -210,8 +213,8 @@ describe.for(seeds(3))("what a group makes of a fault (SEED=%i)", (seed) => {
   });
 });
 
-describe("a time line", () => {
-  test("has what several saw of one thing once, in order, with who saw it", () => {
+describe("timeline", () => {
+  test("merges reports of one event into one row, in order, with its reporters", () => {
     const witnesses = new Witnesses(1, ...all);
     witnesses.cluster.kill(witnesses.node("web"));
     witnesses.cluster.run(20_000);
@@ -229,7 +232,7 @@ describe("a time line", () => {
     expect(rows.map(({ at }) => at)).toEqual(rows.map(({ at }) => at).sort((x, y) => x - y));
   });
 
-  test("says nothing of what only the tellers were concerned with", () => {
+  test("omits a reporter's stall that is unrelated to any incident", () => {
     const witnesses = new Witnesses(1, ...all);
     witnesses.cluster.run(200_000);
     witnesses.note("a", { kind: "stalled", node: "a", how: "busy", took: 900 });

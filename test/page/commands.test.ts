@@ -18,7 +18,7 @@ test.for<[Partial<typeof agent>, string, string | undefined]>([
   [{ rpc: "" }, "web-1", undefined],
   [{}, "-all", undefined],
   [{}, "a\nb", undefined],
-])("%o asks why of %j by %s", ([traits, member, command]) => {
+])("with agent %o, the why command for %j is %s", ([traits, member, command]) => {
   expect(whyAdvice({ ...agent, ...traits }, member)?.command).toBe(command);
 });
 
@@ -29,11 +29,11 @@ test.for<[Partial<typeof agent>, string]>([
     { address: "127.0.0.1:7946" },
     "gossipd agent -node=second -bind=127.0.0.1:7947 -rpc-addr=127.0.0.1:7374 -join=127.0.0.1:7946",
   ],
-])("%o is joined by %s", ([traits, command]) => {
+])("with agent %o, the join command is %s", ([traits, command]) => {
   expect(joinAdvice({ ...agent, ...traits }).command).toBe(command);
 });
 
-test("what a command needs beside itself is said", () => {
+test("adds hints for the RPC token and the encryption key", () => {
   expect(whyAdvice({ ...agent, rpcAuth: true }, "a")?.hints.join()).toContain("SERF_RPC_AUTH");
   expect(joinAdvice({ ...agent, encrypted: true }).hints.join()).toContain("GOSSIPD_ENCRYPT_KEY");
 });

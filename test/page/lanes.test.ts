@@ -4,13 +4,13 @@ import { arrangingTags, cellsFor, type Detail, lanesOf } from "../../src/page/la
 import { manyMembers } from "../support/page-scenes.js";
 import { memberInfo } from "../support/scripted-agent.js";
 
-test("members stand in the order of their names, as people count", () => {
+test("sorts members by name in natural order", () => {
   const members = ["web-10", "web-2", "db-1"].map((name) => memberInfo(name));
   const [lane] = lanesOf(members, undefined);
   expect(lane?.members.map(({ name }) => name)).toEqual(["db-1", "web-2", "web-10"]);
 });
 
-test("members with one value of a tag stand together, and those without it come last", () => {
+test("groups members by tag value, with untagged members last", () => {
   const members = [
     memberInfo("a", { tags: { role: "web" } }),
     memberInfo("b"),
@@ -27,12 +27,12 @@ test("members with one value of a tag stand together, and those without it come 
   ]);
 });
 
-test("a member does not inherit a tag that is called constructor", () => {
+test("does not treat the inherited constructor property as a tag", () => {
   const members = [memberInfo("a", { tags: { constructor: "x" } }), memberInfo("b")];
   expect(lanesOf(members, "constructor").map(({ value }) => value)).toEqual(["x", ""]);
 });
 
-test("a tag arranges if it has some values, and not if each member has its own", () => {
+test("offers a tag for grouping only if it has a few distinct values", () => {
   const members = Array.from({ length: 20 }, (_, index) =>
     memberInfo(`n${index}`, { tags: { id: String(index), role: index % 2 ? "a" : "b", all: "x" } }),
   );
@@ -47,11 +47,11 @@ test.for<[number, number, Detail]>([
   [200, 1_200, "small"],
   [1_000, 640, "dot"],
   [1_000, 1_200, "dot"],
-])("of %i members on %i pixels each has its %s", ([count, width, detail]) => {
+])("lays out %i members in %i pixels at detail level %s", ([count, width, detail]) => {
   expect(cellsFor(lanesOf(manyMembers(count), "role"), width).detail).toBe(detail);
 });
 
-test("no cell is wider than its place, and names have the room that they need", () => {
+test("cells fit the available width and are wide enough for the names", () => {
   fc.assert(
     fc.property(
       fc.integer({ min: 160, max: 2_000 }),

@@ -25,11 +25,11 @@ test.for<[Partial<MemberInfo>, ShownStatus]>([
   [{ status: "leaving" }, "leaving"],
   [{ status: "failed", suspectedBy: ["a"] }, "failed"],
   [{ status: "none" }, "alive"],
-])("%o counts as %s", ([traits, standing]) => {
+])("a member with %o is displayed as %s", ([traits, standing]) => {
   expect(standingOf(memberInfo("n", traits))).toBe(standing);
 });
 
-describe("a search", () => {
+describe("member search", () => {
   test.for<[string, readonly ShownStatus[], readonly string[]]>([
     ["", [], ["web-10", "web-9", "db-1", "db-2", "old"]],
     ["WEB", [], ["web-10", "web-9"]],
@@ -40,12 +40,12 @@ describe("a search", () => {
     ["", ["failed", "suspected"], ["db-1", "db-2"]],
     ["2", ["suspected"], ["db-2"]],
     ["nobody", [], []],
-  ])("for %j of %j finds %j", ([text, standings, names]) => {
+  ])("text %j with statuses %j matches %j", ([text, standings, names]) => {
     const found = members.filter(searchTest({ text, standings }));
     expect(found.map(({ name }) => name)).toEqual(names);
   });
 
-  test("of blanks is none", () => {
+  test("treats a blank search as inactive", () => {
     expect(isNarrow({ text: "  ", standings: [] })).toBe(false);
     expect(isNarrow({ text: "a", standings: [] })).toBe(true);
   });
@@ -58,6 +58,6 @@ test.for<[SortColumn, boolean, readonly string[]]>([
   ["role", false, ["web-9", "web-10", "db-1", "db-2", "old"]],
   ["rtt", false, ["web-9", "db-2", "web-10", "old", "db-1"]],
   ["rtt", true, ["old", "web-10", "db-2", "web-9", "db-1"]],
-])("by %s, descending: %s, members are %j", ([column, descending, names]) => {
+])("sorting by %s (descending: %s) gives %j", ([column, descending, names]) => {
   expect(sorted(members, { column, descending }).map(({ name }) => name)).toEqual(names);
 });

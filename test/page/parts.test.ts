@@ -36,18 +36,18 @@ test.for<[Partial<ServerStatus>, Match]>([
   [{ desired: drain }, "differs"],
   [{ desired: null }, "differs"],
   [{ desired: null, served: { ...ready, state: "maint" } }, "same"],
-])("a server with %o is %s", ([traits, match]) => {
+])("a server with %o has sync status %s", ([traits, match]) => {
   expect(matchOf({ ...server, ...traits }, true)).toBe(match);
 });
 
-test("of a proxy that does not answer nothing is known, and so nothing differs", () => {
+test("reports unknown status and no drift when the proxy is unreachable", () => {
   const pool = { name: "web", servers: [{ ...server, served: null }], free: 0 };
   expect(matchOf({ ...server, served: null }, false)).toBe("unknown");
   expect(differingOf([pool], false)).toEqual([]);
   expect(differingOf([pool], true)).toEqual(pool.servers);
 });
 
-test("events are read alike in whatever pieces they come", () => {
+test("EventStreamReader parses the same events regardless of chunk boundaries", () => {
   const text =
     "retry: 1000\nid: 1-0\n\n: beat\n\nevent: member\nid: 1-1\ndata: {\r\ndata: }\r\n\r\ndata:x\n\nevent: deed\n\n";
   const whole = new EventStreamReader().read(text);
@@ -80,11 +80,11 @@ test.for<[number, string]>([
   [7_200_000, "2 h"],
   [100 * 3_600_000, "4 d 4 h"],
   [Number.NaN, "–"],
-])("%d ms are %s", ([millis, text]) => {
+])("formats %d ms as %s", ([millis, text]) => {
   expect(timeTaken(millis)).toBe(text);
 });
 
-test("texts are short and show no character that is none", () => {
+test("formats ages and name lists, truncates long names and replaces control characters", () => {
   expect(ago(1_500)).toBe("now");
   expect(ago(3 * 60_000)).toBe("3 min ago");
   expect(memberNames(["a", "b", "c", "d"])).toBe("a, b and 2 more");
@@ -94,7 +94,7 @@ test("texts are short and show no character that is none", () => {
   expect(printable("a\u202eb\u0007")).toBe("a\u{fffd}b\u{fffd}");
 });
 
-test("the strip holds what lies in its span, and grows with what is on record", () => {
+test("the activity chart picks a range that covers the history and buckets every entry", () => {
   const at = (age: number, seq: number): Entry => ({
     seq,
     at: 10_000_000 - age,

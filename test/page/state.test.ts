@@ -39,7 +39,7 @@ const suspected = (by: string): Deed => ({
   unheard: false,
 });
 
-test("a member that a whole list lacks is gone, and a partial list leaves the others as they were", () => {
+test("a full update replaces members, a partial one upserts and a reap removes", () => {
   const state = after(everybody(memberInfo("a"), memberInfo("b")), everybody(memberInfo("b")));
   expect([...state.members.keys()]).toEqual(["b"]);
   const more = withMembers(state, "some", [memberInfo("c")]);
@@ -47,13 +47,13 @@ test("a member that a whole list lacks is gone, and a partial list leaves the ot
   expect([...withMembers(more, "forgotten", [memberInfo("b")]).members.keys()]).toEqual(["c"]);
 });
 
-test("a member of which nothing changed is the same object, so that it is not drawn again", () => {
+test("keeps the object identity of an unchanged member", () => {
   const first = after(everybody(memberInfo("a", { lastAckedAt: null })));
   const second = advance(first, everybody(memberInfo("a", { lastAckedAt: null })));
   expect(second.members.get("a")).toBe(first.members.get("a"));
 });
 
-test("suspicions are seen as soon as they are told, and end so too", () => {
+test("applies suspicion, refutation and failure events to the member immediately", () => {
   const begun = after(
     everybody(memberInfo("web")),
     happened(1, suspected("a")),
@@ -77,7 +77,7 @@ test("suspicions are seen as soon as they are told, and end so too", () => {
   expect(advance(leaving, happened(3, gone)).members.get("web")?.info.status).toBe("left");
 });
 
-test("what the record and the stream both tell is told once; another run of the agent counts anew", () => {
+test("deduplicates entries from the history and the stream, and resets after an agent restart", () => {
   const past: Input = (state) => withPast(state, 0, [timed(7, suspected("a"))]);
   const state = after(past, happened(7, suspected("a")), happened(8, suspected("b")));
   expect(state.happenings.map(({ seq }) => seq)).toEqual([7, 8]);
@@ -86,14 +86,14 @@ test("what the record and the stream both tell is told once; another run of the 
   expect(advance(anew, happened(1, started)).happenings.length).toBe(1);
 });
 
-test("what was missed goes on behind what was known", () => {
+test("appends missed entries after the known ones", () => {
   const missed = [9, 10].map((seq) => timed(seq, suspected("b")));
   const known = after(happened(7, suspected("a")), happened(8, suspected("b")));
   const state = withPast(known, 8, missed);
   expect(state.happenings.map(({ seq }) => seq)).toEqual([7, 8, 9, 10]);
 });
 
-test("what is kept is bounded", () => {
+test("caps the history and the RTT samples", () => {
   const past: Input = (state) =>
     withPast(
       state,
@@ -109,7 +109,7 @@ test("what is kept is bounded", () => {
   expect(state.members.get("a")?.times.length).toBe(60);
 });
 
-test("a change of tags and address is remembered in words", () => {
+test("describes the last change of tags and address", () => {
   const state = after(
     everybody(memberInfo("a", { tags: { role: "web", old: "1" } })),
     everybody(memberInfo("a", { tags: { role: "db", zone: "b" }, address: "10.0.0.9:1" })),

@@ -40,7 +40,7 @@ function balanced(parts: Partial<BalancerStatus>): Partial<PageState> {
   return { lb: { at, keeper, self: "a", joined: true, virtualIp, balancers } };
 }
 
-test("a failure is told by name, time and cause", () => {
+test("reports a failure with its member, age and cause", () => {
   const refused: Deed = { ...gone, node: "b", why: "refused" };
   expect(said([a, failed(b)], [[40, refused]])).toEqual([
     "bad: b failed 40 s ago: its host refuses connections",
@@ -57,7 +57,7 @@ test("a failure is told by name, time and cause", () => {
   expect(said([a, failed(b)])).toEqual(["bad: b failed"]);
 });
 
-test("of several failures the last one comes first", () => {
+test("lists the most recent of several failures first", () => {
   const past = [
     [90, { ...gone, node: "c", why: "refused" }],
     [70, { ...gone, node: "b", why: "refused" }],
@@ -67,7 +67,7 @@ test("of several failures the last one comes first", () => {
   ]);
 });
 
-test("what is wrong comes before what may be, and what is well is told only alone", () => {
+test("orders failures before suspicions and shows the all-clear only without problems", () => {
   const suspected = { ...c, suspectedBy: ["a", "b"] };
   const leaving: MemberInfo = { ...a, status: "leaving" };
   expect(said([leaving, failed(b), suspected])).toEqual([
@@ -91,7 +91,7 @@ test.for<[Partial<BalancerStatus>, string]>([
   [pool({ served: null }), "warn: Balancer edge sends no requests to b yet"],
   [pool({ weight: 9 }), "warn: Balancer edge gives b another share than wanted"],
   [pool({}), "good: All 2 members are alive"],
-])("%# a balancer's state is told as %s", ([parts, words]) => {
+])("reports the balancer state (case %#, %s)", ([parts, words]) => {
   expect(said([a, b], [], balanced(parts))).toEqual([words]);
 });
 
@@ -99,7 +99,7 @@ function pool(parts: Parameters<typeof serverStatus>[1]): Partial<BalancerStatus
   return { pools: [{ name: "web", servers: [serverStatus("b", parts)], free: 0 }] };
 }
 
-test("a handler that failed is told until it runs well, for an hour", () => {
+test("reports a failed handler until it succeeds or an hour has passed", () => {
   const bad: Deed = { ...ran, script: "lb.sh", failure: "exit status 2" };
   const good: Deed = { ...ran, script: "lb.sh" };
   expect(said([a, b], [[9, bad]])).toEqual(["warn: Handler lb.sh failed 9 s ago: exit status 2"]);
@@ -112,7 +112,7 @@ test("a handler that failed is told until it runs well, for an hour", () => {
   expect(said([a, b], [[4_000, bad]])).toEqual(well);
 });
 
-test("without a time the words stay the same", () => {
+test("omits relative times when now is not given", () => {
   const happenings = [{ seq: 1, at: 1, deed: { ...gone, node: "b", why: "refused" } as const }];
   const [first] = findingsOf({ ...nothingKnown, self, happenings }, [a, failed(b)]);
   expect(plainText(first?.parts ?? [])).toBe("b failed: its host refuses connections");

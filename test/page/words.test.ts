@@ -130,11 +130,11 @@ const told: readonly (readonly [Deed, string])[] = [
   ],
 ];
 
-test.for(told)("%# %o is told in words", ([deed, words]) => {
+test.for(told)("case %# describes the event %o", ([deed, words]) => {
   const { what, cause } = describeDeed(deed, "edge");
   expect([plainText(what), plainText(cause)].filter(Boolean).join(": ")).toBe(words);
 });
 
-test("a deed of a newer agent is told by its kind", () => {
+test("describes an unknown event by its kind", () => {
   expect(plainText(describeDeed({ kind: "teleported" } as never, "edge").what)).toBe("teleported");
 });

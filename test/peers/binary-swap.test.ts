@@ -47,176 +47,193 @@ const swaps: { from: Kind; to: Kind }[] = [
   { from: "gossipd", to: "serf" },
 ];
 
-describe.skipIf(missingPrograms("serf").length > 0)("one program takes the other's place", () => {
-  const ip = freshNet();
-  let lastHost = 2;
-  let peers: Agent[] = [];
+describe.skipIf(missingPrograms("serf").length > 0)(
+  "swapping the Serf and gossipd binaries",
+  () => {
+    const ip = freshNet();
+    let lastHost = 2;
+    let peers: Agent[] = [];
 
-  beforeAll(async () => {
-    const encrypted = [`-encrypt=${firstKey}`];
-    const one = await Agent.start({ kind: "serf", name: "p1", ip: ip(1), args: encrypted });
-    const joining = [...encrypted, `-join=${one.gossip}`];
-    const two = await Agent.start({ kind: "gossipd", name: "p2", ip: ip(2), args: joining });
-    peers = [one, two];
-  });
-
-  afterAll(async () => {
-    for (const agent of peers) await agent.end();
-  });
-
-  /** Starts the agent under test. Each test uses its own address. */
-  async function start(kind: Kind, host: number, args: readonly string[]): Promise<Agent> {
-    const agent = await Agent.start({ kind, name, ip: ip(host), args });
-    onTestFinished(() => agent.end());
-    return agent;
-  }
-
-  async function fire(event: string): Promise<void> {
-    const { code } = await (peers[0] as Agent).cli(["event", "-coalesce=false", event]);
-    expect(code).toBe(0);
-  }
-
-  async function untilReceived(agent: Agent, event: string): Promise<void> {
-    const line = `Received event: user-event: ${event}\n`;
-    await until(`${agent.kind} receives ${event}`, () => agent.output.includes(line), {
-      last: () => agent.output,
+    beforeAll(async () => {
+      const encrypted = [`-encrypt=${firstKey}`];
+      const one = await Agent.start({ kind: "serf", name: "p1", ip: ip(1), args: encrypted });
+      const joining = [...encrypted, `-join=${one.gossip}`];
+      const two = await Agent.start({ kind: "gossipd", name: "p2", ip: ip(2), args: joining });
+      peers = [one, two];
     });
-  }
 
-  /**
-   * Waits until the agent and its peers see each other as alive, with the agent's current address
-   * and tags.
-   */
-  async function untilTogether(agent: Agent, tags: Record<string, string>): Promise<void> {
-    const expected = { name, addr: agent.gossip, tags, status: "alive" };
-    for (const peer of [...peers, agent]) {
-      let seen: unknown;
-      await until(
-        `${peer.name} shows all`,
-        async () => {
-          const members = await peer.members();
-          seen = members;
-          const me = members.find((member) => member.name === name);
-          const rest = members.filter((member) => member.name !== name);
-          return (
-            rest.length === 2 &&
-            rest.every(({ status }) => status === "alive") &&
-            JSON.stringify(me, ["name", "addr", "tags", "status", ...Object.keys(tags)]) ===
-              JSON.stringify(expected, ["name", "addr", "tags", "status", ...Object.keys(tags)])
+    afterAll(async () => {
+      for (const agent of peers) await agent.end();
+    });
+
+    /** Starts the agent under test. Each test uses its own address. */
+    async function start(kind: Kind, host: number, args: readonly string[]): Promise<Agent> {
+      const agent = await Agent.start({ kind, name, ip: ip(host), args });
+      onTestFinished(() => agent.end());
+      return agent;
+    }
+
+    async function fire(event: string): Promise<void> {
+      const { code } = await (peers[0] as Agent).cli(["event", "-coalesce=false", event]);
+      expect(code).toBe(0);
+    }
+
+    async function untilReceived(agent: Agent, event: string): Promise<void> {
+      const line = `Received event: user-event: ${event}\n`;
+      await until(`${agent.kind} receives ${event}`, () => agent.output.includes(line), {
+        last: () => agent.output,
+      });
+    }
+
+    /**
+     * Waits until the agent and its peers see each other as alive, with the agent's current address
+     * and tags.
+     */
+    async function untilTogether(agent: Agent, tags: Record<string, string>): Promise<void> {
+      const expected = { name, addr: agent.gossip, tags, status: "alive" };
+      for (const peer of [...peers, agent]) {
+        let seen: unknown;
+        await until(
+          `${peer.name} shows all`,
+          async () => {
+            const members = await peer.members();
+            seen = members;
+            const me = members.find((member) => member.name === name);
+            const rest = members.filter((member) => member.name !== name);
+            return (
+              rest.length === 2 &&
+              rest.every(({ status }) => status === "alive") &&
+              JSON.stringify(me, ["name", "addr", "tags", "status", ...Object.keys(tags)]) ===
+                JSON.stringify(expected, ["name", "addr", "tags", "status", ...Object.keys(tags)])
+            );
+          },
+          { every: 200, last: () => seen },
+        );
+      }
+    }
+
+    /** Joins the agent to the cluster and makes it persist a tag and an event clock. */
+    async function settle(agent: Agent, files: Files, run: string): Promise<void> {
+      const joined = await agent.cli(["join", (peers[0] as Agent).gossip]);
+      expect(joined.code).toBe(0);
+      const tagged = await agent.cli(["tags", "-set", `colour=${run}`]);
+      expect(tagged.stdout).toBe("Successfully updated agent tags\n");
+      await untilTogether(agent, { colour: run });
+      await fire(`${run}-old`);
+      await untilReceived(agent, `${run}-old`);
+      // Serf flushes its snapshot only when it appends a line at least 500 ms after the last flush, so
+      // events are sent until one of them triggers a flush.
+      let count = 0;
+      await until("the last event is in the snapshot", async () => {
+        count += 1;
+        await fire(`${run}-${count}-last`);
+        await untilReceived(agent, `${run}-${count}-last`);
+        const { stdout } = await agent.cli(["info"]);
+        const next = Number(/event_time = (\d+)/.exec(stdout)?.[1]);
+        return await holds(
+          () => files.read("snapshot").includes(`event-clock: ${next - 1}\n`),
+          700,
+        );
+      });
+    }
+
+    async function change(operation: "-install" | "-use" | "-remove", key: string): Promise<void> {
+      const { code, stdout } = await (peers[0] as Agent).cli(["keys", `${operation}=${key}`]);
+      expect({ code, stdout }).toMatchObject({ code: 0 });
+    }
+
+    test.for(swaps)("$to resumes from the files of a killed $from", async ({ from, to }) => {
+      const run = `kill-${from}`;
+      const files = new Files(false);
+      const host = ++lastHost;
+      const before = await start(from, host, files.flags);
+      await settle(before, files, run);
+      await change("-install", secondKey);
+      await change("-use", secondKey);
+      await until("the keyring is written", () => files.read("keyring").includes(secondKey));
+      before.signal("SIGKILL");
+      await before.exited;
+
+      const after = await start(to, host, files.flags);
+      await untilTogether(after, { colour: run });
+      await fire(`${run}-new`);
+      await untilReceived(after, `${run}-new`);
+      expect(after.output).not.toMatch(/user-event: .*-(old|last)\n/);
+      expect(after.output).toContain("Attempting re-join to previously known node: p");
+      // Rotate back to the first key, using the keyring that the other implementation wrote.
+      await change("-use", firstKey);
+      await change("-remove", secondKey);
+      await after.cli(["leave"]);
+      await after.exited;
+      expect(JSON.parse(files.read("keyring"))).toEqual([firstKey]);
+    });
+
+    test.for(swaps)(
+      "$to rejoins after $from left when rejoin_after_leave is set",
+      async ({ from, to }) => {
+        const run = `leave-${from}`;
+        const files = new Files(true);
+        const host = ++lastHost;
+        const before = await start(from, host, files.flags);
+        await settle(before, files, run);
+        await before.cli(["leave"]);
+        await before.exited;
+        expect(files.read("snapshot")).toMatch(/^leave$/m);
+
+        const after = await start(to, host, files.flags);
+        await untilTogether(after, { colour: run });
+        await fire(`${run}-new`);
+        await untilReceived(after, `${run}-new`);
+        expect(after.output).not.toMatch(/user-event: .*-(old|last)\n/);
+        await after.cli(["leave"]);
+        await after.exited;
+      },
+    );
+
+    test.for(swaps)(
+      "$to does not rejoin after $from left when rejoin_after_leave is not set",
+      async ({ from, to }) => {
+        const files = new Files(false);
+        const host = ++lastHost;
+        const before = await start(from, host, files.flags);
+        await settle(before, files, `away-${from}`);
+        await before.cli(["leave"]);
+        await before.exited;
+
+        const after = await start(to, host, files.flags);
+        expect(await after.statuses()).toEqual({ [name]: "alive" });
+        expect(after.output).not.toContain("re-join");
+        await after.cli(["leave"]);
+        await after.exited;
+      },
+    );
+
+    test.for(swaps)(
+      "$from and $to read each other's snapshot across repeated swaps",
+      async (row) => {
+        const files = new Files(false);
+        const host = ++lastHost;
+        const first = await start(row.from, host, files.flags);
+        await settle(first, files, `turns-${row.from}`);
+        let previous = first;
+        for (const kind of [row.to, row.from, row.to]) {
+          previous.signal("SIGKILL");
+          await previous.exited;
+          previous = await start(kind, host, files.flags);
+          await untilTogether(previous, { colour: `turns-${row.from}` });
+          expect(previous.output).not.toContain("Unrecognized snapshot line");
+          expect(previous.output).not.toMatch(/user-event: turns/);
+        }
+        await previous.cli(["leave"]);
+        await previous.exited;
+        const lines = files.read("snapshot").trimEnd().split("\n");
+        expect(lines).toContain(`alive: ${name} ${ip(host)}:7946`);
+        for (const line of lines) {
+          expect(line).toMatch(
+            /^(alive: .* \S+:\d+|not-alive: .*|(event-|query-)?clock: \d+|leave)$/,
           );
-        },
-        { every: 200, last: () => seen },
-      );
-    }
-  }
-
-  /** Joins the agent to the cluster and makes it persist a tag and an event clock. */
-  async function settle(agent: Agent, files: Files, run: string): Promise<void> {
-    const joined = await agent.cli(["join", (peers[0] as Agent).gossip]);
-    expect(joined.code).toBe(0);
-    const tagged = await agent.cli(["tags", "-set", `colour=${run}`]);
-    expect(tagged.stdout).toBe("Successfully updated agent tags\n");
-    await untilTogether(agent, { colour: run });
-    await fire(`${run}-old`);
-    await untilReceived(agent, `${run}-old`);
-    // Serf flushes its snapshot only when it appends a line at least 500 ms after the last flush, so
-    // events are sent until one of them triggers a flush.
-    let count = 0;
-    await until("the last event is in the snapshot", async () => {
-      count += 1;
-      await fire(`${run}-${count}-last`);
-      await untilReceived(agent, `${run}-${count}-last`);
-      const { stdout } = await agent.cli(["info"]);
-      const next = Number(/event_time = (\d+)/.exec(stdout)?.[1]);
-      return await holds(() => files.read("snapshot").includes(`event-clock: ${next - 1}\n`), 700);
-    });
-  }
-
-  async function change(operation: "-install" | "-use" | "-remove", key: string): Promise<void> {
-    const { code, stdout } = await (peers[0] as Agent).cli(["keys", `${operation}=${key}`]);
-    expect({ code, stdout }).toMatchObject({ code: 0 });
-  }
-
-  test.for(swaps)("$to goes on where a killed $from was", async ({ from, to }) => {
-    const run = `kill-${from}`;
-    const files = new Files(false);
-    const host = ++lastHost;
-    const before = await start(from, host, files.flags);
-    await settle(before, files, run);
-    await change("-install", secondKey);
-    await change("-use", secondKey);
-    await until("the keyring is written", () => files.read("keyring").includes(secondKey));
-    before.signal("SIGKILL");
-    await before.exited;
-
-    const after = await start(to, host, files.flags);
-    await untilTogether(after, { colour: run });
-    await fire(`${run}-new`);
-    await untilReceived(after, `${run}-new`);
-    expect(after.output).not.toMatch(/user-event: .*-(old|last)\n/);
-    expect(after.output).toContain("Attempting re-join to previously known node: p");
-    // Rotate back to the first key, using the keyring that the other implementation wrote.
-    await change("-use", firstKey);
-    await change("-remove", secondKey);
-    await after.cli(["leave"]);
-    await after.exited;
-    expect(JSON.parse(files.read("keyring"))).toEqual([firstKey]);
-  });
-
-  test.for(swaps)("$to comes back after $from left, if told to", async ({ from, to }) => {
-    const run = `leave-${from}`;
-    const files = new Files(true);
-    const host = ++lastHost;
-    const before = await start(from, host, files.flags);
-    await settle(before, files, run);
-    await before.cli(["leave"]);
-    await before.exited;
-    expect(files.read("snapshot")).toMatch(/^leave$/m);
-
-    const after = await start(to, host, files.flags);
-    await untilTogether(after, { colour: run });
-    await fire(`${run}-new`);
-    await untilReceived(after, `${run}-new`);
-    expect(after.output).not.toMatch(/user-event: .*-(old|last)\n/);
-    await after.cli(["leave"]);
-    await after.exited;
-  });
-
-  test.for(swaps)("$to stays away after $from left, if not told to", async ({ from, to }) => {
-    const files = new Files(false);
-    const host = ++lastHost;
-    const before = await start(from, host, files.flags);
-    await settle(before, files, `away-${from}`);
-    await before.cli(["leave"]);
-    await before.exited;
-
-    const after = await start(to, host, files.flags);
-    expect(await after.statuses()).toEqual({ [name]: "alive" });
-    expect(after.output).not.toContain("re-join");
-    await after.cli(["leave"]);
-    await after.exited;
-  });
-
-  test.for(swaps)("$from and $to read each other's snapshot again and again", async (row) => {
-    const files = new Files(false);
-    const host = ++lastHost;
-    const first = await start(row.from, host, files.flags);
-    await settle(first, files, `turns-${row.from}`);
-    let previous = first;
-    for (const kind of [row.to, row.from, row.to]) {
-      previous.signal("SIGKILL");
-      await previous.exited;
-      previous = await start(kind, host, files.flags);
-      await untilTogether(previous, { colour: `turns-${row.from}` });
-      expect(previous.output).not.toContain("Unrecognized snapshot line");
-      expect(previous.output).not.toMatch(/user-event: turns/);
-    }
-    await previous.cli(["leave"]);
-    await previous.exited;
-    const lines = files.read("snapshot").trimEnd().split("\n");
-    expect(lines).toContain(`alive: ${name} ${ip(host)}:7946`);
-    for (const line of lines) {
-      expect(line).toMatch(/^(alive: .* \S+:\d+|not-alive: .*|(event-|query-)?clock: \d+|leave)$/);
-    }
-  });
-});
+        }
+      },
+    );
+  },
+);

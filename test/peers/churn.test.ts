@@ -160,7 +160,7 @@ async function rotateKeys(): Promise<void> {
 }
 
 test.skipIf(missingPrograms("serf").length > 0)(
-  `${size} Serf agents and ${size} of ours agree after ${minutes} min of churn (CHURN_SEED=${seed})`,
+  `${size} Serf and ${size} gossipd agents converge after ${minutes} min of churn (CHURN_SEED=${seed})`,
   async () => {
     const ip = freshNet();
     for (let index = 0; index < 2 * size; index += 1) {

@@ -209,7 +209,7 @@ async function serfRpc(agent: Agent): Promise<Outcomes> {
   return outcomes;
 }
 
-describe.skipIf(missingPrograms("serf").length > 0)("the libraries that others wrote", () => {
+describe.skipIf(missingPrograms("serf").length > 0)("third-party RPC client libraries", () => {
   const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-libraries-"));
   const agents = new Map<Kind, Agent>();
@@ -234,7 +234,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the libraries that others w
     return outcomes;
   }
 
-  test("node-serf gets from our agent what it gets from Serf's, whatever it asks", async () => {
+  test("node-serf gets the same responses from gossipd as from Serf", async () => {
     const [serf, ours] = await both(nodeSerf);
     expect(ours).toEqual(serf);
     expect(ours).toMatchObject({
@@ -245,7 +245,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the libraries that others w
     });
   });
 
-  test("serf-rpc gets from our agent what it gets from Serf's, and lets it leave", async () => {
+  test("serf-rpc gets the same responses from gossipd as from Serf, including leave", async () => {
     const [serf, ours] = await both(serfRpc);
     expect(ours).toEqual(serf);
     expect(ours).toMatchObject({

@@ -37,275 +37,298 @@ const queryHandlers = [
  * Covers the commands that command-line.test.ts does not run for all four client/agent
  * combinations.
  */
-describe.skipIf(missingPrograms("serf").length > 0)("each client asks each agent", () => {
-  const ip = freshNet();
-  const agents = new Map<Kind, Agent>();
-  const started: Agent[] = [];
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-matrix-"));
-  const holdFile = join(folder, "hold");
-  let cells: Cells;
-  let host = 1;
+describe.skipIf(missingPrograms("serf").length > 0)(
+  "CLI compatibility across client and agent combinations",
+  () => {
+    const ip = freshNet();
+    const agents = new Map<Kind, Agent>();
+    const started: Agent[] = [];
+    const folder = mkdtempSync(join(tmpdir(), "gossipd-matrix-"));
+    const holdFile = join(folder, "hold");
+    let cells: Cells;
+    let host = 1;
 
-  async function start(kind: Kind, name: string, args: readonly string[] = []): Promise<Agent> {
-    const agent = await Agent.start({
-      kind,
-      name,
-      ip: ip(host++),
-      args: [`-encrypt=${oldKey}`, ...args],
-      env: { HOLD: holdFile },
-    });
-    started.push(agent);
-    return agent;
-  }
-
-  const agentOf = (kind: Kind): Agent => agents.get(kind) as Agent;
-
-  /** Waits until both agents report the expected status for each named member. */
-  const bothShow = (expected: Readonly<Record<string, string>>): Promise<void> =>
-    allShow(agents.values(), expected);
-
-  async function sameInAllCells(
-    args: readonly string[],
-    ask: (args: readonly string[]) => ReturnType<Cells["atOnce"]> = (all) => cells.atOnce(all),
-  ): Promise<object> {
-    return expectSame(await ask(args));
-  }
-
-  function expectSame([reference, ...others]: readonly Cell[]): object {
-    const expected = comparable(reference?.result as never);
-    for (const { client, agent, result } of others) {
-      const found = { client, agent, ...comparable(result) };
-      expect(found).toEqual({ client, agent, ...expected });
+    async function start(kind: Kind, name: string, args: readonly string[] = []): Promise<Agent> {
+      const agent = await Agent.start({
+        kind,
+        name,
+        ip: ip(host++),
+        args: [`-encrypt=${oldKey}`, ...args],
+        env: { HOLD: holdFile },
+      });
+      started.push(agent);
+      return agent;
     }
-    return expected;
-  }
 
-  beforeAll(async () => {
-    const handlers = queryHandlers.map((handler) => `-event-handler=query:${handler}`);
-    const [stock, ours] = await Promise.all([
-      start("serf", "stock", ["-tag=role=web", ...handlers]),
-      start("gossipd", "ours", ["-tag=role=db", ...handlers]),
-    ]);
-    agents.set("serf", stock).set("gossipd", ours);
-    cells = new Cells(agents);
-    expect((await ours.cli(["join", stock.gossip])).code).toBe(0);
-    await bothShow({ stock: "alive", ours: "alive" });
-  });
+    const agentOf = (kind: Kind): Agent => agents.get(kind) as Agent;
 
-  afterAll(async () => {
-    for (const agent of started) await agent.end();
-    rmSync(folder, { recursive: true, force: true });
-  });
+    /** Waits until both agents report the expected status for each named member. */
+    const bothShow = (expected: Readonly<Record<string, string>>): Promise<void> =>
+      allShow(agents.values(), expected);
 
-  test.concurrent.each([
-    [["event", "deploy"]],
-    [["event", "deploy", "v1"]],
-    [["event", "-coalesce=false", "deploy", "v1"]],
-    [["event"]],
-    [["event", "a", "b", "c"]],
-  ])("%s", async (args) => {
-    await sameInAllCells(args);
-  });
+    async function sameInAllCells(
+      args: readonly string[],
+      ask: (args: readonly string[]) => ReturnType<Cells["atOnce"]> = (all) => cells.atOnce(all),
+    ): Promise<object> {
+      return expectSame(await ask(args));
+    }
 
-  test.concurrent.each([
-    ["event", 506],
-    ["event", 507],
-    ["event", 600],
-    ["query", 1_100],
-  ] as const)("%s with a payload of %i bytes", async (command, length) => {
-    await sameInAllCells([command, "deploy", "x".repeat(length)]);
-  });
+    function expectSame([reference, ...others]: readonly Cell[]): object {
+      const expected = comparable(reference?.result as never);
+      for (const { client, agent, result } of others) {
+        const found = { client, agent, ...comparable(result) };
+        expect(found).toEqual({ client, agent, ...expected });
+      }
+      return expected;
+    }
 
-  test("an event sent by each client to each agent reaches both agents", async () => {
-    for (const { client, kind } of pairs) {
-      const name = `from-${client}-to-${kind}`;
-      await agentOf(kind).cli(["event", "-coalesce=false", name], client);
-      for (const agent of agents.values()) {
-        await until(`${name} at ${agent.name}`, () =>
-          agent.output.includes(`Received event: user-event: ${name}`),
+    beforeAll(async () => {
+      const handlers = queryHandlers.map((handler) => `-event-handler=query:${handler}`);
+      const [stock, ours] = await Promise.all([
+        start("serf", "stock", ["-tag=role=web", ...handlers]),
+        start("gossipd", "ours", ["-tag=role=db", ...handlers]),
+      ]);
+      agents.set("serf", stock).set("gossipd", ours);
+      cells = new Cells(agents);
+      expect((await ours.cli(["join", stock.gossip])).code).toBe(0);
+      await bothShow({ stock: "alive", ours: "alive" });
+    });
+
+    afterAll(async () => {
+      for (const agent of started) await agent.end();
+      rmSync(folder, { recursive: true, force: true });
+    });
+
+    test.concurrent.each([
+      [["event", "deploy"]],
+      [["event", "deploy", "v1"]],
+      [["event", "-coalesce=false", "deploy", "v1"]],
+      [["event"]],
+      [["event", "a", "b", "c"]],
+    ])("%s prints the same output for every client and agent", async (args) => {
+      await sameInAllCells(args);
+    });
+
+    test.concurrent.each([
+      ["event", 506],
+      ["event", 507],
+      ["event", 600],
+      ["query", 1_100],
+    ] as const)(
+      "%s with a %i-byte payload prints the same output for every client and agent",
+      async (command, length) => {
+        await sameInAllCells([command, "deploy", "x".repeat(length)]);
+      },
+    );
+
+    test("an event sent by each client to each agent reaches both agents", async () => {
+      for (const { client, kind } of pairs) {
+        const name = `from-${client}-to-${kind}`;
+        await agentOf(kind).cli(["event", "-coalesce=false", name], client);
+        for (const agent of agents.values()) {
+          await until(`${name} at ${agent.name}`, () =>
+            agent.output.includes(`Received event: user-event: ${name}`),
+          );
+        }
+      }
+    });
+
+    test.concurrent.each([
+      [["query", "_serf_ping", "payload"]],
+      [["query", "_serf_other"]],
+      [["query", "-format=yaml", "load"]],
+      [["query", "-relay-factor=256", "load"]],
+      [["query", "-relay-factor=-1", "load"]],
+      [["query", "-tag=nonsense", "load"]],
+      [["query", "-timeout=5", "load"]],
+      [["query"]],
+      [["query", "a", "b", "c"]],
+    ])("%s prints the same output for every client and agent", async (args) => {
+      await sameInAllCells(args);
+    });
+
+    describe("queries that run until their timeout", () => {
+      const commands = [
+        ["query", longQueryTimeout, "load"],
+        ["query", longQueryTimeout, "load", "payload"],
+        ["query", longQueryTimeout, "-format=json", "load"],
+        ["query", longQueryTimeout, "-format", "json", "-no-ack", "load"],
+        ["query", longQueryTimeout, "-no-ack", "load"],
+        ["query", longQueryTimeout, "-node=ours", "-node=nobody", "load"],
+        ["query", longQueryTimeout, "-tag=role=w.b", "load"],
+        ["query", longQueryTimeout, "-tag=role=e", "-tag=other=^$", "load"],
+        ["query", longQueryTimeout, "-tag=role=(", "load"],
+        ["query", longQueryTimeout, "-relay-factor=1", "load"],
+        ["query", longQueryTimeout, "silent"],
+        ["query", longQueryTimeout, "-format=json", "-no-ack", "nobody-answers"],
+        ["query", longQueryTimeout, "_serf_ping"],
+      ];
+      const results = new Map<readonly string[], Cell[]>();
+
+      beforeAll(async () => {
+        await Promise.all(commands.map(async (args) => results.set(args, await cells.query(args))));
+      });
+
+      test.for(commands.map((args) => [args] as const))(
+        "%j prints the same output for every client and agent",
+        ([args]) => {
+          expectSame(results.get(args) as Cell[]);
+        },
+      );
+    });
+
+    test("a query without -timeout waits for the default timeout and collects both responses", async () => {
+      const { lines } = expectSame(await cells.query(["query", "load"])) as { lines: string[] };
+      expect(lines).toContain("Total Responses: 2");
+    });
+
+    describe("query handler results", () => {
+      // "late" has to be last, because its handler blocks all other handlers of the Serf agent.
+      const cases = [
+        { name: "fails", answer: undefined },
+        { name: "complains", answer: "2\n" },
+        { name: "short", answer: "x".repeat(900) },
+        { name: "long", answer: undefined },
+        { name: "twice", answer: "first\n" },
+        { name: "late", answer: undefined },
+      ];
+      const results = new Map<string, Cell[]>();
+
+      async function ask({ name }: { name: string }): Promise<void> {
+        results.set(name, await cells.query(["query", longQueryTimeout, "-format=json", name]));
+      }
+
+      beforeAll(async () => {
+        writeFileSync(holdFile, "");
+        try {
+          await Promise.all(cases.slice(0, -1).map(ask));
+          await ask({ name: "late" });
+        } finally {
+          rmSync(holdFile);
+        }
+      });
+
+      test.for(cases)(
+        "Serf and gossipd respond identically to the $name query",
+        ({ name, answer }) => {
+          const Responses = answer === undefined ? {} : { stock: answer, ours: answer };
+          expect(expectSame(results.get(name) as Cell[])).toEqual({
+            code: 0,
+            json: { Acks: ["ours", "stock"], Responses },
+          });
+        },
+      );
+    });
+
+    test.concurrent.each([[["reachability"]], [["reachability", "-verbose"]]])(
+      "%s contacts all live nodes for every client and agent",
+      async (args) => {
+        const outcome = expectSame(await cells.query(args));
+        expect(outcome).toMatchObject({ code: 0, last: "Successfully contacted all live nodes" });
+      },
+    );
+
+    test.concurrent.each([
+      [["rtt", "stock", "ours"]],
+      [["rtt", "ours", "stock"]],
+      [["rtt", "nobody"]],
+      [["rtt", "stock", "nobody"]],
+      [["rtt", "a", "b", "c"]],
+      [["rtt"]],
+    ])("%s prints the same output for every client and agent", async (args) => {
+      await until("coordinates are known", async () => {
+        const asked = await cells.atOnce(["rtt", "stock", "ours"]);
+        return asked.every(({ result }) => result.code === 0);
+      });
+      await sameInAllCells(args);
+    });
+
+    test("rtt with one name estimates the RTT to the local agent", async () => {
+      for (const { client, agent, result } of await cells.atOnce(["rtt", "stock"])) {
+        expect({ client, agent, code: result.code }).toEqual({ client, agent, code: 0 });
+        expect(result.stdout).toMatch(
+          new RegExp(`^Estimated stock <-> ${agentOf(agent).name} rtt: \\d+\\.\\d{3} ms\n$`),
         );
       }
-    }
-  });
-
-  test.concurrent.each([
-    [["query", "_serf_ping", "payload"]],
-    [["query", "_serf_other"]],
-    [["query", "-format=yaml", "load"]],
-    [["query", "-relay-factor=256", "load"]],
-    [["query", "-relay-factor=-1", "load"]],
-    [["query", "-tag=nonsense", "load"]],
-    [["query", "-timeout=5", "load"]],
-    [["query"]],
-    [["query", "a", "b", "c"]],
-  ])("%s", async (args) => {
-    await sameInAllCells(args);
-  });
-
-  describe("queries that run until their timeout", () => {
-    const commands = [
-      ["query", longQueryTimeout, "load"],
-      ["query", longQueryTimeout, "load", "payload"],
-      ["query", longQueryTimeout, "-format=json", "load"],
-      ["query", longQueryTimeout, "-format", "json", "-no-ack", "load"],
-      ["query", longQueryTimeout, "-no-ack", "load"],
-      ["query", longQueryTimeout, "-node=ours", "-node=nobody", "load"],
-      ["query", longQueryTimeout, "-tag=role=w.b", "load"],
-      ["query", longQueryTimeout, "-tag=role=e", "-tag=other=^$", "load"],
-      ["query", longQueryTimeout, "-tag=role=(", "load"],
-      ["query", longQueryTimeout, "-relay-factor=1", "load"],
-      ["query", longQueryTimeout, "silent"],
-      ["query", longQueryTimeout, "-format=json", "-no-ack", "nobody-answers"],
-      ["query", longQueryTimeout, "_serf_ping"],
-    ];
-    const results = new Map<readonly string[], Cell[]>();
-
-    beforeAll(async () => {
-      await Promise.all(commands.map(async (args) => results.set(args, await cells.query(args))));
     });
 
-    test.for(commands.map((args) => [args] as const))("%j prints the same everywhere", ([args]) => {
-      expectSame(results.get(args) as Cell[]);
+    test("keys lists, installs, uses and removes keys with the same output and errors", async () => {
+      const inTurn = (args: readonly string[]) => sameInAllCells(args, (all) => cells.inTurn(all));
+      const listed = (key: string): object => ({
+        lines: expect.arrayContaining([`${key}  [2/2]`]),
+      });
+      expect(await inTurn(["keys", "-list"])).toMatchObject({ code: 0, ...listed(oldKey) });
+      expect(await inTurn(["keys", "-install", newKey])).toMatchObject({ code: 0 });
+      expect(await inTurn(["keys", "-list"])).toMatchObject({ code: 0, ...listed(newKey) });
+      expect(await inTurn(["keys", `-use=${newKey}`])).toMatchObject({ code: 0 });
+      expect(await inTurn(["keys", `-remove=${newKey}`])).toMatchObject({ code: 1 });
+      expect(await inTurn(["keys", `-remove=${oldKey}`])).toMatchObject({ code: 0 });
+      expect(await inTurn(["keys", `-use=${unknownKey}`])).toMatchObject({ code: 1 });
+      expect(await inTurn(["keys", "-install=c2hvcnQ="])).toMatchObject({ code: 1 });
+      expect(await inTurn(["keys", "-install=???"])).toMatchObject({ code: 1 });
+      expect(await inTurn(["keys", "-list", `-use=${newKey}`])).toMatchObject({ code: 1 });
+      expect(await inTurn(["keys", "-install="])).toMatchObject({ code: 1, usage: true });
+      expect(await inTurn(["keys"])).toMatchObject({ code: 1, usage: true });
+      expect(await inTurn(["keys", "-list"])).toMatchObject({ code: 0, ...listed(newKey) });
     });
-  });
 
-  test("a query without a timeout waits for all of the default", async () => {
-    const { lines } = expectSame(await cells.query(["query", "load"])) as { lines: string[] };
-    expect(lines).toContain("Total Responses: 2");
-  });
-
-  describe("both agents answer alike, whatever the handler does", () => {
-    // "late" has to be last, because its handler blocks all other handlers of the Serf agent.
-    const cases = [
-      { name: "fails", answer: undefined },
-      { name: "complains", answer: "2\n" },
-      { name: "short", answer: "x".repeat(900) },
-      { name: "long", answer: undefined },
-      { name: "twice", answer: "first\n" },
-      { name: "late", answer: undefined },
-    ];
-    const results = new Map<string, Cell[]>();
-
-    async function ask({ name }: { name: string }): Promise<void> {
-      results.set(name, await cells.query(["query", longQueryTimeout, "-format=json", name]));
-    }
-
-    beforeAll(async () => {
-      writeFileSync(holdFile, "");
-      try {
-        await Promise.all(cases.slice(0, -1).map(ask));
-        await ask({ name: "late" });
-      } finally {
-        rmSync(holdFile);
+    test("keygen prints a 32-byte key and version prints the protocol range", async () => {
+      for (const client of kinds) {
+        const key = await runCli(client, ["keygen"]);
+        expect(key).toMatchObject({ code: 0, stderr: "" });
+        expect({ client, bytes: Buffer.from(key.stdout, "base64").length }).toEqual({
+          client,
+          bytes: 32,
+        });
+        const { code, stdout } = await runCli(client, ["version"]);
+        expect({ client, code, second: stdout.split("\n")[1] }).toEqual({
+          client,
+          code: 0,
+          second: "Agent Protocol: 5 (Understands back to: 2)",
+        });
       }
     });
 
-    test.for(cases)("query $name", ({ name, answer }) => {
-      const Responses = answer === undefined ? {} : { stock: answer, ours: answer };
-      expect(expectSame(results.get(name) as Cell[])).toEqual({
-        code: 0,
-        json: { Acks: ["ours", "stock"], Responses },
+    describe("leave and force-leave", () => {
+      const leavers = new Map<string, Agent>();
+      const victims = new Map<string, Agent>();
+
+      beforeAll(async () => {
+        const seed = `-join=${agentOf("serf").gossip}`;
+        const key = `-encrypt=${newKey}`;
+        for (const { client, kind } of pairs) {
+          const cell = `${client}-${kind}`;
+          leavers.set(cell, await start(kind, `leaver-${cell}`, [key, seed]));
+          victims.set(cell, await start("serf", `victim-${cell}`, [key, seed]));
+        }
+        const names = [...leavers.values(), ...victims.values()].map(({ name }) => name);
+        await bothShow(Object.fromEntries(names.map((name) => [name, "alive"])));
+        for (const agent of victims.values()) agent.signal("SIGKILL");
       });
-    });
-  });
 
-  test.concurrent.each([[["reachability"]], [["reachability", "-verbose"]]])("%s", async (args) => {
-    const outcome = expectSame(await cells.query(args));
-    expect(outcome).toMatchObject({ code: 0, last: "Successfully contacted all live nodes" });
-  });
-
-  test.concurrent.each([
-    [["rtt", "stock", "ours"]],
-    [["rtt", "ours", "stock"]],
-    [["rtt", "nobody"]],
-    [["rtt", "stock", "nobody"]],
-    [["rtt", "a", "b", "c"]],
-    [["rtt"]],
-  ])("%s", async (args) => {
-    await until("coordinates are known", async () => {
-      const asked = await cells.atOnce(["rtt", "stock", "ours"]);
-      return asked.every(({ result }) => result.code === 0);
-    });
-    await sameInAllCells(args);
-  });
-
-  test("rtt of one name is from there to the agent that was asked", async () => {
-    for (const { client, agent, result } of await cells.atOnce(["rtt", "stock"])) {
-      expect({ client, agent, code: result.code }).toEqual({ client, agent, code: 0 });
-      expect(result.stdout).toMatch(
-        new RegExp(`^Estimated stock <-> ${agentOf(agent).name} rtt: \\d+\\.\\d{3} ms\n$`),
+      test.each(pairs)(
+        "the $client client makes a $kind agent leave gracefully",
+        async ({ client, kind }) => {
+          const agent = leavers.get(`${client}-${kind}`) as Agent;
+          const left = await agent.cli(["leave"], client);
+          expect(left).toEqual({ code: 0, stdout: "Graceful leave complete\n", stderr: "" });
+          expect(await agent.exited).toBe(0);
+          await bothShow({ [agent.name]: "left" });
+        },
       );
-    }
-  });
 
-  test("keys are listed, installed, used and removed, and the errors are told", async () => {
-    const inTurn = (args: readonly string[]) => sameInAllCells(args, (all) => cells.inTurn(all));
-    const listed = (key: string): object => ({ lines: expect.arrayContaining([`${key}  [2/2]`]) });
-    expect(await inTurn(["keys", "-list"])).toMatchObject({ code: 0, ...listed(oldKey) });
-    expect(await inTurn(["keys", "-install", newKey])).toMatchObject({ code: 0 });
-    expect(await inTurn(["keys", "-list"])).toMatchObject({ code: 0, ...listed(newKey) });
-    expect(await inTurn(["keys", `-use=${newKey}`])).toMatchObject({ code: 0 });
-    expect(await inTurn(["keys", `-remove=${newKey}`])).toMatchObject({ code: 1 });
-    expect(await inTurn(["keys", `-remove=${oldKey}`])).toMatchObject({ code: 0 });
-    expect(await inTurn(["keys", `-use=${unknownKey}`])).toMatchObject({ code: 1 });
-    expect(await inTurn(["keys", "-install=c2hvcnQ="])).toMatchObject({ code: 1 });
-    expect(await inTurn(["keys", "-install=???"])).toMatchObject({ code: 1 });
-    expect(await inTurn(["keys", "-list", `-use=${newKey}`])).toMatchObject({ code: 1 });
-    expect(await inTurn(["keys", "-install="])).toMatchObject({ code: 1, usage: true });
-    expect(await inTurn(["keys"])).toMatchObject({ code: 1, usage: true });
-    expect(await inTurn(["keys", "-list"])).toMatchObject({ code: 0, ...listed(newKey) });
-  });
-
-  test("keygen prints a key of 32 bytes, and version the protocols", async () => {
-    for (const client of kinds) {
-      const key = await runCli(client, ["keygen"]);
-      expect(key).toMatchObject({ code: 0, stderr: "" });
-      expect({ client, bytes: Buffer.from(key.stdout, "base64").length }).toEqual({
-        client,
-        bytes: 32,
-      });
-      const { code, stdout } = await runCli(client, ["version"]);
-      expect({ client, code, second: stdout.split("\n")[1] }).toEqual({
-        client,
-        code: 0,
-        second: "Agent Protocol: 5 (Understands back to: 2)",
-      });
-    }
-  });
-
-  describe("a member that leaves or dies", () => {
-    const leavers = new Map<string, Agent>();
-    const victims = new Map<string, Agent>();
-
-    beforeAll(async () => {
-      const seed = `-join=${agentOf("serf").gossip}`;
-      const key = `-encrypt=${newKey}`;
-      for (const { client, kind } of pairs) {
-        const cell = `${client}-${kind}`;
-        leavers.set(cell, await start(kind, `leaver-${cell}`, [key, seed]));
-        victims.set(cell, await start("serf", `victim-${cell}`, [key, seed]));
-      }
-      const names = [...leavers.values(), ...victims.values()].map(({ name }) => name);
-      await bothShow(Object.fromEntries(names.map((name) => [name, "alive"])));
-      for (const agent of victims.values()) agent.signal("SIGKILL");
+      test.each(pairs)(
+        "the $client client force-leaves and prunes a failed member through a $kind agent",
+        async ({ client, kind }) => {
+          const { name } = victims.get(`${client}-${kind}`) as Agent;
+          await bothShow({ [name]: "failed" });
+          const silent = { code: 0, stdout: "", stderr: "" };
+          expect(await agentOf(kind).cli(["force-leave", name], client)).toEqual(silent);
+          await bothShow({ [name]: "left" });
+          expect(await agentOf(kind).cli(["force-leave", "-prune", name], client)).toEqual(silent);
+          expect(await agentOf(kind).statuses()).not.toHaveProperty(name);
+        },
+      );
     });
-
-    test.each(pairs)("leave: $client lets a $kind agent go", async ({ client, kind }) => {
-      const agent = leavers.get(`${client}-${kind}`) as Agent;
-      const left = await agent.cli(["leave"], client);
-      expect(left).toEqual({ code: 0, stdout: "Graceful leave complete\n", stderr: "" });
-      expect(await agent.exited).toBe(0);
-      await bothShow({ [agent.name]: "left" });
-    });
-
-    test.each(pairs)("force-leave: $client by a $kind agent", async ({ client, kind }) => {
-      const { name } = victims.get(`${client}-${kind}`) as Agent;
-      await bothShow({ [name]: "failed" });
-      const silent = { code: 0, stdout: "", stderr: "" };
-      expect(await agentOf(kind).cli(["force-leave", name], client)).toEqual(silent);
-      await bothShow({ [name]: "left" });
-      expect(await agentOf(kind).cli(["force-leave", "-prune", name], client)).toEqual(silent);
-      expect(await agentOf(kind).statuses()).not.toHaveProperty(name);
-    });
-  });
-});
+  },
+);

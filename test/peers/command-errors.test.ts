@@ -43,7 +43,7 @@ function opening(text: string): string {
   return usage === null ? first : `usage of ${usage[1]}`;
 }
 
-describe.skipIf(missingPrograms("serf").length > 0)("a command that fails", () => {
+describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility with Serf", () => {
   const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-errors-"));
   const agents: Agent[] = [];
@@ -78,7 +78,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a command that fails", () =
   }
 
   test.concurrent.each([[], ["-nonsense"]])(
-    "%j at top level is answered in Serf's place with Serf's code",
+    "%j without a command uses the same stream and exit code as Serf",
     async (...args) => {
       const [ours, serf] = await both(args);
       expect(ours).toEqual(serf);
@@ -86,7 +86,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a command that fails", () =
   );
 
   test.concurrent.each(["nonsense", "Members"])(
-    "%s is no command, with Serf's code",
+    "rejects the unknown command %s with Serf's exit code",
     async (name) => {
       const [ours, serf] = await both([name]);
       expect(ours).toEqual({ ...serf, stderr: `There is no command ${name}.` });
@@ -94,7 +94,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a command that fails", () =
   );
 
   test.concurrent.each(["", ...withHelp])(
-    "the help of '%s' is on stdout, where Serf has it on stderr",
+    "prints the help of '%s' to stdout, whereas Serf uses stderr",
     async (command) => {
       for (const args of [["-h"], ["--help"], ...(command === "" ? [] : [["x", "-help"]])]) {
         const [ours, serf] = await both([command, ...args].filter(Boolean));
@@ -105,7 +105,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a command that fails", () =
     },
   );
 
-  test.concurrent.each(withFlags)("%s refuses a flag that there is not", async (command) => {
+  test.concurrent.each(withFlags)("%s rejects an unknown flag", async (command) => {
     const [ours, serf] = await both([command, "-bogus"]);
     expect(ours).toEqual(serf);
   });
@@ -124,38 +124,44 @@ describe.skipIf(missingPrograms("serf").length > 0)("a command that fails", () =
     [["query", "-relay-factor=x", "x"]],
     [["query", "-no-ack=maybe", "x"]],
     [["reachability", "-verbose=maybe"]],
-  ])("%j is refused for its value", async (args) => {
+  ])("rejects the invalid flag value in %j", async (args) => {
     const [ours, serf] = await both(args);
     expect(ours).toEqual(serf);
     expect(ours).toMatchObject({ code: 1, stdout: `usage of ${args[0]}` });
   });
 
-  test.concurrent.each(clientCommands)("%s names the agent that is not there", async (...args) => {
-    const [command = "", ...rest] = args;
-    const nowhere = `${ip(3)}:7373`;
-    const [ours, serf] = await both([command, `-rpc-addr=${nowhere}`, ...rest]);
-    expect(serf).toMatchObject({ code: 1, stderr: "" });
-    expect(ours).toEqual({ ...serf, stderr: expect.stringMatching(/^No agent runs at /) });
-    const [byEnvironment, serfs] = await both(args, { SERF_RPC_ADDR: ip(3) });
-    expect(byEnvironment).toEqual(serfs);
-  });
+  test.concurrent.each(clientCommands)(
+    "%s reports the address of an unreachable agent",
+    async (...args) => {
+      const [command = "", ...rest] = args;
+      const nowhere = `${ip(3)}:7373`;
+      const [ours, serf] = await both([command, `-rpc-addr=${nowhere}`, ...rest]);
+      expect(serf).toMatchObject({ code: 1, stderr: "" });
+      expect(ours).toEqual({ ...serf, stderr: expect.stringMatching(/^No agent runs at /) });
+      const [byEnvironment, serfs] = await both(args, { SERF_RPC_ADDR: ip(3) });
+      expect(byEnvironment).toEqual(serfs);
+    },
+  );
 
-  test.concurrent.each(clientCommands)("%s without the right token says so", async (...args) => {
-    const [command = "", ...rest] = args;
-    for (const agent of agents) {
-      for (const token of [[], ["-rpc-auth=wrong"]]) {
-        const [ours, serf] = await both([command, `-rpc-addr=${agent.rpc}`, ...token, ...rest]);
-        expect({ agent: agent.name, token, ours }).toEqual({
-          agent: agent.name,
-          token,
-          ours: serf,
-        });
-        expect(ours).toMatchObject({ code: 1 });
+  test.concurrent.each(clientCommands)(
+    "%s fails like Serf with a missing or wrong auth token",
+    async (...args) => {
+      const [command = "", ...rest] = args;
+      for (const agent of agents) {
+        for (const token of [[], ["-rpc-auth=wrong"]]) {
+          const [ours, serf] = await both([command, `-rpc-addr=${agent.rpc}`, ...token, ...rest]);
+          expect({ agent: agent.name, token, ours }).toEqual({
+            agent: agent.name,
+            token,
+            ours: serf,
+          });
+          expect(ours).toMatchObject({ code: 1 });
+        }
       }
-    }
-  });
+    },
+  );
 
-  test("the token comes from the environment as well, and opens the door", async () => {
+  test("reads the auth token from SERF_RPC_AUTH", async () => {
     for (const { rpc } of agents) {
       const env = { SERF_RPC_ADDR: rpc, SERF_RPC_AUTH: "secret" };
       const [ours, serf] = await both(["members", "-name=nobody"], env);

@@ -38,7 +38,7 @@ function queryJson(text: string): string {
   });
 }
 
-describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and Serf's", () => {
+describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility with Serf", () => {
   const ip = freshNet();
   const agents = new Map<Kind, Agent>();
   const cells = new Cells(agents);
@@ -138,7 +138,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     [["force-leave", "-prune", "nobody"]],
     [["join", "-replay", ip(1), ip(2)]],
     [["join", `${ip(250)}:7946`]],
-  ])("%j says the same", async (args) => {
+  ])("%j prints the same output for every client and agent", async (args) => {
     expectAllAlike(await all(args));
   });
 
@@ -162,7 +162,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     [["keys", "-list", "-use=a"]],
     [["rtt", "nobody"]],
     [["rtt", "stock", "nobody"]],
-  ])("%j says the same from all", async (args) => {
+  ])("%j prints the same output for every client and agent", async (args) => {
     expectAllAlike(await allAtOnce(args));
   });
 
@@ -185,16 +185,19 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
       await Promise.all(commands.map(async (args) => results.set(args, await allQuery(args))));
     });
 
-    test.for(commands.map((args) => [args] as const))("%j prints the same everywhere", ([args]) => {
-      expectAllAlike(results.get(args) as Map<string, CliResult>);
-    });
+    test.for(commands.map((args) => [args] as const))(
+      "%j prints the same output for every client and agent",
+      ([args]) => {
+        expectAllAlike(results.get(args) as Map<string, CliResult>);
+      },
+    );
   });
 
   test("a negative query timeout selects the default timeout", async () => {
     expectAllAlike(await allQuery(["query", "-timeout=-1s", "-format=json", "load"]));
   });
 
-  test("rtt estimates between the two, from all", async () => {
+  test("rtt prints the same estimate format for every client and agent", async () => {
     await until("coordinates are known", async () => {
       const results = await allAtOnce(["rtt", "stock", "ours"]);
       return [...results.values()].every(({ code }) => code === 0);
@@ -206,39 +209,39 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     }
   });
 
-  test("reachability takes the default time and finds all, from all", async () => {
+  test("reachability -verbose contacts all nodes for every client and agent", async () => {
     const { code } = expectAllAlike(await allQuery(["reachability", "-verbose"]));
     expect(code).toBe(0);
   });
 
+  test.each(kinds)("gossipd's -early returns before the timeout with a %s agent", async (kind) => {
+    const agent = agents.get(kind) as Agent;
+    const query = await agent.cli(["query", "-early", "-timeout=1h", "load"], "gossipd");
+    expect(query.code).toBe(0);
+    expect(query.stdout).toContain("Total Responses: 2\n");
+    const tags = ["-tag=role=^d", "-tag=b=y,"];
+    const filtered = await agent.cli(
+      ["query", "-early", "-timeout=1h", ...tags, "load"],
+      "gossipd",
+    );
+    expect(filtered.stdout).toContain("Response from 'ours': hi from ours\nTotal Acks:");
+    const reached = await agent.cli(["reachability", "-early"], "gossipd");
+    expect(reached.stdout).toContain("Successfully contacted all live nodes\n");
+  });
+
   test.each(kinds)(
-    "with -early our client does not wait for the end, at a %s agent",
-    async (kind) => {
-      const agent = agents.get(kind) as Agent;
-      const query = await agent.cli(["query", "-early", "-timeout=1h", "load"], "gossipd");
-      expect(query.code).toBe(0);
-      expect(query.stdout).toContain("Total Responses: 2\n");
-      const tags = ["-tag=role=^d", "-tag=b=y,"];
-      const filtered = await agent.cli(
-        ["query", "-early", "-timeout=1h", ...tags, "load"],
-        "gossipd",
-      );
-      expect(filtered.stdout).toContain("Response from 'ours': hi from ours\nTotal Acks:");
-      const reached = await agent.cli(["reachability", "-early"], "gossipd");
-      expect(reached.stdout).toContain("Successfully contacted all live nodes\n");
+    "%s query exits with 1 and prints no totals when interrupted",
+    async (client) => {
+      for (const agent of agents.values()) {
+        const args = ["query", `-rpc-addr=${agent.rpc}`, "-timeout=1h", "load"];
+        const { text, child, exited } = follow(client, args);
+        await until("a response", () => text().includes("Response"), { last: text });
+        child.kill("SIGINT");
+        expect(await exited).toBe(1);
+        expect(text()).not.toContain("Total");
+      }
     },
   );
-
-  test.each(kinds)("an interrupted query of %s is no success", async (client) => {
-    for (const agent of agents.values()) {
-      const args = ["query", `-rpc-addr=${agent.rpc}`, "-timeout=1h", "load"];
-      const { text, child, exited } = follow(client, args);
-      await until("a response", () => text().includes("Response"), { last: text });
-      child.kill("SIGINT");
-      expect(await exited).toBe(1);
-      expect(text()).not.toContain("Total");
-    }
-  });
 
   test.each([
     [["members", "-bogus"]],
@@ -256,7 +259,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     [["rtt"]],
     [["rtt", "a", "b", "c"]],
     [["reachability", "-x"]],
-  ])("%j fails alike", async (args) => {
+  ])("%j fails the same way for every client and agent", async (args) => {
     const outcomes = new Set<string>();
     for (const { code, stdout, stderr } of (await all(args)).values()) {
       const [first] = stdout.split("\n");
@@ -268,7 +271,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     expect([...outcomes]).toHaveLength(1);
   });
 
-  test("info has the sections and keys of Serf's", async () => {
+  test("info has the same sections and keys as Serf", async () => {
     const shapes = [];
     for (const [who, { code, stdout }] of await all(["info", "-format=json"])) {
       const info = JSON.parse(stdout) as Record<string, Record<string, string>>;
@@ -289,7 +292,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     }
   });
 
-  test.each(kinds)("an agent that is not there is named, by %s", async (client) => {
+  test.each(kinds)("the %s client reports the address of an unreachable agent", async (client) => {
     const [stock] = agents.values();
     const nowhere = `${ip(251)}:7373`;
     const { code, stdout } = await (stock as Agent).cli(
@@ -303,7 +306,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
   });
 
   test.each(kinds.flatMap((client) => kinds.map((kind) => [client, kind] as const)))(
-    "monitor of %s follows the log and events of a %s agent",
+    "%s monitor streams the log and events of a %s agent",
     async (client, kind) => {
       const agent = agents.get(kind) as Agent;
       const args = ["monitor", `-rpc-addr=${agent.rpc}`, "-log-level=debug"];
@@ -318,7 +321,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     },
   );
 
-  test.each(kinds)("monitors show the events of a %s agent alike", async (kind) => {
+  test.each(kinds)("both monitors print the events of a %s agent identically", async (kind) => {
     const agent = agents.get(kind) as Agent;
     const monitors = kinds.map((client) => follow(client, ["monitor", `-rpc-addr=${agent.rpc}`]));
     for (const { text } of monitors) await untilSubscribed(text);
@@ -345,7 +348,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     await agent.cli(["tags", "-delete=seen", "-delete=long"]);
   });
 
-  test("keys are changed and listed alike", async () => {
+  test("keys prints the same output for every client and agent in an encrypted cluster", async () => {
     const key = (letter: string): string => Buffer.from(letter.repeat(32)).toString("base64");
     const encrypted = new Map<Kind, Agent>();
     const first = [`-encrypt=${key("a")}`];
@@ -369,7 +372,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     }
   });
 
-  test("reachability names a live member that does not acknowledge, from all", async () => {
+  test("reachability lists a live member that does not ack, for every client and agent", async () => {
     // This member answers probes but not queries. A killed agent would be declared failed at some
     // point during the test, and reachability ignores failed members.
     const silent = new Observer("silent", ip(3));
@@ -397,7 +400,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("the command line, ours and 
     }
   });
 
-  test("leave crosses over: each client stops the other's agent", async () => {
+  test("each client's leave command stops the other implementation's agent", async () => {
     for (const [client, kind] of [
       ["serf", "gossipd"],
       ["gossipd", "serf"],

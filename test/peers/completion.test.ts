@@ -15,7 +15,7 @@ const support = join(import.meta.dirname, "../support");
 
 type Shell = "bash" | "zsh" | "fish";
 
-describe.for<Shell>(["bash", "zsh", "fish"])("%s", (shell) => {
+describe.for<Shell>(["bash", "zsh", "fish"])("%s completion", (shell) => {
   const missing = missingPrograms(shell).length > 0;
   let folder = "";
   const environment: Record<string, string> = {};
@@ -103,7 +103,7 @@ describe.for<Shell>(["bash", "zsh", "fish"])("%s", (shell) => {
     expect(await offered(line)).toEqual(offers);
   });
 
-  test.skipIf(missing)("completes the members of the agent that is asked", async () => {
+  test.skipIf(missing)("completes member names from the agent", async () => {
     const ip = freshNet();
     const agent = await Agent.start({ kind: "gossipd", name: "web-1", ip: ip(1) });
     const other = await Agent.start({ kind: "gossipd", name: "db 1", ip: ip(2) });

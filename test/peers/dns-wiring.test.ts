@@ -78,7 +78,7 @@ printf '%s\\n' '[Resolve]' DNS=127.0.0.1:8600 'Domains=~gossipd' DNSSEC=no \\
 rights=+net_bind_service,+net_raw,+setpcap
 SYSTEMD_LOG_LEVEL=warning exec setpriv --reuid nobody --inh-caps $rights --ambient-caps $rights systemd-resolved`;
 
-describe.skipIf(skipped)("programs and resolvers find members by name, as docs/dns.md says", () => {
+describe.skipIf(skipped)("DNS clients and resolvers from docs/dns.md", () => {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-dns-"));
   const agents: Agent[] = [];
   const others: ChildProcess[] = [];
@@ -142,29 +142,29 @@ describe.skipIf(skipped)("programs and resolvers find members by name, as docs/d
     for (const path of [folder, etc]) rmSync(path, { recursive: true, force: true });
   });
 
-  test("glibc, with the agent alone in resolv.conf", () => {
+  test("glibc resolves members with the agent as the only nameserver", () => {
     expect(said("getent", "ahostsv4", "web.gossipd")).toContain("10.77.0.11");
     expect(found("")).toBe(both);
   });
 
-  test("musl", () => {
+  test("musl resolves members", () => {
     const source = file("names.c", muslProgram);
     execFileSync("musl-gcc", ["-static", "-o", join(folder, "names"), source]);
     expect(said("./names", "web.gossipd")).toBe(both);
   });
 
-  test("Go, which checks the form of SRV records", () => {
+  test("Go's resolver, which validates SRV records, resolves members and ports", () => {
     const source = file("names.go", goProgram);
     const env = { ...process.env, CGO_ENABLED: "0", GO111MODULE: "off" };
     execFileSync("go", ["build", "-o", join(folder, "go-names"), source], { env });
     expect(said("./go-names", "web")).toBe("10.77.0.11 10.77.0.12 8080 8080");
   });
 
-  test("Java", () => {
+  test("Java resolves members", () => {
     expect(said("java", file("Names.java", javaProgram), "web.gossipd")).toBe(both);
   });
 
-  test("dnsmasq, unbound and systemd-resolved, also right after a change", async () => {
+  test("dnsmasq, unbound and systemd-resolved forward queries and see changes immediately", async () => {
     const rebind = ["--stop-dns-rebind", "--rebind-domain-ok=/gossipd/"];
     const forward = ["--no-resolv", "--server=/gossipd/127.0.0.1#8600"];
     run(
@@ -210,7 +210,7 @@ remote-control:
     }
   });
 
-  test("nginx", async () => {
+  test("nginx proxies to members through its resolver", async () => {
     const config = `daemon off; master_process off; pid ${folder}/nginx.pid; error_log stderr;
 events {}
 http {
@@ -227,7 +227,7 @@ http {
     expect(await serversBehind(8_081)).toBe(both);
   });
 
-  test("Caddy, which takes the ports from SRV records", async () => {
+  test("Caddy proxies to members using the ports from SRV records", async () => {
     const config = `{
   admin off
   log {
@@ -264,7 +264,7 @@ http://127.0.0.1:8082 {
     return [...seen].sort().join(" ");
   }
 
-  test("a new member, by SRV records", async () => {
+  test("a new member joins through SRV records", async () => {
     const late = await start(
       "late",
       "127.0.0.9",
@@ -276,7 +276,7 @@ http://127.0.0.1:8082 {
     });
   });
 
-  test("nobody from a network that may not ask", async () => {
+  test("ignores queries from a network outside GOSSIPD_DNS_ALLOW", async () => {
     const allowed = ["-bind=10.77.0.1:7951", "-dns-addr=10.77.0.1:8601", "-tag=role=odd"];
     const within = [...host.within, "env", "GOSSIPD_DNS_ALLOW=192.0.2.0/24"];
     const closed = {

@@ -63,9 +63,9 @@ const skips =
   missingPrograms("unshare", "ip", "haproxy", "serf", "curl").length > 0 ||
   missingNamespaces() !== undefined;
 
-describe.skipIf(skips)("a reader who types all commands in their order", () => {
+describe.skipIf(skips)("shell commands in the documentation", () => {
   test.concurrent.each(pages.filter((page) => /^gossipd /m.test(blocksOf(page, "sh").join(""))))(
-    "gets through %s",
+    "all commands in %s succeed in order",
     async (page) => {
       const { code, output } = await follow(page);
       expect({ code, output: code === 0 ? "" : output }).toEqual({ code: 0, output: "" });

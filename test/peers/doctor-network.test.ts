@@ -15,7 +15,7 @@ const missing = missingPrograms("ip");
 const skips = missing.length > 0 || process.getuid?.() !== 0;
 
 /** Three hosts in network namespaces. Doctor runs on the first. */
-describe.skipIf(skips)("between machines", () => {
+describe.skipIf(skips)("doctor network checks", () => {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
   const agents: Agent[] = [];
   const mending: (() => void)[] = [];
@@ -98,7 +98,7 @@ describe.skipIf(skips)("between machines", () => {
     return `-proxy-config=${file}`;
   }
 
-  test("where all gets through, nothing is found", async () => {
+  test("reports no problems on a healthy network", async () => {
     const reached = `${hosts[0].ip}:7946 is reached over TCP and UDP (asked of 2)`;
     await until("both peers confirm the address and nothing is wrong", async () => {
       const { code, findings } = await diagnose();
@@ -106,7 +106,7 @@ describe.skipIf(skips)("between machines", () => {
     });
   });
 
-  test("a machine to which only TCP gets through is named", async () => {
+  test("names a peer that is reachable over TCP but not UDP", async () => {
     for (const from of [hosts[0], hosts[2]]) {
       lose({ from: from, to: hosts[1], protocol: "udp", port: 7_946 });
     }
@@ -114,7 +114,7 @@ describe.skipIf(skips)("between machines", () => {
     expect(said.code).toBe(1);
   });
 
-  test("a machine of its own to which only TCP gets through is told so", async () => {
+  test("reports that inbound UDP to the local host is blocked", async () => {
     for (const from of [hosts[1], hosts[2]]) {
       lose({ from: from, to: hosts[0], protocol: "udp", port: 7_946 });
     }
@@ -124,12 +124,12 @@ describe.skipIf(skips)("between machines", () => {
     expect(wordsOf(said)).toContain("UDP packets to the gossip port of this machine do not arrive");
   });
 
-  test("one of them from which UDP does not arrive is told by itself, through the others", async () => {
+  test("names a single peer whose UDP packets do not arrive", async () => {
     lose({ from: hosts[2], to: hosts[0], protocol: "udp", port: 7_946 });
     await untilReported("no confirmation from m2");
   });
 
-  test("a service on another machine: not running, on another port, on loopback, behind a firewall", async () => {
+  test("distinguishes a remote service that is stopped, on another port, bound to loopback or firewalled", async () => {
     const none = wordsOf(await diagnose(proxyWith(8080)));
     expect(none).toContain(`server web/one at ${hosts[1].ip}:8080\nconnection refused`);
     expect(none).toContain("start the service on m1");
@@ -148,7 +148,7 @@ describe.skipIf(skips)("between machines", () => {
     expect(faultsOf(lost).at(-1)).toMatch(/^pool: .*HAProxy answers 503/);
   });
 
-  test("a member that is taken for failed, but is there, is a cluster in two parts", async () => {
+  test("reports a partition when a failed member still responds", async () => {
     // m2 answers probes, but cannot send to a gossip port, so its refutation reaches nobody.
     for (const protocol of ["udp", "tcp"] as const) lose({ from: hosts[2], protocol, port: 7_946 });
     const endIsolation = network.isolate(hosts[2], 7_946);
@@ -163,7 +163,7 @@ describe.skipIf(skips)("between machines", () => {
     );
   });
 
-  test("a member that has gone is told from one whose machine has", async () => {
+  test("reports a failed member whose host accepts connections but does not respond", async () => {
     agents[2]?.freeze();
     mending.push(() => agents[2]?.thaw());
     await allShow(agents.slice(0, 1), { m2: "failed" });

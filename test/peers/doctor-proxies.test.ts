@@ -13,7 +13,7 @@ import { type Diagnosed, diagnose, faultsOf, path, wordsOf } from "./doctor-case
 
 const missing = missingPrograms("haproxy", "nginx", "keepalived");
 
-describe.skipIf(missing.length > 0)("a load balancer that gossipd keeps", () => {
+describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
   const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
   const agents: Agent[] = [];
@@ -76,7 +76,7 @@ describe.skipIf(missing.length > 0)("a load balancer that gossipd keeps", () => 
 
   const asked = async (): Promise<Diagnosed> => await diagnose([`-rpc-addr=${lb.rpc}`]);
 
-  test("has no server as long as no member has the tag, nor one without a port", async () => {
+  test("explains an empty pool when no member has the role tag or a port", async () => {
     const none = await asked();
     expect(faultsOf(none).join("\n")).toContain('no member matches "members": "role=web"');
     expect(wordsOf(none)).toContain("web1 has role=cache");
@@ -93,7 +93,7 @@ describe.skipIf(missing.length > 0)("a load balancer that gossipd keeps", () => 
     });
   });
 
-  test("that is paused, or whose proxy has stopped, is told so", async () => {
+  test("reports a paused balancer and a stopped proxy", async () => {
     await runCli("gossipd", ["lb", "pause", `-rpc-addr=${lb.rpc}`]);
     try {
       await until("it is paused", async () =>
@@ -117,7 +117,7 @@ describe.skipIf(missing.length > 0)("a load balancer that gossipd keeps", () => 
     await until("all is well again", async () => (await asked()).code === 0);
   });
 
-  test("whose service does not listen is told with the machine on which it should", async () => {
+  test("names the host whose service is not listening", async () => {
     await web.child.kill();
     try {
       const said = await asked();
@@ -129,7 +129,7 @@ describe.skipIf(missing.length > 0)("a load balancer that gossipd keeps", () => 
     await until("all is well again", async () => (await asked()).code === 0);
   });
 
-  test("before its start: program, file, template, folder and markers that are missing are named", async () => {
+  test("reports a missing binary, config, template, state directory or markers before startup", async () => {
     const program = await planned(balancer({ binary: "/opt/nowhere/haproxy" }));
     expect(faultsOf(program)[0]).toBe(
       "proxy-program: HAProxy: there is no program /opt/nowhere/haproxy",
@@ -148,23 +148,23 @@ describe.skipIf(missing.length > 0)("a load balancer that gossipd keeps", () => 
     expect(faultsOf(await planned(balancer()))).toEqual([]);
   });
 
-  test("that has its last member drained is told how to take it back", async () => {
+  test("suggests gossipd ready when the last member is drained", async () => {
     await web1.cli(["tags", "-set", "state=draining"]);
     await until("it is drained", async () => wordsOf(await asked()).includes("web1 is draining"));
     expect(wordsOf(await asked())).toContain(`gossipd ready -rpc-addr=${lb.rpc} web1`);
   });
 
-  test("a configuration that is wrong is told line by line", async () => {
+  test("reports an invalid load_balancer config", async () => {
     const said = await planned({ balancers: [{ pools: 7 }] });
     expect(said.code).toBe(1);
     expect(faultsOf(said)[0]).toMatch(/^config: .*load_balancer/);
   });
 });
 
-describe.skipIf(missing.length > 0)("an nginx that nobody keeps", () => {
+describe.skipIf(missing.length > 0)("doctor with an unmanaged nginx", () => {
   const ip = freshNet();
 
-  test("is told to have no server that answers, to be refused, and not to run", async () => {
+  test("reports unreachable servers, a stopped process and an invalid config", async () => {
     const web = await WebProcess.start({ name: "web1", ip: ip(2) });
     onTestFinished(() => web.child.kill());
     const text =
@@ -205,7 +205,7 @@ http {
   });
 });
 
-describe.skipIf(missing.length > 0)("a keepalived", () => {
+describe.skipIf(missing.length > 0)("doctor with keepalived", () => {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
@@ -235,7 +235,7 @@ describe.skipIf(missing.length > 0)("a keepalived", () => {
 }
 `;
 
-  test("that adds weight while its check succeeds never moves the address", async () => {
+  test("reports script weights that prevent or delay failover, and invalid configs", async () => {
     const tracked = instance(there, "track_script {\n        check_haproxy\n    }");
     const words = await said(script("weight 2", "/usr/bin/killall -0 haproxy") + tracked);
     expect(words).toContain("vrrp_script check_haproxy has weight 2: the address never moves");
@@ -251,7 +251,7 @@ describe.skipIf(missing.length > 0)("a keepalived", () => {
     );
   });
 
-  test("without its interface, its script or anything that it tracks is told so", async () => {
+  test("reports a missing interface, a missing script and an instance that tracks nothing", async () => {
     const words = await said(script("", "/opt/nowhere/check.sh") + instance("eth99", ""));
     expect(words).toContain("runs /opt/nowhere/check.sh, which is not there");
     expect(words).toMatch(/change "interface eth99" in \S+ to one of: /);

@@ -37,7 +37,7 @@ require("node:net").createServer((socket) => socket.end("hello\\n")).listen(Numb
 `;
 
 describe.skipIf(missing.length > 0)(
-  "TCP services behind an HAProxy that an event handler keeps",
+  "doctor with TCP services behind a handler-managed HAProxy",
   () => {
     const ip = freshNet();
     const folder = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
@@ -153,7 +153,7 @@ backend cache
 
     const asked = (): readonly string[] => [`-rpc-addr=${lb.rpc}`];
 
-    test("are well when they are", async () => {
+    test("reports no failures when all services are healthy", async () => {
       const flags = await begin(() => {});
       await until("HAProxy takes them for up", async () =>
         (await haproxy.servers()).every(({ up }) => up),
@@ -189,7 +189,7 @@ backend cache
         first: /^service: --data-dir .*data: there is no such folder$/,
         remedy: "mkdir -p",
       },
-    ])("$name are named before the 503 that comes of it", async ({ first, remedy, spoil }) => {
+    ])("reports services $name before the resulting 503", async ({ first, remedy, spoil }) => {
       const flags = await begin(spoil);
       const said = await diagnose([...asked(), ...flags]);
       expect(said.code).toBe(1);
@@ -198,7 +198,7 @@ backend cache
       expect(faultsOf(said).at(-1)).toMatch(/^pool: backend cache of .*: HAProxy answers 503/);
     });
 
-    test("on another port than their tags say are found by what is open beside it", async () => {
+    test("suggests a nearby open port when a service does not listen on its tagged port", async () => {
       await begin(() => {}, 1);
       const said = await diagnose(asked());
       const [first, second] = said.findings;
@@ -211,7 +211,7 @@ backend cache
       expect(second?.about).toContain("cache/cache2");
     });
 
-    test("that are all down are told in the first lines, with what to do", async () => {
+    test("starts the report with the 503 and its remedies when all services are down", async () => {
       const text = await diagnosis(asked());
       expect(text).toMatch(
         /^backend cache of \S+: HAProxy answers 503, since none of its 2 servers accepts connections\n/,
@@ -221,7 +221,7 @@ backend cache
       expect(text).toContain("gossipd doctor -service");
     });
 
-    test("that listen on the loopback of their machine alone are told so", async () => {
+    test("reports a service that listens only on loopback", async () => {
       // 127.0.0.1 is shared with other tests, so the kernel chooses the port.
       const service = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
       onTestFinished(() => void service.close());
@@ -237,7 +237,7 @@ backend cache
       );
     });
 
-    test("are compared with what HAProxy has loaded", async () => {
+    test("reports differences between the config file and the running HAProxy", async () => {
       const { config } = haproxy.place;
       restoreAfterTest(config);
       const text = `${globalSection(haproxy.place)}${defaultsSection}
@@ -257,7 +257,7 @@ backend cache
       expect(wordsOf(said)).toContain(`echo reload | socat - ${haproxy.place.masterSocket}`);
     });
 
-    test("cannot be helped by a file that HAProxy refuses: its own words say why", async () => {
+    test("quotes HAProxy's error for an invalid config and reports a missing one", async () => {
       const { config } = haproxy.place;
       restoreAfterTest(config);
       writeFileSync(config, "global\ndefaults\nfrontend x\n    bindd *:80\n");
@@ -271,7 +271,7 @@ backend cache
       expect(faultsOf(gone)[0]).toBe(`proxy-config: ${config}: there is no such file`);
     });
 
-    test("are not served by an agent without a handler, nor by one whose handler fails", async () => {
+    test("reports an agent without a handler and an agent whose handler fails", async () => {
       const none = await start("none", 20, [`-join=${lb.gossip}`]);
       const proxy = `-proxy-config=${haproxy.place.config}`;
       expect(wordsOf(await diagnose([`-rpc-addr=${none.rpc}`, proxy]))).toContain(
@@ -294,7 +294,7 @@ backend cache
       await Promise.all([none, broken].map((agent) => agent.cli(["leave"])));
     });
 
-    test("are looked at beside an agent of Serf's, as far as it tells", async () => {
+    test("runs the supported checks against a Serf agent", async () => {
       const agent = await Agent.start({
         kind: "serf",
         name: "serf",
@@ -319,7 +319,7 @@ backend cache
       await agent.end();
     });
 
-    test("are out of reach of an agent that does not run, and of one that asks for a token", async () => {
+    test("reports an agent that is not running and one that requires an auth token", async () => {
       const token = join(folder, "token.json");
       writeFileSync(token, '{"rpc_auth": "secret"}');
       const gone = await diagnose([`-rpc-addr=${ip(99)}:7373`]);

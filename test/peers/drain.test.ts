@@ -19,7 +19,7 @@ const missing = missingPrograms("serf", "haproxy", "socat");
  * Two balancers in one cluster: a gossipd agent with the built-in balancer, and a Serf agent with
  * our shell handlers. Both respond to the same drain query.
  */
-describe.skipIf(missing.length > 0)("a drain that balancers acknowledge", () => {
+describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => {
   const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-drain-"));
   const agents: Agent[] = [];
@@ -145,7 +145,7 @@ describe.skipIf(missing.length > 0)("a drain that balancers acknowledge", () => 
     return runCli("gossipd", args, { timeout: 2 * patience });
   }
 
-  test("an agent that is told to end goes when both have let it go, and no request is lost", async () => {
+  test("an agent exits on SIGTERM only after both balancers have drained it, without lost requests", async () => {
     await startNode("gossipd", "web1");
     const { agent, web } = await startNode("gossipd", "web2", ["-drain-timeout=2m"]);
     const loads = await startLoad("web2");
@@ -163,7 +163,7 @@ describe.skipIf(missing.length > 0)("a drain that balancers acknowledge", () => 
     ]);
   });
 
-  test("a node is drained, kept out and made ready again by a command", async () => {
+  test("the drain and ready commands remove and restore a server without lost requests", async () => {
     await startNode("gossipd", "web3");
     const { web } = await startNode("gossipd", "web4");
     const loads = await startLoad("web4");
@@ -184,7 +184,7 @@ describe.skipIf(missing.length > 0)("a drain that balancers acknowledge", () => 
     for (const proxy of proxies) await served(proxy, again, true);
   });
 
-  test("an agent of Serf does the same by a tag and a query", async () => {
+  test("a Serf agent drains itself with a tag and the lb-drained query", async () => {
     await startNode("gossipd", "web5");
     const { agent, web } = await startNode("serf", "web6");
     const refused = await builtIn.cli(["drain", "-no-wait", "web6"]);
@@ -221,7 +221,7 @@ describe.skipIf(missing.length > 0)("a drain that balancers acknowledge", () => 
     expect((await agent.cli(["leave"])).code).toBe(0);
   });
 
-  test("a balancer that dies is waited for no longer than until that is known", async () => {
+  test("stops waiting for a balancer once its member is declared failed", async () => {
     const { agent } = await startNode("gossipd", "web7", ["-drain-timeout=2m"]);
     byShell.signal("SIGKILL");
     agent.signal("SIGTERM");

@@ -51,7 +51,7 @@ function missing(): boolean {
   return true;
 }
 
-describe.skipIf(missing())("Serf's own client package", () => {
+describe.skipIf(missing())("Serf's Go client package", () => {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-go-"));
   const program = join(folder, "go-client");
   const agents: Agent[] = [];
@@ -112,7 +112,7 @@ describe.skipIf(missing())("Serf's own client package", () => {
     rmSync(folder, { recursive: true, force: true });
   });
 
-  test("every call has the outcome that it has with a Serf agent", () => {
+  test("every call has the same outcome with gossipd as with Serf", () => {
     const expected = (outcomes.get("serf") as Outcome[]).map(
       (outcome) => better[outcome.call] ?? outcome,
     );

@@ -59,7 +59,7 @@ async function openQuery(agent: Agent, name: string): Promise<Replies> {
 }
 
 describe.skipIf(missingPrograms("serf").length > 0)(
-  "one script behind a real agent and ours",
+  "handler contract compatibility with Serf",
   () => {
     const ip = freshNet();
     const dir = mkdtempSync(join(tmpdir(), "gossipd-contract-"));
@@ -149,7 +149,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       rmSync(dir, { recursive: true });
     });
 
-    test("members: join, update, failure, leave and reap", async () => {
+    test("passes the same input for member join, update, failed, leave and reap events", async () => {
       const hostile = ["-tag=role=web\n", "-tag=k=a,b=c|$(id)\t\\"];
       const w = await start("serf", "w\t 1", [...hostile, `-join=${g.gossip}`]);
       const line = (tags: string) => `w\\t 1\t${w.ip}\tweb\\n\t${tags}`;
@@ -169,7 +169,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     test.for([
       { payload: "v1.2", stdin: "v1.2\n" },
       { payload: "two\nlines\n", stdin: "two\nlines\n" },
-    ])("user events: $stdin", async ({ payload, stdin }) => {
+    ])("passes the user event payload $stdin on stdin", async ({ payload, stdin }) => {
       const before = ["s", "g"].map((self) => told(self, "user"));
       await s.cli(["event", "-coalesce=false", "deploy", payload]);
       for (const [index, self] of ["s", "g"].entries()) {
@@ -187,7 +187,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       { name: "fits", answer: "x".repeat(900) },
       { name: "long", answer: undefined },
       { name: "other", answer: undefined },
-    ])("queries: $name", async ({ name, answer }) => {
+    ])("sends the same acks and responses for the $name query", async ({ name, answer }) => {
       const expected = answer === undefined ? {} : { g: answer, s: answer };
       const { acks, responses } = await openQuery(s, name);
       await until(
@@ -206,7 +206,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       sameEnvironment("query");
     });
 
-    test("what they log of it", () => {
+    test("logs handler runs in Serf's format", () => {
       for (const agent of [s, g]) {
         const { output } = agent;
         expect(output).toMatch(/\[INFO\] {1,2}agent: Received event: member-join\n/);
@@ -218,7 +218,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       }
     });
 
-    test("backends.sh reads the members of both programs alike", async () => {
+    test("backends.sh prints the same list for every CLI and agent", async () => {
       const web = await start("serf", "web1", [
         "-tag=role=web",
         "-tag=port=8001",

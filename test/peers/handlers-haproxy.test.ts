@@ -89,7 +89,7 @@ describe.skipIf(missing.length > 0).for(twoShells)(
   "haproxy.sh in $name with a real HAProxy",
   (shell) => {
     test.for(["socket", "signal"] as const)(
-      "servers come and go under a stream of requests, none is lost (reload by %s)",
+      "adds and removes servers under load without lost requests (reload by %s)",
       async (by) => {
         const box = new RealHaproxy(by, shell);
         await box.start();
@@ -97,7 +97,7 @@ describe.skipIf(missing.length > 0).for(twoShells)(
       },
     );
 
-    test("what haproxy -c refuses never gets into the file", async () => {
+    test("leaves the config unchanged when haproxy -c rejects the new one", async () => {
       const box = new RealHaproxy("socket", shell);
       const [a, b] = [await webNode("web-a"), await webNode("web-b")];
       await box.start();
@@ -117,7 +117,7 @@ describe.skipIf(missing.length > 0).for(twoShells)(
       expect(box.files("haproxy.cfg")).toEqual(["haproxy.cfg"]);
     });
 
-    test("a reload that fails is undone, and nobody notices", async () => {
+    test("rolls back a failed reload without losing requests", async () => {
       const box = new RealHaproxy("socket", shell);
       const [a, b] = [await webNode("web-a"), await webNode("web-b")];
       await box.start();
@@ -141,7 +141,7 @@ describe.skipIf(missing.length > 0).for(twoShells)(
       await servedBy(box.target, ["web-a", "web-b"]);
     });
 
-    test("all that members may call themselves makes a valid file", async () => {
+    test("writes a valid config despite hostile member names and tags", async () => {
       const box = new RealHaproxy("socket", shell);
       await box.start();
       const ran = await box.update([...hostileMembers, ...otherMembers, ...botheredMembers]);
@@ -157,7 +157,7 @@ describe.skipIf(missing.length > 0).for(twoShells)(
 );
 
 describe.skipIf(missing.length > 0)("haproxy.sh with a real HAProxy", () => {
-  test("nothing changed, nothing is reloaded", async () => {
+  test("does not reload when nothing has changed", async () => {
     const box = new RealHaproxy("socket");
     const a = await webNode("web-a");
     await box.start();
@@ -168,7 +168,7 @@ describe.skipIf(missing.length > 0)("haproxy.sh with a real HAProxy", () => {
     expect(box.master()).toBe(before);
   });
 
-  test("when all have left it answers 503, when all have failed the last list stays", async () => {
+  test("empties the pool when all members have left but keeps it when all have failed", async () => {
     const box = new RealHaproxy("signal");
     const a = await webNode("web-a");
     await box.start();
@@ -183,7 +183,7 @@ describe.skipIf(missing.length > 0)("haproxy.sh with a real HAProxy", () => {
   });
 
   test.for(["socket", "signal"] as const)(
-    "a proxy that is down finds the new file when it starts (reload by %s)",
+    "writes the config while the proxy is down so that it is used at startup (reload by %s)",
     async (by) => {
       const box = new RealHaproxy(by);
       const a = await webNode("web-a");

@@ -75,7 +75,7 @@ async function realNginx(): Promise<RealNginx> {
 const missing = missingPrograms("nginx", "pgrep");
 
 describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
-  test("servers come and go under a stream of requests, none is lost", async () => {
+  test("adds and removes servers under load without lost requests", async () => {
     const box = await realNginx();
     await servedBy(box.target, ["502"]);
     // On reload, nginx 1.22 closes keep-alive connections just as clients reuse them, so use only
@@ -83,7 +83,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
     await expectLossless(box, { kept: 0, fresh: 8 });
   });
 
-  test("nothing changed, nothing is reloaded", async () => {
+  test("does not reload when nothing has changed", async () => {
     const box = await realNginx();
     const a = await webNode("web-a");
     expect(await box.update([a])).toEqual(done);
@@ -92,7 +92,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
     expect(box.reloads()).toBe(1);
   });
 
-  test("what nginx -t refuses never gets into the file", async () => {
+  test("leaves the config unchanged when nginx -t rejects the new one", async () => {
     const box = await realNginx();
     const [a, b] = [await webNode("web-a"), await webNode("web-b")];
     await box.update([a]);
@@ -108,7 +108,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
     expect(box.files("nginx.conf")).toEqual(["nginx.conf"]);
   });
 
-  test("a reload that fails is undone, and nobody notices", async () => {
+  test("rolls back a failed reload without losing requests", async () => {
     const box = await realNginx();
     const [a, b] = [await webNode("web-a"), await webNode("web-b")];
     await box.update([a]);
@@ -131,7 +131,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
     await servedBy(box.target, ["web-a", "web-b"]);
   });
 
-  test("all that members may call themselves makes a valid file", async () => {
+  test("writes a valid config despite hostile member names and tags", async () => {
     const box = await realNginx();
     const ran = await box.update([...hostileMembers, ...otherMembers, ...botheredMembers]);
     expect(ran).toMatchObject({ status: 0, stdout: "" });
@@ -144,7 +144,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
     expect(box.files("canary")).toEqual([]);
   });
 
-  test("when all have left it answers 502, when all have failed the last list stays", async () => {
+  test("empties the pool when all members have left but keeps it when all have failed", async () => {
     const box = await realNginx();
     const a = await webNode("web-a");
     await box.update([a]);
@@ -157,7 +157,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
     await servedBy(box.target, ["web-a"]);
   });
 
-  test("a proxy that is down finds the new file when it starts", async () => {
+  test("writes the config while the proxy is down so that it is used at startup", async () => {
     const box = new RealNginx();
     box.configure();
     const a = await webNode("web-a");

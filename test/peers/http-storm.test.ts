@@ -75,7 +75,7 @@ async function seen(agent: Agent, ...kinds: Deed["kind"][]): Promise<Entry[]> {
 }
 
 agentTest(
-  "500 event streams, garbage and greedy clients leave membership untouched",
+  "500 event streams and misbehaving HTTP clients do not disturb membership",
   async ({ start }) => {
     const lan = ["-profile=lan"];
     const [a, b, c] = [

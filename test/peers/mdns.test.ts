@@ -7,7 +7,7 @@ import { type Host, Network } from "../traffic/support/network.js";
 
 const skipped = missingPrograms("serf").length > 0 || missingNamespaces() !== undefined;
 
-describe.skipIf(skipped)("members in one local network find each other", () => {
+describe.skipIf(skipped)("mDNS discovery", () => {
   let network: Network;
   const agents: Agent[] = [];
 
@@ -43,7 +43,7 @@ describe.skipIf(skipped)("members in one local network find each other", () => {
     ["serf", "gossipd"],
     ["gossipd", "serf"],
     ["gossipd", "gossipd"],
-  ])("%s is found by %s that comes later", async (first, second) => {
+  ])("a running %s agent is discovered by a %s agent that starts later", async (first, second) => {
     const [here, there] = [network.host(0), network.host(1)];
     const one = await start(first, "one.of-two", here);
     const other = await start(second, "other", there);
@@ -53,7 +53,7 @@ describe.skipIf(skipped)("members in one local network find each other", () => {
   });
 
   test.each(["-mdns-disable-ipv4", "-mdns-disable-ipv6", "-mdns-iface=eth0", "-iface=eth0"])(
-    "%s leaves a way to be found and to find",
+    "discovers and is discovered with %s",
     async (flag) => {
       const [here, there] = [network.host(0), network.host(1)];
       const ours = await start("gossipd", "ours", here, { args: [flag] });
@@ -73,7 +73,7 @@ describe.skipIf(skipped)("members in one local network find each other", () => {
     },
   );
 
-  test("a member of another cluster is not found", async () => {
+  test("does not join a member with a different cluster name", async () => {
     const [here, there] = [network.host(0), network.host(1)];
     const other = await start("serf", "other", here, { args: ["-discover=elsewhere"] });
     const ours = await start("gossipd", "ours", there);

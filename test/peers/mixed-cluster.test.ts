@@ -21,7 +21,7 @@ const expectedWarnings = [
 ];
 
 describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
-  "three Serf agents and three of ours, $variant",
+  "mixed cluster of three Serf and three gossipd agents ($variant)",
   ({ args }) => {
     const ip = freshNet();
     const agents = new Map<string, Agent>();
@@ -84,7 +84,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
       for (const agent of everyStarted) await agent.end();
     });
 
-    test("every agent's own command shows the same six members", async () => {
+    test("all agents report the same six members", async () => {
       await allSee(allAlive);
       const views = [];
       for (const agent of agents.values()) views.push(await agent.members());
@@ -97,7 +97,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
       }
     });
 
-    test("a tag set on either side reaches all", async () => {
+    test("a tag change on either implementation reaches all agents", async () => {
       for (const name of ["g1", "s2"]) {
         const set = await named(name).cli(["tags", "-set", `colour=${name}-blue`]);
         expect(set.stdout).toBe("Successfully updated agent tags\n");
@@ -111,7 +111,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
       }
     });
 
-    test("a graceful leave on either side is seen as left by all", async () => {
+    test("all agents report a graceful leave of either implementation as left", async () => {
       for (const name of ["s2", "g2"]) {
         const leaver = named(name);
         const leave = await leaver.cli(["leave"]);
@@ -122,22 +122,22 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
       }
     });
 
-    test("those that left come back under their names", async () => {
+    test("agents that left rejoin under the same name", async () => {
       for (const name of ["s2", "g2"]) await restart(name);
       await allSee(allAlive);
     });
 
-    test("a killed agent on either side is seen as failed by all", async () => {
+    test("all agents report a killed agent of either implementation as failed", async () => {
       for (const name of ["s3", "g3"]) await kill(name);
       await allSee({ s3: "failed", g3: "failed" });
     });
 
-    test("those that were killed come back", async () => {
+    test("killed agents rejoin under the same name", async () => {
       for (const name of ["s3", "g3"]) await restart(name);
       await allSee(allAlive);
     });
 
-    test("force-leave crosses over in both directions", async () => {
+    test("force-leave works across implementations in both directions", async () => {
       for (const name of ["s3", "g3"]) await kill(name);
       await allSee({ s3: "failed", g3: "failed" });
       // Each implementation removes a failed member of the other.
@@ -165,7 +165,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
       }
     });
 
-    test("nobody complained about anybody's packets", () => {
+    test("no agent logs an unexpected warning or error", () => {
       for (const agent of everyStarted) {
         const lines = agent.output
           .split("\n")

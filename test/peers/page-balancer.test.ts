@@ -8,7 +8,7 @@ import { startBrowser } from "../support/browser.js";
 import { followed, openPage } from "../support/opened-page.js";
 import { Haproxy } from "../traffic/support/haproxy.js";
 
-test("the page shows what a real HAProxy serves beside what is wanted, while they differ and after", async () => {
+test("the page shows HAProxy's live state next to the desired state during and after drift", async () => {
   const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-page-"));
   const haproxy = await Haproxy.start({ ip: ip(1) });

@@ -58,7 +58,7 @@ async function told(page: Page, text: RegExp): Promise<void> {
   await until(`the time line says ${text}`, read, { last: () => lines });
 }
 
-test("a page shows joins, changes of tags, failures with their cause, and departures as they happen", async () => {
+test("the page shows joins, tag changes, failures with their cause and leaves in real time", async () => {
   await watched();
   const page = await openPage(browser, url);
   await page.locator("h2.finding", { hasText: "This agent is alone" }).waitFor();
@@ -95,7 +95,7 @@ test("a page shows joins, changes of tags, failures with their cause, and depart
   expect(followed(page)).toEqual({ foreign: [], errors: [] });
 });
 
-test("a page says that its agent is gone, and goes on when it is back", async () => {
+test("the page reports a lost connection and recovers when the agent restarts", async () => {
   const first = await watched();
   const page = await openPage(browser, url);
   await start("web", 2);
@@ -116,7 +116,7 @@ test("a page says that its agent is gone, and goes on when it is back", async ()
   expect(followed(page).foreign).toEqual([]);
 });
 
-test("the commands that a page shows work where they are pasted", async () => {
+test("the commands shown on the page work when pasted into a shell", async () => {
   const paste = (command: string | null) =>
     spawn("sh", ["-c", `gossipd() { exec "$NODE" "$BIN" "$@"; }; ${command}`], {
       env: { ...process.env, NODE: process.execPath, BIN: gossipdBin, SERF_RPC_AUTH: "right" },

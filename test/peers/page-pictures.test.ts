@@ -59,7 +59,7 @@ afterAll(async () => {
   if (!kept) rmSync(folder, { recursive: true });
 });
 
-test.for(pictures)("the picture $name can be drawn and is small", async (picture) => {
+test.for(pictures)("captures the $name screenshot in under 200 kB", async (picture) => {
   const agent = picture.scene();
   await agent.start();
   const page = await openPage(browser, agent.url, picture.options);

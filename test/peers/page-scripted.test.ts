@@ -30,7 +30,7 @@ async function open(
 
 const cell = (name: string) => `.board [data-member="${name}"]`;
 
-test("trouble is told first and by name, and goes when it is over", async () => {
+test("lists findings by member at the top and removes them when they are resolved", async () => {
   const page = await open(troubledAgent());
   await page.waitForSelector(`${cell("web-3")}[data-standing="suspected"]`);
   const findings = () => page.locator(".finding").allTextContents();
@@ -52,7 +52,7 @@ test("trouble is told first and by name, and goes when it is over", async () => 
   expect(followed(page)).toEqual({ foreign: [], errors: [] });
 });
 
-test("what a balancer serves otherwise than wanted is in the first screen, before all else", async () => {
+test("lists servers that differ from the desired state first, above the fold", async () => {
   const page = await open(troubledAgent(), { viewport: { width: 1280, height: 800 } });
   const balancer = page.locator('[data-balancer="edge"]');
   const servers = balancer.locator("[data-server]");
@@ -64,7 +64,7 @@ test("what a balancer serves otherwise than wanted is in the first screen, befor
   expect(y + height).toBeLessThan(800);
 });
 
-test("a member that is alone shows how a second one joins, and the command can be copied", async () => {
+test("shows a copyable join command when the agent has no peers", async () => {
   const page = await open(new ScriptedAgent([memberInfo("edge-1")]));
   await page.getByText("This agent is alone").first().waitFor();
   await page.getByRole("button", { name: "Copy" }).click();
@@ -74,7 +74,7 @@ test("a member that is alone shows how a second one joins, and the command can b
   expect(await page.inputValue("input[type=search]")).toBe("gossipd agent -join=10.0.0.1:7946");
 });
 
-test("a thousand members are drawn and searched, and listed as far as they are seen", async () => {
+test("renders and searches 1,000 members and virtualises the list", async () => {
   const page = await open(new ScriptedAgent(manyMembers(1_000)));
   await page.waitForSelector(cell("web-1"));
   expect(await page.locator(".board [data-member]").count()).toBe(1_000);
@@ -183,7 +183,7 @@ const scrollAStepPerFrame = `new Promise((resolve) => {
   });
 })`;
 
-test("five hundred changes at once are drawn a few times, not five hundred", async () => {
+test("batches 500 simultaneous changes into a few renders", async () => {
   const members = manyMembers(1_000);
   const page = await open(new ScriptedAgent(members));
   await page.waitForSelector(cell("web-1"));
@@ -202,7 +202,7 @@ test("five hundred changes at once are drawn a few times, not five hundred", asy
   expect(drawn).toBeLessThan(100);
 });
 
-test("all is reached by keyboard", async () => {
+test("supports keyboard navigation for all controls", async () => {
   const page = await open(troubledAgent());
   await page.waitForSelector(cell("web-1"));
   await page.locator(".board").focus();
@@ -259,7 +259,7 @@ const focusedThing = `(() => {
   return name.slice(0, 60) + (seen ? "" : " unseen");
 })()`;
 
-test("it is dark or light as the system is, or as the reader wants it", async () => {
+test("follows the system colour scheme until the user overrides it", async () => {
   const page = await open(new ScriptedAgent(fiveMembers()), { colorScheme: "dark" });
   const paper = () => page.evaluate<string>("getComputedStyle(document.body).color");
   const dark = await paper();
@@ -273,7 +273,7 @@ test("it is dark or light as the system is, or as the reader wants it", async ()
   expect(await paper()).toBe(light);
 });
 
-test("names, tags and reasons that are hostile are text and nothing else", async () => {
+test("renders hostile names, tags and reasons as plain text", async () => {
   const script = '<img src=x onerror="window.hit=1"><script>window.hit=1</script>';
   const turned = "evil\u202egnp.exe\u0000\u001b[31m";
   const scripted = new ScriptedAgent([
@@ -326,7 +326,7 @@ test("names, tags and reasons that are hostile are text and nothing else", async
   expect(followed(page)).toEqual({ foreign: [], errors: [] });
 });
 
-test("after its agent was gone the page has what happened meanwhile, and its clock may differ", async () => {
+test("reloads its state after an agent restart and corrects for clock skew", async () => {
   const scripted = troubledAgent();
   const page = await open(scripted);
   await page.waitForSelector(cell("web-1"));
@@ -347,7 +347,7 @@ test("after its agent was gone the page has what happened meanwhile, and its clo
   await page.locator(".timeline li", { hasText: "began to leave" }).waitFor();
 });
 
-test("after the connection was gone it asks only for what it does not have", async () => {
+test("fetches only new history entries after a reconnect", async () => {
   const scripted = troubledAgent();
   const page = await open(scripted);
   await page.waitForSelector(cell("web-1"));
@@ -365,7 +365,7 @@ test("after the connection was gone it asks only for what it does not have", asy
   expect(ofRecord.map((url) => Number(new URL(url).searchParams.get("after")) > 0)).toEqual([true]);
 });
 
-test("a tab that nobody sees gives its connection back until it is looked at", async () => {
+test("closes the event stream in a hidden tab and reopens it when the tab is visible", async () => {
   const scripted = new ScriptedAgent(fiveMembers());
   agent = scripted;
   await scripted.start();
@@ -391,7 +391,7 @@ test("a tab that nobody sees gives its connection back until it is looked at", a
   expect(scripted.streams).toBe(1);
 });
 
-test("it says why the agent refuses it", async () => {
+test("shows the agent's error when the event stream is rejected", async () => {
   const scripted = new ScriptedAgent(fiveMembers());
   scripted.refusal = "there are 1000 event streams already";
   agent = scripted;
@@ -404,7 +404,7 @@ test("it says why the agent refuses it", async () => {
 });
 
 test.for(["light", "dark"] as const)(
-  "on a narrow window that is %s nothing is cut or too pale to be read",
+  "has no clipped or low-contrast text in a narrow %s window",
   async (colorScheme) => {
     const page = await open(troubledAgent(), {
       colorScheme,
@@ -424,14 +424,17 @@ test.for(["light", "dark"] as const)(
   },
 );
 
-test.for([12, 60, 200])("no name of %i members is cut, at any usual width", async (count) => {
-  const page = await open(new ScriptedAgent(manyMembers(count)));
-  await page.waitForSelector(cell("web-1"));
-  for (const width of [1_280, 1_440, 1_920]) {
-    await page.setViewportSize({ width, height: 800 });
-    await expect.poll(() => page.evaluate(cutTexts)).toEqual([]);
-  }
-});
+test.for([12, 60, 200])(
+  "does not clip any name among %i members at common widths",
+  async (count) => {
+    const page = await open(new ScriptedAgent(manyMembers(count)));
+    await page.waitForSelector(cell("web-1"));
+    for (const width of [1_280, 1_440, 1_920]) {
+      await page.setViewportSize({ width, height: 800 });
+      await expect.poll(() => page.evaluate(cutTexts)).toEqual([]);
+    }
+  },
+);
 
 const cutTexts = `[...document.querySelectorAll("main *")]
   .filter((element) => element.checkVisibility() && !element.matches(".hidden, input, select"))

@@ -87,20 +87,20 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
     rmSync(work, { recursive: true, force: true });
   });
 
-  test("promtool takes the rules, their tests and the configuration as they are delivered", () => {
+  test("promtool accepts the shipped rules, rule tests and config", () => {
     expect(promtool(["check", "rules", "--lint=all", "alerts.yml"])).toMatchObject({ status: 0 });
     const tested = promtool(["test", "rules", "alerts.test.yml"]);
     expect(tested, tested.words).toMatchObject({ status: 0 });
     expect(promtool(["check", "config", "prometheus.yml"])).toMatchObject({ status: 0 });
   });
 
-  test("promtool finds no fault in what an agent tells", async () => {
+  test("promtool accepts the output of /metrics", async () => {
     const answer = await fetch(`http://${http(1)}/metrics`);
     expect(answer.headers.get("content-type")).toMatch(/^text\/plain; version=0\.0\.4/);
     expect(promtool(["check", "metrics"], await answer.text())).toEqual({ status: 0, words: "" });
   });
 
-  test("Prometheus scrapes all agents, which agree on who is there", async () => {
+  test("Prometheus scrapes all agents and each reports three alive members", async () => {
     await until("all are scraped", async () => {
       const up = await prometheus.query("up == 1");
       return up.length === 3;
@@ -115,7 +115,7 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
     expect(await prometheus.query(scraped)).toHaveLength(3);
   });
 
-  test("Prometheus has an answer to all that the dashboard asks", async () => {
+  test("every dashboard query returns data", async () => {
     const unanswered = async (): Promise<readonly string[]> => {
       const empty: string[] = [];
       for (const expression of dashboardExpressions()) {
@@ -134,7 +134,7 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
     );
   });
 
-  test("nothing but the handler that fails is alarming", async () => {
+  test("only the alert for the failing handler fires", async () => {
     const failing = [`GossipdHandlerFailing ${http(1)}`];
     let seen: readonly string[] = [];
     await until(
@@ -153,7 +153,7 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
     expect(failure.metric).toMatchObject({ instance: http(1), script: "false" });
   });
 
-  test("the alerts fire for a member whose process is killed", async () => {
+  test("alerts fire when a member's process is killed", async () => {
     agents[1]?.signal("SIGKILL");
     const expected = ["GossipdMemberFailed", `GossipdDown ${http(2)}`];
     let seen: readonly string[] = [];

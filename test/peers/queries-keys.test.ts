@@ -121,7 +121,7 @@ const mixtures: { mixture: string; kinds: Kind[] }[] = [
 ];
 
 describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
-  "$mixture, encrypted",
+  "queries and keys in an encrypted cluster of $mixture",
   ({ kinds }) => {
     let cluster: Cluster;
     const names = kinds.map((kind, index) => `${kind}-${index}`);
@@ -143,7 +143,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
 
     afterAll(() => cluster.end());
 
-    test("a query from either kind is acked and answered by all", async () => {
+    test("all members ack and respond to a query from either implementation", async () => {
       for (const agent of askers()) {
         const { Acks, Responses } = await askAll(agent, names, "load", "now");
         expect(Acks?.toSorted()).toEqual(names.toSorted());
@@ -151,7 +151,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
       }
     });
 
-    test("filters by name and tag hold for both kinds, and no acks are no acks", async () => {
+    test("both implementations honour -node, -tag and -no-ack", async () => {
       for (const agent of askers()) {
         const other = names[2] as string;
         const byName = await askAll(agent, [other], `-node=${other}`, "load", "now");
@@ -165,7 +165,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
       }
     });
 
-    test("relayed answers count once", async () => {
+    test("deduplicates relayed acks and responses", async () => {
       for (const agent of askers()) {
         const { Acks, Responses } = await askAll(agent, names, "-relay-factor=2", "load", "now");
         expect(Acks?.toSorted()).toEqual(names.toSorted());
@@ -173,7 +173,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
       }
     });
 
-    test("a ping reaches all, other names of Serf's own are refused", async () => {
+    test("_serf_ping reaches all members and other _serf_ queries are rejected", async () => {
       for (const agent of askers()) {
         await until(`all ack a ping of ${agent.name}`, async () => {
           const { code, stdout } = await agent.cli(["reachability"], "serf");
@@ -187,7 +187,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
       }
     });
 
-    test("keys are rotated from either side, and every file is rewritten", async () => {
+    test("key rotation from either implementation rewrites every keyring file", async () => {
       const rotations = [
         { from: oldKey, to: newKey },
         { from: newKey, to: thirdKey },
@@ -214,7 +214,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
         expect(statSync(cluster.keyringFile(name)).mode & 0o777).toBe(0o640);
     });
 
-    test("what cannot be done is refused by all in the same words", async () => {
+    test("all members reject invalid key operations with the same message", async () => {
       for (const agent of askers()) {
         for (const { option, words, failed } of [
           {
@@ -240,7 +240,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
       }
     });
 
-    test("what was saved is what an agent starts with again", async () => {
+    test("gossipd restarts and rejoins with its saved keyring", async () => {
       const [agent] = cluster.agents.filter(({ kind }) => kind === "gossipd");
       if (agent === undefined) throw new Error("there is one of ours");
       agent.signal("SIGINT");
@@ -261,58 +261,63 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
   },
 );
 
-describe.skipIf(missingPrograms("serf").length > 0)("an agent of each kind", () => {
-  const clusters: Cluster[] = [];
-  const pairOf = async (
-    begin: (cluster: Cluster, kind: Kind) => Promise<Agent>,
-  ): Promise<Agent[]> => {
-    const cluster = new Cluster();
-    clusters.push(cluster);
-    for (const kind of ["serf", "gossipd"] as const) await begin(cluster, kind);
-    await cluster.allAlive();
-    return cluster.agents;
-  };
+describe.skipIf(missingPrograms("serf").length > 0)(
+  "key operations with one Serf and one gossipd agent",
+  () => {
+    const clusters: Cluster[] = [];
+    const pairOf = async (
+      begin: (cluster: Cluster, kind: Kind) => Promise<Agent>,
+    ): Promise<Agent[]> => {
+      const cluster = new Cluster();
+      clusters.push(cluster);
+      for (const kind of ["serf", "gossipd"] as const) await begin(cluster, kind);
+      await cluster.allAlive();
+      return cluster.agents;
+    };
 
-  afterAll(async () => {
-    await Promise.all(clusters.map((cluster) => cluster.end()));
-  });
+    afterAll(async () => {
+      await Promise.all(clusters.map((cluster) => cluster.end()));
+    });
 
-  test("without encryption, both refuse key operations alike", async () => {
-    const agents = await pairOf((cluster, kind) => cluster.start(kind, kind));
-    for (const agent of agents) {
-      for (const { option, words } of [
-        {
-          option: `-install=${oldKey}`,
-          words: "No keyring to modify (encryption not enabled)",
-        },
-        { option: "-list", words: "Keyring is empty (encryption not enabled)" },
-      ]) {
-        await until(`both refuse ${option}`, async () => {
-          const { stdout } = await agent.cli(["keys", option], "serf");
-          const lines = stdout.split("\n").filter((line) => line.includes(words));
-          return lines.length === 2 && stdout.includes("2/2 nodes reported failure");
-        });
+    test("both reject key operations with the same message when encryption is disabled", async () => {
+      const agents = await pairOf((cluster, kind) => cluster.start(kind, kind));
+      for (const agent of agents) {
+        for (const { option, words } of [
+          {
+            option: `-install=${oldKey}`,
+            words: "No keyring to modify (encryption not enabled)",
+          },
+          { option: "-list", words: "Keyring is empty (encryption not enabled)" },
+        ]) {
+          await until(`both refuse ${option}`, async () => {
+            const { stdout } = await agent.cli(["keys", option], "serf");
+            const lines = stdout.split("\n").filter((line) => line.includes(words));
+            return lines.length === 2 && stdout.includes("2/2 nodes reported failure");
+          });
+        }
       }
-    }
-  });
+    });
 
-  test("with 50 keys each, both show as many of them as the other", async () => {
-    const ring = Array.from({ length: 50 }, (_, fill) => Buffer.alloc(16, fill).toString("base64"));
-    // The names have equal length, because the name counts towards the response size limit.
-    const agents = await pairOf((cluster, kind) =>
-      cluster.startWithKeys(kind, kind === "serf" ? "stock-1" : "gossipd", ring),
-    );
-    for (const agent of agents) {
-      const client = await RpcClient.connect({ host: agent.ip, port: 7_373, authKey: "" });
-      let messages: ReadonlyMap<string, string> = new Map();
-      await until("both answer", async () => {
-        ({ messages } = await client.keys("list"));
-        return messages.size === 2;
-      });
-      const [one, other] = [...messages.values()];
-      expect(one).toMatch(/^truncated key list response, showing first \d\d of 50 keys$/);
-      expect(one).toBe(other);
-      client.close();
-    }
-  });
-});
+    test("both truncate a list of 50 keys to the same length", async () => {
+      const ring = Array.from({ length: 50 }, (_, fill) =>
+        Buffer.alloc(16, fill).toString("base64"),
+      );
+      // The names have equal length, because the name counts towards the response size limit.
+      const agents = await pairOf((cluster, kind) =>
+        cluster.startWithKeys(kind, kind === "serf" ? "stock-1" : "gossipd", ring),
+      );
+      for (const agent of agents) {
+        const client = await RpcClient.connect({ host: agent.ip, port: 7_373, authKey: "" });
+        let messages: ReadonlyMap<string, string> = new Map();
+        await until("both answer", async () => {
+          ({ messages } = await client.keys("list"));
+          return messages.size === 2;
+        });
+        const [one, other] = [...messages.values()];
+        expect(one).toMatch(/^truncated key list response, showing first \d\d of 50 keys$/);
+        expect(one).toBe(other);
+        client.close();
+      }
+    });
+  },
+);

@@ -90,7 +90,7 @@ async function watch(kind: Kind): Promise<Seen[]> {
   }
 }
 
-describe.skipIf(missingPrograms("serf").length > 0)("frames on the wire", () => {
+describe.skipIf(missingPrograms("serf").length > 0)("wire format compatibility", () => {
   let serf: Seen[] = [];
   let ours: Seen[] = [];
 
@@ -110,11 +110,11 @@ describe.skipIf(missingPrograms("serf").length > 0)("frames on the wire", () => 
       ),
     ].sort();
 
-  test("every message in a packet has the shape that Serf gives it", () => {
+  test("UDP messages have the same msgpack structure as Serf's", () => {
     expect(shapesOf(ours, "udp")).toEqual(shapesOf(serf, "udp"));
   });
 
-  test("every message on a stream has the shape that Serf gives it", () => {
+  test("TCP messages have the same msgpack structure as Serf's", () => {
     expect(shapesOf(ours, "tcp")).toEqual(shapesOf(serf, "tcp"));
   });
 
@@ -124,7 +124,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("frames on the wire", () => 
   ] as const)("%s", (_, frames) => {
     const packets = (): Seen[] => frames().filter(({ transport }) => transport === "udp");
 
-    test("pings, acks, nacks and responses carry no checksum", () => {
+    test("sends pings, acks, nacks and query responses without a checksum", () => {
       const bare = /^(ping|ack|nack|indirect-ping|user\.query-response)$/;
       const direct = packets().filter(
         ({ kinds }) => bare.test(kinds[0] as string) && !kinds.includes("suspect"),
@@ -133,7 +133,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("frames on the wire", () => 
       expect(direct.filter(({ layers }) => layers.includes("crc"))).toEqual([]);
     });
 
-    test("gossip and the probe of a suspect carry one", () => {
+    test("adds a checksum to gossip and to probes of a suspect", () => {
       const gossip = packets().filter(({ kinds }) => {
         const [first] = kinds as [string];
         return (
@@ -145,7 +145,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("frames on the wire", () => 
       expect(gossip.filter(({ layers }) => layers[0] !== "crc")).toEqual([]);
     });
 
-    test("a packet is compressed exactly if that makes it shorter", () => {
+    test("compresses a packet only if that makes it shorter", () => {
       for (const { layers, inner } of packets()) {
         const body = compress(inner);
         const header = body.length < 32 ? 1 : body.length < 65_536 ? 3 : 5;
@@ -154,13 +154,13 @@ describe.skipIf(missingPrograms("serf").length > 0)("frames on the wire", () => 
       }
     });
 
-    test("a stream is always compressed", () => {
+    test("always compresses TCP streams", () => {
       const streams = frames().filter(({ transport }) => transport === "tcp");
       expect(streams.length).toBeGreaterThan(1);
       expect(streams.filter(({ layers }) => !layers.includes("compress"))).toEqual([]);
     });
 
-    test("a probe of a suspect is exactly ping and suspect", () => {
+    test("piggybacks only the suspect message on a probe of a suspect", () => {
       const probes = packets().filter(
         ({ kinds }) => kinds[0] === "ping" && kinds.includes("suspect"),
       );

@@ -35,42 +35,42 @@ async function silentServer(ip: string): Promise<readonly unknown[]> {
   return questions;
 }
 
+test.skipIf(skips)("an unresponsive DNS server blocks neither joining nor shutdown", async () => {
+  const ip = freshNet();
+  const questions = await silentServer(ip(53));
+  const start = async (host: number, more: Partial<Parameters<typeof Agent.start>[0]> = {}) => {
+    const agent = await Agent.start({ kind: "gossipd", name: `m${host}`, ip: ip(host), ...more });
+    onTestFinished(() => agent.end());
+    return agent;
+  };
+  const seed = await start(1);
+  // A lookup takes at least 150 s to fail, which is longer than any wait below.
+  const resolverOptions = "options timeout:30 attempts:5";
+  const agent = await start(2, {
+    args: ["-retry-join=seed.internal", `-retry-join=${ip(1)}`],
+    within: withFile(
+      `search a.internal\nnameserver ${ip(53)}\n${resolverOptions}\n`,
+      "/etc/resolv.conf",
+    ),
+  });
+  await allShow([seed], { m2: "alive" });
+  await until("the name server is asked", () => questions.length > 0);
+  agent.signal("SIGTERM");
+  expect(await within("the shutdown", patience, agent.exited)).toBe(0);
+});
+
 test.skipIf(skips)(
-  "silent name servers keep an agent neither from others nor from ending",
+  "exits with an error when the advertise hostname cannot be resolved",
   async () => {
-    const ip = freshNet();
-    const questions = await silentServer(ip(53));
-    const start = async (host: number, more: Partial<Parameters<typeof Agent.start>[0]> = {}) => {
-      const agent = await Agent.start({ kind: "gossipd", name: `m${host}`, ip: ip(host), ...more });
-      onTestFinished(() => agent.end());
-      return agent;
-    };
-    const seed = await start(1);
-    // A lookup takes at least 150 s to fail, which is longer than any wait below.
-    const resolverOptions = "options timeout:30 attempts:5";
-    const agent = await start(2, {
-      args: ["-retry-join=seed.internal", `-retry-join=${ip(1)}`],
-      within: withFile(
-        `search a.internal\nnameserver ${ip(53)}\n${resolverOptions}\n`,
-        "/etc/resolv.conf",
-      ),
+    const server = freshNet()(53);
+    await silentServer(server);
+    const names = `nameserver ${server}\noptions timeout:1 attempts:1\n`;
+    const [unshare = "", ...wrapper] = withFile(names, "/etc/resolv.conf");
+    const words = [...wrapper, process.execPath, gossipdBin, "agent", "-advertise=me.internal"];
+    const failure = await promisify(execFile)(unshare, words).catch((error: unknown) => error);
+    expect(failure).toMatchObject({
+      code: 1,
+      stdout: expect.stringContaining("Invalid advertise address: lookup me.internal: "),
     });
-    await allShow([seed], { m2: "alive" });
-    await until("the name server is asked", () => questions.length > 0);
-    agent.signal("SIGTERM");
-    expect(await within("the shutdown", patience, agent.exited)).toBe(0);
   },
 );
-
-test.skipIf(skips)("an agent that cannot find its own address by name says so", async () => {
-  const server = freshNet()(53);
-  await silentServer(server);
-  const names = `nameserver ${server}\noptions timeout:1 attempts:1\n`;
-  const [unshare = "", ...wrapper] = withFile(names, "/etc/resolv.conf");
-  const words = [...wrapper, process.execPath, gossipdBin, "agent", "-advertise=me.internal"];
-  const failure = await promisify(execFile)(unshare, words).catch((error: unknown) => error);
-  expect(failure).toMatchObject({
-    code: 1,
-    stdout: expect.stringContaining("Invalid advertise address: lookup me.internal: "),
-  });
-});

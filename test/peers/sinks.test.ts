@@ -82,7 +82,7 @@ class MetricServer {
   }
 }
 
-describe.skipIf(missingPrograms("serf").length > 0)("metrics, ours and Serf's", () => {
+describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility with Serf", () => {
   const directory = mkdtempSync(join(tmpdir(), "gossipd-sinks-"));
   const servers = new Map<Kind, MetricServer>();
   const agents = new Map<Kind, Agent>();
@@ -124,7 +124,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics, ours and Serf's", 
     rmSync(directory, { recursive: true, force: true });
   });
 
-  test("the same things are measured", () => {
+  test("emits the same metric names as Serf", () => {
     const compared = (kind: Kind): string[] =>
       server(kind).names.filter((name) => {
         return !onlySerfs.has(name) && !newer.test(name) && !byChance.test(name);
@@ -133,24 +133,27 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics, ours and Serf's", 
     expect(compared("gossipd")).toContain("serf.events.event_of_serf|c");
   });
 
-  test.each(kinds)("%s sends lines of one form, in packets that are not too long", (kind) => {
-    const { lines, packets } = server(kind);
-    const form = /^serf-agent\.[^\s:]+:-?\d+\.\d{6}\|(c|g|ms)$/;
-    expect(lines.filter((line) => !form.test(line))).toEqual([]);
-    expect(lines.filter((line) => /\|g$/.test(line) && !line.includes(hostname()))).toEqual([]);
-    for (const packet of packets) {
-      expect(packet.endsWith("\n")).toBe(true);
-      expect(packet.length).toBeLessThanOrEqual(1_400);
-    }
-  });
+  test.each(kinds)(
+    "%s sends well-formed statsd lines in packets of at most 1,400 bytes",
+    (kind) => {
+      const { lines, packets } = server(kind);
+      const form = /^serf-agent\.[^\s:]+:-?\d+\.\d{6}\|(c|g|ms)$/;
+      expect(lines.filter((line) => !form.test(line))).toEqual([]);
+      expect(lines.filter((line) => /\|g$/.test(line) && !line.includes(hostname()))).toEqual([]);
+      for (const packet of packets) {
+        expect(packet.endsWith("\n")).toBe(true);
+        expect(packet.length).toBeLessThanOrEqual(1_400);
+      }
+    },
+  );
 
-  test.each(kinds)("%s tells a statsite server the same", async (kind) => {
+  test.each(kinds)("%s sends the same lines to statsite", async (kind) => {
     const one = server(kind);
     const line = one.lines.findLast((text) => text.includes("serf.queue.Query:")) as string;
     await until("it is there as well", () => one.stream.includes(`${line}\n`));
   });
 
-  test.each(kinds)("%s dumps its metrics in one form", async (kind) => {
+  test.each(kinds)("%s dumps its metrics in the go-metrics format on SIGUSR1", async (kind) => {
     agent(kind).signal("SIGUSR1");
     const last = (): string => agent(kind).errors;
     const invoked = "[S] 'serf-agent.agent.invoke.cat_>_/dev/null;_echo_a:b_c': Count: ";
@@ -176,76 +179,81 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics, ours and Serf's", 
 
 const noSyslog = missingPrograms("serf", "socat", "logger", "unshare").length > 0;
 
-describe.skipIf(noSyslog || missingNamespaces() !== undefined)("syslog, ours and Serf's", () => {
-  const directory = mkdtempSync(join(tmpdir(), "gossipd-syslog-"));
-  const daemons: ChildProcess[] = [];
-  const agents: Agent[] = [];
+describe.skipIf(noSyslog || missingNamespaces() !== undefined)(
+  "syslog compatibility with Serf",
+  () => {
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-syslog-"));
+    const daemons: ChildProcess[] = [];
+    const agents: Agent[] = [];
 
-  afterAll(async () => {
-    for (const one of agents) await one.end();
-    for (const one of daemons) one.kill();
-    rmSync(directory, { recursive: true, force: true });
-  });
-
-  /**
-   * Starts a syslog daemon and an agent that sees it at the standard socket path. Returns the
-   * normalised messages.
-   */
-  async function logOf(kind: Kind, host: number): Promise<string[]> {
-    const run = join(directory, kind);
-    const socket = join(run, "syslog");
-    mkdirSync(run);
-    const daemon = spawn("socat", ["-u", `UNIX-RECV:${socket}`, "STDOUT"]);
-    daemons.push(daemon);
-    let text = "";
-    daemon.stdout.on("data", (part) => {
-      text += String(part);
+    afterAll(async () => {
+      for (const one of agents) await one.end();
+      for (const one of daemons) one.kill();
+      rmSync(directory, { recursive: true, force: true });
     });
-    await until("the daemon listens", () => existsSync(socket));
-    const mounts = `mount --bind ${run} /run; if [ -S /dev/log ]; then mount --bind ${socket} /dev/log; fi`;
-    const agent = await Agent.start({
-      kind,
-      name: "member",
-      ip: ip(host),
-      args: ["-syslog", "-log-level=info", "-event-handler=member-join=exit 3"],
-      within: [
-        "unshare",
-        "-m",
-        "--propagation",
-        "private",
-        "sh",
-        "-c",
-        `${mounts}; exec "$@"`,
-        "sh",
-      ],
-    });
-    agents.push(agent);
-    await until("the handler has run", () => text.includes("exit status 3"), { last: () => text });
-    agent.signal("SIGINT");
-    expect(await agent.exited).toBe(0);
-    await until("all is told", () => text.includes("EventMemberLeave"));
-    expect(text).toContain(` serf[${agent.pid}]: `);
-    const lines = text
-      .replaceAll(/>\w{3} [ \d]\d \d\d:\d\d:\d\d serf\[\d+\]: /g, ">TIME serf[PID]: ")
-      .replaceAll(ip(host), "IP")
-      .replaceAll("Gossipd", "Serf")
-      .split(/(?=<\d+>TIME)/)
-      // `logger` omits the trailing newline that Go adds.
-      .map((line) => line.replace(/\n$/, ""));
-    const left = lines.findIndex((line) => line.includes("EventMemberLeave"));
-    return lines.slice(0, left + 1);
-  }
 
-  test("both say the same in the same form", async () => {
-    const stock = await logOf("serf", 11);
-    expect(stock).toEqual([
-      "<133>TIME serf[PID]: agent: Serf agent starting",
-      "<133>TIME serf[PID]: serf: EventMemberJoin: member IP",
-      "<133>TIME serf[PID]: agent: Received event: member-join",
-      "<131>TIME serf[PID]: agent: Error invoking script 'exit 3': exit status 3",
-      "<133>TIME serf[PID]: agent: requesting graceful leave from Serf",
-      "<133>TIME serf[PID]: serf: EventMemberLeave: member IP",
-    ]);
-    expect(await logOf("gossipd", 12)).toEqual(stock);
-  });
-});
+    /**
+     * Starts a syslog daemon and an agent that sees it at the standard socket path. Returns the
+     * normalised messages.
+     */
+    async function logOf(kind: Kind, host: number): Promise<string[]> {
+      const run = join(directory, kind);
+      const socket = join(run, "syslog");
+      mkdirSync(run);
+      const daemon = spawn("socat", ["-u", `UNIX-RECV:${socket}`, "STDOUT"]);
+      daemons.push(daemon);
+      let text = "";
+      daemon.stdout.on("data", (part) => {
+        text += String(part);
+      });
+      await until("the daemon listens", () => existsSync(socket));
+      const mounts = `mount --bind ${run} /run; if [ -S /dev/log ]; then mount --bind ${socket} /dev/log; fi`;
+      const agent = await Agent.start({
+        kind,
+        name: "member",
+        ip: ip(host),
+        args: ["-syslog", "-log-level=info", "-event-handler=member-join=exit 3"],
+        within: [
+          "unshare",
+          "-m",
+          "--propagation",
+          "private",
+          "sh",
+          "-c",
+          `${mounts}; exec "$@"`,
+          "sh",
+        ],
+      });
+      agents.push(agent);
+      await until("the handler has run", () => text.includes("exit status 3"), {
+        last: () => text,
+      });
+      agent.signal("SIGINT");
+      expect(await agent.exited).toBe(0);
+      await until("all is told", () => text.includes("EventMemberLeave"));
+      expect(text).toContain(` serf[${agent.pid}]: `);
+      const lines = text
+        .replaceAll(/>\w{3} [ \d]\d \d\d:\d\d:\d\d serf\[\d+\]: /g, ">TIME serf[PID]: ")
+        .replaceAll(ip(host), "IP")
+        .replaceAll("Gossipd", "Serf")
+        .split(/(?=<\d+>TIME)/)
+        // `logger` omits the trailing newline that Go adds.
+        .map((line) => line.replace(/\n$/, ""));
+      const left = lines.findIndex((line) => line.includes("EventMemberLeave"));
+      return lines.slice(0, left + 1);
+    }
+
+    test("logs the same syslog messages as Serf", async () => {
+      const stock = await logOf("serf", 11);
+      expect(stock).toEqual([
+        "<133>TIME serf[PID]: agent: Serf agent starting",
+        "<133>TIME serf[PID]: serf: EventMemberJoin: member IP",
+        "<133>TIME serf[PID]: agent: Received event: member-join",
+        "<131>TIME serf[PID]: agent: Error invoking script 'exit 3': exit status 3",
+        "<133>TIME serf[PID]: agent: requesting graceful leave from Serf",
+        "<133>TIME serf[PID]: serf: EventMemberLeave: member IP",
+      ]);
+      expect(await logOf("gossipd", 12)).toEqual(stock);
+    });
+  },
+);

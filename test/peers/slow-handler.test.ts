@@ -31,7 +31,7 @@ const script = (folder: string): string => `#!/bin/sh
 while [ -e ${folder}/hold ]; do sleep 0.1; done
 `;
 
-describe.skipIf(missingPrograms("serf").length > 0)("a handler that blocks", () => {
+describe.skipIf(missingPrograms("serf").length > 0)("a blocked event handler", () => {
   const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-slow-"));
   const started: Agent[] = [];
@@ -74,7 +74,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a handler that blocks", () 
     return new Map(lines.map((line) => [line.split("\t")[0] as string, line]));
   }
 
-  test("delays neither members, joins nor RPC, and its last run sees the final state", async () => {
+  test("does not delay membership, joins or RPC, and its last run sees the final state", async () => {
     await until("the handler runs", () => {
       try {
         return lastRun("member-join").size > 0;

@@ -157,8 +157,10 @@ const test = plain.extend<{ open: Open }>({
 
 const unable = missingPrograms("serf").length > 0 || missingNamespaces() !== undefined;
 
-describe.skipIf(unable).concurrent("what is said of", () => {
-  test("a member that left, one that was killed and both when they are back", async ({ open }) => {
+describe.skipIf(unable).concurrent("gossipd why", () => {
+  test("distinguishes a member that left from one that was killed, and reports both restarts", async ({
+    open,
+  }) => {
     const stage = await open(["a", "b", "c", "left", "killed"]);
     stage.agent("left").signal("SIGINT");
     await stage.shows({ left: "Leave" });
@@ -176,7 +178,9 @@ describe.skipIf(unable).concurrent("what is said of", () => {
     expect(cause.summary).toContain("stopped or killed");
   });
 
-  test("a paused process, while it is and when it goes on", async ({ open }) => {
+  test("reports a suspended process as likely paused, and as certain after it resumes", async ({
+    open,
+  }) => {
     const stage = await open(["a", "b", "c", "web"]);
     stage.agent("web").signal("SIGSTOP");
     await stage.shows({ web: "Failed" });
@@ -186,14 +190,14 @@ describe.skipIf(unable).concurrent("what is said of", () => {
     await stage.blames("web", { cause: "paused", confidence: "certain" });
   });
 
-  test("a member that was killed and started elsewhere", async ({ open }) => {
+  test("reports a member that restarted at a new address as moved", async ({ open }) => {
     const stage = await open(["a", "b", "c", "web"], 1);
     stage.agent("web").signal("SIGKILL");
     await stage.start("web", 4);
     await stage.blames("web", { cause: "moved" });
   });
 
-  test("a host whose link is gone, and when it is back", async ({ open }) => {
+  test("reports host-gone while a link is down and cut-off after it returns", async ({ open }) => {
     const stage = await open(["a", "b", "c", "web"]);
     const host = stage.network.host(3);
     stage.network.plug(host, false);
@@ -204,7 +208,7 @@ describe.skipIf(unable).concurrent("what is said of", () => {
     await stage.blames("web", { cause: "cut-off" });
   });
 
-  test("a member that UDP does not reach, while TCP does", async ({ open }) => {
+  test("reports udp-blocked for a member that is reachable only over TCP", async ({ open }) => {
     const stage = await open(["a", "b", "c", "web"]);
     const web = stage.network.host(3);
     const others = stage.network.hosts.filter((host) => host !== web);
@@ -216,14 +220,14 @@ describe.skipIf(unable).concurrent("what is said of", () => {
     expect(why).toMatchObject({ status: "alive", silent: ["web"] });
   });
 
-  test("a member to which one other has no way", async ({ open }) => {
+  test("reports a broken path between two members", async ({ open }) => {
     const stage = await open(["a", "b", "c", "web"]);
     stage.network.lose({ from: stage.network.host(0), to: stage.network.host(3) });
     const why = await stage.blames("web", { cause: "path", members: ["a"] });
     expect(why.status).toBe("alive");
   });
 
-  test("a member to which no packets pass, while packets from it do", async ({ open }) => {
+  test("reports a one-way fault when a member's inbound packets are dropped", async ({ open }) => {
     const stage = await open(["a", "b", "c", "web"]);
     const { hosts } = stage.network;
     const web = stage.network.host(3);
@@ -240,7 +244,7 @@ describe.skipIf(unable).concurrent("what is said of", () => {
     expect(cause.summary).toContain("packets to it do not");
   });
 
-  test("a member from which no packets pass, while packets to it do", async ({ open }) => {
+  test("reports a one-way fault when a member's outbound packets are dropped", async ({ open }) => {
     const stage = await open(["a", "b", "c", "web"]);
     const mend = stage.network.lose({ from: stage.network.host(3) });
     await stage.shows({ web: "Failed" });
@@ -250,7 +254,7 @@ describe.skipIf(unable).concurrent("what is said of", () => {
     expect(cause.summary).toContain("packets from it did not");
   });
 
-  test("a network that is split in two, from both sides and afterwards", async ({ open }) => {
+  test("reports a partition from both sides and after it heals", async ({ open }) => {
     const stage = await open(["a", "b", "c", "d", "e"]);
     const { hosts } = stage.network;
     const here = hosts.slice(0, 3);
@@ -267,7 +271,7 @@ describe.skipIf(unable).concurrent("what is said of", () => {
     await stage.blames("e", { cause: "partition", confidence: "certain" });
   });
 
-  test("a member of Serf's that is killed, asked through another one of Serf's", async ({
+  test("explains a killed Serf member when queried through another Serf agent", async ({
     open,
   }) => {
     const stage = await open(["s1", "a", "b", "s2"]);

@@ -9,7 +9,7 @@ const root = fileURLToPath(new URL("../../", import.meta.url));
 const releases = join(root, "test/fixtures/releases");
 
 test.for(readdirSync(releases))(
-  "a program that compiles against the library of release %s compiles against today's",
+  "the library's types are backward compatible with release %s",
   (release) => {
     const folder = tempDir();
     mkdirSync(join(folder, "node_modules"));

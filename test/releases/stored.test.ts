@@ -11,7 +11,7 @@ import { runCli } from "../support/agents.js";
 const releases = fileURLToPath(new URL("../fixtures/releases/", import.meta.url));
 
 agentTest.for(readdirSync(releases))(
-  "an agent goes on with all that release %s stored",
+  "an agent starts from all the state files of release %s",
   async (release, { directory, start }) => {
     const stored = (name: string): string => join(directory, name);
     const found = (name: string): string =>

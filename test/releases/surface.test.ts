@@ -43,7 +43,7 @@ describe.for(readdirSync(releases))("release %s", (release) => {
   });
 });
 
-describe("the derived JSON", () => {
+describe("derived JSON surface", () => {
   test("covers every command with -format, every HTTP route and every event kind", () => {
     expect(findCoverageGaps(json, observed)).toEqual([]);
   });
@@ -53,7 +53,7 @@ describe("the derived JSON", () => {
     expect(jsonOutputs.filter(({ name }) => !isFound(name))).toEqual([]);
   });
 
-  test("has every field that a running agent and its commands return", () => {
+  test("includes every field that a running agent and its commands return", () => {
     const underived = [...samples].flatMap(([name, one]) => findUnderivedFields(json, name, one));
     expect(underived).toEqual([]);
   });
@@ -62,7 +62,7 @@ describe("the derived JSON", () => {
     ["command", "flag bogus -format VALUE", "gossipd bogus"],
     ["route", "http GET /v1/bogus gives 200", "GET /v1/bogus"],
     ["event kind", 'http Deed.kind may be "bogus"', '"bogus"'],
-  ] as const)("is reported as incomplete when the agent has an unknown %s", ([, line, name]) => {
+  ] as const)("reports a coverage gap when the agent has an unknown %s", ([, line, name]) => {
     expect(findCoverageGaps(json, [...observed, line])).toContainEqual(
       expect.stringContaining(name),
     );

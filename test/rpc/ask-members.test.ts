@@ -36,7 +36,7 @@ function agent(...records: readonly QueryRecord[]) {
   };
 }
 
-test("ends when all that are awaited have answered, and tells the agent", async () => {
+test("resolves and stops the query once all awaited members have responded", async () => {
   const told = agent(says("a"), ack("b"), says("b"), says("c"));
   const answers = await collectAnswers(told, { name: "load", awaited: ["a", "b"] });
   expect([...answers.keys()]).toEqual(["a", "b", "c"]);
@@ -44,7 +44,7 @@ test("ends when all that are awaited have answered, and tells the agent", async 
   expect(told.asked).toMatchObject([{ name: "load", requestAck: false, filterNodes: [] }]);
 });
 
-test("waits a moment only for members that confirm and do not answer, as those of Serf do", async () => {
+test("stops waiting after the afterAck timeout for a member that acks but never responds", async () => {
   const told = agent(says("ours"), ack("serf"));
   const answers = await collectAnswers(told, {
     name: "load",
@@ -55,14 +55,14 @@ test("waits a moment only for members that confirm and do not answer, as those o
   expect(told.asked).toMatchObject([{ requestAck: true }]);
 });
 
-test("takes the acks of Serf's own queries for answers: no others come", async () => {
+test("treats acks as final replies for Serf's internal queries", async () => {
   const heard: string[] = [];
   const ping = { name: "_serf_ping", awaited: ["a", "b"] };
   await askMembers(agent(ack("a"), ack("b")), ping, ({ from }) => heard.push(from));
   expect(heard).toEqual(["a", "b"]);
 });
 
-test("takes the query's time if nobody is awaited", async () => {
+test("waits until the query ends when no members are awaited", async () => {
   const answers = await collectAnswers(agent(says("a"), says("b"), { kind: "done" }), {
     name: "load",
   });

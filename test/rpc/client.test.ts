@@ -52,7 +52,7 @@ async function fakeAgent(play: (socket: Socket) => void, greeting = true): Promi
   return (server.address() as { port: number }).port;
 }
 
-test("every command reaches the agent and comes back", async () => {
+test("sends each command to the agent and returns its result", async () => {
   const bench = await Bench.start({ authKey: "secret" });
   bench.api.known = [
     member("a", { tags: { role: "web", __proto__x: "1" } }),
@@ -86,7 +86,7 @@ test("every command reaches the agent and comes back", async () => {
   ]);
 });
 
-test("streams, the monitor and answers to queries go over one connection", async () => {
+test("multiplexes streams, the monitor and query responses on one connection", async () => {
   const bench = await Bench.start();
   bench.api.backlog = ["old"];
   const client = await connect(bench.port);
@@ -114,8 +114,8 @@ test("streams, the monitor and answers to queries go over one connection", async
   expect(events).toHaveLength(3);
 });
 
-describe("a query", () => {
-  test("gives what comes of it, and is done at its end", async () => {
+describe("RpcClient.query", () => {
+  test("delivers acks and responses and resolves done at the end", async () => {
     const bench = await Bench.start();
     const client = await connect(bench.port);
     const answers: QueryAnswer[] = [];
@@ -144,7 +144,7 @@ describe("a query", () => {
     expect(await client.members()).toEqual([]);
   });
 
-  test("can have all its answers in the packet that says it was taken", async () => {
+  test("delivers replies that arrive in the same packet as the confirmation", async () => {
     const bench = await Bench.start();
     bench.api.replies = [{ kind: "ack", from: "a" }, { kind: "done" }];
     const client = await connect(bench.port);
@@ -153,7 +153,7 @@ describe("a query", () => {
     expect(answers).toEqual([{ kind: "ack", from: "a" }]);
   });
 
-  test("can be stopped", async () => {
+  test("stop ends the query on the agent", async () => {
     const bench = await Bench.start();
     const client = await connect(bench.port);
     const { done, stop } = await client.query(question, () => {});
@@ -162,7 +162,7 @@ describe("a query", () => {
     expect(bench.api.asked).toEqual([]);
   });
 
-  test("that is refused leaves nothing behind", async () => {
+  test("rejects a query that the agent refuses and keeps the connection usable", async () => {
     const bench = await Bench.start();
     bench.api.failure = "query exceeds limit of 1024 bytes";
     const client = await connect(bench.port);
@@ -173,14 +173,17 @@ describe("a query", () => {
   test.for([
     { timeout: undefined, timeouts: { ...short, answer: 10_000 } },
     { timeout: 1, timeouts: { ...short, cluster: 10_000 } },
-  ])("of $timeout ms without an end is given up", async ({ timeout, timeouts }) => {
-    const port = await fakeAgent((socket) => socket.write(packValues({ Error: "", Seq: 2 })));
-    const client = await connect(port, { timeouts });
-    const { done } = await client.query({ ...question, timeout }, () => {});
-    await expect(done).rejects.toThrow("the agent did not say that the query is over");
-  });
+  ])(
+    "times out if the agent never ends a query with timeout $timeout",
+    async ({ timeout, timeouts }) => {
+      const port = await fakeAgent((socket) => socket.write(packValues({ Error: "", Seq: 2 })));
+      const client = await connect(port, { timeouts });
+      const { done } = await client.query({ ...question, timeout }, () => {});
+      await expect(done).rejects.toThrow("the agent did not say that the query is over");
+    },
+  );
 
-  test("ends with the connection", async () => {
+  test("rejects done when the connection closes", async () => {
     const bench = await Bench.start();
     const client = await connect(bench.port);
     const { done } = await client.query(question, () => {});
@@ -192,7 +195,7 @@ describe("a query", () => {
     { record: { Type: "ack", From: "", Payload: null }, answers: 0 },
     { record: { Type: "response", From: "", Payload: null }, answers: 0 },
     { record: { Type: "response", From: "a" }, answers: 1 },
-  ])("with the record $record has $answers answers", async ({ record, answers }) => {
+  ])("delivers $answers replies for the record $record", async ({ record, answers }) => {
     const header = { Error: "", Seq: 2 };
     const last = { Type: "done", From: "", Payload: null };
     const port = await fakeAgent((socket) => {
@@ -204,7 +207,7 @@ describe("a query", () => {
     expect(taken).toHaveLength(answers);
   });
 
-  test("with a record of a kind that there is not is no query", async () => {
+  test("rejects done on a record of an unknown type", async () => {
     const header = { Error: "", Seq: 2 };
     const port = await fakeAgent((socket) => {
       socket.write(packValues(header, header, { Type: "nack", From: "a" }));
@@ -215,7 +218,7 @@ describe("a query", () => {
   });
 });
 
-test("the report about keys is there also if the operation failed", async () => {
+test("returns the key report even if the operation failed", async () => {
   const bench = await Bench.start();
   const client = await connect(bench.port);
   bench.api.report = {
@@ -235,14 +238,14 @@ test("the report about keys is there also if the operation failed", async () => 
   expect(bench.api.calls).toEqual(["keys list ", "keys install a", "keys use b", "keys remove c"]);
 });
 
-test("no report about keys is an error", async () => {
+test("rejects a key operation whose response has no report", async () => {
   const bench = await Bench.start({ authKey: "secret" });
   const client = await connect(bench.port);
   await expect(client.keys("list")).rejects.toThrow(/^Authentication required$/);
   await expect(client.keys("use", "a")).rejects.toThrow(/^Authentication required$/);
 });
 
-test("a coordinate comes back to the last bit", async () => {
+test("round-trips a coordinate without loss of precision", async () => {
   const bench = await Bench.start();
   const known = { adjustment: -1e-300, error: 1, height: 1e-5, vec: [0, 0.1 + 0.2, -3] };
   bench.api.coordinates.set("a", known);
@@ -255,7 +258,7 @@ test.for([
   { Coord: null, Ok: true },
   { Coord: { Adjustment: 0, Error: 0, Height: 0, Vec: null }, Ok: true },
   { Coord: { Adjustment: "x", Error: 0, Height: 0, Vec: [1] }, Ok: true },
-])("%j is no coordinate", async (body) => {
+])("rejects the malformed coordinate %j", async (body) => {
   const port = await fakeAgent((socket) => {
     socket.write(packValues({ Error: "", Seq: 2 }, body));
   });
@@ -270,22 +273,25 @@ test.for([
     error: /^dial tcp 127\.0\.0\.1:\d+: connect: connection refused$/,
   },
   { failed: "the token", open: true, error: /^Invalid authentication token$/ },
-])("a failure of $failed says what Serf's client says", async ({ open, error }) => {
-  const bench = await Bench.start({ authKey: "secret" });
-  if (!open) await bench.server.close();
-  const attempt = connect(bench.port, { authKey: "wrong" });
-  await expect(attempt).rejects.toThrow(OperatorError);
-  await expect(attempt).rejects.toThrow(error);
-});
+])(
+  "reports a failure of $failed with the same message as Serf's client",
+  async ({ open, error }) => {
+    const bench = await Bench.start({ authKey: "secret" });
+    if (!open) await bench.server.close();
+    const attempt = connect(bench.port, { authKey: "wrong" });
+    await expect(attempt).rejects.toThrow(OperatorError);
+    await expect(attempt).rejects.toThrow(error);
+  },
+);
 
-test("a host that nobody knows is an error in Serf's words", async () => {
+test("reports an unknown host with the same message as Serf's client", async () => {
   // The label is too long for DNS, so the lookup fails without a network request.
   const host = `${"x".repeat(64)}.invalid`;
   const attempt = RpcClient.connect({ host, port: 1, authKey: "" });
   await expect(attempt).rejects.toThrow(`dial tcp: lookup ${host}: no such host`);
 });
 
-test("an error of the agent has its text, and the connection goes on", async () => {
+test("rejects with the agent's error message and keeps the connection open", async () => {
   const bench = await Bench.start({ authKey: "secret" });
   const client = await connect(bench.port);
   await expect(client.members()).rejects.toThrow(/^Authentication required$/);
@@ -302,7 +308,7 @@ test("an error of the agent has its text, and the connection goes on", async () 
 test.for([
   { at: "the handshake", greeting: false },
   { at: "an answer", greeting: true },
-])("an agent that never gives $at does not hold the client", async ({ greeting }) => {
+])("times out if the agent never sends $at", async ({ greeting }) => {
   const port = await fakeAgent(() => {}, greeting);
   const attempt = connect(port, { timeouts: short }).then((client) => client.members());
   await expect(attempt).rejects.toThrow("no answer from the agent within 0.04 s");
@@ -319,13 +325,13 @@ test.for<{ command: string; ask: (client: RpcClient) => Promise<unknown>; patien
   { command: "install-key", ask: (client) => client.keys("install", "a"), patience: "0.06" },
   { command: "list-keys", ask: (client) => client.keys("list"), patience: "0.06" },
   { command: "get-coordinate", ask: (client) => client.coordinate("a"), patience: "0.5" },
-])("an agent that never answers $command is given up after a while", async ({ ask, patience }) => {
+])("times out if the agent never responds to $command", async ({ ask, patience }) => {
   const port = await fakeAgent(() => {});
   const client = await connect(port, { timeouts: { ...short, answer: 500, cluster: 60 } });
   await expect(ask(client)).rejects.toThrow(`no answer from the agent within ${patience} s`);
 });
 
-test("an agent of Serf is not asked what only ours know, for it would close the connection", async () => {
+test("rejects ask for a Serf agent without sending the command", async () => {
   const bench = await Bench.start();
   bench.api.topics = undefined;
   const client = await connect(bench.port);
@@ -334,7 +340,7 @@ test("an agent of Serf is not asked what only ours know, for it would close the 
   expect(await client.members()).toEqual([]);
 });
 
-test("an agent that refuses the command and closes the connection knows no topic", async () => {
+test("throws UnknownTopicError if the agent responds to ask with Unsupported command", async () => {
   const port = await fakeAgent((socket) => {
     socket.write(packValues({ Error: "", Seq: 2 }, { runtime: { version: "v20.19.0" } }));
     socket.once("data", () => socket.end(packValues({ Error: "Unsupported command", Seq: 3 })));
@@ -343,7 +349,7 @@ test("an agent that refuses the command and closes the connection knows no topic
   await expect(client.ask("self", {})).rejects.toThrow(UnknownTopicError);
 });
 
-test("an agent that stops within a record ends the connection", async () => {
+test("closes the connection if the agent stalls in the middle of a record", async () => {
   const port = await fakeAgent((socket) => {
     socket.write(packValues({ Error: "", Seq: 2 }));
     socket.write(packValues({ Error: "", Seq: 2 }, { Log: "half" }).subarray(0, 20));
@@ -378,7 +384,7 @@ test.for([
     bytes: packValues({ Error: "Handshake required", Seq: 2 }),
     error: "Handshake required",
   },
-])("an agent that sends $sent is an error", async ({ bytes, error }) => {
+])("rejects the request if the agent sends $sent", async ({ bytes, error }) => {
   const port = await fakeAgent((socket) => {
     if (bytes !== undefined) socket.write(bytes);
     socket.end();
@@ -387,7 +393,7 @@ test.for([
   await expect(client.members()).rejects.toThrow(error);
 });
 
-test("a caller that waits for an answer when the client closes is told", async () => {
+test("rejects a pending request when the client is closed", async () => {
   const port = await fakeAgent(() => {});
   const client = await connect(port);
   const answer = client.members();

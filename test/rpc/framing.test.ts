@@ -28,7 +28,7 @@ const value: fc.Arbitrary<unknown> = fc.letrec((tie) => ({
   ),
 })).value;
 
-test("what was packed is read, however the bytes are cut", () => {
+test("round-trips values regardless of chunk boundaries", () => {
   fc.assert(
     fc.property(
       fc.array(value, { minLength: 1, maxLength: 5 }),
@@ -50,7 +50,7 @@ test("what was packed is read, however the bytes are cut", () => {
   );
 });
 
-test("a value is there with its last byte, not before", () => {
+test("yields a value only when its last byte arrives", () => {
   const bytes = packValues({ Command: "members", Seq: 300, Blob: Buffer.alloc(70) });
   const reader = new ValueReader(1_000);
   for (const [index, byte] of bytes.entries()) {
@@ -59,7 +59,7 @@ test("a value is there with its last byte, not before", () => {
   }
 });
 
-test("any bytes are values, an unfinished value or a FramingError", () => {
+test("throws nothing but FramingError on arbitrary bytes", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 400 }), (bytes) => {
       const reader = new ValueReader(200);
@@ -85,20 +85,20 @@ test.for([
   ["a record of msgpackr", "d47240", "type 0xd4 is not allowed"],
   ["a timestamp", "d6ff00000000", "type 0xd6 is not allowed"],
   ["the type that is none", "c1", "type 0xc1 is not allowed"],
-] as const)("%s is refused at its head", ([_what, hex, reason]) => {
+] as const)("rejects %s from its header alone", ([_what, hex, reason]) => {
   const reader = new ValueReader(1_000);
   reader.feed(Buffer.from(hex, "hex"));
   expect(() => reader.next()).toThrow(reason);
 });
 
-test("keys of a peer are data, whatever they are called", () => {
+test("decodes a __proto__ key without prototype pollution", () => {
   const reader = new ValueReader(1_000);
   reader.feed(packValues(new Map([["__proto__", new Map([["polluted", 1]])]])));
   expect(reader.next()?.value).toEqual(new Map([["__proto__", new Map([["polluted", 1]])]]));
   expect(({} as Record<string, unknown>).polluted).toBeUndefined();
 });
 
-test("strings that are not UTF-8 keep their bytes, and spoil no others", () => {
+test("decodes non-UTF-8 strings as bytes without affecting other strings", () => {
   const reader = new ValueReader(1_000);
   reader.feed(Buffer.from("93a2c3f0a161d9020aff", "hex"));
   expect(reader.next()?.value).toEqual([Buffer.of(0xc3, 0xf0), "a", Buffer.of(0x0a, 0xff)]);

@@ -34,7 +34,7 @@ async function survives(bench: Bench, bytes: Uint8Array): Promise<void> {
   expect(bench.logged.filter((line) => line.startsWith("error"))).toEqual([]);
 }
 
-test("junk ends its own connection and nothing else", async () => {
+test("random bytes close only their own connection", async () => {
   const bench = await Bench.start();
   const junk = fc.uint8Array({ minLength: 1, maxLength: 600 });
   await fc.assert(
@@ -45,7 +45,7 @@ test("junk ends its own connection and nothing else", async () => {
   );
 });
 
-test("requests with flipped bits, cut anywhere, end their own connection and nothing else", async () => {
+test("corrupted and truncated requests close only their own connection", async () => {
   const bench = await Bench.start();
   const flip = fc.tuple(fc.nat(session.length - 1), fc.integer({ min: 1, max: 255 }));
   await fc.assert(
@@ -67,7 +67,7 @@ test.for([
   ["a list", "dd7fffffff"],
   ["a map", "df7fffffff"],
   ["bytes", "c67fffffff"],
-] as const)("%s of 2 GiB is refused when it is announced", async ([_what, hex]) => {
+] as const)("rejects %s of 2 GiB as soon as its length is read", async ([_what, hex]) => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   client.write(Buffer.from(hex, "hex"));
@@ -75,7 +75,7 @@ test.for([
   expect(bench.warnings).toEqual([expect.stringContaining("a value is longer than 262144 bytes")]);
 });
 
-test("many clients that stream without end cost no more than the limit each", async () => {
+test("bounds memory per client when many clients send oversized requests", async () => {
   const bench = await Bench.start({ limits: { requestBytes: 10_000 } });
   const clients = await Promise.all(Array.from({ length: 20 }, () => bench.client()));
   for (const client of clients) {

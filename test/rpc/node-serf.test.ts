@@ -27,7 +27,7 @@ async function ask(
   });
 }
 
-test("node-serf lists, joins, tags, sends events and leaves", async () => {
+test("node-serf can list members, join, set tags, send events and leave", async () => {
   const bench = await Bench.start();
   bench.api.known = [member("a", { tags: { role: "web" } }), member("b", { status: "failed" })];
   bench.api.sections = new Map([["agent", new Map([["name", "a"]])]]);
@@ -61,7 +61,7 @@ test("node-serf lists, joins, tags, sends events and leaves", async () => {
   ]);
 });
 
-test("node-serf follows events and the log, and stops", async () => {
+test("node-serf can stream events and logs and stop a stream", async () => {
   const bench = await Bench.start();
   bench.api.backlog = ["2020/01/01 00:00:00 [INFO] agent: hello"];
   const serf = await client(bench.port);

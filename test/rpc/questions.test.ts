@@ -16,7 +16,7 @@ async function asking(bench: Bench, body: object, seq = 2): Promise<RawClient> {
   return client.request("query", seq, body);
 }
 
-test("acks and responses follow the answer, and done comes last", async () => {
+test("streams acks and responses after the query response and ends with done", async () => {
   const bench = await Bench.start();
   const client = await asking(bench, { Name: "load", RequestAck: true });
   expect(await client.take(1)).toEqual([ok(2)]);
@@ -57,20 +57,20 @@ test.for([
   // A negative timeout ends the query immediately, as in Serf.
   { body: { Name: "q", Timeout: -5n }, call: "query q  [[],[]] false,0,1" },
   { body: { Name: "q", Timeout: 2n ** 63n - 1n }, call: "query q  [[],[]] false,0,9007199254" },
-])("$body is understood", async ({ body, call }) => {
+])("decodes the query request $body", async ({ body, call }) => {
   const bench = await Bench.start();
   expect(await (await asking(bench, body)).take(1)).toEqual([ok(2)]);
   expect(bench.api.calls).toEqual([call]);
 });
 
-test.for([-1, 256])("a relay factor of %i does not fit the protocol", async (RelayFactor) => {
+test.for([-1, 256])("rejects a relay factor of %i", async (RelayFactor) => {
   const bench = await Bench.start();
   const client = await asking(bench, { Name: "q", RelayFactor });
   const error = "Relay factor must be between 0 and 255";
   expect(await client.take(1)).toEqual([{ Error: error, Seq: 2 }]);
 });
 
-test("a refused query has an error and nothing else", async () => {
+test("sends only an error for a rejected query", async () => {
   const bench = await Bench.start();
   bench.api.failure = "query exceeds limit of 1024 bytes";
   const client = await asking(bench, { Name: "q" });
@@ -78,7 +78,7 @@ test("a refused query has an error and nothing else", async () => {
   expect(await client.take(3)).toEqual([{ Error: bench.api.failure, Seq: 2 }, ok(3), {}]);
 });
 
-test("a query ends when its client goes away", async () => {
+test("cancels a query when its client disconnects", async () => {
   const bench = await Bench.start();
   const client = await asking(bench, { Name: "q" });
   await client.take(1);
@@ -87,7 +87,7 @@ test("a query ends when its client goes away", async () => {
   await until("the query to end", () => bench.api.asked.length === 0);
 });
 
-test("a client can end its query before the time", async () => {
+test("stop ends a query before its timeout", async () => {
   const bench = await Bench.start();
   const client = await asking(bench, { Name: "one" });
   client.request("query", 3, { Name: "other" }).request("stop", 4, { Stop: 2 });
@@ -95,7 +95,7 @@ test("a client can end its query before the time", async () => {
   expect(bench.api.asked.map(({ question }) => question.name)).toEqual(["other"]);
 });
 
-test("two queries of one connection do not mix", async () => {
+test("keeps the records of two queries on one connection separate", async () => {
   const bench = await Bench.start();
   const client = await asking(bench, { Name: "one" });
   client.request("query", 3, { Name: "other" });
@@ -110,7 +110,7 @@ test("two queries of one connection do not mix", async () => {
   expect(seqs).toEqual([ok(3), ok(2), ok(3), ok(2)]);
 });
 
-test("a connection has a limited number of queries at a time", async () => {
+test("limits the number of running queries per connection", async () => {
   const bench = await Bench.start({ limits: { runningQueries: 1 } });
   const client = await asking(bench, { Name: "one" });
   client.request("query", 3, { Name: "other" });
@@ -121,7 +121,7 @@ test("a connection has a limited number of queries at a time", async () => {
   expect(await client.take(3)).toEqual([ok(2), doneRecord, ok(4)]);
 });
 
-test("a client that does not read loses answers, but never the last record", async () => {
+test("drops replies for a slow client but always delivers the done record", async () => {
   const bench = await Bench.start({ limits: { queuedRecords: 3 } });
   const client = await asking(bench, { Name: "q" });
   await client.take(1);
@@ -140,7 +140,7 @@ test("a client that does not read loses answers, but never the last record", asy
   expect(types.length).toBeLessThan(201);
 });
 
-test("what is said of keys comes with the error", async () => {
+test("includes the key report in an error response", async () => {
   const bench = await Bench.start();
   bench.api.report = {
     messages: new Map([["a", "no"]]),
@@ -166,7 +166,7 @@ test("what is said of keys comes with the error", async () => {
   expect(bench.api.calls).toEqual(["keys list ", "keys use a2V5"]);
 });
 
-test("a refusal of keys or coordinates has the body that clients read", async () => {
+test("sends a zero-valued body when list-keys or get-coordinate fails", async () => {
   const bench = await Bench.start();
   bench.api.failure = "no";
   const client = await (await bench.client()).greet();
@@ -182,7 +182,7 @@ test("a refusal of keys or coordinates has the body that clients read", async ()
   ]);
 });
 
-test("every number of a coordinate is a float, also where it is whole", async () => {
+test("encodes every coordinate value as a float64, including whole numbers", async () => {
   const bench = await Bench.start();
   bench.api.coordinates.set("a", { adjustment: 1, error: -0, height: 2 ** 31, vec: [0, 1, 0.5] });
   const client = await (await bench.client()).greet();

@@ -12,14 +12,14 @@ import { member, ScriptedApi } from "./scripted-api.js";
 
 const error = (Seq: number, text: string) => ({ Error: text, Seq });
 
-test("any command before the handshake is refused and ends the connection", async () => {
+test("rejects a command before the handshake and closes the connection", async () => {
   const bench = await Bench.start();
   const client = await bench.client();
   client.request("members", 5).request("members", 6);
   expect(await client.rest()).toEqual([error(5, "Handshake required")]);
 });
 
-test("a client of another version may try again, and shakes hands once", async () => {
+test("allows a retry after an unsupported version and rejects a second handshake", async () => {
   const bench = await Bench.start();
   const client = await bench.client();
   client.request("handshake", 1, { Version: 2 }).request("handshake", 2, { Version: 1 });
@@ -33,7 +33,7 @@ test("a client of another version may try again, and shakes hands once", async (
   ]);
 });
 
-test("without the token every command is refused, and its body is consumed", async () => {
+test("rejects commands before authentication and consumes their bodies", async () => {
   const bench = await Bench.start({ authKey: "secret" });
   const client = await (await bench.client()).greet();
   client.request("event", 2, { Name: "deploy", Payload: null, Coalesce: false });
@@ -53,7 +53,7 @@ test("without the token every command is refused, and its body is consumed", asy
   expect(bench.api.calls).toEqual([]);
 });
 
-test("without a token in the agent only the empty one is right", async () => {
+test("accepts only the empty token when no auth key is configured", async () => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   client.request("auth", 2, { AuthKey: "x" }).request("auth", 3, { AuthKey: "" });
@@ -64,12 +64,15 @@ test.for([
   ["an unknown command", { Command: "reboot", Seq: 2 }],
   ["a command in upper case", { Command: "Members", Seq: 2 }],
   ["a header without a command", { Seq: 2 }],
-] as const)("%s is not supported and ends the connection", async ([_what, header]) => {
-  const bench = await Bench.start();
-  const client = await (await bench.client()).greet();
-  client.send(header).request("members", 3);
-  expect(await client.rest()).toEqual([error(2, "Unsupported command")]);
-});
+] as const)(
+  "responds to %s with Unsupported command and closes the connection",
+  async ([_what, header]) => {
+    const bench = await Bench.start();
+    const client = await (await bench.client()).greet();
+    client.send(header).request("members", 3);
+    expect(await client.rest()).toEqual([error(2, "Unsupported command")]);
+  },
+);
 
 test.for([
   ["a header that is no map", [[1, 2]]],
@@ -81,7 +84,7 @@ test.for([
   ["a fraction for an integer", [{ Command: "respond", Seq: 2 }, { ID: 0.5 }]],
   ["a text for a flag", [{ Command: "event", Seq: 2 }, { Coalesce: "yes" }]],
   ["bytes beyond a byte", [{ Command: "event", Seq: 2 }, { Payload: [1, 256] }]],
-] as const)("%s ends the connection without an answer", async ([_what, values]) => {
+] as const)("closes the connection without a response on %s", async ([_what, values]) => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   client.send(...values);
@@ -92,7 +95,7 @@ test.for([
   expect(bench.api.calls).toEqual([]);
 });
 
-test("fields come in any order, in any type that will do, or not at all", async () => {
+test("accepts fields in any order, with compatible types, or missing", async () => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   const bytes = (text: string): Buffer => Buffer.from(text);
@@ -128,21 +131,24 @@ test.for([
   { command: "force-leave", body: { Node: "x" }, rest: [] },
   { command: "tags", body: {}, rest: [] },
   { command: "leave", body: undefined, rest: [] },
-])("a failed $command says why, with its body", async ({ command, body, rest }) => {
-  const bench = await Bench.start();
-  bench.api.failure = "no such luck";
-  const client = await (await bench.client()).greet();
-  client.request(command, 2, body).request("stats", 3);
-  expect(await client.take(rest.length + 3)).toEqual([
-    error(2, "no such luck"),
-    ...rest,
-    ok(3),
-    {},
-  ]);
-  expect(bench.left).toBe(0);
-});
+])(
+  "responds to a failed $command with the error and its usual body",
+  async ({ command, body, rest }) => {
+    const bench = await Bench.start();
+    bench.api.failure = "no such luck";
+    const client = await (await bench.client()).greet();
+    client.request(command, 2, body).request("stats", 3);
+    expect(await client.take(rest.length + 3)).toEqual([
+      error(2, "no such luck"),
+      ...rest,
+      ok(3),
+      {},
+    ]);
+    expect(bench.left).toBe(0);
+  },
+);
 
-test("a pattern that does not compile is an error of that request alone", async () => {
+test("an invalid filter pattern fails only its own request", async () => {
   const bench = await Bench.start();
   bench.api.known = [member("a")];
   const client = await (await bench.client()).greet();
@@ -157,7 +163,7 @@ test("a pattern that does not compile is an error of that request alone", async 
   ]);
 });
 
-test("a join of which one address answered is no error, and none is one with a body", async () => {
+test("join succeeds if any address was contacted and otherwise returns an error with a body", async () => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   bench.api.joined = { contacted: 1, error: "" };
@@ -169,7 +175,7 @@ test("a join of which one address answered is no error, and none is one with a b
   expect(bench.api.calls).toEqual(["join a b true", "join a false"]);
 });
 
-test("requests are served one after the other, also if they came at once", async () => {
+test("serves pipelined requests sequentially", async () => {
   const bench = await Bench.start();
   let arrive: () => void = () => {};
   bench.api.left = new Promise((resolve) => {
@@ -186,7 +192,7 @@ test("requests are served one after the other, also if they came at once", async
   expect(bench.api.calls).toEqual(["leave", "forceLeave x false"]);
 });
 
-test("a leave is answered before the agent hears that it may go", async () => {
+test("sends the leave response before calling onLeft", async () => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   client.request("leave", 2);
@@ -195,14 +201,14 @@ test("a leave is answered before the agent hears that it may go", async () => {
   expect(await client.rest()).toEqual([ok(2)]);
 });
 
-test("a client that closes its half still gets its answers", async () => {
+test("responds to a client that has half-closed the connection", async () => {
   const bench = await Bench.start();
   const client = await bench.client({ allowHalfOpen: true });
   client.request("handshake", 1, { Version: 1 }).request("leave", 2).request("stats", 3).finish();
   expect(await client.rest()).toEqual([ok(1), ok(2), ok(3), {}]);
 });
 
-test("a Seq is given back whatever its size", async () => {
+test("echoes sequence numbers up to 64 bits exactly", async () => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   const seqs = [127, 128, 2 ** 31, 2 ** 32 - 1, 2n ** 32n, 2n ** 53n + 1n, 2n ** 64n - 1n];
@@ -211,7 +217,7 @@ test("a Seq is given back whatever its size", async () => {
   expect(answers.map(({ Seq }) => BigInt(Seq))).toEqual(seqs.map(BigInt));
 });
 
-test("names that are not text everywhere are made so", async () => {
+test("replaces invalid UTF-8 in names and tags with U+FFFD", async () => {
   const bench = await Bench.start();
   bench.api.known = [member("a\udcff", { tags: { "\udc80": "b\u{1f600}" } })];
   const client = await (await bench.client()).greet();
@@ -222,7 +228,7 @@ test("names that are not text everywhere are made so", async () => {
   ]);
 });
 
-test("a connection without a handshake, and one with half a request, are given up", async () => {
+test("times out connections without a handshake or with an incomplete request, but not idle ones", async () => {
   const bench = await Bench.start({ limits: { requestTimeout: 40 } });
   const silent = await bench.client();
   const half = await (await bench.client()).greet();
@@ -238,7 +244,7 @@ test("a connection without a handshake, and one with half a request, are given u
   expect(bench.warnings).toHaveLength(3);
 });
 
-test("a client that does not know the token is given up, however much is asked meanwhile", async () => {
+test("times out an unauthenticated client even if it keeps sending requests", async () => {
   const bench = await Bench.start({ authKey: "t", limits: { requestTimeout: 500 } });
   const stranger = await (await bench.client()).greet();
   const known = await (await bench.client()).greet();
@@ -261,7 +267,7 @@ test("a client that does not know the token is given up, however much is asked m
   expect(await known.take(2)).toEqual([ok(3), { Members: [] }]);
 });
 
-test("a client that asks without the token and reads no answer is not read any more", async () => {
+test("applies backpressure to an unauthenticated client that does not read its responses", async () => {
   const counters = { accepted: 0, refused: 0, requests: 0, droppedRecords: 0 };
   const socket = new Duplex({ read() {}, write() {} });
   onTestFinished(() => void socket.destroy());
@@ -283,7 +289,7 @@ test("a client that asks without the token and reads no answer is not read any m
   expect(socket.writableLength).toBeLessThan(socket.writableHighWaterMark + 100);
 });
 
-test("clients beyond the limit are turned away, and the log says so once", async () => {
+test("rejects clients above the connection limit and warns once", async () => {
   const bench = await Bench.start({ limits: { connections: 2 } });
   const clients = [await (await bench.client()).greet(), await (await bench.client()).greet()];
   for (let count = 0; count < 3; count += 1) {
@@ -304,7 +310,7 @@ test("clients beyond the limit are turned away, and the log says so once", async
   });
 });
 
-test("a client that has not shaken hands makes way for others", async () => {
+test("evicts clients without a handshake at the connection limit", async () => {
   const bench = await Bench.start({ limits: { connections: 2 } });
   const strangers = [await bench.client(), await bench.client()];
   await until("both are there", () => bench.server.connections === 2);
@@ -314,13 +320,13 @@ test("a client that has not shaken hands makes way for others", async () => {
   expect(bench.server.connections).toBe(2);
 });
 
-test("of clients that come every few seconds not all are named", async () => {
+test("rate-limits the Accepted client log line", async () => {
   const bench = await Bench.start();
   for (let number = 0; number < 22; number += 1) await (await bench.client()).greet();
   expect(bench.logged).toHaveLength(20);
 });
 
-test("each client is named in the log", async () => {
+test("logs each accepted client", async () => {
   const bench = await Bench.start();
   await (await bench.client()).greet();
   expect(bench.logged).toEqual([

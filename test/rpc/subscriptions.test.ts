@@ -22,7 +22,7 @@ const deployRecord = {
   Payload: "hex:7632",
 };
 
-test("a stream has its answer, then each event as a record under its Seq", async () => {
+test("stream sends its response and then each event with the request's Seq", async () => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   client.request("stream", 2, { Type: "*" });
@@ -47,7 +47,7 @@ test("a stream has its answer, then each event as a record under its Seq", async
   ]);
 });
 
-test("records and responses share the connection", async () => {
+test("interleaves stream records and responses on one connection", async () => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   client.request("stream", 2, { Type: "user" }).request("stream", 3, { Type: "user:deploy" });
@@ -58,7 +58,7 @@ test("records and responses share the connection", async () => {
   expect(await client.take(4)).toEqual([ok(2), deployRecord, ok(3), deployRecord]);
 });
 
-test("a Seq has one stream, which ends with stop, and then may begin anew", async () => {
+test("rejects a duplicate stream Seq until that stream is stopped", async () => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   client.request("stream", 2, { Type: "*" }).request("stream", 2, { Type: "*" });
@@ -75,14 +75,14 @@ test("a Seq has one stream, which ends with stop, and then may begin anew", asyn
   expect(await client.take(2)).toEqual([ok(2), error(5, "Invalid event filter")]);
 });
 
-test("a connection has a bounded number of streams", async () => {
+test("limits the number of streams per connection", async () => {
   const bench = await Bench.start({ limits: { streams: 2 } });
   const client = await (await bench.client()).greet();
   for (const seq of [2, 3, 4]) client.request("stream", seq, { Type: "*" });
   expect(await client.take(3)).toEqual([ok(2), ok(3), error(4, "a connection can have 2 streams")]);
 });
 
-test("a monitor has its answer, the kept lines, then the new ones", async () => {
+test("monitor sends its response, then buffered lines, then new lines", async () => {
   const bench = await Bench.start();
   bench.api.backlog = ["one", "two"];
   const client = await (await bench.client()).greet();
@@ -92,7 +92,7 @@ test("a monitor has its answer, the kept lines, then the new ones", async () => 
   expect(await client.take(2)).toEqual([ok(2), { Log: "three" }]);
 });
 
-test("a connection has one monitor, which ends with stop", async () => {
+test("allows one monitor per connection until it is stopped", async () => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   client.request("monitor", 2, { LogLevel: "info" }).request("monitor", 3, { LogLevel: "info" });
@@ -106,7 +106,7 @@ test("a connection has one monitor, which ends with stop", async () => {
   expect(bench.api.subscriptions).toBe(0);
 });
 
-test("queries are answered under the ids of the connection that was told them", async () => {
+test("respond accepts only unexpired query IDs of the same connection", async () => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   const other = await (await bench.client()).greet();
@@ -130,7 +130,7 @@ test("queries are answered under the ids of the connection that was told them", 
   expect(bench.api.calls).toEqual(["respond 42 6869"]);
 });
 
-test("of too many unanswered queries the oldest is forgotten", async () => {
+test("evicts the oldest pending query at the limit", async () => {
   const bench = await Bench.start({ limits: { pendingQueries: 2 } });
   const client = await (await bench.client()).greet();
   client.request("stream", 2, { Type: "query" });
@@ -146,7 +146,7 @@ test("of too many unanswered queries the oldest is forgotten", async () => {
   ]);
 });
 
-test("a client that goes away takes its subscriptions along", async () => {
+test("cancels a client's subscriptions when it disconnects", async () => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   client.request("stream", 2, { Type: "*" }).request("monitor", 3, { LogLevel: "info" });
@@ -156,7 +156,7 @@ test("a client that goes away takes its subscriptions along", async () => {
   await until("the subscriptions to end", () => bench.api.subscriptions === 0);
 });
 
-test("a client that does not read loses records, and nobody waits for it", async () => {
+test("drops records for a slow client without blocking other clients", async () => {
   const bench = await Bench.start({ limits: { queuedRecords: 8 } });
   const slow = await (await bench.client()).greet();
   const quick = await (await bench.client()).greet();
@@ -186,7 +186,7 @@ test("a client that does not read loses records, and nobody waits for it", async
   expect(rest.filter(({ Log }) => Log !== undefined)).toEqual([{ Log: "after" }]);
 });
 
-test("a client that asks without reading is not read either", async () => {
+test("stops reading requests from a client that does not read its responses", async () => {
   const bench = await Bench.start();
   const tags = { long: "x".repeat(500) };
   bench.api.known = Array.from({ length: 2_000 }, (_, index) => member(`m${index}`, { tags }));
@@ -203,7 +203,7 @@ test("a client that asks without reading is not read either", async () => {
   expect(await client.take(2 * asked)).toHaveLength(2 * asked);
 });
 
-test("a server that closes ends every connection, and waits for none that does not read", async () => {
+test("close ends all connections without waiting for a client that does not read", async () => {
   const bench = await Bench.start({ limits: { flushTimeout: 30 } });
   const slow = await (await bench.client()).greet();
   const idle = await (await bench.client()).greet();

@@ -63,7 +63,7 @@ function sentBy(vector: Vector): string {
 /** The recorded commands that are expected to fail. */
 const failing = /^serf (rtt r1 zz|keys -remove MDEyMzQ1Njc4OWFiY2RlRg==)$/;
 
-test.for(all)("our CLI sends for '$command' what Serf's sends", async (vector) => {
+test.for(all)("the CLI sends the same bytes as Serf for '$command'", async (vector) => {
   const agent = await replay(vector);
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${agent.port}` });
   const code = await runCommandLine(vector.command.split(" ").slice(1), terminal);
@@ -76,7 +76,7 @@ test.for(all)("our CLI sends for '$command' what Serf's sends", async (vector) =
   expect({ code, sent: sent[0] }).toEqual({ code: expected, sent: sent[1] });
 });
 
-test.for(all)("our server answers '$command' as Serf's does", async (vector) => {
+test.for(all)("the server sends the same response as Serf for '$command'", async (vector) => {
   const bench = await Bench.start();
   const sent = vector.exchange.flatMap(({ from, hex }) => (from === "client" ? valuesOf(hex) : []));
   const answer = vector.exchange.at(-1)?.hex as string;
@@ -161,7 +161,7 @@ function memberOf(value: unknown): Member {
   };
 }
 
-test.for(all)("the values of '$command' are packed as they were", ({ exchange }) => {
+test.for(all)("re-encodes the recorded values of '$command' byte for byte", ({ exchange }) => {
   for (const { hex } of exchange) {
     // msgpackr would encode a whole-number float as an integer, which is why that response is
     // encoded manually.
@@ -171,7 +171,7 @@ test.for(all)("the values of '$command' are packed as they were", ({ exchange })
 });
 
 test.for(vectors.head as readonly Vector[])(
-  "the newest Serf's '$command' reads as that of 0.9.4",
+  "Serf HEAD and 0.9.4 exchange the same values for '$command'",
   ({ command, exchange }) => {
     const older = all.find((candidate) => candidate.command === command) as Vector;
     // Compare case-insensitively, because the capitalisation of error messages changed.

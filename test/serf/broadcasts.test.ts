@@ -26,7 +26,7 @@ class Fixture {
 
 const message = (mark: number, length = 10): Uint8Array => new Uint8Array(length).fill(mark);
 
-test("intents go first, then queries, then events, within one budget", () => {
+test("takes intents, then queries, then events, within one budget", () => {
   const { broadcasts, take } = bound(new Fixture());
   broadcasts.add("event", message(3));
   broadcasts.add("query", message(2));
@@ -39,7 +39,7 @@ test("intents go first, then queries, then events, within one budget", () => {
 test.for([
   { population: 9, copies: 4 },
   { population: 10, copies: 8 },
-])("with $population members a message is sent $copies times", ({ population, copies }) => {
+])("in a cluster of $population, transmits a message $copies times", ({ population, copies }) => {
   const { broadcasts, take } = bound(new Fixture(population));
   let finished = 0;
   broadcasts.add("intent", message(1), () => {
@@ -56,18 +56,21 @@ test.for([
 test.for([
   { encrypted: false, longest: 1_395 },
   { encrypted: true, longest: 1_366 },
-])("encrypted $encrypted, up to $longest bytes can be gossiped", ({ encrypted, longest }) => {
-  const keyring = encrypted ? new Keyring([new Uint8Array(16)]) : undefined;
-  const { broadcasts, counters } = new Fixture(1, keyring);
-  let finished = 0;
-  broadcasts.add("event", message(1, longest));
-  broadcasts.add("event", message(1, longest + 1), () => {
-    finished += 1;
-  });
-  expect(broadcasts.depth("event")).toBe(1);
-  expect(counters.unsendable).toBe(1);
-  expect(finished).toBe(1);
-});
+])(
+  "with encryption $encrypted, queues up to $longest bytes and drops larger messages",
+  ({ encrypted, longest }) => {
+    const keyring = encrypted ? new Keyring([new Uint8Array(16)]) : undefined;
+    const { broadcasts, counters } = new Fixture(1, keyring);
+    let finished = 0;
+    broadcasts.add("event", message(1, longest));
+    broadcasts.add("event", message(1, longest + 1), () => {
+      finished += 1;
+    });
+    expect(broadcasts.depth("event")).toBe(1);
+    expect(counters.unsendable).toBe(1);
+    expect(finished).toBe(1);
+  },
+);
 
 test.for([
   { depth: 127, warned: [], kept: 127 },
@@ -81,7 +84,7 @@ test.for([
     ],
     kept: 4_096,
   },
-])("the check of a queue of $depth keeps $kept", ({ depth, warned, kept }) => {
+])("checkDepth on a queue of $depth keeps $kept messages", ({ depth, warned, kept }) => {
   const { broadcasts, log } = new Fixture();
   for (let index = 0; index < depth; index += 1) broadcasts.add("intent", message(1));
   broadcasts.checkDepth();
@@ -89,7 +92,7 @@ test.for([
   expect(broadcasts.depth("intent")).toBe(kept);
 });
 
-test("a flood between two checks is cut at twice the limit", () => {
+test("caps a queue at twice maxQueueDepth between checks", () => {
   const { broadcasts } = new Fixture();
   for (let index = 0; index < 10_000; index += 1) broadcasts.add("event", message(1));
   expect(broadcasts.depth("event")).toBe(8_192);

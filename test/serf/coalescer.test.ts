@@ -30,16 +30,16 @@ test.for([
   { times: [0, 1_001], flushed: [1_000, 2_001] },
   { times: [0, 900, 1_800, 2_700, 3_500], flushed: [3_000, 4_500] },
   { times: [0, 1_000, 2_000, 3_000], flushed: [3_000] },
-])("events at $times are told at $flushed", ({ times, flushed }) => {
+])("flushes changes at $times at $flushed", ({ times, flushed }) => {
   // A change exactly at the deadline still belongs to the window.
   expect(flushes(times)).toEqual(flushed);
 });
 
-test("without a period every event is told at once", () => {
+test("flushes every change immediately if the coalesce period is 0", () => {
   expect(flushes([0, 5, 5], { coalesce: 0, quiescent: 1_000 })).toEqual([0, 5, 5]);
 });
 
-test("a window that is closed early is told once, and one timer waits at a time", () => {
+test("flushes once when closed early and leaves no timers behind", () => {
   const timers = new TimerQueue();
   const flushed: number[] = [];
   const periods = { coalesce: 3_000, quiescent: 1_000 };

@@ -57,7 +57,7 @@ test.for<{ there: readonly Address[]; answer: string | undefined; where: string 
   { where: "only where it is held", there: [held], answer: undefined },
   { where: "at both", there: [held, claimed], answer: undefined },
   { where: "nowhere", there: [], answer: undefined },
-])("a claimant that is there $where is answered with $answer", ({ there, answer }) => {
+])("a claimant that responds $where is resolved to $answer", ({ there, answer }) => {
   expect(look(question(), there)).toEqual({
     asked: 2,
     exchanged: answer === undefined ? [] : [answer],
@@ -70,7 +70,7 @@ test.for<{ why: string; query: QueryMessage; inquires?: boolean }>([
   { why: "about an unknown member", query: question({ payload: text("x"), sourceNode: "x" }) },
   { why: "from where we hold the member", query: question(held) },
   { why: "if we do not inquire", query: question(), inquires: false },
-])("nobody is asked for a question $why", ({ query, inquires = true }) => {
+])("skips verification for a conflict query $why", ({ query, inquires = true }) => {
   expect(look(query, [claimed], inquires)).toEqual({
     asked: 0,
     exchanged: [],

@@ -35,13 +35,13 @@ function gossipOf(lone: LoneSerf): { payload: Uint8Array; message: SerfMessage }
   return lone.takeSerfSent();
 }
 
-describe("the conformance checklist", () => {
-  test("5: an empty list of members that left is 90, and no filters are nil", () => {
+describe("Serf conformance", () => {
+  test("encodes an empty LeftMembers as an empty array and absent filters as nil", () => {
     expect(hex(encodeSerfMessage(remoteState()))).toContain(`${hex(text("LeftMembers"))}90`);
     expect(hex(encodeSerfMessage(query({})))).toContain(`${hex(text("Filters"))}c0`);
   });
 
-  test("19: the payload of a UDP ack is 01 and our coordinate", () => {
+  test("sends version byte 1 and the local coordinate in a UDP ack", () => {
     const lone = new LoneSerf();
     lone.takeSent();
     const { ip, port } = peerAddress(2);
@@ -67,12 +67,12 @@ describe("the conformance checklist", () => {
     );
   });
 
-  test("23: our part of a push/pull has 512 event slots", () => {
+  test("sends 512 event slots in a push/pull", () => {
     const lone = new LoneSerf();
     expect(lone.exchange(remoteState()).events).toHaveLength(512);
   });
 
-  test("36: the first user event has LTime 1, and only what is not older moves a clock", () => {
+  test("stamps the first user event with LTime 1 and witnesses a repeated time only once", () => {
     const lone = new LoneSerf();
     lone.meet("peer", 2);
     lone.serf.userEvent(lone.cluster.now, "deploy", text(""), false);
@@ -84,7 +84,7 @@ describe("the conformance checklist", () => {
     expect(clock.time).toBe(6);
   });
 
-  test("37: a leave intent about us is answered with a later join intent", () => {
+  test("refutes a leave intent about the local node with a later join intent", () => {
     const lone = new LoneSerf();
     lone.meet("peer", 2);
     lone.run(seconds(3));
@@ -95,7 +95,7 @@ describe("the conformance checklist", () => {
     expect(lone.serf.local.status).toBe("alive");
   });
 
-  test("38: left in SWIM without an intent is failed; a leave intent then makes it left", () => {
+  test("marks a SWIM leave without an intent as failed, and as left once the intent arrives", () => {
     const lone = new LoneSerf();
     lone.meet("peer", 2);
     lone.lose("peer", { from: "peer" });
@@ -106,7 +106,7 @@ describe("the conformance checklist", () => {
     expect(lone.node.told.at(-1)).toBe("member-leave peer");
   });
 
-  test("39: a user event is delivered once and passed on byte for byte", () => {
+  test("delivers a user event once and rebroadcasts its original bytes", () => {
     const lone = new LoneSerf();
     lone.meet("peer", 2);
     lone.run(seconds(3));
@@ -123,7 +123,7 @@ describe("the conformance checklist", () => {
     for (const copy of copies) expect(hex(copy.payload)).toBe(hex(payload));
   });
 
-  test("40: a query is passed on although its filters do not match, and filters are unanchored", () => {
+  test("rebroadcasts a query whose filters do not match, and matches filters unanchored", () => {
     const lone = new LoneSerf({ tags: new Map([["role", "web-frontend"]]) });
     const filter = (expr: string) => [encodeFilter({ kind: "tag", tag: "role", expr })];
     lone.hear(query({ id: 1, filters: filter("^web$") }));
@@ -133,7 +133,7 @@ describe("the conformance checklist", () => {
     expect(lone.node.events).toHaveLength(1);
   });
 
-  test("41: a conflict is not answered by the node in question", () => {
+  test("does not respond to a conflict query about its own name", () => {
     const lone = new LoneSerf();
     lone.takeSent();
     lone.hear(query({ name: "_serf_conflict", payload: text("self") }));
@@ -142,7 +142,7 @@ describe("the conformance checklist", () => {
     expect(lone.takeSent()).toHaveLength(1);
   });
 
-  test("42: a push/pull is witnessed at EventLTime - 1, and a join without replay ignores the past", () => {
+  test("witnesses EventLTime - 1 in a push/pull, and ignores past events on a join without replay", () => {
     const lone = new LoneSerf();
     lone.exchange(remoteState({ eventLtime: 20 }));
     expect(lone.serf.stats().eventTime).toBe(20);
@@ -162,7 +162,7 @@ describe("the conformance checklist", () => {
       Buffer.from(payload).includes(Buffer.from("0182a54c54696d65", "hex")),
     ).length;
 
-  test("43: a join intent follows a join, not a reconnect", () => {
+  test("broadcasts a join intent after a join but not after a reconnect", () => {
     const cluster = new SerfCluster();
     const plain = { compression: false };
     const a = cluster.add("a", plain);
@@ -184,7 +184,7 @@ describe("the conformance checklist", () => {
     expect([intents(a), intents(b)]).toEqual(before);
   });
 
-  test("43: nor does a join intent follow a rejoin by the snapshot", () => {
+  test("broadcasts no join intent after rejoining from a snapshot", () => {
     const cluster = new SerfCluster();
     const plain = { compression: false };
     const a = cluster.add("a", { ...plain, host: 1 });
@@ -195,12 +195,12 @@ describe("the conformance checklist", () => {
     expect([intents(a), intents(b)]).toEqual([0, 0]);
   });
 
-  test("44: names in a snapshot may contain spaces", () => {
+  test("allows spaces in member names in a snapshot", () => {
     const { alive } = replaySnapshot("alive: a b 10.0.0.1:7946\n", false);
     expect([...alive.keys()]).toEqual(["a b"]);
   });
 
-  test("47: a query of ours has no empty filter, whatever it filters by", () => {
+  test("never sends a query with an empty filter", () => {
     const lone = new LoneSerf();
     lone.meet("peer", 2);
     for (const filterNodes of [[], [""]]) {
@@ -219,7 +219,7 @@ describe("the conformance checklist", () => {
     }
   });
 
-  test("48: an agent announces the versions 01 05 02 02 05 05", () => {
+  test("advertises the protocol versions 01 05 02 02 05 05", () => {
     const lone = new LoneSerf();
     lone.meet("peer", 2);
     lone.takeSent();

@@ -39,7 +39,7 @@ function fromRecorded(recorded: Recorded): Coordinate {
   };
 }
 
-test("moves bit for bit as a stock client does", () => {
+test("reproduces the coordinates of a stock Serf client bit for bit", () => {
   const client = new CoordinateClient("self", new SeededRandom(1), fromRecorded(recording.start));
   for (const step of recording.steps) {
     client.update(step.node, fromRecorded(step.other), step.rtt_ns / 1e6);
@@ -59,7 +59,7 @@ function settledClient(): CoordinateClient {
   return client;
 }
 
-describe("a coordinate that makes no sense changes nothing", () => {
+describe("invalid observations", () => {
   const withPart = (part: number): number[] => [0, 0, part, 0, 0, 0, 0, 0];
 
   test.for<{ what: string; other: Coordinate }>([
@@ -79,7 +79,7 @@ describe("a coordinate that makes no sense changes nothing", () => {
     { what: "an infinite error", other: elsewhere({ error: Number.POSITIVE_INFINITY }) },
     { what: "a NaN adjustment", other: elsewhere({ adjustment: Number.NaN }) },
     { what: "an absurd adjustment", other: elsewhere({ adjustment: -1e9 }) },
-  ])("$what", ({ other }) => {
+  ])("rejects a coordinate with $what", ({ other }) => {
     const client = settledClient();
     const before = client.coordinate;
     client.update("a", other, 12);
@@ -88,7 +88,7 @@ describe("a coordinate that makes no sense changes nothing", () => {
     expect(client.counters).toEqual({ rejected: 1, zeroRtt: 0, resets: 0 });
   });
 
-  test.for([-1, 10_001, Number.NaN, Number.POSITIVE_INFINITY])("a round trip of %d ms", (rtt) => {
+  test.for([-1, 10_001, Number.NaN, Number.POSITIVE_INFINITY])("rejects an RTT of %d ms", (rtt) => {
     const client = settledClient();
     const before = client.coordinate;
     client.update("a", elsewhere(), rtt);
@@ -97,7 +97,7 @@ describe("a coordinate that makes no sense changes nothing", () => {
   });
 });
 
-test("a round trip without measurable time counts, and counts as such", () => {
+test("accepts a zero RTT and counts it", () => {
   const client = settledClient();
   const before = client.coordinate;
   client.update("a", elsewhere(), 0);
@@ -105,20 +105,20 @@ test("a round trip without measurable time counts, and counts as such", () => {
   expect(client.counters).toEqual({ rejected: 0, zeroRtt: 1, resets: 0 });
 });
 
-test("two members at one point are pushed apart by chance", () => {
+test("pushes coincident coordinates apart in a random direction", () => {
   const client = new CoordinateClient("self", new SeededRandom(1));
   client.update("a", freshCoordinate(), 10);
   expect(Math.hypot(...client.coordinate.vec)).toBeGreaterThan(0);
 });
 
-test("a program that writes to the first coordinate of one member moves no other member", () => {
+test("does not share the initial coordinate between clients", () => {
   const one = new CoordinateClient("one", new SeededRandom(1));
   (one.coordinate.vec as number[]).fill(5);
   const other = new CoordinateClient("other", new SeededRandom(1));
   expect(other.coordinate.vec).toEqual([0, 0, 0, 0, 0, 0, 0, 0]);
 });
 
-test("whatever peers say, our coordinate makes sense", () => {
+test("keeps the local coordinate valid for arbitrary peer input", () => {
   const part = fc.oneof(fc.double(), fc.double({ min: -12, max: 12 }));
   const update = fc.record({
     vec: fc.array(part, { minLength: 7, maxLength: 9 }),
@@ -138,7 +138,7 @@ test("whatever peers say, our coordinate makes sense", () => {
   );
 });
 
-test("the round trip between two members is estimated from what they last said", () => {
+test("estimates the RTT between two members from their latest coordinates", () => {
   const client = new CoordinateClient("self", new SeededRandom(1));
   expect(client.known("self")).toEqual(freshCoordinate());
   client.update("a", elsewhere({ vec: [0.01, 0, 0, 0, 0, 0, 0, 0] }), 10);

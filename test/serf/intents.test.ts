@@ -4,7 +4,7 @@ import { IntentBuffer } from "../../src/serf/intents.js";
 
 const timeout = minutes(5);
 
-test("only a later intent of a name is news", () => {
+test("accepts only intents that are newer than the buffered one", () => {
   const intents = new IntentBuffer(timeout);
   expect(intents.add(0, "a", { kind: "join", ltime: 5 })).toBe(true);
   expect(intents.add(0, "a", { kind: "leave", ltime: 5 })).toBe(false);
@@ -13,7 +13,7 @@ test("only a later intent of a name is news", () => {
   expect(intents.take(0, "a")).toMatchObject({ kind: "leave", ltime: 6 });
 });
 
-test("an intent is taken once", () => {
+test("removes an intent when it is taken", () => {
   const intents = new IntentBuffer(timeout);
   intents.add(0, "a", { kind: "join", ltime: 5 });
   intents.take(0, "a");
@@ -23,13 +23,13 @@ test("an intent is taken once", () => {
 test.for([
   { age: timeout, kept: true },
   { age: timeout + 1, kept: false },
-])("after $age ms an intent is kept: $kept", ({ age, kept }) => {
+])("an intent that is $age ms old is still buffered: $kept", ({ age, kept }) => {
   const intents = new IntentBuffer(timeout);
   intents.add(0, "a", { kind: "leave", ltime: 1 });
   expect(intents.take(age, "a") !== undefined).toBe(kept);
 });
 
-test("what is too old goes without being asked for", () => {
+test("removes old intents on expire", () => {
   const intents = new IntentBuffer(timeout);
   intents.add(0, "a", { kind: "leave", ltime: 1 });
   intents.add(1, "b", { kind: "leave", ltime: 1 });
@@ -37,7 +37,7 @@ test("what is too old goes without being asked for", () => {
   expect(intents.size).toBe(1);
 });
 
-test("a full buffer refuses new names and keeps the old ones", () => {
+test("rejects new names when full but still updates existing ones", () => {
   const intents = new IntentBuffer(timeout);
   let names = 0;
   while (intents.add(0, `n${names}`, { kind: "join", ltime: 1 })) names += 1;

@@ -17,7 +17,7 @@ function expectSound(lone: LoneSerf): void {
   expect(lone.serf.local).toMatchObject({ name: "self", status: "alive" });
 }
 
-test("user messages of random bytes are dropped", () => {
+test("survives user messages of random bytes", () => {
   const payload = fc
     .tuple(fc.nat(12), fc.uint8Array({ maxLength: 80 }))
     .map(([type, rest]) => Uint8Array.of(type, ...rest));
@@ -31,7 +31,7 @@ test("user messages of random bytes are dropped", () => {
   );
 });
 
-test("recorded messages with bytes changed, cut off and put in are dropped or taken", () => {
+test("survives corrupted and truncated copies of recorded messages", () => {
   const spoiled = fc
     .tuple(
       fc.constantFrom(...recorded),
@@ -121,7 +121,7 @@ const message: fc.Arbitrary<SerfMessage> = fc.oneof(
   fc.constant({ kind: "key-request", key: undefined } as const),
 );
 
-test("well-formed messages with absurd contents leave a sound machine", () => {
+test("survives well-formed messages with extreme field values", () => {
   fc.assert(
     fc.property(fc.array(message, { maxLength: 60 }), (messages) => {
       const lone = new LoneSerf();
@@ -141,7 +141,7 @@ test("well-formed messages with absurd contents leave a sound machine", () => {
   );
 });
 
-test("recorded messages count as understood, so that the tests above spoil something", () => {
+test("decodes the unmodified recorded messages that the fuzz tests mutate", () => {
   const lone = new LoneSerf();
   for (const bytes of recorded) if ((bytes[0] ?? 0) <= 9) lone.hearBytes(bytes);
   expect(lone.serf.counters.messagesReceived).toBeGreaterThan(lone.serf.counters.undecodable);

@@ -49,8 +49,8 @@ function decode(answer: Bytes | undefined): KeyResponse {
   return message;
 }
 
-describe("a change", () => {
-  test("is answered with Serf's bytes, from a request with Serf's bytes", () => {
+describe("handleKeyChange", () => {
+  test("handles a recorded Serf request and responds with the same bytes as Serf", () => {
     const { parts, keyring } = holderOf([oldKey]);
     expect(hex(changeKeys(parts, "install", unhex(vector("key_request"))))).toBe(
       vector("key_response_ok"),
@@ -58,7 +58,7 @@ describe("a change", () => {
     expect(keyring.keys()[1]).toEqual(Uint8Array.from(Buffer.from("0123456789abcdef")));
   });
 
-  test("is saved before it is answered, primary first", () => {
+  test("saves the keyring after each change, primary key first", () => {
     const { parts, saved } = holderOf([oldKey]);
     changeKeys(parts, "install", request(newKey));
     changeKeys(parts, "use", request(newKey));
@@ -70,7 +70,7 @@ describe("a change", () => {
     { change: "install", key: keyOf(3), text: "Failed to install key" },
     { change: "use", key: newKey, text: "Failed to change primary key" },
     { change: "remove", key: newKey, text: "Failed to remove key" },
-  ] as const)("that cannot be saved is undone: $change", ({ change, key, text }) => {
+  ] as const)("rolls back $change if the keyring cannot be saved", ({ change, key, text }) => {
     const fault = "Failed to write keyring file: open /etc/keys: permission denied";
     const { parts, keyring, log } = holderOf([oldKey, newKey], fault);
     const answer = decode(changeKeys(parts, change, request(key)));
@@ -79,7 +79,7 @@ describe("a change", () => {
     expect(log.at("error")).toEqual([`${text}: ${fault}`]);
   });
 
-  test("that is refused is not saved", () => {
+  test("does not save the keyring if the key is invalid", () => {
     const { parts, saved } = holderOf([oldKey]);
     for (const key of [keyOf(1, 15), undefined]) {
       const { result, message } = decode(changeKeys(parts, "install", request(key)));
@@ -88,7 +88,7 @@ describe("a change", () => {
     expect(saved).toEqual([]);
   });
 
-  test("that failed for another reason than the operator's is our own fault", () => {
+  test("propagates save errors other than OperatorError", () => {
     const keyring = new Keyring([oldKey]);
     const save = (): void => {
       throw new RangeError("ours");
@@ -98,7 +98,7 @@ describe("a change", () => {
   });
 
   test.for([undefined, "", "07", "0781a34b6579", "06c0", "ff"])(
-    "that cannot be read is refused: %s",
+    "rejects the undecodable request %s",
     (payload) => {
       const { parts, keyring, log } = holderOf([oldKey]);
       const answer = changeKeys(parts, "install", payload === undefined ? payload : unhex(payload));
@@ -112,18 +112,18 @@ describe("a change", () => {
   );
 });
 
-describe("a list", () => {
+describe("handleListKeys", () => {
   const fitsIn =
     (bytes: number) =>
     (answer: Bytes): boolean =>
       answer.length <= bytes;
 
-  test("has Serf's bytes", () => {
+  test("responds with the same bytes as Serf", () => {
     const { parts } = holderOf([Uint8Array.from(Buffer.from("0123456789abcdef"))]);
     expect(hex(listKeys(parts, () => true) ?? new Uint8Array(0))).toBe(vector("key_response_list"));
   });
 
-  test("names the primary, and all keys in order", () => {
+  test("lists all keys in order and identifies the primary", () => {
     const { parts } = holderOf([newKey, oldKey, keyOf(3, 32)]);
     expect(decode(listKeys(parts, () => true))).toEqual({
       kind: "key-response",
@@ -137,7 +137,7 @@ describe("a list", () => {
   test.for([
     { what: "more keys than it begins with", count: 60, size: 16 },
     { what: "fewer keys, of which Serf 0.9.4 dies", count: 30, size: 32 },
-  ])("of $what shows as many as fit, and says so", ({ count, size }) => {
+  ])("truncates the list to fit and says so, given $what", ({ count, size }) => {
     const ring = Array.from({ length: count }, (_, index) => keyOf(index, size));
     const { parts, log } = holderOf(ring);
     const answer = decode(listKeys(parts, fitsIn(950)));
@@ -155,7 +155,7 @@ describe("a list", () => {
     expect(longer.length).toBeGreaterThan(950);
   });
 
-  test("begins with as many keys as short ones could fit", () => {
+  test("starts truncating at the number of minimum-size keys that could fit", () => {
     const ring = Array.from({ length: 60 }, (_, index) => keyOf(index));
     let first = 0;
     listKeys(holderOf(ring).parts, (answer) => {
@@ -166,18 +166,18 @@ describe("a list", () => {
     expect(first).toBe(40);
   });
 
-  test("of which nothing fits is not answered", () => {
+  test("sends no response if not even one key fits", () => {
     const { parts, log } = holderOf([oldKey, newKey]);
     expect(listKeys(parts, () => false)).toBeUndefined();
     expect(log.at("error")).toEqual(["Failed to truncate response so that it fits into message"]);
   });
 });
 
-describe("over the network", () => {
+describe("key queries in a cluster", () => {
   test.for([
     { limit: 1_024, shown: 24 },
     { limit: 512, shown: 9 },
-  ])("a response of at most $limit bytes shows $shown of 40 keys", ({ limit, shown }) => {
+  ])("with a response limit of $limit bytes, lists $shown of 40 keys", ({ limit, shown }) => {
     const ring = Array.from({ length: 40 }, (_, index) => keyOf(index + 1, 24));
     const group = new EncryptedGroup();
     const { node } = group.add("a", ring, { queryResponseSizeLimit: limit });
@@ -189,7 +189,7 @@ describe("over the network", () => {
     expect(node.log.at("error")).toEqual([]);
   });
 
-  test("a node that cannot save fails, the others go on; all can do it again", () => {
+  test("reports a node that cannot save its keyring, and succeeds on retry", () => {
     const group = new EncryptedGroup();
     group.add("a", [oldKey]);
     let full = true;

@@ -25,8 +25,8 @@ function trio(): EncryptedGroup {
 const eventsOf = (node: ClusterNode): string[] =>
   node.events.flatMap((event) => (event.kind === "user" ? [event.name] : []));
 
-describe("a rotation", () => {
-  test("gives every node the new key and takes the old one, and the group goes on working", () => {
+describe("key rotation", () => {
+  test("rotates the key on every node without disrupting the cluster", () => {
     const group = trio();
     const { cluster, holders } = group;
     const say = (name: string): void => {
@@ -54,7 +54,7 @@ describe("a rotation", () => {
     expect(group.keys("list")).toMatchObject({ ...allWell, keys: new Map([[base64(newKey), 3]]) });
   });
 
-  test("lets in a member that knows the new key, and none that knows only the old", () => {
+  test("admits a node with the new key and rejects one with only the old key", () => {
     const group = trio();
     for (const [operation, key] of [
       ["install", newKey],
@@ -69,7 +69,7 @@ describe("a rotation", () => {
     expect(Object.keys(friend.node.view)).toEqual(["a", "b", "c", "friend"]);
   });
 
-  test("can be repeated step by step without harm", () => {
+  test("treats repeated installs and removal of an unknown key as no-ops", () => {
     const group = trio();
     for (let round = 0; round < 2; round += 1) {
       expect(group.keys("install", newKey)).toMatchObject(allWell);
@@ -79,8 +79,8 @@ describe("a rotation", () => {
   });
 });
 
-describe("a report", () => {
-  test("comes as soon as all have answered", () => {
+describe("key reports", () => {
+  test("reports as soon as all members have responded", () => {
     const group = trio();
     const result = group.begin("list");
     expect(result.report).toBeUndefined();
@@ -88,7 +88,7 @@ describe("a report", () => {
     expect(result.report).toMatchObject(allWell);
   });
 
-  test("comes at the deadline if one is silent, and says how many are not", () => {
+  test("reports at the deadline with the response count if a member is unreachable", () => {
     const group = trio();
     const [, silent] = group.holders;
     if (silent !== undefined) group.cluster.silence(silent.node);
@@ -109,7 +109,7 @@ describe("a report", () => {
     { operation: "remove", key: oldKey, message: "Removing the primary key is not allowed" },
     { operation: "install", key: text("short"), message: "key size must be 16, 24 or 32 bytes" },
   ] as const)(
-    "has each node's words where $operation is refused",
+    "includes each node's error message when $operation is rejected",
     ({ operation, key, message }) => {
       const group = trio();
       expect(group.keys(operation, key)).toEqual({
@@ -128,7 +128,7 @@ describe("a report", () => {
     },
   );
 
-  test("of a list counts who has which key", () => {
+  test("counts the members that have each key", () => {
     const group = new EncryptedGroup();
     group.add("a", [oldKey, newKey]);
     group.add("b", [oldKey]);
@@ -141,7 +141,7 @@ describe("a report", () => {
     );
   });
 
-  test("misses a member that has no such key to use, for it cannot read the others any more", () => {
+  test("gets no response from a member that lacks the new primary key", () => {
     const group = new EncryptedGroup();
     group.add("a", [oldKey, newKey]);
     group.add("b", [oldKey]);
@@ -152,7 +152,7 @@ describe("a report", () => {
     });
   });
 
-  test("is refused for a key that no query can carry", () => {
+  test("reports an error if the key is too large for a query", () => {
     const group = trio();
     const { report } = group.begin("install", new Uint8Array(1_024));
     expect(report).toMatchObject({ error: "query exceeds limit of 1024 bytes", numNodes: 0 });
@@ -160,13 +160,13 @@ describe("a report", () => {
   });
 });
 
-describe("without encryption", () => {
+describe("key operations without encryption", () => {
   test.for([
     { operation: "install", message: "No keyring to modify (encryption not enabled)" },
     { operation: "use", message: "No keyring to modify (encryption not enabled)" },
     { operation: "remove", message: "No keyring to modify (encryption not enabled)" },
     { operation: "list", message: "Keyring is empty (encryption not enabled)" },
-  ] as const)("$operation is refused by every node", ({ operation, message }) => {
+  ] as const)("fails $operation on every node", ({ operation, message }) => {
     const group = new EncryptedGroup();
     for (const name of ["a", "b"]) group.add(name, []);
     expect(group.keys(operation, newKey)).toMatchObject({
@@ -180,8 +180,8 @@ describe("without encryption", () => {
   });
 });
 
-describe("one operation after the other", () => {
-  test("as Serf does it, each sees what the one before left", () => {
+describe("key operation queue", () => {
+  test("runs queued operations in order, like Serf", () => {
     const group = trio();
     const steps = [
       group.begin("install", newKey),
@@ -194,7 +194,7 @@ describe("one operation after the other", () => {
     expect(steps[3]?.report?.keys).toEqual(new Map([[base64(newKey), 3]]));
   });
 
-  test("64 may wait", () => {
+  test("queues at most 64 operations", () => {
     const lone = new LoneSerf();
     const { serf, cluster } = lone;
     const reports: KeyReport[] = [];
@@ -226,7 +226,7 @@ function reportOf(payload: Bytes): KeyReport {
   return report;
 }
 
-describe("an answer", () => {
+describe("key responses", () => {
   const response: KeyResponse = {
     kind: "key-response",
     result: true,
@@ -239,13 +239,13 @@ describe("an answer", () => {
     { what: "empty", payload: "", message: "Failed to decode key query response" },
     { what: "cut off", payload: "0884a44b6579", message: "Failed to decode key query response" },
     { what: "of another type", payload: "06c0", message: "Invalid key query response type" },
-  ])("that is $what is a failure", ({ payload, message }) => {
+  ])("counts a response that is $what as a failure", ({ payload, message }) => {
     const report = reportOf(Uint8Array.from(Buffer.from(payload, "hex")));
     expect(report.messages.get("peer")).toBe(message);
     expect(report).toMatchObject({ numResponses: 2, numErrors: 2, numNodes: 2 });
   });
 
-  test("that is yes with a remark is no failure, and the remark is told", () => {
+  test("includes the message of a successful response without counting an error", () => {
     const report = reportOf(
       encodeSerfMessage({ ...response, message: "showing first 2", keys: ["x"] }),
     );
@@ -255,7 +255,7 @@ describe("an answer", () => {
     expect(report.numErrors).toBe(1);
   });
 
-  test("that names a key twice counts once", () => {
+  test("counts a key once if a response lists it twice", () => {
     const report = reportOf(encodeSerfMessage({ ...response, keys: ["x", "x", "y"] }));
     expect(report.keys).toEqual(
       new Map([
@@ -265,12 +265,12 @@ describe("an answer", () => {
     );
   });
 
-  test("names 1024 different keys at most", () => {
+  test("reports at most 1024 distinct keys", () => {
     const keys = Array.from({ length: 2_000 }, (_, index) => `${index}`);
     expect(reportOf(encodeSerfMessage({ ...response, keys })).keys.size).toBe(1_024);
   });
 
-  test("of any bytes gives a report", () => {
+  test("produces a report for arbitrary response bytes", () => {
     const payload = fc.oneof(
       fc.uint8Array({ maxLength: 60 }),
       fc.uint8Array({ maxLength: 60 }).map((rest) => Uint8Array.of(8, ...rest)),
@@ -284,7 +284,7 @@ describe("an answer", () => {
   });
 });
 
-test("no key is ever in a log", () => {
+test("never logs a key", () => {
   const group = trio();
   for (const [operation, key] of [
     ["install", newKey],

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { LamportClock, successor } from "../../src/serf/lamport.js";
 
-test("a clock starts at 1 and is one later after each thing said at its time", () => {
+test("starts at 1 and advances when it witnesses its own time", () => {
   const clock = new LamportClock();
   expect(clock.time).toBe(1);
   clock.witness(clock.time);
@@ -14,14 +14,14 @@ test.for([
   { seen: 5, time: 6 },
   { seen: 9, time: 10 },
   { seen: Number.MAX_SAFE_INTEGER, time: Number.MAX_SAFE_INTEGER },
-])("a clock at 5 that witnesses $seen shows $time", ({ seen, time }) => {
+])("a clock at 5 that witnesses $seen advances to $time", ({ seen, time }) => {
   const clock = new LamportClock();
   clock.witness(4);
   clock.witness(seen);
   expect(clock.time).toBe(time);
 });
 
-test("a clock that was pushed to its end stays there", () => {
+test("saturates at MAX_SAFE_INTEGER", () => {
   const clock = new LamportClock();
   clock.witness(Number.MAX_SAFE_INTEGER);
   clock.witness(clock.time);

@@ -27,18 +27,21 @@ function leaveTogether(
   return { took, warnings: nodes.flatMap(({ log }) => log.at("warn")) };
 }
 
-describe.for([0, 150, 400, 700, 1_000, 1_300])("members that leave %i ms apart", (stagger) => {
-  test.for([1, 2, 3, 4, 5])("are done as if each were alone in leaving (SEED=%i)", (seed) => {
-    for (const names of [
-      ["a", "b"],
-      ["a", "b", "c"],
-      ["a", "b", "c", "d", "e"],
-    ]) {
-      const { took, warnings } = leaveTogether(names, stagger, seed);
-      expect(took).toHaveLength(names.length);
-      // Two broadcasts of four gossip intervals each, plus one second of leavePropagateDelay.
-      expect(Math.max(...took)).toBeLessThan(seconds(3));
-      expect(warnings.filter((line) => line.includes("timeout"))).toEqual([]);
-    }
-  });
+describe.for([0, 150, 400, 700, 1_000, 1_300])("members leaving %i ms apart", (stagger) => {
+  test.for([1, 2, 3, 4, 5])(
+    "completes every leave within 3 s without a timeout (SEED=%i)",
+    (seed) => {
+      for (const names of [
+        ["a", "b"],
+        ["a", "b", "c"],
+        ["a", "b", "c", "d", "e"],
+      ]) {
+        const { took, warnings } = leaveTogether(names, stagger, seed);
+        expect(took).toHaveLength(names.length);
+        // Two broadcasts of four gossip intervals each, plus one second of leavePropagateDelay.
+        expect(Math.max(...took)).toBeLessThan(seconds(3));
+        expect(warnings.filter((line) => line.includes("timeout"))).toEqual([]);
+      }
+    },
+  );
 });

@@ -41,8 +41,8 @@ const moved = memberOf("a", { host: 2 });
 const movedPort = memberOf("a", { port: 7947 });
 const tagged = memberOf("a", { tags: { role: "db" } });
 
-describe("the defects of Serf's coalescer", () => {
-  test("(a) a return at a new address within a window is told: gone there, joined here", () => {
+describe("cases that Serf's coalescer mishandles", () => {
+  test("emits a departure and a join when a member returns at a new address within a window", () => {
     const fixture = new Fixture();
     fixture.window([["member-join", a]]);
     expect(
@@ -60,7 +60,7 @@ describe("the defects of Serf's coalescer", () => {
     ).toEqual(["member-failed a@10.0.1.2:7946", "member-join a@10.0.1.1:7947"]);
   });
 
-  test("(a) and so is a move that nobody noticed, with the tags of either place", () => {
+  test("emits a failure with the old tags and a join with the new ones for an undetected move", () => {
     const fixture = new Fixture();
     fixture.window([["member-join", tagged]]);
     expect(fixture.window([["member-update", moved]])).toEqual([
@@ -69,7 +69,7 @@ describe("the defects of Serf's coalescer", () => {
     ]);
   });
 
-  test("(b) a member that sets a tag just after joining is told to join, with the tag", () => {
+  test("emits a single join with the new tags if a tag update follows the join", () => {
     const fixture = new Fixture();
     expect(
       fixture.window([
@@ -79,7 +79,7 @@ describe("the defects of Serf's coalescer", () => {
     ).toEqual(["member-join a@10.0.1.1:7946 role=db"]);
   });
 
-  test("(c) an update is told once, whatever happens to others", () => {
+  test("emits an update only once, regardless of other members' events", () => {
     const fixture = new Fixture();
     fixture.window([["member-join", a]]);
     expect(fixture.window([["member-update", tagged]])).toEqual([
@@ -91,7 +91,7 @@ describe("the defects of Serf's coalescer", () => {
     expect(fixture.window([["member-update", tagged]])).toEqual([]);
   });
 
-  test("(d) nothing is kept of a member that was forgotten", () => {
+  test("retains no state for reaped members", () => {
     const fixture = new Fixture();
     for (let round = 0; round < 100; round += 1) {
       const member = memberOf(`n${round}`);
@@ -132,14 +132,14 @@ test.for<{ told: MemberEventKind[]; window: MemberEventKind[]; now: string[] }>(
     window: ["member-join"],
     now: ["member-join"],
   },
-])("told $told, then $window tells $now", ({ told, window, now }) => {
+])("after emitting $told, coalesces $window into $now", ({ told, window, now }) => {
   const fixture = new Fixture();
   for (const kind of told) fixture.window([[kind, a]]);
   const sentences = fixture.window(window.map((kind) => [kind, a] as const));
   expect(sentences.map((line) => line.split(" ")[0])).toEqual(now);
 });
 
-test("a member that returned elsewhere and failed again is told to come there, and to go", () => {
+test("emits a join and a failure for a member that returns at a new address and fails again", () => {
   const fixture = new Fixture();
   fixture.window([["member-join", a]]);
   fixture.window([["member-failed", a]]);
@@ -151,7 +151,7 @@ test("a member that returned elsewhere and failed again is told to come there, a
   ).toEqual(["member-join a@10.0.1.2:7946", "member-failed a@10.0.1.2:7946"]);
 });
 
-test("a return with other tags at the same address is an update", () => {
+test("emits an update for a member that returns at the same address with new tags", () => {
   const fixture = new Fixture();
   fixture.window([["member-join", a]]);
   expect(
@@ -162,7 +162,7 @@ test("a return with other tags at the same address is an update", () => {
   ).toEqual(["member-update a@10.0.1.1:7946 role=db"]);
 });
 
-test("a member that joined and left within a window is told of as one that joins and is here", () => {
+test("gives status alive to the join event of a member that fails within the same window", () => {
   const fixture = new Fixture();
   fixture.change("member-join", a);
   fixture.change("member-failed", memberOf("a", { status: "failed" }));
@@ -170,7 +170,7 @@ test("a member that joined and left within a window is told of as one that joins
   expect(fixture.events.map(({ members }) => members[0]?.status)).toEqual(["alive", "failed"]);
 });
 
-test("one event of each kind, members by name, those who come before those who go", () => {
+test("emits one event per kind, with members sorted by name and joins before failures", () => {
   const fixture = new Fixture();
   const [b, c, d] = ["b", "c", "d"].map((name) => memberOf(name)) as [Member, Member, Member];
   fixture.window([
@@ -191,7 +191,7 @@ test("one event of each kind, members by name, those who come before those who g
   ]);
 });
 
-describe("whatever happens to members", () => {
+describe("arbitrary membership changes", () => {
   /** A random action for one member. Its meaning depends on the member's current state. */
   type Step = { name: string; move: number; tag: string; act: number } | "flush";
 
@@ -277,7 +277,7 @@ describe("whatever happens to members", () => {
     return Object.fromEntries([...truths].sort().map(([name, truth]) => [name, look(truth)]));
   }
 
-  test("a handler that applies the events knows every member as it is, and is told nothing twice", () => {
+  test("lets a consumer reconstruct the exact membership without redundant events", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const fixture = new Fixture();

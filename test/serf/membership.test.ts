@@ -73,31 +73,37 @@ test.for([
   { before: "leaving", after: "leaving", verdict: "spread", events: [] },
   { before: "failed", after: "left", verdict: "spread", events: ["member-leave x"] },
   { before: "left", after: "left", verdict: "spread", events: [] },
-] as const)("a leave intent makes $before $after", ({ before, after, verdict, events }) => {
-  const fixture = new Fixture();
-  fixture.bring(before);
-  expect(fixture.leaveIntent(1, "x", 9)).toBe(verdict);
-  expect(fixture.status("x")).toBe(after);
-  expect(fixture.events).toEqual(events);
-  // A duplicate of the intent is not rebroadcast.
-  expect(fixture.leaveIntent(1, "x", 9)).toBe("ignore");
-});
+] as const)(
+  "a leave intent moves a member from $before to $after",
+  ({ before, after, verdict, events }) => {
+    const fixture = new Fixture();
+    fixture.bring(before);
+    expect(fixture.leaveIntent(1, "x", 9)).toBe(verdict);
+    expect(fixture.status("x")).toBe(after);
+    expect(fixture.events).toEqual(events);
+    // A duplicate of the intent is not rebroadcast.
+    expect(fixture.leaveIntent(1, "x", 9)).toBe("ignore");
+  },
+);
 
 test.for([
   { before: "alive", after: "alive" },
   { before: "leaving", after: "alive" },
   { before: "failed", after: "failed" },
   { before: "left", after: "left" },
-] as const)("a join intent makes $before $after, without an event", ({ before, after }) => {
-  const fixture = new Fixture();
-  fixture.bring(before);
-  expect(fixture.joinIntent(1, "x", 9)).toBe(true);
-  expect(fixture.status("x")).toBe(after);
-  expect(fixture.events).toEqual([]);
-  expect(fixture.joinIntent(1, "x", 9)).toBe(false);
-});
+] as const)(
+  "a join intent moves a member from $before to $after without an event",
+  ({ before, after }) => {
+    const fixture = new Fixture();
+    fixture.bring(before);
+    expect(fixture.joinIntent(1, "x", 9)).toBe(true);
+    expect(fixture.status("x")).toBe(after);
+    expect(fixture.events).toEqual([]);
+    expect(fixture.joinIntent(1, "x", 9)).toBe(false);
+  },
+);
 
-test.for(["leave", "join"] as const)("a %s intent that is not newer changes nothing", (kind) => {
+test.for(["leave", "join"] as const)("ignores a %s intent that is not newer", (kind) => {
   const fixture = new Fixture();
   fixture.bring("alive");
   const spread =
@@ -109,7 +115,7 @@ test.for(["leave", "join"] as const)("a %s intent that is not newer changes noth
 test.for([
   { before: "alive", after: "failed", line: "EventMemberFailed: x 10.0.1.1" },
   { before: "leaving", after: "left", line: "EventMemberLeave: x 10.0.1.1" },
-] as const)("SWIM losing a member that is $before makes it $after", ({ before, after, line }) => {
+] as const)("a SWIM death moves a member from $before to $after", ({ before, after, line }) => {
   const fixture = new Fixture();
   fixture.bring(before);
   fixture.lose(1, "x");
@@ -117,16 +123,19 @@ test.for([
   expect(fixture.log.at("info")).toEqual([line]);
 });
 
-test.for(["failed", "left"] as const)("losing a member that is %s is only warned of", (before) => {
-  const fixture = new Fixture();
-  fixture.bring(before);
-  fixture.lose(1, "x");
-  expect(fixture.status("x")).toBe(before);
-  expect(fixture.events).toEqual([]);
-  expect(fixture.log.at("warn")).toHaveLength(1);
-});
+test.for(["failed", "left"] as const)(
+  "only logs a warning on a SWIM death of a member that has already %s",
+  (before) => {
+    const fixture = new Fixture();
+    fixture.bring(before);
+    fixture.lose(1, "x");
+    expect(fixture.status("x")).toBe(before);
+    expect(fixture.events).toEqual([]);
+    expect(fixture.log.at("warn")).toHaveLength(1);
+  },
+);
 
-test("a failed member that is declared to have left is logged as forced", () => {
+test("logs a leave intent for a failed member as a forced leave", () => {
   const fixture = new Fixture();
   fixture.bring("failed");
   fixture.leaveIntent(1, "x", 9);
@@ -136,7 +145,7 @@ test("a failed member that is declared to have left is logged as forced", () => 
 });
 
 test.for(["failed", "left"] as const)(
-  "a member that was %s comes back with all it says",
+  "restores a %s member with its new address and tags when it rejoins",
   (before) => {
     const fixture = new Fixture();
     fixture.bring(before);
@@ -154,23 +163,26 @@ test.for(["failed", "left"] as const)(
 test.for([
   { kind: "leave", status: "leaving" },
   { kind: "join", status: "alive" },
-] as const)("a $kind intent heard before its member makes it $status", ({ kind, status }) => {
-  const fixture = new Fixture();
-  if (kind === "leave") expect(fixture.leaveIntent(0, "x", 7)).toBe("spread");
-  else expect(fixture.joinIntent(0, "x", 7)).toBe(true);
-  fixture.join(1, "x");
-  expect(fixture.status("x")).toBe(status);
-  expect(fixture.joinIntent(1, "x", 7)).toBe(false);
-});
+] as const)(
+  "applies a buffered $kind intent on join, making the member $status",
+  ({ kind, status }) => {
+    const fixture = new Fixture();
+    if (kind === "leave") expect(fixture.leaveIntent(0, "x", 7)).toBe("spread");
+    else expect(fixture.joinIntent(0, "x", 7)).toBe(true);
+    fixture.join(1, "x");
+    expect(fixture.status("x")).toBe(status);
+    expect(fixture.joinIntent(1, "x", 7)).toBe(false);
+  },
+);
 
-test("an intent of an unknown member is spread once", () => {
+test("rebroadcasts an intent for an unknown member only once", () => {
   const fixture = new Fixture();
   expect(fixture.leaveIntent(0, "x", 7)).toBe("spread");
   expect(fixture.leaveIntent(0, "x", 7)).toBe("ignore");
   expect(fixture.joinIntent(0, "x", 6)).toBe(false);
 });
 
-test("every intent moves the clock", () => {
+test("witnesses the Lamport time of every intent", () => {
   const fixture = new Fixture();
   fixture.leaveIntent(0, "x", 7);
   expect(fixture.clock.time).toBe(8);
@@ -178,7 +190,7 @@ test("every intent moves the clock", () => {
   expect(fixture.clock.time).toBe(13);
 });
 
-test("a leave intent about us is refuted while we stay and believed while we leave", () => {
+test("refutes a leave intent about the local node unless it is leaving", () => {
   const fixture = new Fixture();
   expect(fixture.leaveIntent(0, "self", 7)).toBe("refute");
   expect(fixture.status("self")).toBe("alive");
@@ -186,7 +198,7 @@ test("a leave intent about us is refuted while we stay and believed while we lea
   expect(fixture.status("self")).toBe("leaving");
 });
 
-test("other tags are taken over and told", () => {
+test("applies a tag update and emits member-update", () => {
   const fixture = new Fixture();
   fixture.bring("leaving");
   fixture.membership.handleUpdate(1, swimMember("x", { tags: { role: "db" } }));
@@ -201,19 +213,22 @@ test("other tags are taken over and told", () => {
 test.for([
   { before: "alive", gone: "Failed" },
   { before: "leaving", gone: "Leave" },
-] as const)("a member that was $before and is elsewhere has gone there and joins here", (row) => {
-  const fixture = new Fixture();
-  fixture.bring(row.before);
-  fixture.membership.handleUpdate(1, swimMember("x", { host: 7 }));
-  expect(fixture.status("x")).toBe(row.before);
-  expect(fixture.events).toEqual([`member-${row.gone.toLowerCase()} x`, "member-join x"]);
-  expect(fixture.log.at("info")).toEqual([
-    `EventMember${row.gone}: x 10.0.1.1`,
-    "EventMemberJoin: x 10.0.1.7",
-  ]);
-});
+] as const)(
+  "emits a departure and a join when a member that is $before changes its address",
+  (row) => {
+    const fixture = new Fixture();
+    fixture.bring(row.before);
+    fixture.membership.handleUpdate(1, swimMember("x", { host: 7 }));
+    expect(fixture.status("x")).toBe(row.before);
+    expect(fixture.events).toEqual([`member-${row.gone.toLowerCase()} x`, "member-join x"]);
+    expect(fixture.log.at("info")).toEqual([
+      `EventMember${row.gone}: x 10.0.1.1`,
+      "EventMemberJoin: x 10.0.1.7",
+    ]);
+  },
+);
 
-test("what SWIM tells of members that are not remembered is ignored", () => {
+test("ignores SWIM deaths and updates for unknown members", () => {
   const fixture = new Fixture();
   fixture.lose(0, "x");
   fixture.membership.handleUpdate(0, swimMember("x"));
@@ -223,7 +238,7 @@ test("what SWIM tells of members that are not remembered is ignored", () => {
 test.for([
   { away: seconds(60) - 1, flaps: 1 },
   { away: seconds(60), flaps: 0 },
-])("a member that comes back after $away ms flaps $flaps times", ({ away, flaps }) => {
+])("a member that rejoins after $away ms counts $flaps flaps", ({ away, flaps }) => {
   const fixture = new Fixture();
   fixture.bring("failed");
   fixture.join(away, "x");
@@ -237,7 +252,7 @@ test.for([
   { status: "left", after: hours(24) + 1, kept: false },
   { status: "alive", after: hours(24) + 1, kept: true },
   { status: "leaving", after: hours(24) + 1, kept: true },
-] as const)("reaping after $after ms keeps a member that is $status: $kept", (row) => {
+] as const)("after $after ms, reap keeps a member that is $status: $kept", (row) => {
   const fixture = new Fixture();
   fixture.bring(row.status);
   fixture.membership.reap(row.after);
@@ -246,7 +261,7 @@ test.for([
   expect(fixture.log.at("info")).toEqual(row.kept ? [] : ["EventMemberReap: x"]);
 });
 
-test("a forced leave does not prolong the time for which a member is remembered", () => {
+test("does not restart the reap timeout on a forced leave", () => {
   const fixture = new Fixture();
   fixture.bring("failed");
   fixture.leaveIntent(hours(23), "x", 9);
@@ -257,7 +272,7 @@ test("a forced leave does not prolong the time for which a member is remembered"
 test.for([
   { before: "failed", events: ["member-leave x", "member-reap x"] },
   { before: "left", events: ["member-reap x"] },
-] as const)("a member that is $before is pruned at once", ({ before, events }) => {
+] as const)("prunes a $before member immediately", ({ before, events }) => {
   const fixture = new Fixture();
   fixture.bring(before);
   fixture.leaveIntent(1, "x", 9, { prune: true });
@@ -267,7 +282,7 @@ test.for([
   expect(fixture.log.at("info").at(-1)).toBe("EventMemberReap (forced): x 10.0.1.1");
 });
 
-test.for(["alive", "leaving"] as const)("a member that is %s is pruned 6 s later", (before) => {
+test.for(["alive", "leaving"] as const)("prunes a member that is %s after 6 s", (before) => {
   const fixture = new Fixture();
   fixture.bring(before);
   fixture.leaveIntent(1, "x", 9, { prune: true });
@@ -278,7 +293,7 @@ test.for(["alive", "leaving"] as const)("a member that is %s is pruned 6 s later
   expect(fixture.events).toEqual(["member-leave x", "member-reap x"]);
 });
 
-test("a member that denies its leave is not pruned, and may be later", () => {
+test("cancels a prune if the member refutes the leave, and allows a later one", () => {
   const fixture = new Fixture();
   fixture.bring("alive");
   fixture.leaveIntent(1, "x", 9, { prune: true });
@@ -290,7 +305,7 @@ test("a member that denies its leave is not pruned, and may be later", () => {
   expect(fixture.status("x")).toBeUndefined();
 });
 
-test("repeated requests to prune a member wait for one timer", () => {
+test("schedules only one timer for repeated prune requests", () => {
   const fixture = new Fixture();
   fixture.bring("alive");
   for (let ltime = 9; ltime < 100; ltime += 1) fixture.leaveIntent(1, "x", ltime, { prune: true });
@@ -299,7 +314,7 @@ test("repeated requests to prune a member wait for one timer", () => {
   expect(fixture.events).toEqual(["member-leave x", "member-reap x"]);
 });
 
-test("a member that came anew in the meantime is not pruned for its predecessor", () => {
+test("does not apply an old prune timer to a new member with the same name", () => {
   const fixture = new Fixture();
   fixture.bring("alive");
   fixture.leaveIntent(1, "x", 9, { prune: true });
@@ -312,14 +327,14 @@ test("a member that came anew in the meantime is not pruned for its predecessor"
   expect(fixture.status("x")).toBe("leaving");
 });
 
-test("we are never pruned ourselves", () => {
+test("never prunes the local node", () => {
   const fixture = new Fixture();
   fixture.leaveIntent(0, "self", 9, { prune: true, staying: false });
   fixture.timers.runDue(seconds(60));
   expect(fixture.status("self")).toBe("leaving");
 });
 
-test("a full table forgets who has been gone for longest, and never who is here", () => {
+test("evicts the oldest departed member when full, and never an active one", () => {
   const fixture = new Fixture(3);
   fixture.join(0, "a");
   fixture.join(0, "b");

@@ -3,7 +3,7 @@ import type { UserEvent } from "../../src/serf/events.js";
 import { LoneSerf, peerAddress, remoteState } from "../support/lone-serf.js";
 import { emptySnapshot } from "../support/serf-cluster.js";
 
-test("what we know goes into the answer", () => {
+test("sends the local clocks, status times and left members in a push/pull", () => {
   const lone = new LoneSerf();
   lone.meet("here", 2);
   lone.meet("gone", 3);
@@ -19,19 +19,19 @@ test("what we know goes into the answer", () => {
   expect(Object.fromEntries(statusLtimes)).toEqual({ self: 0, here: 4, gone: 6 });
 });
 
-test("the clocks of the other side are witnessed at one less than they show", () => {
+test("witnesses each remote clock at one less than its value", () => {
   const lone = new LoneSerf();
   lone.exchange(remoteState({ ltime: 10, eventLtime: 20, queryLtime: 30 }));
   expect(lone.serf.stats()).toMatchObject({ memberTime: 10, eventTime: 20, queryTime: 30 });
 });
 
-test("clocks at 0 are not witnessed", () => {
+test("does not witness remote clocks at 0", () => {
   const lone = new LoneSerf();
   lone.exchange(remoteState({ ltime: 0, eventLtime: 0, queryLtime: 0 }));
   expect(lone.serf.stats()).toMatchObject({ memberTime: 1, eventTime: 1, queryTime: 1 });
 });
 
-test("a member that left over there has left here, if SWIM doubts that it is alive, once it finds it gone", () => {
+test("marks a suspect as left when it dies if a peer reported that it left", () => {
   const lone = new LoneSerf();
   lone.meet("a", 2);
   lone.meet("b", 3);
@@ -47,7 +47,7 @@ test("a member that left over there has left here, if SWIM doubts that it is ali
   expect(lone.node.view).toEqual({ self: "alive", a: "left", b: "failed" });
 });
 
-test("a member that left over there and is suspected here has come back if it refutes", () => {
+test("discards a peer's leave report if the suspect refutes", () => {
   const lone = new LoneSerf();
   lone.meet("a", 2);
   lone.receive({ kind: "suspect", node: "a", incarnation: 1, from: "somebody" });
@@ -59,7 +59,7 @@ test("a member that left over there and is suspected here has come back if it re
   expect(lone.node.view).toEqual({ self: "alive", a: "failed" });
 });
 
-test("a member that left over there and is alive here came back, unless it is about to leave", () => {
+test("ignores a peer's leave report for an alive member unless it is already leaving", () => {
   const lone = new LoneSerf();
   lone.meet("a", 2);
   lone.meet("b", 3);
@@ -74,7 +74,7 @@ test("a member that left over there and is alive here came back, unless it is ab
   expect(lone.node.view).toEqual({ self: "alive", a: "alive", b: "left" });
 });
 
-test("a member that left over there and is met here only after its return is not about to leave", () => {
+test("clears the leaving status of a rejoined member whose leave was reported before it was known", () => {
   const lone = new LoneSerf();
   lone.exchange(remoteState({ ltime: 6, statusLtimes: new Map([["a", 5]]), leftMembers: ["a"] }));
   lone.meet("a", 2);
@@ -84,7 +84,7 @@ test("a member that left over there and is met here only after its return is not
   expect(lone.node.view).toEqual({ self: "alive", a: "alive" });
 });
 
-test("a member that was said to join over there at the time of its leave has left all the same", () => {
+test("applies a reported leave even if a join was recorded at the same Lamport time", () => {
   const lone = new LoneSerf();
   lone.meet("a", 2);
   const statusLtimes = new Map([["a", 4]]);
@@ -94,7 +94,7 @@ test("a member that was said to join over there at the time of its leave has lef
   expect(lone.node.view).toMatchObject({ a: "left" });
 });
 
-test("a member that failed here and left over there has left", () => {
+test("marks a failed member as left if a peer reports that it left", () => {
   const lone = new LoneSerf();
   lone.meet("a", 2);
   lone.lose("a");
@@ -102,7 +102,7 @@ test("a member that failed here and left over there has left", () => {
   expect(lone.node.view).toMatchObject({ a: "left" });
 });
 
-test("a status of the other side takes a leave back if it is later", () => {
+test("cancels a leave only if the peer's status time is later", () => {
   const lone = new LoneSerf();
   lone.meet("a", 2);
   lone.hear({ kind: "leave", ltime: 6, node: "a", prune: false });
@@ -112,7 +112,7 @@ test("a status of the other side takes a leave back if it is later", () => {
   expect(lone.node.view).toMatchObject({ a: "alive" });
 });
 
-test("a member that holds us for gone is contradicted", () => {
+test("refutes a peer's report that the local node left", () => {
   const lone = new LoneSerf();
   lone.exchange(remoteState({ statusLtimes: new Map([["self", 8]]), leftMembers: ["self"] }));
   expect(lone.node.view).toEqual({ self: "alive" });
@@ -120,7 +120,7 @@ test("a member that holds us for gone is contradicted", () => {
   expect(lone.serf.stats()).toMatchObject({ intentQueue: 1, memberTime: 10 });
 });
 
-test("a leave of ours is contradicted that is as late as what others told us of ourselves", () => {
+test("refutes a leave intent at the status time that peers reported for the local node", () => {
   const lone = new LoneSerf();
   lone.exchange(remoteState({ ltime: 6, statusLtimes: new Map([["self", 5]]) }));
   lone.hear({ kind: "leave", ltime: 4, node: "self", prune: false });
@@ -134,19 +134,22 @@ test.for([
   { what: "later than we said anything", snapshot: undefined, contradicted: 1 },
   { what: "in a life that the snapshot knows of", snapshot: 5, contradicted: 0 },
   { what: "later than the snapshot knows of", snapshot: 4, contradicted: 1 },
-])("what others heard of us $what is contradicted, or not", ({ snapshot, contradicted }) => {
-  const clock = { clock: snapshot ?? 0 };
-  const lone = new LoneSerf(
-    snapshot === undefined ? {} : { snapshot: { ...emptySnapshot, ...clock } },
-  );
-  for (let time = 0; time < 2; time += 1) {
-    lone.exchange(remoteState({ ltime: 6, statusLtimes: new Map([["self", 5]]) }));
-    lone.run(2_000);
-  }
-  expect(lone.serf.stats()).toMatchObject({ intentQueue: contradicted });
-});
+])(
+  "decides whether to refute a status time of the local node that is $what",
+  ({ snapshot, contradicted }) => {
+    const clock = { clock: snapshot ?? 0 };
+    const lone = new LoneSerf(
+      snapshot === undefined ? {} : { snapshot: { ...emptySnapshot, ...clock } },
+    );
+    for (let time = 0; time < 2; time += 1) {
+      lone.exchange(remoteState({ ltime: 6, statusLtimes: new Map([["self", 5]]) }));
+      lone.run(2_000);
+    }
+    expect(lone.serf.stats()).toMatchObject({ intentQueue: contradicted });
+  },
+);
 
-test("a member that was pruned and is here all the same is met again", () => {
+test("restores a pruned member that is still alive", () => {
   const lone = new LoneSerf();
   lone.meet("a", 2);
   lone.hear({ kind: "leave", ltime: 4, node: "a", prune: true });
@@ -159,7 +162,7 @@ test("a member that was pruned and is here all the same is met again", () => {
   expect(lone.node.view).toEqual({ self: "alive", a: "failed" });
 });
 
-test("nothing that a push/pull brings is gossiped", () => {
+test("does not rebroadcast anything learned from a push/pull", () => {
   const lone = new LoneSerf();
   const events = [{ ltime: 3, events: [{ name: "deploy", payload: undefined }] }];
   lone.exchange(remoteState({ eventLtime: 4, statusLtimes: new Map([["x", 9]]), events }));
@@ -168,7 +171,7 @@ test("nothing that a push/pull brings is gossiped", () => {
   expect(told).toMatchObject([{ name: "deploy", ltime: 3, coalesce: false }]);
 });
 
-test("an exchange that others begin brings the past, however we joined", () => {
+test("delivers past user events from a push/pull that a peer initiated", () => {
   const lone = new LoneSerf();
   const events = [undefined, { ltime: 3, events: [{ name: "old", payload: undefined }] }];
   lone.exchange(remoteState({ eventLtime: 9, events }), true);
@@ -176,7 +179,7 @@ test("an exchange that others begin brings the past, however we joined", () => {
 });
 
 test.for([{ what: "another message", message: { kind: "join", ltime: 1, node: "x" } as const }])(
-  "a state that is $what is refused",
+  "rejects remote state that is $what",
   ({ message }) => {
     const lone = new LoneSerf();
     lone.exchange(message);
@@ -185,7 +188,7 @@ test.for([{ what: "another message", message: { kind: "join", ltime: 1, node: "x
   },
 );
 
-test("an exchange that others begin brings the past even while a join of ours ignores it", () => {
+test("delivers past events from a peer's push/pull even during a local join without replay", () => {
   const lone = new LoneSerf();
   const events = [{ ltime: 3, events: [{ name: "old", payload: undefined }] }];
   lone.serf.join(0, [peerAddress(7)], false, () => {});
@@ -193,7 +196,7 @@ test("an exchange that others begin brings the past even while a join of ours ig
   expect(lone.node.events).toMatchObject([{ kind: "user", name: "old" }]);
 });
 
-test("a Lamport time at the end of all time does not break the arithmetic", () => {
+test("handles Lamport times at MAX_SAFE_INTEGER", () => {
   const lone = new LoneSerf();
   const last = Number.MAX_SAFE_INTEGER;
   const statusLtimes = new Map([

@@ -5,7 +5,7 @@ import { RecordedMeter } from "../support/recorded-meter.js";
 
 const payload = new Uint8Array(3);
 
-test("an event is counted by its name, once, and messages by their length", () => {
+test("counts a user event once by name and records the size of each message", () => {
   const meter = new RecordedMeter();
   const lone = new LoneSerf({ meter });
   lone.meet("peer", 2);
@@ -27,7 +27,7 @@ test("an event is counted by its name, once, and messages by their length", () =
   expect(meter.take("serf.msgs.sent")).toContain(length);
 });
 
-test("the queues are measured every half a minute", () => {
+test("samples the queue depths every 30 s", () => {
   const meter = new RecordedMeter();
   const lone = new LoneSerf({ meter });
   lone.run(29_000);

@@ -32,26 +32,29 @@ function intrude(cluster: SerfCluster, through: ClusterNode): ClusterNode {
   return intruder;
 }
 
-describe("an agent that takes the name of a member that is there", () => {
-  test.for([0, 1, 2, 5, 12])("has to stop, and that one stays, with %i others", (count) => {
-    const { cluster, elder, others } = groupWithElder({ others: count });
-    const intruder = intrude(cluster, others[0] ?? elder);
-    cluster.run(seconds(30));
-    expect(intruder.stopped).toMatch(
-      /^the name 'elder' is in use by another node at 10\.0\.0\.1:7946/,
-    );
-    expect(elder.stopped).toBeUndefined();
-    for (const node of others) {
-      expect({ at: node.serf.local.name, held: heldAt(node), told: node.told }).toEqual({
-        at: node.serf.local.name,
-        held: "alive 10.0.0.1:7946",
-        told: [],
-      });
-    }
-    expect(intruder.log.at("error").join()).toMatch(/10\.0\.0\.99:7946 and at 10\.0\.0\.1:7946/);
-  });
+describe("a new node that joins under an existing name", () => {
+  test.for([0, 1, 2, 5, 12])(
+    "stops the duplicate and keeps the existing node, with %i other members",
+    (count) => {
+      const { cluster, elder, others } = groupWithElder({ others: count });
+      const intruder = intrude(cluster, others[0] ?? elder);
+      cluster.run(seconds(30));
+      expect(intruder.stopped).toMatch(
+        /^the name 'elder' is in use by another node at 10\.0\.0\.1:7946/,
+      );
+      expect(elder.stopped).toBeUndefined();
+      for (const node of others) {
+        expect({ at: node.serf.local.name, held: heldAt(node), told: node.told }).toEqual({
+          at: node.serf.local.name,
+          held: "alive 10.0.0.1:7946",
+          told: [],
+        });
+      }
+      expect(intruder.log.at("error").join()).toMatch(/10\.0\.0\.99:7946 and at 10\.0\.0\.1:7946/);
+    },
+  );
 
-  test("41: stops within the time of one query when nobody votes", () => {
+  test("stops the duplicate within one query timeout if nobody votes", () => {
     const { cluster, elder } = groupWithElder({ others: 0 });
     const intruder = intrude(cluster, elder);
     cluster.run(seconds(5));
@@ -59,7 +62,7 @@ describe("an agent that takes the name of a member that is there", () => {
     expect(elder.stopped).toBeUndefined();
   });
 
-  test("is reported by the others with both addresses", () => {
+  test("logs both addresses on the other members", () => {
     const { cluster, others } = groupWithElder({ others: 3 });
     intrude(cluster, others[0] as ClusterNode);
     cluster.run(seconds(10));
@@ -68,7 +71,7 @@ describe("an agent that takes the name of a member that is there", () => {
     ]);
   });
 
-  test("stops also if it cannot reach that one itself", () => {
+  test("stops the duplicate even if it cannot reach the existing node", () => {
     const { cluster, elder, others } = groupWithElder({ others: 5 });
     const isBetween = (one: ClusterNode, other: ClusterNode): boolean =>
       one === elder && other.address.ip[3] === 99;
@@ -80,7 +83,7 @@ describe("an agent that takes the name of a member that is there", () => {
     for (const node of others) expect(node.told).toEqual([]);
   });
 
-  test("is not believed by a member whose own way to the other is broken", () => {
+  test("rejects the duplicate on a member that cannot reach the existing node directly", () => {
     const { cluster, elder, others } = groupWithElder({ others: 5 });
     const [cutOff] = others as [ClusterNode];
     cluster.link = (from, to) =>
@@ -92,24 +95,21 @@ describe("an agent that takes the name of a member that is there", () => {
     for (const node of others) expect(node.told).toEqual([]);
   });
 
-  test.for(seeds(20))(
-    "never drives that one out, with a tenth of the packets lost (SEED=%i)",
-    (seed) => {
-      const { cluster, elder, others } = groupWithElder({ others: 6, seed, loss: 0.1 });
-      const intruder = intrude(cluster, others[seed % 6] as ClusterNode);
-      cluster.run(minutes(1));
-      expect({ elder: elder.stopped, intruder: intruder.up }).toEqual({
-        elder: undefined,
-        intruder: false,
-      });
-      for (const node of others) {
-        expect(heldAt(node)).toBe("alive 10.0.0.1:7946");
-        expect(node.told.filter((event) => event.includes("elder"))).toEqual([]);
-      }
-    },
-  );
+  test.for(seeds(20))("never evicts the existing node under packet loss (SEED=%i)", (seed) => {
+    const { cluster, elder, others } = groupWithElder({ others: 6, seed, loss: 0.1 });
+    const intruder = intrude(cluster, others[seed % 6] as ClusterNode);
+    cluster.run(minutes(1));
+    expect({ elder: elder.stopped, intruder: intruder.up }).toEqual({
+      elder: undefined,
+      intruder: false,
+    });
+    for (const node of others) {
+      expect(heldAt(node)).toBe("alive 10.0.0.1:7946");
+      expect(node.told.filter((event) => event.includes("elder"))).toEqual([]);
+    }
+  });
 
-  test("may go on if the members are not to vote, and all go on to report it", () => {
+  test("keeps both nodes running and only logs the conflict if name resolution is disabled", () => {
     const cluster = new SerfCluster();
     const nodes = cluster.addGroup(["elder", "m1", "m2"], { nameResolution: false });
     const intruder = cluster.add("elder", { host: 99, nameResolution: false });
@@ -122,7 +122,7 @@ describe("an agent that takes the name of a member that is there", () => {
   });
 });
 
-describe("two members of one name that meet when a cut heals", () => {
+describe("duplicate names after a partition heals", () => {
   /** Starts two clusters that each have a member named elder, then joins them. */
   function healed(sizes: [number, number], seed: number, after = minutes(2)) {
     const cluster = new SerfCluster({ seed });
@@ -141,7 +141,7 @@ describe("two members of one name that meet when a cut heals", () => {
   }
 
   test.for(seeds(5))(
-    "leave the one that more members know, whom then all know (SEED=%i)",
+    "keeps the node with the majority, and all members converge on it (SEED=%i)",
     (seed) => {
       const { one, other, groups } = healed([5, 2], seed);
       expect([one.stopped, other.stopped]).toEqual([undefined, expect.any(String)]);
@@ -151,11 +151,14 @@ describe("two members of one name that meet when a cut heals", () => {
     },
   );
 
-  test.for(seeds(5))("leave exactly one if as many know either (SEED=%i)", (seed) => {
-    // A tie may take several votes to resolve.
-    const { one, other, groups } = healed([3, 3], seed, minutes(6));
-    expect([one, other].filter(({ up }) => up)).toHaveLength(1);
-    const stays = formatAddress((one.up ? one : other).address);
-    for (const node of groups.flat()) if (node.up) expect(heldAt(node)).toBe(`alive ${stays}`);
-  });
+  test.for(seeds(5))(
+    "keeps exactly one node if both sides have the same size (SEED=%i)",
+    (seed) => {
+      // A tie may take several votes to resolve.
+      const { one, other, groups } = healed([3, 3], seed, minutes(6));
+      expect([one, other].filter(({ up }) => up)).toHaveLength(1);
+      const stays = formatAddress((one.up ? one : other).address);
+      for (const node of groups.flat()) if (node.up) expect(heldAt(node)).toBe(`alive ${stays}`);
+    },
+  );
 });

@@ -38,7 +38,7 @@ function watched(names: readonly string[]) {
   };
 }
 
-test("a member that falls silent is known to be suspected long before it is told to have failed", () => {
+test("notifies of a suspicion and of the failure before the member-failed event is emitted", () => {
   const { a, cluster, news, node, until } = watched(["b", "c", "d"]);
   news();
   cluster.crash(node("c"));
@@ -51,7 +51,7 @@ test("a member that falls silent is known to be suspected long before it is told
   expect(a.told.some((line) => line.startsWith("member-failed"))).toBe(false);
 });
 
-test("a refutation is news, and ends it", () => {
+test("notifies when a suspicion is refuted", () => {
   const { a, cluster, news, node, until } = watched(["b", "c", "d"]);
   cluster.pause(node("c"));
   until(() => a.serf.suspects("c"));
@@ -62,7 +62,7 @@ test("a refutation is news, and ends it", () => {
   expect(news()).toBe(1);
 });
 
-test("joins, tags, leave intents and leaves are news at once, before events are collected", () => {
+test("notifies of tag updates, leave intents and leaves without waiting for coalescing", () => {
   const { a, cluster, news, node, until } = watched(["b", "c"]);
   news();
   const c = node("c");
@@ -78,7 +78,7 @@ test("joins, tags, leave intents and leaves are news at once, before events are 
   expect(news()).toBe(1);
 });
 
-test("a member that hears nobody knows it, and suspects nobody on that ground", () => {
+test("reports isolation and exposes no suspicions when no packets arrive", () => {
   const { a, cluster, news, until } = watched(["b", "c", "d"]);
   expect(a.serf.health(cluster.now)).toEqual({ isolated: false, awareness: 0 });
   news();
@@ -90,7 +90,7 @@ test("a member that hears nobody knows it, and suspects nobody on that ground", 
   until(() => !a.serf.health(cluster.now).isolated);
 });
 
-test("a member that never had others is not cut off", () => {
+test("does not report isolation for a node that never had peers", () => {
   const cluster = new SerfCluster();
   const alone = cluster.add("a");
   cluster.run(seconds(60));

@@ -48,7 +48,7 @@ function runUntilWhole(cluster: SerfCluster, nodes: readonly ClusterNode[], limi
   return limit;
 }
 
-test.for(seeds)("halves find each other after ten minutes (SEED=%i)", (seed) => {
+test.for(seeds)("heals a ten-minute partition (SEED=%i)", (seed) => {
   const { cluster, nodes, here, there } = halves(seed);
   cluster.cut(here, there);
   cluster.run(minutes(10));
@@ -58,7 +58,7 @@ test.for(seeds)("halves find each other after ten minutes (SEED=%i)", (seed) => 
   expect(runUntilWhole(cluster, nodes, minutes(2))).toBeLessThan(minutes(1.5));
 });
 
-test("halves find each other after an hour, as well as after minutes", () => {
+test("heals a one-hour partition", () => {
   const cluster = new SerfCluster({ seed: 3 });
   const nodes = cluster.addGroup(names.slice(0, 4));
   cluster.cut(nodes.slice(0, 2), nodes.slice(2));
@@ -67,7 +67,7 @@ test("halves find each other after an hour, as well as after minutes", () => {
   runUntilWhole(cluster, nodes, minutes(2));
 });
 
-test.for(seeds)("one that was cut off alone comes back (SEED=%i)", (seed) => {
+test.for(seeds)("reconnects a single node that was partitioned (SEED=%i)", (seed) => {
   const { cluster, nodes } = halves(seed);
   cluster.cut(nodes.slice(0, 9), nodes.slice(9));
   cluster.run(minutes(10));
@@ -77,7 +77,7 @@ test.for(seeds)("one that was cut off alone comes back (SEED=%i)", (seed) => {
 });
 
 test.for(seeds)(
-  "halves that have forgotten each other are one again by a seed (SEED=%i)",
+  "needs an explicit join once both sides have reaped each other (SEED=%i)",
   (seed) => {
     const { cluster, nodes, here, there } = halves(seed, { reconnectTimeout: minutes(5) });
     cluster.cut(here, there);
@@ -92,23 +92,26 @@ test.for(seeds)(
   },
 );
 
-test.for(seeds)("a half that came up elsewhere meanwhile is found by a seed (SEED=%i)", (seed) => {
-  const { cluster, here, there } = halves(seed);
-  cluster.cut(here, there);
-  cluster.run(minutes(5));
-  for (const node of there) cluster.crash(node);
-  const moved = names.slice(5).map((name) => cluster.add(name));
-  cluster.cut(here, moved);
-  const [first, ...others] = moved as [ClusterNode, ...ClusterNode[]];
-  for (const node of others) cluster.join(node, first);
-  cluster.run(minutes(5));
-  expect(Object.keys(first.view)).toEqual(names.slice(5));
-  cluster.mend();
-  cluster.join(moved[2] as ClusterNode, here[1] as ClusterNode);
-  runUntilWhole(cluster, [...here, ...moved], minutes(2));
-});
+test.for(seeds)(
+  "merges a side that restarted at new addresses after one join (SEED=%i)",
+  (seed) => {
+    const { cluster, here, there } = halves(seed);
+    cluster.cut(here, there);
+    cluster.run(minutes(5));
+    for (const node of there) cluster.crash(node);
+    const moved = names.slice(5).map((name) => cluster.add(name));
+    cluster.cut(here, moved);
+    const [first, ...others] = moved as [ClusterNode, ...ClusterNode[]];
+    for (const node of others) cluster.join(node, first);
+    cluster.run(minutes(5));
+    expect(Object.keys(first.view)).toEqual(names.slice(5));
+    cluster.mend();
+    cluster.join(moved[2] as ClusterNode, here[1] as ClusterNode);
+    runUntilWhole(cluster, [...here, ...moved], minutes(2));
+  },
+);
 
-test.for(seeds)("a half that restarted in its place is found by the other (SEED=%i)", (seed) => {
+test.for(seeds)("reconnects to a side that restarted at the same addresses (SEED=%i)", (seed) => {
   const { cluster, here, there } = halves(seed);
   cluster.cut(here, there);
   cluster.run(minutes(5));

@@ -11,7 +11,7 @@ test.for([
   { expression: "^$", text: "x", matches: false },
   { expression: "(?i)WEB", text: "web", matches: true },
   { expression: "\\pL+", text: "é", matches: true },
-])("$expression finds something in $text: $matches", ({ expression, text, matches }) => {
+])("matching $expression against $text returns $matches", ({ expression, text, matches }) => {
   expect(new PatternCache().compile(expression)?.test(text)).toBe(matches);
 });
 
@@ -24,18 +24,18 @@ test.for([
   "a{1001}",
   "x".repeat(1_025),
   "(.{100})".repeat(90),
-])("%s is refused", (expression) => {
+])("rejects the expression %s", (expression) => {
   const patterns = new PatternCache();
   expect(patterns.compile(expression)).toBeUndefined();
   expect(patterns.compile(expression)).toBeUndefined();
 });
 
-test("an expression that makes a backtracking engine hang is answered", () => {
+test("evaluates an expression that would cause catastrophic backtracking", () => {
   const pattern = new PatternCache().compile("^(a+)+$");
   expect(pattern?.test(`${"a".repeat(500)}!`)).toBe(false);
 });
 
-test("an expression is compiled once while it is among the last 32", () => {
+test("caches the 32 most recently used expressions", () => {
   const patterns = new PatternCache();
   const first = patterns.compile("a");
   for (let index = 0; index < 31; index += 1) patterns.compile(`b${index}`);
@@ -44,7 +44,7 @@ test("an expression is compiled once while it is among the last 32", () => {
   expect(patterns.compile("a")).not.toBe(first);
 });
 
-test("a large expression is not kept", () => {
+test("does not cache an expensive expression", () => {
   const patterns = new PatternCache();
   const large = "a".repeat(257);
   expect(patterns.compile(large)).not.toBe(patterns.compile(large));
@@ -66,11 +66,11 @@ test.for([
   { expression: "(aa[[:alpha:](]b){1000}", cost: 5_000 },
   { expression: "(aa\\Q(\\Eb){1000}", cost: 9_000 },
   { expression: "x".repeat(1_025), cost: Number.POSITIVE_INFINITY },
-])("$expression costs $cost", ({ expression, cost }) => {
+])("estimates the cost of $expression as $cost", ({ expression, cost }) => {
   expect(expressionCost(expression)).toBe(cost);
 });
 
-test("whatever a peer sends is refused or compiled", () => {
+test("never throws for an arbitrary expression", () => {
   const piece = fc.constantFrom(..."ab()[]{}|*+?^$.\\-:,19QE".split(""), "{9,99}", "[^", "(?:");
   fc.assert(
     fc.property(fc.array(piece, { maxLength: 60 }), (pieces) => {
@@ -80,7 +80,7 @@ test("whatever a peer sends is refused or compiled", () => {
   );
 });
 
-test("a plain expression does without RE2, and matches as RE2 would", () => {
+test("compiles a simple expression to a native RegExp that matches like RE2", () => {
   const of = (...units: string[]) => fc.string({ unit: fc.constantFrom(...units), maxLength: 3 });
   const expressions = fc
     .tuple(fc.constantFrom("", "^"), of("a", "-", "."), fc.constantFrom("", "$"))

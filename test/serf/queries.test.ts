@@ -29,8 +29,8 @@ function group(names = trio, options: ClusterOptions = {}): Group {
   return { cluster, nodes, first };
 }
 
-describe("in a group", () => {
-  test("a query is acked and answered by every member, by the one that asks as well", () => {
+describe("queries in a cluster", () => {
+  test("collects an ack and a response from every member, including the sender", () => {
     const { cluster, nodes, first } = group();
     const asked = ask(cluster, first);
     expect(asked.acks).toEqual([]);
@@ -43,7 +43,7 @@ describe("in a group", () => {
     expect(first.serf.counters).toMatchObject({ queryAcks: 3, queryResponses: 3 });
   });
 
-  test("it is over once, at its deadline", () => {
+  test("calls handleDone once, at the deadline", () => {
     const { cluster, first } = group();
     const asked = ask(cluster, first, { timeout: 700 });
     const deadline = cluster.now + 700;
@@ -54,7 +54,7 @@ describe("in a group", () => {
     expect(asked.done).toEqual([deadline]);
   });
 
-  test("what comes after the deadline does not count", () => {
+  test("ignores responses that arrive after the deadline", () => {
     const { cluster, nodes, first } = group();
     const asked = ask(cluster, first, { timeout: 1_000 });
     cluster.run(999.5);
@@ -64,7 +64,7 @@ describe("in a group", () => {
     expect(asked.done).toHaveLength(1);
   });
 
-  test("it can be ended before, and is over at that instant", () => {
+  test("stops collecting responses when ended early", () => {
     const { cluster, nodes, first } = group();
     const asked = ask(cluster, first);
     cluster.run(seconds(1));
@@ -92,7 +92,7 @@ describe("in a group", () => {
       parts: { filterTags: new Map([["role", "("]]) },
       acks: [],
     },
-  ])("of those that are not meant by $what none answers", ({ parts, acks }) => {
+  ])("gets responses only from members that match a filter by $what", ({ parts, acks }) => {
     const { cluster, nodes, first } = group();
     const asked = ask(cluster, first, parts);
     cluster.run(seconds(1));
@@ -102,7 +102,7 @@ describe("in a group", () => {
     expect(asked.responses.toSorted()).toEqual(acks.map((name) => `${name}: yes`));
   });
 
-  test("without a wish for acks there are only responses", () => {
+  test("collects no acks unless they are requested", () => {
     const { cluster, nodes, first } = group();
     const asked = ask(cluster, first, { requestAck: false });
     cluster.run(seconds(1));
@@ -112,7 +112,7 @@ describe("in a group", () => {
     expect(asked.responses).toHaveLength(3);
   });
 
-  test("of what is relayed each answer counts once", () => {
+  test("counts each relayed ack and response once", () => {
     const { cluster, nodes, first } = group();
     const asked = ask(cluster, first, { relayFactor: 2 });
     cluster.run(seconds(1));
@@ -128,7 +128,7 @@ describe("in a group", () => {
     });
   });
 
-  test("under loss more answers arrive if they are relayed", () => {
+  test("receives more responses under packet loss when relaying is enabled", () => {
     const seeds = Array.from({ length: 12 }, (_, index) => index + 1);
     const names = Array.from({ length: 8 }, (_, index) => `n${index}`);
     const arrived = (relayFactor: number): number => {
@@ -148,7 +148,7 @@ describe("in a group", () => {
     expect(relayed).toBeGreaterThan(direct * 1.2);
   });
 
-  test("each query takes a Lamport time, and members hear of it in that order", () => {
+  test("assigns increasing Lamport times to successive queries", () => {
     const { cluster, nodes, first } = group();
     for (const name of ["one", "two", "three"]) {
       ask(cluster, first, { name });
@@ -163,7 +163,7 @@ describe("in a group", () => {
     }
   });
 
-  test("the payload arrives, and none is an empty one", () => {
+  test("delivers the payload, and an empty one if it is undefined", () => {
     const { cluster, nodes, first } = group();
     ask(cluster, first, { payload: Uint8Array.of(0, 255, 10) });
     ask(cluster, first);
@@ -175,20 +175,20 @@ describe("in a group", () => {
   });
 });
 
-describe("the names of Serf's own queries", () => {
+describe("reserved query names", () => {
   test.for([
     { name: "_serf_ping", payload: Uint8Array.of(1) },
     { name: "_serf_conflict", payload: undefined },
     { name: "_serf_list-keys", payload: undefined },
     { name: "_serf_", payload: undefined },
-  ])("cannot be asked by an operator: $name with $payload", ({ name, payload }) => {
+  ])("rejects the user query $name with payload $payload", ({ name, payload }) => {
     const { serf, cluster } = new LoneSerf();
     const asked = (): unknown => serf.query(cluster.now, question({ name, payload }), new Asked());
     expect(asked).toThrow(new OperatorError("Queries cannot contain the '_serf_' prefix"));
     expect(serf.stats()).toMatchObject({ queryTime: 1, queryQueue: 0 });
   });
 
-  test.for([undefined, new Uint8Array(0)])("but a ping can, with payload %o", (payload) => {
+  test.for([undefined, new Uint8Array(0)])("allows _serf_ping with payload %o", (payload) => {
     const { cluster, nodes, first } = group();
     const asked = ask(cluster, first, { name: "_serf_ping", payload });
     cluster.run(seconds(1));
@@ -214,8 +214,8 @@ function asking(parts: Partial<QueryQuestion> = {}): {
   return { lone, asked, reply: { ...reply, from: "peer2", flags: 0 } };
 }
 
-describe("a reply", () => {
-  test("counts once for each sender, acks and responses apart", () => {
+describe("query responses", () => {
+  test("accepts one ack and one response per sender", () => {
     const { lone, asked, reply } = asking();
     for (const from of ["x", "y", "x"]) {
       lone.hear({ ...reply, from });
@@ -234,14 +234,14 @@ describe("a reply", () => {
     { what: "of another time", change: ({ ltime }) => ({ ltime: ltime + 1 }) },
     { what: "with another id", change: ({ id }) => ({ id: id ^ 1 }) },
     { what: "to nothing we asked", change: () => ({ ltime: 77, id: 88 }) },
-  ])("$what is dropped", ({ change }) => {
+  ])("drops a response $what", ({ change }) => {
     const { lone, asked, reply } = asking();
     lone.hear({ ...reply, ...change(reply) });
     lone.hear({ ...reply, ...change(reply), flags: 1 });
     expect(asked).toMatchObject({ acks: [], responses: [] });
   });
 
-  test("that is an ack nobody wished for is dropped", () => {
+  test("drops an ack that was not requested", () => {
     const lone = new LoneSerf();
     const asked = ask(lone.cluster, lone.node, { requestAck: false });
     const [event] = lone.node.events;
@@ -256,7 +256,7 @@ describe("a reply", () => {
     expect(asked).toMatchObject({ acks: [], responses: ["x: "] });
   });
 
-  test("keeps its payload when the packet is gone", () => {
+  test("copies the response payload out of the packet", () => {
     const { lone, reply } = asking();
     const kept: Uint8Array[] = [];
     const listener = Object.assign(new Asked(), {
@@ -271,7 +271,7 @@ describe("a reply", () => {
     expect(kept.map((one) => one.buffer.byteLength)).toEqual([3]);
   });
 
-  test("of more senders than there are members is dropped, with a warning", () => {
+  test("drops responses beyond the member count plus 128 and logs a warning", () => {
     const { lone, asked, reply } = asking();
     for (let index = 0; index < 200; index += 1) lone.hear({ ...reply, from: `forged${index}` });
     expect(asked.responses).toHaveLength(4 + 128);
@@ -281,7 +281,7 @@ describe("a reply", () => {
     );
   });
 
-  test("is told to the member that asked, who may end the query there and ask again", () => {
+  test("allows a listener to end the query and start another from its callback", () => {
     const { lone } = asking();
     const again = new Asked();
     const first = new Asked();
@@ -302,7 +302,7 @@ describe("a reply", () => {
     expect(again.done).toHaveLength(1);
   });
 
-  test("of whatever kind leaves every query with one answer of each and one end", () => {
+  test("delivers at most one ack and response per sender and ends once, for arbitrary replies", () => {
     const reply = fc.record({
       right: fc.constantFrom("none", "ltime", "id", "both", "both"),
       from: fc.constantFrom("self", "peer2", "peer3", "", "long".repeat(60)),

@@ -30,11 +30,11 @@ test.for<{ filters: QueryFilter[]; matched: boolean }>([
     ],
     matched: false,
   },
-])("$filters match a member with role web-frontend: $matched", ({ filters, matched }) => {
+])("filters $filters match a member with role web-frontend: $matched", ({ filters, matched }) => {
   expect(match(filters.map(encodeFilter))).toEqual({ matched, warned: [] });
 });
 
-test("an invalid expression matches nobody and is warned of", () => {
+test("does not match an invalid expression and logs a warning", () => {
   expect(match([encodeFilter({ kind: "tag", tag: "role", expr: "(" })])).toEqual({
     matched: false,
     warned: ["failed to compile filter regex (()"],
@@ -45,11 +45,11 @@ test.for([
   { what: "an empty filter", hex: "" },
   { what: "a filter of an unknown type", hex: "0590" },
   { what: "a filter that breaks off", hex: "0092a573656c66" },
-])("$what matches nobody", ({ hex }) => {
+])("does not match $what", ({ hex }) => {
   expect(match([Buffer.from(hex, "hex")]).matched).toBe(false);
 });
 
-test("expressions that together cost too much match nobody", () => {
+test("does not match if the total cost of the expressions exceeds the limit", () => {
   const heavy = encodeFilter({ kind: "tag", tag: "role", expr: "(web|.){300}|web" });
   expect(match([heavy, heavy])).toEqual({ matched: true, warned: [] });
   expect(match([heavy, heavy, heavy])).toEqual({

@@ -32,7 +32,7 @@ function delivered({ node }: LoneSerf): QueryEvent[] {
 
 const forOthers: QueryFilter[] = [{ kind: "nodes", nodes: ["other"] }];
 
-test("a query is delivered with what is needed to answer it", () => {
+test("delivers a query with its ID, payload, deadline and sender", () => {
   const lone = new LoneSerf();
   lone.run(100);
   lone.hear(query());
@@ -42,7 +42,7 @@ test("a query is delivered with what is needed to answer it", () => {
   expect(lone.serf.stats()).toMatchObject({ queryTime: 5, queryQueue: 1 });
 });
 
-test("a query is taken once, another one of the same time as well", () => {
+test("deduplicates queries by Lamport time and ID", () => {
   const lone = new LoneSerf();
   lone.hear(query());
   lone.hear(query());
@@ -51,7 +51,7 @@ test("a query is taken once, another one of the same time as well", () => {
   expect(lone.serf.stats().queryQueue).toBe(2);
 });
 
-test("a query that is too old is dropped with a warning", () => {
+test("drops a query that is too old and logs a warning", () => {
   const lone = new LoneSerf();
   lone.hear(query({ ltime: 600 }));
   lone.hear(query({ ltime: 88 }));
@@ -63,7 +63,7 @@ test.for([
   { flags: 0, filters: undefined, spread: 1 },
   { flags: 0, filters: forOthers, spread: 1 },
   { flags: 2, filters: undefined, spread: 0 },
-])("with flags $flags and filters $filters it is passed on $spread times", (row) => {
+])("with flags $flags and filters $filters, rebroadcasts a query $spread times", (row) => {
   const lone = new LoneSerf();
   lone.hear(query({ flags: row.flags }, row.filters));
   expect(lone.serf.stats().queryQueue).toBe(row.spread);
@@ -73,33 +73,36 @@ test.for([
   { flags: 1, filters: undefined, acks: 1 },
   { flags: 1, filters: forOthers, acks: 0 },
   { flags: 0, filters: undefined, acks: 0 },
-])("with flags $flags and filters $filters it is acked $acks times", ({ flags, filters, acks }) => {
-  const lone = new LoneSerf();
-  lone.takeSent();
-  lone.hear(query({ flags }, filters));
-  const sent = lone.takeSerfSent();
-  expect(sent).toHaveLength(acks);
-  for (const { to, message } of sent) {
-    expect(to).toEqual(originator);
-    expect(message).toMatchObject({
-      kind: "query-response",
-      flags: 1,
-      from: "self",
-      id: 77,
-      ltime: 4,
-      payload: undefined,
-    });
-  }
-});
+])(
+  "with flags $flags and filters $filters, acks a query $acks times",
+  ({ flags, filters, acks }) => {
+    const lone = new LoneSerf();
+    lone.takeSent();
+    lone.hear(query({ flags }, filters));
+    const sent = lone.takeSerfSent();
+    expect(sent).toHaveLength(acks);
+    for (const { to, message } of sent) {
+      expect(to).toEqual(originator);
+      expect(message).toMatchObject({
+        kind: "query-response",
+        flags: 1,
+        from: "self",
+        id: 77,
+        ltime: 4,
+        payload: undefined,
+      });
+    }
+  },
+);
 
-test("what is not meant for us is neither delivered nor answerable", () => {
+test("neither delivers nor accepts a response to a query whose filters do not match", () => {
   const lone = new LoneSerf();
   lone.hear(query({}, forOthers));
   expect(delivered(lone)).toEqual([]);
   expect(() => lone.serf.respond(0, 1, text("x"))).toThrow("No pending queries matching ID");
 });
 
-test("a query with an empty filter, of which stock members die, is not passed on", () => {
+test("drops a query with an empty filter, which would crash stock agents", () => {
   const lone = new LoneSerf();
   const encoded = encodeSerfMessage(query({ filters: [Uint8Array.of(0x5a)] }));
   const at = Buffer.from(encoded).indexOf(Buffer.from("91a15a", "hex"));
@@ -111,8 +114,8 @@ test("a query with an empty filter, of which stock members die, is not passed on
   expect(lone.serf.counters.undecodable).toBe(1);
 });
 
-describe("a response", () => {
-  test("goes straight to who asked, in one packet of its own", () => {
+describe("responding to a query", () => {
+  test("sends the response directly to the originator in its own packet", () => {
     const lone = new LoneSerf();
     lone.hear(query());
     lone.takeSent();
@@ -126,7 +129,7 @@ describe("a response", () => {
     });
   });
 
-  test("is sent once", () => {
+  test("rejects a second response", () => {
     const lone = new LoneSerf();
     lone.hear(query());
     lone.serf.respond(0, 1, text("x"));
@@ -135,7 +138,7 @@ describe("a response", () => {
     );
   });
 
-  test("is sent until the deadline", () => {
+  test("rejects a response after the deadline", () => {
     const lone = new LoneSerf();
     lone.hear(query());
     lone.hear(query({ id: 78 }));
@@ -145,7 +148,7 @@ describe("a response", () => {
     );
   });
 
-  test("of 1024 encoded bytes is sent, of 1025 refused, and may be tried again", () => {
+  test("rejects a response above 1024 encoded bytes and allows a smaller retry", () => {
     const lone = new LoneSerf();
     lone.hear(query());
     const overhead =
@@ -163,14 +166,14 @@ describe("a response", () => {
     lone.serf.respond(0, 1, new Uint8Array(1_024 - overhead));
   });
 
-  test("is no more possible once 1024 later queries wait", () => {
+  test("evicts the oldest pending query beyond 1024", () => {
     const lone = new LoneSerf();
     for (let id = 0; id < 1_025; id += 1) lone.hear(query({ id, timeout: minutes(60) }));
     expect(() => lone.serf.respond(0, 1, text("x"))).toThrow("No pending queries matching ID");
     lone.serf.respond(0, 2, text("x"));
   });
 
-  test("can be given to a query whose packet is gone", () => {
+  test("responds correctly after the query's packet buffer has been reused", () => {
     const lone = new LoneSerf();
     const datagram = Uint8Array.from([8, ...encodeSerfMessage(query())]);
     lone.receiveBytes(datagram);
@@ -183,7 +186,7 @@ describe("a response", () => {
   });
 });
 
-describe("answers through others", () => {
+describe("relayed responses", () => {
   function groupOf(peers: number): LoneSerf {
     const lone = new LoneSerf();
     for (let host = 1; host <= peers; host += 1) lone.meet(`p${host}`, host);
@@ -196,26 +199,29 @@ describe("answers through others", () => {
     { peers: 3, factor: 2, relays: 2 },
     { peers: 3, factor: 3, relays: 3 },
     { peers: 3, factor: 4, relays: 0 },
-  ])("with $peers peers and factor $factor there are $relays", ({ peers, factor, relays }) => {
-    const lone = groupOf(peers);
-    lone.hear(query({ flags: 1, relayFactor: factor }));
-    const [direct, ...relayed] = lone.takeSerfSent();
-    expect(direct?.to).toEqual(originator);
-    expect(relayed).toHaveLength(relays);
-    expect(new Set(relayed.map(({ to }) => to.ip[3])).size).toBe(relays);
-    for (const { message } of relayed) {
-      expect(message).toMatchObject({
-        kind: "relay",
-        destIp: originator.ip,
-        destPort: originator.port,
-        destZone: "",
-        destNode: "asker",
-        message: direct?.payload,
-      });
-    }
-  });
+  ])(
+    "with $peers peers and relay factor $factor, uses $relays relays",
+    ({ peers, factor, relays }) => {
+      const lone = groupOf(peers);
+      lone.hear(query({ flags: 1, relayFactor: factor }));
+      const [direct, ...relayed] = lone.takeSerfSent();
+      expect(direct?.to).toEqual(originator);
+      expect(relayed).toHaveLength(relays);
+      expect(new Set(relayed.map(({ to }) => to.ip[3])).size).toBe(relays);
+      for (const { message } of relayed) {
+        expect(message).toMatchObject({
+          kind: "relay",
+          destIp: originator.ip,
+          destPort: originator.port,
+          destZone: "",
+          destNode: "asker",
+          message: direct?.payload,
+        });
+      }
+    },
+  );
 
-  test("only members that are here help", () => {
+  test("relays only through alive members", () => {
     const lone = groupOf(3);
     lone.lose("p1");
     lone.hear({ kind: "leave", ltime: 3, node: "p2", prune: false });
@@ -225,7 +231,7 @@ describe("answers through others", () => {
     expect(relayed.map(({ to }) => to)).toEqual([peerAddress(3)]);
   });
 
-  test("a wrapped answer of more than 1024 bytes goes only the straight way", () => {
+  test("sends only the direct response if the relay message exceeds 1024 bytes", () => {
     const lone = groupOf(3);
     lone.hear(query({ relayFactor: 2 }));
     lone.takeSent();
@@ -235,7 +241,7 @@ describe("answers through others", () => {
     expect(lone.node.log.at("warn")).toEqual(["relayed response exceeds limit of 1024 bytes"]);
   });
 
-  test("what others want relayed goes where it says, unchanged", () => {
+  test("forwards a relay message unchanged to its destination", () => {
     const lone = new LoneSerf();
     lone.takeSent();
     const message = Uint8Array.of(5, 0xde, 0xad);
@@ -258,7 +264,7 @@ describe("answers through others", () => {
     { ip: new Uint8Array(3), port: 7_946 },
     { ip: new Uint8Array(0), port: 7_946 },
     { ip: Uint8Array.of(1, 2, 3, 4), port: 0 },
-  ])("nothing is sent to $ip port $port", ({ ip, port }) => {
+  ])("sends nothing to the invalid address $ip port $port", ({ ip, port }) => {
     const lone = groupOf(3);
     lone.hear(query({ flags: 1, relayFactor: 2, ip, port }));
     const message = Uint8Array.of(5);
@@ -267,8 +273,8 @@ describe("answers through others", () => {
   });
 });
 
-describe("Serf's own queries", () => {
-  test("a ping is acked and no more", () => {
+describe("internal queries", () => {
+  test("acks _serf_ping without delivering it", () => {
     const lone = new LoneSerf();
     lone.takeSent();
     lone.hear(query({ name: "_serf_ping", flags: 1, payload: undefined }));
@@ -277,7 +283,7 @@ describe("Serf's own queries", () => {
     expect(lone.serf.stats()).toMatchObject({ queryTime: 5, queryQueue: 1 });
   });
 
-  test("a conflict is answered with where we believe the member to be", () => {
+  test("responds to a conflict query with the member's recorded address", () => {
     const lone = new LoneSerf();
     lone.meet("disputed", 7, { tags: { role: "db" } });
     lone.takeSent();
@@ -291,7 +297,7 @@ describe("Serf's own queries", () => {
     });
   });
 
-  test("a conflict about an unknown member is answered with nothing known", () => {
+  test("responds to a conflict query about an unknown member with nil", () => {
     const lone = new LoneSerf();
     lone.takeSent();
     lone.hear(query({ name: "_serf_conflict", payload: text("nobody") }));
@@ -300,7 +306,7 @@ describe("Serf's own queries", () => {
     expect(Buffer.from(payload ?? []).toString("hex")).toBe("06c0");
   });
 
-  test("a conflict about ourselves is for others to answer", () => {
+  test("does not respond to a conflict query about the local node", () => {
     const lone = new LoneSerf();
     lone.takeSent();
     lone.hear(query({ name: "_serf_conflict", payload: text("self") }));
@@ -313,7 +319,7 @@ describe("Serf's own queries", () => {
     { name: "remove-key", replies: 2 },
     { name: "list-keys", replies: 2 },
     { name: "of-tomorrow", replies: 1 },
-  ])("$name is acked and passed on, and never delivered", ({ name, replies }) => {
+  ])("acks and rebroadcasts _serf_$name without delivering it", ({ name, replies }) => {
     const lone = new LoneSerf();
     lone.takeSent();
     lone.hear(query({ name: `_serf_${name}`, flags: 1 }));
@@ -323,7 +329,7 @@ describe("Serf's own queries", () => {
   });
 });
 
-test("a query over a stream is taken if a packet could have brought it, and no longer one", () => {
+test("accepts a query on a stream only up to the maximum packet size", () => {
   const lone = new LoneSerf();
   const payload = new Uint8Array(65_000);
   lone.hearOnStream(query({ payload }));

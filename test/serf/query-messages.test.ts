@@ -63,14 +63,14 @@ class Asker {
 const vectors = loadVectors<{ serf: { name: string; hex: string }[] }>("messages.json").serf;
 const vector = (name: string): string => vectors.find((one) => one.name === name)?.hex ?? "";
 
-describe("the bytes of a query", () => {
-  test("without filters are Serf's", () => {
+describe("query encoding", () => {
+  test("encodes an unfiltered query like Serf", () => {
     const asker = new Asker({ id: 1_298_498_081 });
     asker.start({ name: "uptime", requestAck: false, timeout: 15_000 });
     expect(asker.broadcast.map(hex)).toEqual([vector("query")]);
   });
 
-  test("with both filters, acks and relays are Serf's", () => {
+  test("encodes a query with filters, acks and relays like Serf", () => {
     const asker = new Asker({ ltime: 200 });
     asker.start({
       filterNodes: ["alpha", "beta"],
@@ -81,21 +81,21 @@ describe("the bytes of a query", () => {
     expect(asker.broadcast.map(hex)).toEqual([vector("query_filters_ack")]);
   });
 
-  test("are those that we hear ourselves, before they are gossiped", () => {
+  test("handles the same query locally that it broadcasts", () => {
     const asker = new Asker();
     asker.start({ payload: unhex("70") });
     expect(asker.heard).toEqual(asker.broadcast.map((payload) => decodeSerfMessage(payload)));
   });
 });
 
-test.for([2, 3])("with protocol %i nothing can be asked", (delegateVersion) => {
+test.for([2, 3])("rejects queries under Serf protocol %i", (delegateVersion) => {
   const asker = new Asker({ config: { delegateVersion } });
   expect(() => asker.start()).toThrow(new OperatorError("Feature not supported"));
   expect(asker.broadcast).toEqual([]);
 });
 
-describe("the limit of a query", () => {
-  test.for([1_024, 300])("of %i bytes is kept to the byte", (querySizeLimit) => {
+describe("query size limit", () => {
+  test.for([1_024, 300])("enforces a limit of exactly %i bytes", (querySizeLimit) => {
     const config = { querySizeLimit };
     const plain = new Asker();
     // Any payload above 31 bytes has a three-byte header.
@@ -113,30 +113,37 @@ describe("the limit of a query", () => {
     expect(longer.timers.deadline()).toBeUndefined();
   });
 
-  test("counts filters as well", () => {
+  test("counts filters towards the size limit", () => {
     const filterNodes = Array.from({ length: 60 }, (_, index) => `a-rather-long-name-${index}`);
     expect(() => new Asker().start({ filterNodes })).toThrow("query exceeds limit of 1024 bytes");
   });
 });
 
-describe("how long a query waits", () => {
+describe("query timeout", () => {
   const { queryTimeout } = loadVectors<{
     queryTimeout: { gossip_ms: number; n: number; timeout_ms: number }[];
   }>("formulas.json");
 
-  test.for(queryTimeout)("among $n members is $timeout_ms ms", ({ n, gossip_ms, timeout_ms }) => {
-    const timing = { ...profiles.lan, gossipInterval: gossip_ms };
-    const asker = new Asker({ members: n, config: { timing } });
-    for (const timeout of [undefined, 0, -1]) asker.start({ timeout });
-    expect(asker.heard.map(({ timeout }) => timeout)).toEqual([timeout_ms, timeout_ms, timeout_ms]);
-    expect(asker.timers.deadline()).toBe(timeout_ms);
-  });
+  test.for(queryTimeout)(
+    "with $n members, defaults to $timeout_ms ms",
+    ({ n, gossip_ms, timeout_ms }) => {
+      const timing = { ...profiles.lan, gossipInterval: gossip_ms };
+      const asker = new Asker({ members: n, config: { timing } });
+      for (const timeout of [undefined, 0, -1]) asker.start({ timeout });
+      expect(asker.heard.map(({ timeout }) => timeout)).toEqual([
+        timeout_ms,
+        timeout_ms,
+        timeout_ms,
+      ]);
+      expect(asker.timers.deadline()).toBe(timeout_ms);
+    },
+  );
 
   test.for([
     { peers: 8, dead: 0, timeout: 3_200 },
     { peers: 9, dead: 0, timeout: 6_400 },
     { peers: 9, dead: 1, timeout: 3_200 },
-  ])("counts members that are here: $peers others, $dead of them dead", (row) => {
+  ])("scales with active members only ($peers peers, $dead dead)", (row) => {
     const lone = new LoneSerf();
     for (let peer = 0; peer < row.peers; peer += 1) lone.meet(`peer${peer}`, peer + 1);
     for (let peer = 0; peer < row.dead; peer += 1) lone.lose(`peer${peer}`);
@@ -144,7 +151,7 @@ describe("how long a query waits", () => {
     expect(deadline - lone.cluster.now).toBe(row.timeout);
   });
 
-  test("can be said, in fractions of a millisecond as well", () => {
+  test("accepts fractional and very large explicit timeouts", () => {
     const asker = new Asker();
     asker.start({ timeout: 0.5 });
     asker.start({ timeout: 9.2e12 });
@@ -155,14 +162,14 @@ describe("how long a query waits", () => {
   });
 });
 
-describe("queries at one time", () => {
-  test("have ids of their own, whatever chance says", () => {
+describe("concurrent queries", () => {
+  test("assigns unique IDs even if the random source repeats", () => {
     const asker = new Asker({ id: 2 ** 31 - 1 });
     for (let count = 0; count < 3; count += 1) asker.start();
     expect(asker.heard.map(({ id }) => id)).toEqual([2 ** 31 - 1, 0, 1]);
   });
 
-  test("do not replace each other when the clock has come to its end", () => {
+  test("keeps queries separate when the Lamport clock is saturated", () => {
     const asker = new Asker({ ltime: Number.MAX_SAFE_INTEGER });
     const both = [asker.start(), asker.start()];
     for (const { ltime, id } of asker.heard) {
@@ -179,7 +186,7 @@ describe("queries at one time", () => {
     expect(both.map(({ acks }) => acks)).toEqual([["answer to 7"], ["answer to 8"]]);
   });
 
-  test("are 4096 at most, and leave nothing behind", () => {
+  test("allows at most 4096 running queries and cleans them up at the deadline", () => {
     const asker = new Asker();
     for (let count = 0; count < 4_096; count += 1) asker.start({ timeout: 500 });
     expect(() => asker.start()).toThrow(new OperatorError("more than 4096 queries are running"));
@@ -189,7 +196,7 @@ describe("queries at one time", () => {
     expect(() => asker.start()).not.toThrow();
   });
 
-  test("that are too late because the machine stood still get no answers more", () => {
+  test("drops a response after the deadline even if the timer has not fired", () => {
     const asker = new Asker();
     const asked = asker.start({ timeout: 500 });
     const { ltime, id } = asker.heard[0] as QueryMessage;

@@ -51,16 +51,19 @@ test.for([
   { here: 10, failed: 2, chance: 0.2, tried: 1 },
   { here: 10, failed: 2, chance: 0.21, tried: 0 },
   { here: 1, failed: 3, chance: 0.99, tried: 1 },
-])("with $here here, $failed failed and a draw of $chance, $tried is tried", (row) => {
-  const { log, reconnects, runUntil } = reaping(row);
-  runUntil(seconds(30));
-  expect(reconnects).toHaveLength(row.tried);
-  expect(
-    log.at("info").filter((line) => line.startsWith("attempting reconnect to f")),
-  ).toHaveLength(row.tried);
-});
+])(
+  "with $here active, $failed failed and random value $chance, makes $tried reconnect attempts",
+  (row) => {
+    const { log, reconnects, runUntil } = reaping(row);
+    runUntil(seconds(30));
+    expect(reconnects).toHaveLength(row.tried);
+    expect(
+      log.at("info").filter((line) => line.startsWith("attempting reconnect to f")),
+    ).toHaveLength(row.tried);
+  },
+);
 
-test("failed members are tried every 30 s until they are forgotten after 24 h", () => {
+test("retries a failed member every 30 s until it is reaped after 24 h", () => {
   const { membership, reconnects, runUntil } = reaping({ failed: 1 });
   runUntil(seconds(90));
   const to = swimMember("f0", { host: 2 }).address;
@@ -71,7 +74,7 @@ test("failed members are tried every 30 s until they are forgotten after 24 h", 
   expect(membership.get("f0")).toBeUndefined();
 });
 
-test("a member that is about to leave and still here at the next look is told so, until it is not", () => {
+test("resends the leave intent to a member that stays in the leaving state across two checks", () => {
   const { membership, reminded, runUntil } = reaping({ here: 4 });
   const leave = (node: string, ltime: number): void => {
     membership.handleLeaveIntent(0, { kind: "leave", ltime, node, prune: false }, false);

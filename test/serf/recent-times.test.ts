@@ -13,7 +13,7 @@ function remembering({ length = 8, capacity = 1_000 } = {}) {
   return { clock, recent, hear };
 }
 
-test("the same thing at the same time is new once", () => {
+test("reports a duplicate only for the same key at the same time", () => {
   const { hear } = remembering();
   expect(hear(3, "x")).toBe("new");
   expect(hear(3, "x")).toBe("duplicate");
@@ -24,33 +24,36 @@ test("the same thing at the same time is new once", () => {
 test.for([
   { ltime: 12, novelty: "new" },
   { ltime: 11, novelty: "old" },
-] as const)("with 8 slots and the clock at 20, time $ltime is $novelty", ({ ltime, novelty }) => {
-  const { hear } = remembering();
-  hear(19, "latest");
-  expect(hear(ltime, "x")).toBe(novelty);
-});
+] as const)(
+  "with 8 slots and the clock at 20, reports time $ltime as $novelty",
+  ({ ltime, novelty }) => {
+    const { hear } = remembering();
+    hear(19, "latest");
+    expect(hear(ltime, "x")).toBe(novelty);
+  },
+);
 
-test("nothing is old before the ring has been filled once", () => {
+test("accepts any time until the ring has wrapped", () => {
   const { hear } = remembering();
   hear(7, "latest");
   expect(hear(0, "x")).toBe("new");
 });
 
-test("a later time takes over the slot of an earlier one", () => {
+test("replaces a slot's entries when a later time maps to it", () => {
   const { hear, recent } = remembering();
   hear(3, "x");
   hear(11, "x");
   expect(recent.latest(8)[3]).toMatchObject({ ltime: 11 });
 });
 
-test("fewer times than are remembered are shown, as a ring of their own", () => {
+test("returns the latest times as a ring of the requested length", () => {
   const { hear, recent } = remembering();
   for (const ltime of [1, 2, 3, 5, 6]) hear(ltime, "x");
   expect(recent.latest(4).map((slot) => slot?.ltime)).toEqual([undefined, 5, 6, 3]);
   expect(hear(1, "x")).toBe("duplicate");
 });
 
-test("what is ignored stays ignored", () => {
+test("never lowers the ignoreBefore threshold", () => {
   const { hear, recent } = remembering();
   recent.ignoreBefore(5);
   recent.ignoreBefore(2);
@@ -58,7 +61,7 @@ test("what is ignored stays ignored", () => {
   expect(hear(5, "x")).toBe("new");
 });
 
-test("when all weigh too much the oldest times are forgotten and count as old", () => {
+test("evicts the oldest times at capacity and then rejects them as old", () => {
   const { hear, recent } = remembering({ capacity: 10 });
   hear(1, "a", 4);
   hear(2, "b", 4);
@@ -68,21 +71,21 @@ test("when all weigh too much the oldest times are forgotten and count as old", 
   expect(recent.latest(8)[1]).toBeUndefined();
 });
 
-test("a time that alone weighs too much takes no more", () => {
+test("reports full if a single time exceeds the capacity", () => {
   const { hear } = remembering({ capacity: 10 });
   expect(hear(1, "a", 6)).toBe("new");
   expect(hear(1, "b", 6)).toBe("full");
   expect(hear(1, "a", 6)).toBe("duplicate");
 });
 
-test("an older time cannot push out a later one", () => {
+test("does not evict a later time to make room for an earlier one", () => {
   const { hear } = remembering({ capacity: 10 });
   hear(5, "later", 8);
   expect(hear(4, "earlier", 8)).toBe("full");
   expect(hear(5, "later", 8)).toBe("duplicate");
 });
 
-test("nothing is new twice and the bound holds, whatever is heard", () => {
+test("never accepts an entry twice or exceeds its capacity", () => {
   const heard = fc.record({
     ltime: fc.nat(40),
     identity: fc.constantFrom("a", "b", "c"),

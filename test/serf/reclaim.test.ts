@@ -65,10 +65,10 @@ function timeUntilHeld({ cluster, serfs, ours }: Group, limit: Millis): Millis {
   return Number.POSITIVE_INFINITY;
 }
 
-describe("a member whose host gets another address", () => {
+describe("a running node whose address changes", () => {
   for (const late of [200, 2_000, 30_000]) {
     test.for(seeds(5))(
-      `and who learns of it after ${late} ms is held there soon (SEED=%i)`,
+      `converges on the new address if the node notices after ${late} ms (SEED=%i)`,
       (seed) => {
         const g = group({ serfs: 3, ours: 3, seed, loss: 0.02 });
         const { cluster, n, ours } = g;
@@ -90,10 +90,10 @@ describe("a member whose host gets another address", () => {
   }
 });
 
-describe("members that believe as Serf's do", () => {
+describe("reclaiming a name from Serf agents", () => {
   for (const away of [0, 1_500, 4_000, 7_000, 12_000, 25_000]) {
     test.for(seeds(5))(
-      `hold one that was away for ${away} ms at its new address within 6 s (SEED=%i)`,
+      `converges on the new address within 6 s after ${away} ms of downtime (SEED=%i)`,
       (seed) => {
         const g = group({ serfs: 4, seed, loss: 0.02 });
         g.cluster.crash(g.n);
@@ -111,7 +111,7 @@ describe("members that believe as Serf's do", () => {
     );
   }
 
-  test.for(seeds(10))("do so with a tenth of all packets lost, if later (SEED=%i)", (seed) => {
+  test.for(seeds(10))("converges within 40 s under packet loss (SEED=%i)", (seed) => {
     const g = group({ serfs: 5, ours: 2, seed, loss: 0.1 });
     g.cluster.crash(g.n);
     g.cluster.run(seconds(seed));
@@ -120,7 +120,7 @@ describe("members that believe as Serf's do", () => {
     expect(back.stopped).toBeUndefined();
   });
 
-  test.for(seeds(5))("do so while others change all the time (SEED=%i)", (seed) => {
+  test.for(seeds(5))("converges while another member keeps changing its tags (SEED=%i)", (seed) => {
     const g = group({ serfs: 4, seed });
     g.cluster.crash(g.n);
     const restless = g.serfs[1] as ClusterNode;
@@ -141,7 +141,7 @@ describe("members that believe as Serf's do", () => {
   });
 
   test.for(seeds(10))(
-    "share a group with ours, which are told once and sooner (SEED=%i)",
+    "updates gossipd members sooner and only once in a mixed cluster (SEED=%i)",
     (seed) => {
       const g = group({ serfs: 3, ours: 3, seed });
       g.cluster.crash(g.n);
@@ -168,7 +168,7 @@ describe("members that believe as Serf's do", () => {
   );
 
   test.for(seeds(5))(
-    "hear of the leave and of the return apart, even if they ask in between (SEED=%i)",
+    "keeps the leave and the join separate despite a push/pull in between (SEED=%i)",
     (seed) => {
       const g = group({ serfs: 4, seed });
       g.cluster.crash(g.n);
@@ -187,7 +187,7 @@ describe("members that believe as Serf's do", () => {
     },
   );
 
-  test("hold one that moves again and again where it is", () => {
+  test("converges on the final address after repeated moves", () => {
     const g = group({ serfs: 4 });
     let node = g.n;
     for (const host of [71, 72, 73, 77]) {
@@ -200,7 +200,7 @@ describe("members that believe as Serf's do", () => {
     expect(node.stopped).toBeUndefined();
   });
 
-  test("are not told that a member has left which only the newcomer cannot reach", () => {
+  test("does not take over the name of a live node that only the newcomer cannot reach", () => {
     const g = group({ serfs: 4 });
     g.cluster.link = (from, to) => {
       const hosts = [from, to].map(({ address }) => address.ip[3]);
@@ -217,8 +217,8 @@ describe("members that believe as Serf's do", () => {
   });
 });
 
-describe("a member that returns", () => {
-  test("stops asking once all hold it where it is", () => {
+describe("a node that rejoins", () => {
+  test("stops querying once all members have its new address", () => {
     const g = group({ serfs: 1, ours: 3 });
     g.cluster.crash(g.n);
     const back = comeBack(g);
@@ -229,7 +229,7 @@ describe("a member that returns", () => {
     expect(g.ours[0]?.serf.counters.queries).toBe(asked);
   });
 
-  test("under the other form of its IPv4 address is nobody else, and takes over the form that all know", () => {
+  test("adopts the cluster's IPv4 encoding without raising a conflict", () => {
     const cluster = new SerfCluster();
     const [a, , n] = cluster.addGroup(["a", "b", "n"]) as [ClusterNode, ClusterNode, ClusterNode];
     cluster.crash(n);
@@ -246,7 +246,7 @@ describe("a member that returns", () => {
     expect([a, back].map(({ serf }) => serf.counters.conflicts)).toEqual([0, 0]);
   });
 
-  test("after a leave is told everywhere within two gossip rounds", () => {
+  test("is accepted everywhere within two gossip intervals after a graceful leave", () => {
     const g = group({ serfs: 3, ours: 3 });
     g.n.serf.leave(g.cluster.now, () => g.cluster.at(g.cluster.now, () => g.cluster.crash(g.n)));
     g.cluster.settle(g.n);
@@ -255,7 +255,7 @@ describe("a member that returns", () => {
     expect(timeUntilHeld(g, 400)).toBeLessThanOrEqual(400);
   });
 
-  test("tells each member once a round, however often it hears that it had left", () => {
+  test("announces itself at most once per gossip interval for repeated left entries", () => {
     const b = new LoneSerf();
     b.meet("m1", 1);
     b.run(seconds(30));
@@ -279,7 +279,7 @@ describe("a member that returns", () => {
     expect(told.length).toBeLessThan(10);
   });
 
-  test("takes its name over when the one that had it ends while the members vote", () => {
+  test("takes over the name if its previous owner crashes during the vote", () => {
     const g = group({ serfs: 1, ours: 4 });
     const back = comeBack(g);
     g.cluster.run(250);

@@ -23,7 +23,7 @@ function tried({ log }: ClusterNode, level: "info" | "debug" = "info"): string[]
     .filter((name) => name !== undefined);
 }
 
-test("a member that restarts with a snapshot knows the others again at once, and says nothing of joining", () => {
+test("rejoins from a snapshot immediately and broadcasts no join intent", () => {
   const cluster = new SerfCluster();
   const [, , third] = cluster.addGroup(["a", "b", "c"], { snapshot: emptySnapshot });
   if (third === undefined) throw new Error("three were started");
@@ -38,7 +38,7 @@ test("a member that restarts with a snapshot knows the others again at once, and
   expect(again.log.at("info").at(-1)).toMatch(/^Re-joined to previously known node: [ab]: 10/);
 });
 
-test("members are tried one by one in an order that chance decides, until one answers", () => {
+test("tries snapshot members in random order until one responds", () => {
   const orders = [1, 2, 3, 4, 5, 6].map((seed) => {
     const cluster = new SerfCluster({ seed });
     cluster.add("up", { host: 7 });
@@ -53,14 +53,14 @@ test("members are tried one by one in an order that chance decides, until one an
   expect(new Set(orders).size).toBeGreaterThan(2);
 });
 
-test("we are not among those we look for, under whatever name we were here", () => {
+test("skips the local name and the local address in the snapshot", () => {
   const cluster = new SerfCluster();
   const node = cluster.add("self", { host: 1, snapshot: knowing({ self: 9, "old name": 1 }) });
   cluster.run(minutes(5));
   expect([...tried(node), ...tried(node, "debug")]).toEqual([]);
 });
 
-test("while nobody is there all are tried again after each reconnect interval", () => {
+test("retries all snapshot members every reconnect interval while alone", () => {
   const cluster = new SerfCluster();
   addEmptyHosts(cluster, 8, 9);
   const node = cluster.add("self", { host: 1, snapshot: knowing({ x: 8, y: 9 }) });
@@ -75,7 +75,7 @@ test("while nobody is there all are tried again after each reconnect interval", 
   expect(node.view).toEqual({ self: "alive", y: "alive" });
 });
 
-test("a member that all have forgotten is found again by one that was left alone", () => {
+test("rejoins a snapshot member after both sides have reaped each other", () => {
   const cluster = new SerfCluster();
   const snapshot = knowing({ b: 2 });
   const node = cluster.add("a", { host: 1, snapshot, reconnectTimeout: minutes(2) });
@@ -90,7 +90,7 @@ test("a member that all have forgotten is found again by one that was left alone
   expect(node.view).toEqual({ a: "alive", b: "alive" });
 });
 
-test("those that never came are tried as long as failed members are", () => {
+test("stops retrying missing snapshot members after the reconnect timeout", () => {
   const cluster = new SerfCluster();
   const snapshot = knowing({ b: 2, gone: 9 });
   cluster.add("b", { host: 2 });
@@ -104,7 +104,7 @@ test("those that never came are tried as long as failed members are", () => {
   expect(second - first).toBeLessThanOrEqual(1);
 });
 
-test("halves that were cut while both were down find each other by their snapshots", () => {
+test("heals a partition that began while all nodes were down, using their snapshots", () => {
   // With most seeds, packets in flight at the crash would reveal the other side to a restarted
   // node.
   const cluster = new SerfCluster({ seed: 8 });
@@ -124,7 +124,7 @@ test("halves that were cut while both were down find each other by their snapsho
   expect(after.map(({ view }) => view)).toEqual([all, all, all, all]);
 });
 
-test("a member that leaves stops looking for others", () => {
+test("stops rejoining after a leave", () => {
   const cluster = new SerfCluster();
   const node = cluster.add("self", { host: 1, snapshot: knowing({ x: 8 }) });
   cluster.run(seconds(1));

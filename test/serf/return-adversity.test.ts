@@ -59,8 +59,8 @@ class Adversity {
 
 const hostOf = ({ address }: ClusterNode): number => address.ip[3] as number;
 
-describe.for(sizes)("among %i others, on a bad network, a member", (size) => {
-  test.for(seeds(5))("may move to another address and back (SEED=%i)", (seed) => {
+describe.for(sizes)("address changes on a lossy network with %i peers", (size) => {
+  test.for(seeds(5))("converges when a node moves to a new address and back (SEED=%i)", (seed) => {
     const world = new Adversity(seed, size);
     const { cluster, n } = world;
     cluster.crash(n);
@@ -74,7 +74,7 @@ describe.for(sizes)("among %i others, on a bad network, a member", (size) => {
     world.expectHeld(back);
   });
 
-  test.for(seeds(5))("may return when another has its old address (SEED=%i)", (seed) => {
+  test.for(seeds(5))("converges when another node takes over the old address (SEED=%i)", (seed) => {
     const world = new Adversity(seed, size);
     const { cluster, n } = world;
     cluster.crash(n);
@@ -87,7 +87,7 @@ describe.for(sizes)("among %i others, on a bad network, a member", (size) => {
     world.expectHeld(heir);
   });
 
-  test.for(seeds(5))("may swap addresses with another (SEED=%i)", (seed) => {
+  test.for(seeds(5))("converges when two nodes swap addresses (SEED=%i)", (seed) => {
     const world = new Adversity(seed, size);
     const { cluster, n } = world;
     const partner = world.start("partner", 60);
@@ -103,18 +103,21 @@ describe.for(sizes)("among %i others, on a bad network, a member", (size) => {
     world.expectHeld(other);
   });
 
-  test.for(seeds(5))("that only slept ends when its name has moved on (SEED=%i)", (seed) => {
-    const world = new Adversity(seed, size);
-    const { cluster, n } = world;
-    cluster.pause(n);
-    world.pause(8_000);
-    const back = world.start("n", 77);
-    cluster.run(seconds(20));
-    world.expectHeld(back);
-    world.pause(60_000);
-    cluster.resume(n);
-    cluster.run(minutes(5));
-    expect(n.stopped).toBeDefined();
-    world.expectHeld(back);
-  });
+  test.for(seeds(5))(
+    "stops a paused node that resumes after its name was taken over (SEED=%i)",
+    (seed) => {
+      const world = new Adversity(seed, size);
+      const { cluster, n } = world;
+      cluster.pause(n);
+      world.pause(8_000);
+      const back = world.start("n", 77);
+      cluster.run(seconds(20));
+      world.expectHeld(back);
+      world.pause(60_000);
+      cluster.resume(n);
+      cluster.run(minutes(5));
+      expect(n.stopped).toBeDefined();
+      world.expectHeld(back);
+    },
+  );
 });

@@ -136,9 +136,9 @@ function toldOf(node: ClusterNode, { address, serf }: ClusterNode, from: number)
   });
 }
 
-describe("a member that is killed, or leaves, and returns at another address", () => {
+describe("restarting at a new address under churn", () => {
   test.for(seeds(10))(
-    "is accepted by all and told of once, never stops, whatever else happens (SEED=%i)",
+    "accepts the new address everywhere with exactly one event, and stops no node (SEED=%i)",
     { timeout: 120_000 },
     (seed) => {
       const churn = new Churn(seed);

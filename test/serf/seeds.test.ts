@@ -61,7 +61,7 @@ class Bench {
 
 const silentSource: SeedSource = { text: "silent.example", find: () => {} };
 
-test("a seed that is not there is tried at once, soon again, and at last once an interval", () => {
+test("retries an unreachable seed immediately, then backs off to once per interval", () => {
   const bench = new Bench();
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
   bench.start(me, { awaited: [bench.sourceOf(seed)] });
@@ -76,7 +76,7 @@ test("a seed that is not there is tried at once, soon again, and at last once an
   expect(told.length).toBeLessThanOrEqual(60);
 });
 
-test("members that are started together meet within a second of the seed's start", () => {
+test("joins within a second of a late seed starting", () => {
   const bench = new Bench();
   const seed = bench.world.add("seed");
   const web = bench.world.add("web");
@@ -88,7 +88,7 @@ test("members that are started together meet within a second of the seed's start
   expect(bench.log.at("info").at(-1)).toBe("Join completed. Synced with 1 initial agents");
 });
 
-test("N retries take N intervals, then the agent gives up, once", () => {
+test("gives up once after maxRetries intervals", () => {
   const bench = new Bench();
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
   bench.start(me, { awaited: [bench.sourceOf(seed)], maxRetries: 2 });
@@ -99,7 +99,7 @@ test("N retries take N intervals, then the agent gives up, once", () => {
   expect(bench.log.at("error")).toEqual(["maximum retry join attempts made, exiting"]);
 });
 
-test("members that are found otherwise do not stand in for the seeds that are awaited", () => {
+test("gives up if only optional seeds are reachable", () => {
   const bench = new Bench();
   const [me, seed, other] = ["me", "seed", "other"].map((name) => bench.world.add(name));
   if (me === undefined || seed === undefined || other === undefined) return expect.unreachable();
@@ -111,7 +111,7 @@ test("members that are found otherwise do not stand in for the seeds that are aw
   expect(bench.gaveUp).toHaveLength(1);
 });
 
-test("a source that never answers does not keep us from the others", () => {
+test("joins other seeds while one source never resolves", () => {
   const bench = new Bench();
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
   bench.start(seed, {});
@@ -120,7 +120,7 @@ test("a source that never answers does not keep us from the others", () => {
   expect(bench.sees(me)).toEqual(["me", "seed"]);
 });
 
-test("a source that fails is named, and asked again", () => {
+test("logs a failing source and retries it", () => {
   const bench = new Bench();
   const failing: SeedSource = {
     text: "x",
@@ -137,7 +137,7 @@ test("a source that fails is named, and asked again", () => {
   expect(bench.asked.length).toBeGreaterThan(3);
 });
 
-test("reaching only ourselves is a success, but not the end of the search", () => {
+test("counts a self-join as success but keeps trying the other seeds", () => {
   const bench = new Bench();
   const [me, other] = [bench.world.add("me"), bench.world.add("other")];
   bench.start(me, { awaited: [bench.sourceOf(me, other)] });
@@ -149,7 +149,7 @@ test("reaching only ourselves is a success, but not the end of the search", () =
   expect(bench.sees(me)).toEqual(["me", "other"]);
 });
 
-test("leaving ends the search", () => {
+test("stops retrying after a leave", () => {
   const bench = new Bench();
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
   bench.start(me, { awaited: [bench.sourceOf(seed)], maxRetries: 1 });
@@ -176,7 +176,7 @@ function callsPerSecond(searching: number, changes: Partial<SeedSearch> = {}): n
   return (searching * seconds(1)) / (pauses / draws);
 }
 
-test("thousands of members that miss one seed do not call it in a storm", () => {
+test("limits the total retry rate when thousands of members miss the same seed", () => {
   for (const searching of [1_000, 3_000, 10_000]) {
     expect(callsPerSecond(searching)).toBeLessThan(26);
     expect(callsPerSecond(searching, { missingFor: 0 })).toBeLessThan(26);
@@ -185,7 +185,7 @@ test("thousands of members that miss one seed do not call it in a storm", () => 
   expect(callsPerSecond(3, { missingFor: seconds(1) })).toBeGreaterThan(3);
 });
 
-test("a name that stands for thousands of addresses is looked through as any other", () => {
+test("still joins other seeds if one source resolves to 10,000 addresses", () => {
   const bench = new Bench();
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
   bench.start(seed, {});

@@ -24,8 +24,8 @@ function silentSerf(): LoneSerf {
   });
 }
 
-describe("being a member", () => {
-  test("a node is told of itself a second after it started", () => {
+describe("membership", () => {
+  test("emits a join event for the local node one second after start", () => {
     const cluster = new SerfCluster();
     const node = cluster.add("a");
     cluster.run(seconds(1) - 1);
@@ -41,7 +41,7 @@ describe("being a member", () => {
     });
   });
 
-  test("nodes that join know each other", () => {
+  test("converges after nodes join", () => {
     const [, a, b, c] = trio();
     for (const node of [a, b, c]) {
       expect(node.view).toEqual({ a: "alive", b: "alive", c: "alive" });
@@ -52,7 +52,7 @@ describe("being a member", () => {
     expect(a.told).toEqual(["member-join a b c"]);
   });
 
-  test("a join that reaches nobody changes nothing", () => {
+  test("reports the failure and changes nothing if a join reaches no node", () => {
     const cluster = new SerfCluster();
     const node = cluster.add("a");
     const results: unknown[] = [];
@@ -64,7 +64,7 @@ describe("being a member", () => {
     expect(node.serf.stats()).toMatchObject({ members: 1, memberTime: 1, intentQueue: 0 });
   });
 
-  test("the numbers for info", () => {
+  test("reports stats for the info command", () => {
     const [cluster, a, b] = trio();
     cluster.crash(b);
     cluster.run(seconds(30));
@@ -84,7 +84,7 @@ describe("being a member", () => {
     });
   });
 
-  test("the same seed gives the same history, another seed another one", () => {
+  test("is deterministic for a given random seed", () => {
     const history = (seed: number): unknown => {
       const [cluster, a, b, c] = trio(seed);
       cluster.crash(c);
@@ -97,7 +97,7 @@ describe("being a member", () => {
     expect(history(7)).not.toEqual(history(8));
   });
 
-  test("round trips move coordinates, which are forgotten with their members", () => {
+  test("updates coordinates from probes and drops them when a member is pruned", () => {
     const [cluster, a, b] = trio();
     cluster.run(seconds(30));
     expect(a.serf.rtt("a", "b")).toBeGreaterThan(0);
@@ -111,8 +111,8 @@ describe("being a member", () => {
   });
 });
 
-describe("leaving", () => {
-  test("a graceful leave is seen as such by all", () => {
+describe("graceful leave", () => {
+  test("marks the node as left on all members", () => {
     const [cluster, a, b, c] = trio();
     let left = false;
     c.serf.leave(cluster.now, () => {
@@ -129,7 +129,7 @@ describe("leaving", () => {
     expect(a.log.at("info").at(-1)).toBe("EventMemberLeave: c 10.0.0.3");
   });
 
-  test("our own leave is told before the leave is done", () => {
+  test("emits the local member-leave event before the leave completes", () => {
     const [cluster, , , c] = trio();
     let told: string[] = [];
     c.serf.leave(cluster.now, () => {
@@ -141,7 +141,7 @@ describe("leaving", () => {
     expect(told.at(-1)).toBe("member-leave c");
   });
 
-  test("a lone node leaves after the time that others would get", () => {
+  test("completes after leavePropagateDelay if there are no peers", () => {
     const cluster = new SerfCluster();
     const node = cluster.add("a");
     let left: number | undefined;
@@ -154,7 +154,7 @@ describe("leaving", () => {
     expect(left).toBe(1 + seconds(1));
   });
 
-  test("a leave that nobody hears is warned of and goes on", () => {
+  test("completes a leave while the node is partitioned", () => {
     const [cluster, , , c] = trio();
     cluster.silence(c);
     let left = false;
@@ -169,7 +169,7 @@ describe("leaving", () => {
     expect(left).toBe(true);
   });
 
-  test("a leave waits no longer than the broadcast timeout, twice", () => {
+  test("waits at most two broadcast timeouts and logs a warning for each", () => {
     const lone = silentSerf();
     lone.meet("peer", 2);
     let left: number | undefined;
@@ -185,7 +185,7 @@ describe("leaving", () => {
     expect(left).toBe(seconds(11));
   });
 
-  test("a join that ends while we leave does not take the leave back", () => {
+  test("does not cancel a leave when an earlier join completes", () => {
     const [cluster, a, b] = trio();
     const c = cluster.add("late");
     const nobody = { ip: Uint8Array.of(10, 0, 0, 99), port: 7946 };
@@ -202,7 +202,7 @@ describe("leaving", () => {
     expect([a, b].map(({ view }) => view.late)).toEqual(["left", "left"]);
   });
 
-  test("while it leaves a node neither leaves again nor joins", () => {
+  test("rejects a second leave or a join while leaving", () => {
     const [cluster, , , c] = trio();
     c.serf.leave(cluster.now, () => {});
     cluster.settle(c);
@@ -220,7 +220,7 @@ describe("leaving", () => {
     expect(again).toBe(true);
   });
 
-  test("a node that left and comes back at another address is told there", () => {
+  test("emits a join with the new address when a left node rejoins elsewhere", () => {
     const [cluster, a, , c] = trio();
     c.serf.leave(cluster.now, () => {});
     cluster.settle(c);
@@ -240,8 +240,8 @@ describe("leaving", () => {
   });
 });
 
-describe("failing", () => {
-  test("a crash is seen as a failure, and undone by a restart", () => {
+describe("failure", () => {
+  test("marks a crashed node as failed, and as alive again after it restarts", () => {
     const [cluster, a, , c] = trio();
     cluster.crash(c);
     cluster.run(seconds(20));
@@ -256,7 +256,7 @@ describe("failing", () => {
     expect(a.serf.counters.flaps).toBe(1);
   });
 
-  test("a member that was cut off for minutes is found again without any command", () => {
+  test("reconnects automatically to a member that was partitioned for minutes", () => {
     const [cluster, a, b, c] = trio();
     cluster.silence(c);
     cluster.run(seconds(120));
@@ -270,38 +270,41 @@ describe("failing", () => {
     ).toBe(true);
   });
 
-  test("nobody is sought who has not failed", () => {
+  test("makes no reconnect attempts if no member has failed", () => {
     const [cluster, a] = trio();
     cluster.run(seconds(120));
     expect(a.log.lines.filter(({ message }) => message.includes("reconnect"))).toEqual([]);
   });
 });
 
-describe("coming back", () => {
+describe("rejoining", () => {
   const gaps = [2, 25, 30, 31, 32, 34, 40, 90].map((gap) => ({ gap }));
 
-  test.for(gaps)("$gap s after it left or crashed a member is alive to all", ({ gap }) => {
-    for (const leaves of [true, false]) {
-      for (let seed = 1; seed <= 3; seed += 1) {
-        const cluster = new SerfCluster({ seed });
-        const group = cluster.addGroup(["a", "b", "c", "d", "e", "f", "g", "h"]);
-        const [first, , gone] = group as [ClusterNode, ClusterNode, ClusterNode];
-        cluster.run(seconds(30));
-        if (leaves) gone.serf.leave(cluster.now, () => {});
-        cluster.settle(gone);
-        cluster.run(seconds(2));
-        cluster.crash(gone);
-        cluster.run(seconds(gap));
-        const back = cluster.add("c", { host: 3 });
-        cluster.join(back, first);
-        const all = [back, ...group.filter((node) => node !== gone)];
-        // Gossip may miss a member in such a small cluster. A push/pull repairs that within two
-        // intervals.
-        cluster.run(seconds(65));
-        expect(all.map(({ view }) => view.c)).toEqual(all.map(() => "alive"));
+  test.for(gaps)(
+    "marks a member as alive everywhere when it rejoins $gap s after a leave or crash",
+    ({ gap }) => {
+      for (const leaves of [true, false]) {
+        for (let seed = 1; seed <= 3; seed += 1) {
+          const cluster = new SerfCluster({ seed });
+          const group = cluster.addGroup(["a", "b", "c", "d", "e", "f", "g", "h"]);
+          const [first, , gone] = group as [ClusterNode, ClusterNode, ClusterNode];
+          cluster.run(seconds(30));
+          if (leaves) gone.serf.leave(cluster.now, () => {});
+          cluster.settle(gone);
+          cluster.run(seconds(2));
+          cluster.crash(gone);
+          cluster.run(seconds(gap));
+          const back = cluster.add("c", { host: 3 });
+          cluster.join(back, first);
+          const all = [back, ...group.filter((node) => node !== gone)];
+          // Gossip may miss a member in such a small cluster. A push/pull repairs that within two
+          // intervals.
+          cluster.run(seconds(65));
+          expect(all.map(({ view }) => view.c)).toEqual(all.map(() => "alive"));
+        }
       }
-    }
-  });
+    },
+  );
 });
 
 describe("force-leave", () => {
@@ -313,7 +316,7 @@ describe("force-leave", () => {
     return results;
   };
 
-  test("the only other member is told of it as well, and contradicts if it is here", () => {
+  test("notifies the only peer of its force-leave so that it can refute", () => {
     const cluster = new SerfCluster();
     const [a, b] = cluster.addGroup(["a", "b"]) as [ClusterNode, ClusterNode];
     forceLeave(cluster, a, "b");
@@ -322,7 +325,7 @@ describe("force-leave", () => {
     expect(b.log.at("debug")).toContain("Refuting an older leave intent");
   });
 
-  test("a failed member has left, for all", () => {
+  test("marks a failed member as left on all nodes", () => {
     const [cluster, a, b, c] = trio();
     cluster.crash(c);
     cluster.run(seconds(20));
@@ -334,7 +337,7 @@ describe("force-leave", () => {
     }
   });
 
-  test("a failed member is forgotten by all when it is pruned", () => {
+  test("removes a failed member from all nodes when pruning", () => {
     const [cluster, a, b, c] = trio();
     cluster.crash(c);
     cluster.run(seconds(20));
@@ -345,14 +348,14 @@ describe("force-leave", () => {
     }
   });
 
-  test("a member that is alive denies it", () => {
+  test("keeps an alive member that refutes the force-leave", () => {
     const [cluster, a, b, c] = trio();
     expect(forceLeave(cluster, a, "c")).toEqual([undefined]);
     for (const node of [a, b, c]) expect(node.view).toMatchObject({ c: "alive" });
     expect(c.log.at("debug")).toContain("Refuting an older leave intent");
   });
 
-  test("a member that is alive and denies it is not pruned", () => {
+  test("does not prune an alive member that refutes", () => {
     const [cluster, a, b, c] = trio();
     forceLeave(cluster, a, "c", true);
     cluster.run(seconds(30));
@@ -360,19 +363,19 @@ describe("force-leave", () => {
     expect(a.told.join(" ")).not.toContain("member-reap");
   });
 
-  test("an unknown member is no error", () => {
+  test("succeeds for an unknown member", () => {
     const [cluster, a, b] = trio();
     expect(forceLeave(cluster, a, "nobody")).toEqual([undefined]);
     expect(b.view).toEqual({ a: "alive", b: "alive", c: "alive" });
   });
 
-  test("a node alone is done at once", () => {
+  test("succeeds without waiting if there are no peers", () => {
     const cluster = new SerfCluster();
     const node = cluster.add("a");
     expect(forceLeave(cluster, node, "nobody")).toEqual([undefined]);
   });
 
-  test("what is not gossiped in time is an error", () => {
+  test("reports an error if the broadcast times out", () => {
     const lone = silentSerf();
     lone.meet("peer", 2);
     const results: (string | undefined)[] = [];
@@ -384,7 +387,7 @@ describe("force-leave", () => {
 });
 
 describe("tags", () => {
-  test("a change reaches all and is told to all, ourselves included", () => {
+  test("propagates a tag change and emits member-update on all nodes", () => {
     const [cluster, a, b, c] = trio();
     const results: (string | undefined)[] = [];
     c.serf.setTags(cluster.now, new Map([["role", "db"]]), (error) => results.push(error));
@@ -398,7 +401,7 @@ describe("tags", () => {
     }
   });
 
-  test("tags that are too long change nothing", () => {
+  test("rejects oversized tags and keeps the old ones", () => {
     const [cluster, , , c] = trio();
     expect(() => c.serf.setTags(cluster.now, new Map([["k", "v".repeat(512)]]), () => {})).toThrow(
       new OperatorError("Encoded length of tags exceeds limit of 512 bytes"),
@@ -406,7 +409,7 @@ describe("tags", () => {
     expect(c.serf.local.tags).toEqual(new Map());
   });
 
-  test("a member that speaks protocol 2 shows its role alone", () => {
+  test("advertises only the role tag under protocol 2", () => {
     const cluster = new SerfCluster();
     const a = cluster.add("a");
     const tags = new Map([
@@ -424,30 +427,35 @@ describe("tags", () => {
   });
 });
 
-describe("user events in a group", () => {
+describe("user events in a cluster", () => {
   const eventsOf = ({ events }: ClusterNode): string[] =>
     events.filter((event): event is UserEvent => event.kind === "user").map(({ name }) => name);
 
-  test.for([1, 2, 3, 4, 5])("every member is told once, under loss (SEED=%i)", (seed) => {
-    const cluster = new SerfCluster({ seed, loss: 0.2 });
-    const nodes = cluster.addGroup(["a", "b", "c", "d", "e"]);
-    cluster.run(seconds(60));
-    for (let count = 0; count < 10; count += 1) {
-      const node = nodes[count % nodes.length] as ClusterNode;
-      node.serf.userEvent(cluster.now, `e${count}`, text("x"), false);
-      cluster.settle(node);
-      cluster.run(seconds(1));
-    }
-    cluster.run(seconds(90));
-    for (const node of nodes) {
-      expect(eventsOf(node).sort()).toEqual(Array.from({ length: 10 }, (_, count) => `e${count}`));
-    }
-  });
+  test.for([1, 2, 3, 4, 5])(
+    "delivers each event exactly once to every member under packet loss (SEED=%i)",
+    (seed) => {
+      const cluster = new SerfCluster({ seed, loss: 0.2 });
+      const nodes = cluster.addGroup(["a", "b", "c", "d", "e"]);
+      cluster.run(seconds(60));
+      for (let count = 0; count < 10; count += 1) {
+        const node = nodes[count % nodes.length] as ClusterNode;
+        node.serf.userEvent(cluster.now, `e${count}`, text("x"), false);
+        cluster.settle(node);
+        cluster.run(seconds(1));
+      }
+      cluster.run(seconds(90));
+      for (const node of nodes) {
+        expect(eventsOf(node).sort()).toEqual(
+          Array.from({ length: 10 }, (_, count) => `e${count}`),
+        );
+      }
+    },
+  );
 
   test.for([
     { replay: false, told: ["after"] },
     { replay: true, told: ["before", "after"] },
-  ])("a member that joins with replay $replay is told $told", ({ replay, told }) => {
+  ])("with replay=$replay, delivers $told to a joining member", ({ replay, told }) => {
     const [cluster, a] = trio();
     a.serf.userEvent(cluster.now, "before", text("x"), false);
     cluster.settle(a);
@@ -462,7 +470,7 @@ describe("user events in a group", () => {
   });
 });
 
-test("a join that failed does not make the next one ignore the past", () => {
+test("replays past events on a join that follows a failed join without replay", () => {
   const [cluster, a] = trio();
   a.serf.userEvent(cluster.now, "before", text("x"), false);
   cluster.settle(a);
@@ -476,7 +484,7 @@ test("a join that failed does not make the next one ignore the past", () => {
   expect(late.events.some((event) => event.kind === "user" && event.name === "before")).toBe(true);
 });
 
-test("a query from one member is acked by the others that it is meant for, through the network", () => {
+test("sends direct and relayed acks from every member for a gossiped query", () => {
   const [cluster, a, b, c] = trio();
   const query = encodeSerfMessage({
     kind: "query",

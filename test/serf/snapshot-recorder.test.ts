@@ -18,7 +18,7 @@ function recording(): LoneSerf {
   return lone;
 }
 
-test("without a snapshot nothing is recorded", () => {
+test("records nothing if snapshots are disabled", () => {
   const lone = new LoneSerf();
   lone.meet("a", 1);
   lone.hear({ kind: "join", ltime: 7, node: "a" });
@@ -29,7 +29,7 @@ test("without a snapshot nothing is recorded", () => {
   expect(takeLines(lone)).toEqual([]);
 });
 
-test("members are recorded when they come and when they go, each at once", () => {
+test("records joins, failures and leaves immediately", () => {
   const lone = recording();
   lone.meet("a b", 1);
   expect(takeLines(lone)).toEqual(["alive: a b 10.0.1.1:7946"]);
@@ -41,7 +41,7 @@ test("members are recorded when they come and when they go, each at once", () =>
   expect(takeLines(lone)).toEqual(["alive: a b 10.0.1.1:7946", "not-alive: a b", "clock: 9"]);
 });
 
-test("forgetting a member is nothing to record, nor are its tags", () => {
+test("does not record reaps or tag updates", () => {
   const lone = recording();
   lone.meet("a", 1);
   lone.lose("a");
@@ -55,7 +55,7 @@ test("forgetting a member is nothing to record, nor are its tags", () => {
   expect(takeLines(lone)).toEqual(["not-alive: a", "clock: 1", "alive: b 10.0.1.2:7946"]);
 });
 
-test("a member that is forgotten before it was gone is not looked for at the next start", () => {
+test("records a member that is pruned while leaving as not-alive", () => {
   // Disable probes so that the member stays alive until it is pruned.
   const timing = { ...profiles.lan, probeInterval: 1_000_000 };
   const lone = new LoneSerf({ snapshot: emptySnapshot, timing });
@@ -67,7 +67,7 @@ test("a member that is forgotten before it was gone is not looked for at the nex
   expect(takeLines(lone)).toContain("not-alive: a");
 });
 
-test("where a member has moved to is recorded; Serf would go on looking where it was", () => {
+test("records a member's new address, unlike Serf", () => {
   const lone = recording();
   lone.meet("a", 1);
   lone.meet("a", 2, { incarnation: 2 });
@@ -79,7 +79,7 @@ test("where a member has moved to is recorded; Serf would go on looking where it
   ]);
 });
 
-test("the clock is recorded one behind, within half a second and never twice", () => {
+test("records the last witnessed member time once, within 500 ms", () => {
   const lone = recording();
   lone.hear({ kind: "join", ltime: 41, node: "x" });
   expect(takeLines(lone)).toEqual([]);
@@ -89,7 +89,7 @@ test("the clock is recorded one behind, within half a second and never twice", (
   expect(takeLines(lone)).toEqual([]);
 });
 
-test("user events are recorded before they are coalesced, later ones only", () => {
+test("records the event clock before coalescing, and only when it advances", () => {
   const lone = recording();
   const event = { kind: "user-event", name: "deploy", payload: text("x"), coalesce: true } as const;
   lone.hear({ ...event, ltime: 5 });
@@ -99,7 +99,7 @@ test("user events are recorded before they are coalesced, later ones only", () =
   expect(takeLines(lone)).toEqual(["event-clock: 5"]);
 });
 
-test("queries are recorded if they concern us, Serf's own ones as well", () => {
+test("records the query clock for matching queries, including internal ones", () => {
   const lone = recording();
   const query = {
     kind: "query",
@@ -120,7 +120,7 @@ test("queries are recorded if they concern us, Serf's own ones as well", () => {
   expect(takeLines(lone)).toEqual(["query-clock: 4", "query-clock: 6"]);
 });
 
-test("a leave is recorded first; after it only the clock is", () => {
+test("records only the member clock after a leave record", () => {
   const lone = recording();
   lone.meet("a", 1);
   takeLines(lone);
@@ -135,7 +135,7 @@ test("a leave is recorded first; after it only the clock is", () => {
   expect(takeLines(lone)).toEqual(["clock: 1"]);
 });
 
-test("what the snapshot has heard is not told again, what came later is", () => {
+test("delivers only user events that are newer than the snapshot", () => {
   const snapshot = { alive: new Map(), clock: 12, eventClock: 7, queryClock: 3 };
   const lone = new LoneSerf({ snapshot });
   expect(lone.serf.stats()).toMatchObject({ memberTime: 13, eventTime: 8, queryTime: 4 });
@@ -151,7 +151,7 @@ test("what the snapshot has heard is not told again, what came later is", () => 
   expect(takeLines(lone)).toEqual(["alive: self 10.0.0.1:7946", "event-clock: 8"]);
 });
 
-test("a query that the snapshot has heard is neither answered nor passed on", () => {
+test("neither delivers nor rebroadcasts a query that the snapshot has already seen", () => {
   const snapshot = { ...emptySnapshot, queryClock: 3 };
   const lone = new LoneSerf({ snapshot });
   const query = {

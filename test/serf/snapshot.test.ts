@@ -31,7 +31,7 @@ function replay(lines: readonly string[], rejoin = false) {
   return { ...rest, alive: Object.fromEntries(addresses) };
 }
 
-test("the file of a real agent adds up to what it knew", () => {
+test("replays a real Serf agent's snapshot to the recorded state", () => {
   const before = recorded.state_before_last_line;
   expect(replay(recorded.lines.slice(0, -1))).toEqual({
     alive: Object.fromEntries(before.alive.map((name) => [name, expect.any(String)])),
@@ -43,7 +43,7 @@ test("the file of a real agent adds up to what it knew", () => {
   expect(replay(recorded.lines).alive).toEqual({ s1: "127.0.0.1:20031" });
 });
 
-test("with rejoin a leave forgets nothing", () => {
+test("keeps the state before a leave if rejoinAfterLeave is set", () => {
   expect(replay(recorded.lines, true)).toMatchObject({
     alive: { s1: "127.0.0.1:20031" },
     clock: 2,
@@ -52,7 +52,7 @@ test("with rejoin a leave forgets nothing", () => {
   });
 });
 
-test("we write the lines of a real agent", () => {
+test("formats records exactly like a real Serf agent", () => {
   for (const line of recorded.lines) {
     const record = parseRecord(line);
     if (record === undefined || record === "nothing") throw new Error(`unreadable: ${line}`);
@@ -64,12 +64,12 @@ test.for([
   { line: "alive: a b c 10.0.0.1:7946", alive: { "a b c": "10.0.0.1:7946" } },
   { line: "alive:  10.0.0.1:7946", alive: { "": "10.0.0.1:7946" } },
   { line: "alive: six [fe80::1]:80", alive: { six: "[fe80::1]:80" } },
-])("$line means $alive", ({ line, alive }) => {
+])("parses $line as $alive", ({ line, alive }) => {
   expect(replay([line])).toMatchObject({ alive, unknown: [] });
 });
 
 test.for(["# a comment", "coordinate: {}", "# alive: a 10.0.0.1:7946"])(
-  "%s says nothing",
+  "ignores the line %s",
   (line) => {
     expect(replay([line])).toEqual({
       alive: {},
@@ -92,11 +92,11 @@ test.for([
   "clock: 9007199254740992",
   "leave now",
   "tomorrow: 7",
-])("'%s' is skipped and reported", (line) => {
+])("skips and reports the invalid line '%s'", (line) => {
   expect(replay(["clock: 3", line])).toMatchObject({ alive: {}, clock: 3, unknown: [line] });
 });
 
-test("what was not written to the end does not count", () => {
+test("ignores an incomplete last line", () => {
   expect(replaySnapshot("clock: 3\nclock: 45", false).clock).toBe(3);
   expect(replaySnapshot("leave", false)).toMatchObject({ unknown: [] });
 });
@@ -107,12 +107,12 @@ test.for([
   { kind: "member-failed", line: "not-alive: a\n" },
   { kind: "member-update", line: undefined },
   { kind: "member-reap", line: undefined },
-] as const)("$kind writes $line", ({ kind, line }) => {
+] as const)("formats $kind as $line", ({ kind, line }) => {
   const record = snapshotRecordOf(kind, memberOf("a"));
   expect(record && formatRecord(record)).toBe(line);
 });
 
-test("a name with a newline is not written", () => {
+test("does not write a name that contains a newline", () => {
   const name = "a\nleave";
   expect(formatRecord({ kind: "not-alive", name })).toBeUndefined();
   expect(formatRecord({ kind: "alive", name, address: memberOf("a").address })).toBeUndefined();
@@ -122,7 +122,7 @@ test.for([
   { alive: 0, bytes: 131_072 },
   { alive: 512, bytes: 131_072 },
   { alive: 513, bytes: 131_328 },
-])("with $alive members a file is compacted above $bytes bytes", ({ alive, bytes }) => {
+])("with $alive members, compacts above $bytes bytes", ({ alive, bytes }) => {
   expect(compactionBytes(alive)).toBe(bytes);
 });
 
@@ -138,7 +138,7 @@ const record: fc.Arbitrary<SnapshotRecord> = fc.oneof(
   fc.constant({ kind: "leave" as const }),
 );
 
-test("every record is read as it was written", () => {
+test("round-trips any record", () => {
   fc.assert(
     fc.property(record, (one) => {
       const line = formatRecord(one);
@@ -148,7 +148,7 @@ test("every record is read as it was written", () => {
   );
 });
 
-test("a compacted file adds up to the same", () => {
+test("replays a compacted snapshot to the same state", () => {
   fc.assert(
     fc.property(fc.array(record), (records) => {
       const text = records.map((one) => formatRecord(one)).join("");
@@ -158,7 +158,7 @@ test("a compacted file adds up to the same", () => {
   );
 });
 
-test("any text can be replayed", () => {
+test("replays arbitrary text and reports at most 16 unknown lines", () => {
   const text = fc.array(
     fc.constantFrom("alive: ", "clock: ", "leave", "\n", " ", "a", "1", ":", "."),
   );

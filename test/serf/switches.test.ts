@@ -4,7 +4,7 @@ import { nodeNameFault } from "../../src/swim/member.js";
 import { LoneSerf, peerAddress } from "../support/lone-serf.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
-test("without coordinates acks carry none, and those of others are not looked at", () => {
+test("neither sends nor processes coordinates if they are disabled", () => {
   const lone = new LoneSerf({ coordinates: false });
   lone.takeSent();
   const { ip: sourceIp, port: sourcePort } = peerAddress(2);
@@ -22,7 +22,7 @@ test("without coordinates acks carry none, and those of others are not looked at
   expect(other.serf.coordinate("a")).toBeUndefined();
 });
 
-test("members with invalid names are not believed if names are checked", () => {
+test("rejects members with invalid names if validateNames is set", () => {
   const cluster = new SerfCluster();
   const strict = cluster.add("strict", { validateNames: true });
   const lax = cluster.add("lax");
@@ -41,6 +41,6 @@ test.for([
   { name: "a_b", valid: false },
   { name: "a b", valid: false },
   { name: "bär", valid: false },
-])("$name is valid: $valid", ({ name, valid }) => {
+])("validateNodeName accepts $name: $valid", ({ name, valid }) => {
   expect(nodeNameFault(name) === undefined).toBe(valid);
 });

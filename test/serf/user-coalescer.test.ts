@@ -24,7 +24,7 @@ class Fixture {
   }
 }
 
-test("of each name the highest Lamport time is told, with all events of that time", () => {
+test("emits, for each name, all events with the highest Lamport time", () => {
   const fixture = new Fixture();
   fixture.hear("deploy", 2, "old");
   fixture.hear("deploy", 5, "one");
@@ -37,7 +37,7 @@ test("of each name the highest Lamport time is told, with all events of that tim
   expect(fixture.told).toEqual(["deploy 5 one", "deploy 5 two", "restart 1 x"]);
 });
 
-test("the next window begins with nothing", () => {
+test("starts each window with no pending events", () => {
   const fixture = new Fixture();
   fixture.hear("deploy", 5);
   fixture.coalescer.flush(0);
@@ -46,7 +46,7 @@ test("the next window begins with nothing", () => {
   expect(fixture.told).toEqual(["deploy 5 ", "deploy 4 "]);
 });
 
-test("a flood is told early, and all of it", () => {
+test("flushes early when 4096 events are pending", () => {
   const fixture = new Fixture();
   for (let index = 0; index < 4_096; index += 1) fixture.hear(`n${index}`, 1);
   expect(fixture.events).toHaveLength(4_096);

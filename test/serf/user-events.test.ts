@@ -24,7 +24,7 @@ function gossiped(lone: LoneSerf): UserEventMessage[] {
     .flatMap(({ message }) => (message.kind === "user-event" ? [message] : []));
 }
 
-test("our own event is delivered to us, gossiped, and moves the clock by one", () => {
+test("delivers a local event, gossips it and increments the event clock", () => {
   const lone = new LoneSerf();
   lone.meet("peer", 2);
   lone.run(1_000);
@@ -54,7 +54,7 @@ test.for([
     error: "user event exceeds configured limit of 512 bytes before encoding",
   },
 ])(
-  "an event of $name.length characters and $payload bytes is refused",
+  "rejects an event with a name of $name.length characters and a payload of $payload bytes",
   ({ name, payload, error }) => {
     const { serf } = new LoneSerf();
     expect(() => serf.userEvent(0, name, new Uint8Array(payload), true)).toThrow(
@@ -64,7 +64,7 @@ test.for([
   },
 );
 
-test("the limit of an encoded event holds to the byte", () => {
+test("enforces the encoded size limit exactly", () => {
   const overhead = encodeSerfMessage(eventMessage(1, "n", "x".repeat(300))).length - 300;
   const { serf } = new LoneSerf();
   serf.userEvent(0, "n", new Uint8Array(512 - overhead), false);
@@ -73,13 +73,13 @@ test("the limit of an encoded event holds to the byte", () => {
   );
 });
 
-test("a limit above 9216 bytes is refused", () => {
+test("rejects a configured size limit above 9216 bytes", () => {
   expect(() => new LoneSerf({ userEventSizeLimit: 9_217 })).toThrow(
     new OperatorError("user event size limit exceeds limit of 9216 bytes"),
   );
 });
 
-test("an event that no packet can hold is delivered here and said not to be gossiped", () => {
+test("delivers an event that exceeds the packet size locally and warns that it is not gossiped", () => {
   const lone = new LoneSerf({ userEventSizeLimit: 9_216 });
   lone.serf.userEvent(0, "big", new Uint8Array(5_000), false);
   lone.cluster.settle(lone.node);
@@ -89,7 +89,7 @@ test("an event that no packet can hold is delivered here and said not to be goss
   expect(lone.node.log.at("warn")).toEqual(["message too long for a packet not gossiped"]);
 });
 
-test("a heard event is delivered once and gossiped with the bytes it came in", () => {
+test("delivers a received event once and rebroadcasts its original bytes", () => {
   const lone = new LoneSerf();
   lone.meet("peer", 2);
   lone.run(1_000);
@@ -109,7 +109,7 @@ test("a heard event is delivered once and gossiped with the bytes it came in", (
   );
 });
 
-test("a nil and an empty payload are the same event", () => {
+test("treats a nil and an empty payload as the same event", () => {
   const lone = new LoneSerf();
   lone.hear({ ...eventMessage(1, "x"), payload: undefined });
   lone.hear(eventMessage(1, "x"));
@@ -117,7 +117,7 @@ test("a nil and an empty payload are the same event", () => {
   expect(lone.serf.counters.duplicates).toBe(1);
 });
 
-test("name and payload are told apart where one ends and the other begins", () => {
+test("distinguishes events that differ only in the name/payload boundary or in non-UTF-8 bytes", () => {
   const lone = new LoneSerf();
   lone.hear(eventMessage(1, "ab", "c"));
   lone.hear(eventMessage(1, "a", "bc"));
@@ -126,7 +126,7 @@ test("name and payload are told apart where one ends and the other begins", () =
   expect(delivered(lone)).toHaveLength(4);
 });
 
-test("an event older than the buffer is dropped with a warning", () => {
+test("drops an event older than the buffer and logs a warning", () => {
   const lone = new LoneSerf();
   lone.hear(eventMessage(4_184, "new"));
   lone.hear(eventMessage(89, "past"));
@@ -137,7 +137,7 @@ test("an event older than the buffer is dropped with a warning", () => {
   ]);
 });
 
-test("only events that may be coalesced wait for the window", () => {
+test("delays only events that allow coalescing", () => {
   const lone = new LoneSerf();
   lone.hear(eventMessage(1, "deploy", "first", true));
   lone.hear(eventMessage(2, "deploy", "second", true));
@@ -147,7 +147,7 @@ test("only events that may be coalesced wait for the window", () => {
   expect(delivered(lone)).toEqual(["3 alarm now", "2 deploy second"]);
 });
 
-test("a push/pull shows the events of the last 512 Lamport times, empty slots included", () => {
+test("sends the last 512 Lamport times in a push/pull, including empty slots", () => {
   const lone = new LoneSerf();
   lone.hear(eventMessage(3, "deploy", "v1"));
   lone.hear(eventMessage(3, "alarm"));

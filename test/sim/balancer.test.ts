@@ -38,7 +38,7 @@ function happen(balanced: BalancedWorld, random: SeededRandom): string {
 }
 
 test.for(seeds(6))(
-  "requests go to ready members alone, and no line of the operator is lost (SEED=%i)",
+  "routes only to ready members and preserves the operator's lines under random faults (SEED=%i)",
   (seed) => {
     const balanced = new BalancedWorld(seed, steady + 5);
     const { world } = balanced;

@@ -92,28 +92,34 @@ test.for([
   { what: "of a member that died just now", before: { state: "dead" }, now: 9_000, falls: false },
   { what: "of a member that died long ago", before: { state: "dead" }, now: 31_000, falls: true },
   { what: "of a member that moved", before: { address: elsewhere }, now: 1, falls: true },
-] as const)("an incarnation may fall or not: $what", ({ before, now, falls }) => {
-  const process = new Broken();
-  const check = incarnationCheck(process, 30_000);
-  process.hold("b", { incarnation: 7, ...before });
-  check(0);
-  process.hold("b", { incarnation: 6 });
-  const look = (): void => check(now);
-  if (falls) expect(look).not.toThrow();
-  else expect(look).toThrow("a held b");
-});
+] as const)(
+  "incarnationCheck allows a decrease only where permitted: incarnation $what",
+  ({ before, now, falls }) => {
+    const process = new Broken();
+    const check = incarnationCheck(process, 30_000);
+    process.hold("b", { incarnation: 7, ...before });
+    check(0);
+    process.hold("b", { incarnation: 6 });
+    const look = (): void => check(now);
+    if (falls) expect(look).not.toThrow();
+    else expect(look).toThrow("a held b");
+  },
+);
 
-test.for(["memberTime", "eventTime", "queryTime"] as const)("the clock %s only grows", (clock) => {
-  const process = new Broken();
-  const check = clockCheck(process);
-  check();
-  process.stats = { ...quiet, [clock]: 6 };
-  check();
-  process.stats = quiet;
-  expect(check).toThrow(Violation);
-});
+test.for(["memberTime", "eventTime", "queryTime"] as const)(
+  "clockCheck rejects a decrease of %s",
+  (clock) => {
+    const process = new Broken();
+    const check = clockCheck(process);
+    check();
+    process.stats = { ...quiet, [clock]: 6 };
+    check();
+    process.stats = quiet;
+    expect(check).toThrow(Violation);
+  },
+);
 
-test("a clock goes on from what the disk remembers", () => {
+test("clockCheck rejects a clock below the recovered snapshot value", () => {
   const recovered = { alive: new Map(), clock: 6, eventClock: 0, queryClock: 0 };
   expect(clockCheck(new Broken(), recovered)).toThrow("a: 6, 0, 0 became 5, 5, 5");
 });
@@ -127,7 +133,7 @@ test.for([
     what,
     parts: { holdings: { ...idle, [what]: 10_000 } },
   })),
-])("more $what than there can be are found", ({ parts, what }) => {
+])("checkBounds rejects too many $what", ({ parts, what }) => {
   const bounds = { names: 3, messages: 10 };
   const process = new Broken();
   expect(() => checkBounds(process, bounds)).not.toThrow();
@@ -135,7 +141,7 @@ test.for([
   expect(() => checkBounds(process, bounds)).toThrow(what);
 });
 
-test("a member that gives itself up is found, unless it leaves", () => {
+test("checkSelf rejects a node that marks itself dead unless it is leaving", () => {
   const process = new Broken();
   process.hold("a", { state: "dead" });
   expect(() => checkSelf(process)).toThrow("a holds itself for dead");
@@ -147,7 +153,7 @@ test.for([
   { bytes: 0, fine: false },
   { bytes: 1_405, fine: true },
   { bytes: 1_406, fine: false },
-])("a packet of $bytes bytes is fine: $fine", ({ bytes, fine }) => {
+])("checkPacket with $bytes bytes passes: $fine", ({ bytes, fine }) => {
   const send = (): void => checkPacket("a", new Uint8Array(bytes));
   if (fine) expect(send).not.toThrow();
   else expect(send).toThrow(Violation);
@@ -161,7 +167,7 @@ const user = (name: string, ltime: number, text = ""): UserEvent => ({
   coalesce: false,
 });
 
-test("an event that is told twice is found, also after a restart that remembers it", () => {
+test("DeliveryCheck rejects a duplicate event, also across a restart with a snapshot", () => {
   const check = new DeliveryCheck("a", undefined);
   check.told(user("x", 3));
   check.told(user("y", 3));
@@ -172,7 +178,7 @@ test("an event that is told twice is found, also after a restart that remembers 
   expect(() => restarted.told(user("x", 3))).toThrow("a was told x at 3, recorded were 3");
 });
 
-test("two events of one name are told apart by what they say, and the later one does for both", () => {
+test("DeliveryCheck distinguishes events by payload and tracks the latest per name", () => {
   const check = new DeliveryCheck("a", undefined);
   check.told(user("x", 3, "one"));
   expect(() => check.told(user("x", 4, "two"))).not.toThrow();
@@ -212,7 +218,7 @@ test.for<{ kinds: MemberEventKind[]; last: MemberEventKind; fine: boolean; moved
   { kinds: ["member-join", "member-leave"], last: "member-join", fine: true },
   { kinds: ["member-join", "member-leave"], last: "member-reap", fine: true },
   { kinds: ["member-join", "member-failed", "member-reap"], last: "member-failed", fine: false },
-])("after $kinds a $last makes sense: $fine", ({ kinds, last, fine, moved }) => {
+])("sequenceCheck accepts $last after $kinds: $fine", ({ kinds, last, fine, moved }) => {
   const check = sequenceCheck("a");
   for (const kind of kinds) check({ kind, members: [member()] });
   const told = (): void => check({ kind: last, members: [member(moved ? elsewhere : here)] });

@@ -7,13 +7,16 @@ type Case = Omit<DetectionOptions, "seed" | "members" | "refusals">;
 
 const group = { members: 8, watched: seconds(30) };
 
-test.for(seeds(3))("all know of a kill sooner by refusals than by silence (SEED=%i)", (seed) => {
-  const options = { ...group, seed, ordeal: { kind: "kill" } } as const;
-  const [by, without] = [true, false].map((refusals) => detect({ ...options, refusals }));
-  expect(by?.shortened).toBeGreaterThan(0);
-  expect(without?.shortened).toBe(0);
-  expect(by?.last ?? Number.POSITIVE_INFINITY).toBeLessThan(without?.first ?? 0);
-});
+test.for(seeds(3))(
+  "refusal detection finds a killed process faster than the suspicion timeout (SEED=%i)",
+  (seed) => {
+    const options = { ...group, seed, ordeal: { kind: "kill" } } as const;
+    const [by, without] = [true, false].map((refusals) => detect({ ...options, refusals }));
+    expect(by?.shortened).toBeGreaterThan(0);
+    expect(without?.shortened).toBe(0);
+    expect(by?.last ?? Number.POSITIVE_INFINITY).toBeLessThan(without?.first ?? 0);
+  },
+);
 
 const harmless: readonly (Case & { readonly what: string })[] = [
   { what: "packets get lost", ordeal: { kind: "calm" }, loss: 0.1 },
@@ -25,7 +28,7 @@ const harmless: readonly (Case & { readonly what: string })[] = [
   { what: "all restart at once", ordeal: { kind: "restart storm", after: 300 } },
 ];
 
-test.for(harmless)("nobody is told of a failure when $what", ({ what, ...one }) => {
+test.for(harmless)("reports no false failure when $what", ({ what, ...one }) => {
   for (const seed of seeds(2)) {
     const { falseAlarms, lateAlarms } = detect({ ...group, ...one, seed, refusals: true });
     expect({ what, seed, falseAlarms, lateAlarms }).toEqual({

@@ -5,7 +5,7 @@ import { VirtualDisk } from "../../src/sim/engine/disk.js";
 const random = (): SeededRandom => new SeededRandom(1, 1);
 const clock = (ltime: number) => ({ kind: "clock", ltime }) as const;
 
-test("the first line is written at once, those that follow together half a second later", () => {
+test("writes the first record immediately and batches later ones for 500 ms", () => {
   const disk = new VirtualDisk();
   expect(disk.append(1_000, clock(1))).toBeUndefined();
   expect(disk.append(1_100, clock(2))).toBe(1_500);
@@ -15,7 +15,7 @@ test("the first line is written at once, those that follow together half a secon
   expect(disk.recover().clock).toBe(3);
 });
 
-test("what was not written is gone with the process, a leave is written at once", () => {
+test("loses buffered records on a crash but writes a leave immediately", () => {
   const disk = new VirtualDisk();
   disk.append(0, clock(1));
   disk.append(10, clock(2));
@@ -31,7 +31,7 @@ test("what was not written is gone with the process, a leave is written at once"
   expect(disk.recover()).toMatchObject({ alive: new Map(), clock: 0, unknown: [] });
 });
 
-test("a power failure takes some of the last write or none, and no more", () => {
+test("a torn write loses at most the records of the last flush", () => {
   const clocks = new Set<number>();
   for (let seed = 0; seed < 50; seed += 1) {
     const disk = new VirtualDisk();
@@ -49,7 +49,7 @@ test("a power failure takes some of the last write or none, and no more", () => 
   expect([...clocks].toSorted((one, other) => one - other)).toEqual([1, 22, 33, 44]);
 });
 
-test("a lost disk is empty, and a long one is written anew", () => {
+test("recovers the latest clock after compaction, and nothing from a lost disk", () => {
   const disk = new VirtualDisk();
   for (let ltime = 1; ltime <= 20_000; ltime += 1) disk.append(1_000 * ltime, clock(ltime));
   expect(disk.recover()).toMatchObject({ clock: 20_000, unknown: [] });

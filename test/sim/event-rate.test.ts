@@ -6,7 +6,7 @@ const nothing = new Uint8Array(0);
 
 // With Serf's limits of three packets per 200 ms and a 512-event buffer, one in forty of these
 // events would still be missing.
-test("hundreds of events a second reach every member, soon after they were said", () => {
+test("delivers 300 events per second to every member within two seconds", () => {
   const [size, perSecond, duration] = [20, 300, 3];
   const world = new World({ seed: 1 });
   const processes = world.populate(Array.from({ length: size }, (_, index) => `n${index}`));

@@ -5,7 +5,7 @@ import { History } from "./trial/history.js";
 import { drawPlan } from "./trial/plan.js";
 import { simulate } from "./trial/trial.js";
 
-test("each byte, number and line counts, and so does their order", () => {
+test("the trace digest depends on every byte, number and line, and on their order", () => {
   const digestOf = (fill: (history: History) => void): string => {
     const history = new History();
     fill(history);
@@ -25,19 +25,19 @@ test("each byte, number and line counts, and so does their order", () => {
   expect(digests[1]).toMatch(/^[0-9a-f]{16}$/);
 });
 
-test("the last lines are kept, and no more", () => {
+test("the trace retains only the most recent lines", () => {
   const history = new History(3);
   for (let line = 0; line < 100; line += 1) history.line(line * 1_000, `line ${line}`);
   expect(history.lines).toEqual(["97.000 line 97", "98.000 line 98", "99.000 line 99"]);
 });
 
-test.for(seeds(5))("the same seed gives the same history (SEED=%i)", (seed) => {
+test.for(seeds(5))("the same seed produces the same trace digest (SEED=%i)", (seed) => {
   expect(simulate(drawPlan(seed)).digest).toBe(simulate(drawPlan(seed)).digest);
   expect(simulate(drawPlan(seed)).digest).not.toBe(simulate(drawPlan(seed + 1)).digest);
 });
 
 // The digest must be the same on every Node.js version, because it depends only on arithmetic.
-test("the plans of 1,000 seeds are the same everywhere", () => {
+test("the plans of 1,000 seeds have a fixed digest", () => {
   const history = new History();
   for (let seed = 0; seed < 1_000; seed += 1) history.line(0, JSON.stringify(drawPlan(seed)));
   expect(history.digest).toBe("b7e60485701217d2");
@@ -45,7 +45,7 @@ test("the plans of 1,000 seeds are the same everywhere", () => {
 
 // Any change to the protocol's fault-free traffic changes this digest. Update it if the change is
 // intended.
-test("five members that join and live in peace for a minute do the same everywhere", () => {
+test("a fault-free minute of a five-node cluster has a fixed digest", () => {
   const history = new History();
   const world = new World({ seed: 7, history });
   for (let index = 0; index < 5; index += 1) {

@@ -58,8 +58,8 @@ test.for(scenarios)("no healthy server is suspected or drained after isolating $
 
 const options = { isolation: true, timing: profiles.local };
 
-describe.for(seeds(4))("with the isolation check (SEED=%i)", (seed) => {
-  test("the survivor of two members detects the crash, and accepts the restarted peer", () => {
+describe.for(seeds(4))("isolation detection (SEED=%i)", (seed) => {
+  test("the survivor of a two-node cluster detects the crash and accepts the restarted peer", () => {
     const cluster = new SerfCluster({ seed });
     const [a, b] = cluster.addGroup(["a", "b"], options) as [ClusterNode, ClusterNode];
     cluster.crash(b);

@@ -4,14 +4,14 @@ import { minimise } from "./trial/report.js";
 const steps = Array.from({ length: 20 }, (_, index) => index);
 
 test.for([{ culprits: [7] }, { culprits: [0, 19] }, { culprits: [3, 4, 11] }, { culprits: [] }])(
-  "of 20 steps $culprits are left if they are enough",
+  "minimises 20 steps to the failing steps $culprits",
   ({ culprits }) => {
     const fails = (kept: readonly number[]): boolean => culprits.every((one) => kept.includes(one));
     expect(minimise(steps, fails)).toEqual(culprits);
   },
 );
 
-test("it ends when it has asked often enough, with something that fails", () => {
+test("stops at its budget and returns a subset that still fails", () => {
   let asked = 0;
   const found = minimise(
     steps,

@@ -252,13 +252,13 @@ test.for<{ what: string; serf: (...parts: Parts) => Serf; rule: string; text: st
     rule: "joins succeed when all is well",
     text: "n3 reached nobody",
   },
-])("a member that $what is found out", ({ serf, rule, text }) => {
+])("the invariant checks catch a mutant that $what", ({ serf, rule, text }) => {
   const { failure } = simulate(plan, serf);
   expect(failure?.rule).toBe(rule);
   expect(failure?.message).toMatch(text);
 });
 
-test("a member that takes others for failed for no reason is found out", () => {
+test("the invariant checks catch a mutant that reports healthy members as failed", () => {
   const at = 190_000;
   const calm: TrialPlan = {
     ...plan,
@@ -282,6 +282,6 @@ test("a member that takes others for failed for no reason is found out", () => {
   expect(failure?.message).toMatch("n1 takes n2 for failed");
 });
 
-test("members that are as they should be break no rule in that plan", () => {
+test("the unmodified implementation passes the mutant plan", () => {
   expect(simulate(plan).failure).toBeUndefined();
 });

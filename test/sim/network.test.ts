@@ -23,7 +23,7 @@ function arriving(net: Network, from: number, to: number, begin = 0): number {
 const oneWay = { from: [0], to: [1], both: false };
 const bothWays = { from: [0], to: [1], both: true };
 
-test("a quiet network takes between the least latency and the jitter above it", () => {
+test("delays packets by the latency plus at most the jitter", () => {
   const net = network({ latency: 5, jitter: 10 });
   for (let sent = 0; sent < 100; sent += 1) {
     const [at = 0, ...copies] = net.datagram(sent, 0, 1, 100);
@@ -33,7 +33,7 @@ test("a quiet network takes between the least latency and the jitter above it", 
   }
 });
 
-test("a tail makes some packets take many times as long", () => {
+test("tail latency delays some packets by up to 50 times the latency", () => {
   const net = network({ latency: 1, jitter: 0, tail: 0.1 });
   const delays = Array.from({ length: 1_000 }, () => net.datagram(0, 0, 1, 100)[0] ?? 0);
   expect(delays.filter((delay) => delay > 1).length).toBeGreaterThan(50);
@@ -88,20 +88,20 @@ test.for<{ what: string; fault: NetworkFault; there: number; back: number; tcp: 
   expect(arriving(net, 0, 1)).toBe(1_000);
 });
 
-test("loss takes its share", () => {
+test("baseline loss and a loss fault add up", () => {
   const net = network({ loss: 0.1 });
   net.begin(0, { kind: "loss", rate: 0.4, ...oneWay });
   expect(arriving(net, 0, 1) / 1_000).toBeCloseTo(0.5, 1);
   expect(arriving(net, 1, 0) / 1_000).toBeCloseTo(0.9, 1);
 });
 
-test("duplication gives some twice", () => {
+test("a duplication fault delivers some datagrams twice", () => {
   const net = network();
   net.begin(0, { kind: "duplication", rate: 0.3, ...oneWay });
   expect(arriving(net, 0, 1) / 1_000).toBeCloseTo(1.3, 1);
 });
 
-test("reordering lets others overtake, a delay holds all back alike", () => {
+test("a delay fault shifts all arrivals and a reordering fault shuffles them", () => {
   const net = network({ latency: 1, jitter: 0 });
   net.begin(0, { kind: "delay", extra: 20, ...oneWay });
   expect(net.datagram(0, 0, 1, 100)).toEqual([21]);
@@ -111,7 +111,7 @@ test("reordering lets others overtake, a delay holds all back alike", () => {
   expect(Math.max(...times)).toBeLessThan(121);
 });
 
-test("a full link makes wait, then drops", () => {
+test("a bandwidth limit queues packets and drops them when the queue is full", () => {
   const net = network({ latency: 0, jitter: 0 });
   net.begin(0, { kind: "bandwidth", nodes: [0], perSecond: 10_000 });
   const times = Array.from({ length: 60 }, () => net.datagram(0, 0, 1, 58).slice());
@@ -122,7 +122,7 @@ test("a full link makes wait, then drops", () => {
   expect(net.datagram(2_000, 0, 1, 58)).toEqual([2_010]);
 });
 
-test("a refusal is of one node, and healing ends all", () => {
+test("a refusal fault affects only its nodes, and heal clears all faults", () => {
   const net = network({ loss: 1 });
   net.begin(0, { kind: "refusal", nodes: [1] });
   expect([net.refuses(0), net.refuses(1)]).toEqual([false, true]);

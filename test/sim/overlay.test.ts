@@ -8,7 +8,7 @@ const change = fc.oneof(
   fc.record({ kind: fc.constant("delete" as const), name }),
 );
 
-test("an overlay is like a copy of its base, which never changes", () => {
+test("behaves like a copy of the base map and never modifies the base", () => {
   fc.assert(
     fc.property(
       fc.array(fc.tuple(name, fc.nat(9))),

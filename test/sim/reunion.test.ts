@@ -4,7 +4,7 @@ import { seeds } from "../support/seeds.js";
 import { runReunion } from "./reunion.js";
 
 test.for(seeds(12))(
-  "members that were stopped and started find each other again (SEED=%i)",
+  "members converge into one cluster after random stops and restarts (SEED=%i)",
   (seed) => {
     const { apart, story, togetherAfter } = runReunion(seed);
     expect(togetherAfter, story.join("\n")).toBeLessThan(seconds(35));

@@ -60,7 +60,7 @@ const viewOf = (members: Members) => ({
   all: Array.from(members.all(), asPushed).sort((a, b) => (a.node < b.node ? -1 : 1)),
 });
 
-test("a table with a roster is like one that its members were added to", () => {
+test("a member table backed by a shared list behaves like an ordinary one", () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       const roster = new Roster(names.map(memberOf));
@@ -85,7 +85,7 @@ test("a table with a roster is like one that its members were added to", () => {
   );
 });
 
-test("a round probes all of a roster that are here, each once", () => {
+test("each probe round visits every live member of a shared list once", () => {
   const members = new Members(new SeededRandom(1), 1_000, new Roster(names.map(memberOf)).store());
   const local = members.own(memberOf("m0"));
   const gone = members.own(memberOf("m3"));
@@ -98,14 +98,14 @@ test("a round probes all of a roster that are here, each once", () => {
   }
 });
 
-test("records of a roster cannot be written to", () => {
+test("shared records are immutable", () => {
   const roster = new Roster(names.map(memberOf));
   expect(() => {
     (roster.records[0] as MemberRecord).incarnation = 2;
   }).toThrow(TypeError);
 });
 
-test("what a table says of a roster in one piece is what it says of each member", () => {
+test("the pre-encoded push/pull state equals the per-member encoding", () => {
   fc.assert(
     fc.property(
       fc.array(step, { maxLength: 20 }),

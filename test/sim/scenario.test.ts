@@ -36,13 +36,13 @@ const plain: Scenario = {
 const run = (changes: Partial<Scenario> = {}): ScenarioReport =>
   runScenario({ ...plain, ...changes });
 
-test("the same scenario gives the same report, and another seed another one", () => {
+test("the same scenario and seed produce the same report, and another seed a different one", () => {
   const faults = { nodes: 7, killed: 1, hostsLost: 1, leaving: 1, stalled: 1 };
   expect(run(faults)).toEqual(run(faults));
   expect(run({ ...faults, seed: 2 })).not.toEqual(run(faults));
 });
 
-test("every member that went is missed by everybody, in the way in which it went", () => {
+test("every member detects every kill, host failure and leave", () => {
   const { hostsLost, killed, leaves } = run({ killed: 2, hostsLost: 2, leaving: 2 });
   for (const { all, first, missed } of [killed, hostsLost, leaves]) {
     expect({ first: first.length, all: all.length, missed }).toEqual({
@@ -56,7 +56,7 @@ test("every member that went is missed by everybody, in the way in which it went
   expect(hostsLost.curve[0]).toBeGreaterThan(seconds(3));
 });
 
-test("a killed process is found much sooner than a lost host, if refusals count", () => {
+test("with refusal detection, a killed process is detected much sooner than a lost host", () => {
   const faults = { nodes: 20, killed: 1, hostsLost: 1, start: "settled" as const };
   const [killed = 0] = run(faults).killed.all;
   const [lost = 0] = run(faults).hostsLost.all;
@@ -65,7 +65,7 @@ test("a killed process is found much sooner than a lost host, if refusals count"
   expect(waitedFor).toBeGreaterThan(2 * killed);
 });
 
-test("on a quiet network nobody is declared failed falsely, and all hear all news", () => {
+test("a lossless network has no false positives and delivers every update", () => {
   const { excusedAlarms, falseAlarms, join, tags, userEvent } = run({ killed: 1, leaving: 2 });
   expect(falseAlarms).toEqual({ members: 0, views: 0, believedFor: [] });
   expect(Object.values(excusedAlarms)).toEqual([0, 0, 0, 0]);
@@ -75,7 +75,7 @@ test("on a quiet network nobody is declared failed falsely, and all hear all new
   expect(userEvent.all).toBeLessThan(seconds(2));
 });
 
-test("members that have known each other for long have nothing to join, and find and hear the same", () => {
+test("a settled cluster skips the join phase and still detects and delivers everything", () => {
   const report = run({ nodes: 30, start: "settled", killed: 2, hostsLost: 1, leaving: 1 });
   expect(report.join).toBeUndefined();
   expect(report.phases[0]).toEqual({ name: "settle", at: 0 });
@@ -86,14 +86,14 @@ test("members that have known each other for long have nothing to join, and find
   expect(report.steady.packets).toBeCloseTo(2, 1);
 });
 
-test("members that stand still are not counted as false alarms", () => {
+test("counts stalled members separately from false positives", () => {
   const { excusedAlarms, falseAlarms } = run({ stalled: 3 });
   expect(excusedAlarms).toMatchObject({ stalledMembers: 3 });
   expect(excusedAlarms.stalledViews).toBeGreaterThanOrEqual(3);
   expect(falseAlarms.members).toBe(0);
 });
 
-test("while nothing happens a member pings once a second and answers once, whatever the size", () => {
+test("steady-state traffic is one ping and one ack per second at any cluster size", () => {
   for (const nodes of [6, 24]) {
     const { steady } = run({ nodes });
     expect(steady.packets).toBeCloseTo(2, 1);
@@ -102,20 +102,20 @@ test("while nothing happens a member pings once a second and answers once, whate
   }
 });
 
-test("what is lost is asked for again, which takes more packets", () => {
+test("packet loss increases steady-state traffic", () => {
   const quiet = run();
   const bad = run({ conditions: { ...quietConditions, loss: 0.2 } });
   expect(bad.steady.packets).toBeGreaterThan(1.2 * quiet.steady.packets);
 });
 
-test("a member that is declared failed while it is well is a false alarm, until it is refuted", () => {
+test("records a healthy member declared failed as a false positive until it is refuted", () => {
   const { falseAlarms } = run({ conditions: { ...quietConditions, loss: 0.5 }, seed: 3 });
   expect(falseAlarms.members).toBeGreaterThan(0);
   expect(falseAlarms.believedFor).toHaveLength(falseAlarms.views);
   expect(falseAlarms.believedFor.some((time) => time !== undefined)).toBe(true);
 });
 
-test("kills are spread over the time that is given for them, and watched for as long as is said", () => {
+test("observes faults for exactly the configured watch time", () => {
   const { phases, virtualTime } = run({ killed: 3, killSpread: seconds(30), watch: seconds(50) });
   const faults = phases.find(({ name }) => name === "faults");
   expect(virtualTime - (faults?.at ?? 0)).toBeCloseTo(seconds(50));
@@ -123,7 +123,7 @@ test("kills are spread over the time that is given for them, and watched for as 
   expect(short.killed).toMatchObject({ first: [undefined], missed: 11 });
 });
 
-test("progress only grows and ends at 1", () => {
+test("progress increases monotonically and ends at 1", () => {
   const told: number[] = [];
   runScenario(plain, (done) => told.push(done));
   expect(told.length).toBeGreaterThan(100);
@@ -131,7 +131,7 @@ test("progress only grows and ends at 1", () => {
   expect(told.at(-1)).toBe(1);
 });
 
-test("several runs are summarised by their middle and their range", () => {
+test("summarises several runs by median and range", () => {
   const reports = [1, 2, 3].map((seed) => run({ seed, killed: 1, nodes: 6 })) as [
     ScenarioReport,
     ...ScenarioReport[],
@@ -151,11 +151,11 @@ describe("quantiles", () => {
     { share: 0.51, value: 60 },
     { share: 0.99, value: 100 },
     { share: 1, value: 100 },
-  ])("$share of ten values do not exceed $value", ({ share, value }) => {
+  ])("the $share quantile of ten values is $value", ({ share, value }) => {
     expect(quantile([10, 20, 30, 40, 50, 60, 70, 80, 90, 100], share)).toBe(value);
   });
 
-  test("what never came counts as longer than anything", () => {
+  test("treats missing values as infinitely large", () => {
     expect(quantile([1, 2], 0.5, 4)).toBe(2);
     expect(quantile([1, 2], 0.75, 4)).toBeUndefined();
     expect(rangeOf([3, undefined, 1])).toEqual({ least: 1, median: 3, most: undefined });

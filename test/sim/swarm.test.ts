@@ -43,7 +43,7 @@ const expected = [
 const happened = new Map<string, number>();
 
 test.for(first)(
-  "groups in trouble keep all rules, and agree in the end (%i and on)",
+  "random fault plans keep all invariants and converge (seeds from %i)",
   {
     timeout: patience,
   },
@@ -59,14 +59,14 @@ test.for(first)(
   },
 );
 
-test.skipIf(SEED !== undefined)("chance has been everywhere in these groups", () => {
+test.skipIf(SEED !== undefined)("the random plans exercise every required code path", () => {
   expect(expected.filter((name) => (happened.get(name) ?? 0) === 0)).toEqual([]);
 });
 
 // The expected count is about zero. It rises to 65 if members stop refuting suspicions, which
 // violates no other invariant because they still refute being declared dead.
 test.skipIf(SEED !== undefined)(
-  "a healthy member seldom takes another healthy one for failed",
+  "healthy members rarely declare other healthy members failed",
   () => {
     expect(happened.get("falseAlarms")).toBeLessThan(20);
   },
@@ -95,7 +95,7 @@ test.for([
   "forced-to-leave-as-it-joined",
   // A leave intent arrived after the member had rejoined without broadcasting a join intent.
   "leave-remembered-after-it-was-back",
-])("the plan %s, which found a fault once, finds none", (name) => {
+])("regression plan %s passes", (name) => {
   const plan = planNamed(name);
   const { failure } = simulate(plan);
   if (failure !== undefined) {

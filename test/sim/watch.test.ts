@@ -32,7 +32,7 @@ function watched(size: number): Watched {
 
 const noTags: ReadonlyMap<Process, ReadonlyMap<string, string>> = new Map();
 
-test("a view in which an incarnation falls is found at the next claim", () => {
+test("detects a decreased incarnation on the next membership update", () => {
   const { world, processes } = watched(3);
   const [, second, third] = processes;
   if (second === undefined || third === undefined) return;
@@ -47,7 +47,7 @@ test("a view in which an incarnation falls is found at the next claim", () => {
   expect(() => tell("lb")).toThrow("n2 held n1 alive at 1, now alive at 0");
 });
 
-test("a member that takes others for failed in a calm is found", () => {
+test("detects a member declared failed during a fault-free period", () => {
   const { world, watch, disturbances, processes } = watched(3);
   const [first, second] = processes;
   world.run(minutes(3));
@@ -69,7 +69,7 @@ test("a member that takes others for failed in a calm is found", () => {
   expect(told).toThrow("n2 takes n1 for failed");
 });
 
-test("a member that loses its name without a rival is found", () => {
+test("detects a node that gives up its name without a conflicting node", () => {
   const { world, watch, processes } = watched(2);
   const [first] = processes;
   if (first === undefined) return;
@@ -85,7 +85,7 @@ test("a member that loses its name without a rival is found", () => {
   expect(stop).toThrow("n1: the name");
 });
 
-test("a table with more names than there are is found", () => {
+test("detects a member list with more names than exist", () => {
   const { world } = watched(2);
   const another = world.start(world.add("n3"));
   const targets = [world.node(0).address];
@@ -96,7 +96,7 @@ test("a table with more names than there are is found", () => {
   expect(run).toThrow("has 3 of at most 2 members");
 });
 
-test("views that are right agree", () => {
+test("reports no disagreement for a converged cluster", () => {
   const { world, processes } = watched(3);
   expect(disagreement({ here: processes, nodes: world.nodes, tags: noTags })).toBeUndefined();
 });
@@ -123,7 +123,7 @@ test.for<{ what: string; spoil: (watched: Watched) => void; text: string }>([
     spoil: ({ world }) => world.crash(world.node(2)),
     text: "n1 holds n3 for alive, and it is gone",
   },
-])("views are found that differ: $what", ({ spoil, text }) => {
+])("reports a disagreement for $what", ({ spoil, text }) => {
   const group = watched(3);
   group.world.observer = undefined;
   spoil(group);
@@ -132,7 +132,7 @@ test.for<{ what: string; spoil: (watched: Watched) => void; text: string }>([
   expect(disagreement({ here, nodes, tags: noTags })).toBe(text);
 });
 
-test("views with other tags, or another address, are found to differ", () => {
+test("reports a disagreement for wrong tags or a wrong address", () => {
   const { world, processes } = watched(2);
   const { nodes } = world;
   const [viewer] = processes;
@@ -149,7 +149,7 @@ test("views with other tags, or another address, are found to differ", () => {
   );
 });
 
-test("groups that know nothing of each other are told apart", () => {
+test("finds the components of processes that know of each other", () => {
   const { world, processes } = watched(3);
   expect(acquainted(processes)).toHaveLength(1);
   world.observer = undefined;
@@ -164,7 +164,7 @@ test("groups that know nothing of each other are told apart", () => {
   ]);
 });
 
-test("two live processes of one name are no agreement", () => {
+test("reports a disagreement for two live processes with the same name", () => {
   const { world, processes } = watched(2);
   world.observer = undefined;
   world.start(world.add("n2"));
@@ -175,7 +175,7 @@ test("two live processes of one name are no agreement", () => {
   expect(acquainted(here).map((group) => group.length)).toEqual([processes.length, 1]);
 });
 
-test("a member that is seen as failed for long although it and its viewer were spared is found", () => {
+test("detects a healthy member that stays failed in a healthy member's view", () => {
   const { world, watch, disturbances } = watched(4);
   world.observer = undefined;
   world.crash(world.node(3));

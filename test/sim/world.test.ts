@@ -58,12 +58,12 @@ function view(viewer: WorldNode): Record<string, string> {
 const alive = (size: number): Record<string, string> =>
   Object.fromEntries(Array.from({ length: size }, (_, index) => [`n${index + 1}`, "alive"]));
 
-test("members that join one of them know each other", () => {
+test("nodes that join the same seed all know each other", () => {
   const { nodes } = group(4);
   for (const node of nodes) expect(view(node)).toEqual(alive(4));
 });
 
-test("a member that crashes is found to have failed, and comes back at its place", () => {
+test("a crashed node is declared failed and can rejoin at the same address", () => {
   const { world, told, nodes } = group(4);
   const node = world.node(3);
   world.crash(node);
@@ -74,7 +74,7 @@ test("a member that crashes is found to have failed, and comes back at its place
   for (const one of nodes) expect(view(one)).toEqual(alive(4));
 });
 
-test("a member that comes back elsewhere is found there", () => {
+test("a node that restarts at another address is updated in every view", () => {
   const { world, nodes } = group(4);
   const node = world.node(3);
   const before = node.address;
@@ -90,7 +90,7 @@ test("a member that comes back elsewhere is found there", () => {
   }
 });
 
-test("a snapshot on the disk finds the others without being told, unless it is lost", () => {
+test("a node rejoins from its snapshot unless the disk was lost", () => {
   const { world } = group(3, { snapshot: true });
   const node = world.node(2);
   world.crash(node);
@@ -104,8 +104,8 @@ test("a snapshot on the disk finds the others without being told, unless it is l
   expect(serf.swimCounters.streamsDialled).toBe(0);
 });
 
-describe("a process that stands still", () => {
-  test("fails, and is back when it goes on", () => {
+describe("World.pause", () => {
+  test("a paused process is declared failed and recovers on resume", () => {
     const { world, told, nodes } = group(4);
     world.pause(world.node(3));
     world.run(minutes(1));
@@ -116,7 +116,7 @@ describe("a process that stands still", () => {
     expect(told.lines).toContain("n1 member-join n4");
   });
 
-  test("reads what came before it runs its timers, and accuses nobody", () => {
+  test("a resumed process handles pending packets before timers and suspects nobody", () => {
     const { world, told } = group(4);
     for (let round = 0; round < 20; round += 1) {
       world.pause(world.node(3));
@@ -129,7 +129,7 @@ describe("a process that stands still", () => {
     expect(told.lines).toEqual([]);
   });
 
-  test("takes connections, of which it answers none", () => {
+  test("a paused process accepts connections but never responds", () => {
     const { world } = group(2);
     const node = world.add("n3");
     world.pause(world.node(0));
@@ -141,8 +141,8 @@ describe("a process that stands still", () => {
   });
 });
 
-describe("a process that is blocked", () => {
-  test("answers nobody, and does what waited when it is blocked no more", () => {
+describe("World.block", () => {
+  test("a blocked process is declared failed and refutes that when unblocked", () => {
     const { world, told } = group(4);
     const node = world.node(3);
     world.block(node);
@@ -155,7 +155,7 @@ describe("a process that is blocked", () => {
     expect(told.lines).toContain("n1 member-join n4");
   });
 
-  test("has timers that go on: it finds that all others have failed", () => {
+  test("a blocked process keeps running timers and declares all peers failed", () => {
     const { world, told } = group(4);
     world.block(world.node(3));
     world.run(minutes(1));
@@ -163,7 +163,7 @@ describe("a process that is blocked", () => {
     expect(own.toSorted()).toEqual([1, 2, 3].map((number) => `n4 member-failed n${number}`));
   });
 
-  test("sends nothing until then, and all of it then", () => {
+  test("a blocked process queues its packets and sends them when unblocked", () => {
     const { world, told } = group(4);
     let sent = 0;
     world.observer = Object.assign(told, {
@@ -178,7 +178,7 @@ describe("a process that is blocked", () => {
     expect(sent).toBeGreaterThan(3);
   });
 
-  test("may stand still as well: nothing happens before both are over", () => {
+  test("a process that is both blocked and paused handles nothing until both end", () => {
     const { world } = group(4);
     const node = world.node(3);
     world.block(node);
@@ -190,7 +190,7 @@ describe("a process that is blocked", () => {
     expect(node.process?.serf.swimCounters.refutations).toBe(1);
   });
 
-  test("takes connections, of which it answers none before that", () => {
+  test("a blocked process accepts connections and responds once unblocked", () => {
     const { world } = group(2);
     const node = world.add("n3");
     world.block(world.node(0));
@@ -203,8 +203,8 @@ describe("a process that is blocked", () => {
   });
 });
 
-describe("a connection", () => {
-  test("to where no process listens is refused", () => {
+describe("simulated TCP", () => {
+  test("refuses a connection to a host without a listening process", () => {
     const { world } = group(2);
     world.crash(world.node(0));
     const reasons = join(world.start(world.add("n3")), world.node(0));
@@ -212,7 +212,7 @@ describe("a connection", () => {
     expect(reasons).toEqual([expect.stringContaining("connection refused")]);
   });
 
-  test("to a host that went down is not even refused, until it is up again", () => {
+  test("times out a connection to a host that is down, until it restarts", () => {
     const { world } = group(2);
     const [first] = world.nodes as [WorldNode];
     world.crash(first, "kept", true);
@@ -225,7 +225,7 @@ describe("a connection", () => {
     expect(view(first)).toHaveProperty("n4", "alive");
   });
 
-  test("to where a fault refuses it is refused, and the group lives by datagrams", () => {
+  test("a refusal fault rejects connections while gossip continues over UDP", () => {
     const { world, told } = group(3);
     world.network.begin(world.now, { kind: "refusal", nodes: [0, 1, 2] });
     const reasons = join(world.start(world.add("n4")), world.node(0));
@@ -234,7 +234,7 @@ describe("a connection", () => {
     expect(told.lines).toEqual(["n4 member-join n4"]);
   });
 
-  test("through a cut waits until it is mended", () => {
+  test("completes a connection across a partition once it heals", () => {
     const { world } = group(2);
     const cut = { kind: "partition", period: 0, from: [0], to: [2], both: true } as const;
     world.network.begin(world.now, cut);
@@ -248,14 +248,14 @@ describe("a connection", () => {
   });
 });
 
-test("a cut in one direction does not make a member fail while others can ask for it", () => {
+test("a one-way partition between two members causes no failure, thanks to indirect probes", () => {
   const { world, told } = group(4);
   world.network.begin(0, { kind: "partition", period: 0, from: [0], to: [1], both: false });
   world.run(minutes(1));
   expect(told.lines).toEqual([]);
 });
 
-test("each half of a group that is cut loses the other, and finds it again", () => {
+test("both sides of a partition declare each other failed and merge after it heals", () => {
   const { world, nodes } = group(6);
   const cut = { kind: "partition", period: 0, from: [0, 1, 2], to: [3, 4, 5], both: true } as const;
   world.network.begin(world.now, cut);
@@ -266,7 +266,7 @@ test("each half of a group that is cut loses the other, and finds it again", () 
   for (const node of nodes) expect(view(node)).toEqual(alive(6));
 });
 
-test("clocks that go wrong by a hundredth, and show anything, make nobody fail", () => {
+test("clock offsets and 1 % drift cause no failures", () => {
   const world = new World({ seed: 1 });
   const told = new Told();
   world.observer = told;
@@ -280,10 +280,10 @@ test("clocks that go wrong by a hundredth, and show anything, make nobody fail",
   for (const node of world.nodes) expect(view(node)).toEqual(alive(3));
 });
 
-describe("a populated world", () => {
+describe("World.populate", () => {
   const names = (size: number): string[] => Array.from({ length: size }, (_, i) => `n${i + 1}`);
 
-  test("holds everybody for alive in every view, is told nothing, and gossips nothing", () => {
+  test("a populated cluster starts converged, without events or gossip", () => {
     const world = new World({ seed: 1 });
     const told = new Told();
     world.observer = told;
@@ -302,7 +302,7 @@ describe("a populated world", () => {
     expect(told.lines).toEqual([]);
   });
 
-  test("probes each member once a round, and everybody is probed", () => {
+  test("each node of a populated cluster probes every peer once per round", () => {
     const world = new World({ seed: 1 });
     const probed = new Map<string, number>();
     world.observer = {
@@ -319,7 +319,7 @@ describe("a populated world", () => {
     }
   });
 
-  test("of 100 members all learn of a crash and are told of that alone", () => {
+  test("each of 100 populated nodes emits exactly one event for a crash", () => {
     const world = new World({ seed: 1, config: { compression: false } });
     const told = new Told();
     world.observer = told;
@@ -332,7 +332,7 @@ describe("a populated world", () => {
     expect(told.lines.every((line) => line.endsWith(" member-failed n8"))).toBe(true);
   });
 
-  test("takes in who joins, and who comes back", () => {
+  test("a populated cluster accepts new and restarted members", () => {
     const world = new World({ seed: 1 });
     world.populate(names(5));
     join(world.start(world.add("n6")), world.node(0));
@@ -344,7 +344,7 @@ describe("a populated world", () => {
     for (const node of world.nodes) expect(view(node)).toEqual(alive(6));
   });
 
-  test("forgets who left long ago", () => {
+  test("a populated cluster reaps a left member after the tombstone timeout", () => {
     const world = new World({ seed: 1, config: { tombstoneTimeout: minutes(2) } });
     const [, second] = world.populate(names(4));
     if (second !== undefined) second.feed((now) => second.serf.leave(now, () => {}));

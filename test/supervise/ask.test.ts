@@ -20,22 +20,22 @@ function ask(check: ReadyCheck, limit = patience): Promise<string | undefined> {
   return askAll([check], limit, { ...process.env, GIVEN: "given" });
 }
 
-describe("a command", () => {
+describe("exec checks", () => {
   const exec = (command: string): ReadyCheck => ({ kind: "exec", target: command });
 
   test.for<{ command: string; fault: string | undefined }>([
     { command: 'test "$GIVEN" = given', fault: undefined },
     { command: "exit 3", fault: "exit 3: exit status 3" },
     { command: "kill -9 $$", fault: "kill -9 $$: ended by SIGKILL" },
-  ])("$command: $fault", async ({ command, fault }) => {
+  ])("reports $fault for the command $command", async ({ command, fault }) => {
     expect(await ask(exec(command))).toBe(fault);
   });
 
-  test("is quoted by its last line", async () => {
+  test("includes the last output line in the failure", async () => {
     expect(await ask(exec("echo one; echo two >&2; exit 1"))).toMatch(/: exit status 1: two$/);
   });
 
-  test("that takes too long is ended, and so is what one leaves running", async () => {
+  test("kills a command that times out and any process it leaves behind", async () => {
     const folder = mkdtempSync(join(tmpdir(), "gossipd-ask-"));
     const file = join(folder, "pids");
     expect(await ask(exec(`echo $$ >> ${file}; sleep 60`), 500)).toMatch(/: no end in 500 ms$/);
@@ -47,7 +47,7 @@ describe("a command", () => {
   });
 });
 
-describe("a port", () => {
+describe("TCP and HTTP checks", () => {
   let server: Server;
   let port: number;
   let status = 200;
@@ -67,11 +67,11 @@ describe("a port", () => {
 
   const url = (path = "/"): string => `http://127.0.0.1:${port}${path}`;
 
-  test("is well when a process listens there", async () => {
+  test("passes a TCP check when the port is listening", async () => {
     expect(await ask(tcp(port))).toBeUndefined();
   });
 
-  test("is refused when nobody does", async () => {
+  test("fails with connection refused when the port is closed", async () => {
     expect(await ask(tcp(closedPort))).toBe(`TCP 127.0.0.1:${closedPort}: connection refused`);
     expect(await ask({ kind: "http", target: `http://127.0.0.1:${closedPort}/` })).toBe(
       `GET http://127.0.0.1:${closedPort}/: connection refused`,
@@ -84,19 +84,19 @@ describe("a port", () => {
     { given: 302, isWell: true },
     { given: 404, isWell: false },
     { given: 503, isWell: false },
-  ])("that answers with $given: $isWell", async ({ given, isWell }) => {
+  ])("treats HTTP status $given as passing: $isWell", async ({ given, isWell }) => {
     status = given;
     const fault = isWell ? undefined : `GET ${url()}: status ${given}`;
     expect(await ask({ kind: "http", target: url() })).toBe(fault);
   });
 
-  test("that does not answer in time is not well", async () => {
+  test("fails an HTTP check that times out", async () => {
     expect(await ask({ kind: "http", target: url("/silent") }, 200)).toBe(
       `GET ${url("/silent")}: no answer in 200 ms`,
     );
   });
 
-  test("of several checks the first that fails is told", async () => {
+  test("reports the first failure when several checks fail", async () => {
     status = 200;
     const checks: ReadyCheck[] = [
       { kind: "http", target: url() },

@@ -15,7 +15,7 @@ test.for<{ text: string; check: ReadyCheck }>([
     check: { kind: "tcp", target: "db.example:5432", host: "db.example", port: 5432 },
   },
   { text: "[::1]:80", check: { kind: "tcp", target: "::1:80", host: "::1", port: 80 } },
-])("-check-tcp $text", ({ text, check }) => {
+])("parses -check-tcp $text", ({ text, check }) => {
   expect(parseChecks({ ...none, checkTcp: [text] })).toEqual([check]);
 });
 
@@ -27,7 +27,7 @@ test.for<{ text: string; url: string }>([
   { text: "web:8080/", url: "http://web:8080/" },
   { text: "http://[::1]:81/x", url: "http://[::1]:81/x" },
   { text: "https://localhost/x", url: "https://localhost/x" },
-])("-check-http $text", ({ text, url }) => {
+])("parses -check-http $text", ({ text, url }) => {
   expect(parseChecks({ ...none, checkHttp: [text] })).toEqual([{ kind: "http", target: url }]);
 });
 
@@ -40,7 +40,7 @@ test.for<{ given: Partial<CheckTexts>; fault: RegExp }>([
   { given: { checkHttp: ["ht tp"] }, fault: /is no URL/ },
   { given: { checkExec: [" "] }, fault: /^-check-exec \(check_exec\): the command is empty/ },
   { given: { checkTcp: Array.from({ length: 33 }, () => "80") }, fault: /33 readiness checks/ },
-])("$given is refused", ({ given, fault }) => {
+])("rejects the invalid check settings $given", ({ given, fault }) => {
   expect(() => parseChecks({ ...none, ...given })).toThrow(OperatorError);
   expect(() => parseChecks({ ...none, ...given })).toThrow(fault);
 });

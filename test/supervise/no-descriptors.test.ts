@@ -44,35 +44,35 @@ vi.mock("node:os", async (original) => {
   return { ...os, networkInterfaces };
 });
 
-test("a check has failed then, and nothing else", async () => {
+test("fails an exec check without throwing when file descriptors are exhausted", async () => {
   const fault = await askAll([{ kind: "exec", target: "true" }], 5_000, process.env);
   expect(fault).toBe("true: too many open files");
 });
 
-test("a program that a balancer needs could not be started then", async () => {
+test("reports a spawn failure from runProgram when file descriptors are exhausted", async () => {
   expect(await runProgram(["true"], { timeout: 5_000 })).toMatchObject({
     code: undefined,
     output: "too many open files",
   });
 });
 
-test("a host name cannot be looked up then, but later", async () => {
+test("fails each host lookup with EAI_AGAIN when file descriptors are exhausted", async () => {
   const apart = new LookupProcess();
   expect(await apart.lookUp("web1")).toEqual({ code: "EAI_AGAIN", addresses: [] });
   expect(await apart.lookUp("web1")).toEqual({ code: "EAI_AGAIN", addresses: [] });
 });
 
-test("an address that moves between balancers is taken to be where it was then", () => {
+test("keeps the last known virtual IP state when file descriptors are exhausted", () => {
   const config = { address: "127.0.0.1/8", interface: undefined };
   const address = new InterfaceAddress(config as VirtualIpConfig, new RecordedLog());
   expect([address.isHere(), address.isHere()]).toEqual([true, true]);
 });
 
-test("the host's own addresses are not known then, which ends no agent", () => {
+test("throws OperatorError when host addresses cannot be read for lack of file descriptors", () => {
   expect(() => ownAddresses()).toThrow(OperatorError);
 });
 
-test("an application at a terminal could not be started then", async () => {
+test("emits EMFILE for a foreground spawn when file descriptors are exhausted", async () => {
   const launch = { program: "true", args: [], environment: {} };
   const child = spawnAtTerminal(launch, () => expect.unreachable());
   const [error] = await once(child, "spawn").catch((thrown: unknown) => [thrown]);

@@ -9,21 +9,21 @@ function rests(policy: string, ...lives: readonly [number, number][]): (number |
 }
 
 test.for(["", "never", "on-failure:", "on-failure:0", "on-failure:-1", "always:3", "On-Failure"])(
-  "%j is no policy",
+  "rejects the invalid restart policy %j",
   (text) => {
     expect(() => parseRestartPolicy(text)).toThrow(OperatorError);
     expect(() => parseRestartPolicy(text)).toThrow(/^-restart \(restart\): .* on-failure:N/);
   },
 );
 
-test("rests double up to half a minute", () => {
+test("doubles the restart delay up to 30 seconds", () => {
   const lives = Array.from({ length: 11 }, (): [number, number] => [5, 1]);
   expect(rests("always", ...lives)).toEqual([
     100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600, 30_000, 30_000,
   ]);
 });
 
-test("ten seconds of life begin anew", () => {
+test("resets the backoff after 10 seconds of uptime", () => {
   expect(rests("always", [5, 1], [9_999, 1], [10_000, 1], [5, 1])).toEqual([100, 200, 100, 200]);
 });
 
@@ -33,11 +33,11 @@ test.for<{ policy: string; status: number; rest: number | undefined }>([
   { policy: "on-failure", status: 1, rest: 100 },
   { policy: "on-failure", status: 137, rest: 100 },
   { policy: "always", status: 0, rest: 100 },
-])("$policy after the status $status: $rest", ({ policy, rest, status }) => {
+])("returns delay $rest for policy $policy and exit status $status", ({ policy, rest, status }) => {
   expect(rests(policy, [60_000, status])).toEqual([rest]);
 });
 
-test("on-failure:2 gives up after two restarts in a row that helped nothing", () => {
+test("stops restarting after two consecutive failed restarts with on-failure:2", () => {
   expect(rests("on-failure:2", [5, 1], [5, 1], [5, 1])).toEqual([100, 200, undefined]);
   expect(rests("on-failure:2", [5, 1], [5, 1], [20_000, 1], [5, 1])).toEqual([100, 200, 100, 200]);
 });

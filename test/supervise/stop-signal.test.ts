@@ -5,10 +5,10 @@ test.for([
   ["TERM", "SIGTERM"],
   ["sigquit", "SIGQUIT"],
   ["10", "SIGUSR1"],
-] as const)("%s is %s", ([text, signal]) => {
+] as const)("parses stop signal %s as %s", ([text, signal]) => {
   expect(parseStopSignal(text)).toBe(signal);
 });
 
-test.for(["", "STOPP", "0", "99"])("%j is no signal", (text) => {
+test.for(["", "STOPP", "0", "99"])("rejects the invalid stop signal %j", (text) => {
   expect(() => parseStopSignal(text)).toThrow(/^-stop-signal \(stop_signal\): there is no signal/);
 });

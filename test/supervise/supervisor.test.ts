@@ -126,7 +126,7 @@ function settled(): Promise<void> {
 
 const failed: Ending = { kind: "exited", status: 1 };
 
-test("its condition says what it does now, how it ended last, and when it is started again", async () => {
+test("reports the phase, last exit and next restart time in its state", async () => {
   const scene = new Scene("always", { isChecked: true });
   scene.fault = "TCP 127.0.0.1:80: connection refused";
   await scene.begin();
@@ -143,21 +143,21 @@ test("its condition says what it does now, how it ended last, and when it is sta
   expect(scene.supervisor.condition).toMatchObject(again);
 });
 
-test("what has ended for good is told to have ended", async () => {
+test("reports the phase as ended after an exit without restart", async () => {
   const scene = await new Scene("no").begin();
   await scene.end(failed);
   const ended = { phase: "ended", lastEnd: "exit status 1", isReady: false };
   expect(scene.supervisor.condition).toMatchObject(ended);
 });
 
-test("an application that is stopped while it rests is not said to start again", async () => {
+test("clears the next restart time when stopped during backoff", async () => {
   const scene = await new Scene("always").begin();
   await scene.end(failed);
   scene.supervisor.stop("SIGTERM", 1_000);
   expect(scene.supervisor.condition).toMatchObject({ phase: "ended", nextStart: null });
 });
 
-test("without a check an application is ready once it runs, and what ends for good is over", async () => {
+test("marks an application without checks ready on start and reports its exit status", async () => {
   const scene = await new Scene("no").begin();
   expect(scene.told).toEqual(["0 ready"]);
   await scene.pass(50);
@@ -166,7 +166,7 @@ test("without a check an application is ready once it runs, and what ends for go
   expect(scene.supervisor.status).toBe(137);
 });
 
-test("with a check it is ready when that passes, which is asked often until then", async () => {
+test("checks every 200 ms until ready and then at the configured interval", async () => {
   const scene = new Scene("no", { isChecked: true });
   scene.fault = "TCP 127.0.0.1:80: connection refused";
   await scene.begin();
@@ -180,7 +180,7 @@ test("with a check it is ready when that passes, which is asked often until then
   expect(scene.checks).toBe(6 + 5);
 });
 
-test("each thing that is wrong is told once", async () => {
+test("logs each distinct check failure once", async () => {
   const scene = new Scene("no", { isChecked: true });
   scene.fault = "refused";
   await scene.begin();
@@ -193,7 +193,7 @@ test("each thing that is wrong is told once", async () => {
   expect(faults.map(({ fields }) => fields.fault)).toEqual(["refused", "status 503"]);
 });
 
-test("checks that fail again and again take ready back, one or two do not", async () => {
+test("clears readiness after three consecutive failed checks but not after two", async () => {
   const scene = await new Scene("no", { isChecked: true }).begin();
   scene.fault = "status 500";
   await scene.pass(2_000);
@@ -207,7 +207,7 @@ test("checks that fail again and again take ready back, one or two do not", asyn
   expect(scene.told).toEqual(["0 ready", "6000 starting", "6200 ready"]);
 });
 
-test("one that is started again is starting until its checks have passed", async () => {
+test("keeps a restarted application in the starting state until its checks pass", async () => {
   const scene = await new Scene("on-failure", { isChecked: true }).begin();
   scene.fault = "refused";
   await scene.end(failed);
@@ -221,7 +221,7 @@ test("one that is started again is starting until its checks have passed", async
   expect(scene.told.at(-1)).toBe("300 ready");
 });
 
-test("one that ends again and again is not ready in between though nothing is checked", async () => {
+test("does not mark a crash-looping application without checks as ready", async () => {
   const scene = await new Scene("always").begin();
   for (const rest of [100, 200, 400, 800]) {
     await scene.end(failed);
@@ -234,7 +234,7 @@ test("one that ends again and again is not ready in between though nothing is ch
   expect(scene.told.at(-1)).toMatch(/ ready$/);
 });
 
-test("a check that was under way when the application ended says nothing of the next", async () => {
+test("ignores the result of a check that was in flight when the application exited", async () => {
   const scene = new Scene("always", { isChecked: true });
   scene.supervisor.begin();
   scene.life.end(failed);
@@ -243,7 +243,7 @@ test("a check that was under way when the application ended says nothing of the 
 });
 
 test.for([true, false])(
-  "one that its workers outlive is not ready (checked: %s)",
+  "clears readiness when the main process exits and leaves workers behind (checks: %s)",
   async (isChecked) => {
     const scene = await new Scene("always", { isChecked, interval: 1_000 }).begin();
     scene.life.outlive();
@@ -261,7 +261,7 @@ test.for([true, false])(
   },
 );
 
-test("what cannot be started is tried again, or over", async () => {
+test("retries a failed spawn according to the policy and then exits with 127", async () => {
   const missing: Ending = { kind: "not started", status: 127, reason: "no such program" };
   const scene = new Scene("on-failure:1");
   scene.isStartable = false;
@@ -274,7 +274,7 @@ test("what cannot be started is tried again, or over", async () => {
   expect(scene.log.at("error")).toEqual(["application could not be started"]);
 });
 
-test("one that is told to end is not started again, and its status counts", async () => {
+test("does not restart a stopped application and reports its exit status", async () => {
   const scene = await new Scene("always").begin();
   scene.supervisor.stop("SIGQUIT", 2_000);
   scene.supervisor.stop("SIGTERM", 5);
@@ -285,7 +285,7 @@ test("one that is told to end is not started again, and its status counts", asyn
   expect(scene.lives.length).toBe(1);
 });
 
-test("one that rests when it is told to end is over, with the status of its last life", async () => {
+test("reports the last exit status when stopped during backoff", async () => {
   const scene = await new Scene("always").begin();
   await scene.end(failed);
   scene.supervisor.stop("SIGTERM", 2_000);
@@ -294,14 +294,14 @@ test("one that rests when it is told to end is over, with the status of its last
   expect(scene.lives.length).toBe(1);
 });
 
-test("an operator in a hurry kills it, also while it ends", async () => {
+test("kills an application that is already stopping", async () => {
   const scene = await new Scene("no").begin();
   scene.supervisor.stop("SIGTERM", 2_000);
   scene.supervisor.kill();
   expect(scene.life.heard).toEqual(["SIGTERM to all, 2000 ms", "killed"]);
 });
 
-test("other signals are passed on", async () => {
+test("forwards other signals to the application", async () => {
   const scene = await new Scene("no").begin();
   scene.supervisor.signal("SIGHUP");
   expect(scene.life.heard).toEqual(["SIGHUP"]);
@@ -312,15 +312,18 @@ test.for<{ rise: number; fall: number; history: string; states: string }>([
   { rise: 3, fall: 1, history: "++-+++-", states: "sssssRs" },
   { rise: 1, fall: 3, history: "+--+--+---", states: "RRRRRRRRRs" },
   { rise: 2, fall: 2, history: "++--+-++", states: "sRRssssR" },
-])("rise $rise, fall $fall: $history gives $states", async ({ fall, history, rise, states }) => {
-  const scene = new Scene("no", { isChecked: true, interval: 100, rise, fall });
-  let course = "";
-  for (const check of history) {
-    scene.fault = check === "+" ? undefined : "refused";
-    await (course === "" ? scene.begin() : scene.pass(100));
-    course += scene.supervisor.condition.isReady ? "R" : "s";
-  }
-  expect(course).toBe(states);
-  const changes = [...states].filter((state, index) => state !== (states[index - 1] ?? "s"));
-  expect(scene.told).toHaveLength(changes.length);
-});
+])(
+  "yields readiness $states for check results $history with rise $rise and fall $fall",
+  async ({ fall, history, rise, states }) => {
+    const scene = new Scene("no", { isChecked: true, interval: 100, rise, fall });
+    let course = "";
+    for (const check of history) {
+      scene.fault = check === "+" ? undefined : "refused";
+      await (course === "" ? scene.begin() : scene.pass(100));
+      course += scene.supervisor.condition.isReady ? "R" : "s";
+    }
+    expect(course).toBe(states);
+    const changes = [...states].filter((state, index) => state !== (states[index - 1] ?? "s"));
+    expect(scene.told).toHaveLength(changes.length);
+  },
+);

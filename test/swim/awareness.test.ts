@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { Awareness } from "../../src/swim/local-health.js";
 
-test("the score stays between 0 and 7 and stretches the interval up to eightfold", () => {
+test("clamps the health score to 0..7 and scales the interval by up to 8", () => {
   const awareness = new Awareness(8);
   expect(awareness.scale(1_000)).toBe(1_000);
   awareness.apply(-1);

@@ -11,15 +11,15 @@ function taken(queue: BroadcastQueue, overhead: number, budget: number): string[
   return queue.take(overhead, budget).map((message) => new TextDecoder().decode(message));
 }
 
-describe("35: what a packet gets", () => {
-  test("is the longest that fits, of equal ones the newest", () => {
+describe("BroadcastQueue.take", () => {
+  test("selects the longest message that fits, and the newest among equals", () => {
     const queue = queueOf(9);
     for (const message of ["aaaa", "bb", "cccccccc", "dd", "eeee"]) queue.add(text(message));
     expect(taken(queue, 2, 14)).toEqual(["cccccccc", "dd"]);
     expect(taken(queue, 2, 12)).toEqual(["eeee", "aaaa"]);
   });
 
-  test("comes from the least sent first, be it shorter", () => {
+  test("prefers the least transmitted message even if it is shorter", () => {
     const queue = queueOf(9);
     queue.add(text("long and sent"));
     expect(taken(queue, 2, 15)).toEqual(["long and sent"]);
@@ -28,7 +28,7 @@ describe("35: what a packet gets", () => {
     expect(taken(queue, 2, 16)).toEqual(["new"]);
   });
 
-  test("is at most the budget, each with its overhead", () => {
+  test("stays within the budget, including the per-message overhead", () => {
     const queue = queueOf(9);
     for (const message of ["12345", "67890", "x"]) queue.add(text(message));
     expect(taken(queue, 3, 8)).toEqual(["67890"]);
@@ -37,14 +37,14 @@ describe("35: what a packet gets", () => {
     expect(taken(queue, 3, 12)).toEqual(["12345", "x"]);
   });
 
-  test("is not one message twice", () => {
+  test("never returns the same message twice for one packet", () => {
     const queue = queueOf(9);
     queue.add(text("once"));
     expect(taken(queue, 2, 1_000)).toEqual(["once"]);
   });
 });
 
-test("35: a new message about a member replaces the queued one, which is finished", () => {
+test("invalidates a queued broadcast with the same name and calls its onFinished", () => {
   const finished: string[] = [];
   const queue = queueOf(9);
   queue.add(text("alive"), { name: "web1", finished: () => finished.push("alive") });
@@ -55,7 +55,7 @@ test("35: a new message about a member replaces the queued one, which is finishe
   expect(taken(queue, 2, 100)).toEqual(["dead", "other"]);
 });
 
-test("without a name nothing is replaced", () => {
+test("does not invalidate unnamed broadcasts", () => {
   const queue = queueOf(9);
   queue.add(text("same"));
   queue.add(text("same"));
@@ -66,7 +66,7 @@ test.for([
   { population: 9, copies: 4 },
   { population: 10, copies: 8 },
   { population: 100, copies: 12 },
-])("34: among $population a message is taken $copies times, then it is finished", (row) => {
+])("transmits a message $copies times in a cluster of $population, then finishes it", (row) => {
   const finished: number[] = [];
   const queue = queueOf(row.population);
   queue.add(text("m"), { finished: () => finished.push(1) });
@@ -75,7 +75,7 @@ test.for([
   expect({ copies, finished }).toEqual({ copies: row.copies, finished: [1] });
 });
 
-test("the limit is the one of the moment: a group that shrank finishes early", () => {
+test("finishes a broadcast early when the cluster shrinks", () => {
   let population = 10;
   const queue = new BroadcastQueue({
     retransmitMult: 4,
@@ -89,14 +89,14 @@ test("the limit is the one of the moment: a group that shrank finishes early", (
   expect(queue.length).toBe(0);
 });
 
-test("what is told of the end may add to the queue", () => {
+test("allows onFinished to queue another broadcast", () => {
   const queue = queueOf(0);
   queue.add(text("first"), { name: "n", finished: () => queue.add(text("next"), { name: "n" }) });
   expect(taken(queue, 2, 100)).toEqual(["first"]);
   expect(taken(queue, 2, 100)).toEqual(["next"]);
 });
 
-test("beyond its capacity it drops the most sent, the shortest, the oldest", () => {
+test("drops the most transmitted, then shortest, then oldest broadcast when over capacity", () => {
   const dropped: string[] = [];
   const queue = queueOf(9, 3);
   const add = (message: string): void =>
@@ -144,7 +144,7 @@ class PlainQueue {
   }
 }
 
-test("it does what the plain rules say", () => {
+test("matches the reference model for any sequence of adds and takes", () => {
   const step = fc.oneof(
     fc.record({ length: fc.integer({ min: 1, max: 40 }), name: fc.integer({ min: 0, max: 12 }) }),
     fc.record({ budget: fc.integer({ min: 0, max: 120 }) }),

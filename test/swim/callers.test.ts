@@ -32,7 +32,7 @@ function exchangesAfter(bench: SwimBench, time: Millis): number {
   return bench.swim.counters.pushPulls;
 }
 
-test("a member that we treat as gone hears so when it pings us", () => {
+test("sends a dead message to a dead member that pings us", () => {
   const bench = start();
   bench.receive(caller, aliveClaim("m2", { incarnation: 4 }));
   bench.receive(caller, { kind: "dead", node: "m2", incarnation: 4, from: "m3" });
@@ -42,7 +42,7 @@ test("a member that we treat as gone hears so when it pings us", () => {
   expect(accusations(bench)).toEqual([{ to: caller, claim }]);
 });
 
-test("a member that is here gets an answer and nothing else", () => {
+test("sends only an ack to an alive member that pings us", () => {
   const bench = start();
   bench.receive(caller, aliveClaim("m2"));
   bench.takePackets();
@@ -51,7 +51,7 @@ test("a member that is here gets an answer and nothing else", () => {
   expect(exchangesAfter(bench, seconds(2))).toBe(0);
 });
 
-test("a stranger that takes us for a member is asked for the others, once at a time", () => {
+test("starts one push/pull at a time with unknown ping senders", () => {
   const bench = start();
   for (let time = 0; time < 5; time += 1) bench.receive(caller, ping);
   expect(exchangesAfter(bench, 900)).toBe(0);
@@ -63,7 +63,7 @@ test("a stranger that takes us for a member is asked for the others, once at a t
   expect(exchangesAfter(bench, seconds(3))).toBe(1);
 });
 
-test("a stranger that gossip introduces in time is not asked", () => {
+test("skips the push/pull if gossip announces the unknown sender in time", () => {
   const bench = start();
   bench.receive(caller, ping);
   bench.run(500);

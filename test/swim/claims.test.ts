@@ -49,8 +49,8 @@ function waiting(bench: SwimBench): PacketMessage[] {
   return bench.takePackets()[0]?.messages.slice(1) ?? [];
 }
 
-describe("alive", () => {
-  test("under the other form of an IPv4 address is no move; the form is passed on as it came", () => {
+describe("alive messages", () => {
+  test("does not treat an IPv4-mapped address as a move, and rebroadcasts it unchanged", () => {
     const bench = knowing(1);
     const ip = mapped(aliveClaim("m2").ip);
     bench.receive(from, aliveClaim("m2", { incarnation: 2, ip }));
@@ -59,7 +59,7 @@ describe("alive", () => {
     expect(waiting(bench)).toContainEqual(aliveClaim("m2", { incarnation: 2, ip }));
   });
 
-  test("makes a member join and is passed on", () => {
+  test("adds an unknown member and rebroadcasts its alive message", () => {
     const bench = SwimBench.started();
     bench.receive(from, aliveClaim("m2"));
     expect(bench.delegate.events).toEqual(["join m2"]);
@@ -68,7 +68,7 @@ describe("alive", () => {
     expect(bench.swim.members.get("m2")).toMatchObject({ meta: text("meta"), changedAt: 0 });
   });
 
-  test("with other meta is an update, with other versions nothing that is told", () => {
+  test("reports an update for changed metadata but not for changed versions", () => {
     const bench = knowing(1);
     bench.receive(from, aliveClaim("m2", { incarnation: 2, meta: text("new") }));
     const versions = Uint8Array.of(1, 5, 2, 2, 5, 4);
@@ -81,7 +81,7 @@ describe("alive", () => {
     });
   });
 
-  test("ends a suspicion without a word to the layer above", () => {
+  test("clears a suspicion without notifying the delegate", () => {
     const bench = knowing(1);
     bench.receive(from, suspect("m2", "m9"), aliveClaim("m2", { incarnation: 2 }));
     bench.run(900);
@@ -89,14 +89,14 @@ describe("alive", () => {
     expect(bench.delegate.events).toEqual([]);
   });
 
-  test("brings back who was dead or left, as a join", () => {
+  test("reports a join when a dead or left member comes back", () => {
     const bench = knowing(2);
     bench.receive(from, dead("m2", "m3"), dead("m3", "m3"));
     bench.receive(from, aliveClaim("m2", { incarnation: 2 }), aliveClaim("m3", { incarnation: 2 }));
     expect(bench.delegate.events).toEqual(["dead m2", "left m3", "join m2", "join m3"]);
   });
 
-  test("26: that is not newer changes nothing and is not passed on", () => {
+  test("ignores an alive message that is not newer and does not rebroadcast it", () => {
     const bench = knowing(1);
     while (bench.swim.queuedClaims > 0) waiting(bench);
     bench.receive(from, aliveClaim("m2", { meta: text("other") }));
@@ -108,7 +108,7 @@ describe("alive", () => {
   test.for([
     { gone: 30_000, view: { m2: "left 8", m3: "dead 8" } },
     { gone: 30_001, view: { m2: "alive 1", m3: "alive 1" } },
-  ])("that is not newer counts $gone ms after the member went: $view", ({ gone, view }) => {
+  ])("handles an old incarnation $gone ms after the member departed: $view", ({ gone, view }) => {
     const bench = SwimBench.started();
     for (const name of ["m2", "m3"]) {
       bench.receive(from, aliveClaim(name, { incarnation: 8 }), dead(name, "m2", 8));
@@ -118,7 +118,7 @@ describe("alive", () => {
     expect(bench.view()).toMatchObject(view);
   });
 
-  test("28: from elsewhere moves a left member at once, whatever its incarnation", () => {
+  test("moves a left member to a new address immediately, at any incarnation", () => {
     const bench = SwimBench.started();
     bench.receive(from, aliveClaim("m2", { incarnation: 8 }), dead("m2", "m2", 8));
     bench.receive(from, aliveClaim("m2", { ip: Uint8Array.of(10, 0, 0, 9) }));
@@ -127,14 +127,14 @@ describe("alive", () => {
     expect(bench.delegate.events.at(-1)).toBe("join m2");
   });
 
-  test("3.1: without a port means our own bind port, also for those we tell", () => {
+  test("substitutes the bind port for port 0, including in the rebroadcast", () => {
     const bench = SwimBench.started({ bindPort: 7_999 });
     bench.receive(from, aliveClaim("m2", { port: 0 }));
     expect(bench.swim.members.get("m2")?.address.port).toBe(7_999);
     expect(waiting(bench)).toContainEqual(aliveClaim("m2", { port: 7_999 }));
   });
 
-  test("1.11: with versions that nobody can have is ignored and counted", () => {
+  test("ignores and counts an alive message with invalid versions", () => {
     const bench = SwimBench.started();
     bench.receive(from, aliveClaim("m2", { versions: Uint8Array.of(5, 1, 2, 2, 5, 5) }));
     expect(bench.view()).toEqual({ me: "alive 1" });
@@ -142,7 +142,7 @@ describe("alive", () => {
   });
 });
 
-describe("about us", () => {
+describe("messages about the local node", () => {
   test.for([
     { claim: suspect("me", "m2"), line: "warn Refuting a suspect message (from: m2)" },
     { claim: dead("me", "m2"), line: "warn Refuting a dead message (from: m2)" },
@@ -151,7 +151,7 @@ describe("about us", () => {
       claim: aliveClaim("me", { ip: Uint8Array.of(10, 0, 0, 1), meta: text("old") }),
       line: "warn Refuting an alive message for 'me' (10.0.0.1:7946)",
     },
-  ])("27: a wrong $claim.kind is refuted under a higher incarnation", ({ claim, line }) => {
+  ])("refutes an incorrect $claim.kind message with a higher incarnation", ({ claim, line }) => {
     const bench = knowing(1);
     bench.receive(from, claim);
     expect(bench.host.lines).toContain(line);
@@ -163,13 +163,13 @@ describe("about us", () => {
     expect(bench.delegate.events).toEqual([]);
   });
 
-  test("27: an accusation from the future is overridden by one more than it", () => {
+  test("refutes a higher incarnation by exceeding it by one", () => {
     const bench = knowing(1);
     bench.receive(from, suspect("me", "m2", 40));
     expect(bench.view()).toMatchObject({ me: "alive 41" });
   });
 
-  test("3.6: a refutation waits under our address and does not replace our first claim", () => {
+  test("queues a refutation under the local address without invalidating the initial alive message", () => {
     const bench = SwimBench.started();
     bench.receive(from, suspect("me", "m2"));
     expect(bench.swim.queuedClaims).toBe(2);
@@ -177,13 +177,13 @@ describe("about us", () => {
     expect(bench.swim.queuedClaims).toBe(2);
   });
 
-  test("26: what is true is not refuted", () => {
+  test("does not refute a correct alive message", () => {
     const bench = knowing(1);
     bench.receive(from, aliveClaim("me", { ip: Uint8Array.of(10, 0, 0, 1) }));
     expect(bench.view()).toMatchObject({ me: "alive 1" });
   });
 
-  test("28: another that uses our name is told of and starts no war of incarnations", () => {
+  test("reports a name conflict without raising the local incarnation", () => {
     const bench = knowing(1);
     bench.receive(from, aliveClaim("me", { incarnation: 7, ip: Uint8Array.of(10, 0, 0, 9) }));
     expect(bench.view()).toMatchObject({ me: "alive 1" });
@@ -227,8 +227,8 @@ class Unprobed {
   }
 }
 
-describe("a suspicion", () => {
-  test("33: of one of three lan members ends after exactly 4 s", () => {
+describe("suspicion timeout", () => {
+  test("declares a suspect dead after exactly 4 s in a three-node LAN cluster", () => {
     const bench = new Unprobed(2);
     bench.suspect("m3");
     expect(bench.stateAfter(3_999)).toBe("suspect");
@@ -247,19 +247,22 @@ describe("a suspicion", () => {
     { accusers: ["m3", "m4", "m5"], timeout: 4_000, degraded: 0 },
     { accusers: ["m3", "m4", "m4", "m3"], timeout: 11_381, degraded: 1 },
     { accusers: ["m3", "m4", "m5", "m6", "m7"], timeout: 4_000, degraded: 0 },
-  ])("4.5: of one of ten by $accusers ends after $timeout ms", (row) => {
-    const bench = new Unprobed(9);
-    bench.suspect(...row.accusers);
-    expect(bench.stateAfter(row.timeout - 1)).toBe("suspect");
-    expect(bench.stateAfter(1)).toBe("dead");
-    expect(bench.ctx.counters.suspicionsDegraded).toBe(row.degraded);
-  });
+  ])(
+    "declares a suspect accused by $accusers dead after $timeout ms in a ten-node cluster",
+    (row) => {
+      const bench = new Unprobed(9);
+      bench.suspect(...row.accusers);
+      expect(bench.stateAfter(row.timeout - 1)).toBe("suspect");
+      expect(bench.stateAfter(1)).toBe("dead");
+      expect(bench.ctx.counters.suspicionsDegraded).toBe(row.degraded);
+    },
+  );
 
   test.for([
     { how: "left", since: 60_000, other: 30 },
     { how: "failed", since: 60_000, other: 30 },
     { how: "failed", since: 1_000, other: 30 },
-  ])("waits for nobody who $how $since ms ago", ({ how, other, since }) => {
+  ])("expects no confirmations from members that $how $since ms ago", ({ how, other, since }) => {
     const bench = new Unprobed(2 + other);
     for (let number = 4; number < 4 + other; number += 1) {
       const name = `m${number}`;
@@ -271,7 +274,7 @@ describe("a suspicion", () => {
     expect(bench.stateAfter(1)).toBe("dead");
   });
 
-  test("that is confirmed when its new time is over already ends at once", () => {
+  test("expires immediately when a confirmation moves the deadline into the past", () => {
     const bench = new Unprobed(9);
     bench.suspect("m3");
     expect(bench.stateAfter(12_000)).toBe("suspect");
@@ -279,7 +282,7 @@ describe("a suspicion", () => {
     expect(bench.stateAfter(0)).toBe("dead");
   });
 
-  test("is passed on when it begins and with every confirmation that is news", () => {
+  test("rebroadcasts the first suspect message and each confirmation that counts", () => {
     const bench = new Unprobed(9);
     const passedOn = ["m3", "m3", "m4", "m4", "m5", "m6"].map((accuser) => {
       bench.suspect(accuser);
@@ -288,7 +291,7 @@ describe("a suspicion", () => {
     expect(passedOn).toEqual([true, false, true, false, true, false]);
   });
 
-  test("that was refuted does not end a later one early", () => {
+  test("does not let a refuted suspicion's timer end a later suspicion", () => {
     const bench = new Unprobed(2);
     bench.suspect("m3");
     bench.stateAfter(900);
@@ -299,7 +302,7 @@ describe("a suspicion", () => {
   });
 });
 
-test("a full table takes no further names, and goes on with those it has", () => {
+test("rejects new members when the table is full but still updates known ones", () => {
   const host = new TestHost();
   const members = new Members(host.random, 3);
   const ctx = createSwimContext(swimConfig(), host, new TestDelegate(), () => {});
@@ -312,14 +315,14 @@ test("a full table takes no further names, and goes on with those it has", () =>
   expect(ctx.counters.claimsRefused).toBe(2);
 });
 
-test("what is old, or about a member nobody knows, is nothing", () => {
+test("ignores suspect and dead messages that are stale or about unknown members", () => {
   const bench = knowing(1);
   bench.receive(from, aliveClaim("m2", { incarnation: 5 }));
   bench.receive(from, suspect("m9", "m3"), suspect("m2", "m3", 4), dead("m9", "m3"));
   expect(bench.view()).toEqual({ m2: "alive 5", me: "alive 1" });
 });
 
-test("25: dead by itself is left, and stays what it was first", () => {
+test("marks a self-declared dead member as left, and keeps the first departure state", () => {
   const bench = knowing(2);
   bench.receive(from, dead("m2", "m2"), dead("m3", "m2"));
   bench.receive(from, dead("m2", "m3", 2), dead("m3", "m3", 2), suspect("m3", "m2", 3));

@@ -10,20 +10,20 @@ test.for([
   { later: 0, news: false },
   { later: minutes(1) - 1, news: false },
   { later: minutes(1), news: true },
-])("the same pair $later ms later is news: $news", ({ later, news }) => {
+])("shouldReport returns $news for the same conflict $later ms later", ({ later, news }) => {
   const conflicts = new Conflicts();
   expect(conflicts.isNews(5, swimMember("x"), claimed)).toBe(true);
   expect(conflicts.isNews(5 + later, swimMember("x"), claimed)).toBe(news);
 });
 
-test("another claimant and another name are other conflicts", () => {
+test("treats a different address or name as a separate conflict", () => {
   const conflicts = new Conflicts();
   expect(conflicts.isNews(0, swimMember("x"), claimed)).toBe(true);
   expect(conflicts.isNews(0, swimMember("x"), address("10.9.9.8:7946"))).toBe(true);
   expect(conflicts.isNews(0, swimMember("y"), claimed)).toBe(true);
 });
 
-test("no more than 256 are news in a minute, whatever is forged", () => {
+test("reports at most 256 conflicts per minute", () => {
   const conflicts = new Conflicts();
   const news = (now: number): number => {
     const pairs = Array.from({ length: 300 }, (_, port) => address(`10.9.9.9:${port + 1}`));

@@ -6,7 +6,7 @@ test.for([
   { what: "only one round was in vain", rounds: 1, accusers: 2, dead: false },
   { what: "only one other accuses it", rounds: 9, accusers: 1, dead: false },
   { what: "nobody else accuses it, however long we look", rounds: 99, accusers: 0, dead: false },
-])("in a group of ten, a suspect that refuses is dead: $dead if $what", (row) => {
+])("isCrashConfirmed returns $dead in a ten-node cluster if $what", (row) => {
   const { accusers, dead, rounds } = row;
   expect(isConclusive({ accusers, rounds }, { hoped: 2, available: 8 })).toBe(dead);
 });
@@ -15,7 +15,7 @@ test.for([
   { members: 4, accusers: 2, rounds: 2 },
   { members: 3, accusers: 1, rounds: 4 },
   { members: 2, accusers: 0, rounds: 6 },
-])("of $members members it takes $accusers others and $rounds rounds", (row) => {
+])("requires $accusers other accusers and $rounds rounds in a cluster of $members", (row) => {
   const { accusers, members, rounds } = row;
   const witnesses = { hoped: 2, available: members - 2 };
   expect(isConclusive({ accusers, rounds }, witnesses)).toBe(true);

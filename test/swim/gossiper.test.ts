@@ -31,8 +31,8 @@ function quiet(bench: SwimBench): void {
   while (bench.swim.queuedClaims > 0) bench.run(200);
 }
 
-describe("gossip", () => {
-  test("goes to three others at a time, five times a second", () => {
+describe("gossip ticks", () => {
+  test("gossips to three members per tick, five times a second", () => {
     const bench = SwimBench.started({ timing, thoroughness: patient });
     introduce(bench, 150);
     const packets = gossipOf(bench, 200);
@@ -41,7 +41,7 @@ describe("gossip", () => {
     expect(gossipOf(bench, 1_000)).toHaveLength(15);
   });
 
-  test("ends when each claim was sent as often as the group is large", () => {
+  test("stops gossiping once each update reaches the retransmit limit", () => {
     const bench = SwimBench.started({ timing });
     bench.receive("10.0.0.2:7946", aliveClaim("m2"));
     const packets = gossipOf(bench, 10_000);
@@ -51,7 +51,7 @@ describe("gossip", () => {
     }
   });
 
-  test("25: reaches the dead for 30 s and the left never", () => {
+  test("gossips to dead members for 30 s and never to left members", () => {
     const bench = SwimBench.started({ timing });
     bench.receive("10.0.0.2:7946", aliveClaim("m2"), aliveClaim("m3"));
     bench.receive("10.0.0.2:7946", { kind: "dead", node: "m2", incarnation: 1, from: "m3" });
@@ -65,14 +65,14 @@ describe("gossip", () => {
     expect(new Set(later.map(({ to }) => to))).toEqual(new Set(["10.0.0.4:7946"]));
   });
 
-  test("reaches suspects", () => {
+  test("gossips to suspect members", () => {
     const bench = SwimBench.started({ timing, thoroughness: patient });
     bench.receive("10.0.0.2:7946", aliveClaim("m2"));
     bench.receive("10.0.0.2:7946", { kind: "suspect", node: "m2", incarnation: 1, from: "x" });
     expect(gossipOf(bench, 200)).toMatchObject([{ to: "10.0.0.2:7946" }]);
   });
 
-  test("is nothing when nothing is new", () => {
+  test("sends nothing when the queue is empty", () => {
     const bench = SwimBench.started({ timing });
     bench.receive("10.0.0.2:7946", aliveClaim("m2"));
     quiet(bench);
@@ -81,7 +81,7 @@ describe("gossip", () => {
   });
 });
 
-test("29: an address is passed on in the form in which it came", () => {
+test("forwards an address in its original encoding", () => {
   const bench = SwimBench.started({ timing });
   const ip = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 10, 0, 0, 2);
   bench.receive("10.0.0.2:7946", aliveClaim("m2", { ip }));
@@ -98,13 +98,16 @@ test("29: an address is passed on in the form in which it came", () => {
   });
 });
 
-test.for(Object.entries(profiles))("the %s profile gossips at its own pace", ([, profile]) => {
-  const { gossipInterval, gossipNodes } = profile;
-  const bench = SwimBench.started({ timing: { ...timing, gossipInterval, gossipNodes } });
-  introduce(bench, 150);
-  bench.run(gossipInterval);
-  expect(gossipOf(bench, 5 * gossipInterval)).toHaveLength(5 * gossipNodes);
-});
+test.for(Object.entries(profiles))(
+  "uses the gossip interval and fanout of the %s profile",
+  ([, profile]) => {
+    const { gossipInterval, gossipNodes } = profile;
+    const bench = SwimBench.started({ timing: { ...timing, gossipInterval, gossipNodes } });
+    introduce(bench, 150);
+    bench.run(gossipInterval);
+    expect(gossipOf(bench, 5 * gossipInterval)).toHaveLength(5 * gossipNodes);
+  },
+);
 
 /** Runs `count` ticks and returns the set of target addresses for each. */
 function ticks(bench: SwimBench, count: number): Set<string>[] {
@@ -125,10 +128,10 @@ function settled(count: number, seed = 1): SwimBench {
   return bench;
 }
 
-describe("what is new", () => {
+describe("eager gossip", () => {
   const news = { kind: "suspect", node: "m9", incarnation: 1, from: "m2" } as const;
 
-  test("is told to three members at once, and no more often than if it had waited", () => {
+  test("sends a new update to three members immediately, within the usual retransmit limit", () => {
     const bench = settled(50);
     bench.receive("10.0.0.2:7946", news);
     expect(gossipOf(bench, 0)).toHaveLength(3);
@@ -136,7 +139,7 @@ describe("what is new", () => {
     expect(later).toHaveLength(8 - 3);
   });
 
-  test("waits for the tick when there is much of it", () => {
+  test("falls back to ticks when updates exceed the token bucket's rate", () => {
     const bench = settled(50);
     bench.takePackets();
     for (let number = 2; number < 42; number += 1) {
@@ -150,7 +153,7 @@ describe("what is new", () => {
     expect(packets.length).toBeLessThanOrEqual(9 + 15 + 3);
   });
 
-  test("goes to both neighbours first, to the next two then, and to no one twice before", () => {
+  test("gossips to the two nearest ring neighbours first and to the next two on the following tick", () => {
     const told = Array.from({ length: 20 }, (_, index) => {
       const bench = settled(50, index + 1);
       bench.takePackets();
@@ -174,7 +177,7 @@ test.for([
   { waiting: 8, packets: 8 },
   { waiting: 100, packets: 12 },
 ])(
-  "when the layer above has $waiting packets to send, $packets members are told at a time",
+  "gossips to $packets members per tick when the delegate has $waiting packets queued",
   ({ packets, waiting }) => {
     const bench = SwimBench.started({
       timing: { ...timing, gossipInterval: 200, gossipNodes: 3 },

@@ -45,18 +45,18 @@ function detectionBound(members: number): number {
   return 2 * members * probeInterval + 8 * probeInterval + suspicion + 5_000;
 }
 
-describe("a group", () => {
-  test.for(seeds(10))("that joins one member is known to all (SEED=%i)", (seed) => {
+describe("simulated cluster", () => {
+  test.for(seeds(10))("converges after all nodes join one seed (SEED=%i)", (seed) => {
     const { cluster } = joining({ seed, members: 20 });
     expect(cluster.runUntil(() => cluster.isOneGroup(), 5_000)).toBe(true);
   });
 
-  test.for(seeds(5))("becomes one in spite of lost packets (SEED=%i)", (seed) => {
+  test.for(seeds(5))("converges despite packet loss (SEED=%i)", (seed) => {
     const { cluster } = joining({ seed, members: 20, loss: 0.2 });
     expect(cluster.runUntil(() => cluster.isOneGroup(), 120_000)).toBe(true);
   });
 
-  test.for(seeds(10))("learns of a crash within the bound (SEED=%i)", (seed) => {
+  test.for(seeds(10))("detects a crash within the worst-case bound (SEED=%i)", (seed) => {
     const { cluster, node } = settled({ seed, members: 10, loss: 0.02 });
     cluster.crash(node("n7"));
     const known = (): boolean => cluster.viewsOf("n7").dead === 9;
@@ -64,7 +64,7 @@ describe("a group", () => {
     expect(cluster.isOneGroup()).toBe(true);
   });
 
-  test.for(seeds(10))("sees a graceful leave as left, by everybody (SEED=%i)", (seed) => {
+  test.for(seeds(10))("reports a graceful leave as left on every node (SEED=%i)", (seed) => {
     const { cluster, node } = settled({ seed, members: 10 });
     const leaving = node("n3");
     let isDone = false;
@@ -82,7 +82,7 @@ describe("a group", () => {
     }
   });
 
-  test.for(seeds(5))("forgets who left or failed, and knows of it no more (SEED=%i)", (seed) => {
+  test.for(seeds(5))("eventually reaps left and failed members (SEED=%i)", (seed) => {
     const { cluster, node } = settled({ seed, members: 8 });
     const leaving = node("n3");
     leaving.serf.leave(cluster.now, () => {});
@@ -96,7 +96,7 @@ describe("a group", () => {
     expect(cluster.isOneGroup()).toBe(true);
   });
 
-  test.for(seeds(10))("is quiet: nobody is ever suspected wrongly (SEED=%i)", (seed) => {
+  test.for(seeds(10))("raises no false suspicions in a healthy cluster (SEED=%i)", (seed) => {
     const { cluster } = settled({ seed, members: 10 });
     cluster.run(60_000);
     for (const { name, serf } of cluster.nodes) {
@@ -114,19 +114,22 @@ describe("a group", () => {
   });
 });
 
-describe("a member that one other cannot reach", () => {
-  test.for(seeds(5))("is reached through others (SEED=%i)", (seed) => {
-    const { cluster, node } = settled({ seed, members: 8 });
-    const apart = new Set([node("n1"), node("n2")]);
-    cluster.link = (from, to) => !(apart.has(from) && apart.has(to));
-    cluster.run(60_000);
-    expect(cluster.viewsOf("n2")).toEqual({ alive: 7 });
-    const counts = cluster.nodes.map(({ serf }) => serf.swimCounters);
-    expect(counts.some(({ pingsRelayed }) => pingsRelayed > 0)).toBe(true);
-    expect(counts.every(({ probesFailed }) => probesFailed === 0)).toBe(true);
-  });
+describe("partial connectivity", () => {
+  test.for(seeds(5))(
+    "keeps a member alive through indirect pings when one link is down (SEED=%i)",
+    (seed) => {
+      const { cluster, node } = settled({ seed, members: 8 });
+      const apart = new Set([node("n1"), node("n2")]);
+      cluster.link = (from, to) => !(apart.has(from) && apart.has(to));
+      cluster.run(60_000);
+      expect(cluster.viewsOf("n2")).toEqual({ alive: 7 });
+      const counts = cluster.nodes.map(({ serf }) => serf.swimCounters);
+      expect(counts.some(({ pingsRelayed }) => pingsRelayed > 0)).toBe(true);
+      expect(counts.every(({ probesFailed }) => probesFailed === 0)).toBe(true);
+    },
+  );
 
-  test.for(seeds(5))("refutes what is said of it because packets got lost (SEED=%i)", (seed) => {
+  test.for(seeds(5))("refutes suspicions caused by heavy packet loss (SEED=%i)", (seed) => {
     const { cluster } = settled({ seed, members: 8 });
     cluster.loss = 0.35;
     cluster.tcp = () => false;
@@ -138,20 +141,23 @@ describe("a member that one other cannot reach", () => {
     expect(cluster.isOneGroup()).toBe(true);
   });
 
-  test.for(seeds(5))("that was heard by nobody is believed again (SEED=%i)", (seed) => {
-    const { cluster, node } = settled({ seed, members: 8 });
-    const unheard = node("n2");
-    cluster.link = (from) => from !== unheard;
-    expect(cluster.runUntil(() => cluster.viewsOf("n2").suspect === 7, 30_000)).toBe(true);
-    cluster.link = () => true;
-    // This is immediate if the member learns of the suspicion now. If its refutation was lost, it
-    // takes a push/pull.
-    expect(cluster.runUntil(() => cluster.isOneGroup(), 90_000)).toBe(true);
-    expect(unheard.serf.swimCounters.refutations).toBeGreaterThan(0);
-  });
+  test.for(seeds(5))(
+    "restores a suspected member once its outbound traffic recovers (SEED=%i)",
+    (seed) => {
+      const { cluster, node } = settled({ seed, members: 8 });
+      const unheard = node("n2");
+      cluster.link = (from) => from !== unheard;
+      expect(cluster.runUntil(() => cluster.viewsOf("n2").suspect === 7, 30_000)).toBe(true);
+      cluster.link = () => true;
+      // This is immediate if the member learns of the suspicion now. If its refutation was lost, it
+      // takes a push/pull.
+      expect(cluster.runUntil(() => cluster.isOneGroup(), 90_000)).toBe(true);
+      expect(unheard.serf.swimCounters.refutations).toBeGreaterThan(0);
+    },
+  );
 });
 
-test.for(seeds(5))("two halves that lost each other become one again (SEED=%i)", (seed) => {
+test.for(seeds(5))("merges both sides after a partition heals (SEED=%i)", (seed) => {
   const { cluster, node } = settled({ seed, members: 10 });
   const half = new Set(["n1", "n2", "n3", "n4"].map(node));
   cluster.link = (from, to) => half.has(from) === half.has(to);
@@ -162,7 +168,7 @@ test.for(seeds(5))("two halves that lost each other become one again (SEED=%i)",
   expect(cluster.runUntil(() => cluster.isOneGroup(), 90_000)).toBe(true);
 });
 
-test.for(seeds(5))("a member that crashed and came back is believed (SEED=%i)", (seed) => {
+test.for(seeds(5))("accepts a member that restarts after a crash (SEED=%i)", (seed) => {
   const { cluster, node } = settled({ seed, members: 6 });
   cluster.crash(node("n4"));
   expect(cluster.runUntil(() => cluster.viewsOf("n4").dead === 5, 60_000)).toBe(true);
@@ -170,7 +176,7 @@ test.for(seeds(5))("a member that crashed and came back is believed (SEED=%i)", 
   expect(cluster.runUntil(() => cluster.isOneGroup(), 10_000)).toBe(true);
 });
 
-test.for(seeds(3))("an encrypted and compressed group works the same (SEED=%i)", (seed) => {
+test.for(seeds(3))("detects a crash with encryption, compression and a label (SEED=%i)", (seed) => {
   const keyring = new Keyring([text("0123456789abcdef")]);
   const config = { keyring, compression: true, label: "blue" };
   const { cluster, node } = settled({ seed, members: 8, loss: 0.02, config });

@@ -57,9 +57,9 @@ function answer(bench: SwimBench, ...addresses: string[]): void {
 const addressOf = (bench: SwimBench): number | undefined =>
   bench.swim.members.get("m2")?.address.ip.at(-1);
 
-describe("a claim that puts a known member elsewhere", () => {
+describe("an alive message with a new address", () => {
   test.for<RemoteState>(["alive", "suspect", "dead"])(
-    "28: changes nothing by itself if the member is %s, whatever its incarnation",
+    "does not move a member that is %s before verification, at any incarnation",
     (state) => {
       for (const incarnation of [1, 5, 9]) {
         const b = bench(state);
@@ -72,15 +72,18 @@ describe("a claim that puts a known member elsewhere", () => {
     },
   );
 
-  test.for<RemoteState>(["left"])("28: moves one that has %s at once, and asks nobody", (state) => {
-    const b = bench(state);
-    b.receive(from, claim(1));
-    expect(addressOf(b)).toBe(9);
-    expect(b.delegate.events).toEqual(["join m2"]);
-    expect(b.swim.counters.inquiries).toBe(0);
-  });
+  test.for<RemoteState>(["left"])(
+    "moves a member that has %s immediately, without verification",
+    (state) => {
+      const b = bench(state);
+      b.receive(from, claim(1));
+      expect(addressOf(b)).toBe(9);
+      expect(b.delegate.events).toEqual(["join m2"]);
+      expect(b.swim.counters.inquiries).toBe(0);
+    },
+  );
 
-  test("makes us ask both addresses for the name, by UDP and TCP, with nothing else in the packet", () => {
+  test("pings both addresses by name over UDP and TCP, without piggybacking", () => {
     const b = bench();
     b.receive(from, claim(6));
     const outputs = b.takeOutputs();
@@ -98,7 +101,7 @@ describe("a claim that puts a known member elsewhere", () => {
     expect(packets.map(({ messages }) => messages.length)).toEqual([1, 1]);
   });
 
-  test("is looked into again halfway, then also through others", () => {
+  test("repeats both pings halfway to the timeout, also through relays", () => {
     const b = bench();
     b.receive(from, claim(6));
     b.takePackets();
@@ -126,7 +129,7 @@ describe("a claim that puts a known member elsewhere", () => {
     { held: false, claimed: true, incarnation: 1, outcome: "moves" },
     { held: false, claimed: true, incarnation: 6, outcome: "moves" },
   ])(
-    "at $incarnation against 5, answer where held: $held, where claimed: $claimed: $outcome",
+    "resolves incarnation $incarnation against 5 (old responds: $held, new responds: $claimed) as: $outcome",
     (row) => {
       for (const state of ["alive", "suspect", "dead"] as const) {
         const b = bench(state);
@@ -144,7 +147,7 @@ describe("a claim that puts a known member elsewhere", () => {
     },
   );
 
-  test("is told on once it is believed", () => {
+  test("rebroadcasts the alive message only after it is verified", () => {
     const b = bench();
     b.receive(from, claim(6));
     b.run(patience - 1);
@@ -159,7 +162,7 @@ describe("a claim that puts a known member elsewhere", () => {
     expect(told()).toBe(true);
   });
 
-  test("is believed together with the tags that came with it, as one change", () => {
+  test("reports the new address and new tags as a single update", () => {
     const b = bench();
     b.receive(from, claim(6, { meta: text("new") }));
     b.run(patience);
@@ -167,14 +170,14 @@ describe("a claim that puts a known member elsewhere", () => {
     expect(b.swim.members.get("m2")?.meta).toEqual(text("new"));
   });
 
-  test("ends a suspicion when it is believed", () => {
+  test("clears a suspicion when the move is accepted", () => {
     const b = bench("suspect");
     b.receive(from, claim(6));
     b.run(60_000);
     expect(b.view().m2).toBe("alive 6");
   });
 
-  test("comes from a push/pull as well", () => {
+  test("also verifies an address change from a push/pull", () => {
     const b = bench();
     const members = [memberState("m2", { ...elsewhere, incarnation: 6 })];
     b.request({ kind: "push-pull", join: false, members, userState: new Uint8Array() });
@@ -184,8 +187,8 @@ describe("a claim that puts a known member elsewhere", () => {
   });
 });
 
-describe("an answer", () => {
-  test("over TCP alone is one", () => {
+describe("responses to verification pings", () => {
+  test("keeps the old address if it responds only over TCP", () => {
     const b = bench();
     b.receive(from, claim(6));
     const dial = b.takeDial();
@@ -197,7 +200,7 @@ describe("an answer", () => {
     expect(addressOf(b)).toBe(2);
   });
 
-  test("through another member alone is one", () => {
+  test("keeps the old address if it responds only through a relay", () => {
     const b = bench();
     b.receive(from, claim(6));
     const [seq] = pingsTo(b.takePackets(), held);
@@ -207,7 +210,7 @@ describe("an answer", () => {
     expect(addressOf(b)).toBe(2);
   });
 
-  test("that comes too late is none", () => {
+  test("ignores an ack from the old address after the timeout", () => {
     const b = bench();
     b.receive(from, claim(6));
     const [seq] = pingsTo(b.takePackets(), held);
@@ -216,14 +219,14 @@ describe("an answer", () => {
     expect(addressOf(b)).toBe(9);
   });
 
-  test("of both ends the inquiry at once", () => {
+  test("reports a conflict as soon as both addresses respond", () => {
     const b = bench();
     b.receive(from, claim(6));
     answer(b, held, claimed);
     expect(b.delegate.events).toEqual([`conflict m2 ${held} ${claimed}`]);
   });
 
-  test("from where the member is held keeps us from asking for one probe interval", () => {
+  test("suppresses verification for one probe interval after the old address responds", () => {
     const b = bench();
     b.receive(from, claim(6));
     answer(b, held);
@@ -238,8 +241,8 @@ describe("an answer", () => {
   });
 });
 
-describe("silence", () => {
-  test("is good for a newer claim that comes soon, which then is believed at once", () => {
+describe("an unresponsive old address", () => {
+  test("accepts a newer incarnation immediately while the no-response result is cached", () => {
     const b = bench();
     b.receive(from, claim(1));
     b.run(patience);
@@ -249,7 +252,7 @@ describe("silence", () => {
     expect(b.swim.counters.inquiries).toBe(1);
   });
 
-  test("is asked for anew when it is long ago", () => {
+  test("verifies again after the cached result expires", () => {
     const b = bench();
     b.receive(from, claim(1));
     b.run(patience + 2_000);
@@ -259,8 +262,8 @@ describe("silence", () => {
   });
 });
 
-describe("while we ask", () => {
-  test("the claim with the highest incarnation is kept, wherever it puts the member", () => {
+describe("during a verification", () => {
+  test("applies the pending alive message with the highest incarnation", () => {
     const b = bench();
     b.receive(from, claim(6), claim(8, { ip: Uint8Array.of(10, 0, 0, 10) }), claim(7));
     b.run(patience);
@@ -269,7 +272,7 @@ describe("while we ask", () => {
     expect(b.swim.counters.inquiries).toBe(1);
   });
 
-  test("a newer claim for where it is held is believed, and the older one is not", () => {
+  test("discards the pending move if a newer alive message confirms the old address", () => {
     const b = bench();
     b.receive(from, claim(6));
     b.receive(from, aliveClaim("m2", { incarnation: 7 }));
@@ -278,7 +281,7 @@ describe("while we ask", () => {
     expect(addressOf(b)).toBe(2);
   });
 
-  test("a leave frees the name", () => {
+  test("accepts the new address if the member leaves in the meantime", () => {
     const b = bench();
     b.receive(from, claim(1));
     b.receive(from, { kind: "dead", node: "m2", incarnation: 5, from: "m2" });
@@ -287,7 +290,7 @@ describe("while we ask", () => {
     expect(b.delegate.events).toEqual(["left m2", "join m2"]);
   });
 
-  test("the members asked for are bounded, whatever is forged", () => {
+  test("runs at most 64 verifications at a time", () => {
     const b = SwimBench.started();
     const names = Array.from({ length: 200 }, (_, index) => `m${index + 20}`);
     for (const name of names) b.receive(from, aliveClaim(name));
@@ -298,7 +301,7 @@ describe("while we ask", () => {
   });
 });
 
-test("gossip about the old address after a move asks, tells nobody and changes nothing", () => {
+test("ignores stale gossip about the old address after a move", () => {
   const b = bench();
   b.receive(from, claim(7));
   b.run(patience);
@@ -317,7 +320,7 @@ test("gossip about the old address after a move asks, tells nobody and changes n
   expect(b.delegate.events).toEqual([]);
 });
 
-test("a conflict is told once a minute for as long as both answer, however often it is found", () => {
+test("logs a persistent name conflict once per minute", () => {
   const b = bench("alive", 1_000);
   const told = (): number =>
     b.host.lines.filter((line) => line.startsWith("error Conflicting address for m2.")).length;

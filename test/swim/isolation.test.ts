@@ -33,8 +33,8 @@ function told(bench: SwimBench): string[] {
   return messages.flatMap((message) => (message.kind === "suspect" ? [message.node] : []));
 }
 
-describe("a member that hears nobody at all", () => {
-  test("tells nobody whom it suspects, and takes it back when it hears from a member", () => {
+describe("an isolated node", () => {
+  test("does not gossip its suspicions and withdraws them on the first contact", () => {
     const alone = bench(9);
     alone.run(6_000);
     expect(suspects(alone)).not.toEqual([]);
@@ -45,7 +45,7 @@ describe("a member that hears nobody at all", () => {
     expect(alone.delegate.events.filter((event) => event.startsWith("join"))).toHaveLength(9);
   });
 
-  test("does not if it is not to check", () => {
+  test("gossips and keeps its suspicions if the isolation check is disabled", () => {
     const alone = bench(9, false);
     alone.run(6_000);
     expect(told(alone)).not.toEqual([]);
@@ -53,7 +53,7 @@ describe("a member that hears nobody at all", () => {
     expect(suspects(alone)).not.toEqual([]);
   });
 
-  test.for([1, 2, 3, 9])("finds that all %i others are dead as soon as ever", (others) => {
+  test.for([1, 2, 3, 9])("still declares all %i peers dead while isolated", (others) => {
     const [one, other] = [true, false].map((isolation) => {
       const alone = bench(others, isolation);
       alone.run(180_000);
@@ -68,15 +68,18 @@ describe("a member that hears nobody at all", () => {
     { others: 1, isolation: false },
     { others: 9, isolation: true },
     { others: 9, isolation: false },
-  ])("finds the first of $others dead (isolation: $isolation) after its longest time", (row) => {
-    const alone = bench(row.others, row.isolation);
-    while (suspects(alone).length === 0) alone.run(100);
-    const begun = alone.now;
-    while (!alone.delegate.events.some((event) => event.startsWith("dead"))) alone.run(100);
-    expect(Math.round((alone.now - begun) / 1_000)).toBe(row.others === 1 ? 4 : 24);
-  });
+  ])(
+    "declares the first of $others peers dead at the maximum timeout (isolation: $isolation)",
+    (row) => {
+      const alone = bench(row.others, row.isolation);
+      while (suspects(alone).length === 0) alone.run(100);
+      const begun = alone.now;
+      while (!alone.delegate.events.some((event) => event.startsWith("dead"))) alone.run(100);
+      expect(Math.round((alone.now - begun) / 1_000)).toBe(row.others === 1 ? 4 : 24);
+    },
+  );
 
-  test("waits for news of those whom others suspected before, if they could be heard", () => {
+  test("extends a confirmed suspicion to the maximum timeout while isolated", () => {
     const times = [true, false].map((isolation) => {
       const listener = bench(9, isolation);
       for (const from of ["m3", "m4", "m5"]) listener.receive("10.0.0.3:7946", suspect("m2", from));
@@ -87,8 +90,8 @@ describe("a member that hears nobody at all", () => {
   });
 });
 
-describe("a member that hears anybody", () => {
-  test("tells whom it suspects", () => {
+describe("a node that receives packets", () => {
+  test("gossips its suspicions", () => {
     const listener = bench(9);
     const seen = new Set<string>();
     for (let second = 0; second < 8; second += 1) {
@@ -100,7 +103,7 @@ describe("a member that hears anybody", () => {
     expect([...seen].toSorted()).toEqual(suspects(listener));
   });
 
-  test("holds to what others say of whom it suspected while it heard nobody", () => {
+  test("keeps a private suspicion once a peer confirms it", () => {
     const listener = bench(9);
     listener.run(6_000);
     const [name = ""] = suspects(listener);

@@ -138,7 +138,7 @@ function checkOrder(bench: SwimBench, lastIncarnation: number): void {
   }
 }
 
-test("whatever packets come, nothing is thrown and the table stays in order", () => {
+test("never throws and keeps the member table consistent for arbitrary packets", () => {
   fc.assert(
     fc.property(fc.array(fc.tuple(packet, fc.nat(900)), { maxLength: 25 }), (packets) => {
       const bench = SwimBench.started();
@@ -157,7 +157,7 @@ test("whatever packets come, nothing is thrown and the table stays in order", ()
   );
 });
 
-test("whatever comes on streams, nothing is thrown and each is closed", () => {
+test("never throws and closes every stream for arbitrary stream data", () => {
   const piece = fc.integer({ min: 1, max: 80 });
   fc.assert(
     fc.property(fc.array(fc.tuple(stream, piece), { maxLength: 12 }), (streams) => {
@@ -180,7 +180,7 @@ test("whatever comes on streams, nothing is thrown and each is closed", () => {
   );
 });
 
-test("nor does junk open what is encrypted", () => {
+test("ignores arbitrary unencrypted input when encryption is enabled", () => {
   const keyring = new Keyring([text("0123456789abcdef")]);
   fc.assert(
     fc.property(fc.array(fc.tuple(packet, stream), { maxLength: 8 }), (inputs) => {
@@ -196,7 +196,7 @@ test("nor does junk open what is encrypted", () => {
   );
 });
 
-test("a flood of names is taken, and what waits to be gossiped has its bound", () => {
+test("queues one broadcast per member during a flood of 20,000 names", () => {
   const bench = SwimBench.started();
   const ten = Uint8Array.of(10, 0, 0, 9);
   for (let index = 0; index < 20_000; index += 20) {

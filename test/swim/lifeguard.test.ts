@@ -30,7 +30,7 @@ describe("LHA-Suspicion", () => {
   test.for([
     { parts: {}, time: 24_000 },
     { parts: { suspicion: false }, time: 4_000 },
-  ])("with $parts an accusation that nobody confirms holds after $time ms", ({ parts, time }) => {
+  ])("expires an unconfirmed suspicion after $time ms with options $parts", ({ parts, time }) => {
     expect(patience(parts)).toBe(time);
   });
 });
@@ -39,27 +39,30 @@ describe("LHA-Probe", () => {
   test.for([
     { parts: {}, degraded: 3 },
     { parts: { probe: false }, degraded: 0 },
-  ])("with $parts $degraded probes are stretched when all are silent", ({ parts, degraded }) => {
-    const prober = bench(20, parts);
-    prober.run(20_000);
-    expect(prober.swim.health).toBe(7);
-    expect(prober.swim.counters.probesDegraded).toBe(degraded);
-  });
+  ])(
+    "extends $degraded probes when no peer responds, with options $parts",
+    ({ parts, degraded }) => {
+      const prober = bench(20, parts);
+      prober.run(20_000);
+      expect(prober.swim.health).toBe(7);
+      expect(prober.swim.counters.probesDegraded).toBe(degraded);
+    },
+  );
 
   test.for([
     { parts: {}, nack: true },
     { parts: { probe: false }, nack: false },
-  ])("with $parts a helper is asked for nacks: $nack", ({ parts, nack }) => {
+  ])("sends ping-req with nack=$nack with options $parts", ({ parts, nack }) => {
     const [request] = bench(6, parts).runUntilSent("indirect-ping").messages;
     expect(request).toMatchObject({ nack });
   });
 });
 
-describe("the Buddy System", () => {
+describe("Buddy System", () => {
   test.for([
     { parts: {}, kinds: ["ping", "suspect"] },
     { parts: { buddy: false }, kinds: ["ping"] },
-  ])("with $parts a suspect is sent $kinds", ({ parts, kinds }) => {
+  ])("sends $kinds to a suspect with options $parts", ({ parts, kinds }) => {
     const prober = bench(1, parts);
     const suspected = prober.runUntilSent("ping");
     expect(suspected.messages[0]).toMatchObject({ node: "m2" });

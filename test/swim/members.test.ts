@@ -26,8 +26,8 @@ function tableOf(count: number, seed = 1): { members: Members; local: MemberReco
   return { members, local };
 }
 
-describe("the probe ring", () => {
-  test("a round has everybody but ourselves, the dead and the left, each once", () => {
+describe("Members.nextToProbe", () => {
+  test("probes each active remote member exactly once per round", () => {
     const { members, local } = tableOf(30);
     members.setState(members.get("m3") as MemberRecord, "dead", 0);
     members.setState(members.get("m4") as MemberRecord, "left", 0);
@@ -41,21 +41,21 @@ describe("the probe ring", () => {
     }
   });
 
-  test("the next round has another order", () => {
+  test("reshuffles the probe order for each round", () => {
     const { members, local } = tableOf(30);
     const round = (): string[] =>
       Array.from({ length: 29 }, () => members.nextToProbe(0, local, 1_000)?.name ?? "");
     expect(round()).not.toEqual(round());
   });
 
-  test("nobody else is there to probe", () => {
+  test("returns undefined if there is no active peer", () => {
     const { members, local } = tableOf(1);
     expect(members.nextToProbe(0, local, 1_000)).toBeUndefined();
     members.add(record("gone", "dead"));
     expect(members.nextToProbe(0, local, 1_000)).toBeUndefined();
   });
 
-  test("a wrap-around forgets who has been dead or left for too long, and never ourselves", () => {
+  test("reaps expired dead and left members at the start of a round, but never the local node", () => {
     const { members, local } = tableOf(4);
     members.setState(members.get("m1") as MemberRecord, "dead", 0);
     members.setState(members.get("m2") as MemberRecord, "left", 0);
@@ -71,14 +71,14 @@ describe("the probe ring", () => {
   });
 });
 
-describe("the random choice", () => {
-  test("finds all that are acceptable, however few they are", () => {
+describe("Members.sample", () => {
+  test("finds all matching members even if they are rare", () => {
     const { members } = tableOf(200);
     const picked = members.pick(3, ({ name }) => name === "m7" || name === "m150");
     expect(picked.map(({ name }) => name).sort()).toEqual(["m150", "m7"]);
   });
 
-  test("takes no one twice and each about as often", () => {
+  test("samples uniformly without replacement", () => {
     const { members } = tableOf(10);
     const counts = new Map<string, number>();
     for (let draw = 0; draw < 3_000; draw += 1) {
@@ -91,7 +91,7 @@ describe("the random choice", () => {
   });
 });
 
-test("a new member is probed in the same round still, at a random place of what is left of it", () => {
+test("probes a new member at a random position in the current round", () => {
   const places = new Set<number>();
   for (let seed = 0; seed < 40; seed += 1) {
     const { members, local } = tableOf(5, seed);
@@ -103,7 +103,7 @@ test("a new member is probed in the same round still, at a random place of what 
   expect([...places].sort()).toEqual([0, 1, 2]);
 });
 
-test("it counts who is here and stamps changes of state only", () => {
+test("tracks the active count and updates changedAt only when the state changes", () => {
   const { members } = tableOf(4);
   const member = members.get("m1") as MemberRecord;
   members.setState(member, "alive", 5);

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { encodePacketMessage } from "../../src/wire/packet.js";
 import { aliveClaim, memberState, noBytes, SwimBench, text } from "../support/swim-host.js";
 
-test("packets are measured by their length, both ways", () => {
+test("records the size of sent and received packets", () => {
   const bench = SwimBench.started();
   const { meter } = bench.host;
   const claim = aliveClaim("m2");
@@ -14,7 +14,7 @@ test("packets are measured by their length, both ways", () => {
   expect(meter.take("memberlist.udp.sent").at(-1)).toBe(bytes);
 });
 
-test("a probe lasts until it is answered, or until the verdict", () => {
+test("records a probe's duration up to its ack or its deadline", () => {
   const bench = SwimBench.started();
   const { meter } = bench.host;
   bench.receive("10.0.0.2:7946", aliveClaim("m2"));
@@ -27,7 +27,7 @@ test("a probe lasts until it is answered, or until the verdict", () => {
   expect(meter.take("memberlist.probeNode")).toEqual([1_000]);
 });
 
-test("a join is measured by its size, not by the time of an exchange", () => {
+test("records the state sizes of a join but not its push/pull duration", () => {
   const bench = SwimBench.started();
   const { meter } = bench.host;
   bench.receive("10.0.0.2:7946", aliveClaim("m2"));
@@ -50,7 +50,7 @@ test("a join is measured by its size, not by the time of an exchange", () => {
   expect(meter.take("memberlist.size.remote")).toEqual([bench.swim.counters.streamBytesReceived]);
 });
 
-test("claims are counted when they are believed", () => {
+test("counts each applied membership update once", () => {
   const bench = SwimBench.started();
   const suspect = { kind: "suspect", node: "m2", incarnation: 1, from: "m3" } as const;
   const dead = { kind: "dead", node: "m2", incarnation: 1, from: "m3" } as const;
@@ -63,7 +63,7 @@ test("claims are counted when they are believed", () => {
   expect([aliveClaims - before, suspectClaims, deadClaims]).toEqual([1, 1, 1]);
 });
 
-test("members are counted by what they are held for", () => {
+test("counts members by state", () => {
   const bench = SwimBench.started();
   bench.receive("10.0.0.2:7946", ...["m2", "m3", "m4", "m5"].map((name) => aliveClaim(name)));
   bench.receive("10.0.0.2:7946", { kind: "suspect", node: "m2", incarnation: 1, from: "m5" });

@@ -57,7 +57,7 @@ class View {
   }
 }
 
-test("a member is a neighbour of each of its neighbours", () => {
+test("makes the neighbour relation symmetric", () => {
   const views = Array.from({ length: 40 }, (_, local) => new View(local, 40));
   for (const rank of [0, 1]) {
     for (const [local, view] of views.entries()) {
@@ -69,7 +69,7 @@ test("a member is a neighbour of each of its neighbours", () => {
   }
 });
 
-test("from neighbour to neighbour one comes to all", () => {
+test("connects all members through nearest neighbours", () => {
   const views = Array.from({ length: 40 }, (_, local) => new View(local, 40));
   const reached = new Set(["m0"]);
   for (const name of reached) {
@@ -84,14 +84,17 @@ test.for([
   { count: 3, nearest: 2, next: 0 },
   { count: 4, nearest: 2, next: 1 },
   { count: 5, nearest: 2, next: 2 },
-])("among $count there are $nearest and $next", ({ count, nearest, next }) => {
-  const view = new View(0, count);
-  expect(view.names(0)).toHaveLength(nearest);
-  expect(view.names(1)).toHaveLength(next);
-  expect(view.names(0)).not.toContain("m0");
-});
+])(
+  "has $nearest nearest and $next second neighbours in a cluster of $count",
+  ({ count, nearest, next }) => {
+    const view = new View(0, count);
+    expect(view.names(0)).toHaveLength(nearest);
+    expect(view.names(1)).toHaveLength(next);
+    expect(view.names(0)).not.toContain("m0");
+  },
+);
 
-test("however they came and went, they are those of one that looks at all anew", () => {
+test("matches a full recomputation after any sequence of joins and failures", () => {
   const change = fc.record({ number: fc.integer({ min: 1, max: 30 }), come: fc.boolean() });
   fc.assert(
     fc.property(fc.array(change, { maxLength: 60 }), (changes) => {
@@ -115,7 +118,7 @@ test("however they came and went, they are those of one that looks at all anew",
   );
 });
 
-test("one that moved is looked for where it is now", () => {
+test("updates the neighbours when one changes its address", () => {
   const view = new View(0, 40);
   const [name = ""] = view.names(0);
   const known = view.members.get(name);

@@ -58,8 +58,8 @@ function troubled(bench: SwimBench): TroubledProbe {
   return probes[0] as TroubledProbe;
 }
 
-describe("of a probe is told", () => {
-  test("the round trip, if its ping is acked in time", () => {
+describe("probe observations", () => {
+  test("reports the RTT of a ping that is acked in time", () => {
     const { bench, target } = probing(5);
     bench.run(30);
     bench.receive(placeOf(target), ack);
@@ -69,7 +69,7 @@ describe("of a probe is told", () => {
     expect(told(bench, true)).toEqual([]);
   });
 
-  test("that the ack was late, and whom we had asked by then", () => {
+  test('reports outcome "late" for a direct ack after the timeout', () => {
     const { bench, target } = probing(1);
     bench.run(700);
     bench.receive(placeOf(target), ack);
@@ -87,7 +87,7 @@ describe("of a probe is told", () => {
     ]);
   });
 
-  test("that a helper got the answer, if the ack comes from one", () => {
+  test('reports outcome "helped" and the relays for an indirect ack', () => {
     const { bench, target } = probing(5);
     bench.run(600);
     const helper = target === "m3" ? "m4" : "m3";
@@ -102,7 +102,7 @@ describe("of a probe is told", () => {
     expect(probe.helpers).toHaveLength(3);
   });
 
-  test("that only the ping over TCP was answered", () => {
+  test('reports outcome "tcp" if only the TCP ping is acked', () => {
     const { bench, target } = probing(1);
     bench.run(500);
     bench.answer(bench.takeDial()?.stream ?? 0, ack);
@@ -111,7 +111,7 @@ describe("of a probe is told", () => {
     expect(troubled(bench)).toMatchObject({ node: target, outcome: "tcp", tcp: "acked" });
   });
 
-  test("that it is lost before the suspicion that follows, with those that got no answer either", () => {
+  test("reports a lost probe with its nack count before the resulting suspicion", () => {
     const { bench, target } = probing(5);
     bench.run(900);
     bench.receive("10.0.0.99:7946", { kind: "nack", seq: 1 }, { kind: "nack", seq: 1 });
@@ -127,7 +127,7 @@ describe("of a probe is told", () => {
     });
   });
 
-  test("that packets of the member came nevertheless, so that only the way to it is blocked", () => {
+  test('sets "heard" if other packets arrive from the target of a lost probe', () => {
     const { bench, target } = probing(5);
     bench.run(300);
     bench.receive(placeOf(target), { kind: "nack", seq: 77 });
@@ -135,7 +135,7 @@ describe("of a probe is told", () => {
     expect(troubled(bench)).toMatchObject({ node: target, outcome: "lost", heard: true });
   });
 
-  test("that, too, of a member that advertises the long form of its IPv4 address", () => {
+  test('sets "heard" for a target that advertises an IPv4-mapped address', () => {
     const long = { ...aliveClaim("m2"), ip: parseIp("::ffff:10.0.0.2") as Uint8Array };
     const bench = SwimBench.started();
     bench.receive("10.0.0.3:7946", long);
@@ -146,13 +146,16 @@ describe("of a probe is told", () => {
     expect(troubled(bench)).toMatchObject({ node: "m2", outcome: "lost", heard: true });
   });
 
-  test.for([true, false])("that we heard nobody, whatever follows from that (%s)", (isolation) => {
-    const { bench } = probing(5, { isolation });
-    bench.run(1_000);
-    const [probe, suspicion] = told(bench);
-    expect(probe).toMatchObject({ kind: "probe", unheard: true });
-    expect(suspicion).toMatchObject({ kind: "suspected", unheard: isolation });
-  });
+  test.for([true, false])(
+    'sets "unheard" if nothing was received during the probe (isolation check: %s)',
+    (isolation) => {
+      const { bench } = probing(5, { isolation });
+      bench.run(1_000);
+      const [probe, suspicion] = told(bench);
+      expect(probe).toMatchObject({ kind: "probe", unheard: true });
+      expect(suspicion).toMatchObject({ kind: "suspected", unheard: isolation });
+    },
+  );
 
   const connections: [string, TroubledProbe["tcp"], (bench: SwimBench, stream: number) => void][] =
     [
@@ -186,7 +189,7 @@ describe("of a probe is told", () => {
       ["does not come to be", "unreachable", () => {}],
     ];
 
-  test.for(connections)("that the connection %s: %s", ([, tcp, happens]) => {
+  test.for(connections)("classifies a TCP connection that %s as %s", ([, tcp, happens]) => {
     const { bench } = probing(1);
     bench.run(500);
     happens(bench, bench.takeDial()?.stream ?? 0);
@@ -194,7 +197,7 @@ describe("of a probe is told", () => {
     expect(troubled(bench)).toMatchObject({ outcome: "lost", tcp });
   });
 
-  test("how late our own timers came, if that is worth a word", () => {
+  test("reports timer lag only if it is at least 20 ms", () => {
     const delays = [0, 19, 140].map((late) => {
       const { bench } = probing(1);
       bench.run(240);
@@ -207,14 +210,14 @@ describe("of a probe is told", () => {
     expect(delays).toEqual([undefined, undefined, 140]);
   });
 
-  test("nothing of the connection, if it was being made when the ack came", () => {
+  test('reports TCP as "untried" if the ack arrives while still connecting', () => {
     const { bench, target } = probing(1);
     bench.run(600);
     bench.receive(placeOf(target), ack);
     expect(troubled(bench)).toMatchObject({ outcome: "late", tcp: "untried" });
   });
 
-  test("that a member is new to memberlist's protocol 2, which has no ping over TCP", () => {
+  test('reports TCP as "untried" for a protocol 2 member, which has no TCP ping', () => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.2:7946", aliveClaim("m2", { versions: Uint8Array.of(1, 2, 2, 2, 5, 5) }));
     bench.runUntilSent("ping");
@@ -223,7 +226,7 @@ describe("of a probe is told", () => {
     expect(troubled(bench)).toMatchObject({ outcome: "lost", tcp: "untried" });
   });
 
-  test("once that it is lost, when two refusals end it early", () => {
+  test("reports a lost probe only once when two refusals end it early", () => {
     const { bench, target } = probing(1, { refusals: true });
     const refuse = (): void => {
       const { stream } = bench.takeDial() ?? { stream: 0 };
@@ -241,7 +244,7 @@ describe("of a probe is told", () => {
     expect(told(bench).filter(({ kind }) => kind === "probe")).toEqual([]);
   });
 
-  test("that a process is back, if it acks after a refusal", () => {
+  test('reports outcome "late" for an ack that follows a refused connection', () => {
     const { bench, target } = probing(1, { refusals: true });
     bench.run(250);
     bench.swim.streams.closed(bench.now, bench.takeDial()?.stream ?? 0, "refused", true);
@@ -251,10 +254,10 @@ describe("of a probe is told", () => {
   });
 });
 
-describe("of a suspicion is told", () => {
+describe("suspicion observations", () => {
   const held = (others: number): SwimBench => knowing(others, SwimBench.started({ timing: quiet }));
 
-  test("the member that began it, and each that agrees, once, however few are hoped for", () => {
+  test("reports the first accuser and each further accuser once, up to 15", () => {
     const bench = held(2);
     bench.receive("10.0.0.3:7946", suspect("m2", "m3"), suspect("m2", "m3"), suspect("m2", "m4"));
     expect(told(bench)).toEqual([
@@ -267,7 +270,7 @@ describe("of a suspicion is told", () => {
     expect(told(bench)).toHaveLength(14);
   });
 
-  test("that it came with a push/pull, which names nobody", () => {
+  test('marks a suspicion from a push/pull as "exchanged"', () => {
     const bench = held(2);
     const state = memberState("m2", { state: "dead" });
     bench.request({ kind: "push-pull", join: false, members: [state], userState: noBytes });
@@ -276,7 +279,7 @@ describe("of a suspicion is told", () => {
     ]);
   });
 
-  test("that it was refuted, and how long it lasted", () => {
+  test("reports a refutation with the duration of the suspicion", () => {
     const bench = held(2);
     bench.receive("10.0.0.3:7946", suspect("m2", "m3"));
     bench.run(1_234);
@@ -292,7 +295,7 @@ describe("of a suspicion is told", () => {
     expect(rest).toEqual([]);
   });
 
-  test("that it was we who were cut off", () => {
+  test("reports a suspicion as cleared when isolation ends", () => {
     const { bench, target } = probing(5, { isolation: true });
     bench.run(1_000);
     told(bench);
@@ -304,7 +307,7 @@ describe("of a suspicion is told", () => {
     ]);
   });
 
-  test("that it ran out here, and how many agreed", () => {
+  test("reports a local suspicion timeout with the number of confirmations", () => {
     const bench = knowing(9, SwimBench.started());
     bench.receive("10.0.0.3:7946", suspect("m2", "m3"), suspect("m2", "m4"), suspect("m2", "m5"));
     bench.run(4_000);
@@ -313,7 +316,7 @@ describe("of a suspicion is told", () => {
     expect(last).toMatchObject({ incarnation: 1, confirmations: expect.toSatisfy((n) => n >= 2) });
   });
 
-  test("that the member's host refuses connections", () => {
+  test("reports a failure detected by refused connections", () => {
     const bench = knowing(1, SwimBench.started({ refusals: true }));
     for (let time = 0; time < 6_000; time += 5) {
       const { stream } = bench.takeDial() ?? { stream: 0 };
@@ -325,10 +328,10 @@ describe("of a suspicion is told", () => {
   });
 });
 
-describe("of what others say is told", () => {
+describe("membership observations", () => {
   const held = (): SwimBench => knowing(3, SwimBench.started({ timing: quiet }));
 
-  test("that a member is new", () => {
+  test("reports a new member once", () => {
     const bench = held();
     bench.receive("10.0.0.2:7946", aliveClaim("m9"), aliveClaim("m9", { incarnation: 2 }));
     expect(told(bench)).toEqual([
@@ -339,17 +342,20 @@ describe("of what others say is told", () => {
   test.for([
     { by: "m3", state: "failed" },
     { by: "m2", state: "left" },
-  ])("that a member has $state, on the word of $by", ({ by, state }) => {
-    const bench = held();
-    bench.receive("10.0.0.3:7946", dead("m2", by));
-    const gone = { kind: "gone", node: "m2", state, by, why: "told", incarnation: 1 };
-    expect(told(bench)).toEqual([{ ...gone, confirmations: 0 }]);
-    bench.receive("10.0.0.2:7946", aliveClaim("m2", { incarnation: 2 }));
-    const back = { kind: "appeared", node: "m2", address: "10.0.0.2:7946", before: state };
-    expect(told(bench)).toEqual([{ ...back, incarnation: 2 }]);
-  });
+  ])(
+    "reports a member as $state when $by sends a dead message, and then its return",
+    ({ by, state }) => {
+      const bench = held();
+      bench.receive("10.0.0.3:7946", dead("m2", by));
+      const gone = { kind: "gone", node: "m2", state, by, why: "told", incarnation: 1 };
+      expect(told(bench)).toEqual([{ ...gone, confirmations: 0 }]);
+      bench.receive("10.0.0.2:7946", aliveClaim("m2", { incarnation: 2 }));
+      const back = { kind: "appeared", node: "m2", address: "10.0.0.2:7946", before: state };
+      expect(told(bench)).toEqual([{ ...back, incarnation: 2 }]);
+    },
+  );
 
-  test("where a member is that left and is back elsewhere", () => {
+  test("reports the old and new address of a left member that rejoins elsewhere", () => {
     const bench = held();
     bench.receive("10.0.0.3:7946", dead("m2", "m2"));
     told(bench);
@@ -360,7 +366,7 @@ describe("of what others say is told", () => {
     ]);
   });
 
-  test("that a member moved before it was missed", () => {
+  test("reports a move when an alive member changes its address", () => {
     const bench = held();
     const elsewhere = { ip: Uint8Array.of(10, 0, 0, 77), incarnation: 2 };
     bench.receive("10.0.0.77:7946", aliveClaim("m2", elsewhere));
@@ -379,7 +385,7 @@ describe("of what others say is told", () => {
   test.for([
     { claim: suspect("me", "m2"), of: "suspect" },
     { claim: dead("me", "m2"), of: "dead" },
-  ])("that we are accused of being $of, and that it tells of our health", ({ claim, of }) => {
+  ])("reports a refuted $of message and the resulting health change", ({ claim, of }) => {
     const bench = held();
     bench.receive("10.0.0.2:7946", claim, claim);
     expect(told(bench, true)).toEqual([
@@ -388,7 +394,7 @@ describe("of what others say is told", () => {
     ]);
   });
 
-  test("that we are accused in a push/pull, which names nobody", () => {
+  test('marks an accusation from a push/pull as "exchanged"', () => {
     const bench = held();
     const state = memberState("me", {
       ip: Uint8Array.of(10, 0, 0, 1),
@@ -399,7 +405,7 @@ describe("of what others say is told", () => {
     expect(told(bench)).toMatchObject([{ kind: "accused", by: "me", exchanged: true }]);
   });
 
-  test("that we left ourselves", () => {
+  test("reports the local node's own leave", () => {
     const bench = held();
     bench.swim.leave(0, 5_000, () => {});
     expect(told(bench)).toMatchObject([
@@ -408,7 +414,7 @@ describe("of what others say is told", () => {
   });
 });
 
-test("our health is told when it changes, and only then", () => {
+test("reports the health score only when it changes", () => {
   const bench = knowing(1, SwimBench.started());
   bench.run(5_500);
   const scores = told(bench, true).flatMap((one) => (one.kind === "health" ? [one.score] : []));

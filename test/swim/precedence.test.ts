@@ -19,7 +19,7 @@ function held(state: RemoteState): SwimMember {
 const others = { local: false, leaving: false, lapsed: false };
 const us = { local: true, leaving: false, lapsed: false };
 
-describe("an alive claim about another member (3.3)", () => {
+describe("judgeAlive for a remote member", () => {
   test.for<{ state: RemoteState; incarnation: number; verdict: string }>([
     { state: "alive", incarnation: 4, verdict: "ignore" },
     { state: "alive", incarnation: 5, verdict: "ignore" },
@@ -30,18 +30,26 @@ describe("an alive claim about another member (3.3)", () => {
     { state: "dead", incarnation: 6, verdict: "accept" },
     { state: "left", incarnation: 5, verdict: "ignore" },
     { state: "left", incarnation: 6, verdict: "accept" },
-  ])("26: at $incarnation, held as $state at 5: $verdict", ({ state, incarnation, verdict }) => {
-    expect(judgeAlive({ ...claim, incarnation }, { ...others, known: held(state) })).toBe(verdict);
-  });
+  ])(
+    "alive at incarnation $incarnation for a $state member at 5 yields $verdict",
+    ({ state, incarnation, verdict }) => {
+      expect(judgeAlive({ ...claim, incarnation }, { ...others, known: held(state) })).toBe(
+        verdict,
+      );
+    },
+  );
 
   test.for([
     { incarnation: 0, verdict: "ignore" },
     { incarnation: 1, verdict: "introduce" },
-  ])("the first one, at $incarnation: $verdict", ({ incarnation, verdict }) => {
-    expect(judgeAlive({ ...claim, incarnation }, { ...others, known: undefined })).toBe(verdict);
-  });
+  ])(
+    "alive at incarnation $incarnation for an unknown member yields $verdict",
+    ({ incarnation, verdict }) => {
+      expect(judgeAlive({ ...claim, incarnation }, { ...others, known: undefined })).toBe(verdict);
+    },
+  );
 
-  test("the other form of its IPv4 address is no other address", () => {
+  test("treats the IPv4-mapped form as the same address", () => {
     const ip = mapped(Uint8Array.of(10, 0, 0, 5));
     const verdicts = [5, 6].map((incarnation) =>
       judgeAlive({ ...claim, ip, incarnation }, { ...others, known: held("alive") }),
@@ -55,7 +63,7 @@ describe("an alive claim about another member (3.3)", () => {
     { state: "suspect", verdict: "inquire" },
     { state: "dead", verdict: "inquire" },
     { state: "left", verdict: "accept" },
-  ])("28: at another address, held as $state: $verdict", ({ state, verdict }) => {
+  ])("alive with a new address for a $state member yields $verdict", ({ state, verdict }) => {
     for (const change of moved) {
       for (const incarnation of [1, 5, 9]) {
         const verdictOf = judgeAlive(
@@ -68,11 +76,11 @@ describe("an alive claim about another member (3.3)", () => {
   });
 });
 
-describe("an alive claim about one that has been gone for long", () => {
+describe("judgeAlive for an expired member", () => {
   const knowledge = { ...others, lapsed: true };
 
   test.for<RemoteState>(["dead", "left"])(
-    "held as %s is news, as if it were forgotten",
+    "accepts any non-zero incarnation for an expired %s member",
     (state) => {
       for (const change of [{}, { ip: Uint8Array.of(10, 0, 0, 6) }]) {
         const old = { ...claim, ...change, incarnation: 1 };
@@ -84,7 +92,7 @@ describe("an alive claim about one that has been gone for long", () => {
   );
 });
 
-describe("an alive claim about us (3.3)", () => {
+describe("judgeAlive for the local node", () => {
   test.for<{ change: Partial<Alive>; verdict: string; why: string }>([
     { why: "an old one", change: { incarnation: 4, meta: text("x") }, verdict: "ignore" },
     { why: "our own", change: { incarnation: 5 }, verdict: "ignore" },
@@ -101,11 +109,11 @@ describe("an alive claim about us (3.3)", () => {
       change: { incarnation: 6, ip: Uint8Array.of(10, 0, 0, 6) },
       verdict: "rival",
     },
-  ])("26: $why: $verdict", ({ change, verdict }) => {
+  ])("alive about the local node ($why) yields $verdict", ({ change, verdict }) => {
     expect(judgeAlive({ ...claim, ...change }, { ...us, known: held("alive") })).toBe(verdict);
   });
 
-  test("is ignored once we leave", () => {
+  test("ignores alive messages about the local node once it is leaving", () => {
     const knowledge = { ...us, leaving: true, lapsed: true, known: held("left") };
     expect(judgeAlive({ ...claim, incarnation: 9 }, knowledge)).toBe("ignore");
   });
@@ -129,11 +137,11 @@ test.for<{ change: Partial<Alive>; sound: boolean; why: string }>([
   { why: "a meta of 512 bytes", change: { meta: new Uint8Array(512) }, sound: true },
   { why: "more than a packet carries", change: { meta: new Uint8Array(1_300) }, sound: false },
   { why: "a name that no packet carries", change: { node: "n".repeat(2_000) }, sound: false },
-])("1.11: an alive claim with $why is sound: $sound", ({ change, sound }) => {
+])("isValidAlive ($why) returns $sound", ({ change, sound }) => {
   expect(isSound({ ...claim, ...change })).toBe(sound);
 });
 
-describe("a suspect claim (3.4)", () => {
+describe("judgeSuspect", () => {
   test.for<{ state: RemoteState; incarnation: number; verdict: string }>([
     { state: "alive", incarnation: 4, verdict: "ignore" },
     { state: "alive", incarnation: 5, verdict: "accept" },
@@ -143,12 +151,15 @@ describe("a suspect claim (3.4)", () => {
     { state: "suspect", incarnation: 6, verdict: "confirm" },
     { state: "dead", incarnation: 6, verdict: "ignore" },
     { state: "left", incarnation: 6, verdict: "ignore" },
-  ])("at $incarnation, held as $state at 5: $verdict", ({ state, incarnation, verdict }) => {
-    const suspect = { kind: "suspect", node: "m5", incarnation, from: "x" } as const;
-    expect(judgeSuspect(suspect, { ...others, known: held(state) })).toBe(verdict);
-  });
+  ])(
+    "suspect at incarnation $incarnation for a $state member at 5 yields $verdict",
+    ({ state, incarnation, verdict }) => {
+      const suspect = { kind: "suspect", node: "m5", incarnation, from: "x" } as const;
+      expect(judgeSuspect(suspect, { ...others, known: held(state) })).toBe(verdict);
+    },
+  );
 
-  test("about nobody we know is ignored, about us refuted unless it is old", () => {
+  test("ignores an unknown member and refutes a current suspicion of the local node", () => {
     const suspect = { kind: "suspect", node: "m5", incarnation: 5, from: "x" } as const;
     expect(judgeSuspect(suspect, { ...others, known: undefined })).toBe("ignore");
     expect(judgeSuspect(suspect, { ...us, known: held("alive") })).toBe("refute");
@@ -159,7 +170,7 @@ describe("a suspect claim (3.4)", () => {
   });
 });
 
-describe("a dead claim (3.5)", () => {
+describe("judgeDead", () => {
   test.for<{ state: RemoteState; incarnation: number; verdict: string }>([
     { state: "alive", incarnation: 4, verdict: "ignore" },
     { state: "alive", incarnation: 5, verdict: "accept" },
@@ -167,12 +178,15 @@ describe("a dead claim (3.5)", () => {
     { state: "suspect", incarnation: 6, verdict: "accept" },
     { state: "dead", incarnation: 6, verdict: "ignore" },
     { state: "left", incarnation: 6, verdict: "ignore" },
-  ])("at $incarnation, held as $state at 5: $verdict", ({ state, incarnation, verdict }) => {
-    const dead = { kind: "dead", node: "m5", incarnation, from: "x" } as const;
-    expect(judgeDead(dead, { ...others, known: held(state) })).toBe(verdict);
-  });
+  ])(
+    "dead at incarnation $incarnation for a $state member at 5 yields $verdict",
+    ({ state, incarnation, verdict }) => {
+      const dead = { kind: "dead", node: "m5", incarnation, from: "x" } as const;
+      expect(judgeDead(dead, { ...others, known: held(state) })).toBe(verdict);
+    },
+  );
 
-  test("about us is refuted, whichever member says it, until we leave", () => {
+  test("refutes a dead message about the local node from any sender, unless leaving", () => {
     for (const from of ["x", "m5"]) {
       const dead = { kind: "dead", node: "m5", incarnation: 5, from } as const;
       expect(judgeDead(dead, { ...us, known: held("alive") })).toBe("refute");
@@ -180,7 +194,7 @@ describe("a dead claim (3.5)", () => {
     }
   });
 
-  test("25: means left if the member says it itself, else dead", () => {
+  test("maps a self-declared dead message to left and any other to dead", () => {
     const dead = { kind: "dead", node: "m5", incarnation: 5 } as const;
     expect(stateAfter({ ...dead, from: "m5" })).toBe("left");
     expect(stateAfter({ ...dead, from: "m6" })).toBe("dead");
@@ -192,10 +206,13 @@ test.for([
   { own: 5, accused: 3, refuting: 6 },
   { own: 1, accused: 41, refuting: 42 },
   { own: 7, accused: 4_294_967_295, refuting: 4_294_967_295 },
-])("27: at $own, accused at $accused, we refute at $refuting", ({ own, accused, refuting }) => {
-  expect(refutingIncarnation(own, accused)).toBe(refuting);
-});
+])(
+  "refutes an accusation at $accused from incarnation $own with $refuting",
+  ({ own, accused, refuting }) => {
+    expect(refutingIncarnation(own, accused)).toBe(refuting);
+  },
+);
 
-test("stock versions are the ones of the default agent", () => {
+test("stockVersions matches the version vector of a default Serf agent", () => {
   expect([...stockVersions]).toEqual([1, 5, 2, 2, 5, 5]);
 });

@@ -21,15 +21,15 @@ function indirectPings(packets: readonly SentPacket[]): IndirectPing[] {
   return packets.flatMap(({ messages }) => messages.filter((m) => m.kind === "indirect-ping"));
 }
 
-describe("a ping", () => {
-  test("names its target and says where we are", () => {
+describe("direct ping", () => {
+  test("includes the target's name and the local address in a ping", () => {
     const { ping, packet } = probing(1);
     expect(packet.to).toBe("10.0.0.2:7946");
     expect(ping).toMatchObject({ seq: 1, node: "m2", sourcePort: 7_946, sourceNode: "me" });
     expect(sameBytes(ping.sourceIp, Uint8Array.of(10, 0, 0, 1))).toBe(true);
   });
 
-  test("13: carries no checksum, and what is to be gossiped after itself", () => {
+  test("piggybacks broadcasts after the ping and adds no checksum", () => {
     const bench = SwimBench.started({ timing: { ...profiles.lan, gossipInterval: 1e9 } });
     bench.receive("10.0.0.2:7946", aliveClaim("m2"));
     const packet = bench.runUntilSent("ping");
@@ -37,7 +37,7 @@ describe("a ping", () => {
     expect(packet.messages.map(({ kind }) => kind)).toEqual(["ping", "alive", "alive"]);
   });
 
-  test("that is acked in time gives a round trip and asks nobody else", () => {
+  test("reports the RTT and sends no ping-req if the ping is acked in time", () => {
     const { bench } = probing(5);
     bench.run(30);
     bench.receive("10.0.0.2:7946", ack(1, new TextEncoder().encode("coordinate")));
@@ -46,15 +46,15 @@ describe("a ping", () => {
     expect(indirectPings(bench.takePackets())).toEqual([]);
   });
 
-  test("is answered by the first ack only, and by none that we did not ask for", () => {
+  test("ignores duplicate and unexpected acks", () => {
     const { bench } = probing(1);
     bench.receive("10.0.0.2:7946", ack(7), ack(1), ack(1));
     expect(bench.delegate.events).toEqual(["rtt m2 0 nothing"]);
   });
 });
 
-describe("a ping without an ack", () => {
-  test("31: is repeated through three others, with its own number, after ProbeTimeout", () => {
+describe("ping timeout", () => {
+  test("sends ping-req with the same seq to three relays after ProbeTimeout", () => {
     const { bench, ping } = probing(6);
     bench.run(499);
     expect(indirectPings(bench.takePackets())).toEqual([]);
@@ -76,14 +76,14 @@ describe("a ping without an ack", () => {
     expect(helpers.map(({ to }) => to)).not.toContain("10.0.0.1:7946");
   });
 
-  test("is repeated over TCP at the same time", () => {
+  test("sends a TCP ping after ProbeTimeout", () => {
     const { bench, ping } = probing(1);
     bench.run(500);
     const dial = bench.takeDial();
     expect(dial).toMatchObject({ to: "10.0.0.2:7946", message: { kind: "ping", seq: ping.seq } });
   });
 
-  test("makes the target a suspect when the interval is over", () => {
+  test("suspects the target at the end of the probe interval", () => {
     const { bench } = probing(1);
     bench.run(999);
     expect(bench.view()).toMatchObject({ m2: "alive 1" });
@@ -96,7 +96,7 @@ describe("a ping without an ack", () => {
     expect(claims).toContainEqual({ kind: "suspect", node: "m2", incarnation: 1, from: "me" });
   });
 
-  test("but with one through a helper is a success without a round trip", () => {
+  test("succeeds without an RTT sample on an indirect ack", () => {
     const { bench } = probing(6);
     bench.run(600);
     bench.receive("10.0.0.9:7946", ack(1));
@@ -106,7 +106,7 @@ describe("a ping without an ack", () => {
     expect(Object.values(bench.view())).not.toContain("suspect 1");
   });
 
-  test("but one over TCP is a success and a warning", () => {
+  test("succeeds with a warning if only the TCP ping is acked", () => {
     const { bench, ping } = probing(1);
     bench.run(500);
     const dial = bench.takeDial();
@@ -118,7 +118,7 @@ describe("a ping without an ack", () => {
     );
   });
 
-  test("and one over TCP for another number is a failure", () => {
+  test("fails if the TCP ack has the wrong seq", () => {
     const { bench, ping } = probing(1);
     bench.run(500);
     bench.answer(bench.takeDial()?.stream ?? 0, ack(ping.seq + 1));
@@ -126,7 +126,7 @@ describe("a ping without an ack", () => {
     expect(bench.view()).toMatchObject({ m2: "suspect 1" });
   });
 
-  test("does not touch a target that made a new claim meanwhile", () => {
+  test("does not suspect a target whose incarnation increased during the probe", () => {
     const { bench } = probing(1);
     bench.run(700);
     bench.receive("10.0.0.2:7946", aliveClaim("m2", { incarnation: 2 }));
@@ -134,7 +134,7 @@ describe("a ping without an ack", () => {
     expect(bench.view()).toMatchObject({ m2: "alive 2" });
   });
 
-  test("asks only those for a nack, and only that target over TCP, that know what it is", () => {
+  test("uses neither nacks nor TCP pings with protocol 2 members", () => {
     const bench = SwimBench.started();
     const versions = Uint8Array.of(1, 2, 2, 2, 5, 5);
     for (const name of ["m2", "m3"]) {
@@ -148,13 +148,13 @@ describe("a ping without an ack", () => {
   });
 });
 
-describe("our health", () => {
+describe("local health", () => {
   test.for([
     { others: 1, nacks: 0, health: 1, why: "nobody could be asked" },
     { others: 6, nacks: 0, health: 3, why: "not even the helpers answered" },
     { others: 6, nacks: 2, health: 1, why: "one of three helpers did not answer" },
     { others: 6, nacks: 3, health: 0, why: "all helpers answered that they could not either" },
-  ])("is $health after a failure when $why", ({ others, nacks, health }) => {
+  ])("has health score $health after a failed probe when $why", ({ others, nacks, health }) => {
     const { bench, ping } = probing(others);
     bench.run(900);
     for (let count = 0; count < nacks; count += 1) {
@@ -165,7 +165,7 @@ describe("our health", () => {
     expect(bench.swim.health).toBe(health);
   });
 
-  test("32: stretches ProbeInterval and not ProbeTimeout, and recovers by one with an ack", () => {
+  test("scales ProbeInterval but not ProbeTimeout, and improves by one on an ack", () => {
     const { bench } = probing(6);
     bench.run(1_000);
     expect(bench.swim.health).toBe(3);
@@ -179,7 +179,7 @@ describe("our health", () => {
     expect(bench.swim.health).toBe(2);
   });
 
-  test("a slow probe makes turns fall out; the next one follows at once", () => {
+  test("skips ticks during an extended probe and starts the next as soon as it ends", () => {
     const { bench } = probing(6);
     bench.run(1_000);
     expect(bench.swim.counters.probes).toBe(2);
@@ -190,7 +190,7 @@ describe("our health", () => {
   });
 });
 
-test("30: a suspect is sent its ping and the suspicion, checksummed, and nothing else", () => {
+test("sends a suspect only the ping and the suspect message, with a checksum", () => {
   const bench = SwimBench.started();
   bench.receive("10.0.0.3:7946", aliveClaim("m2"), {
     kind: "suspect",
@@ -207,7 +207,7 @@ test("30: a suspect is sent its ping and the suspicion, checksummed, and nothing
   ]);
 });
 
-test("13: a suspect that does not know checksums gets none", () => {
+test("omits the checksum for a suspect that does not support it", () => {
   const bench = SwimBench.started();
   const versions = Uint8Array.of(1, 4, 2, 2, 5, 5);
   const suspect = { kind: "suspect", node: "m2", incarnation: 1, from: "m3" } as const;
@@ -215,14 +215,14 @@ test("13: a suspect that does not know checksums gets none", () => {
   expect(bench.runUntilSent("ping").checksum).toBe(false);
 });
 
-test("a member that is alone probes nobody", () => {
+test("sends no probes when there are no peers", () => {
   const bench = SwimBench.started();
   bench.run(10_000);
   expect(bench.swim.counters).toMatchObject({ probes: 0, packetsSent: 0 });
 });
 
 test.for(Object.entries(profiles))(
-  "the %s profile probes and times out at its own pace",
+  "uses the probe interval and timeout of the %s profile",
   ([, timing]) => {
     const bench = SwimBench.started({ timing });
     bench.receive("10.0.0.2:7946", aliveClaim("m2"));

@@ -24,8 +24,8 @@ function namesOf(message: unknown): string[] {
   return (message as PushPullMessage).members.map(({ node }) => node).sort();
 }
 
-describe("a member that is asked for an exchange", () => {
-  test("21: answers with what it knew before and echoes Join", () => {
+describe("responding to a push/pull", () => {
+  test("replies with its state from before the merge and echoes the Join flag", () => {
     for (const join of [true, false]) {
       const bench = SwimBench.started();
       bench.receive("10.0.0.2:7946", aliveClaim("m2"));
@@ -37,7 +37,7 @@ describe("a member that is asked for an exchange", () => {
     }
   });
 
-  test("22: lists itself, the suspect, the dead and the left, all with six versions", () => {
+  test("includes itself and suspect, dead and left members, each with six version bytes", () => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.2:7946", ...["m2", "m3", "m4"].map((name) => aliveClaim(name)));
     bench.receive("10.0.0.2:7946", { kind: "suspect", node: "m2", incarnation: 1, from: "x" });
@@ -49,7 +49,7 @@ describe("a member that is asked for an exchange", () => {
     expect(members.every(({ versions }) => versions.length === 6)).toBe(true);
   });
 
-  test("gives the state of the layer above and hands on the other's", () => {
+  test("sends the delegate's state and passes the peer's state to the delegate", () => {
     const bench = SwimBench.started();
     bench.delegate.state = text("ours");
     const { reply } = bench.request(pushPull([], { join: true, userState: text("theirs") }));
@@ -59,7 +59,7 @@ describe("a member that is asked for an exchange", () => {
     expect(bench.delegate.merges).toHaveLength(1);
   });
 
-  test("1.11: merges nothing if one of the members speaks another version", () => {
+  test("merges nothing if any member has an incompatible protocol version", () => {
     const bench = SwimBench.started();
     const old = memberState("m3", { state: "left", versions: noBytes });
     const { reply } = bench.request(
@@ -73,7 +73,7 @@ describe("a member that is asked for an exchange", () => {
     );
   });
 
-  test("is not shaken by a layer above that cannot read its part", () => {
+  test("merges the members even if the delegate cannot decode the user state", () => {
     const bench = SwimBench.started();
     bench.delegate.fault = new DecodeError("malformed", "not a state");
     bench.request(pushPull([memberState("m2")], { userState: text("junk") }));
@@ -82,20 +82,20 @@ describe("a member that is asked for an exchange", () => {
   });
 });
 
-describe("24: what the other side says becomes", () => {
+describe("merging remote state", () => {
   test.for<{ state: PushedMember["state"]; becomes: string }>([
     { state: "alive", becomes: "alive 2" },
     { state: "suspect", becomes: "suspect 2" },
     { state: "dead", becomes: "suspect 2" },
     { state: "left", becomes: "left 2" },
-  ])("$state: $becomes", ({ state, becomes }) => {
+  ])("merges remote state $state as $becomes", ({ state, becomes }) => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.2:7946", aliveClaim("m2"));
     bench.request(pushPull([memberState("m2", { state, incarnation: 2 })]));
     expect(bench.view()).toMatchObject({ m2: becomes });
   });
 
-  test("of a member that we do not know: nothing, unless it is alive", () => {
+  test("adds an unknown member only if it is alive", () => {
     const bench = SwimBench.started();
     const states = (["alive", "suspect", "dead", "left"] as const).map((state, index) =>
       memberState(`m${index + 2}`, { state }),
@@ -104,7 +104,7 @@ describe("24: what the other side says becomes", () => {
     expect(bench.view()).toEqual({ m2: "alive 1", me: "alive 1" });
   });
 
-  test("of ourselves: refuted, which is how a restarted member comes back", () => {
+  test("refutes a suspect, dead or left entry for the local node", () => {
     for (const state of ["suspect", "dead", "left"] as const) {
       const bench = SwimBench.started();
       const ip = Uint8Array.of(10, 0, 0, 1);
@@ -114,7 +114,7 @@ describe("24: what the other side says becomes", () => {
   });
 });
 
-describe("a join", () => {
+describe("join", () => {
   function joining(targets: string[]): { bench: SwimBench; results: JoinResult[] } {
     const bench = SwimBench.started();
     const results: JoinResult[] = [];
@@ -126,7 +126,7 @@ describe("a join", () => {
     return { bench, results };
   }
 
-  test("sends our state with Join, and takes over what comes back", () => {
+  test("sends the local state with the Join flag and merges the response", () => {
     const { bench, results } = joining(["10.0.0.2:7946"]);
     const dial = bench.takeDial();
     expect(dial).toMatchObject({ to: "10.0.0.2:7946", message: { kind: "push-pull", join: true } });
@@ -142,7 +142,7 @@ describe("a join", () => {
     expect(bench.takeOutputs()).toEqual([{ kind: "close", stream: dial?.stream }]);
   });
 
-  test("goes to all targets, one after the other, and tells which failed and why", () => {
+  test("contacts all targets in sequence and reports each failure with its reason", () => {
     const { bench, results } = joining(["10.0.0.2:1", "10.0.0.3:1", "10.0.0.4:1", "10.0.0.5:1"]);
     const first = bench.takeDial();
     expect(bench.takeDial()).toBeUndefined();
@@ -162,7 +162,7 @@ describe("a join", () => {
     expect(results).toEqual([{ contacted: 1, failures }]);
   });
 
-  test("waits for TCPTimeout and no longer", () => {
+  test("times out after TCPTimeout and ignores a late response", () => {
     const { bench, results } = joining(["10.0.0.2:7946"]);
     const dial = bench.takeDial();
     bench.run(9_999);
@@ -175,7 +175,7 @@ describe("a join", () => {
     expect(bench.view()).toEqual({ me: "alive 1" });
   });
 
-  test("fails if the groups cannot be one, or the answer is none", () => {
+  test("fails on incompatible versions or an invalid response", () => {
     const { bench, results } = joining(["10.0.0.2:7946", "10.0.0.3:7946", "10.0.0.4:7946"]);
     const versions = Uint8Array.of(1, 5, 9, 2, 5, 5);
     bench.answer(bench.takeDial()?.stream ?? 0, pushPull([memberState("m2", { versions })]));
@@ -189,24 +189,24 @@ describe("a join", () => {
     ]);
   });
 
-  test("counts also if the layer above cannot read its part", () => {
+  test("succeeds even if the delegate cannot decode the user state", () => {
     const { bench, results } = joining(["10.0.0.2:7946"]);
     bench.delegate.fault = new DecodeError("malformed", "not a state");
     bench.answer(bench.takeDial()?.stream ?? 0, pushPull([], { userState: text("junk") }));
     expect(results).toEqual([{ contacted: 1, failures: [] }]);
   });
 
-  test("of nobody is over at once", () => {
+  test("completes immediately with no targets", () => {
     expect(joining([]).results).toEqual([{ contacted: 0, failures: [] }]);
   });
 });
 
-describe("now and then", () => {
+describe("periodic push/pull", () => {
   const timing = { ...profiles.lan, probeInterval: 1e9, gossipInterval: 1e9 };
   /** Disables join storm sync, so that joins trigger no extra push/pull. */
   const thoroughness = { ...wholeThoroughness, surge: false };
 
-  test("a member exchanges all with one that is alive, without Join", () => {
+  test("runs a push/pull with an alive member each interval, without the Join flag", () => {
     const bench = SwimBench.started({ timing, thoroughness });
     bench.receive("10.0.0.2:7946", ...["m2", "m3", "m4"].map((name) => aliveClaim(name)));
     bench.receive("10.0.0.2:7946", { kind: "dead", node: "m3", incarnation: 1, from: "m3" });
@@ -229,7 +229,7 @@ describe("now and then", () => {
     { members: 32, wait: 30_000 },
     { members: 33, wait: 60_000 },
     { members: 65, wait: 90_000 },
-  ])("among $members every $wait ms", ({ members, wait }) => {
+  ])("runs a push/pull every $wait ms in a cluster of $members", ({ members, wait }) => {
     const bench = SwimBench.started({ timing, thoroughness });
     for (let number = 2; number <= members; number += 1) {
       bench.receive("10.0.0.2:7946", aliveClaim(`m${number}`));
@@ -240,14 +240,14 @@ describe("now and then", () => {
     expect(bench.swim.counters.pushPulls).toBe(4);
   });
 
-  test("but not alone", () => {
+  test("runs no push/pull when there are no peers", () => {
     const bench = SwimBench.started({ timing, thoroughness });
     bench.run(100_000);
     expect(bench.takeOutputs()).toEqual([]);
   });
 });
 
-test("48: what we announce are the versions of the default agent", () => {
+test("advertises the protocol versions of a default Serf agent", () => {
   const { members } = SwimBench.started().request(pushPull([])).reply as PushPullMessage;
   expect(members.map(({ versions }) => versions)).toEqual([stockVersions]);
 });

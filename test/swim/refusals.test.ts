@@ -106,7 +106,7 @@ function addressOf(name: string): string {
 const names = (from: number, to: number): string[] =>
   Array.from({ length: to - from + 1 }, (_, index) => `m${from + index}`);
 
-describe("a probe", () => {
+describe("refusals during a probe", () => {
   /** Starts a node with nine peers that has just pinged m2, which does not ack. */
   function probing(): Watched {
     const watched = new Watched(9);
@@ -116,7 +116,7 @@ describe("a probe", () => {
 
   const others = new Set(names(3, 10));
 
-  test("that is refused twice accuses when the ping has timed out, and tells five others", () => {
+  test("suspects the target at ProbeTimeout after two refusals and notifies five peers", () => {
     const watched = probing();
     const world = { refusing: new Set(["m2"]), answering: others };
     watched.run(499, world);
@@ -129,7 +129,7 @@ describe("a probe", () => {
     expect(watched.bench.host.lines).toContain("info Suspect m2 has failed, connection refused");
   });
 
-  test("that is refused once, and then answered by silence, waits for its end", () => {
+  test("waits for the probe deadline if only the first connection is refused", () => {
     const watched = probing();
     watched.run(400, { refusing: new Set(["m2"]), answering: others });
     watched.run(599, { refusing: new Set(), answering: others });
@@ -139,7 +139,7 @@ describe("a probe", () => {
     expect(watched.accusations("m2")).toEqual([]);
   });
 
-  test("that is refused and answered late accuses nobody, and believes no refusal from there again", () => {
+  test("ignores future refusals from a member that refuses TCP but acks pings", () => {
     const watched = probing();
     watched.run(300, { refusing: new Set(["m2"]), answering: others });
     const all = { refusing: new Set(["m2"]), answering: new Set(names(2, 10)) };
@@ -155,13 +155,13 @@ describe("a probe", () => {
     expect(watched.accusations("m2")).toEqual([]);
   });
 
-  test("leaves the suspect to Lifeguard as long as nobody else accuses it", () => {
+  test("keeps the normal suspicion timeout if no other member confirms", () => {
     const watched = probing();
     watched.run(15_000, { refusing: new Set(["m2"]), answering: others });
     expect(watched.state("m2")).toBe("suspect 1");
   });
 
-  test("declares it dead when two others accuse it and it is refused once more", () => {
+  test("declares the suspect dead after two confirmations and a fresh refusal", () => {
     const watched = probing();
     const world = { refusing: new Set(["m2"]), answering: others };
     watched.run(600, world);
@@ -181,7 +181,7 @@ describe("a probe", () => {
     );
   });
 
-  test("does not, if the suspect takes connections again when the second one accuses it", () => {
+  test("does not declare the suspect dead if it responds again before the verdict", () => {
     const watched = probing();
     watched.run(1_000, { refusing: new Set(["m2"]), answering: others });
     watched.accuse("m2", "m3");
@@ -191,7 +191,7 @@ describe("a probe", () => {
     expect(watched.bench.swim.counters.suspicionsShortened).toBe(0);
   });
 
-  test("does not, if the suspect refutes before that", () => {
+  test("does not declare the suspect dead if it refutes first", () => {
     const watched = probing();
     const world = { refusing: new Set(["m2"]), answering: others };
     watched.run(600, world);
@@ -202,7 +202,7 @@ describe("a probe", () => {
     expect(watched.state("m2")).toBe("alive 2");
   });
 
-  test("is not dialled early, and refusals mean nothing, when that is off", () => {
+  test("neither connects early nor acts on refusals when refusal detection is disabled", () => {
     const bench = SwimBench.started({ refusals: false });
     bench.receive(addressOf("m2"), aliveClaim("m2"));
     bench.runUntilSent("ping");
@@ -220,24 +220,27 @@ describe("a probe", () => {
 test.for([
   { others: 1, time: 500 + 6 * 250 },
   { others: 2, time: undefined },
-])("a group of two looks longer, and one of three waits for the third ($others)", (row) => {
-  const { others, time } = row;
-  const watched = new Watched(others);
-  const answering = new Set(names(3, 1 + others));
-  watched.runUntilPinged("m2", [...answering]);
-  const world = { refusing: new Set(["m2"]), answering };
-  watched.run(time === undefined ? 3_900 : time - 200, world);
-  expect(watched.state("m2")).toBe("suspect 1");
-  if (time === undefined) watched.accuse("m2", "m3");
-  watched.run(200, world);
-  expect(watched.state("m2")).toBe("dead 1");
-  expect(watched.bench.swim.counters.suspicionsShortened).toBe(1);
-});
+])(
+  "probes longer in a two-node cluster and waits for a confirmation in a three-node one (peers: $others)",
+  (row) => {
+    const { others, time } = row;
+    const watched = new Watched(others);
+    const answering = new Set(names(3, 1 + others));
+    watched.runUntilPinged("m2", [...answering]);
+    const world = { refusing: new Set(["m2"]), answering };
+    watched.run(time === undefined ? 3_900 : time - 200, world);
+    expect(watched.state("m2")).toBe("suspect 1");
+    if (time === undefined) watched.accuse("m2", "m3");
+    watched.run(200, world);
+    expect(watched.state("m2")).toBe("dead 1");
+    expect(watched.bench.swim.counters.suspicionsShortened).toBe(1);
+  },
+);
 
-describe("a member that hears of a suspicion", () => {
+describe("receiving a suspect message", () => {
   const calm = new Set(names(3, 10));
 
-  test("from the accuser looks for itself within a moment, tells the suspect, and confirms", () => {
+  test("checks the suspect and confirms when notified directly by the accuser", () => {
     const watched = new Watched(9);
     watched.accuse("m2", "m3");
     watched.run(300, { refusing: new Set(["m2"]), answering: calm });
@@ -256,7 +259,7 @@ describe("a member that hears of a suspicion", () => {
       what: "refuses and answers pings",
       world: { refusing: new Set(["m2"]), answering: new Set(names(2, 10)) },
     },
-  ])("says nothing of a suspect that $what", ({ world }) => {
+  ])("does not confirm a suspect that $what", ({ world }) => {
     const watched = new Watched(9);
     watched.accuse("m2", "m3");
     watched.run(400, world);
@@ -264,7 +267,7 @@ describe("a member that hears of a suspicion", () => {
     expect(watched.accusations("m2")).toEqual([]);
   });
 
-  test("from another member looks only by chance, so that a handful does in a group of any size", () => {
+  test("checks a gossiped suspicion on only a small random sample of nodes", () => {
     let looked = 0;
     for (let turn = 0; turn < 60; turn += 1) {
       const bench = SwimBench.started({ refusals: true }, turn + 1);
@@ -280,7 +283,7 @@ describe("a member that hears of a suspicion", () => {
     expect(looked).toBeLessThan(12);
   });
 
-  test("looks once, however often and from whomever it hears it", () => {
+  test("checks a suspect only once for repeated suspect messages", () => {
     const watched = new Watched(9);
     for (const by of ["m3", "m4", "m5", "m3"]) watched.accuse("m2", by);
     watched.run(2_000, { refusing: new Set(), answering: calm });
@@ -289,7 +292,7 @@ describe("a member that hears of a suspicion", () => {
     expect(looks.length - watched.pings("m2").length / 2).toBeLessThanOrEqual(1);
   });
 
-  test("looks at sixteen at one time at most", () => {
+  test("checks at most 16 suspects concurrently", () => {
     const watched = new Watched(100);
     for (const name of names(12, 101)) watched.accuse(name, "m2");
     watched.run(125, { refusing: new Set(), answering: new Set() });

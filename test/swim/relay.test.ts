@@ -32,8 +32,8 @@ function sent(bench: SwimBench): { to: string; message: PacketMessage | undefine
   return bench.takePackets().map(({ to, messages }: SentPacket) => ({ to, message: messages[0] }));
 }
 
-describe("31: a helper", () => {
-  test("pings the target with its own number and source", () => {
+describe("relaying a ping-req", () => {
+  test("pings the target with the relay's own seq and source address", () => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.3:9999", request);
     expect(sent(bench)).toEqual([
@@ -51,7 +51,7 @@ describe("31: a helper", () => {
     ]);
   });
 
-  test("19: passes the ack on under the asker's number, without its payload", () => {
+  test("forwards the ack with the requester's seq and no payload", () => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.3:9999", request);
     bench.takePackets();
@@ -63,7 +63,7 @@ describe("31: a helper", () => {
     expect(sent(bench)).toEqual([]);
   });
 
-  test("nacks after ProbeTimeout and ignores what comes later", () => {
+  test("sends a nack after ProbeTimeout and ignores a later ack", () => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.3:9999", request);
     bench.takePackets();
@@ -75,7 +75,7 @@ describe("31: a helper", () => {
     expect(sent(bench)).toEqual([]);
   });
 
-  test("is silent to one that does not know nacks", () => {
+  test("sends no nack if the requester did not ask for one", () => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.3:9999", { ...request, nack: false });
     bench.takePackets();
@@ -83,20 +83,20 @@ describe("31: a helper", () => {
     expect(sent(bench)).toEqual([]);
   });
 
-  test("answers to where the packet came from if it names no source", () => {
+  test("replies to the packet's origin if the ping-req has no source", () => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.3:9999", { ...request, ...anonymous });
     bench.run(500);
     expect(sent(bench).at(-1)).toMatchObject({ to: "10.0.0.3:9999", message: { kind: "nack" } });
   });
 
-  test("takes its own port for a target without one", () => {
+  test("uses the bind port if the target port is 0", () => {
     const bench = SwimBench.started({ bindPort: 7_999 });
     bench.receive("10.0.0.3:9999", { ...request, targetPort: 0 });
     expect(sent(bench)[0]?.to).toBe("10.0.0.5:7999");
   });
 
-  test("helps 1024 at once and no more, and not towards what is no address", () => {
+  test("relays at most 1024 pings at a time and rejects invalid target addresses", () => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.3:9999", { ...request, targetIp: Uint8Array.of(10, 0, 0) });
     expect(bench.swim.counters).toMatchObject({ pingsRelayed: 0, relaysRefused: 1 });
@@ -108,14 +108,14 @@ describe("31: a helper", () => {
   });
 });
 
-test("a helper sends no larger packets than members do", () => {
+test("drops a ping-req that would produce an oversized ping", () => {
   const bench = SwimBench.started();
   bench.receive("10.0.0.3:9999", { ...request, node: "x".repeat(50_000) });
   expect(sent(bench)).toEqual([]);
 });
 
-describe("a ping is answered", () => {
-  test("19, 20: with our payload, to the source it names", () => {
+describe("acking a ping", () => {
+  test("sends the ack with the delegate's payload to the ping's source address", () => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.77:5555", ping);
     const [packet] = bench.takePackets();
@@ -125,7 +125,7 @@ describe("a ping is answered", () => {
   });
 
   test.for([anonymous, { ...anonymous, sourcePort: 7_948 }, { ...ping, sourcePort: 0 }])(
-    "20: to where it came from if it does not name address and port (%#)",
+    "acks to the packet's origin if the ping has no source address or port (%#)",
     (source) => {
       const bench = SwimBench.started();
       bench.receive("10.0.0.77:5555", { ...ping, ...source, kind: "ping", seq: 9, node: "" });
@@ -133,7 +133,7 @@ describe("a ping is answered", () => {
     },
   );
 
-  test("not if it means another", () => {
+  test("ignores a ping for another node and logs a warning", () => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.77:5555", { ...ping, node: "you" });
     expect(bench.takePackets()).toEqual([]);

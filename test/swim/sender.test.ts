@@ -20,8 +20,8 @@ function kinds(messages: readonly PacketMessage[] | undefined): string[] {
   return messages?.map(({ kind }) => kind) ?? [];
 }
 
-describe("13, 1.3: a checksum is on", () => {
-  test("gossip, if the receiver knows what it is", () => {
+describe("checksums", () => {
+  test("adds a checksum to gossip only if the receiver supports it", () => {
     for (const [pmax, checksum] of [
       [5, true],
       [4, false],
@@ -33,7 +33,7 @@ describe("13, 1.3: a checksum is on", () => {
     }
   });
 
-  test("neither an ack nor a message of the layer above", () => {
+  test("adds no checksum to acks or user messages", () => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.2:7946", aliveClaim("m2"), ping);
     bench.swim.sendUser(address("10.0.0.2:7946"), text("answer"));
@@ -42,8 +42,8 @@ describe("13, 1.3: a checksum is on", () => {
   });
 });
 
-describe("what travels along", () => {
-  test("comes after the message: claims first, then the layer above, in one budget", () => {
+describe("piggybacking", () => {
+  test("piggybacks membership updates, then user broadcasts, within one budget", () => {
     const bench = SwimBench.started();
     bench.receive("10.0.0.2:7946", aliveClaim("m2"));
     bench.delegate.queued = [text("intent")];
@@ -65,7 +65,7 @@ describe("what travels along", () => {
     return bench.runUntilSent("alive").bytes - 5 - 2;
   }
 
-  test("1.10: the layer above is told what encryption and label leave", () => {
+  test("subtracts the encryption and label overhead from the delegate's budget", () => {
     const plain = budget({});
     expect(plain).toBe(1_400 - 2);
     expect(budget({ keyring: new Keyring([key]) })).toBe(plain - 29);
@@ -91,7 +91,7 @@ describe("what travels along", () => {
     return Math.max(...bench.delegate.askedFor.map(({ budget }) => budget));
   }
 
-  test("is nothing if the layer above could not even put one byte into it", () => {
+  test("does not ask the delegate for broadcasts if no space is left", () => {
     const bench = SwimBench.started({ timing: { ...profiles.lan, gossipInterval: 1e9 } });
     bench.delegate.payload = new Uint8Array(1_400 - 2 - 60);
     bench.delegate.queued = [text("x")];
@@ -102,7 +102,7 @@ describe("what travels along", () => {
     expect(bench.delegate.askedFor).toHaveLength(1);
   });
 
-  test("is never on a message of the layer above itself", () => {
+  test("does not piggyback on a direct user message", () => {
     const bench = SwimBench.started();
     bench.delegate.queued = [text("intent")];
     bench.swim.sendUser(address("10.0.0.2:7946"), text("answer"));
@@ -111,7 +111,7 @@ describe("what travels along", () => {
   });
 });
 
-test("10: what becomes shorter is compressed, and nothing else", () => {
+test("compresses a packet only if that makes it smaller", () => {
   const sent = (meta: Uint8Array): number | undefined => {
     const bench = SwimBench.started({ compression: true });
     bench.swim.sendUser(address("10.0.0.2:7946"), meta);
@@ -122,7 +122,7 @@ test("10: what becomes shorter is compressed, and nothing else", () => {
   expect(sent(text("short"))).toBe(8);
 });
 
-test("no packet is longer than 1405 bytes, however much there is to say", () => {
+test("never sends a packet larger than 1405 bytes", () => {
   const bench = SwimBench.started();
   for (let number = 2; number < 300; number += 1) {
     bench.receive("10.0.0.2:7946", aliveClaim(`m${number}`));
@@ -136,7 +136,7 @@ test("no packet is longer than 1405 bytes, however much there is to say", () => 
   expect(packets.every(({ checksum, bytes }) => checksum || bytes <= 1_400)).toBe(true);
 });
 
-test("a claim that no packet carries is believed and not queued", () => {
+test("applies but does not queue an update that is too large for a packet", () => {
   const bench = SwimBench.started();
   bench.receive("10.0.0.2:7946", aliveClaim("m2"));
   const waiting = bench.swim.queuedClaims;

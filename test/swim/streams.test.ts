@@ -27,12 +27,12 @@ function kinds(outputs: readonly SwimOutput[]): string[] {
   return outputs.map(({ kind }) => kind);
 }
 
-describe("18, 19: a ping over TCP", () => {
+describe("TCP ping", () => {
   test.for([
     ["", "you"],
     ["me", ""],
     ["me", "you"],
-  ] as const)("for '%s' is acked without a payload", ([node, sourceNode]) => {
+  ] as const)("acks a TCP ping for '%s' without a payload", ([node, sourceNode]) => {
     const bench = SwimBench.started();
     expect(bench.request({ ...ping, node, sourceNode })).toEqual({
       reply: { kind: "ack", seq: 5, payload: undefined },
@@ -40,7 +40,7 @@ describe("18, 19: a ping over TCP", () => {
     });
   });
 
-  test("that names nobody is told where it came from", () => {
+  test("returns the sender's IP for a TCP ping with no source or target name", () => {
     const bench = SwimBench.started();
     expect(bench.request({ ...ping, node: "" })).toEqual({
       reply: { kind: "ack", seq: 5, payload: from.ip },
@@ -48,14 +48,14 @@ describe("18, 19: a ping over TCP", () => {
     });
   });
 
-  test("for another closes without a word", () => {
+  test("closes the stream without a reply if the ping is for another node", () => {
     const bench = SwimBench.started();
     const silence = { reply: undefined, closed: true };
     expect(bench.request({ ...ping, node: "you" })).toEqual(silence);
   });
 });
 
-test("a user message is handed on, an empty one and one that nobody waits for are not", () => {
+test("delivers a user message but ignores an empty one and unsolicited acks and errors", () => {
   const bench = SwimBench.started();
   bench.request({ kind: "user", payload: text("hello") });
   bench.request({ kind: "user", payload: noBytes });
@@ -65,7 +65,7 @@ test("a user message is handed on, an empty one and one that nobody waits for ar
   expect(bench.request({ kind: "error", error: "?" })).toEqual(silence);
 });
 
-test("a message may come in any pieces", () => {
+test("reassembles a message that arrives one byte at a time", () => {
   const bench = SwimBench.started();
   const stream = accept(bench);
   const bytes = plain({ kind: "user", payload: text("hello") }, true);
@@ -74,7 +74,7 @@ test("a message may come in any pieces", () => {
   expect(bench.takeOutputs()).toEqual([{ kind: "close", stream }]);
 });
 
-describe("what is wrong with the envelope is told", () => {
+describe("stream error replies", () => {
   /** Sends `bytes` on a new stream and returns the node's reply, if any, decrypted with `keys`. */
   function told(bench: SwimBench, bytes: Uint8Array, keys?: Keyring): StreamMessage | undefined {
     const stream = accept(bench);
@@ -87,7 +87,7 @@ describe("what is wrong with the envelope is told", () => {
     return new StreamReader({ keyring: keys, label: "", dialled: true }).feed(write.bytes);
   }
 
-  test("17: plaintext to an encrypted member is answered encrypted", () => {
+  test("sends an encrypted error if plaintext arrives while encryption is enabled", () => {
     const keyring = new Keyring([key]);
     const bench = SwimBench.started({ keyring });
     expect(told(bench, plain(ping), keyring)).toEqual({
@@ -97,7 +97,7 @@ describe("what is wrong with the envelope is told", () => {
     expect(bench.swim.counters.faults.encryption).toBe(1);
   });
 
-  test("a box to a member without keys is answered in plaintext", () => {
+  test("sends a plaintext error if ciphertext arrives while encryption is disabled", () => {
     const nonce = (): Uint8Array => new Uint8Array(12);
     const keyring = new Keyring([key]);
     const sealing = { compression: false, keyring, label: "", dialled: true, nonce };
@@ -107,12 +107,12 @@ describe("what is wrong with the envelope is told", () => {
     });
   });
 
-  test("what cannot be decompressed is answered", () => {
+  test("sends an error if decompression fails", () => {
     const junk = Uint8Array.of(9, 0x82, 0xa4, 65, 108, 103, 111, 0, 0xa3, 66, 117, 102, 0xa1, 255);
     expect(told(SwimBench.started(), junk)).toMatchObject({ kind: "error" });
   });
 
-  test("a type that no stream carries is not, nor is a label", () => {
+  test("sends no error for an invalid message type or label", () => {
     const bench = SwimBench.started();
     expect(told(bench, Uint8Array.of(4, 0x80))).toBeUndefined();
     expect(told(bench, Uint8Array.of(244, 1, 65, 0))).toBeUndefined();
@@ -120,14 +120,14 @@ describe("what is wrong with the envelope is told", () => {
   });
 });
 
-describe("a stream of another", () => {
-  test("is logged as Serf does", () => {
+describe("inbound streams", () => {
+  test("logs an inbound connection in Serf's format", () => {
     const bench = SwimBench.started();
     accept(bench);
     expect(bench.host.lines).toContain("debug Stream connection from=10.9.9.9:40000");
   });
 
-  test("is closed after TCPTimeout, whatever has come", () => {
+  test("closes an idle or incomplete stream after TCPTimeout", () => {
     const bench = SwimBench.started();
     const silent = accept(bench);
     const slow = accept(bench);
@@ -141,7 +141,7 @@ describe("a stream of another", () => {
     expect(bench.takeOutputs()).toEqual([]);
   });
 
-  test("that ends early is closed without a word, and one that broke needs no closing", () => {
+  test("closes a stream on early EOF and emits nothing for a broken one", () => {
     const bench = SwimBench.started();
     const stream = accept(bench);
     bench.swim.receiveStream(0, stream, Uint8Array.of(6));
@@ -153,8 +153,8 @@ describe("a stream of another", () => {
   });
 });
 
-describe("the streams of others", () => {
-  test("are 2048 at once", () => {
+describe("inbound stream limits", () => {
+  test("accepts at most 2048 concurrent streams", () => {
     const bench = SwimBench.started();
     const streams = Array.from({ length: 2_048 }, () => accept(bench));
     expect(bench.swim.streams.accept(0, from)).toBeUndefined();
@@ -165,7 +165,7 @@ describe("the streams of others", () => {
     expect(bench.swim.streams.accept(bench.now, from)).toBeDefined();
   });
 
-  test("1.9: of which 127 may be in the middle of their message: the most silent makes way", () => {
+  test("evicts the least recently active stream beyond 127 partial messages", () => {
     const bench = SwimBench.started();
     const streams = Array.from({ length: 127 }, () => accept(bench));
     for (const stream of streams) bench.swim.receiveStream(0, stream, Uint8Array.of(6));
@@ -179,7 +179,7 @@ describe("the streams of others", () => {
     expect(bench.takeOutputs()).toEqual([]);
   });
 
-  test("and hold 64 MiB together", () => {
+  test("closes streams when partial messages exceed 64 MiB in total", () => {
     const bench = SwimBench.started({ keyring: new Keyring([key]) });
     const header = Uint8Array.of(10, 0x01, 0x40, 0, 0);
     const chunk = new Uint8Array(16 * 1_048_576);
@@ -194,7 +194,7 @@ describe("the streams of others", () => {
     expect(bench.request(ping).reply).toMatchObject({ kind: "ack" });
   });
 
-  test("hold nothing any more once they are closed, though their time is not over", async () => {
+  test("frees a stream's buffers on close, before its deadline", async () => {
     const bench = SwimBench.started();
     const held = [undefined, "connection reset by peer"].map((reason) => {
       const stream = accept(bench);

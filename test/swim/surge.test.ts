@@ -33,8 +33,8 @@ function exchange(bench: SwimBench, more: readonly string[] = []): void {
 
 const begun = (bench: SwimBench): number => bench.swim.counters.streamsDialled;
 
-describe("when many come at once, a member", () => {
-  test("exchanges all with a member soon, and again while it is not sure", () => {
+describe("after a join storm", () => {
+  test("starts a push/pull soon and retries up to five times with backoff", () => {
     const bench = settled(8);
     const before = begun(bench);
     arrive(bench, 20, 5);
@@ -47,7 +47,7 @@ describe("when many come at once, a member", () => {
     expect(begun(bench)).toBe(before + 5);
   });
 
-  test("exchanges nothing once another member's exchange brought nothing new", () => {
+  test("skips the push/pull if an incoming one finds no differences", () => {
     const bench = settled(8);
     const before = begun(bench);
     arrive(bench, 20, 5);
@@ -56,7 +56,7 @@ describe("when many come at once, a member", () => {
     expect(begun(bench)).toBe(before);
   });
 
-  test("goes on if that brought something new", () => {
+  test("still runs the push/pull if an incoming one finds new members", () => {
     const bench = settled(8);
     const before = begun(bench);
     arrive(bench, 20, 5);
@@ -66,8 +66,8 @@ describe("when many come at once, a member", () => {
   });
 });
 
-describe("there is no exchange more", () => {
-  test("when few come", () => {
+describe("without a join storm", () => {
+  test("runs no extra push/pull if only a few members join", () => {
     const bench = settled(40);
     const before = begun(bench);
     arrive(bench, 60, 5);
@@ -75,7 +75,7 @@ describe("there is no exchange more", () => {
     expect(begun(bench)).toBe(before);
   });
 
-  test("for one that joins a group at rest", () => {
+  test("runs no extra push/pull after learning a stable cluster through a join", () => {
     const bench = SwimBench.started({ timing });
     const members = Array.from({ length: 50 }, (_, index) => memberState(`m${index + 2}`));
     bench.request({ kind: "push-pull", join: true, members, userState: noBytes });
@@ -83,7 +83,7 @@ describe("there is no exchange more", () => {
     expect(begun(bench)).toBe(0);
   });
 
-  test("where it is switched off", () => {
+  test("runs no extra push/pull if joinStormSync is disabled", () => {
     const bench = SwimBench.started({
       timing,
       thoroughness: { ...wholeThoroughness, surge: false },

@@ -5,15 +5,18 @@ test.for([
   { confirmations: 0, timeout: 30_000 },
   { confirmations: 1, timeout: 16_000 },
   { confirmations: 3, timeout: 2_000 },
-])("$confirmations confirmations leave $timeout ms", ({ confirmations, timeout }) => {
-  expect(suspicionTimeout(confirmations, { min: 2_000, max: 30_000, expected: 3 })).toBe(timeout);
-});
+])(
+  "returns a timeout of $timeout ms after $confirmations confirmations",
+  ({ confirmations, timeout }) => {
+    expect(suspicionTimeout(confirmations, { min: 2_000, max: 30_000, expected: 3 })).toBe(timeout);
+  },
+);
 
-test("nobody to confirm leaves the shortest time", () => {
+test("uses the minimum timeout if no confirmations are expected", () => {
   expect(suspicionTimeout(0, { min: 4_000, max: 24_000, expected: 0 })).toBe(4_000);
 });
 
-test("each accuser counts once, the first one never, and none beyond those expected", () => {
+test("counts each new accuser once, up to the expected number of confirmations", () => {
   const suspicion = new Suspicion(1_000, "a", { min: 4_000, max: 24_000, expected: 2 });
   expect(suspicion.deadline).toBe(25_000);
   expect(suspicion.confirm("a")).toBe(false);

@@ -18,8 +18,8 @@ function gossiped(bench: SwimBench): PacketMessage[] {
   return bench.takePackets().flatMap(({ messages }) => messages);
 }
 
-describe("a start", () => {
-  test("enters ourselves with incarnation 1, tells the layer above and waits to tell others", () => {
+describe("Swim.start", () => {
+  test("adds the local node at incarnation 1, notifies the delegate and queues an alive message", () => {
     const bench = new SwimBench();
     bench.swim.start(0);
     expect(bench.delegate.events).toEqual(["join me"]);
@@ -33,8 +33,8 @@ describe("a start", () => {
   });
 });
 
-describe("a leave", () => {
-  test("is a dead claim of ourselves, done when all its copies are sent", () => {
+describe("Swim.leave", () => {
+  test("broadcasts a dead message about itself and completes after the last transmission", () => {
     const bench = SwimBench.started({ timing });
     bench.receive(from, aliveClaim("m2"));
     const { seen, done } = outcomes();
@@ -50,7 +50,7 @@ describe("a leave", () => {
     expect(copies).toEqual([claim, claim, claim, claim]);
   });
 
-  test("gives up waiting after its timeout", () => {
+  test("reports failure if the broadcast does not finish within the timeout", () => {
     const bench = SwimBench.started({ timing: { ...timing, gossipInterval: 1e9 } });
     bench.receive(from, aliveClaim("m2"));
     const { seen, done } = outcomes();
@@ -59,7 +59,7 @@ describe("a leave", () => {
     expect(seen).toEqual([false]);
   });
 
-  test("is done at once if there is nobody else, or a second time", () => {
+  test("completes immediately if there are no peers or the node is already leaving", () => {
     const bench = SwimBench.started({ timing });
     bench.receive(from, aliveClaim("m2"));
     bench.receive(from, { kind: "dead", node: "m2", incarnation: 1, from: "m2" });
@@ -69,7 +69,7 @@ describe("a leave", () => {
     expect(seen).toEqual([true, true]);
   });
 
-  test("is not taken back by what others say, and pings are still answered", () => {
+  test("stays left despite messages about the local node, and still acks pings", () => {
     const bench = SwimBench.started({ timing });
     bench.receive(from, aliveClaim("m2"));
     bench.swim.leave(0, 5_000, () => {});
@@ -88,8 +88,8 @@ describe("a leave", () => {
   });
 });
 
-describe("new meta", () => {
-  test("is announced under the next incarnation; done when all copies are sent", () => {
+describe("Swim.updateMeta", () => {
+  test("broadcasts new metadata at the next incarnation and completes after the last transmission", () => {
     const bench = SwimBench.started({ timing });
     bench.receive(from, aliveClaim("m2"));
     bench.delegate.metaBytes = text("new");
@@ -104,7 +104,7 @@ describe("new meta", () => {
     expect(gossiped(bench)).toContainEqual(claim);
   });
 
-  test("that is the old is announced and not told", () => {
+  test("increments the incarnation but reports no update if the metadata is unchanged", () => {
     const bench = SwimBench.started();
     const { seen, done } = outcomes();
     bench.swim.updateMeta(0, 5_000, done);
@@ -113,7 +113,7 @@ describe("new meta", () => {
     expect(bench.swim.local.incarnation).toBe(2);
   });
 
-  test("replaces what is not sent yet, which counts as sent", () => {
+  test("completes a pending update when a newer one invalidates it", () => {
     const bench = SwimBench.started({ timing });
     bench.receive(from, aliveClaim("m2"));
     const { seen, done } = outcomes();
@@ -124,7 +124,7 @@ describe("new meta", () => {
     expect(seen).toEqual([true, true]);
   });
 
-  test("comes too late after a leave", () => {
+  test("fails if the node is leaving", () => {
     const bench = SwimBench.started();
     bench.swim.leave(0, 5_000, () => {});
     const { seen, done } = outcomes();
@@ -134,8 +134,8 @@ describe("new meta", () => {
   });
 });
 
-describe("a packet", () => {
-  test("with one bad part is read in all the others", () => {
+describe("Swim.receivePacket", () => {
+  test("handles the remaining messages if one message in a packet is invalid", () => {
     const bench = SwimBench.started();
     bench.delegate.fault = new DecodeError("type", "the layer above does not know it");
     bench.receive(from, aliveClaim("m2"), { kind: "user", payload: text("?") }, aliveClaim("m3"));
@@ -144,7 +144,7 @@ describe("a packet", () => {
     expect(bench.host.lines).toContain("debug not a message");
   });
 
-  test("that is none is counted by what is wrong with it", () => {
+  test("counts undecodable packets by error reason", () => {
     const bench = SwimBench.started();
     for (const bytes of [[], [99], [4, 0x86], [12, 0, 0, 0, 0, 4], [244, 1, 65, 4]]) {
       bench.swim.receivePacket(0, address(from), Uint8Array.from(bytes));
@@ -155,21 +155,21 @@ describe("a packet", () => {
     expect(bench.view()).toEqual({ me: "alive 1" });
   });
 
-  test("of a stranger is not opened", () => {
+  test("drops an unencrypted packet when encryption is enabled", () => {
     const bench = SwimBench.started({ keyring: new Keyring([text("0123456789abcdef")]) });
     bench.receive(from, aliveClaim("m2"));
     expect(bench.view()).toEqual({ me: "alive 1" });
     expect(bench.swim.counters.faults.encryption).toBe(1);
   });
 
-  test("what a bug of ours throws goes on", () => {
+  test("propagates errors other than DecodeError", () => {
     const bench = SwimBench.started();
     bench.delegate.fault = new TypeError("a bug");
     expect(() => bench.receive(from, { kind: "user", payload: text("?") })).toThrow("a bug");
   });
 });
 
-test("a user message is handed on and an empty one is not", () => {
+test("delivers a user message to the delegate but ignores an empty one", () => {
   const bench = SwimBench.started();
   bench.receive(from, { kind: "user", payload: text("hello") });
   bench.receive(from, { kind: "user", payload: noBytes });

@@ -31,7 +31,7 @@ function expectWhole({ traffic, ...all }: SwimCounters): void {
   expect(sum(traffic.received)).toEqual(received);
 }
 
-test("a packet that is received is counted by its first message, and by nothing if it has none", () => {
+test("counts a received packet by its first message, or as unreadable", () => {
   const bench = SwimBench.started();
   const from = "10.0.0.2:7946";
   const source = { sourceIp: noBytes, sourcePort: 0, sourceNode: "" };
@@ -54,7 +54,7 @@ test("a packet that is received is counted by its first message, and by nothing 
   expectWhole(counters);
 });
 
-test("what is sent is counted by what it was sent for", () => {
+test("counts sent packets by kind", () => {
   const bench = SwimBench.started();
   for (let number = 2; number < 7; number += 1) {
     bench.receive("10.0.0.2:7946", aliveClaim(`m${number}`));
@@ -68,7 +68,7 @@ test("what is sent is counted by what it was sent for", () => {
   expectWhole(counters);
 });
 
-test("messages on streams are counted once they are whole", () => {
+test("counts a stream message only once it is complete", () => {
   const bench = SwimBench.started();
   const members = [memberState("m2")];
   bench.request({ kind: "push-pull", join: false, members, userState: noBytes });

@@ -37,6 +37,6 @@ test.for<{ why: string; remote: Versioned[]; found: string | undefined }>([
     remote: [member("a", [3, 5, 3, 2, 5, 5])],
     found: "Node 'us' protocol version (2) is incompatible: [3, 5]",
   },
-])("1.11: $why", ({ remote, found }) => {
+])("checks protocol compatibility with $why", ({ remote, found }) => {
   expect(findIncompatible(us, remote)).toBe(found);
 });

@@ -10,7 +10,7 @@ const program = `import { Child } from "${module}";
 const child = new Child(["sleep", "60"], { output() {}, env: process.env, isBound: true });
 process.stdout.write(String(child.pid), () => process.exit());`;
 
-test("a program whose time is limited does not outlive gossipd", async () => {
+test("kills a killOnExit child when the parent exits", async () => {
   const pid = Number(execFileSync(process.execPath, ["--input-type=module", "-e", program]));
   expect(pid).toBeGreaterThan(0);
   await until("it has ended", async () => (await entryOf(pid)) === undefined);

@@ -18,15 +18,23 @@ async function shell(...[program = "", ...args]: readonly string[]): Promise<Chi
   return child;
 }
 
-test("a process beside this one has the same paths", async () => {
+test("sharesRootDirectory returns true for a process with the same root", async () => {
   const { pid = 0 } = await shell("sh", "-c", "echo ready; read end");
   expect(await sharesPaths(pid)).toBe(true);
 });
 
-test.skipIf(!mayUnshare)("a process in a container has paths of its own", async () => {
-  const root = mkdtempSync(join(tmpdir(), "gossipd-root-"));
-  onTestFinished(() => rmSync(root, { recursive: true, force: true }));
-  const enter = 'mount -t tmpfs none "$1" && cd "$1" && mkdir old && pivot_root . old && cd /';
-  const { pid = 0 } = await shell(...inOwnMounts, `${enter} && echo ready && read end`, "sh", root);
-  expect(await sharesPaths(pid)).toBe(false);
-});
+test.skipIf(!mayUnshare)(
+  "sharesRootDirectory returns false for a process after pivot_root",
+  async () => {
+    const root = mkdtempSync(join(tmpdir(), "gossipd-root-"));
+    onTestFinished(() => rmSync(root, { recursive: true, force: true }));
+    const enter = 'mount -t tmpfs none "$1" && cd "$1" && mkdir old && pivot_root . old && cd /';
+    const { pid = 0 } = await shell(
+      ...inOwnMounts,
+      `${enter} && echo ready && read end`,
+      "sh",
+      root,
+    );
+    expect(await sharesPaths(pid)).toBe(false);
+  },
+);

@@ -22,7 +22,7 @@ interface Status {
   }[];
 }
 
-describe.skipIf(missingPrograms("haproxy").length > 0)("many changes at once", () => {
+describe.skipIf(missingPrograms("haproxy").length > 0)("bursts of membership changes", () => {
   let stage: Stage;
 
   beforeAll(async () => {
@@ -37,7 +37,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("many changes at once", (
 
   afterAll(() => stage?.end());
 
-  test("a member that joins gets requests without a reload", async () => {
+  test("routes requests to a new member without a reload", async () => {
     const { reloads } = await stage.haproxy.master();
     const load = startLoad({ target: stage.haproxy.target, clients: { fresh: 10 }, rate: 200 });
     const times: number[] = [];
@@ -64,7 +64,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("many changes at once", (
     expect((await stage.haproxy.master()).reloads).toBe(reloads);
   });
 
-  test(`${burst} joins within 2 s: all serve, at most one reload, nothing lost`, async () => {
+  test(`routes to ${burst} members that join within 2 s, with at most one reload and no lost requests`, async () => {
     const before = await stage.haproxy.master();
     const crowd = await CrowdProcess.start(stage, { prefix: "burst", count: burst, spread: 2_000 });
     onTestFinished(() => crowd.child.kill());
@@ -102,7 +102,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("many changes at once", (
     await crowd.child.kill();
   });
 
-  test(`${flappers} members that flap: held out after a while, and a death costs one GET at most`, async () => {
+  test(`suppresses ${flappers} flapping members and loses at most one GET per crash`, async () => {
     const before = await stage.haproxy.master();
     const crowd = await CrowdProcess.start(stage, { prefix: "flap", count: flappers });
     onTestFinished(() => crowd.child.kill());

@@ -28,8 +28,8 @@ function lostReads(report: LoadReport): unknown[] {
   return report.lost.filter(({ client }) => !/post/i.test(client));
 }
 
-describe.skipIf(missing.length > 0)("a web node is lost under load", () => {
-  test("killed: only POST requests in flight are lost", async () => {
+describe.skipIf(missing.length > 0)("web node failure under load", () => {
+  test("loses only in-flight POST requests when a node is killed", async () => {
     const ours = await crash({
       wiring: "built-in",
       patientChecks: true,
@@ -45,7 +45,7 @@ describe.skipIf(missing.length > 0)("a web node is lost under load", () => {
   });
 
   test.for(["drain", "out"])(
-    "frozen, agent and all (a suspect is to %s): no GET is lost",
+    "loses no GET when a server and its agent are suspended (on_suspect: %s)",
     async (onSuspect) => {
       const ours = await crash({
         wiring: "built-in",
@@ -63,7 +63,7 @@ describe.skipIf(missing.length > 0)("a web node is lost under load", () => {
     },
   );
 
-  test("frozen, but its agent lives on: the proxy is without it all the same", async () => {
+  test("marks a suspended server down by health check while its agent stays alive", async () => {
     const ours = await crash({
       wiring: "built-in",
       nodes: 4,
@@ -77,7 +77,7 @@ describe.skipIf(missing.length > 0)("a web node is lost under load", () => {
     expect(ours.lostAfterRemoval).toEqual([]);
   });
 
-  test("half of the agents stand still for 2 s, their servers do not: nothing is lost", async () => {
+  test("loses no requests when half of the agents are suspended for 2 s and their servers keep running", async () => {
     const stage = await Stage.open({ wiring: "built-in", patientChecks: true });
     onTestFinished(() => stage.end());
     await stage.addAll(["web1", "web2", "web3", "web4"]);

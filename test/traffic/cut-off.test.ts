@@ -32,202 +32,197 @@ const waysToBelieve = [
   ...(full ? [{ asks: "asks services itself", pool: {} }] : []),
 ];
 
-describe.skipIf(unable).for(waysToBelieve)(
-  "parts are cut off, and the balancer $asks",
-  ({ pool }) => {
-    const asks = !("probe" in pool);
-    let network: Network;
-    let stage: Stage;
-    let all: string[];
+describe.skipIf(unable).for(waysToBelieve)("network partitions (balancer $asks)", ({ pool }) => {
+  const asks = !("probe" in pool);
+  let network: Network;
+  let stage: Stage;
+  let all: string[];
 
-    beforeAll(async () => {
-      network = new Network(nodes + 1, { connected: true });
-      stage = await Stage.open({
-        wiring: "built-in",
-        profile: "local",
-        network,
-        // Losing half of the pool must trigger the panic threshold. The default requires a larger
-        // loss.
-        balancer: { guard: { keep_share: 0.6 }, damping: false },
-        pool,
+  beforeAll(async () => {
+    network = new Network(nodes + 1, { connected: true });
+    stage = await Stage.open({
+      wiring: "built-in",
+      profile: "local",
+      network,
+      // Losing half of the pool must trigger the panic threshold. The default requires a larger
+      // loss.
+      balancer: { guard: { keep_share: 0.6 }, damping: false },
+      pool,
+    });
+    await stage.addAll(Array.from({ length: nodes }, (_, index) => `web${index + 1}`));
+    await stage.inStep();
+    all = [...stage.nodes.values()].map(({ address }) => address).sort();
+  });
+
+  // A failed test restores the network but does not wait for the cluster to recover.
+  beforeEach(async () => {
+    await seesFailed(0);
+    await stage.inStep();
+  });
+
+  afterAll(async () => {
+    await stage?.end();
+    network?.remove();
+  });
+
+  /** Returns the status of each web member as seen by the balancer's agent. */
+  async function statuses(): Promise<string[]> {
+    const members = await stage.balancer.members();
+    return [...members.values()].filter(({ name }) => name !== "edge").map(({ status }) => status);
+  }
+
+  async function seesFailed(count: number): Promise<void> {
+    let seen: string[] = [];
+    await waitUntil(
+      `${count} are shown as failed`,
+      async () => {
+        seen = await statuses();
+        return seen.filter((status) => status === "failed").length === count;
+      },
+      { timeout: foundWithin + patience, every: 100, last: () => seen },
+    );
+  }
+
+  function holds(): string[] {
+    const { balancers } = JSON.parse(readFileSync(stage.statusFile, "utf8")) as Status;
+    return (balancers[0]?.holds ?? []).map(({ kind }) => kind);
+  }
+
+  function load(): Load {
+    return startLoad({
+      target: stage.haproxy.target,
+      clients,
+      rate: 150,
+    });
+  }
+
+  /** Asserts that all nodes return to the cluster and the pool without intervention. */
+  async function recovered(): Promise<void> {
+    await seesFailed(0);
+    await stage.inStep();
+    await found(true, all);
+    const after = load();
+    await after.more(100);
+    const report = await after.stop();
+    expect(report.lost, reportLine(report)).toEqual([]);
+  }
+
+  test("keeps all servers and loses no requests when only gossip to the balancer is blocked", async () => {
+    const stream = load();
+    const mend = network.isolate(network.host(0), gossipPort);
+    try {
+      await passes(foundWithin, async () => expect(await stage.served()).toEqual(all));
+      tell(`members: ${(await statuses()).join()}; held: ${holds().join(", ") || "none"}`);
+    } finally {
+      mend();
+      await stream.stop();
+    }
+    const report = stream.report();
+    tell(reportLine(report));
+    expect(report.lost).toEqual([]);
+    await recovered();
+  });
+
+  test("removes a single partitioned server", async () => {
+    const stream = load();
+    const gone = stage.node("web1");
+    const host = network.host(1);
+    let removedAt = 0;
+    try {
+      await stream.more(100);
+      network.plug(host, false);
+      const took = await waitUntil("it is out of service", async () => {
+        return !(await stage.served()).includes(gone.address);
       });
-      await stage.addAll(Array.from({ length: nodes }, (_, index) => `web${index + 1}`));
-      await stage.inStep();
-      all = [...stage.nodes.values()].map(({ address }) => address).sort();
-    });
-
-    // A failed test restores the network but does not wait for the cluster to recover.
-    beforeEach(async () => {
-      await seesFailed(0);
-      await stage.inStep();
-    });
-
-    afterAll(async () => {
-      await stage?.end();
-      network?.remove();
-    });
-
-    /** Returns the status of each web member as seen by the balancer's agent. */
-    async function statuses(): Promise<string[]> {
-      const members = await stage.balancer.members();
-      return [...members.values()]
-        .filter(({ name }) => name !== "edge")
-        .map(({ status }) => status);
+      removedAt = performance.now();
+      tell(`out of service after ${took.toFixed(0)} ms`);
+      await stream.more(100);
+      // The server stays in `drain` until its requests in flight have ended or it is declared failed.
+      const rest = all.filter((address) => address !== gone.address);
+      await expect.poll(() => stage.served(), { timeout: patience }).toEqual(rest);
+    } finally {
+      network.plug(host, true);
+      await stream.stop();
     }
+    const report = stream.report();
+    tell(reportLine(report));
+    // HAProxy redispatches requests that are awaiting a response, but not those that are still
+    // connecting when it marks a server down.
+    const maxInFlight = clients.fresh + clients.kept + clients.post;
+    expect(report.lost.length).toBeLessThanOrEqual(maxInFlight);
+    expect(report.lost.filter(({ sent }) => sent > removedAt)).toEqual([]);
+    await recovered();
+  });
 
-    async function seesFailed(count: number): Promise<void> {
-      let seen: string[] = [];
-      await waitUntil(
-        `${count} are shown as failed`,
-        async () => {
-          seen = await statuses();
-          return seen.filter((status) => status === "failed").length === count;
-        },
-        { timeout: foundWithin + patience, every: 100, last: () => seen },
-      );
+  test("keeps the pool while the balancer is isolated and serves again when the partition heals", async () => {
+    const mend = network.isolate(network.host(0));
+    try {
+      // Wait longer than it takes to declare every member failed.
+      await passes(foundWithin, async () => expect(await stage.served()).toEqual(all));
+      tell(`members: ${(await statuses()).join()}; held: ${holds().join(", ") || "none"}`);
+    } finally {
+      mend();
     }
+    await recovered();
+  });
 
-    function holds(): string[] {
-      const { balancers } = JSON.parse(readFileSync(stage.statusFile, "utf8")) as Status;
-      return (balancers[0]?.holds ?? []).map(({ kind }) => kind);
-    }
-
-    function load(): Load {
-      return startLoad({
-        target: stage.haproxy.target,
-        clients,
-        rate: 150,
-      });
-    }
-
-    /** Asserts that all nodes return to the cluster and the pool without intervention. */
-    async function recovered(): Promise<void> {
-      await seesFailed(0);
-      await stage.inStep();
-      await found(true, all);
-      const after = load();
-      await after.more(100);
-      const report = await after.stop();
-      expect(report.lost, reportLine(report)).toEqual([]);
-    }
-
-    test("gossip alone is lost between the balancer and all others: nobody notices", async () => {
-      const stream = load();
-      const mend = network.isolate(network.host(0), gossipPort);
-      try {
-        await passes(foundWithin, async () => expect(await stage.served()).toEqual(all));
-        tell(`members: ${(await statuses()).join()}; held: ${holds().join(", ") || "none"}`);
-      } finally {
-        mend();
-        await stream.stop();
-      }
-      const report = stream.report();
-      tell(reportLine(report));
-      expect(report.lost).toEqual([]);
-      await recovered();
-    });
-
-    test("one backend is cut off: it goes", async () => {
-      const stream = load();
-      const gone = stage.node("web1");
-      const host = network.host(1);
-      let removedAt = 0;
-      try {
-        await stream.more(100);
-        network.plug(host, false);
-        const took = await waitUntil("it is out of service", async () => {
-          return !(await stage.served()).includes(gone.address);
-        });
-        removedAt = performance.now();
-        tell(`out of service after ${took.toFixed(0)} ms`);
-        await stream.more(100);
-        // The server stays in `drain` until its requests in flight have ended or it is declared failed.
-        const rest = all.filter((address) => address !== gone.address);
+  test("serves from the remaining half after a partition and holds the failures unless probes confirm them", async () => {
+    const stream = load();
+    const halves = network.hosts.slice(1, 1 + nodes / 2);
+    try {
+      for (const host of halves) network.plug(host, false);
+      await seesFailed(halves.length);
+      if (asks) {
+        const rest = all.slice(halves.length);
         await expect.poll(() => stage.served(), { timeout: patience }).toEqual(rest);
-      } finally {
-        network.plug(host, true);
-        await stream.stop();
+      } else {
+        await seesHold();
+        // The servers stay in the pool, and the proxy's own health checks must mark them down.
+        await waitUntil("some of them are in service again", async () => {
+          return (await stage.served()).length > nodes / 2;
+        });
+        await found(false, all.slice(0, halves.length));
       }
-      const report = stream.report();
-      tell(reportLine(report));
-      // HAProxy redispatches requests that are awaiting a response, but not those that are still
-      // connecting when it marks a server down.
-      const maxInFlight = clients.fresh + clients.kept + clients.post;
-      expect(report.lost.length).toBeLessThanOrEqual(maxInFlight);
-      expect(report.lost.filter(({ sent }) => sent > removedAt)).toEqual([]);
-      await recovered();
-    });
-
-    test("the balancer is cut off: its pool stays, and serves again as soon as it is back", async () => {
-      const mend = network.isolate(network.host(0));
-      try {
-        // Wait longer than it takes to declare every member failed.
-        await passes(foundWithin, async () => expect(await stage.served()).toEqual(all));
-        tell(`members: ${(await statuses()).join()}; held: ${holds().join(", ") || "none"}`);
-      } finally {
-        mend();
-      }
-      await recovered();
-    });
-
-    test("half of the backends are cut off: the rest serve, and the loss is held unless it is seen", async () => {
-      const stream = load();
-      const halves = network.hosts.slice(1, 1 + nodes / 2);
-      try {
-        for (const host of halves) network.plug(host, false);
-        await seesFailed(halves.length);
-        if (asks) {
-          const rest = all.slice(halves.length);
-          await expect.poll(() => stage.served(), { timeout: patience }).toEqual(rest);
-        } else {
-          await seesHold();
-          // The servers stay in the pool, and the proxy's own health checks must mark them down.
-          await waitUntil("some of them are in service again", async () => {
-            return (await stage.served()).length > nodes / 2;
-          });
-          await found(false, all.slice(0, halves.length));
-        }
-        tell(`held: ${holds().join(", ") || "none"}; in service: ${await stage.served()}`);
-        const since = performance.now();
-        await stream.more(200);
-        // Health checks or membership have caught up by now. Requests sent earlier may still time
-        // out.
-        expect(stream.report().lost.filter(({ sent }) => sent >= since)).toEqual([]);
-      } finally {
-        for (const host of halves) network.plug(host, true);
-        await stream.stop();
-      }
-      tell(reportLine(stream.report()));
-      await recovered();
-    });
-
-    /**
-     * Waits until the proxy's health checks report all ready servers among `addresses` as up, or
-     * all as down.
-     */
-    async function found(well: boolean, addresses: readonly string[]): Promise<void> {
-      await waitUntil(`checks find them ${well ? "well" : "down"}`, async () => {
-        const servers = await stage.haproxy.servers();
-        return servers
-          .filter(({ ip, port, state }) => state === "ready" && addresses.includes(`${ip}:${port}`))
-          .every(({ up }) => up === well);
-      });
+      tell(`held: ${holds().join(", ") || "none"}; in service: ${await stage.served()}`);
+      const since = performance.now();
+      await stream.more(200);
+      // Health checks or membership have caught up by now. Requests sent earlier may still time
+      // out.
+      expect(stream.report().lost.filter(({ sent }) => sent >= since)).toEqual([]);
+    } finally {
+      for (const host of halves) network.plug(host, true);
+      await stream.stop();
     }
+    tell(reportLine(stream.report()));
+    await recovered();
+  });
 
-    /** Runs `assertion` repeatedly for `time` ms. */
-    async function passes(time: number, holdsTrue: () => Promise<void>): Promise<void> {
-      const end = performance.now() + time;
-      while (performance.now() < end) {
-        await holdsTrue();
-        await pause(100);
-      }
-    }
+  /**
+   * Waits until the proxy's health checks report all ready servers among `addresses` as up, or
+   * all as down.
+   */
+  async function found(well: boolean, addresses: readonly string[]): Promise<void> {
+    await waitUntil(`checks find them ${well ? "well" : "down"}`, async () => {
+      const servers = await stage.haproxy.servers();
+      return servers
+        .filter(({ ip, port, state }) => state === "ready" && addresses.includes(`${ip}:${port}`))
+        .every(({ up }) => up === well);
+    });
+  }
 
-    async function seesHold(): Promise<void> {
-      await waitUntil("the status tells of a hold", () => holds().length > 0, {
-        every: 50,
-        last: () => readFileSync(stage.statusFile, "utf8"),
-      });
+  /** Runs `assertion` repeatedly for `time` ms. */
+  async function passes(time: number, holdsTrue: () => Promise<void>): Promise<void> {
+    const end = performance.now() + time;
+    while (performance.now() < end) {
+      await holdsTrue();
+      await pause(100);
     }
-  },
-);
+  }
+
+  async function seesHold(): Promise<void> {
+    await waitUntil("the status tells of a hold", () => holds().length > 0, {
+      every: 50,
+      last: () => readFileSync(stage.statusFile, "utf8"),
+    });
+  }
+});

@@ -41,11 +41,11 @@ async function replace(store: ConfigStore, text: string): Promise<void> {
   await store.commit();
 }
 
-describe.skipIf(!mayMount())("a configuration file on a disk", () => {
+describe.skipIf(!mayMount())("ConfigStore with disk faults", () => {
   const short = "old\n";
   const long = `${"new ".repeat(4_000)}\n`;
 
-  test("that is full stays as it is, and is replaced when there is room again", async () => {
+  test("leaves the file unchanged while the disk is full and replaces it once space is freed", async () => {
     const disk = smallDisk(64);
     const file = join(disk, "proxy.cfg");
     writeFileSync(file, short);
@@ -61,7 +61,7 @@ describe.skipIf(!mayMount())("a configuration file on a disk", () => {
     expect(readFileSync(file, "utf8")).toBe(long);
   });
 
-  test("that is a mount of its own is rewritten, and stays as it is if the disk is full", async () => {
+  test("rewrites a bind-mounted file in place and leaves it unchanged while the disk is full", async () => {
     const disk = smallDisk(64);
     const source = join(disk, "source.cfg");
     writeFileSync(source, short);
@@ -82,7 +82,7 @@ describe.skipIf(!mayMount())("a configuration file on a disk", () => {
     expect(statSync(file).ino).toBe(ino);
   });
 
-  test("that is read-only stays as it is", async () => {
+  test("leaves the file unchanged on a read-only file system", async () => {
     const disk = smallDisk(64);
     const file = join(disk, "proxy.cfg");
     writeFileSync(file, short);
@@ -96,7 +96,7 @@ describe.skipIf(!mayMount())("a configuration file on a disk", () => {
     expect(readFileSync(file, "utf8")).toBe(long);
   });
 
-  test("is rewritten if only its folder is read-only", async () => {
+  test("rewrites the file in place if only its directory is read-only", async () => {
     const [disk, other] = [smallDisk(64), smallDisk(64)];
     const [file, source] = [join(disk, "proxy.cfg"), join(other, "source.cfg")];
     writeFileSync(file, "");
@@ -108,7 +108,7 @@ describe.skipIf(!mayMount())("a configuration file on a disk", () => {
     expect(readFileSync(source, "utf8")).toBe(long);
   });
 
-  test("whose earlier contents find no room is not replaced", async () => {
+  test("does not replace the file if there is no space for the backup", async () => {
     const disk = smallDisk(64);
     const folder = join(disk, "state");
     const file = join(tempDir({ "proxy.cfg": short }), "proxy.cfg");
@@ -189,16 +189,16 @@ async function failsUntil(
 }
 
 describe.skipIf(missingPrograms("nginx").length > 0)(
-  "an nginx goes on with its last good pool",
+  "nginx with disk and validation faults",
   () => {
-    test.skipIf(!mayMount())("while the disk is full", async () => {
+    test.skipIf(!mayMount())("keeps the last good pool while the disk is full", async () => {
       const disk = smallDisk(64);
       const parts = await included(disk);
       const filler = fill(disk);
       await failsUntil(parts, "no space left on device", () => rmSync(filler));
     });
 
-    test.skipIf(!mayMount())("while the disk is read-only", async () => {
+    test.skipIf(!mayMount())("keeps the last good pool while the disk is read-only", async () => {
       const disk = smallDisk(64);
       const parts = await included(disk);
       remount(disk, "ro");
@@ -213,25 +213,28 @@ describe.skipIf(missingPrograms("nginx").length > 0)(
         words: "[emerg] not today",
       },
       { fault: "is broken", line: "kill -9 $$", words: "was ended by SIGKILL" },
-    ])("while its checker $fault", async ({ fault: kind, line, words }) => {
-      const folder = tempDir();
-      const [fault, binary] = [join(folder, "fault"), join(folder, "nginx-with-faults")];
-      const script = `#!/bin/sh\nif [ "$1" = -t ] && [ -e ${fault} ]; then ${line}; fi\nexec nginx "$@"\n`;
-      writeFileSync(binary, script);
-      chmodSync(binary, 0o755);
-      // The timeout also applies to the validations that must succeed.
-      const parts = await included(folder, {
-        binary,
-        check_timeout: kind === "hangs" ? "3s" : "1m",
-      });
-      // Validation is skipped if the structure of the file is unchanged, so add a line.
-      writeFileSync(parts.file, `# by hand\n${readFileSync(parts.file, "utf8")}`);
-      writeFileSync(fault, "");
-      await failsUntil(parts, words, () => rmSync(fault));
-      expect(readFileSync(parts.file, "utf8")).toMatch(/^# by hand\nupstream/);
-    });
+    ])(
+      "keeps the last good pool while config validation $fault",
+      async ({ fault: kind, line, words }) => {
+        const folder = tempDir();
+        const [fault, binary] = [join(folder, "fault"), join(folder, "nginx-with-faults")];
+        const script = `#!/bin/sh\nif [ "$1" = -t ] && [ -e ${fault} ]; then ${line}; fi\nexec nginx "$@"\n`;
+        writeFileSync(binary, script);
+        chmodSync(binary, 0o755);
+        // The timeout also applies to the validations that must succeed.
+        const parts = await included(folder, {
+          binary,
+          check_timeout: kind === "hangs" ? "3s" : "1m",
+        });
+        // Validation is skipped if the structure of the file is unchanged, so add a line.
+        writeFileSync(parts.file, `# by hand\n${readFileSync(parts.file, "utf8")}`);
+        writeFileSync(fault, "");
+        await failsUntil(parts, words, () => rmSync(fault));
+        expect(readFileSync(parts.file, "utf8")).toMatch(/^# by hand\nupstream/);
+      },
+    );
 
-    test("while its checker is gone", async () => {
+    test("keeps the last good pool while the nginx binary is missing", async () => {
       const folder = tempDir();
       const binary = join(folder, "nginx-here");
       const write = (): void => {
@@ -245,7 +248,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)(
       await failsUntil(parts, `there is no program ${binary}`, write);
     });
 
-    test("and lines that an operator broke are made right again, all others kept", async () => {
+    test("restores manually edited managed lines and preserves all other lines", async () => {
       const { file, kept, load } = await included(tempDir());
       const text = readFileSync(file, "utf8");
       const server = /\n {2}server .*/.exec(text)?.[0] ?? "";

@@ -19,8 +19,8 @@ const others = [
   { by: "DNS, each gone at once", wiring: "dns", drainsFirst: false },
 ] as const;
 
-describe.skipIf(missingPrograms("haproxy").length > 0)("members behind HAProxy", () => {
-  test("by DNS have their weights, and are removed after a drain", async () => {
+describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy with DNS service discovery", () => {
+  test("applies member weights from DNS and removes a member after it is drained", async () => {
     const stage = await Stage.open({ wiring: "dns" });
     try {
       await stage.add("web1");
@@ -39,7 +39,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members behind HAProxy",
   });
 
   test.for([given, ...(full ? others : [])])(
-    "join, drain and die, kept in step by $by",
+    "tracks joins, drains and crashes via $by",
     async ({ by, drainsFirst, wiring }) => {
       const stage = await Stage.open({ wiring, patientChecks: true });
       try {
@@ -108,7 +108,7 @@ socket.connect(8600, process.argv[1], () => {
   ask();
 });`;
 
-test("a flood of questions makes nobody suspect the agent that is asked", async () => {
+test("an agent under a DNS query flood is not suspected by its peers", async () => {
   const net = freshNet();
   const agents: AgentProcess[] = [];
   try {

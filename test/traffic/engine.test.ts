@@ -211,7 +211,7 @@ const faults: readonly Fault[] = [
 ];
 
 real.for(faults)(
-  "$title: nothing is lost, servers still leave, the reason is told, and it ends with its cause",
+  "$title: reports the error, still removes servers, loses no requests and recovers once fixed",
   async ({ damage, says, mend, balancer = {} }) => {
     const [one, two, three] = [
       await webServer("web1", 151),
@@ -246,7 +246,7 @@ real.for(faults)(
   },
 );
 
-real("a checker that hangs does not keep a dead server in service", async () => {
+real("removes a dead server while config validation hangs", async () => {
   const [one, two] = [await webServer("web1", 161), await webServer("web2", 162)];
   const haproxy = await running();
   const hanging = join(haproxy.place.folder, "checker");
@@ -287,7 +287,7 @@ real("a checker that hangs does not keep a dead server in service", async () => 
   await kept.inStep();
 });
 
-real("a reload that fails for a line of others is tried again when they mended it", async () => {
+real("retries a reload that failed on an unmanaged line once that line is fixed", async () => {
   const [one, two] = [await webServer("web1", 171), await webServer("web2", 172)];
   const haproxy = await running();
   const kept = await Kept.open(writeConfig(haproxy, { balancer: { allow_bind_changes: true } }));
@@ -313,7 +313,7 @@ real("a reload that fails for a line of others is tried again when they mended i
 });
 
 real(
-  "a program that is killed at any boundary leaves a valid file, and the next one goes on",
+  "leaves a valid config when killed at any checkpoint and resumes after a restart",
   async () => {
     const webs = [await webServer("web1", 181), await webServer("web2", 182)];
     const haproxy = await running();
@@ -381,7 +381,7 @@ real(
   240_000,
 );
 
-real("lines of others stay byte for byte, whatever else happens to the file", async () => {
+real("preserves unmanaged lines byte for byte", async () => {
   const [one, two] = [await webServer("web1", 191), await webServer("web2", 192)];
   const haproxy = await running();
   const kept = await Kept.open(writeConfig(haproxy));
@@ -409,39 +409,42 @@ real("lines of others stay byte for byte, whatever else happens to the file", as
   expect(kept.status.counters.drift).toBe(1);
 });
 
-real("a full disk keeps the last good file, and recovery needs nobody", async (context) => {
-  const [one, two] = [await webServer("web1", 201), await webServer("web2", 202)];
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-full-"));
-  const mounted = spawnSync("mount", ["-t", "tmpfs", "-o", "size=256k", "tmpfs", folder]);
-  if (mounted.status !== 0) {
-    rmSync(folder, { recursive: true });
-    context.skip("no file system can be mounted here");
-  }
-  onTestFinished(() => {
-    execFileSync("umount", ["-l", folder]);
-    rmSync(folder, { recursive: true });
-  });
-  const haproxy = await running();
-  const { config } = haproxy.place;
-  copyFileSync(config, join(folder, "haproxy.cfg"));
-  rmSync(config);
-  symlinkSync(join(folder, "haproxy.cfg"), config);
-  const kept = await Kept.open(writeConfig(haproxy));
-  kept.put(one);
-  kept.tell();
-  await kept.inStep();
-  const before = readFileSync(haproxy.place.config, "utf8");
-  const filler = join(folder, "filler");
-  spawnSync("dd", ["if=/dev/zero", `of=${filler}`, "bs=1k"]);
-  kept.put(two);
-  kept.tell();
-  await kept.fails(/no space left/);
-  expect(readFileSync(haproxy.place.config, "utf8")).toBe(before);
-  await serves(haproxy, [one.address]);
-  rmSync(filler);
-  await kept.inStep();
-  await serves(haproxy, [one.address, two.address]);
-});
+real(
+  "keeps the last good config while the disk is full and recovers automatically",
+  async (context) => {
+    const [one, two] = [await webServer("web1", 201), await webServer("web2", 202)];
+    const folder = mkdtempSync(join(tmpdir(), "gossipd-full-"));
+    const mounted = spawnSync("mount", ["-t", "tmpfs", "-o", "size=256k", "tmpfs", folder]);
+    if (mounted.status !== 0) {
+      rmSync(folder, { recursive: true });
+      context.skip("no file system can be mounted here");
+    }
+    onTestFinished(() => {
+      execFileSync("umount", ["-l", folder]);
+      rmSync(folder, { recursive: true });
+    });
+    const haproxy = await running();
+    const { config } = haproxy.place;
+    copyFileSync(config, join(folder, "haproxy.cfg"));
+    rmSync(config);
+    symlinkSync(join(folder, "haproxy.cfg"), config);
+    const kept = await Kept.open(writeConfig(haproxy));
+    kept.put(one);
+    kept.tell();
+    await kept.inStep();
+    const before = readFileSync(haproxy.place.config, "utf8");
+    const filler = join(folder, "filler");
+    spawnSync("dd", ["if=/dev/zero", `of=${filler}`, "bs=1k"]);
+    kept.put(two);
+    kept.tell();
+    await kept.fails(/no space left/);
+    expect(readFileSync(haproxy.place.config, "utf8")).toBe(before);
+    await serves(haproxy, [one.address]);
+    rmSync(filler);
+    await kept.inStep();
+    await serves(haproxy, [one.address, two.address]);
+  },
+);
 
 real.for([
   {
@@ -466,7 +469,7 @@ real.for([
       await haproxy.ask(`set server web/${server?.name} state maint`);
     },
   },
-])("a proxy that is $title is detected and corrected", async ({ act }) => {
+])("detects and corrects drift when the proxy is $title", async ({ act }) => {
   const [one, two] = [await webServer("web1", 211), await webServer("web2", 212)];
   const haproxy = await running();
   const old = readFileSync(haproxy.place.config, "utf8");
@@ -490,7 +493,7 @@ real.for([
   print(`found after ${Math.round(found)} ms, put right after ${Math.round(took)} ms`);
 });
 
-real("a socket that is gone is said, and recovery needs nobody", async () => {
+real("reports a missing socket and recovers automatically", async () => {
   const [one, two] = [await webServer("web1", 221), await webServer("web2", 222)];
   const haproxy = await running();
   const kept = await Kept.open(writeConfig(haproxy));
@@ -511,7 +514,7 @@ real("a socket that is gone is said, and recovery needs nobody", async () => {
   await serves(haproxy, [one.address, two.address]);
 });
 
-real("views that come late, twice and out of order end in the newest", async () => {
+real("converges on the latest cluster view after rapid and duplicate updates", async () => {
   const webs = [
     await webServer("web1", 231),
     await webServer("web2", 232),
@@ -543,51 +546,46 @@ real("views that come late, twice and out of order end in the newest", async () 
   expect(kept.status.counters.reloads).toBeLessThanOrEqual(1);
 });
 
-real(
-  "two balancers, one of them slow, agree, and only the second waits for its turn to reload",
-  async () => {
-    const webs = await Promise.all([1, 2, 3, 4, 5, 6].map((at) => webServer(`web${at}`, 240 + at)));
-    const proxies = [await running(), await running()];
-    const slow = join(proxies[1]?.place.folder ?? "", "slow-haproxy");
-    writeFileSync(slow, '#!/bin/sh\nsleep 1\nexec haproxy "$@"\n', { mode: 0o755 });
-    const balancers = [
-      { binary: "haproxy", mode: "reload" },
-      { binary: slow, mode: "reload" },
-    ];
-    const kept = await Promise.all(
-      proxies.map((haproxy, index) =>
-        Kept.open(writeConfig(haproxy, { balancer: balancers[index] ?? {} }), {
-          self: `lb${index + 1}`,
-        }),
-      ),
-    );
-    const told = (): void => {
-      for (const one of kept) {
-        for (const name of ["lb1", "lb2"]) {
-          const tags = new Map([["balancer", "edge"]]);
-          one.member({ name, ip: "127.0.0.1", tags, status: "alive", suspected: false });
-        }
-        one.tell();
+real("two balancers converge when one is slow, and only the second defers its reload", async () => {
+  const webs = await Promise.all([1, 2, 3, 4, 5, 6].map((at) => webServer(`web${at}`, 240 + at)));
+  const proxies = [await running(), await running()];
+  const slow = join(proxies[1]?.place.folder ?? "", "slow-haproxy");
+  writeFileSync(slow, '#!/bin/sh\nsleep 1\nexec haproxy "$@"\n', { mode: 0o755 });
+  const balancers = [
+    { binary: "haproxy", mode: "reload" },
+    { binary: slow, mode: "reload" },
+  ];
+  const kept = await Promise.all(
+    proxies.map((haproxy, index) =>
+      Kept.open(writeConfig(haproxy, { balancer: balancers[index] ?? {} }), {
+        self: `lb${index + 1}`,
+      }),
+    ),
+  );
+  const told = (): void => {
+    for (const one of kept) {
+      for (const name of ["lb1", "lb2"]) {
+        const tags = new Map([["balancer", "edge"]]);
+        one.member({ name, ip: "127.0.0.1", tags, status: "alive", suspected: false });
       }
-    };
-    for (const web of webs) {
-      for (const one of kept) one.put(web);
-      told();
-      await new Promise((resolve) => setTimeout(resolve, 700));
+      one.tell();
     }
-    const began = performance.now();
-    await Promise.all(kept.map((one) => one.inStep()));
-    const took = performance.now() - began;
-    const versions = new Set(kept.map(({ status }) => status.applied));
-    expect(versions.size).toBe(1);
-    const [first = [], second = []] = kept.map(({ reloads }) => reloads);
-    const apart = Math.min(...first.flatMap((one) => second.map((other) => Math.abs(one - other))));
-    print(
-      `agreed after ${Math.round(took)} ms; reloads ${first.length} and ${second.length}, at least ${Math.round(apart)} ms apart`,
-    );
-    const yielded = kept.map(({ waits }) =>
-      [...waits].join().includes("other balancers go before"),
-    );
-    expect(yielded).toEqual([false, true]);
-  },
-);
+  };
+  for (const web of webs) {
+    for (const one of kept) one.put(web);
+    told();
+    await new Promise((resolve) => setTimeout(resolve, 700));
+  }
+  const began = performance.now();
+  await Promise.all(kept.map((one) => one.inStep()));
+  const took = performance.now() - began;
+  const versions = new Set(kept.map(({ status }) => status.applied));
+  expect(versions.size).toBe(1);
+  const [first = [], second = []] = kept.map(({ reloads }) => reloads);
+  const apart = Math.min(...first.flatMap((one) => second.map((other) => Math.abs(one - other))));
+  print(
+    `agreed after ${Math.round(took)} ms; reloads ${first.length} and ${second.length}, at least ${Math.round(apart)} ms apart`,
+  );
+  const yielded = kept.map(({ waits }) => [...waits].join().includes("other balancers go before"));
+  expect(yielded).toEqual([false, true]);
+});

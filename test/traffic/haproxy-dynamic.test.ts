@@ -24,7 +24,7 @@ async function stats(
   );
 }
 
-real("servers are added and deleted under load without a reload, and nothing is lost", async () => {
+real("adds and deletes servers under load without a reload or lost requests", async () => {
   const webs = await Promise.all([11, 12, 13, 14, 15].map((host) => webServer(`web${host}`, host)));
   const [one, two, ...others] = webs.map(memberOf);
   if (one === undefined || two === undefined) throw new Error("no servers");
@@ -62,7 +62,7 @@ function byName(one: { readonly name: string }, other: { readonly name: string }
 }
 
 real(
-  "a server that was added is like one of the file: its checks, weight, id and kept connections",
+  "a dynamically added server has the same checks, weight, id and connection reuse as a static one",
   async () => {
     const [first, added] = [await webServer("web1", 21), await webServer("web2", 22)];
     const haproxy = await running();
@@ -99,7 +99,7 @@ real(
 );
 
 real(
-  "a server taken out in the midst of requests is deleted as soon as its connections are gone",
+  "deletes a server that was disabled with requests in flight as soon as its connections close",
   async () => {
     const webs = await Promise.all([31, 32].map((host) => webServer(`web${host}`, host)));
     const [stays, goes] = webs.map(memberOf);
@@ -125,25 +125,30 @@ real(
   },
 );
 
-real("an option that cannot be given at run time makes a reload, not an error", async () => {
-  const web = await webServer("web1", 41);
-  const haproxy = await running({
-    text: (place) =>
-      recommendedConfig(place).replace(
-        "balance roundrobin",
-        "balance roundrobin\n    cookie C insert",
-      ),
-  });
-  const pools = [{ name: "web", members: "role=web", port: 80, server_options: "cookie c1" }];
-  const rig = new Rig(haproxy.place, configFor(haproxy.place, { ...dynamic, pools }));
-  await rig.settle(desiredOf([]));
-  const reloads = rig.reloads;
-  await rig.settle(desiredOf([memberOf(web)]));
-  expect(rig.reloads).toBe(reloads + 1);
-  expect((await haproxy.servers()).map(({ state, up }) => [state, up])).toEqual([["ready", true]]);
-});
+real(
+  "falls back to a reload for a server option that the runtime API does not support",
+  async () => {
+    const web = await webServer("web1", 41);
+    const haproxy = await running({
+      text: (place) =>
+        recommendedConfig(place).replace(
+          "balance roundrobin",
+          "balance roundrobin\n    cookie C insert",
+        ),
+    });
+    const pools = [{ name: "web", members: "role=web", port: 80, server_options: "cookie c1" }];
+    const rig = new Rig(haproxy.place, configFor(haproxy.place, { ...dynamic, pools }));
+    await rig.settle(desiredOf([]));
+    const reloads = rig.reloads;
+    await rig.settle(desiredOf([memberOf(web)]));
+    expect(rig.reloads).toBe(reloads + 1);
+    expect((await haproxy.servers()).map(({ state, up }) => [state, up])).toEqual([
+      ["ready", true],
+    ]);
+  },
+);
 
-real("slots that the process still has go when servers are added from then on", async () => {
+real("removes leftover slots after switching to dynamic mode", async () => {
   const [one, two] = [await webServer("web1", 51), await webServer("web2", 52)];
   const haproxy = await running();
   await new Rig(haproxy.place).settle(desiredOf([memberOf(one), memberOf(two)]));

@@ -33,7 +33,7 @@ async function secondOfFileOver({ config }: HaproxyPlace): Promise<void> {
   await until("the second of the file is over", () => Date.now() > next);
 }
 
-real("a reload by an operator is noticed, and asks for nothing", async () => {
+real("detects a manual reload and plans no changes", async () => {
   const [one, two] = [await webServer("web1", 11), await webServer("web2", 12)];
   const haproxy = await running();
   const rig = new Rig(haproxy.place);
@@ -52,7 +52,7 @@ real("a reload by an operator is noticed, and asks for nothing", async () => {
   ]);
 });
 
-real("what an operator undid by a reload with an old file is found and done again", async () => {
+real("restores servers after a manual reload with an outdated config", async () => {
   const [one, two] = [await webServer("web1", 13), await webServer("web2", 14)];
   const haproxy = await running();
   const rig = new Rig(haproxy.place);
@@ -69,7 +69,7 @@ real("what an operator undid by a reload with an old file is found and done agai
   expect(rig.text).toContain(two.address);
 });
 
-real("steps that were meant for another process are not carried out", async () => {
+real("rejects steps that were planned for a previous HAProxy process", async () => {
   const [one, two] = [await webServer("web1", 15), await webServer("web2", 16)];
   const haproxy = await running();
   const rig = new Rig(haproxy.place);
@@ -86,7 +86,7 @@ real("steps that were meant for another process are not carried out", async () =
   expect((await rig.observe()).servers.filter(({ state }) => state === "ready")).toHaveLength(2);
 });
 
-real("lines of others that were changed by hand are loaded, once", async () => {
+real("reloads once after a manual edit outside the managed block", async () => {
   const web = await webServer("web1", 17);
   const haproxy = await running();
   const rig = new Rig(haproxy.place);
@@ -105,7 +105,7 @@ real("lines of others that were changed by hand are loaded, once", async () => {
   expect((await fetch(`http://${host}:${port}/`)).headers.get("x-by")).toBe("hand");
 });
 
-real("comments that are not in UTF-8 ask for no reload", async () => {
+real("does not reload because of non-UTF-8 comments", async () => {
   const web = await webServer("web1", 19);
   const haproxy = await running();
   const { config: file, folder } = haproxy.place;
@@ -121,7 +121,7 @@ real("comments that are not in UTF-8 ask for no reload", async () => {
   expect(await rig.plan(desired, text)).toMatchObject({ steps: [], reload: undefined });
 });
 
-real("its servers are known also when a marker is gone from its file", async () => {
+real("still observes the live servers when a marker is missing from the config", async () => {
   const web = await webServer("web1", 20);
   const haproxy = await running();
   const rig = new Rig(haproxy.place);
@@ -133,29 +133,32 @@ real("its servers are known also when a marker is gone from its file", async () 
   expect(servers.filter(({ state }) => state === "ready")).toMatchObject([{ node: "web1" }]);
 });
 
-real("a killed worker takes its master along, and the next start is taken as it is", async () => {
-  const web = await webServer("web1", 18);
-  const haproxy = await running();
-  const rig = new Rig(haproxy.place);
-  const desired = desiredOf([memberOf(web)]);
-  await rig.settle(desired);
-  const { process: before } = await rig.observe();
-  process.kill((await haproxy.master()).worker, "SIGKILL");
-  await haproxy.child.ended;
-  const gone = await rig.observe();
-  expect(gone.trouble).toMatch(/runtime socket .*: (nobody listens|not there)/);
-  await expect(rig.proxy.reload(desired, rig.text)).rejects.toThrow(
-    /master socket .*: nobody listens/,
-  );
-  await secondOfFileOver(haproxy.place);
-  await haproxy.run();
-  const after = await rig.observe();
-  expect(after.trouble).toBeUndefined();
-  expect(after.process).not.toBe(before);
-  expect(await rig.settle(desired)).toEqual([]);
-});
+real(
+  "reports an error after the worker is killed and adopts the restarted HAProxy without changes",
+  async () => {
+    const web = await webServer("web1", 18);
+    const haproxy = await running();
+    const rig = new Rig(haproxy.place);
+    const desired = desiredOf([memberOf(web)]);
+    await rig.settle(desired);
+    const { process: before } = await rig.observe();
+    process.kill((await haproxy.master()).worker, "SIGKILL");
+    await haproxy.child.ended;
+    const gone = await rig.observe();
+    expect(gone.trouble).toMatch(/runtime socket .*: (nobody listens|not there)/);
+    await expect(rig.proxy.reload(desired, rig.text)).rejects.toThrow(
+      /master socket .*: nobody listens/,
+    );
+    await secondOfFileOver(haproxy.place);
+    await haproxy.run();
+    const after = await rig.observe();
+    expect(after.trouble).toBeUndefined();
+    expect(after.process).not.toBe(before);
+    expect(await rig.settle(desired)).toEqual([]);
+  },
+);
 
-real("an agent that starts beside a running HAProxy leaves it alone", async () => {
+real("adopts a running HAProxy without a reload when saved state is available", async () => {
   const web = await webServer("web1", 19);
   const haproxy = await running();
   const desired = desiredOf([memberOf(web)]);
@@ -170,7 +173,7 @@ real("an agent that starts beside a running HAProxy leaves it alone", async () =
   expect(await forgetful.settle(desired)).toEqual([]);
 });
 
-real("old workers are counted until their last connection ends", async () => {
+real("counts old workers until their last connection closes", async () => {
   const web = await webServer("web1", 20);
   const haproxy = await running();
   const rig = new Rig(haproxy.place);
@@ -197,7 +200,7 @@ real("old workers are counted until their last connection ends", async () => {
   expect((await bySystem.observe()).lingering).toBe(0);
 });
 
-real("without a master socket a signal loads the file, and it is seen that it did", async () => {
+real("reloads by signal without a master socket and detects success or failure", async () => {
   const [one, two] = [await webServer("web1", 21), await webServer("web2", 22)];
   const haproxy = await running();
   const { place } = haproxy;
@@ -237,7 +240,7 @@ real("without a master socket a signal loads the file, and it is seen that it di
   );
 });
 
-real("no process is sent that signal that it would end", async () => {
+real("does not send the reload signal to a process that is not an HAProxy master", async () => {
   const web = await webServer("web1", 23);
   const haproxy = await running({ processes: "single" });
   const { place } = haproxy;
@@ -269,7 +272,7 @@ real.for([
     (place: HaproxyPlace) => ({ master_socket: undefined, pid_file: place.pidFile }),
   ],
 ] as const)(
-  "an HAProxy without a runtime socket is kept right by reloads, by %s",
+  "updates an HAProxy that has no runtime socket by reloading via %s",
   async ([, paths]) => {
     const [one, two] = [await webServer("web1", 24), await webServer("web2", 25)];
     const haproxy = await running();
@@ -292,7 +295,7 @@ real.for([
   },
 );
 
-real("a server is in use for as long as a process from before a reload sends from it", async () => {
+real("waits for requests in flight on an old worker before a drain completes", async () => {
   const [one, two] = [await webServer("web1", 26), await webServer("web2", 27)];
   const haproxy = await running();
   const rig = new Rig(haproxy.place);
@@ -319,7 +322,7 @@ real("a server is in use for as long as a process from before a reload sends fro
 });
 
 real(
-  "by mode `reload` all is done by the file, and what differs from it is loaded anew",
+  "in reload mode, applies every change through the config and corrects drift by reloading",
   async () => {
     const [one, two] = [await webServer("web1", 28), await webServer("web2", 29)];
     const haproxy = await running();

@@ -60,7 +60,7 @@ real.for<{
     break: (text) => text.replace("\nbackend web\n", "\nbackend web\n    option httplog\n"),
     says: /did not end within 300 ms/,
   },
-])("$title is refused, and nobody notices", async ({ break: damage, config = {}, says }) => {
+])("rejects $title without losing requests", async ({ break: damage, config = {}, says }) => {
   const web = await webServer("web1", 51);
   const haproxy = await running();
   const { place } = haproxy;
@@ -81,7 +81,7 @@ real.for<{
   expect(await haproxy.master()).toMatchObject({ worker, failed: 0 });
 });
 
-real("an address that another process has is refused, though bind lines may change", async () => {
+real("rejects a bind address that is in use even with allow_bind_changes", async () => {
   const web = await webServer("web1", 61);
   const haproxy = await running();
   const { place } = haproxy;
@@ -112,36 +112,42 @@ real("an address that another process has is refused, though bind lines may chan
   expect(await answer.text()).toBe("web1\n");
 });
 
-real("what only the reload itself shows is told, and the next good file ends it", async () => {
-  const web = await webServer("web1", 71);
-  const haproxy = await running();
-  const rig = new Rig(haproxy.place);
-  const desired = desiredOf([memberOf(web)]);
-  await rig.settle(desired);
-  const good = rig.text;
-  const { worker } = await haproxy.master();
-  // Validation passes because it does not bind, and our trial bind cannot detect that the socket's
-  // directory is missing.
-  const bad = good.replace("frontend users\n", "frontend users\n    bind unix@/no/such/folder/x\n");
-  await withoutLoss(haproxy, async () => {
-    rig.write(bad);
-    await expect(rig.proxy.reload(desired, bad)).rejects.toThrow(
-      new RegExp(
-        `^HAProxy did not load .*haproxy\\.cfg: process ${worker} goes on with the old one \\(1 failed in a row\\), and if it ended now, so would the master`,
-      ),
+real(
+  "reports a failure that only the reload reveals and recovers with the next valid config",
+  async () => {
+    const web = await webServer("web1", 71);
+    const haproxy = await running();
+    const rig = new Rig(haproxy.place);
+    const desired = desiredOf([memberOf(web)]);
+    await rig.settle(desired);
+    const good = rig.text;
+    const { worker } = await haproxy.master();
+    // Validation passes because it does not bind, and our trial bind cannot detect that the socket's
+    // directory is missing.
+    const bad = good.replace(
+      "frontend users\n",
+      "frontend users\n    bind unix@/no/such/folder/x\n",
     );
-    expect(await haproxy.master()).toMatchObject({ worker, failed: 1 });
-    // Even a freshly started agent must not leave HAProxy in this state.
-    const started = new Rig(haproxy.place, configFor(haproxy.place), rig.notes);
-    started.write(good);
-    expect((await started.plan(desired)).reload).toMatch(/the last reload failed \(1 in a row\)/);
-    expect(await started.settle(desired)).toHaveLength(1);
-    expect(await haproxy.master()).toMatchObject({ failed: 0 });
-  });
-  expect(existsSync(haproxy.place.stateFile)).toBe(false);
-});
+    await withoutLoss(haproxy, async () => {
+      rig.write(bad);
+      await expect(rig.proxy.reload(desired, bad)).rejects.toThrow(
+        new RegExp(
+          `^HAProxy did not load .*haproxy\\.cfg: process ${worker} goes on with the old one \\(1 failed in a row\\), and if it ended now, so would the master`,
+        ),
+      );
+      expect(await haproxy.master()).toMatchObject({ worker, failed: 1 });
+      // Even a freshly started agent must not leave HAProxy in this state.
+      const started = new Rig(haproxy.place, configFor(haproxy.place), rig.notes);
+      started.write(good);
+      expect((await started.plan(desired)).reload).toMatch(/the last reload failed \(1 in a row\)/);
+      expect(await started.settle(desired)).toHaveLength(1);
+      expect(await haproxy.master()).toMatchObject({ failed: 0 });
+    });
+    expect(existsSync(haproxy.place.stateFile)).toBe(false);
+  },
+);
 
-real("so many file descriptors are needed as a process with that file then has", async () => {
+real("estimates the file descriptor limit to within 20 of what HAProxy uses", async () => {
   const haproxy = await running();
   const info = () => haproxy.ask("show info");
   const rig = new Rig(haproxy.place);

@@ -10,7 +10,7 @@ import { reportLine } from "./support/load-record.js";
 
 const real = test.skipIf(missingPrograms("haproxy").length > 0);
 
-real("20 reloads under 800 kept-alive requests a second lose none", async () => {
+real("loses no requests over 20 reloads at 800 keep-alive requests per second", async () => {
   const [one, two] = [await webServer("web1", 11), await webServer("web2", 12)];
   const haproxy = await running();
   const rig = new Rig(haproxy.place);
@@ -35,40 +35,37 @@ real("20 reloads under 800 kept-alive requests a second lose none", async () => 
   expect((await haproxy.master()).reloads).toBeGreaterThanOrEqual(21);
 });
 
-real(
-  "an address that changes across a reload is the new one, whatever the states say",
-  async () => {
-    const [old, next] = [await webServer("old", 21), await webServer("new", 22)];
-    const haproxy = await running();
-    const rig = new Rig(haproxy.place);
-    await rig.settle(desiredOf([{ ...memberOf(old), node: "web1" }]));
-    const desired = desiredOf([{ ...memberOf(next), node: "web1" }]);
-    await withoutLoss(haproxy, async (load) => {
-      // Simulate an unavailable runtime API by changing the slot's address only in the file.
-      const text = rig.text.replace(old.address, next.address);
-      expect(text).not.toBe(rig.text);
-      await rig.put(text);
-      const began = performance.now();
-      await rig.proxy.reload(desired, text);
-      await load.more(50);
-      const first = load.firstOn("new", began) ?? Number.NaN;
-      print(`first request on the new address after ${(first - began).toFixed()} ms`);
-      // The old worker serves one more request on each connection that it still has.
-      await until(
-        "the old worker exits",
-        async () => (await haproxy.master()).lingering.length === 0,
-      );
-      const since = performance.now();
-      await load.more(50);
-      expect(load.servedBy(since)).toEqual(["new"]);
-    });
-    expect((await haproxy.servers()).filter(({ state }) => state === "ready")).toMatchObject([
-      { ip: next.ip, port: next.port },
-    ]);
-  },
-);
+real("uses a server's new address after a reload despite the saved server state", async () => {
+  const [old, next] = [await webServer("old", 21), await webServer("new", 22)];
+  const haproxy = await running();
+  const rig = new Rig(haproxy.place);
+  await rig.settle(desiredOf([{ ...memberOf(old), node: "web1" }]));
+  const desired = desiredOf([{ ...memberOf(next), node: "web1" }]);
+  await withoutLoss(haproxy, async (load) => {
+    // Simulate an unavailable runtime API by changing the slot's address only in the file.
+    const text = rig.text.replace(old.address, next.address);
+    expect(text).not.toBe(rig.text);
+    await rig.put(text);
+    const began = performance.now();
+    await rig.proxy.reload(desired, text);
+    await load.more(50);
+    const first = load.firstOn("new", began) ?? Number.NaN;
+    print(`first request on the new address after ${(first - began).toFixed()} ms`);
+    // The old worker serves one more request on each connection that it still has.
+    await until(
+      "the old worker exits",
+      async () => (await haproxy.master()).lingering.length === 0,
+    );
+    const since = performance.now();
+    await load.more(50);
+    expect(load.servedBy(since)).toEqual(["new"]);
+  });
+  expect((await haproxy.servers()).filter(({ state }) => state === "ready")).toMatchObject([
+    { ip: next.ip, port: next.port },
+  ]);
+});
 
-real("a server that is known to be down is not believed well again by a reload", async () => {
+real("keeps a server marked down across a reload", async () => {
   const [one, two] = [await webServer("web1", 31), await webServer("web2", 32)];
   const haproxy = await running({
     // The long timeout ensures that the new process has no check result of its own when it is
@@ -89,7 +86,7 @@ real("a server that is known to be down is not believed well again by a reload",
   expect(existsSync(haproxy.place.stateFile), "the states are not left behind").toBe(false);
 });
 
-real("what became of a server since then counts more than its state before a reload", async () => {
+real("the desired admin state overrides the saved server state after a reload", async () => {
   const [one, two, three] = [
     await webServer("web1", 41),
     await webServer("web2", 42),

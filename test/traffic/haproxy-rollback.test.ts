@@ -20,7 +20,7 @@ function edit({ config }: HaproxyPlace, line: string): string {
 }
 
 real(
-  "an edit by hand that only the reload refuses stays, the reason is told, and no request is lost",
+  "keeps a manual edit that fails on reload, reports the error and loses no requests",
   async () => {
     const web = await webServer("web1", 11);
     const haproxy = await running();
@@ -52,31 +52,28 @@ real(
   },
 );
 
-real(
-  "an edit by hand with a fault is told and not loaded, and loaded when it is mended",
-  async () => {
-    const web = await webServer("web1", 12);
-    const haproxy = await running();
-    const { place } = haproxy;
-    const kept = await KeptByBalancer.open({
-      kind: "haproxy",
-      config: place.config,
-      master_socket: place.masterSocket,
+real("reports an invalid manual edit without loading it, and loads it once fixed", async () => {
+  const web = await webServer("web1", 12);
+  const haproxy = await running();
+  const { place } = haproxy;
+  const kept = await KeptByBalancer.open({
+    kind: "haproxy",
+    config: place.config,
+    master_socket: place.masterSocket,
+  });
+  kept.tell([web]);
+  await kept.inStep();
+  const { worker } = await haproxy.master();
+  await withoutLoss(haproxy, async () => {
+    edit(place, "garbage here");
+    print(await kept.fails("unknown keyword 'garbage'"));
+    expect(await haproxy.master()).toMatchObject({ worker, failed: 0 });
+    const mended = readFileSync(place.config, "utf8").replace("garbage here", "maxconn 500");
+    writeFileSync(`${place.config}.edited`, mended);
+    renameSync(`${place.config}.edited`, place.config);
+    await until("it is loaded", () => kept.status.ok && kept.status.last?.way === "reload", {
+      last: () => kept.status,
     });
-    kept.tell([web]);
-    await kept.inStep();
-    const { worker } = await haproxy.master();
-    await withoutLoss(haproxy, async () => {
-      edit(place, "garbage here");
-      print(await kept.fails("unknown keyword 'garbage'"));
-      expect(await haproxy.master()).toMatchObject({ worker, failed: 0 });
-      const mended = readFileSync(place.config, "utf8").replace("garbage here", "maxconn 500");
-      writeFileSync(`${place.config}.edited`, mended);
-      renameSync(`${place.config}.edited`, place.config);
-      await until("it is loaded", () => kept.status.ok && kept.status.last?.way === "reload", {
-        last: () => kept.status,
-      });
-    });
-    expect((await haproxy.master()).worker).not.toBe(worker);
-  },
-);
+  });
+  expect((await haproxy.master()).worker).not.toBe(worker);
+});

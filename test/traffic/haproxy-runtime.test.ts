@@ -104,8 +104,8 @@ backend web
 
 const quiet = withBackend("balance roundrobin");
 
-describe.skipIf(missingPrograms("haproxy").length > 0)("haproxy's runtime socket", () => {
-  test("answers each of 2,000 commands, and a wrong one among them spoils no other", async () => {
+describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy runtime socket", () => {
+  test("returns a reply for each of 2,000 batched commands and isolates an invalid one", async () => {
     const { runner } = await started({ webs: 0, text: quiet, runner: { slots: 50 } });
     await runner.settle([]);
     const commands = Array.from(
@@ -129,7 +129,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("haproxy's runtime socket
     say(`one command on a connection of its own: ${middle(times)}`);
   });
 
-  test("tells kinds of answers apart by what really comes", async () => {
+  test("classifies real HAProxy replies as success or failure", async () => {
     const { runner } = await started({ webs: 0, text: quiet });
     await runner.settle([]);
     const commands = {
@@ -158,7 +158,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("haproxy's runtime socket
     ]);
   });
 
-  test("of a frozen process is given up at the limit, and is used again afterwards", async () => {
+  test("times out on a suspended worker and works again after it resumes", async () => {
     const { haproxy, runner } = await started({ webs: 0, text: quiet });
     const { worker } = await haproxy.master();
     process.kill(worker, "SIGSTOP");
@@ -172,8 +172,8 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("haproxy's runtime socket
   });
 });
 
-describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slots", () => {
-  test("come and go under load without a reload, and nothing is lost", async () => {
+describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", () => {
+  test("adds and removes servers under load without a reload or lost requests", async () => {
     const size = full ? 10 : 6;
     const { haproxy, runner, webs } = await started({ webs: size });
     const [one, two] = webs as [WebProcess, WebProcess];
@@ -220,7 +220,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
     expect(served.filter((text) => text.includes("ready")).length).toBe(2);
   });
 
-  test("that move to another address are new servers, and the former gets nothing after its drain", async () => {
+  test("treats a moved member as a new server and sends nothing to the old address after the drain", async () => {
     const { haproxy, runner, webs } = await started({ webs: 2 });
     const [stays] = webs as [WebProcess];
     let old = webs[1] as WebProcess;
@@ -246,7 +246,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
     await lostNothing(load);
   });
 
-  test("in a slot whose connections were forgotten get none of their predecessor's", async () => {
+  test("does not send requests over the previous server's idle connections when a slot is reused", async () => {
     const { haproxy, runner, webs } = await started({ webs: 5, text: quiet, runner: { slots: 1 } });
     const [old, next, ...stay] = webs as [WebProcess, WebProcess, ...WebProcess[]];
     const others = stay.map((web) => wanted(web));
@@ -269,7 +269,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
     await lostNothing(load);
   });
 
-  test("drain in peace up to the limit of the pool, and are then ended", async () => {
+  test("closes the remaining sessions when the drain timeout expires", async () => {
     const { haproxy, runner, webs } = await started({ webs: 2, runner: { drainLimit: 600 } });
     const [one, two] = webs as [WebProcess, WebProcess];
     await runner.settle([wanted(one)]);
@@ -280,7 +280,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
     expect(report.lost.map(({ how, by }) => `${how} ${by}`)).toEqual(["cut web1", "cut web1"]);
   });
 
-  test("get requests by their weight, in absolute numbers and from 0 as well", async () => {
+  test("distributes requests by weight, including a change from weight 0", async () => {
     const { haproxy, runner, webs } = await started({ webs: 2 });
     const [one, two] = webs as [WebProcess, WebProcess];
     const shares: number[] = [];
@@ -299,7 +299,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
     expect(shares[2]).toBeCloseTo(1 / 2, 1);
   });
 
-  test("beyond the slots wait for a reload, and those that fit do not", async () => {
+  test("fills the free slots at runtime and reloads only for the servers that do not fit", async () => {
     const { haproxy, runner, webs } = await started({ webs: 6, runner: { slots: 1 } });
     const [one, ...others] = webs as [WebProcess, ...WebProcess[]];
     await runner.settle([wanted(one)]);
@@ -316,7 +316,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
     await lostNothing(load);
   });
 
-  test("over reloads by an operator lose no command, as a connection that is held does", async () => {
+  test("sends commands to the current worker after manual reloads, unlike a persistent connection", async () => {
     const { haproxy, runner, webs } = await started({ webs: 3 });
     const [one, two, three] = webs as [WebProcess, WebProcess, WebProcess];
     const pool = [wanted(one), wanted(two)];
@@ -343,7 +343,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
     expect(processes.size).toBe(3);
   });
 
-  test("get requests after a single reconciliation", async () => {
+  test("routes requests to a new server after a single reconciliation", async () => {
     const { haproxy, runner, webs } = await started({ webs: 2, text: quiet });
     const [one, two] = webs as [WebProcess, WebProcess];
     await runner.settle([wanted(one)]);
@@ -363,7 +363,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
     await lostNothing(load);
   });
 
-  test("a thousand at once are told in one batch", async () => {
+  test("adds 1,000 servers in one batch without a reload", async () => {
     const { haproxy, runner } = await started({ webs: 0, text: quiet, runner: { slots: 1_100 } });
     await runner.settle([]);
     const reloads = runner.reloads;
@@ -384,8 +384,8 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("members of a pool in slo
   });
 });
 
-describe.skipIf(missingPrograms("haproxy").length > 0)("a pool of one", () => {
-  test("switches in one batch: never two, and no request for the former after it", async () => {
+describe.skipIf(missingPrograms("haproxy").length > 0)("exclusive pool", () => {
+  test("switches servers in one batch and sends no later request to the previous one", async () => {
     const { haproxy, runner, webs } = await started({
       webs: 2,
       text: withBackend("balance first\n    option redispatch 1", "tcp"),
@@ -419,10 +419,10 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("a pool of one", () => {
   });
 });
 
-describe.skipIf(missingPrograms("haproxy").length > 0)("where sessions keep connections", () => {
+describe.skipIf(missingPrograms("haproxy").length > 0)("http-reuse never", () => {
   // Without the slot cooldown, some of these requests would go to the old address, and no HAProxy
   // counter would show it.
-  test("of their own, a slot that rests leads none of them to the former address", async () => {
+  test("the slot cooldown keeps private connections from sending requests to the old address", async () => {
     const text = withBackend("balance roundrobin\n    http-reuse never");
     const resting = { slots: 1, rest: 60_000 };
     const { haproxy, runner, webs } = await started({ webs: 5, text, runner: resting });

@@ -27,7 +27,7 @@ function sample({ statsSocket, stateFile, ip, port }: HaproxyPlace): string {
     .replace(/^# {4}( .*)$/gm, "    $1");
 }
 
-real("the checker has nothing to say against the sample", async () => {
+real("the sample haproxy.cfg validates without warnings", async () => {
   const haproxy = await running({ text: sample });
   const argv = [findProgram("haproxy") ?? "", "-c", "-f", haproxy.place.config];
   const { code, output } = await runProgram(argv, { timeout: 20_000 });
@@ -39,7 +39,7 @@ real("the checker has nothing to say against the sample", async () => {
   expect(code).toBe(0);
 });
 
-test("the sample configuration of gossipd is for the sample of HAProxy", () => {
+test("the sample lb.json matches the sample haproxy.cfg", () => {
   const { balancers } = readLbConfig(join(folder, "lb.json"));
   expect(balancers).toHaveLength(1);
   expect(balancers[0]).toMatchObject({
@@ -50,7 +50,7 @@ test("the sample configuration of gossipd is for the sample of HAProxy", () => {
   });
 });
 
-real("servers come and go behind the sample, and it reloads, without a lost request", async () => {
+real("the sample config loses no requests across server changes and a reload", async () => {
   const webs = [
     await webServer("web1", 11),
     await webServer("web2", 12),

@@ -42,16 +42,21 @@ real.for<{ title: string } & Pick<HaproxyOptions, "start" | "text">>([
     text: (place) => recommendedConfig(place).replace("maxconn 2000", `maxconn "\${CONNECTIONS}"`),
     start: ({ config }) => ({ args: ["-W", "-f", config], env: { CONNECTIONS: "1999" } }),
   },
-])("HAProxy with $title is checked, told and loaded without a key for it", async (options) => {
-  const [one, other] = [await webServer("web1", 11), await webServer("web2", 12)];
-  const haproxy = await running(options);
-  const rig = new Rig(haproxy.place, configFor(haproxy.place, { master_socket: undefined }));
-  await rig.settle(desiredOf([memberOf(one)]));
-  const before = await haproxy.ask("show info");
-  await withoutLoss(haproxy, async () => {
-    rig.write(rig.text.replace("balance roundrobin", "balance leastconn"));
-    const done = await rig.settle(desiredOf([memberOf(one), memberOf(other)]));
-    expect(done.join()).toMatch(/reload: the file has changed/);
-  });
-  expect(/^Pid: \d+/m.exec(await haproxy.ask("show info"))).not.toEqual(/^Pid: \d+/m.exec(before));
-});
+])(
+  "discovers how to validate, update and reload an HAProxy started with $title",
+  async (options) => {
+    const [one, other] = [await webServer("web1", 11), await webServer("web2", 12)];
+    const haproxy = await running(options);
+    const rig = new Rig(haproxy.place, configFor(haproxy.place, { master_socket: undefined }));
+    await rig.settle(desiredOf([memberOf(one)]));
+    const before = await haproxy.ask("show info");
+    await withoutLoss(haproxy, async () => {
+      rig.write(rig.text.replace("balance roundrobin", "balance leastconn"));
+      const done = await rig.settle(desiredOf([memberOf(one), memberOf(other)]));
+      expect(done.join()).toMatch(/reload: the file has changed/);
+    });
+    expect(/^Pid: \d+/m.exec(await haproxy.ask("show info"))).not.toEqual(
+      /^Pid: \d+/m.exec(before),
+    );
+  },
+);

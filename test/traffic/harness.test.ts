@@ -10,7 +10,7 @@ import { WebProcess } from "./support/web-process.js";
 const host = freshIp();
 
 test.skipIf(missingPrograms("haproxy", "nginx").length > 0).for(["haproxy", "nginx"] as const)(
-  "every kind of client has its answer through %s, and the server counts it",
+  "every client type gets responses through %s and the server counts them",
   async (kind) => {
     const web = await WebProcess.start({ name: "web1", ip: host });
     onTestFinished(() => web.child.kill());

@@ -134,240 +134,244 @@ interface Refused {
   }[];
 }
 
-describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)("members that say anything", () => {
-  const cwd = mkdtempSync(join(tmpdir(), "gossipd-cwd-"));
-  const state = mkdtempSync(join(tmpdir(), "gossipd-state-"));
-  const children: Program[] = [];
-  let haproxy: Haproxy;
-  let nginx: Nginx;
-  let stats: RecordingSocket;
-  let master: RecordingSocket;
-  let edge: AgentProcess;
-  let crowd: Program;
+describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
+  "members with hostile names and tags",
+  () => {
+    const cwd = mkdtempSync(join(tmpdir(), "gossipd-cwd-"));
+    const state = mkdtempSync(join(tmpdir(), "gossipd-state-"));
+    const children: Program[] = [];
+    let haproxy: Haproxy;
+    let nginx: Nginx;
+    let stats: RecordingSocket;
+    let master: RecordingSocket;
+    let edge: AgentProcess;
+    let crowd: Program;
 
-  /** Starts a web server and its agent. */
-  async function node(name: string, host: number, more: Record<string, string> = {}) {
-    const web = await WebProcess.start({ name, ip: net(host), port: webPort });
-    children.push(web.child);
-    const tags = { role: "web", port: String(webPort), zone: "eu-1", ...more };
-    const agent = await AgentProcess.start({
-      ...{ kind: "gossipd", name, ip: net(host), tags, cwd },
-      join: [edge.gossip],
-    });
-    children.push(agent);
-    return { web, agent };
-  }
+    /** Starts a web server and its agent. */
+    async function node(name: string, host: number, more: Record<string, string> = {}) {
+      const web = await WebProcess.start({ name, ip: net(host), port: webPort });
+      children.push(web.child);
+      const tags = { role: "web", port: String(webPort), zone: "eu-1", ...more };
+      const agent = await AgentProcess.start({
+        ...{ kind: "gossipd", name, ip: net(host), tags, cwd },
+        join: [edge.gossip],
+      });
+      children.push(agent);
+      return { web, agent };
+    }
 
-  async function order(orders: readonly HostileOrder[]): Promise<void> {
-    const before = crowd.said.split("done").length;
-    crowd.write(`${JSON.stringify(orders)}\n`);
-    await crowd.becomes("did it", () => crowd.said.split("done").length > before);
-  }
+    async function order(orders: readonly HostileOrder[]): Promise<void> {
+      const before = crowd.said.split("done").length;
+      crowd.write(`${JSON.stringify(orders)}\n`);
+      await crowd.becomes("did it", () => crowd.said.split("done").length > before);
+    }
 
-  function status(): Refused {
-    return JSON.parse(readFileSync(join(state, "status.json"), "utf8")) as Refused;
-  }
+    function status(): Refused {
+      return JSON.parse(readFileSync(join(state, "status.json"), "utf8")) as Refused;
+    }
 
-  function refusedBy(name: string): number {
-    const { refused = [] } = status().balancers.find((one) => one.name === name) ?? {};
-    return refused.length;
-  }
+    function refusedBy(name: string): number {
+      const { refused = [] } = status().balancers.find((one) => one.name === name) ?? {};
+      return refused.length;
+    }
 
-  async function served(names: readonly string[], load: Load): Promise<void> {
-    const wanted = [...names].sort().join();
-    let seen = "";
-    await waitUntil(
-      `served by ${wanted}`,
-      async () => {
-        const since = performance.now();
-        await load.more(40);
-        seen = load.servedBy(since).join();
-        return seen === wanted;
-      },
-      { last: () => [seen, status()] },
-    );
-  }
-
-  beforeAll(async () => {
-    haproxy = await Haproxy.start({ ip: net(1), patientChecks: true });
-    // nginx starts with the default config, which the rendered template later replaces.
-    nginx = await Nginx.start({ ip: net(1) });
-    const { folder } = nginx.place;
-    const template = join(folder, "nginx.liquid");
-    writeFileSync(template, templateOf(nginx.place));
-    const sockets = join(haproxy.place.folder, "recorded");
-    mkdirSync(sockets);
-    stats = await RecordingSocket.open(join(sockets, "stats"), haproxy.place.statsSocket);
-    master = await RecordingSocket.open(join(sockets, "master"), haproxy.place.masterSocket);
-    const pool = { name: "web", members: "role=web", required_tags: ["zone"] };
-    const config = {
-      state_dir: state,
-      interval: "1s",
-      balancers: [
-        {
-          ...{ name: "edge", kind: "haproxy", config: haproxy.place.config, slots: 8 },
-          ...{ socket: join(sockets, "stats"), master_socket: join(sockets, "master") },
-          pools: [{ ...pool, server_options: "check" }],
-        },
-        {
-          ...{ name: "inner", kind: "nginx", config: nginx.place.config, template },
-          governor: { reload_gap: "1s" },
-          pools: [pool],
-        },
-      ],
-    };
-    const file = join(folder, "lb.json");
-    writeFileSync(file, JSON.stringify(config));
-    edge = await AgentProcess.start({
-      ...{ kind: "gossipd", name: "edge", ip: net(1), tags: { role: "lb" }, cwd },
-      args: [`-lb=${file}`],
-    });
-    children.push(edge);
-    const program = join(packageRoot, "dist", "traffic", "hostile-crowd.js");
-    crowd = new Program("hostile crowd", [process.execPath, program, edge.gossip], {
-      stdin: "pipe",
-      cwd,
-    });
-    children.push(crowd);
-  });
-
-  afterAll(async () => {
-    await Promise.all(children.map((child) => child.kill()));
-    await haproxy?.end();
-    await nginx?.end();
-    await Promise.all([stats?.end(), master?.end()]);
-    for (const folder of [cwd, state]) rmSync(folder, { recursive: true, force: true });
-  });
-
-  test(`${count} of them are refused, and logged at most once a minute`, async () => {
-    // A hostile value in an unused tag is no reason to reject the member.
-    const good = await node("web1", 2, { note: 'canary0; "$(id)`{{ x }}\n# gossipd end web' });
-    const haproxyWatch = new ConfigWatch(haproxy.place.config);
-    const nginxWatch = new ConfigWatch(nginx.place.config, (copy) => [
-      "nginx",
-      ...["-t", "-q", "-p", nginx.place.folder, "-c", copy],
-      ...["-e", join(nginx.place.folder, "check.log")],
-    ]);
-    const answers = async (port: number): Promise<boolean> => {
-      const answer = await fetch(`http://${net(1)}:${port}/`).catch(() => undefined);
-      return answer?.headers.get("x-served-by") === "web1";
-    };
-    await waitUntil(
-      "both serve web1",
-      async () => (await answers(haproxy.place.port)) && (await answers(nginx.place.port)),
-      { last: () => [status(), edge.said.slice(-2_000)] },
-    );
-    const loads = [
-      startLoad({
-        target: haproxy.target,
-        clients: { fresh: 4, kept: 6, post: 4, slow: 2 },
-        rate: 100,
-      }),
-      // Keep-alive connections do not survive every nginx reload.
-      startLoad({ target: nginx.target, clients: { fresh: 6, freshPost: 2 }, rate: 60 }),
-    ];
-    const all = hostiles(good.web);
-    const began = performance.now();
-    try {
-      for (let at = 0; at < all.length; at += 10) await order(all.slice(at, at + 10));
+    async function served(names: readonly string[], load: Load): Promise<void> {
+      const wanted = [...names].sort().join();
+      let seen = "";
       await waitUntil(
-        "both balancers refuse all of them",
-        () => refusedBy("edge") === count && refusedBy("inner") === count,
+        `served by ${wanted}`,
+        async () => {
+          const since = performance.now();
+          await load.more(40);
+          seen = load.servedBy(since).join();
+          return seen === wanted;
+        },
+        { last: () => [seen, status()] },
+      );
+    }
+
+    beforeAll(async () => {
+      haproxy = await Haproxy.start({ ip: net(1), patientChecks: true });
+      // nginx starts with the default config, which the rendered template later replaces.
+      nginx = await Nginx.start({ ip: net(1) });
+      const { folder } = nginx.place;
+      const template = join(folder, "nginx.liquid");
+      writeFileSync(template, templateOf(nginx.place));
+      const sockets = join(haproxy.place.folder, "recorded");
+      mkdirSync(sockets);
+      stats = await RecordingSocket.open(join(sockets, "stats"), haproxy.place.statsSocket);
+      master = await RecordingSocket.open(join(sockets, "master"), haproxy.place.masterSocket);
+      const pool = { name: "web", members: "role=web", required_tags: ["zone"] };
+      const config = {
+        state_dir: state,
+        interval: "1s",
+        balancers: [
+          {
+            ...{ name: "edge", kind: "haproxy", config: haproxy.place.config, slots: 8 },
+            ...{ socket: join(sockets, "stats"), master_socket: join(sockets, "master") },
+            pools: [{ ...pool, server_options: "check" }],
+          },
+          {
+            ...{ name: "inner", kind: "nginx", config: nginx.place.config, template },
+            governor: { reload_gap: "1s" },
+            pools: [pool],
+          },
+        ],
+      };
+      const file = join(folder, "lb.json");
+      writeFileSync(file, JSON.stringify(config));
+      edge = await AgentProcess.start({
+        ...{ kind: "gossipd", name: "edge", ip: net(1), tags: { role: "lb" }, cwd },
+        args: [`-lb=${file}`],
+      });
+      children.push(edge);
+      const program = join(packageRoot, "dist", "traffic", "hostile-crowd.js");
+      crowd = new Program("hostile crowd", [process.execPath, program, edge.gossip], {
+        stdin: "pipe",
+        cwd,
+      });
+      children.push(crowd);
+    });
+
+    afterAll(async () => {
+      await Promise.all(children.map((child) => child.kill()));
+      await haproxy?.end();
+      await nginx?.end();
+      await Promise.all([stats?.end(), master?.end()]);
+      for (const folder of [cwd, state]) rmSync(folder, { recursive: true, force: true });
+    });
+
+    test(`rejects ${count} hostile members and logs each at most once a minute`, async () => {
+      // A hostile value in an unused tag is no reason to reject the member.
+      const good = await node("web1", 2, { note: 'canary0; "$(id)`{{ x }}\n# gossipd end web' });
+      const haproxyWatch = new ConfigWatch(haproxy.place.config);
+      const nginxWatch = new ConfigWatch(nginx.place.config, (copy) => [
+        "nginx",
+        ...["-t", "-q", "-p", nginx.place.folder, "-c", copy],
+        ...["-e", join(nginx.place.folder, "check.log")],
+      ]);
+      const answers = async (port: number): Promise<boolean> => {
+        const answer = await fetch(`http://${net(1)}:${port}/`).catch(() => undefined);
+        return answer?.headers.get("x-served-by") === "web1";
+      };
+      await waitUntil(
+        "both serve web1",
+        async () => (await answers(haproxy.place.port)) && (await answers(nginx.place.port)),
         { last: () => [status(), edge.said.slice(-2_000)] },
       );
-      tell(`${count} joined and refused in ${(performance.now() - began).toFixed(0)} ms`);
-      // Change the hostile members' tags while a valid member joins.
-      const joining = node("web2", 3);
-      for (let round = 1; round <= size(2, 6); round += 1) {
-        await order(
-          all.map((one, index) => {
-            const token = tokenOf(index);
-            const text = texts[(index + round * 11) % texts.length] ?? "";
-            const role = { role: "web", zone: "z1" };
-            const [port, weight] = [`${text}${token}`, `${token}${text}`];
-            return { ...one, tags: round % 2 === 0 ? { ...role, weight } : { ...role, port } };
-          }),
+      const loads = [
+        startLoad({
+          target: haproxy.target,
+          clients: { fresh: 4, kept: 6, post: 4, slow: 2 },
+          rate: 100,
+        }),
+        // Keep-alive connections do not survive every nginx reload.
+        startLoad({ target: nginx.target, clients: { fresh: 6, freshPost: 2 }, rate: 60 }),
+      ];
+      const all = hostiles(good.web);
+      const began = performance.now();
+      try {
+        for (let at = 0; at < all.length; at += 10) await order(all.slice(at, at + 10));
+        await waitUntil(
+          "both balancers refuse all of them",
+          () => refusedBy("edge") === count && refusedBy("inner") === count,
+          { last: () => [status(), edge.said.slice(-2_000)] },
         );
+        tell(`${count} joined and refused in ${(performance.now() - began).toFixed(0)} ms`);
+        // Change the hostile members' tags while a valid member joins.
+        const joining = node("web2", 3);
+        for (let round = 1; round <= size(2, 6); round += 1) {
+          await order(
+            all.map((one, index) => {
+              const token = tokenOf(index);
+              const text = texts[(index + round * 11) % texts.length] ?? "";
+              const role = { role: "web", zone: "z1" };
+              const [port, weight] = [`${text}${token}`, `${token}${text}`];
+              return { ...one, tags: round % 2 === 0 ? { ...role, weight } : { ...role, port } };
+            }),
+          );
+        }
+        const second = await joining;
+        for (const load of loads) await served(["web1", "web2"], load);
+        // A member that is already in the pool turns hostile.
+        spawnSync(process.execPath, [
+          ...[gossipdBin, "tags", `-rpc-addr=${second.agent.ip}:7373`],
+          ...["-set", "port=80;\n    server evil 6.6.6.6:80 # canary9"],
+        ]);
+        for (const load of loads) await served(["web1"], load);
+        await waitUntil("it has been looked at again and again", async () => {
+          const { balancers } = JSON.parse(readFileSync(join(state, "status.json"), "utf8")) as {
+            balancers: { counters: { passes: number } }[];
+          };
+          return balancers.every(({ counters }) => counters.passes > 5);
+        });
+        for (const load of loads) await load.more(100);
+      } finally {
+        await Promise.all(loads.map((load) => load.stop()));
       }
-      const second = await joining;
-      for (const load of loads) await served(["web1", "web2"], load);
-      // A member that is already in the pool turns hostile.
-      spawnSync(process.execPath, [
-        ...[gossipdBin, "tags", `-rpc-addr=${second.agent.ip}:7373`],
-        ...["-set", "port=80;\n    server evil 6.6.6.6:80 # canary9"],
-      ]);
-      for (const load of loads) await served(["web1"], load);
-      await waitUntil("it has been looked at again and again", async () => {
-        const { balancers } = JSON.parse(readFileSync(join(state, "status.json"), "utf8")) as {
-          balancers: { counters: { passes: number } }[];
-        };
-        return balancers.every(({ counters }) => counters.passes > 5);
-      });
-      for (const load of loads) await load.more(100);
-    } finally {
-      await Promise.all(loads.map((load) => load.stop()));
-    }
-    for (const load of loads) tell(reportLine(load.report()));
-    for (const load of loads) expect(load.report().lost).toEqual([]);
+      for (const load of loads) tell(reportLine(load.report()));
+      for (const load of loads) expect(load.report().lost).toEqual([]);
 
-    // Every config version is valid, and no payload reaches a config file or socket.
-    haproxyWatch.end();
-    nginxWatch.end();
-    for (const watch of [haproxyWatch, nginxWatch]) {
-      expect(watch.faults).toEqual([]);
-      expect(watch.count).toBeGreaterThan(1);
-      for (const text of watch.texts) expect(text).not.toMatch(canary);
-      expect(watch.texts.at(-1)).not.toMatch(/evil|6\.6\.6\.6/);
-      expect(watch.texts.at(-1)).toContain("web1");
-    }
-    expect(stats.sent).toMatch(/^set server web\/s02 addr 127\./m);
-    for (const socket of [stats, master]) expect(socket.sent).not.toMatch(/canary|evil|6\.6\.6\.6/);
-    tell(
-      `${haproxyWatch.count} contents of haproxy, ${nginxWatch.count} of nginx, ${stats.sent.length} bytes on the socket`,
-    );
-
-    // No payload appears in a file name.
-    expect(readdirSync(cwd)).toEqual([]);
-    for (const folder of [state, haproxy.place.folder, nginx.place.folder]) {
-      for (const name of filesIn(folder)) {
-        expect(name).toMatch(/^[\w./-]+$/);
-        expect(name).not.toMatch(/canary|evil/);
+      // Every config version is valid, and no payload reaches a config file or socket.
+      haproxyWatch.end();
+      nginxWatch.end();
+      for (const watch of [haproxyWatch, nginxWatch]) {
+        expect(watch.faults).toEqual([]);
+        expect(watch.count).toBeGreaterThan(1);
+        for (const text of watch.texts) expect(text).not.toMatch(canary);
+        expect(watch.texts.at(-1)).not.toMatch(/evil|6\.6\.6\.6/);
+        expect(watch.texts.at(-1)).toContain("web1");
       }
-    }
-
-    // The log is printable and rate-limited.
-    const said = edge.said;
-    // A rejection is logged again if its reason changes, at most once a minute.
-    const mostLines = 1 + Math.floor((performance.now() - began) / 60_000);
-    expect(said).not.toMatch(unprintable);
-    const lines = said.split("\n").filter((line) => line.includes("member is refused"));
-    for (let index = 0; index < count; index += 1) {
-      for (const balancer of ["edge", "inner"]) {
-        const own = lines.filter(
-          (line) => line.includes(tokenOf(index)) && line.includes(`balancer=${balancer} `),
-        );
-        const label = `${balancer}: ${all[index]?.name}`;
-        expect(own.length, label).toBeGreaterThanOrEqual(1);
-        expect(own.length, label).toBeLessThanOrEqual(mostLines);
-      }
-    }
-    expect(lines.length).toBeGreaterThanOrEqual(2 * (count + 1));
-    expect(lines.length).toBeLessThanOrEqual(2 * (count + 1) * mostLines);
-    for (const line of lines) expect(line.length).toBeLessThan(700);
-
-    // `lb status` and status.json list every rejected member.
-    const args = ["lb", "status", `-rpc-addr=${edge.ip}:7373`];
-    const shown = spawnSync(process.execPath, [gossipdBin, ...args], { encoding: "utf8" });
-    expect(shown.stderr).toBe("");
-    expect(shown.stdout).not.toMatch(unprintable);
-    for (let index = 0; index < count; index += 1) {
-      expect(shown.stdout.split("\n").filter((line) => line.includes(tokenOf(index))).length).toBe(
-        2,
+      expect(stats.sent).toMatch(/^set server web\/s02 addr 127\./m);
+      for (const socket of [stats, master])
+        expect(socket.sent).not.toMatch(/canary|evil|6\.6\.6\.6/);
+      tell(
+        `${haproxyWatch.count} contents of haproxy, ${nginxWatch.count} of nginx, ${stats.sent.length} bytes on the socket`,
       );
-    }
-    for (const { ok, refused } of status().balancers) {
-      expect(ok).toBe(true);
-      expect(refused).toHaveLength(count + 1);
-    }
-  });
-});
+
+      // No payload appears in a file name.
+      expect(readdirSync(cwd)).toEqual([]);
+      for (const folder of [state, haproxy.place.folder, nginx.place.folder]) {
+        for (const name of filesIn(folder)) {
+          expect(name).toMatch(/^[\w./-]+$/);
+          expect(name).not.toMatch(/canary|evil/);
+        }
+      }
+
+      // The log is printable and rate-limited.
+      const said = edge.said;
+      // A rejection is logged again if its reason changes, at most once a minute.
+      const mostLines = 1 + Math.floor((performance.now() - began) / 60_000);
+      expect(said).not.toMatch(unprintable);
+      const lines = said.split("\n").filter((line) => line.includes("member is refused"));
+      for (let index = 0; index < count; index += 1) {
+        for (const balancer of ["edge", "inner"]) {
+          const own = lines.filter(
+            (line) => line.includes(tokenOf(index)) && line.includes(`balancer=${balancer} `),
+          );
+          const label = `${balancer}: ${all[index]?.name}`;
+          expect(own.length, label).toBeGreaterThanOrEqual(1);
+          expect(own.length, label).toBeLessThanOrEqual(mostLines);
+        }
+      }
+      expect(lines.length).toBeGreaterThanOrEqual(2 * (count + 1));
+      expect(lines.length).toBeLessThanOrEqual(2 * (count + 1) * mostLines);
+      for (const line of lines) expect(line.length).toBeLessThan(700);
+
+      // `lb status` and status.json list every rejected member.
+      const args = ["lb", "status", `-rpc-addr=${edge.ip}:7373`];
+      const shown = spawnSync(process.execPath, [gossipdBin, ...args], { encoding: "utf8" });
+      expect(shown.stderr).toBe("");
+      expect(shown.stdout).not.toMatch(unprintable);
+      for (let index = 0; index < count; index += 1) {
+        expect(
+          shown.stdout.split("\n").filter((line) => line.includes(tokenOf(index))).length,
+        ).toBe(2);
+      }
+      for (const { ok, refused } of status().balancers) {
+        expect(ok).toBe(true);
+        expect(refused).toHaveLength(count + 1);
+      }
+    });
+  },
+);

@@ -143,8 +143,8 @@ function load(scene: Scene): Load {
   });
 }
 
-describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Serf's", () => {
-  test("has the proxy follow joins and leaves without a lost request, and deaths", async () => {
+describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => {
+  test("applies joins and leaves without losing requests, and removes failed members", async () => {
     const scene = await Scene.open();
     const edge = await scene.edge();
     const web1 = await scene.node("web1", edge);
@@ -182,7 +182,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
     expect(await sidecar.stop()).toBe("exit status 0");
   });
 
-  test("answers the queries of plain Serf: drained, status and orders", async () => {
+  test("responds to lb-drained, lb-status and lb-order queries from Serf", async () => {
     const scene = await Scene.open();
     const edge = await scene.edge();
     const web1 = await scene.node("web1", edge);
@@ -237,7 +237,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
     expect(await scene.haproxy.servers()).not.toEqual([]);
   });
 
-  test("keeps the pool while the agent is away, and while it comes back alone", async () => {
+  test("keeps the pool while the agent is down and after it restarts without peers", async () => {
     const scene = await Scene.open();
     const edge = await scene.edge();
     const web1 = await scene.node("web1", edge);
@@ -263,7 +263,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
     await scene.serves(web1);
   });
 
-  test("keeps the pool while the agent hangs, and goes on with it afterwards", async () => {
+  test("keeps the pool while the agent is suspended and resumes afterwards", async () => {
     const scene = await Scene.open();
     const edge = await scene.edge();
     const web1 = await scene.node("web1", edge);
@@ -279,7 +279,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
     expect(await sidecar.stop()).toBe("exit status 0");
   });
 
-  test("may be killed: the status tells, the proxy goes on, and the next one needs no reload", async () => {
+  test("reports a killed watcher in lb status, and its successor takes over without a reload", async () => {
     const scene = await Scene.open();
     const edge = await scene.edge();
     const web1 = await scene.node("web1", edge);
@@ -305,8 +305,8 @@ describe.skipIf(missing.length > 0)("gossipd lb watch beside a real agent of Ser
   });
 });
 
-describe.skipIf(missing.length > 0)("gossipd lb apply as an event handler of Serf's", () => {
-  test("has the proxy follow joins, leaves and deaths", async () => {
+describe.skipIf(missing.length > 0)("gossipd lb apply as a Serf event handler", () => {
+  test("applies joins, leaves and failures to the proxy", async () => {
     const scene = await Scene.open();
     const events = ["join", "leave", "failed", "update", "reap"].map((what) => `member-${what}`);
     const edge = await scene.edge(`-event-handler=${events.join(",")}=${handler(scene)}`);

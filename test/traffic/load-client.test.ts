@@ -65,11 +65,11 @@ test.for<[string, ClientName, (socket: Socket, request: number) => void, object]
     (socket) => socket.end("HTTP/1.1 503 no\r\ncontent-length: 0\r\n\r\n"),
     { "fresh status status 503": 2 },
   ],
-])("a loss is told for what it is: %s", async ([, client, serve, losses]) => {
+])("classifies the request outcome: %s", async ([, client, serve, losses]) => {
   expect((await lossesOf(client, serve)).losses).toEqual(losses);
 });
 
-test("a request that is never answered is lost by timeout", async () => {
+test("reports a timeout when the server never responds", async () => {
   const server = createServer((socket) => socket.on("error", () => {}).resume());
   await once(server.listen(0, "127.0.0.1"), "listening");
   onTestFinished(() => void server.close());
@@ -83,13 +83,13 @@ test("a request that is never answered is lost by timeout", async () => {
   expect(Object.keys((await load.stop()).losses)).toEqual(["post timeout nothing in 200 ms"]);
 });
 
-test("a kept connection that was closed while it was idle is no loss", async () => {
+test("does not count an idle keep-alive connection closed by the server as a loss", async () => {
   const report = await lossesOf("kept", (socket) => socket.end(whole));
   expect(report.losses).toEqual({});
   expect(report.closedIdle).toBe(2);
 });
 
-test("nobody who listens is a loss for every request", async () => {
+test("reports a connect failure for every request to a closed port", async () => {
   const load = startLoad({ target: { host: freshIp(), port: 1 }, clients: { kept: 1 } });
   await load.more(3);
   const { losses, answered } = await load.stop();
@@ -97,7 +97,7 @@ test("nobody who listens is a loss for every request", async () => {
   expect(answered).toBe(0);
 });
 
-test("the server that answered, and when, is also read from a body in chunks", async () => {
+test("reads the server name from a chunked response body", async () => {
   const chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nweb2\n\r\n0\r\n\r\n";
   const began = performance.now();
   const { servers, latency } = await lossesOf("kept", (socket) => socket.write(chunked));

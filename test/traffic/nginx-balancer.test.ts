@@ -32,7 +32,7 @@ function countReloads(nginx: Nginx): number {
 const draining = (member: NamedMember): NamedMember => ({ ...member, tags: { state: "draining" } });
 
 describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
-  test("loses no request of those whose server leaves when it is acknowledged", async () => {
+  test("loses no requests when each server stops as soon as its drain is acknowledged", async () => {
     const nginx = await Nginx.start({
       ip,
       // Keep-alive is off because its losses on reload are measured in the next test.
@@ -75,7 +75,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
     expect(report.lost).toEqual([]);
   });
 
-  test("is reloaded once per change, and loses only idle kept connections, like a manual reload", async () => {
+  test("reloads once per change and, like a manual reload, loses only idle keep-alive connections", async () => {
     const kept = await KeptNginx.start({ ip });
     const [one, two] = await webs(2);
     if (one === undefined || two === undefined) throw new Error("no web servers");
@@ -117,7 +117,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
     expect(countReloads(kept.nginx) - reloadsBefore).toBe(2 * reloads);
   });
 
-  test("is reloaded at most once in each gap, however often the pool changes", async () => {
+  test("reloads at most once per reload_gap regardless of how often the pool changes", async () => {
     const nginx = await Nginx.start({ ip, text: nginxWithGeneration });
     onTestFinished(() => nginx.end());
     const gap = 1;
@@ -139,7 +139,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
     expect(reloads).toBeLessThanOrEqual(1 + Math.ceil(seconds / gap));
   });
 
-  test("that is not there, or ends, is a reason in the status and nothing more", async () => {
+  test("reports in the status that nginx is not running and recovers when it starts", async () => {
     const nginx = await Nginx.prepare({ ip, text: nginxWithGeneration });
     onTestFinished(() => nginx.end());
     const [web] = await webs(1);

@@ -91,8 +91,8 @@ const layouts: [string, string, (folder: string) => Record<string, string>][] = 
   ],
 ];
 
-describe.skipIf(missingPrograms("nginx").length > 0)("nginx tests what is not there yet", () => {
-  test.for(layouts)("%s", async ([, file, files]) => {
+describe.skipIf(missingPrograms("nginx").length > 0)("nginx validation of a staged file", () => {
+  test.for(layouts)("validates the staged version of %s", async ([, file, files]) => {
     const isMain = file === "nginx.conf";
     const folderOf = (text: string) => (folder: string) => ({
       ...files(folder),
@@ -111,14 +111,14 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx tests what is not th
     );
   });
 
-  test("a file that no include leads to would never be loaded", async () => {
+  test("rejects a file that the main config does not include", async () => {
     const files = (folder: string) => ({ "nginx.conf": mainFile(folder, good), "web.conf": good });
     await expect(check(files, "web.conf", good)).rejects.toThrow(
       /nginx.conf does not include .*web.conf, so nginx would never load it/,
     );
   });
 
-  test("files that include each other are an error, not a loop", async () => {
+  test("rejects circular includes", async () => {
     const files = (folder: string) => ({
       "nginx.conf": mainFile(folder, "include a;"),
       a: "include b;",
@@ -128,7 +128,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx tests what is not th
     await expect(check(files, "web.conf", good)).rejects.toThrow("include each other");
   });
 
-  test("the configuration that we ship is right", async () => {
+  test("accepts the sample nginx.conf", async () => {
     const shipped = readFileSync(join(packageRoot, "handlers", "lb", "nginx.conf"), "utf8");
     const folder = tempDir();
     const local = shipped
@@ -138,7 +138,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx tests what is not th
   });
 });
 
-test("a checker that hangs is killed, and one that is not there is named", async () => {
+test("kills a validation that hangs and reports a missing binary", async () => {
   const folder = tempDir({ "nginx.conf": "events { }", hangs: "#!/bin/sh\nsleep 60\n" });
   chmodSync(join(folder, "hangs"), 0o755);
   const [file, staged] = [join(folder, "nginx.conf"), join(folder, ".staged")];

@@ -39,7 +39,7 @@ async function workersOf(kept: KeptNginx): Promise<number[]> {
 }
 
 describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
-  test("serves a pool from empty to full and back, and the file is always one that it takes", async () => {
+  test("keeps a valid config as the pool goes from empty to populated and back", async () => {
     const kept = await KeptNginx.start({ ip });
     const [one, two] = [await web("web1"), await web("web2")];
     expect(await answerOf(kept)).toBe("502");
@@ -54,7 +54,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(kept.text).toContain("# gossipd begin web\n        server 127.0.0.1:1 down;\n");
   });
 
-  test("is not reloaded for what is served already, whichever round asks", async () => {
+  test("does not reload when the desired state is already live", async () => {
     const kept = await KeptNginx.start({ ip });
     const one = await web("web1");
     // The driver infers the startup config from the file's mtime and the workers' start times.
@@ -70,7 +70,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(await kept.reasonToReload([of(one)])).toBeUndefined();
   });
 
-  test("has what it had when another worker takes the place of one that crashed", async () => {
+  test("does not treat the replacement of a crashed worker as a reload", async () => {
     const kept = await KeptNginx.start({ ip });
     const { process: before } = await kept.apply([]);
     const [first] = await workersOf(kept);
@@ -83,7 +83,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(observed).toMatchObject({ process: before, lingering: 0 });
   });
 
-  test("is reloaded when nobody knows what an operator's reload loaded", async () => {
+  test("reloads when it cannot tell which config a manual reload loaded", async () => {
     const kept = await KeptNginx.start({ ip });
     await kept.apply([]);
     const before = await workersOf(kept);
@@ -101,7 +101,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(await kept.reasonToReload([])).toBeUndefined();
   });
 
-  test("is reloaded when the file changed after it was read, though before the workers began", async () => {
+  test("reloads when the file changed after nginx read it but before the workers started", async () => {
     const kept = await KeptNginx.start({ ip });
     const { nginx } = kept;
     const one = await web("web1");
@@ -124,7 +124,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(await answerOf(kept)).toBe("web1");
   });
 
-  test("that cannot have an address goes on as before, and the error says which", async () => {
+  test("keeps serving the old config after a bind failure and reports the address", async () => {
     const kept = await KeptNginx.start({ ip, keys: { reload_timeout: "10s" } });
     const one = await web("web1");
     await kept.apply([of(one)]);
@@ -161,7 +161,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
       pool: "{% for s in pools[0].servers %}server {{ s | host_port }}; # {{ s.node }}\n{% endfor %}",
     },
     { how: "the lines that gossipd makes", pool: '{% servers "web" %}' },
-  ])("is written as a whole by a template with $how", async ({ pool }) => {
+  ])("renders the whole config from a template with $how", async ({ pool }) => {
     const folder = tempDir();
     const template = join(folder, "nginx.liquid");
     const kept = await KeptNginx.start({ ip, keys: { template } });
@@ -190,7 +190,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect(await answerOf(kept)).toBe("web2");
   });
 
-  test("that answers with another generation was not seen to serve the new one", async () => {
+  test("fails the reload if the generation URL returns a different generation", async () => {
     const { port } = await web("web1");
     const other = createHttpServer((_, response) => response.end("0123456789ab")).listen(0, ip);
     await once(other, "listening");

@@ -19,7 +19,7 @@ const names = Array.from({ length: size(6, 10) }, (_, index) => `web${index + 1}
 /** After this many actions the test waits until no stopped server is in service. */
 const checkpointEvery = 10;
 
-describe.skipIf(missingPrograms("haproxy").length > 0)("at random", () => {
+describe.skipIf(missingPrograms("haproxy").length > 0)("random membership changes", () => {
   let stage: Stage;
   const places = new Map<string, string>();
   /** The addresses (`ip:port`) of the web servers that have stopped. */
@@ -79,7 +79,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("at random", () => {
   }
 
   test(
-    `${count} joins, leaves, crashes, tag changes and restarts end in the right pool (SEED=${seed})`,
+    `converges on the expected pool after ${count} joins, leaves, crashes, tag changes and restarts (SEED=${seed})`,
     async () => {
       const random = new SeededRandom(seed);
       const { deeds, nodes } = planDeeds({ names, up, count }, (limit) => intBelow(random, limit));

@@ -10,7 +10,7 @@ import { tell } from "./support/tell.js";
 /** How long the restarted agent has no peers, in ms. This exceeds the balancer's settle time. */
 const alone = 4_000;
 
-describe.skipIf(missingPrograms("haproxy").length > 0)("the balancer's agent", () => {
+describe.skipIf(missingPrograms("haproxy").length > 0)("restart of the balancer's agent", () => {
   let stage: Stage;
 
   beforeAll(async () => {
@@ -21,7 +21,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("the balancer's agent", (
 
   afterAll(() => stage?.end());
 
-  test("dies and starts again knowing nobody: nothing changes until it does, nothing is lost", async () => {
+  test("leaves the pool unchanged and loses no requests while the restarted agent has no peers", async () => {
     const file = (): string => readFileSync(stage.haproxy.place.config, "utf8");
     // Ignore old workers, which may exit during the test.
     const { lingering: _, ...master } = await stage.haproxy.master();

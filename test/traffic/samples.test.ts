@@ -38,24 +38,21 @@ const checkers = {
   },
 } as const;
 
-test.for(Object.entries(checkers))(
-  "%s has nothing to say against any sample",
-  async ([name, how]) => {
-    if (missingPrograms(name).length > 0) return;
-    const files = samples.filter((file) => how.names.test(file));
-    expect(files.length).toBeGreaterThan(1);
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-samples-"));
-    onTestFinished(() => rmSync(folder, { recursive: true }));
-    for (const file of files) {
-      const argv = [findProgram(name) ?? "", ...how.args(join(packageRoot, file))];
-      const env = { ...process.env, HOSTNAME: "balancer" };
-      const { code, output } = await runProgram(argv, { timeout: 20_000, env });
-      const faults = output
-        .split("\n")
-        .filter((line) => line !== "" && !/^\[NOTICE\]|^Configuration file is valid/.test(line))
-        .filter((line) => !how.expected.test(line));
-      expect({ file, faults }, output).toEqual({ file, faults: [] });
-      expect(how.codes, `${file}: ${output}`).toContain(code);
-    }
-  },
-);
+test.for(Object.entries(checkers))("%s accepts all of its sample configs", async ([name, how]) => {
+  if (missingPrograms(name).length > 0) return;
+  const files = samples.filter((file) => how.names.test(file));
+  expect(files.length).toBeGreaterThan(1);
+  const folder = mkdtempSync(join(tmpdir(), "gossipd-samples-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  for (const file of files) {
+    const argv = [findProgram(name) ?? "", ...how.args(join(packageRoot, file))];
+    const env = { ...process.env, HOSTNAME: "balancer" };
+    const { code, output } = await runProgram(argv, { timeout: 20_000, env });
+    const faults = output
+      .split("\n")
+      .filter((line) => line !== "" && !/^\[NOTICE\]|^Configuration file is valid/.test(line))
+      .filter((line) => !how.expected.test(line));
+    expect({ file, faults }, output).toEqual({ file, faults: [] });
+    expect(how.codes, `${file}: ${output}`).toContain(code);
+  }
+});

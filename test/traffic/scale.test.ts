@@ -20,7 +20,7 @@ const modes = full ? (["slots", "dynamic", "reload"] as const) : (["slots"] as c
 
 const unable = missingPrograms("haproxy").length > 0;
 
-describe.skipIf(unable).for(modes)("scaled under load, by %s", (mode) => {
+describe.skipIf(unable).for(modes)("scaling under load in %s mode", (mode) => {
   const reloads = mode === "reload";
   let stage: Stage;
 
@@ -37,7 +37,7 @@ describe.skipIf(unable).for(modes)("scaled under load, by %s", (mode) => {
   afterAll(() => stage?.end());
 
   test(
-    `${rounds} times from 2 to 10 and back: nothing lost, file equals runtime`,
+    `scales from 2 to 10 servers and back ${rounds} times without lost requests or drift`,
     async () => {
       const before = await stage.haproxy.master();
       const load = startLoad({
@@ -75,7 +75,7 @@ describe.skipIf(unable).for(modes)("scaled under load, by %s", (mode) => {
     (1 + rounds) * 120_000,
   );
 
-  test("replaced one by one, each new one before the old one goes: nothing lost", async () => {
+  test("loses no requests during a rolling replacement", async () => {
     const before = await stage.haproxy.master();
     const load = startLoad({
       target: stage.haproxy.target,

@@ -64,7 +64,7 @@ test.skipIf(missingPrograms("haproxy").length > 0).for([
   { speed: "equally fast", delay: 0 },
   { speed: "one of them slow", delay: 1 },
 ])(
-  "two balancers, $speed, agree after each change, and the second waits for its turn to reload",
+  "two balancers ($speed) converge after each change and the second defers its reload",
   async ({ delay }) => {
     const net = freshNet();
     const first = await edge("edge1", net(1), [], 0);

@@ -37,7 +37,7 @@ interface BalancerHost {
 }
 
 /** Two balancers share a virtual IP, configured as in handlers/lb/keepalived.conf. */
-describe.skipIf(cannot)("one address before two balancers", () => {
+describe.skipIf(cannot)("virtual IP shared by two balancers", () => {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-vip-"));
   let network: Network;
   let web: WebProcess;
@@ -204,7 +204,7 @@ backend web
     }
   });
 
-  test("a balancer that reports itself unfit loses the address, and can take it again", async () => {
+  test("an unfit balancer releases the virtual IP and can take it back after recovering", async () => {
     const from = await holder();
     const to = otherThan(from);
     await moveAddress(to, () => from.track.set(trackValues.unfit));
@@ -212,7 +212,7 @@ backend web
     await moveAddress(from, () => to.track.set(trackValues.unfit));
   });
 
-  test("a balancer whose cable is pulled is replaced, and both agree when it is back", async () => {
+  test("fails over when a balancer's link goes down and has one holder after it returns", async () => {
     const from = await holder();
     try {
       await moveAddress(otherThan(from), () => network.plug(from.host, false));
@@ -222,7 +222,7 @@ backend web
     await expectNoMove(await holder(), () => {});
   });
 
-  test("a proxy that dies hands the address over by keepalived's own script", async () => {
+  test("fails over through keepalived's check script when HAProxy dies", async () => {
     const from = await holder();
     const pid = from.haproxy.child.pid;
     expect(await ask(from.haproxy.place.statsSocket, "show info")).toContain("Pid:");

@@ -38,29 +38,32 @@ function sealVersion0(key: Uint8Array, nonce: Uint8Array, padded: Uint8Array): U
   return Buffer.concat([Uint8Array.of(0), nonce, body, cipher.getAuthTag()]);
 }
 
-describe("a sealed box", () => {
-  test.for(vectors)("$name is opened", (vector) => {
+describe("payload encryption", () => {
+  test.for(vectors)("decrypts vector $name", (vector) => {
     expect(hex(openBox(keyringOf(vector), boxOf(vector), unhex(vector.aad)))).toBe(vector.plain);
   });
 
-  test.for(vectors.filter(({ version }) => version === 1))("$name is sealed", (vector) => {
-    const box = sealBox(
-      keyringOf(vector),
-      unhex(vector.nonce),
-      unhex(vector.plain),
-      unhex(vector.aad),
-    );
-    expect(hex(box)).toBe(hex(boxOf(vector)));
-  });
+  test.for(vectors.filter(({ version }) => version === 1))(
+    "reproduces vector $name when encrypting",
+    (vector) => {
+      const box = sealBox(
+        keyringOf(vector),
+        unhex(vector.nonce),
+        unhex(vector.plain),
+        unhex(vector.aad),
+      );
+      expect(hex(box)).toBe(hex(boxOf(vector)));
+    },
+  );
 
-  test.for(packets)("$name is opened as a datagram", (vector) => {
+  test.for(packets)("decrypts vector $name as a datagram", (vector) => {
     const label = labelOf(vector);
     const datagram = addLabel(label, unhex(vector.out));
     expect(hex(openPacket(datagram, { keyring: keyringOf(vector), label }))).toBe(vector.plain);
   });
 
   test.for(packets.filter(({ version }) => version === 1))(
-    "$name is sealed as a datagram",
+    "reproduces vector $name when sealing a datagram",
     (vector) => {
       const label = labelOf(vector);
       const datagram = sealPacket(unhex(vector.plain), {
@@ -74,20 +77,23 @@ describe("a sealed box", () => {
     },
   );
 
-  test.for(streams)("$name is opened on a stream, where a suspect has no place", (vector) => {
-    const reader = new StreamReader({
-      keyring: keyringOf(vector),
-      label: labelOf(vector),
-      dialled: false,
-    });
-    expect(() => reader.feed(unhex(vector.out))).toThrow(
-      expect.objectContaining({ reason: "type", message: "received invalid msgType (3)" }),
-    );
-  });
+  test.for(streams)(
+    "decrypts vector $name on a stream and then rejects its suspect message",
+    (vector) => {
+      const reader = new StreamReader({
+        keyring: keyringOf(vector),
+        label: labelOf(vector),
+        dialled: false,
+      });
+      expect(() => reader.feed(unhex(vector.out))).toThrow(
+        expect.objectContaining({ reason: "type", message: "received invalid msgType (3)" }),
+      );
+    },
+  );
 
   const [vector] = packets as [Vector];
 
-  test("is opened with any key of the ring, and sealed with the first", () => {
+  test("decrypts with any installed key and encrypts with the primary", () => {
     const others = [new Uint8Array(16).fill(1), new Uint8Array(32).fill(2)];
     const ring = new Keyring([...others, unhex(vector.key)]);
     expect(hex(openBox(ring, boxOf(vector), new Uint8Array(0)))).toBe(vector.plain);
@@ -99,7 +105,7 @@ describe("a sealed box", () => {
     );
   });
 
-  test("is refused if any bit of it or of the other authenticated bytes is another", () => {
+  test("rejects a payload if any bit is flipped or the AAD differs", () => {
     const box = boxOf(vector);
     for (let bit = 8; bit < 8 * box.length; bit += 1) {
       const changed = Uint8Array.from(box);
@@ -117,13 +123,13 @@ describe("a sealed box", () => {
     { box: "01".repeat(28), message: "Payload is too small to decrypt: 28" },
     { box: `00${"01".repeat(43)}`, message: "Payload is too small to decrypt: 44" },
     { box: "01".repeat(29), message: "No installed keys could decrypt the message" },
-  ])("of $box.length hex digits is refused: $message", ({ box, message }) => {
+  ])("rejects a payload of $box.length hex digits with: $message", ({ box, message }) => {
     const attempt = (): unknown => openBox(keyringOf(vector), unhex(box), new Uint8Array(0));
     expect(attempt).toThrow(AuthenticationError);
     expect(attempt).toThrow(message);
   });
 
-  test("of version 1 may hold nothing", () => {
+  test("round-trips an empty plaintext with version 1", () => {
     const box = sealBox(
       keyringOf(vector),
       unhex(vector.nonce),
@@ -140,11 +146,14 @@ describe("a sealed box", () => {
     { padding: 32, left: 0 },
     { padding: 0, left: 32 },
     { padding: 33, left: undefined },
-  ])("of version 0 whose last byte is $padding keeps $left bytes of 32", ({ padding, left }) => {
-    const padded = new Uint8Array(32).fill(padding);
-    const box = sealVersion0(unhex(vector.key), unhex(vector.nonce), padded);
-    const attempt = (): Uint8Array => openBox(keyringOf(vector), box, new Uint8Array(0));
-    if (left === undefined) expect(attempt).toThrow(DecodeError);
-    else expect(attempt().length).toBe(left);
-  });
+  ])(
+    "unpads a 32-byte version 0 plaintext ending in $padding to $left bytes",
+    ({ padding, left }) => {
+      const padded = new Uint8Array(32).fill(padding);
+      const box = sealVersion0(unhex(vector.key), unhex(vector.nonce), padded);
+      const attempt = (): Uint8Array => openBox(keyringOf(vector), box, new Uint8Array(0));
+      if (left === undefined) expect(attempt).toThrow(DecodeError);
+      else expect(attempt().length).toBe(left);
+    },
+  );
 });

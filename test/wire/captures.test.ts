@@ -54,8 +54,8 @@ function readStream(capture: Capture): StreamMessage {
   return message;
 }
 
-describe("a captured packet", () => {
-  test.for(packets)("$name loses its layers and gets them back", (capture) => {
+describe("packets captured from Serf", () => {
+  test.for(packets)("unwraps and rewraps packet $name to the same bytes", (capture) => {
     const inner = unhex(capture.inner);
     const frame = openPacket(unhex(capture.hex), sealingOf(capture));
     if (capture.layers.includes("compress")) {
@@ -65,14 +65,17 @@ describe("a captured packet", () => {
     expect(hex(sealPacket(inner, sealingOf(capture)))).toBe(capture.hex);
   });
 
-  test.for(packets)("$name is decoded whole, with or without its layers", (capture) => {
-    const { messages, faults } = decodePacket(openPacket(unhex(capture.hex), sealingOf(capture)));
-    expect(faults).toEqual([]);
-    expect(decodePacket(unhex(capture.inner)).messages).toEqual(messages);
-    expect(kindOf(messages)).toBe(capture.kind);
-  });
+  test.for(packets)(
+    "decodes packet $name to the same messages with and without its envelope",
+    (capture) => {
+      const { messages, faults } = decodePacket(openPacket(unhex(capture.hex), sealingOf(capture)));
+      expect(faults).toEqual([]);
+      expect(decodePacket(unhex(capture.inner)).messages).toEqual(messages);
+      expect(kindOf(messages)).toBe(capture.kind);
+    },
+  );
 
-  test.for(packets)("$name is encoded to the same bytes", (capture) => {
+  test.for(packets)("re-encodes packet $name to the same bytes", (capture) => {
     const { messages } = decodePacket(unhex(capture.inner));
     expect(hex(packCompound(messages.map(encodePacketMessage)))).toBe(capture.inner);
   });
@@ -84,16 +87,19 @@ describe("a captured packet", () => {
     message.kind === "user" ? { ...capture, payload: message.payload } : [],
   );
 
-  test.for(fromSerf)("$name carries a Serf message that is encoded as 0.9.4 does", (capture) => {
-    const message = decodeSerfMessage(capture.payload);
-    const encoded = encodeSerfMessage(message);
-    expect(decodeSerfMessage(encoded)).toEqual(message);
-    // Later Serf versions use wider encodings for some positive integers.
-    const signed = message.kind === "query" || message.kind === "relay";
-    if (capture.version === "0.9.4" || !signed) expect(hex(encoded)).toBe(hex(capture.payload));
-  });
+  test.for(fromSerf)(
+    "re-encodes the Serf message in packet $name as Serf 0.9.4 does",
+    (capture) => {
+      const message = decodeSerfMessage(capture.payload);
+      const encoded = encodeSerfMessage(message);
+      expect(decodeSerfMessage(encoded)).toEqual(message);
+      // Later Serf versions use wider encodings for some positive integers.
+      const signed = message.kind === "query" || message.kind === "relay";
+      if (capture.version === "0.9.4" || !signed) expect(hex(encoded)).toBe(hex(capture.payload));
+    },
+  );
 
-  test("has tags in every alive and coordinates in every ack", () => {
+  test("round-trips the tags of every alive message and the coordinate of every ack", () => {
     const seen = { tags: 0, coordinates: 0 };
     for (const { message } of contents) {
       if (message.kind === "alive") {
@@ -118,8 +124,8 @@ describe("a captured packet", () => {
   });
 });
 
-describe("a captured stream", () => {
-  test.for(streams)("$name loses its layers and gets its compression back", (capture) => {
+describe("streams captured from Serf", () => {
+  test.for(streams)("decompresses and recompresses stream $name to the same bytes", (capture) => {
     const bytes = unhex(capture.hex);
     const keyring = keyringOf(capture);
     const frame =
@@ -129,7 +135,7 @@ describe("a captured stream", () => {
     expect(hex(deflateFrame(inner))).toBe(hex(frame));
   });
 
-  test.for(streams)("$name is decoded whole", (capture) => {
+  test.for(streams)("decodes stream $name to a complete message", (capture) => {
     const message = readStream(capture);
     expect(message.kind).toBe(capture.kind === "pushPull" ? "push-pull" : capture.kind);
     const plain = new StreamReader({ keyring: undefined, label: "", dialled: true });
@@ -137,14 +143,14 @@ describe("a captured stream", () => {
   });
 
   test.for(streams.filter(({ version, kind }) => version === "0.9.4" || kind !== "pushPull"))(
-    "$name is encoded and sealed to the same bytes",
+    "re-encodes and seals stream $name to the same bytes",
     (capture) => {
       expect(hex(sealStream(readStream(capture), sealingOf(capture)))).toBe(capture.hex);
     },
   );
 
   test.for(streams.filter(({ version, kind }) => version === "HEAD" && kind === "pushPull"))(
-    "$name differs only in how its header writes numbers",
+    "re-encodes stream $name identically except for integer widths in the header",
     (capture) => {
       const message = readStream(capture);
       const plain = { ...sealingOf(capture), compression: false, keyring: undefined };
@@ -155,7 +161,7 @@ describe("a captured stream", () => {
   );
 
   test.for(streams.filter(({ kind }) => kind === "pushPull"))(
-    "$name carries Serf's state, encoded to the same bytes",
+    "re-encodes the Serf state in stream $name to the same bytes",
     (capture) => {
       const message = readStream(capture);
       if (message.kind !== "push-pull") throw new Error("not a push/pull");

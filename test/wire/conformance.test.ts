@@ -97,23 +97,26 @@ function keysIn(bytes: Uint8Array, keys: readonly string[]): string[] {
     .map(({ key }) => key);
 }
 
-describe("conformance", () => {
-  test.for([32, 100, 255, 256])("1. a string of %i bytes begins da, never d9", (length) => {
-    const name = "n".repeat(length);
-    const header = `da${length.toString(16).padStart(4, "0")}${ascii("nn")}`;
-    for (const message of [
-      encodePacketMessage(alive({ node: name })),
-      encodePacketMessage({ kind: "suspect", node: name, from: name, incarnation: 1 }),
-      encodeSerfMessage({ kind: "join", ltime: 1, node: name }),
-      encodeSerfMessage({ ...query, name }),
-      encodeTags(new Map([["role", name]]), 5),
-    ]) {
-      expect(hex(message)).toContain(header);
-      expect(hex(message)).not.toContain(`d9${length.toString(16).padStart(2, "0")}6e6e`);
-    }
-  });
+describe("wire conformance", () => {
+  test.for([32, 100, 255, 256])(
+    "encodes a string of %i bytes as raw16 (0xda), never str8 (0xd9)",
+    (length) => {
+      const name = "n".repeat(length);
+      const header = `da${length.toString(16).padStart(4, "0")}${ascii("nn")}`;
+      for (const message of [
+        encodePacketMessage(alive({ node: name })),
+        encodePacketMessage({ kind: "suspect", node: name, from: name, incarnation: 1 }),
+        encodeSerfMessage({ kind: "join", ltime: 1, node: name }),
+        encodeSerfMessage({ ...query, name }),
+        encodeTags(new Map([["role", name]]), 5),
+      ]) {
+        expect(hex(message)).toContain(header);
+        expect(hex(message)).not.toContain(`d9${length.toString(16).padStart(2, "0")}6e6e`);
+      }
+    },
+  );
 
-  test("2. byte fields are raw, and read in every form", () => {
+  test("writes byte fields as raw and reads them in any string or bin format", () => {
     const writer = new Writer();
     writer.bytes(loopback);
     expect(hex(writer.take())).toBe("a47f000001");
@@ -127,14 +130,14 @@ describe("conformance", () => {
     }
   });
 
-  test("3. struct keys are in byte order", () => {
+  test("writes struct keys in bytewise order", () => {
     const keys = ["Node", "SeqNo", "SourceAddr", "SourceNode", "SourcePort"];
     expect(keysIn(encodePacketMessage(fromAlpha), keys.toReversed())).toEqual(keys);
     const aliveKeys = ["Addr", "Incarnation", "Meta", "Node", "Port", "Vsn"];
     expect(keysIn(encodePacketMessage(alive()), aliveKeys.toReversed())).toEqual(aliveKeys);
   });
 
-  test("4. only a ping leaves out fields, and only its source", () => {
+  test("omits only the empty source fields of a ping", () => {
     expect(wire(ping)).toBe(`0082a4${ascii("Node")}a4${ascii("beta")}a5${ascii("SeqNo")}01`);
     expect(wire(fromAlpha).slice(0, 4)).toBe("0085");
     const empty = { node: "", from: "", incarnation: 0, seq: 0 };
@@ -149,7 +152,7 @@ describe("conformance", () => {
     ).toMatch(/^048b/);
   });
 
-  test("5. nil, empty bytes, empty lists and empty tags each have their own form", () => {
+  test("encodes nil, empty bytes, empty lists and empty tags distinctly", () => {
     const payload = `a7${ascii("Payload")}`;
     expect(wire({ kind: "ack", seq: 1, payload: undefined })).toContain(`${payload}c0`);
     expect(wire({ kind: "ack", seq: 1, payload: none })).toContain(`${payload}a0`);
@@ -157,7 +160,7 @@ describe("conformance", () => {
     expect(hex(encodeTags(new Map(), 5))).toBe("ff80");
   });
 
-  test("6. whole-number floats are cb and eight bytes", () => {
+  test("encodes whole-number floats as float64", () => {
     const vec = [0, 1, -1, 0, 0, 0, 0, 0];
     const payload = hex(encodeAckPayload({ vec, error: 2, adjustment: 0, height: 0 }));
     expect(payload.match(/cb/g)?.length).toBe(11);
@@ -165,7 +168,7 @@ describe("conformance", () => {
     expect(payload).toContain("98cb0000000000000000cb3ff0000000000000cbbff0000000000000");
   });
 
-  test("7. positive numbers are read as either generation writes them", () => {
+  test("reads positive integers as written by both go-msgpack generations", () => {
     for (const form of ["ccc8", "d100c8", "cd00c8", "d2000000c8"]) {
       expect(new Reader(unhex(form)).int()).toBe(200);
       expect(new Reader(unhex(form)).uint(0xff)).toBe(200);
@@ -176,7 +179,7 @@ describe("conformance", () => {
     expect(decodeSerfMessage(unhex(signed))).toEqual(query);
   });
 
-  test("8. no integer is ever written as a float", () => {
+  test("never encodes an integer as a float", () => {
     const sizes = [0, 127, 128, 2 ** 16, 2 ** 31, 2 ** 32, 2 ** 40, Number.MAX_SAFE_INTEGER];
     for (const ltime of sizes) {
       const encoded = encodeSerfMessage({ kind: "join", ltime, node: "" });
@@ -186,7 +189,7 @@ describe("conformance", () => {
     expect(() => encodeSerfMessage({ kind: "join", ltime: 1.5, node: "" })).toThrow(InvariantError);
   });
 
-  test("9. unknown and missing keys do not fail decoding", () => {
+  test("decodes structs with unknown or missing keys", () => {
     const nested = "82a15894c0d40501c702010203810192c2c3a159cb3ff0000000000000";
     const suspect = { kind: "suspect", node: "beta", from: "", incarnation: 0 };
     const withUnknown = unhex(`0382a3${ascii("New")}${nested}a4${ascii("Node")}a4${ascii("beta")}`);
@@ -197,7 +200,7 @@ describe("conformance", () => {
     expect(decodePacket(wrongCase)).toEqual({ messages: [suspect], faults: [] });
   });
 
-  test("10. packets are compressed only if shorter, streams always", () => {
+  test("compresses packets only if smaller, and streams always", () => {
     const short = encodePacketMessage(ping);
     expect(sealPacket(short, { ...plain, compression: true })).toEqual(short);
     const captured = loadCaptures().find(
@@ -210,12 +213,12 @@ describe("conformance", () => {
     expect(sealStream(message, { ...stream, compression: true }).length).toBe(74);
   });
 
-  test("11. LZW of nothing is 00 03 02, and its end code must be there", () => {
+  test("compresses empty input to 00 03 02 and requires the LZW end code", () => {
     expect(hex(compress(none))).toBe("000302");
     expect(() => decompress(unhex("0003"), 10)).toThrow(DecodeError);
   });
 
-  test("12. the checksum covers the compressed frame and is inside the encryption", () => {
+  test("applies the checksum after compression and before encryption", () => {
     const frame = encodePacketMessage({ kind: "user", payload: new Uint8Array(300).fill(1) });
     const compressed = sealPacket(frame, { ...plain, compression: true });
     expect(compressed[0]).toBe(9);
@@ -229,13 +232,13 @@ describe("conformance", () => {
     expect(hex(openPacket(sealed, { keyring, label: "" }))).toBe(hex(compressed));
   });
 
-  test("13. a packet carries a checksum if and only if that is asked for", () => {
+  test("adds a checksum only when requested", () => {
     const frame = encodePacketMessage({ kind: "nack", seq: 1 });
     expect(sealPacket(frame, plain)).toEqual(frame);
     expect(sealPacket(frame, { ...plain, checksum: true })[0]).toBe(12);
   });
 
-  test("14. encrypted packets begin with the version, streams with 0a and their length", () => {
+  test("starts encrypted packets with the version, and streams with 0x0a and the length", () => {
     const packet = hex(sealPacket(encodePacketMessage(ping), { ...plain, keyring }));
     expect(packet.startsWith(`01${hex(nonce())}`)).toBe(true);
     const bytes = sealStream(ping, { ...stream, keyring });
@@ -257,7 +260,7 @@ describe("conformance", () => {
   const { vectors } = loadVectors<{ vectors: CryptoVector[] }>("crypto.json");
 
   test.for(["packet_v0_aes128", "packet_v0_aes128_block_multiple"])(
-    "15. boxes of version 0 are opened: %s",
+    "decrypts the version 0 payload %s",
     (name) => {
       const vector = vectors.find((one) => one.name === name) as CryptoVector;
       const ring = new Keyring([unhex(vector.key)]);
@@ -265,7 +268,7 @@ describe("conformance", () => {
     },
   );
 
-  test("16. any key of the ring decrypts, only the first encrypts", () => {
+  test("decrypts with any installed key and encrypts only with the primary", () => {
     const old = new Uint8Array(32).fill(1);
     const ring = new Keyring([capturedKey, old]);
     const frame = encodePacketMessage(ping);
@@ -276,7 +279,7 @@ describe("conformance", () => {
     );
   });
 
-  test("17. a push/pull in clear is answered with an encrypted err frame", () => {
+  test("responds to an unencrypted push/pull with an encrypted error frame", () => {
     const pushPull: PushPullMessage = {
       kind: "push-pull",
       join: true,
@@ -302,13 +305,13 @@ describe("conformance", () => {
     });
   });
 
-  test("18. a ping on a stream may name nobody", () => {
+  test("accepts a stream ping with an empty node name", () => {
     const anyone = sealStream({ ...ping, node: "" }, stream);
     expect(new StreamReader(stream).feed(anyone)).toEqual({ ...ping, node: "" });
     expect(new StreamReader(stream).feed(unhex("0080"))).toMatchObject({ kind: "ping", node: "" });
   });
 
-  test("22. each member in a push/pull has six bytes of versions", () => {
+  test("writes exactly six version bytes for each member in a push/pull", () => {
     const members = [none, unhex("0105"), stock, unhex("01050202050599")].map(
       (versions, index) => ({
         node: `n${index}`,
@@ -328,7 +331,7 @@ describe("conformance", () => {
     expect(vsn).toEqual(["a6000000000000", "a6010500000000", "a6010502020505", "a6010502020505"]);
   });
 
-  test("23. user state has 512 event slots", () => {
+  test("round-trips user state with 512 or any other number of event slots", () => {
     const encoded = encodeSerfMessage(state);
     expect(hex(encoded)).toContain(`a6${ascii("Events")}dc0200${"c0".repeat(512)}`);
     expect(decodeSerfMessage(encoded)).toEqual(state);
@@ -340,7 +343,7 @@ describe("conformance", () => {
     expect([0, 3, 2_000].map(slots)).toEqual([0, 3, 2_000]);
   });
 
-  test("47. nothing is written that ends a real Serf", () => {
+  test("never writes a message that would crash Serf", () => {
     const frame = encodePacketMessage(ping);
     expect(() => packCompound([frame, none])).toThrow(InvariantError);
     expect(() => sealPacket(none, { ...plain, compression: true })).toThrow(InvariantError);
@@ -348,7 +351,7 @@ describe("conformance", () => {
     expect(() => encodeSerfMessage({ ...query, filters: [none] })).toThrow(InvariantError);
   });
 
-  test("48. the encryption version sent is 1 and versions are sent as given", () => {
+  test("sends encryption version 1 and the given protocol versions", () => {
     expect(sealPacket(encodePacketMessage(ping), { ...plain, keyring })[0]).toBe(1);
     expect(wire(alive())).toContain(`a3${ascii("Vsn")}a6010502020505`);
   });

@@ -38,9 +38,9 @@ const sealings = [false, true].flatMap((checksum) =>
   ),
 );
 
-describe("a packet", () => {
+describe("packet envelope", () => {
   test.for(sealings)(
-    "is opened as it was sealed (checksum $checksum, compression $compression, encrypted $encrypted, label of $letters)",
+    "round-trips a packet (checksum $checksum, compression $compression, encrypted $encrypted, label length $letters)",
     (sealing) => {
       const datagram = sealPacket(frame, sealing);
       const expected = sealing.compression ? deflateFrame(frame) : frame;
@@ -50,20 +50,20 @@ describe("a packet", () => {
     },
   );
 
-  test("is compressed only if that makes it shorter", () => {
+  test("compresses a packet only if that makes it smaller", () => {
     const short = unhex("0b81a55365714e6f01");
     expect(sealPacket(short, { ...plain, compression: true })).toEqual(short);
     expect(sealPacket(frame, { ...plain, compression: true })).toEqual(deflateFrame(frame));
   });
 
-  test("asks for a nonce only if it is encrypted", () => {
+  test("does not request a nonce for an unencrypted packet", () => {
     const never = (): never => {
       throw new Error("asked for a nonce");
     };
     expect(sealPacket(frame, { ...plain, nonce: never })).toEqual(frame);
   });
 
-  test("is refused if one bit under a checksum is another", () => {
+  test("rejects a checksummed packet with any flipped bit", () => {
     const datagram = sealPacket(frame, { ...plain, checksum: true });
     for (let bit = 8; bit < 8 * datagram.length; bit += 1) {
       const changed = Uint8Array.from(datagram);
@@ -74,7 +74,7 @@ describe("a packet", () => {
     }
   });
 
-  test("shorter than a checksum is left as it is", () => {
+  test("passes through a packet that is too short to hold a checksum", () => {
     expect(hex(openPacket(unhex("0c010203"), plain))).toBe("0c010203");
     expect(hex(openPacket(unhex("0c00000000"), plain))).toBe("");
   });
@@ -84,7 +84,7 @@ describe("a packet", () => {
     { what: "a label where none is expected", sent: "blue", expected: "" },
     { what: "another label", sent: "green", expected: "blue" },
     { what: "a label that begins as ours", sent: "bluer", expected: "blue" },
-  ])("with $what is refused", ({ sent, expected }) => {
+  ])("rejects a packet with $what", ({ sent, expected }) => {
     const datagram = sealPacket(frame, { ...plain, label: sent });
     expect(() => openPacket(datagram, { ...plain, label: expected })).toThrow(
       expect.objectContaining({ reason: "label" }),
@@ -96,13 +96,13 @@ describe("a packet", () => {
     { datagram: "f4", reason: "truncated" },
     { datagram: "f404626c75", reason: "truncated" },
     { datagram: "f400", reason: "label" },
-  ])("of the bytes «$datagram» is refused as $reason", ({ datagram, reason }) => {
+  ])('rejects datagram "$datagram" with reason $reason', ({ datagram, reason }) => {
     expect(() => openPacket(unhex(datagram), { ...plain, label: "blue" })).toThrow(
       expect.objectContaining({ reason }),
     );
   });
 
-  test("in clear is refused where encryption is on, whatever its first byte", () => {
+  test("rejects plaintext of any message type when encryption is enabled", () => {
     for (let type = 0; type <= 0xff; type += 1) {
       const datagram = Uint8Array.from(frame);
       datagram[0] = type;
@@ -111,19 +111,19 @@ describe("a packet", () => {
     expect(() => openPacket(frame, { keyring, label: "" })).toThrow(AuthenticationError);
   });
 
-  test("of another label is refused even if only the authenticated bytes tell", () => {
+  test("fails to decrypt a packet whose label header was stripped", () => {
     const datagram = sealPacket(frame, { ...plain, keyring, label: "blue" });
     expect(() => openPacket(datagram.subarray(6), { keyring, label: "" })).toThrow(
       AuthenticationError,
     );
   });
 
-  test("is never sealed with a label that its length byte cannot tell", () => {
+  test("throws when sealing with a label longer than 255 bytes", () => {
     const label = "l".repeat(256);
     expect(() => sealPacket(frame, { ...plain, label })).toThrow(InvariantError);
   });
 
-  test("larger than a datagram can be is not looked at", () => {
+  test("rejects a packet larger than the maximum datagram size", () => {
     expect(() => openPacket(new Uint8Array(65_537), plain)).toThrow(
       expect.objectContaining({ reason: "limit" }),
     );

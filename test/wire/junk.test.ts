@@ -115,8 +115,8 @@ function checkPacket(frame: Uint8Array): void {
   holds(held <= frame.length + maxPacketInflatedBytes, "no more held than a packet expands to");
 }
 
-describe("junk", () => {
-  test("as a packet", () => {
+describe("decoder fuzzing", () => {
+  test("decodes arbitrary packets within the limits or throws DecodeError", () => {
     fc.assert(
       fc.property(junk, (bytes) => {
         for (const keyring of keyrings) {
@@ -131,7 +131,7 @@ describe("junk", () => {
     );
   });
 
-  test("as a stream, whole and in pieces", () => {
+  test("gives the same result for an arbitrary stream whether whole or chunked", () => {
     const size = fc.integer({ min: 1, max: 200 });
     fc.assert(
       fc.property(junk, size, (bytes, step) => {
@@ -153,7 +153,7 @@ describe("junk", () => {
     );
   });
 
-  test("as a Serf message, filter, tags or ack payload", () => {
+  test("throws only DecodeError for arbitrary Serf messages, filters, tags and ack payloads", () => {
     fc.assert(
       fc.property(junk, (bytes) => {
         for (const payload of [bytes, bytes.subarray(1)]) {
@@ -169,7 +169,7 @@ describe("junk", () => {
     );
   });
 
-  test("as LZW", () => {
+  test("never decompresses arbitrary LZW data beyond the limit", () => {
     const packed = fc
       .tuple(random.map(compress), fc.array(damage, { maxLength: 4 }))
       .map(([bytes, damages]) => damages.reduce(damaged, bytes));
@@ -182,7 +182,7 @@ describe("junk", () => {
     );
   });
 
-  test("in every place of every captured frame, one byte at a time", () => {
+  test("tolerates single-byte corruption at each position of captured frames", () => {
     for (const capture of captures.slice(0, 20)) {
       const inner = unhex(capture.inner).subarray(0, 200);
       for (let index = 0; index < inner.length; index += 1) {
@@ -198,7 +198,7 @@ describe("junk", () => {
     }
   });
 
-  test("cut off anywhere a message is no message", () => {
+  test("reports an error for a message truncated at any length", () => {
     for (const capture of captures.filter(({ kind }) => !kind.includes("user"))) {
       const inner = unhex(capture.inner);
       const whole = decodePacket(inner).messages.length;

@@ -42,14 +42,14 @@ const wraps: [string, (frame: Uint8Array) => Uint8Array][] = [
   ["both in turn", (frame) => compoundOfOne(deflateFrame(frame))],
 ];
 
-describe("a packet", () => {
-  test.for(wraps)("is opened so deep and no deeper: %s", ([name, wrap]) => {
+describe("packet limits", () => {
+  test.for(wraps)("decodes up to maxPacketDepth levels of %s and rejects more", ([name, wrap]) => {
     const deepest = name === "both in turn" ? maxPacketDepth / 2 : maxPacketDepth;
     expect(decodePacket(nest(deepest, wrap))).toMatchObject({ messages: [{ seq: 1 }], faults: [] });
     expect(decodePacket(nest(deepest + 1, wrap))).toEqual({ messages: [], faults: [limit] });
   });
 
-  test("nested fifteen thousand times costs no stack", () => {
+  test("rejects 15,000 nested compounds without overflowing the stack", () => {
     const deep = new Uint8Array(60_000);
     for (let at = 0; at < deep.length; at += 4) {
       const inside = deep.length - at - 4;
@@ -58,14 +58,14 @@ describe("a packet", () => {
     expect(decodePacket(deep)).toEqual({ messages: [], faults: [limit] });
   });
 
-  test("expands to so many bytes in all and no more", () => {
+  test("decompresses up to maxPacketDecompressedBytes and rejects more", () => {
     const full = deflateFrame(userFrame(maxPacketInflatedBytes - 1));
     expect(decodePacket(full).messages.length).toBe(1);
     const over = deflateFrame(userFrame(maxPacketInflatedBytes));
     expect(decodePacket(over)).toEqual({ messages: [], faults: [limit] });
   });
 
-  test("shares what it may expand to among all its compressed frames, side by side or nested", () => {
+  test("shares the decompression budget between sibling and nested frames", () => {
     const third = deflateFrame(userFrame(maxPacketInflatedBytes / 3));
     const { messages, faults } = decodePacket(packCompound([third, third, third, nack]));
     expect(messages.map(({ kind }) => kind)).toEqual(["user", "user", "nack"]);
@@ -74,14 +74,14 @@ describe("a packet", () => {
     expect(decodePacket(nested).messages.length).toBe(2);
   });
 
-  test("of nothing but bombs is given up after a few", () => {
+  test("stops after maxPacketErrors decompression bombs", () => {
     const bomb = concat(unhex("0982a4416c676f00a3427566da"), bombBody(200));
     const { messages, faults } = decodePacket(packCompound(new Array(100).fill(bomb)));
     expect(messages).toEqual([]);
     expect(faults.length).toBe(maxPacketFaults);
   });
 
-  test("has so many messages and no more", () => {
+  test("decodes at most maxPacketMessages messages", () => {
     const parts = new Array<Uint8Array>(100).fill(nack);
     const frame = packCompound(new Array(11).fill(packCompound(parts)));
     const { messages, faults } = decodePacket(frame);
@@ -94,7 +94,7 @@ describe("a packet", () => {
     expect(decodePacket(enough)).toMatchObject({ faults: [] });
   });
 
-  test("has so many faults and no more, and they cost the good parts nothing before that", () => {
+  test("decodes the valid parts of a compound and stops after maxPacketErrors errors", () => {
     const bad = Uint8Array.of(99);
     const some = packCompound([nack, bad, nack, bad, nack]);
     expect(decodePacket(some)).toMatchObject({ messages: [{}, {}, {}], faults: [{}, {}] });
@@ -104,7 +104,7 @@ describe("a packet", () => {
     expect(nested.faults.length).toBeLessThanOrEqual(maxPacketFaults);
   });
 
-  test("may have a field of sixty thousand nested lists that nobody knows", () => {
+  test("skips an unknown field with 60,000 nested arrays", () => {
     const head = unhex("0382a158");
     const lists = new Uint8Array(60_000).fill(0x91);
     const frame = concat(head, lists, unhex("c0a44e6f6465a162"));
@@ -112,11 +112,11 @@ describe("a packet", () => {
   });
 });
 
-describe("a stream", () => {
+describe("stream limits", () => {
   const secrets = { keyring: undefined, label: "", dialled: false };
   const sealing = { ...secrets, compression: false, nonce: () => none };
 
-  test("expands to so many bytes and no more", () => {
+  test("decompresses a 20 MiB message and rejects one above maxStreamBytes", () => {
     // The type byte and the header of a user message take 17 bytes.
     const userBytes = 20 * 1_048_576;
     const message = { kind: "user", payload: new Uint8Array(userBytes) } as const;
@@ -135,13 +135,13 @@ describe("a stream", () => {
     );
   });
 
-  test("in clear is read no further than that either", () => {
+  test("rejects an uncompressed stream above maxStreamBytes", () => {
     const reader = new StreamReader(secrets);
     expect(reader.feed(unhex("0681a54e6f64657302"))).toBeUndefined();
     expect(() => reader.feed(new Uint8Array(maxStreamBytes))).toThrow(limit);
   });
 
-  test("has values of so many bytes and no more", () => {
+  test("accepts values up to maxStreamValueBytes and rejects larger ones", () => {
     const ping = (size: number): Uint8Array => {
       const writer = new Writer();
       writer.begin(0);
@@ -157,7 +157,7 @@ describe("a stream", () => {
     expect(() => new StreamReader(secrets).feed(over.slice(0, 20))).toThrow(limit);
   });
 
-  test("in clear takes work in proportion to its bytes, however small the pieces", () => {
+  test("decodes in linear time when fed one byte at a time", () => {
     // One member has a field of deeply nested arrays. Rescanning it for every byte would take an
     // hour.
     const head = unhex("0682a54e6f64657301ac5573657253746174654c656ece00030d40");
@@ -175,7 +175,7 @@ describe("a stream", () => {
     expect(message).toMatchObject({ kind: "push-pull", members: [{ node: "b" }] });
   });
 
-  test("lists as many members as it may", () => {
+  test("accepts up to maxPushPullMembers members and rejects more", () => {
     const header = (members: number): Uint8Array => {
       const writer = new Writer();
       writer.begin(6);
@@ -192,7 +192,7 @@ describe("a stream", () => {
   });
 });
 
-describe("Serf's part of a push/pull", () => {
+describe("Serf push/pull state limits", () => {
   const state: SerfPushPull = {
     kind: "push-pull",
     ltime: 1,
@@ -206,7 +206,7 @@ describe("Serf's part of a push/pull", () => {
     decodeSerfMessage(encodeSerfMessage({ ...state, ...part })) as SerfPushPull;
   const event = { name: "", payload: undefined };
 
-  test("has so many slots, events and names and no more", () => {
+  test("enforces the limits on event slots, events and member names", () => {
     const slots = new Array<undefined>(maxEventSlots).fill(undefined);
     expect(decode({ events: slots }).events.length).toBe(maxEventSlots);
     expect(() => decode({ events: [...slots, undefined] })).toThrow(limit);

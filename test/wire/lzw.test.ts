@@ -37,7 +37,7 @@ describe("LZW", () => {
     vector,
   }));
 
-  test.for(named)("writes and reads $name as Go does", ({ vector }) => {
+  test.for(named)("compresses and decompresses $name exactly like Go", ({ vector }) => {
     const plain =
       vector.plain === undefined ? generate(vector.gen, vector.n as number) : unhex(vector.plain);
     const packed = compress(plain);
@@ -50,17 +50,17 @@ describe("LZW", () => {
     expectBytes(decompress(packed, plain.length), plain);
   });
 
-  test("needs no clear code at the beginning", () => {
+  test("decompresses input without a leading clear code", () => {
     // The codes 97 and 257, nine bits each.
     expect(hex(decompress(unhex("610202"), noLimit))).toBe("61");
   });
 
-  test("ignores what follows the end code", () => {
+  test("ignores bytes after the end code", () => {
     expect(hex(decompress(unhex("00c30404ffff"), noLimit))).toBe("61");
   });
 
   test.for(["", "00", "0003", "00c304", "00c3081c48b0a0c181"])(
-    "refuses %s, which has no end code",
+    "rejects input %s, which has no end code",
     (packed) => {
       expect(() => decompress(unhex(packed), noLimit)).toThrow(
         expect.objectContaining({ reason: "compression" }),
@@ -68,14 +68,14 @@ describe("LZW", () => {
     },
   );
 
-  test("refuses a code that does not exist yet", () => {
+  test("rejects a code that has not been assigned yet", () => {
     // A clear code followed directly by code 258.
     expect(() => decompress(unhex("00050604"), noLimit)).toThrow(
       expect.objectContaining({ reason: "compression" }),
     );
   });
 
-  test("goes on after the table is full", () => {
+  test("keeps decoding after the code table is full", () => {
     const plain = generate("lcg", 60_000);
     expectBytes(decompress(compress(plain), noLimit), plain);
     // Simulate an encoder that never clears: only literals, 12 bits each once the table is full.
@@ -83,7 +83,7 @@ describe("LZW", () => {
     expectBytes(decompress(packed, noLimit), literals);
   });
 
-  test("stops at the limit and not before", () => {
+  test("accepts output exactly at the limit and rejects anything larger", () => {
     const packed = compress(generate("zero", 100_000));
     expect(decompress(packed, 100_000).length).toBe(100_000);
     for (const limit of [0, 1, 99_999]) {
@@ -91,7 +91,7 @@ describe("LZW", () => {
     }
   });
 
-  test("gives back what it was given", () => {
+  test("round-trips arbitrary input", () => {
     const runs = fc.array(fc.tuple(fc.nat(255), fc.nat(400)), { maxLength: 60 });
     const repetitive = runs.map((all) =>
       Uint8Array.from(all.flatMap(([byte, count]) => new Array<number>(count).fill(byte))),

@@ -172,10 +172,10 @@ function written(write: Write): string {
   return encoded.length > 160 ? `${encoded.slice(0, 60)}...${encoded.length / 2}` : encoded;
 }
 
-describe("the writer", () => {
+describe("MessagePack Writer", () => {
   const known = vectors.encode.filter(({ value }) => !unused.includes(value));
 
-  test.for(known)("writes $value as go-msgpack 0.5.5 does", ({ value, raw }) => {
+  test.for(known)("encodes $value like go-msgpack 0.5.5", ({ value, raw }) => {
     const field = values[value];
     const write = field === undefined ? bareValues[value] : map(["V", field]);
     expect(write, `no value for ${value}`).toBeDefined();
@@ -184,13 +184,13 @@ describe("the writer", () => {
   });
 
   test.for([1.5, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 64, -(2 ** 63) - 2 ** 11])(
-    "refuses %d as an integer",
+    "throws when writing %d as an integer",
     (value) => {
       expect(() => new Writer().int(value)).toThrow(InvariantError);
     },
   );
 
-  test("forgets what an interrupted message left behind", () => {
+  test("discards an unfinished message on begin", () => {
     const writer = new Writer();
     writer.begin(1);
     writer.text("left behind");
@@ -199,7 +199,7 @@ describe("the writer", () => {
     expect(hex(writer.take())).toBe("0203");
   });
 
-  test("hands out messages that stay as they were, however many and large the next ones are", () => {
+  test("does not overwrite finished messages when later ones are written", () => {
     const writer = new Writer();
     const taken = Array.from({ length: 400 }, (_, index) => {
       writer.begin(index % 0x80);
@@ -290,12 +290,12 @@ function resultOf(result: string): unknown {
   }
 }
 
-describe("the reader", () => {
+describe("MessagePack Reader", () => {
   // A missing field, or any field of a nil struct, keeps its initial value: "absent" here and the
   // zero value in Go.
   const leftAlone = ["key lower", "struct from nil", "struct empty map"];
 
-  test.for(vectors.decode)("does with «$case» what either generation does", (vector) => {
+  test.for(vectors.decode)('matches go-msgpack for case "$case"', (vector) => {
     const read = readers[vector.case.split(" ")[0] as string] as (reader: Reader) => unknown;
     const accepted = vector.v055 === "accept" || vector.v215 === "accept";
     if (!accepted) {
@@ -309,13 +309,16 @@ describe("the reader", () => {
 
   const integers = vectors.encode.filter(({ value }) => /^(int|u8 |u16|u32|u64 |dur)/.test(value));
 
-  test.for(integers)("reads $value as either generation writes it", ({ value, raw, head_raw }) => {
-    const writer = new Writer();
-    (values[value] as Write)(writer);
-    const expected = new Reader(writer.take()).int();
-    expect(readV(unhex(raw), (reader) => reader.int())).toBe(expected);
-    expect(readV(unhex(head_raw ?? raw), (reader) => reader.int())).toBe(expected);
-  });
+  test.for(integers)(
+    "decodes $value as written by both go-msgpack generations",
+    ({ value, raw, head_raw }) => {
+      const writer = new Writer();
+      (values[value] as Write)(writer);
+      const expected = new Reader(writer.take()).int();
+      expect(readV(unhex(raw), (reader) => reader.int())).toBe(expected);
+      expect(readV(unhex(head_raw ?? raw), (reader) => reader.int())).toBe(expected);
+    },
+  );
 
   test.for([
     ["00", "d000", "d10000", "d200000000", "d30000000000000000", "c0"],
@@ -323,7 +326,7 @@ describe("the reader", () => {
     ["ff", "d0ff", "d1ffff", "d2ffffffff", "d3ffffffffffffffff"],
     ["d080", "d1ff80", "d2ffffff80", "d3ffffffffffffff80"],
     ["d3ffe0000000000001"],
-  ])("takes %s in every width", (forms) => {
+  ])("decodes all widths of an integer to the same value: %s", (forms) => {
     const [first, ...others] = forms.map((form) => new Reader(unhex(form)).int());
     for (const other of others) expect(other).toBe(first);
   });
@@ -334,13 +337,13 @@ describe("the reader", () => {
     { form: "cfffffffffffffffff", value: "limit" },
     { form: "d3ffffffffffffffff", value: "malformed" },
     { form: "cb3ff0000000000000", value: "malformed" },
-  ])("takes $form for a Lamport time as $value", ({ form, value }) => {
+  ])("decodes Lamport time $form with result $value", ({ form, value }) => {
     const read = (): number => new Reader(unhex(form)).uint(maxLtime);
     if (typeof value === "number") expect(read()).toBe(value);
     else expect(read).toThrow(expect.objectContaining({ reason: value }));
   });
 
-  test("takes the fields of an array by position and passes over those it does not know", () => {
+  test("reads array-encoded struct fields by position and skips unknown ones", () => {
     const fields = new StructFields([{ name: "First" }, { name: "Second" }]);
     const read = (input: string): (string | undefined)[] => {
       const reader = new Reader(unhex(input));
@@ -357,7 +360,7 @@ describe("the reader", () => {
   });
 
   test.for(["dc", "dd000000", "de00", "da00", "c4", "cd12", "ca000000", "d501", "c70201"])(
-    "calls %s truncated, on its own and as an unknown field",
+    "reports %s as truncated, both standalone and in an unknown field",
     (form) => {
       const truncated = expect.objectContaining({ reason: "truncated" });
       expect(() => new Reader(unhex(form)).skip()).toThrow(truncated);
@@ -374,13 +377,13 @@ describe("the reader", () => {
     { form: "ddffffffff", read: (reader: Reader) => reader.ownBytes() },
     { form: "dfffffffff", read: (reader: Reader) => reader.struct() },
     { form: "dbffffffff", read: (reader: Reader) => reader.skip() },
-  ])("believes no length beyond the end of the bytes: $form", ({ form, read }) => {
+  ])("rejects header $form, whose length exceeds the input", ({ form, read }) => {
     expect(() => read(new Reader(unhex(`${form}0102`)))).toThrow(
       expect.objectContaining({ reason: "truncated" }),
     );
   });
 
-  test("passes over a value that is nested a million times", () => {
+  test("skips a value nested a million levels deep", () => {
     const deep = new Uint8Array(1_000_001).fill(0x91);
     deep[1_000_000] = 0xc0;
     const reader = new Reader(deep);
@@ -389,7 +392,7 @@ describe("the reader", () => {
     expect(() => new Reader(deep.subarray(0, 1_000_000)).skip()).toThrow(DecodeError);
   });
 
-  test("copies what is to be kept and hands out views of the rest", () => {
+  test("returns a copy from internedBytes and a view from bytes", () => {
     const input = Buffer.from("a20102a20304", "hex");
     const reader = new Reader(input);
     const kept = reader.ownBytes();

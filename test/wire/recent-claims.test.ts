@@ -24,8 +24,8 @@ function read(...frames: Uint8Array[]): unknown[] {
 
 const other = encodePacketMessage({ kind: "nack", seq: 1 });
 
-describe("an alive claim that comes again", () => {
-  test("is taken apart once, and its frame is kept once", () => {
+describe("alive message cache", () => {
+  test("reuses the decoded message and the frame for a repeated alive message", () => {
     const frame = encodePacketMessage(claimOf(1));
     const [first] = read(frame, other);
     const [, again] = read(other, frame);
@@ -34,7 +34,7 @@ describe("an alive claim that comes again", () => {
     expect(encodePacketMessage(claimOf(1))).toBe(encodePacketMessage(claimOf(1)));
   });
 
-  test("is another one if any byte differs", () => {
+  test("misses the cache if any byte differs", () => {
     const frame = encodePacketMessage(claimOf(2));
     const [first] = read(frame, other);
     const before = structuredClone(first);
@@ -46,7 +46,7 @@ describe("an alive claim that comes again", () => {
     expect(read(frame, other)[0]).toEqual(before);
   });
 
-  test("stays what it says, however many others there are", () => {
+  test("decodes correctly when there are more messages than the cache holds", () => {
     for (let round = 0; round < 2; round += 1) {
       for (let index = 0; index < 5_000; index += 1) {
         const [found] = decodePacket(

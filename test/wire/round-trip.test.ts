@@ -30,8 +30,8 @@ const keyring = fc.constantFrom(undefined, new Keyring([capturedKey]));
 const label = fc.constantFrom("", "blue");
 const nonce = (): Uint8Array => unhex("000102030405060708090a0b");
 
-describe("what is written is read again", () => {
-  test("packets of any messages in any envelope", () => {
+describe("codec round trips", () => {
+  test("round-trips packets with any messages and envelope options", () => {
     const messages = fc.array(packetMessage, { minLength: 1, maxLength: 10 });
     const sealing = fc.record({
       compression: fc.boolean(),
@@ -51,7 +51,7 @@ describe("what is written is read again", () => {
     );
   });
 
-  test("compounds in compressed frames in compounds", () => {
+  test("round-trips compounds nested in compressed frames and compounds", () => {
     const messages = fc.array(packetMessage, { minLength: 1, maxLength: 3 });
     fc.assert(
       fc.property(fc.array(messages, { minLength: 1, maxLength: 4 }), (groups) => {
@@ -62,7 +62,7 @@ describe("what is written is read again", () => {
     );
   });
 
-  test("streams of any message in any envelope", () => {
+  test("round-trips any stream message with any envelope options", () => {
     const sealing = fc.record({
       compression: fc.boolean(),
       keyring,
@@ -79,7 +79,7 @@ describe("what is written is read again", () => {
     );
   });
 
-  test("every Serf message", () => {
+  test("round-trips every kind of Serf message", () => {
     fc.assert(
       fc.property(serfMessage, (given) => {
         expect(decodeSerfMessage(encodeSerfMessage(given))).toStrictEqual(given);
@@ -88,7 +88,7 @@ describe("what is written is read again", () => {
     );
   });
 
-  test("filters", () => {
+  test("round-trips query filters", () => {
     fc.assert(
       fc.property(filter, (given) => {
         expect(decodeFilter(encodeFilter(given))).toStrictEqual(given);
@@ -96,7 +96,7 @@ describe("what is written is read again", () => {
     );
   });
 
-  test("tags", () => {
+  test("round-trips tags", () => {
     fc.assert(
       fc.property(tagMap, (given) => {
         expect(decodeTags(encodeTags(given, 5))).toEqual(given);
@@ -104,7 +104,7 @@ describe("what is written is read again", () => {
     );
   });
 
-  test("coordinates, to the last bit", () => {
+  test("round-trips coordinates without loss of precision", () => {
     fc.assert(
       fc.property(coordinate, (given) => {
         expect(decodeAckPayload(encodeAckPayload(given))).toStrictEqual(given);

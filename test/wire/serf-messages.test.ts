@@ -183,30 +183,33 @@ const coordinate: CoordinateMessage = {
   height: 0.00001,
 };
 
-describe("Serf's messages", () => {
-  test.for(Object.entries(messages))("%s is written and read as by Serf", ([name, message]) => {
-    const vector = vectorOf(name);
-    expect(hex(encodeSerfMessage(message))).toBe(vector.hex);
-    expect(decodeSerfMessage(unhex(vector.hex))).toEqual(message);
-    expect(decodeSerfMessage(unhex(vector.hex_head ?? vector.hex))).toEqual(message);
-  });
+describe("Serf messages", () => {
+  test.for(Object.entries(messages))(
+    "encodes and decodes message %s like Serf",
+    ([name, message]) => {
+      const vector = vectorOf(name);
+      expect(hex(encodeSerfMessage(message))).toBe(vector.hex);
+      expect(decodeSerfMessage(unhex(vector.hex))).toEqual(message);
+      expect(decodeSerfMessage(unhex(vector.hex_head ?? vector.hex))).toEqual(message);
+    },
+  );
 
-  test.for(Object.entries(filters))("%s is written and read as by Serf", ([name, filter]) => {
+  test.for(Object.entries(filters))("encodes and decodes filter %s like Serf", ([name, filter]) => {
     expect(hex(encodeFilter(filter))).toBe(vectorOf(name).hex);
     expect(decodeFilter(unhex(vectorOf(name).hex))).toEqual(filter);
   });
 
-  test.for(Object.entries(tags))("%s is written and read as by Serf", ([name, one]) => {
+  test.for(Object.entries(tags))("encodes and decodes tags %s like Serf", ([name, one]) => {
     expect(hex(encodeTags(new Map(one.tags), one.version))).toBe(vectorOf(name).hex);
     expect([...decodeTags(unhex(vectorOf(name).hex))]).toEqual(one.back);
   });
 
-  test("ack_payload is written and read as by Serf", () => {
+  test("encodes and decodes ack_payload like Serf", () => {
     expect(hex(encodeAckPayload(coordinate))).toBe(vectorOf("ack_payload").hex);
     expect(decodeAckPayload(unhex(vectorOf("ack_payload").hex))).toEqual(coordinate);
   });
 
-  test("every vector is one of these tests", () => {
+  test("covers every recorded Serf vector", () => {
     const tested = [messages, filters, tags].flatMap((group) => Object.keys(group));
     expect(vectors.map(({ name }) => name).sort()).toEqual([...tested, "ack_payload"].sort());
   });
@@ -232,7 +235,7 @@ describe("Serf's messages", () => {
       name: "conflict_response",
       body: "9ba567616d6d61a47f000001cd1f0c81a4726f6c65a264620101050202" + "0505",
     },
-  ])("$name may be an array in the order of the Go struct", ({ name, body }) => {
+  ])("decodes $name from an array in Go struct order", ({ name, body }) => {
     const type = unhex(vectorOf(name).hex).subarray(0, 1);
     expect(decodeSerfMessage(concat(type, unhex(body)))).toEqual(messages[name]);
   });
@@ -269,18 +272,18 @@ describe("Serf's messages", () => {
       payload: "0981a84465737441646472" + "81a4506f7274ce0001000005",
       reason: "limit",
     },
-  ])("$what is refused as $reason", ({ payload, reason }) => {
+  ])("rejects $what with reason $reason", ({ payload, reason }) => {
     expect(() => decodeSerfMessage(unhex(payload))).toThrow(expect.objectContaining({ reason }));
   });
 
-  test("no payload and an empty payload stay apart", () => {
+  test("distinguishes a nil payload from an empty one", () => {
     for (const payload of [undefined, new Uint8Array(0)]) {
       const event = { ...messages.user_event, payload } as SerfMessage;
       expect(decodeSerfMessage(encodeSerfMessage(event))).toStrictEqual(event);
     }
   });
 
-  test("an empty list of filters is written as none", () => {
+  test("treats an empty filter list as nil", () => {
     expect(hex(encodeSerfMessage({ ...query, filters: [] }))).toBe(vectorOf("query").hex);
     const emptyList = unhex(vectorOf("query").hex.replace("46696c74657273c0", "46696c7465727390"));
     expect(decodeSerfMessage(emptyList)).toEqual(query);
@@ -290,13 +293,16 @@ describe("Serf's messages", () => {
     { timeout: 3_200.000001, nanoseconds: "cebebc2001" },
     { timeout: 0.000001, nanoseconds: "01" },
     { timeout: -1, nanoseconds: "d2fff0bdc0" },
-  ])("a timeout of $timeout ms keeps its nanoseconds", ({ timeout, nanoseconds }) => {
-    const encoded = encodeSerfMessage({ ...query, timeout });
-    expect(hex(encoded)).toMatch(new RegExp(`54696d656f7574${nanoseconds}$`));
-    expect(decodeSerfMessage(encoded)).toEqual({ ...query, timeout });
-  });
+  ])(
+    "round-trips a timeout of $timeout ms with nanosecond precision",
+    ({ timeout, nanoseconds }) => {
+      const encoded = encodeSerfMessage({ ...query, timeout });
+      expect(hex(encoded)).toMatch(new RegExp(`54696d656f7574${nanoseconds}$`));
+      expect(decodeSerfMessage(encoded)).toEqual({ ...query, timeout });
+    },
+  );
 
-  test("the longest timeout that Go knows is taken, a longer one is refused", () => {
+  test("accepts Go's maximum duration as a timeout and rejects a larger one", () => {
     const withTimeout = (bytes: string): Uint8Array => unhex(`0481a754696d656f7574${bytes}`);
     const longest = decodeSerfMessage(withTimeout("cf7fffffffffffffff")) as QueryMessage;
     expect(longest.timeout).toBe(2 ** 63 / 1e6);
@@ -305,7 +311,7 @@ describe("Serf's messages", () => {
     );
   });
 
-  test("what would end a real Serf is never written", () => {
+  test("throws instead of encoding an empty filter or relay, which would crash Serf", () => {
     const empty = new Uint8Array(0);
     expect(() => encodeSerfMessage({ ...query, filters: [empty] })).toThrow(InvariantError);
     const relay = messages.relay as Extract<SerfMessage, { kind: "relay" }>;
@@ -314,19 +320,22 @@ describe("Serf's messages", () => {
   });
 });
 
-describe("filters", () => {
-  test.for(["", "0291a161", "00a161", "0193", "01c1"])("%s is refused", (bytes) => {
-    expect(() => decodeFilter(unhex(bytes))).toThrow(DecodeError);
-  });
+describe("query filters", () => {
+  test.for(["", "0291a161", "00a161", "0193", "01c1"])(
+    "rejects the malformed filter %s",
+    (bytes) => {
+      expect(() => decodeFilter(unhex(bytes))).toThrow(DecodeError);
+    },
+  );
 
-  test("a filter for no node names none", () => {
+  test("encodes an empty node filter and decodes nil as empty", () => {
     expect(hex(encodeFilter({ kind: "nodes", nodes: [] }))).toBe("0090");
     expect(decodeFilter(unhex("00c0"))).toEqual({ kind: "nodes", nodes: [] });
   });
 });
 
-describe("tags", () => {
-  test("are the same bytes in whatever order they were given", () => {
+describe("tag encoding", () => {
+  test("encodes tags to the same bytes regardless of insertion order", () => {
     const one = encodeTags(
       new Map([
         ["b", "2"],
@@ -362,21 +371,27 @@ describe("tags", () => {
     { meta: "ff83a161a131a162a1", expected: [["a", "1"]] },
     { meta: "ff81a95f5f70726f746f5f5fa178", expected: [["__proto__", "x"]] },
     { meta: "ff81a2fffea178", expected: [["\udcff\udcfe", "x"]] },
-  ])("$meta means $expected", ({ meta, expected }) => {
+  ])("decodes metadata $meta as $expected", ({ meta, expected }) => {
     expect([...decodeTags(unhex(meta))]).toEqual(expected);
   });
 });
 
-describe("the payload of an ack", () => {
-  test.for(["", "00", "0280", "ff"])("%s is of no version we know", (payload) => {
-    expect(decodeAckPayload(unhex(payload))).toBeUndefined();
-  });
+describe("ack payloads", () => {
+  test.for(["", "00", "0280", "ff"])(
+    "ignores ack payload %s, which has no known version",
+    (payload) => {
+      expect(decodeAckPayload(unhex(payload))).toBeUndefined();
+    },
+  );
 
-  test.for(["01", "0105", "0181a356656391a0"])("%s is refused", (payload) => {
-    expect(() => decodeAckPayload(unhex(payload))).toThrow(DecodeError);
-  });
+  test.for(["01", "0105", "0181a356656391a0"])(
+    "rejects the malformed ack payload %s",
+    (payload) => {
+      expect(() => decodeAckPayload(unhex(payload))).toThrow(DecodeError);
+    },
+  );
 
-  test("takes whole numbers and short floats for floats", () => {
+  test("accepts integers and float32 values in a coordinate", () => {
     const payload = unhex("0184a356656392" + "01ca3fc00000a54572726f7202a6486569676874c0");
     expect(() => decodeAckPayload(payload)).toThrow(DecodeError);
     const whole = unhex("0183a35665639201ca3fc00000a54572726f7202a6486569676874c0");

@@ -79,22 +79,22 @@ function feedBytes(reader: StreamReader, bytes: Uint8Array): [StreamMessage | un
   return [undefined, bytes.length];
 }
 
-describe("a message on a stream", () => {
-  test.for(cases)("is read whole: $name", ({ sealing, message }) => {
+describe("StreamReader", () => {
+  test.for(cases)("decodes a message fed in one chunk: $name", ({ sealing, message }) => {
     const bytes = sealStream(message, sealing);
     expect(readerOf(sealing).feed(bytes.slice())).toEqual(message);
     expect(bytes[0] === 0xf4).toBe(sealing.dialled && sealing.label !== "");
   });
 
   test.for(cases)(
-    "is read byte by byte, and not before its last one: $name",
+    "decodes a message fed byte by byte, only at its last byte: $name",
     ({ sealing, message }) => {
       const bytes = sealStream(message, sealing);
       expect(feedBytes(readerOf(sealing), bytes)).toEqual([message, bytes.length]);
     },
   );
 
-  test("is read in whatever pieces it comes, and what follows it is ignored", () => {
+  test("decodes a message in any chunking and ignores trailing bytes", () => {
     const pieces = fc.array(fc.nat(400), { minLength: 1, maxLength: 30 });
     fc.assert(
       fc.property(fc.constantFrom(...cases), pieces, ({ sealing, message }, sizes) => {
@@ -113,7 +113,7 @@ describe("a message on a stream", () => {
     );
   });
 
-  test("with a member in a state that nobody knows has the other members", () => {
+  test("skips a push/pull member with an unknown state and keeps the others", () => {
     const bytes = sealStream(
       { ...pushPull, members: [member("a", none), member("b", none)] },
       {
@@ -290,8 +290,8 @@ const refusals: Refusal[] = [
   },
 ];
 
-describe("a stream is refused that is", () => {
-  test.for(refusals)("$what", ({ bytes, secrets, reason, told }) => {
+describe("invalid streams", () => {
+  test.for(refusals)("rejects a stream: $what", ({ bytes, secrets, reason, told }) => {
     for (const feed of [
       (reader: StreamReader) => reader.feed(unhex(bytes)),
       (reader: StreamReader) => feedBytes(reader, unhex(bytes)),
@@ -311,7 +311,7 @@ describe("a stream is refused that is", () => {
     }
   });
 
-  test("encrypted in another label", () => {
+  test("fails to decrypt a stream that was encrypted under another label", () => {
     const sealing = { ...clear, keyring, compression: true, nonce };
     const bytes = sealStream(pushPull, { ...sealing, label: "green" });
     const reader = new StreamReader({ keyring, label: "blue", dialled: true });

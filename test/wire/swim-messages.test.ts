@@ -117,20 +117,26 @@ const plainStream = {
   nonce: () => none,
 };
 
-describe("memberlist's messages", () => {
-  test.for(Object.entries(packets))("%s is written and read as by Serf", ([name, message]) => {
-    const frame = unhex(vectorOf(name).hex);
-    expect(hex(encodePacketMessage(message))).toBe(hex(frame));
-    expect(decodePacket(frame)).toEqual({ messages: [message], faults: [] });
-  });
+describe("memberlist messages", () => {
+  test.for(Object.entries(packets))(
+    "encodes and decodes packet message %s like Serf",
+    ([name, message]) => {
+      const frame = unhex(vectorOf(name).hex);
+      expect(hex(encodePacketMessage(message))).toBe(hex(frame));
+      expect(decodePacket(frame)).toEqual({ messages: [message], faults: [] });
+    },
+  );
 
-  test.for(Object.entries(streams))("%s is written and read as by Serf", ([name, message]) => {
-    const frame = unhex(vectorOf(name).hex);
-    expect(hex(sealStream(message, plainStream))).toBe(hex(frame));
-    expect(new StreamReader(plainStream).feed(frame)).toEqual(message);
-  });
+  test.for(Object.entries(streams))(
+    "encodes and decodes stream message %s like Serf",
+    ([name, message]) => {
+      const frame = unhex(vectorOf(name).hex);
+      expect(hex(sealStream(message, plainStream))).toBe(hex(frame));
+      expect(new StreamReader(plainStream).feed(frame)).toEqual(message);
+    },
+  );
 
-  test("push_pull_header_large is written as by 0.9.4 and read from both generations", () => {
+  test("encodes push_pull_header_large like Serf 0.9.4 and decodes both generations", () => {
     const vector = vectorOf("push_pull_header_large");
     const header = { join: false, members: 200, userStateBytes: 70_000 };
     const writer = new Writer();
@@ -140,7 +146,7 @@ describe("memberlist's messages", () => {
     expect(pushPullHeader.read(new Reader(unhex(vector.hex_head as string)))).toEqual(header);
   });
 
-  test("compound_ping_suspect is put together and taken apart", () => {
+  test("packs and unpacks compound_ping_suspect", () => {
     const frame = unhex(vectorOf("compound_ping_suspect").hex);
     const parts = [packets.ping, packets.suspect] as PacketMessage[];
     expect(hex(packCompound(parts.map(encodePacketMessage)))).toBe(hex(frame));
@@ -150,20 +156,20 @@ describe("memberlist's messages", () => {
   test.for([
     ["compress_compound", "compound_ping_suspect"],
     ["compress_push_pull", "push_pull_stream"],
-  ] as const)("%s is compressed and decompressed", ([name, plain]) => {
+  ] as const)("compresses and decompresses %s like Serf", ([name, plain]) => {
     const frame = unhex(vectorOf(plain).hex);
     expect(hex(deflateFrame(frame))).toBe(vectorOf(name).hex);
     expect(hex(inflateFrame(unhex(vectorOf(name).hex), frame.length))).toBe(hex(frame));
   });
 
-  test("crc_suspect gets and loses its checksum", () => {
+  test("adds and verifies the checksum of crc_suspect", () => {
     const packet = unhex(vectorOf("crc_suspect").hex);
     const frame = encodePacketMessage(packets.suspect as PacketMessage);
     expect(hex(sealPacket(frame, { ...plainStream, checksum: true }))).toBe(hex(packet));
     expect(hex(openPacket(packet, plainStream))).toBe(hex(frame));
   });
 
-  test("every vector is one of these tests", () => {
+  test("covers every recorded memberlist vector", () => {
     const others = [
       "push_pull_header_large",
       "compound_ping_suspect",
@@ -176,10 +182,10 @@ describe("memberlist's messages", () => {
   });
 });
 
-describe("a frame in a packet", () => {
+describe("packet frame decoding", () => {
   const alive = packets.alive as Extract<PacketMessage, { kind: "alive" }>;
 
-  test("may leave out any field, and give it as nil", () => {
+  test("decodes missing and nil fields as zero values", () => {
     const empty = { kind: "suspect", node: "", incarnation: 0, from: "" };
     expect(decodePacket(unhex("0380")).messages).toEqual([empty]);
     expect(decodePacket(unhex("03c0")).messages).toEqual([empty]);
@@ -202,24 +208,27 @@ describe("a frame in a packet", () => {
     { name: "dead", frame: "059303a462657461a5616c706861" },
     { name: "ack_nil_payload", frame: "02912a" },
     { name: "nack", frame: "0b91cd012c" },
-  ])("may hold $name as an array in the order of the Go struct", ({ name, frame }) => {
+  ])("decodes $name from an array in Go struct order", ({ name, frame }) => {
     expect(decodePacket(unhex(frame))).toEqual({ messages: [packets[name]], faults: [] });
   });
 
-  test("is never kept alive by what was decoded, except through payloads", () => {
+  test("does not keep a reference to the frame in a decoded alive message", () => {
     const frame = Buffer.from(encodePacketMessage(alive));
     const { messages } = decodePacket(frame);
     frame.fill(0);
     expect(messages).toEqual([alive]);
   });
 
-  test.for([6, 9, 10, 12, 13, 14, 0x7f, 0xf4, 0xff])("of type %i alone is a fault", (type) => {
-    const { messages, faults } = decodePacket(Uint8Array.of(type));
-    expect(messages).toEqual([]);
-    expect(faults).toEqual([expect.any(DecodeError)]);
-  });
+  test.for([6, 9, 10, 12, 13, 14, 0x7f, 0xf4, 0xff])(
+    "reports an error for a frame that is only the type byte %i",
+    (type) => {
+      const { messages, faults } = decodePacket(Uint8Array.of(type));
+      expect(messages).toEqual([]);
+      expect(faults).toEqual([expect.any(DecodeError)]);
+    },
+  );
 
-  test("with versions of one to five bytes is refused, for it would end a real Serf", () => {
+  test("rejects an alive message with 1 to 5 version bytes, which would crash Serf", () => {
     for (let length = 0; length <= 8; length += 1) {
       const frame = encodeWithVersions(new Uint8Array(length).fill(2));
       const { messages, faults } = decodePacket(frame);

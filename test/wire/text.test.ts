@@ -4,7 +4,7 @@ import { decodeText, encodeText } from "../../src/wire/text.js";
 import { anyCharacter } from "../support/seed.js";
 import { hex, unhex } from "./vectors.js";
 
-describe("text", () => {
+describe("encodeText and decodeText", () => {
   test.for([
     { bytes: "", text: "" },
     { bytes: "776562", text: "web" },
@@ -28,19 +28,19 @@ describe("text", () => {
     { bytes: "80", text: "\udc80" },
     { bytes: "f09f92a1", text: "\ud83d\udca1" },
     { bytes: "f09f92a1ff", text: "\ud83d\udca1\udcff" },
-  ])("$bytes comes back unchanged", ({ bytes, text }) => {
+  ])("round-trips the bytes $bytes", ({ bytes, text }) => {
     expect(decodeText(unhex(bytes))).toBe(text);
     expect(hex(encodeText(text))).toBe(bytes);
   });
 
   test.for(["\ud800", "a\udbffb", "\udc7f", "\udd00"])(
-    "a lone half that stands for no byte is lost: %j",
+    "replaces a lone surrogate that is not an escaped byte with U+FFFD: %j",
     (text) => {
       expect(decodeText(encodeText(text))).toBe(text.replace(/[\ud800-\udfff]/, "\ufffd"));
     },
   );
 
-  test("whatever the bytes, they come back unchanged", () => {
+  test("round-trips arbitrary bytes", () => {
     const bytes = fc.oneof(
       fc.uint8Array(),
       fc.array(fc.constantFrom(0x61, 0x80, 0x9f, 0xa0, 0xbf, 0xc2, 0xe0, 0xed, 0xf0, 0xf4, 0xff)),
@@ -54,7 +54,7 @@ describe("text", () => {
     );
   });
 
-  test("text without lone halves is UTF-8", () => {
+  test("encodes well-formed strings as plain UTF-8", () => {
     fc.assert(
       fc.property(fc.string({ unit: anyCharacter }), (text) => {
         expect(hex(encodeText(text))).toBe(Buffer.from(text).toString("hex"));

@@ -45,7 +45,7 @@ const joined = (...names: string[]) =>
   memberEvent("member-join", ...names.map((name) => member(name)));
 const lost = (name: string) => member(name, { status: "failed", tags: { role: "web" } });
 
-test("the state of each handler says what it runs, how it fared and whom it knows", async () => {
+test("reports each handler's script, filters, counters and seen members", async () => {
   const { ask, hub, runs } = asked(
     [
       "member-join,member-leave,member-failed=cat >/dev/null",
@@ -105,7 +105,7 @@ test("the state of each handler says what it runs, how it fared and whom it know
   ]);
 });
 
-test("the log is chosen by run, script, member, result and number", async () => {
+test("filters the run log by ID, script, member, result, age and limit", async () => {
   const { ask, hub, runs } = asked(["member-join=true", "user=exit 1"]);
   hub.handle(joined("x"));
   hub.handle(userEvent("a"));
@@ -126,10 +126,10 @@ test("the log is chosen by run, script, member, result and number", async () => 
   await expect(ask("handlers-log", wrong)).rejects.toThrow("node is no name");
 });
 
-describe("rerun", () => {
+describe("handlers-rerun", () => {
   const script = "cat >>$DIR/in; test -e $DIR/fixed";
 
-  test("runs the last failure again, with those who are still here as they are now", async () => {
+  test("reruns the last failed join with the current data of members that are still alive", async () => {
     const { ask, dir, hub, runs, see, written } = asked([`member-join=${script}`]);
     hub.handle(joined("x", "y"));
     await runs(1);
@@ -147,7 +147,7 @@ describe("rerun", () => {
     await expect(ask("handlers-rerun", {})).resolves.toMatchObject({ run: null });
   });
 
-  test("tells of the lost as they were, also when nobody remembers them", async () => {
+  test("reruns a member-failed event with the recorded data of reaped members", async () => {
     const { ask, hub, runs, see, written } = asked([`member-failed=${script}`]);
     hub.handle(memberEvent("member-failed", lost("x"), lost("y")));
     await runs(1);
@@ -160,7 +160,7 @@ describe("rerun", () => {
     expect(written("in").split("\n").at(-2)).toBe("x\t10.0.0.1\tweb\trole=web");
   });
 
-  test("says why it cannot be", async () => {
+  test("explains why a run cannot be rerun", async () => {
     const { ask, hub, runs, see } = asked(["member-join,query,user=exit 1", "user:good=true"]);
     await expect(ask("handlers-rerun", {})).rejects.toThrow("no run on record has failed");
     await expect(ask("handlers-rerun", { id: 9 })).rejects.toThrow("there is no run 9 on record");
@@ -184,7 +184,7 @@ describe("rerun", () => {
     );
   });
 
-  test("of a state handler tells it the list as it is", async () => {
+  test("reruns a state handler with the current member list", async () => {
     const { ask, see, written } = asked(["state=cat >>$DIR/in"]);
     see(member("x"));
     const run = await until("a run", async () => {
@@ -199,8 +199,8 @@ describe("rerun", () => {
   });
 });
 
-describe("retry", () => {
-  test("repeats a run until it succeeds, and says meanwhile when the next one is", async () => {
+describe("handler retry state", () => {
+  test("retries until the script succeeds and reports the next attempt during backoff", async () => {
     const { ask, hub, log, pass, runs } = asked([
       "retry:member-join=cat >/dev/null; echo x >>$DIR/n; test $(wc -l <$DIR/n) = 3",
     ]);
@@ -231,7 +231,7 @@ describe("retry", () => {
   });
 });
 
-describe("after a crash", () => {
+describe("handler crash recovery", () => {
   const script = "cat >>$DIR/in";
   /**
    * Writes the journal that an agent leaves behind if it is killed while handling `event`. Returns
@@ -246,7 +246,7 @@ describe("after a crash", () => {
   }
   const failure = () => memberEvent("member-failed", lost("x"), lost("y"));
 
-  test("a loss that was under way is told again, once the members are known and if they are not back", async () => {
+  test("replays an interrupted member-failed event after joining, without members that are back", async () => {
     const path = killed(failure());
     const { ask, hub, runs, see, seeNothing, written } = asked([`retry:member-failed=${script}`], {
       path,
@@ -281,7 +281,7 @@ describe("after a crash", () => {
       handler: `retry:member-leave=${script}`,
       event: failure(),
     },
-  ])("nothing is run again $what", async ({ event, handler }) => {
+  ])("does not replay an interrupted run $what", async ({ event, handler }) => {
     const { hub, runs, see } = asked([handler, "user=true"], { path: killed(event) });
     see(member("y"));
     hub.handle(userEvent("end"));
@@ -289,7 +289,7 @@ describe("after a crash", () => {
     expect(hub.journal.runs().filter(({ cause }) => cause === "recovery")).toEqual([]);
   });
 
-  test("a state handler is told the current list", async () => {
+  test("runs a state handler with the current list instead of the interrupted one", async () => {
     const path = join(tempDir(), "journal");
     const now = (): number => 0;
     const before = new HandlerJournal({ log: keptLog(), now, wallClock: now, path });

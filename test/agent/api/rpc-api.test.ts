@@ -86,8 +86,8 @@ function tagsOf({ api }: ApiUnderTest): Record<string, string> {
   return Object.fromEntries(api.members()[0]?.tags ?? []);
 }
 
-describe("members", () => {
-  test("are described in the words of the protocol", async () => {
+describe("RPC members", () => {
+  test("returns each member's address, tags, status and protocol versions", async () => {
     const { api, member } = await startApi({ configured: { role: "web" } });
     expect(api.members()).toEqual([
       {
@@ -116,13 +116,16 @@ describe("members", () => {
     { name: "", status: "", tags: { zone: "" }, passes: true },
     { name: "", status: "", tags: { zone: ".+" }, passes: false },
     { name: "", status: "", tags: { zone: ".*" }, passes: true },
-  ])("name '$name', status '$status', tags $tags: $passes", ({ name, status, tags, passes }) => {
-    const filter = { name, status, tags: new Map(Object.entries(tags)) };
-    expect(memberPredicate(filter)(web)).toBe(passes);
-  });
+  ])(
+    "matches the filter name '$name', status '$status', tags $tags: $passes",
+    ({ name, status, tags, passes }) => {
+      const filter = { name, status, tags: new Map(Object.entries(tags)) };
+      expect(memberPredicate(filter)(web)).toBe(passes);
+    },
+  );
 
   test.for(["(", "a{2000}", "x".repeat(5_000)])(
-    "a pattern that does not compile is refused",
+    "rejects a filter pattern that does not compile",
     (name) => {
       expect(() => memberPredicate({ name, status: "", tags: new Map() })).toThrow(
         /^Failed to compile regex for name: /,
@@ -131,15 +134,15 @@ describe("members", () => {
   );
 });
 
-describe("stats", () => {
-  test("say where the load balancer's part tells how it is, if there is one", async () => {
+describe("RPC stats", () => {
+  test("includes the load balancer's status file path when one is configured", async () => {
     const { api } = await startApi({ statusFile: "/run/lb/status.json" });
     expect(api.stats().get("load_balancer")).toEqual(
       new Map([["status_file", "/run/lb/status.json"]]),
     );
   });
 
-  test("have every key that scripts know, and only texts", async () => {
+  test("returns all of Serf's stats keys with string values", async () => {
     const { api, hub } = await startApi({ configured: { role: "web" } });
     hub.setHandlers(["x.sh", "user:deploy=y.sh"].flatMap(parseHandlerSpec));
     const stats = api.stats();
@@ -163,14 +166,14 @@ describe("stats", () => {
     expect(stats.get("serf")?.get("encrypted")).toBe("false");
   });
 
-  test("leave coordinates out if they are off", async () => {
+  test("omits coordinate_resets when coordinates are disabled", async () => {
     const { api } = await startApi({}, false);
     expect(api.stats().get("serf")?.has("coordinate_resets")).toBe(false);
   });
 });
 
-describe("tags", () => {
-  test("are deleted first, then set", async () => {
+describe("RPC tags", () => {
+  test("deletes tags before setting new ones", async () => {
     const one = await startApi({ configured: { a: "1", b: "1" } });
     await one.api.setTags(
       new Map([
@@ -182,7 +185,7 @@ describe("tags", () => {
     expect(tagsOf(one)).toEqual({ b: "2", c: "2" });
   });
 
-  test("two changes at once do not lose each other", async () => {
+  test("applies both of two concurrent tag updates", async () => {
     const one = await startApi();
     await Promise.all([
       one.api.setTags(new Map([["a", "1"]]), []),
@@ -191,7 +194,7 @@ describe("tags", () => {
     expect(tagsOf(one)).toEqual({ a: "1", b: "1" });
   });
 
-  test("go to the tags file", async () => {
+  test("writes updated tags to the tags file", async () => {
     const file = join(tempDir(), "tags.json");
     const { api } = await startApi({ file });
     await api.setTags(
@@ -204,7 +207,7 @@ describe("tags", () => {
     expect(readFileSync(file, "utf8")).toBe('{\n  "a": "1",\n  "b": "1"\n}');
   });
 
-  test("that are too long change neither the member nor the file", async () => {
+  test("rejects oversized tags without changing the member or the file", async () => {
     const file = join(tempDir({ "tags.json": "{}" }), "tags.json");
     const one = await startApi({ file, configured: { a: "1" } });
     await expect(one.api.setTags(new Map([["b", "x".repeat(600)]]), [])).rejects.toThrow(
@@ -214,7 +217,7 @@ describe("tags", () => {
     expect(readFileSync(file, "utf8")).toBe("{}");
   });
 
-  test("a file that cannot be written refuses the change", async () => {
+  test("rejects a tag update when the tags file cannot be written", async () => {
     const one = await startApi({ file: "/nonexistent/tags.json", configured: { a: "1" } });
     await expect(one.api.setTags(new Map([["b", "1"]]), [])).rejects.toThrow(
       "Failed to write tags file",
@@ -223,8 +226,8 @@ describe("tags", () => {
   });
 });
 
-describe("a reload", () => {
-  test("keeps what was changed at run time, and takes over what the configuration changed", async () => {
+describe("tag reload", () => {
+  test("preserves runtime tag changes and applies changed configured tags", async () => {
     const one = await startApi({ configured: { same: "1", mine: "1", gone: "1", new: "1" } });
     await one.api.setTags(
       new Map([
@@ -240,14 +243,14 @@ describe("a reload", () => {
     expect(tagsOf(one)).toEqual({ mine: "run", extra: "run", new: "2", both: "2" });
   });
 
-  test("that changes nothing announces nothing", async () => {
+  test("emits no member event when the configured tags are unchanged", async () => {
     const one = await startApi({ configured: { a: "1" } });
     const before = one.member.events.length;
     await one.tags.reconfigure(new Map([["a", "1"]]));
     expect(one.member.events).toHaveLength(before);
   });
 
-  test("that was refused is made up for by the next one", async () => {
+  test("applies the configured tags on the next reload after a rejected one", async () => {
     const one = await startApi({ configured: { a: "1" } });
     const tooLong = new Map(Object.entries({ a: "2", b: "x".repeat(600) }));
     await expect(one.tags.reconfigure(tooLong)).rejects.toThrow("exceeds limit");
@@ -256,7 +259,7 @@ describe("a reload", () => {
     expect(tagsOf(one)).toEqual({ a: "2" });
   });
 
-  test("leaves the tags file alone", async () => {
+  test("does not rewrite the tags file on reload", async () => {
     const file = join(tempDir(), "tags.json");
     const one = await startApi({ file });
     await one.api.setTags(new Map([["a", "1"]]), []);
@@ -267,8 +270,8 @@ describe("a reload", () => {
   });
 });
 
-describe("joins", () => {
-  test("count all that answered, also oneself", async () => {
+describe("RPC join", () => {
+  test("counts every address that responds, including its own", async () => {
     const { api, member } = await startApi();
     const other = await startMember("b", "127.0.0.2");
     const addresses = ["127.0.0.1", `b/127.0.0.2:${other.address.port}`, "127.0.0.77"];
@@ -276,7 +279,7 @@ describe("joins", () => {
     expect(member.statuses()).toEqual({ a: "alive", b: "alive" });
   });
 
-  test("fail only if nobody answered, with Serf's list", async () => {
+  test("fails with Serf's error list when no address responds", async () => {
     const { api, member } = await startApi();
     const { port } = member.address;
     await expect(api.join(["127.0.0.77", "n/127.0.0.78:1", "/x"], false)).rejects.toThrow(
@@ -291,7 +294,7 @@ describe("joins", () => {
   });
 });
 
-test("a stream gets user events, and members as records", async () => {
+test("streams user events and member events that match the filter", async () => {
   const { api, hub } = await startApi();
   const seen: StreamRecord[] = [];
   const end = api.subscribe("user,member-join", (record) => seen.push(record));
@@ -310,7 +313,7 @@ test("a stream gets user events, and members as records", async () => {
   ]);
 });
 
-test("a query's record says how long answers are taken", async () => {
+test("includes the remaining response time in a streamed query", async () => {
   const { api, hub } = await startApi();
   const seen: StreamRecord[] = [];
   api.subscribe("query", (record) => seen.push(record));
@@ -324,7 +327,7 @@ test("a query's record says how long answers are taken", async () => {
   expect((seen[0] as { expiresIn: number }).expiresIn).toBeGreaterThan(50_000);
 });
 
-describe("queries", () => {
+describe("RPC query", () => {
   const question: RpcQuestion = {
     name: "load",
     payload: new Uint8Array(0),
@@ -335,7 +338,7 @@ describe("queries", () => {
     timeout: 2_000,
   };
 
-  test("collect until their deadline, and say so last", async () => {
+  test("collects acks and responses until the deadline and then sends done", async () => {
     const { api, member } = await startApi();
     const other = await startMember("b", "127.0.0.2");
     await member.join(other.address);
@@ -364,7 +367,7 @@ describe("queries", () => {
     expect(over - since).toBeGreaterThanOrEqual(question.timeout);
   });
 
-  test("end at once when nobody wants them any more", async () => {
+  test("sends done exactly once when a query is cancelled", async () => {
     const { api } = await startApi();
     const records: QueryRecord[] = [];
     const end = api.query({ ...question, timeout: undefined }, (record) => records.push(record));
@@ -378,13 +381,13 @@ describe("queries", () => {
     { name: "_serf_x", payload: "", error: "Queries cannot contain the '_serf_' prefix" },
     { name: "_serf_ping", payload: "x", error: "Queries cannot contain the '_serf_' prefix" },
     { name: "x", payload: "y".repeat(1_100), error: "query exceeds limit of 1024 bytes" },
-  ])("named $name are refused in Serf's words: $error", async ({ name, payload, error }) => {
+  ])("rejects the query $name with Serf's error: $error", async ({ name, payload, error }) => {
     const { api } = await startApi();
     const asked = { ...question, name, payload: Buffer.from(payload) };
     expect(() => api.query(asked, () => {})).toThrow(error);
   });
 
-  test("may be Serf's own ping, also for longer than any timer runs", async () => {
+  test("allows _serf_ping with a timeout above the maximum timer delay", async () => {
     const { api } = await startApi();
     const timeout = Number.MAX_SAFE_INTEGER / 1e6;
     const records: QueryRecord[] = [];
@@ -397,8 +400,8 @@ describe("queries", () => {
   });
 });
 
-describe("keys", () => {
-  test("cannot be changed where nothing is encrypted", async () => {
+describe("RPC keys", () => {
+  test("fails key operations when encryption is disabled", async () => {
     const { api } = await startApi();
     expect(await api.keys("list", "")).toEqual({
       messages: new Map([["a", "Keyring is empty (encryption not enabled)"]]),
@@ -413,7 +416,7 @@ describe("keys", () => {
     expect([...messages]).toEqual([["a", "No keyring to modify (encryption not enabled)"]]);
   });
 
-  test("have to be base64, in the words of Go", async () => {
+  test("rejects a key that is not base64 with Go's error message", async () => {
     const { api } = await startApi();
     expect(await api.keys("use", "aaaa*")).toEqual({
       messages: new Map(),
@@ -425,7 +428,7 @@ describe("keys", () => {
     });
   });
 
-  test("are announced in the log, and never shown", async () => {
+  test("logs key operations without logging the key", async () => {
     const { api } = await startApi();
     const lines: string[] = [];
     api.monitor("trace", (line) => lines.push(line));
@@ -445,7 +448,7 @@ describe("keys", () => {
   });
 });
 
-test("the own coordinate is known from the start, unless there are none", async () => {
+test("returns the local coordinate from the start unless coordinates are disabled", async () => {
   const { api } = await startApi();
   expect(api.coordinate("a")).toEqual({
     adjustment: 0,
@@ -457,14 +460,14 @@ test("the own coordinate is known from the start, unless there are none", async 
   expect((await startApi({}, false)).api.coordinate("a")).toBeUndefined();
 });
 
-test("an event that is too long is refused in Serf's words", async () => {
+test("rejects an oversized user event with Serf's error message", async () => {
   const { api } = await startApi();
   expect(() => api.userEvent("x", new Uint8Array(600), true)).toThrow(
     /user event exceeds configured limit of 512 bytes before encoding/,
   );
 });
 
-test("a monitor follows what the agent says", async () => {
+test("streams log lines to a monitor", async () => {
   const { api } = await startApi();
   const lines: string[] = [];
   api.monitor("info", (line) => lines.push(line));

@@ -17,8 +17,8 @@ function configOf(environment: Variables, ...given: [string, string][]): Config 
   return loadConfig({ flags: given.map(([flag, value]) => ({ flag, value })), environment });
 }
 
-describe("every option", () => {
-  test("with a key has a variable, each another", () => {
+describe("environment variables for options", () => {
+  test("gives every option a distinct variable", () => {
     const variables = options.map((option) => option.variable);
     expect(new Set(variables).size).toBe(options.length);
     expect(variables).toEqual(
@@ -34,12 +34,12 @@ describe("every option", () => {
     );
   });
 
-  test("that is secret has a variable that no handler inherits", () => {
+  test("hides the variable of every secret option from handlers", () => {
     const secret = options.filter((option) => option.secret === true).map((o) => o.variable);
     expect([...secretVariables].sort()).toEqual(secret.sort());
   });
 
-  test("can be set by its variable", () => {
+  test("sets every option from its variable", () => {
     const samples = {
       text: "x",
       integer: "3",
@@ -117,7 +117,7 @@ test.for<{ variables: Variables; values: Values }>([
     variables: { GOSSIPD_EVENT_HANDLERS: '"user=/my scripts/a.sh"' },
     values: { eventHandlers: ["user=/my scripts/a.sh"] },
   },
-])("$variables is read", ({ variables, values }) => {
+])("parses the variables $variables", ({ variables, values }) => {
   expect(valuesOf(variables)).toEqual(values);
 });
 
@@ -137,13 +137,13 @@ test.for([
   ],
   ["GOSSIPD_TAGS", '{"a":1}', "expected a JSON object of strings, since it begins with {"],
   ["GOSSIPD_TAGS", "a", "expected key=value; a value with a comma needs a JSON object"],
-] as const)("%s=%s is refused in one line", ([name, text, expected]) => {
+] as const)("rejects %s=%s with a one-line error", ([name, text, expected]) => {
   const line = `Invalid value ${JSON.stringify(text)} of ${name}: ${expected}`;
   expect(() => valuesOf({ [name]: text })).toThrow(line);
 });
 
-describe("the environment", () => {
-  test("beats files and is beaten by flags", () => {
+describe("environment layer", () => {
+  test("overrides files and is overridden by flags", () => {
     const file = JSON.stringify({ node_name: "f", bind: "127.0.0.1", log_level: "warn" });
     const path = join(tempDir({ "c.json": file }), "c.json");
     const { settings, origins } = configOf(
@@ -160,7 +160,7 @@ describe("the environment", () => {
     });
   });
 
-  test("follows the rules of merging: a switch stays on, lists are appended, tags merged", () => {
+  test("keeps switches on, appends lists and merges tags across layers", () => {
     const file = { replay_on_join: true, start_join: ["f"], tags: { a: "f", b: "f" } };
     const path = join(tempDir({ "c.json": JSON.stringify(file) }), "c.json");
     const { settings } = configOf(
@@ -174,7 +174,7 @@ describe("the environment", () => {
     expect(Object.fromEntries(settings.tags)).toEqual({ a: "e", b: "f", c: "g" });
   });
 
-  test("names configuration files and directories, read before those of the flags", () => {
+  test("reads the paths in GOSSIPD_CONFIG before those from flags", () => {
     const one = join(tempDir({ "a.json": '{"start_join":["a"]}' }));
     const other = join(tempDir({ "b.json": '{"start_join":["b"]}' }), "b.json");
     const last = join(tempDir({ "c.json": '{"start_join":["c"]}' }), "c.json");
@@ -182,13 +182,13 @@ describe("the environment", () => {
     expect(settings.startJoin).toEqual(["a", "b", "c"]);
   });
 
-  test("the role of a variable becomes a tag, and is named as its source", () => {
+  test("converts GOSSIPD_ROLE to a tag and records the variable as its source", () => {
     const { settings, origins } = configOf({ GOSSIPD_ROLE: "web" });
     expect(settings.tags).toEqual(new Map([["role", "web"]]));
     expect(origins.tags.get("role")).toEqual({ kind: "environment", name: "GOSSIPD_ROLE" });
   });
 
-  test("a variable of ours that does not exist is warned of, with a suggestion", () => {
+  test("warns about an unknown GOSSIPD_ variable and suggests a similar one", () => {
     const { warnings } = configOf({ GOSSIPD_RETRYJOIN: "a", GOSSIPD_JOIN: "1", GOSSIPD_Y: "" });
     expect(warnings).toEqual([
       "Warning: the environment variable GOSSIPD_JOIN is unknown",
@@ -196,13 +196,13 @@ describe("the environment", () => {
     ]);
   });
 
-  test("a port that no Kubernetes sets is warned of", () => {
+  test("warns about a GOSSIPD_PORT that is not in the Kubernetes format", () => {
     expect(configOf({ GOSSIPD_PORT: "7946" }).warnings).toEqual([
       "Warning: the environment variable GOSSIPD_PORT is unknown",
     ]);
   });
 
-  test("what handlers read and what the image or Kubernetes sets is not warned of", () => {
+  test("does not warn about variables for handlers, the image or Kubernetes", () => {
     const { warnings } = configOf({
       GOSSIPD_EVENT_LOG: "/x",
       GOSSIPD_HEALTH_FILE: "/x",

@@ -9,8 +9,8 @@ import { tempDir } from "../temp-dir.js";
 
 const read = (...paths: string[]) => readConfigPaths(paths, refuseAtOnce);
 
-describe("one object", () => {
-  test("every key of the table is understood", () => {
+describe("decodeValues", () => {
+  test("accepts the key of every option", () => {
     const samples = {
       text: "x",
       integer: 3,
@@ -38,7 +38,7 @@ describe("one object", () => {
     { object: { Node_Name: "x" }, values: { nodeName: "x" } },
     { object: { msgpackusenewtimeformat: true }, values: { msgpackTimeFormat: true } },
     { object: { MDNS: { Interface: "eth0" } }, values: { mdnsInterface: "eth0" } },
-  ])("keys match in any case: $object", ({ object, values }) => {
+  ])("matches keys case-insensitively in $object", ({ object, values }) => {
     expect(decodeValues(object)).toEqual({ values, faults: [] });
   });
 
@@ -60,7 +60,7 @@ describe("one object", () => {
       object: { protocol: 4.5, retry_max_attempts: -1 },
       values: { protocol: 4, retryMaxAttempts: -1 },
     },
-  ])("$object is read", ({ object, values }) => {
+  ])("decodes $object", ({ object, values }) => {
     expect(decodeValues(object)).toEqual({ values, faults: [] });
   });
 
@@ -71,24 +71,24 @@ describe("one object", () => {
     { object: { bnid: 1, tag: 2, x: 3 }, hint: 'bnid, tag, x, did you mean "bind", "tags"?' },
     { object: { leave_on_interrupt: true }, hint: "leave_on_interrupt" },
     { object: { dissable_ipv4: true }, hint: "dissable_ipv4" },
-  ])("of an unknown key, what may have been meant is named: $hint", ({ object, hint }) => {
+  ])("suggests a similar key for an unknown one: $hint", ({ object, hint }) => {
     expect(decodeValues(object).faults).toEqual([`'' has invalid keys: ${hint}`]);
   });
 
-  test("in an inner object only its own keys are suggested", () => {
+  test("suggests only nested keys inside a nested object", () => {
     expect(decodeValues({ mdns: { dissable_ipv4: true, bnid: 1 } }).faults).toEqual([
       `'mdns' has invalid keys: bnid, dissable_ipv4, did you mean "disable_ipv4"?`,
     ]);
   });
 
-  test("the value of a secret is not shown, whatever it is", () => {
+  test("omits the value of a secret from type errors", () => {
     expect(decodeValues({ encrypt_key: 12345, rpc_auth: ["s3cret"] }).faults).toEqual([
       "'encrypt_key' expected type 'string', got unconvertible type 'float64'",
       "'rpc_auth' expected type 'string', got unconvertible type '[]interface {}'",
     ]);
   });
 
-  test("what is wrong leaves what is right", () => {
+  test("keeps the valid settings of an object that also has errors", () => {
     const { values } = decodeValues({ bind: 3, node_name: "a", tags: { a: 1 }, bogus: 1 });
     expect(values).toEqual({ nodeName: "a" });
   });
@@ -146,13 +146,13 @@ describe("one object", () => {
       object: { protocol: "x", bogus: 1 },
       fault: `'' has invalid keys: bogus; 'protocol' expected type 'int', ${got} 'string', value: 'x'`,
     },
-  ])("$object is refused", ({ object, fault }) => {
+  ])("rejects $object", ({ object, fault }) => {
     expect(decodeValues(object).faults.join("; ")).toBe(fault);
   });
 });
 
-describe("paths", () => {
-  test("files and directories are read in the order given, directories by name", () => {
+describe("readConfigPaths", () => {
+  test("reads paths in the given order and directory entries in byte order", () => {
     const directory = tempDir({
       "b.json": '{"node_name":"b","start_join":["b"],"tags":{"x":"b"}}',
       "B.json": '{"start_join":["B"],"tags":{"x":"B","y":"B"}}',
@@ -175,13 +175,13 @@ describe("paths", () => {
     });
   });
 
-  test("a missing path is named, with the cause", () => {
+  test("reports the path and cause for a missing file", () => {
     expect(() => read("/nonexistent/x")).toThrow(
       "Error reading '/nonexistent/x': open /nonexistent/x: no such file or directory",
     );
   });
 
-  test("of a directory the file that cannot be read is named", () => {
+  test("reports the unreadable file within a directory", () => {
     const directory = tempDir();
     const file = join(directory, ".#a.json");
     symlinkSync("/nonexistent/x", file);
@@ -190,7 +190,7 @@ describe("paths", () => {
     );
   });
 
-  test("a bad file is named", () => {
+  test("includes the file name in decoding errors", () => {
     const directory = tempDir({ "a.json": '{"zip":1} ignored' });
     const path = join(directory, "a.json");
     expect(() => read(directory)).toThrow(`Error decoding '${path}': '' has invalid keys: zip`);
@@ -199,7 +199,7 @@ describe("paths", () => {
   test.for([
     { text: "", fault: "EOF" },
     { text: '{"node_name":"x"', fault: "unexpected EOF" },
-  ])("a file with $text is refused", ({ text, fault }) => {
+  ])("rejects a file with the content $text", ({ text, fault }) => {
     const path = join(tempDir({ "a.json": text }), "a.json");
     expect(() => read(path)).toThrow(`Error decoding '${path}': ${fault}`);
   });

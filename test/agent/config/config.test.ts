@@ -31,8 +31,8 @@ function configOf(files: readonly object[], ...given: [string, string][]): Setti
   return flagsAlone(...paths, ...given).settings;
 }
 
-describe("the table", () => {
-  test("says every flag and key once", () => {
+describe("option table", () => {
+  test("declares each flag, key and field once", () => {
     const given = options.flatMap(({ flag, alias }) => [flag, alias?.flag]).filter(Boolean);
     const keys = options.flatMap(({ key }) => key?.toLowerCase() ?? []);
     expect(new Set(given).size).toBe(given.length);
@@ -40,7 +40,7 @@ describe("the table", () => {
     expect(new Set(options.map(({ field }) => field)).size).toBe(options.length);
   });
 
-  test("has every flag of Serf's agent", () => {
+  test("declares the expected set of agent flags", () => {
     const given = options.flatMap(({ flag, alias }) => [flag, alias?.flag]).filter(Boolean);
     expect(given.sort()).toEqual(
       (
@@ -57,7 +57,7 @@ function layer(values: Values, source: Source = { kind: "file", name: "x" }): La
   return { values, sourceOf: () => source };
 }
 
-describe("merging", () => {
+describe("mergeLayers", () => {
   test.for<{ rule: string; base: Values; over: Values; merged: Values }>([
     {
       rule: "a text that is not empty replaces",
@@ -135,11 +135,11 @@ describe("merging", () => {
         ]),
       },
     },
-  ])("$rule", ({ base, over, merged }) => {
+  ])("merges layers: $rule", ({ base, over, merged }) => {
     expect(mergeLayers([layer(base), layer(over)]).settings).toMatchObject(merged);
   });
 
-  test("where each value came from is kept: of lists by item, of tags by key", () => {
+  test("records the source of each value, list item and tag", () => {
     const [file, flag]: Source[] = [
       { kind: "file", name: "f" },
       { kind: "flag", name: "-x" },
@@ -173,7 +173,7 @@ describe("merging", () => {
     });
   });
 
-  test("defaults are beaten by files, earlier files by later ones, files by flags", () => {
+  test("gives flags precedence over later files, earlier files and defaults", () => {
     const settings = configOf(
       [
         { node_name: "one", rpc_addr: "127.0.0.1:1", retry_max_attempts: 3 },
@@ -191,7 +191,7 @@ describe("merging", () => {
     });
   });
 
-  test("what is appended has files first and flags last", () => {
+  test("appends list items from files before those from flags", () => {
     const settings = configOf(
       [{ start_join: ["f1"] }, { start_join: ["f2"] }],
       ["join", "g1"],
@@ -200,7 +200,7 @@ describe("merging", () => {
     expect(settings.startJoin).toEqual(["f1", "f2", "g1", "g2"]);
   });
 
-  test("a limit can be taken away by 0, and stays if it is not given", () => {
+  test("disables a limit with 0 and keeps it when the value is empty", () => {
     expect(configOf([]).handlerTimeout).toBe(60_000);
     expect(configOf([{ handler_timeout: "5s" }], ["handler-timeout", ""]).handlerTimeout).toBe(
       5_000,
@@ -209,7 +209,7 @@ describe("merging", () => {
     expect(configOf([{ handler_timeout: "5s" }], ["handler-timeout", "0s"]).handlerTimeout).toBe(0);
   });
 
-  test("role beats the tag of that name, wherever both come from", () => {
+  test("lets role override the role tag from any source", () => {
     const settings = configOf(
       [{ role: "db", tags: { role: "web", x: "1" } }],
       ["tag", "role=cache"],
@@ -223,8 +223,8 @@ describe("merging", () => {
   });
 });
 
-describe("defaults", () => {
-  test("are Serf's, but for the leave on SIGTERM", () => {
+describe("default settings", () => {
+  test("matches Serf's defaults except for leave_on_terminate", () => {
     expect(defaults).toMatchObject({
       bind: "0.0.0.0",
       rpcAddr: "127.0.0.1:7373",
@@ -249,12 +249,12 @@ describe("defaults", () => {
     });
   });
 
-  test("the name is the host's", () => {
+  test("defaults the node name to the host name", () => {
     expect(flagsAlone().settings.nodeName).toBe(hostname());
   });
 });
 
-describe("flags", () => {
+describe("flag layer", () => {
   test.for<{ given: [string, string][]; values: Values }>([
     {
       given: [
@@ -289,7 +289,7 @@ describe("flags", () => {
     },
     { given: [["retry-interval", "1m"]], values: { retryInterval: 60_000 } },
     { given: [["protocol", "4"]], values: { protocol: 4 } },
-  ])("$given", ({ given, values }) => {
+  ])("parses the flags $given", ({ given, values }) => {
     expect(flagLayer(flags(...given), refuseAtOnce).values).toEqual(values);
   });
 
@@ -300,13 +300,13 @@ describe("flags", () => {
       given: ["retry-interval", "5"],
       fault: 'Error: -retry-interval: time: missing unit in duration "5"',
     },
-  ])("$given is refused", ({ given, fault }) => {
+  ])("rejects the flag $given", ({ given, fault }) => {
     expect(() => flagLayer(flags(given), refuseAtOnce)).toThrow(fault);
   });
 });
 
-describe("checks after merging", () => {
-  test("are made in Serf's order, and corrections are announced", () => {
+describe("config validation", () => {
+  test("corrects values and prints warnings in Serf's order", () => {
     const { warnings, settings } = flagsAlone(
       ["role", "web"],
       ["retry-interval", "10ms"],
@@ -320,7 +320,7 @@ describe("checks after merging", () => {
     expect(settings).toMatchObject({ retryInterval: 1_000, broadcastTimeout: 1_000 });
   });
 
-  test("numbers below zero, with which Serf starts, count as the default", () => {
+  test("replaces negative numbers that Serf accepts with their defaults", () => {
     const { warnings, settings } = flagsAlone(["retry-max", "-1"], ["broadcast-timeout", "-1s"]);
     expect(warnings).toEqual(["Warning: 'BroadcastTimeout' is too low. Setting to 1s"]);
     expect(settings.retryMaxAttempts).toBe(0);
@@ -354,7 +354,7 @@ describe("checks after merging", () => {
       given: ["handler-timeout", "-1s"],
       fault: "-handler-timeout (handler_timeout): must not be negative",
     },
-  ])("$given is refused", ({ given, fault }) => {
+  ])("rejects the invalid setting $given", ({ given, fault }) => {
     expect(() => flagsAlone(given)).toThrow(fault);
   });
 
@@ -363,22 +363,22 @@ describe("checks after merging", () => {
       object: { discover: "x", mdns: { interface: "lo", disable_ipv4: true, disable_ipv6: true } },
       fault: "-mdns-iface: both IPv4 and IPv6 are disabled for mDNS",
     },
-  ])("$object is refused, never ignored", ({ object, fault }) => {
+  ])("rejects the config $object", ({ object, fault }) => {
     expect(() => configOf([object])).toThrow(fault);
   });
 
-  test("a member that asks nobody by multicast can still be found, as with Serf", () => {
+  test("allows disabling both IPv4 and IPv6 for mDNS without an interface, as Serf does", () => {
     const mdns = { disable_ipv4: true, disable_ipv6: true };
     expect(configOf([{ discover: "x", mdns }]).discover).toBe("x");
   });
 
-  test("rejoining without a snapshot is warned of", () => {
+  test("warns about -rejoin without a snapshot", () => {
     const warning = "Warning: 'RejoinAfterLeave' enabled without snapshot file";
     expect(flagsAlone(["rejoin", "true"]).warnings).toEqual([warning]);
     expect(flagsAlone(["rejoin", "true"], ["snapshot", "/x"]).warnings).toEqual([]);
   });
 
-  test("the four keys that do nothing in Serf are accepted, and three do what they say", () => {
+  test("accepts the four keys that Serf ignores and applies three of them", () => {
     const file = {
       enable_compression: false,
       disable_coordinates: true,
@@ -394,7 +394,7 @@ describe("checks after merging", () => {
     expect(configOf([file], ["disable-compression", "false"]).compression).toBe(true);
   });
 
-  test("0 cannot be forced back, by a later file or a flag", () => {
+  test("does not reset a value to 0 from a later file or flag", () => {
     const files = [
       { retry_max_attempts: 3, retry_interval: "2m" },
       { retry_max_attempts: 0, retry_interval: "0s" },

@@ -67,11 +67,11 @@ test.for<{ before: Values; after: Values; lines: string[] }>([
     after: { startJoin: ["a"], tags: tags({ a: "1" }), configPaths: ["x"] },
     lines: ["[INFO] agent: reload changed nothing"],
   },
-])("$before to $after is told", ({ before, after, lines }) => {
+])("logs the changes when reloading from $before to $after", ({ before, after, lines }) => {
   expect(told(before, after)).toEqual(lines);
 });
 
-test("what needs a restart stays as it is, so that every reload tells of it", () => {
+test("keeps settings that need a restart and warns about them on every reload", () => {
   const before = { ...defaults, bind: "a", logLevel: "info" };
   const after = { ...defaults, bind: "b", logLevel: "warn" };
   const taken = reloadedSettings(before, after);
@@ -81,7 +81,7 @@ test("what needs a restart stays as it is, so that every reload tells of it", ()
   ]);
 });
 
-test("a reload takes over what Serf does, and what is not in Serf", () => {
+test("marks the expected set of settings as reloadable", () => {
   const reloadable = options.filter((option) => option.reloadable === true);
   expect(reloadable.map(({ field }) => field).sort()).toEqual([
     "dnsAllow",

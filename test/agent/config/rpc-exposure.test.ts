@@ -12,7 +12,7 @@ test.for([
   ["[::]:7373", true],
   ["10.0.0.5:7373", true],
   ["lb1.example:7373", true],
-] as const)("whether other machines command an agent at '%s': %s", ([rpcAddr, isOpen]) => {
+] as const)("reports RPC at '%s' without a token as exposed: %s", ([rpcAddr, isOpen]) => {
   expect(isRpcOpen({ rpcAddr, rpcAuth: "" })).toBe(isOpen);
   expect(isRpcOpen({ rpcAddr, rpcAuth: "token" })).toBe(false);
 });

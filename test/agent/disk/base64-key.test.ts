@@ -7,7 +7,7 @@ test.for([
   ["aa\n=\r\n=\n", "69"],
   ["aaaa\n", "69a69a"],
   ["+/+/", "fbffbf"],
-])("%j is %s", ([text, hex]) => {
+])("decodes the key %j to %s", ([text, hex]) => {
   expect(Buffer.from(decodeKey(text as string)).toString("hex")).toBe(hex);
 });
 
@@ -31,6 +31,6 @@ test.for([
   ["aaaaaa", 4],
   ["aa\n", 1],
   [" aa==", 0],
-] as const)("%j is wrong at byte %i, as Go says", ([text, byte]) => {
+] as const)("rejects the key %j at byte %i, as Go does", ([text, byte]) => {
   expect(() => decodeKey(text)).toThrow(new RegExp(`^illegal base64 data at input byte ${byte}$`));
 });

@@ -12,7 +12,7 @@ import { asOrdinaryUser } from "../ordinary-user.js";
 import { tempDir } from "../temp-dir.js";
 
 describe("tags file", () => {
-  test("is written sorted, indented by two, without a final newline, for the owner alone", () => {
+  test("writes sorted tags with two-space indentation, no trailing newline and mode 0600", () => {
     const path = join(tempDir(), "tags.json");
     writeTagsFile(
       path,
@@ -31,7 +31,7 @@ describe("tags file", () => {
     );
   });
 
-  test("is replaced as a whole, closed to others, and a link stays a link", () => {
+  test("replaces the target of a symlink and resets its mode to 0600", () => {
     const directory = tempDir({ "tags.json": '{"old":"1"}' });
     const path = join(directory, "tags.json");
     const link = join(directory, "link.json");
@@ -44,7 +44,7 @@ describe("tags file", () => {
     expect(readdirSync(directory).sort()).toEqual(["link.json", "tags.json"]);
   });
 
-  test("is rewritten in a folder where no file can be made", () => {
+  test("rewrites the tags file in place when its directory is read-only", () => {
     const directory = tempDir({ "tags.json": '{"old":"1"}' });
     const path = join(directory, "tags.json");
     chmodSync(path, 0o666);
@@ -55,7 +55,7 @@ describe("tags file", () => {
     chmodSync(directory, 0o755);
   });
 
-  test("that cannot be written is named", () => {
+  test("reports the path when the tags file cannot be written", () => {
     expect(() => writeTagsFile("/nonexistent/tags.json", new Map())).toThrow(
       "Failed to write tags file: open /nonexistent/tags.json: no such file or directory",
     );
@@ -65,18 +65,18 @@ describe("tags file", () => {
     { text: '{"a":1}', fault: 'Failed to decode tags file: the value of "a" is no string' },
     { text: "[]", fault: "Failed to decode tags file: expected an object of strings" },
     { text: "{", fault: "Failed to decode tags file: unexpected EOF" },
-  ])("with $text is refused", ({ text, fault }) => {
+  ])("rejects a tags file with the content $text", ({ text, fault }) => {
     const path = join(tempDir({ "tags.json": text }), "tags.json");
     expect(() => readTagsFile(path)).toThrow(fault);
   });
 
-  test("replaces the tags at the start, if it is there", () => {
+  test("loads the initial tags from the tags file if it exists", () => {
     const tagsFile = join(tempDir({ "tags.json": '{"a":"1"}' }), "tags.json");
     expect(readAgentFiles({ ...defaults, tagsFile }).tags).toEqual(new Map([["a", "1"]]));
     expect(readAgentFiles({ ...defaults, tagsFile: `${tagsFile}x` }).tags).toEqual(new Map());
   });
 
-  test("admits no tags from elsewhere", () => {
+  test("rejects configured tags together with a tags file", () => {
     const tags = new Map([["a", "1"]]);
     expect(() => readAgentFiles({ ...defaults, tags, tagsFile: "/tmp/x" })).toThrow(
       "Tags config not allowed while using tag files",
@@ -84,20 +84,20 @@ describe("tags file", () => {
   });
 });
 
-describe("keys", () => {
+describe("loadKeyring", () => {
   const key = (size: number): string => Buffer.alloc(size, size).toString("base64");
   const keyringFile = (text: string): string => join(tempDir({ "keys.json": text }), "keys.json");
 
-  test("are absent without encryption", () => {
+  test("returns no keyring when encryption is disabled", () => {
     expect(loadKeyring({ encryptKey: "", keyringFile: "" })).toBeUndefined();
   });
 
-  test.for([16, 24, 32])("of %i bytes can be given", (size) => {
+  test.for([16, 24, 32])("accepts a key of %i bytes", (size) => {
     const keyring = loadKeyring({ encryptKey: key(size), keyringFile: "" });
     expect(keyring?.primary).toEqual(new Uint8Array(size).fill(size));
   });
 
-  test("come from a file, the first is the primary", () => {
+  test("loads keys from a file and uses the first as primary", () => {
     const file = keyringFile(JSON.stringify([key(32), key(16)]));
     const keyring = loadKeyring({ encryptKey: "", keyringFile: file });
     expect(keyring?.keys().map((one) => one.length)).toEqual([32, 16]);
@@ -109,7 +109,7 @@ describe("keys", () => {
     { encryptKey: "YWJjZGVmZ2hpamtsbW5v_w==", fault: /illegal base64 data at input byte 20$/ },
     { encryptKey: `${key(16)}=`, fault: /illegal base64 data/ },
     { encryptKey: "YWJj", fault: /^Invalid encryption key: key size must be 16, 24 or 32 bytes$/ },
-  ])("$encryptKey is refused", ({ encryptKey, fault }) => {
+  ])("rejects the encryption key $encryptKey", ({ encryptKey, fault }) => {
     expect(() => loadKeyring({ encryptKey, keyringFile: "" })).toThrow(fault);
   });
 
@@ -120,18 +120,18 @@ describe("keys", () => {
     { text: "{}", fault: /^Failed to decode keyring file: expected a list of strings$/ },
     { text: "[1]", fault: /^Failed to decode keyring file: expected a list of strings$/ },
     { text: "x", fault: /^Failed to decode keyring file: / },
-  ])("a keyring of $text is refused", ({ text, fault }) => {
+  ])("rejects a keyring file with the content $text", ({ text, fault }) => {
     const file = keyringFile(text);
     expect(() => loadKeyring({ encryptKey: "", keyringFile: file })).toThrow(fault);
   });
 
-  test("a keyring file that is missing is named", () => {
+  test("reports the path of a missing keyring file", () => {
     expect(() => loadKeyring({ encryptKey: "", keyringFile: "/nonexistent" })).toThrow(
       "open /nonexistent: no such file or directory",
     );
   });
 
-  test("both at once are refused", () => {
+  test("rejects an encryption key together with a keyring file", () => {
     expect(() => loadKeyring({ encryptKey: key(16), keyringFile: "x" })).toThrow(
       "Encryption key not allowed while using a keyring",
     );

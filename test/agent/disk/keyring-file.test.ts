@@ -22,7 +22,7 @@ const text = `[
 const path = (files: Record<string, string> = {}): string => join(tempDir(files), "keys.json");
 const old = { "keys.json": '["AQEBAQEBAQEBAQEBAQEBAQ=="]' };
 
-test("the keys are written as Serf writes them, primary first, and read again", () => {
+test("writes keys in Serf's format with the primary first and reads them back", () => {
   const file = path();
   saveKeyring(file, [first, second]);
   expect(readFileSync(file, "utf8")).toBe(text);
@@ -30,13 +30,13 @@ test("the keys are written as Serf writes them, primary first, and read again", 
   expect(keyring?.keys()).toEqual([first, second]);
 });
 
-test("a new file is for the owner alone", () => {
+test("creates a new keyring file with mode 0600", () => {
   const file = path();
   saveKeyring(file, [first]);
   expect(statSync(file).mode & 0o777).toBe(0o600);
 });
 
-test.for([0o600, 0o640, 0o644])("a file of mode %o keeps it", (mode) => {
+test.for([0o600, 0o640, 0o644])("preserves the keyring file's mode %o", (mode) => {
   const file = path(old);
   chmodSync(file, mode);
   saveKeyring(file, [first, second]);
@@ -44,14 +44,14 @@ test.for([0o600, 0o640, 0o644])("a file of mode %o keeps it", (mode) => {
   expect(readFileSync(file, "utf8")).toBe(text);
 });
 
-test.runIf(process.geteuid?.() === 0)("a file of another user stays theirs", () => {
+test.runIf(process.geteuid?.() === 0)("preserves the keyring file's owner", () => {
   const file = path(old);
   chownSync(file, 1_234, 2_345);
   saveKeyring(file, [first, second]);
   expect(statSync(file)).toMatchObject({ uid: 1_234, gid: 2_345 });
 });
 
-test("a new file takes the place of the old one, so that a crash leaves one of them", () => {
+test("replaces the keyring file atomically by rename", () => {
   const file = path(old);
   const before = statSync(file).ino;
   saveKeyring(file, [first, second]);
@@ -59,7 +59,7 @@ test("a new file takes the place of the old one, so that a crash leaves one of t
   expect(readdirSync(join(file, ".."))).toEqual(["keys.json"]);
 });
 
-test("a link stays a link, and the file behind it is rewritten", () => {
+test("rewrites the target of a symlink and keeps the link", () => {
   const [file, folder] = [path(old), tempDir()];
   const link = join(folder, "link.json");
   symlinkSync(file, link);
@@ -69,14 +69,14 @@ test("a link stays a link, and the file behind it is rewritten", () => {
   expect(readdirSync(folder)).toEqual(["link.json"]);
 });
 
-test("what a crash left beside the file is in nobody's way", () => {
+test("overwrites a temporary file left by a crash", () => {
   const file = path(old);
   writeFileSync(`${file}.${process.pid}.tmp`, "half a ke");
   saveKeyring(file, [first, second]);
   expect(readdirSync(join(file, ".."))).toEqual(["keys.json"]);
 });
 
-test("in a folder where no file can be made, a file that can be written is", () => {
+test("rewrites the keyring file in place when its directory is read-only", () => {
   const file = path(old);
   chmodSync(file, 0o666);
   const folder = join(file, "..");
@@ -87,7 +87,7 @@ test("in a folder where no file can be made, a file that can be written is", () 
   chmodSync(folder, 0o755);
 });
 
-test("a file that cannot be written stays as it is, and is named", () => {
+test("reports the path and leaves a read-only keyring file unchanged", () => {
   const file = path(old);
   chmodSync(file, 0o444);
   const folder = join(file, "..");
@@ -101,7 +101,7 @@ test("a file that cannot be written stays as it is, and is named", () => {
   expect(readFileSync(file, "utf8")).toBe(old["keys.json"]);
 });
 
-test("a link to a file that is gone leads to a new one", () => {
+test("creates the target of a dangling symlink", () => {
   const folder = tempDir();
   const [link, file] = [join(folder, "link.json"), join(folder, "keys.json")];
   symlinkSync("keys.json", link);
@@ -113,14 +113,14 @@ test("a link to a file that is gone leads to a new one", () => {
 test.for([
   { what: "nowhere", target: "/nonexistent/keys.json", reason: "no such file or directory" },
   { what: "itself", target: "keys.json", reason: "too many levels of symbolic links" },
-])("a link to $what is named", ({ target, reason }) => {
+])("reports the path of a symlink that points to $what", ({ target, reason }) => {
   const file = path();
   symlinkSync(target, file);
   const whole = `Failed to write keyring file: open ${file}: ${reason}`;
   expect(() => saveKeyring(file, [first])).toThrow(whole);
 });
 
-test("a folder in the file's place is named", () => {
+test("reports an error when the keyring path is a directory", () => {
   const folder = tempDir({ inside: "" });
   expect(() => saveKeyring(folder, [first])).toThrow(
     `Failed to write keyring file: open ${folder}: is a directory`,

@@ -48,14 +48,14 @@ const readers = [
   },
 ] as const;
 
-describe.for(readers)("the $file", ({ file, read, text }) => {
+describe.for(readers)("text encodings of the $file", ({ file, read, text }) => {
   const saved = (bytes: string | Buffer): string => {
     const path = join(tempDir(), "file");
     writeFileSync(path, bytes);
     return path;
   };
 
-  test("says the same however an editor has saved it", () => {
+  test("parses identically with any BOM encoding, line ending or trailing whitespace", () => {
     const shown = (path: string) => JSON.stringify(read(path)).replaceAll(path, "");
     const expected = shown(saved(text));
     fc.assert(
@@ -69,7 +69,7 @@ describe.for(readers)("the $file", ({ file, read, text }) => {
 
   // The journal is written by the agent, so it has no hint about encodings.
   if (file === "handler journal") return;
-  test("names an encoding that it does not mark", () => {
+  test("rejects UTF-16 without a byte order mark and suggests UTF-8", () => {
     const path = saved(Buffer.from(text, "utf16le"));
     expect(() => read(path)).toThrow(/UTF-16 without a byte-order mark; save it as UTF-8/);
   });

@@ -72,7 +72,7 @@ const leave: SnapshotRecord = { kind: "leave" };
 /** A file of comments that has no records but is large enough to trigger compaction. */
 const longFile = `# ${"x".repeat(1_400)}\n`.repeat(100);
 
-test("lines are written at once after a quiet time, else within half a second", () => {
+test("writes the first line immediately and batches later ones for 500 ms", () => {
   const snapshot = new Recording();
   snapshot.add(alive("a"), alive("b", 2));
   expect(snapshot.text).toBe("alive: a 10.0.1.1:7946\n");
@@ -83,7 +83,7 @@ test("lines are written at once after a quiet time, else within half a second", 
   expect(snapshot.text).toBe("alive: a 10.0.1.1:7946\nalive: b 10.0.1.2:7946\nclock: 3\n");
 });
 
-test("a leave is safe on disk when it returns, and closing keeps the rest", async () => {
+test("syncs a leave immediately and flushes the remaining lines on close", async () => {
   const snapshot = new Recording();
   snapshot.add(alive("a"), clock(3), leave);
   const text = "alive: a 10.0.1.1:7946\nclock: 3\nleave\n";
@@ -94,7 +94,7 @@ test("a leave is safe on disk when it returns, and closing keeps the rest", asyn
   expect(snapshot.disk.openHandles).toBe(0);
 });
 
-test("a name that is no UTF-8 is written and read byte by byte", async () => {
+test("round-trips a member name that is not valid UTF-8", async () => {
   const snapshot = new Recording();
   snapshot.add(alive("caf\udce9 \u00fc"));
   expect(snapshot.text).toBe("alive: caf\xe9 \xc3\xbc 10.0.1.1:7946\n");
@@ -102,7 +102,7 @@ test("a name that is no UTF-8 is written and read byte by byte", async () => {
   expect(name).toBe("caf\udce9 \u00fc");
 });
 
-test("a long file is compacted, and what comes meanwhile is not lost", async () => {
+test("compacts a large file without losing records appended during compaction", async () => {
   const snapshot = new Recording(new MemoryDisk({ [path]: longFile }));
   snapshot.add(alive("a"), alive("b", 2));
   expect(snapshot.text?.length).toBeGreaterThan(131_072);
@@ -123,7 +123,7 @@ test.for([
   { call: "create", code: "ENOSPC" },
   { call: "rename", code: "EIO" },
   { call: "sync", code: "EIO" },
-] as const)("when a compaction fails ($call: $code) the file goes on growing", async (row) => {
+] as const)("keeps appending when compaction fails in $call with $code", async (row) => {
   const snapshot = new Recording(new MemoryDisk({ [path]: longFile }));
   snapshot.disk.refused.set(row.call, row.code);
   for (let time = 1; time < 20; time += 1) {
@@ -146,24 +146,21 @@ test.for([
 test.for([
   { call: "create", code: "EROFS" },
   { call: "rename", code: "EBUSY" },
-] as const)(
-  "a file that no other can replace ($call: $code) is compacted all the same",
-  async (row) => {
-    const snapshot = new Recording(new MemoryDisk({ [path]: longFile }));
-    snapshot.disk.refused.set(row.call, row.code);
-    snapshot.add(alive("a"), alive("b", 2));
-    await snapshot.disk.finishSyncs();
-    snapshot.run(1_000);
-    expect(snapshot.text?.length).toBeLessThan(200);
-    snapshot.add({ kind: "not-alive", name: "a" });
-    snapshot.run(1_000);
-    expect([...new Recording(snapshot.disk.next()).recovered.state.alive.keys()]).toEqual(["b"]);
-    expect([...snapshot.disk.files.keys()]).toEqual([path]);
-    expect(snapshot.disk.openHandles).toBe(1);
-  },
-);
+] as const)("compacts in place when $call fails with $code", async (row) => {
+  const snapshot = new Recording(new MemoryDisk({ [path]: longFile }));
+  snapshot.disk.refused.set(row.call, row.code);
+  snapshot.add(alive("a"), alive("b", 2));
+  await snapshot.disk.finishSyncs();
+  snapshot.run(1_000);
+  expect(snapshot.text?.length).toBeLessThan(200);
+  snapshot.add({ kind: "not-alive", name: "a" });
+  snapshot.run(1_000);
+  expect([...new Recording(snapshot.disk.next()).recovered.state.alive.keys()]).toEqual(["b"]);
+  expect([...snapshot.disk.files.keys()]).toEqual([path]);
+  expect(snapshot.disk.openHandles).toBe(1);
+});
 
-test("a leave during a compaction stays the last word", async () => {
+test("discards a running compaction when a leave is recorded", async () => {
   const snapshot = new Recording(new MemoryDisk({ [path]: longFile }));
   snapshot.add(alive("a"), leave);
   await snapshot.disk.finishSyncs();
@@ -173,7 +170,7 @@ test("a leave during a compaction stays the last word", async () => {
   expect(snapshot.disk.openHandles).toBe(0);
 });
 
-test("a full disk is told of once; no line is torn, none is lost once there is room", () => {
+test("logs a full disk once and writes all lines intact when space is available", () => {
   const snapshot = new Recording();
   snapshot.add(alive("a"));
   snapshot.run(1_000);
@@ -193,7 +190,7 @@ test("a full disk is told of once; no line is torn, none is lost once there is r
   expect(snapshot.log.at("info")).toEqual(["snapshot is written again"]);
 });
 
-test("what cannot even be cut off is cut off before the next line", () => {
+test("retries a failed truncate before appending the next line", () => {
   const snapshot = new Recording();
   snapshot.disk.free = 10;
   snapshot.disk.refused.set("truncate", "EIO");
@@ -207,7 +204,7 @@ test("what cannot even be cut off is cut off before the next line", () => {
   expect(snapshot.text).toBe("alive: a 10.0.1.1:7946\n");
 });
 
-test("what waits for a full disk is bounded: then the file is written anew", async () => {
+test("drops the write buffer when it overflows on a full disk and rewrites the file later", async () => {
   const snapshot = new Recording();
   snapshot.add(alive("a"));
   snapshot.run(1_000);
@@ -234,7 +231,7 @@ test("what waits for a full disk is bounded: then the file is written anew", asy
   expect(snapshot.text?.endsWith("\nclock: 7\n")).toBe(true);
 });
 
-test("a member that leaves while lines were given up has left for the next start", async () => {
+test("persists a leave after buffered lines were dropped", async () => {
   const snapshot = new Recording();
   snapshot.disk.free = 0;
   for (let index = 0; index < 12; index += 1)
@@ -245,7 +242,7 @@ test("a member that leaves while lines were given up has left for the next start
   expect(new Recording(snapshot.disk.next(true)).recovered.state.alive.size).toBe(0);
 });
 
-test("a file that was torn goes on with a line of its own", () => {
+test("truncates a partial last line before appending", () => {
   const disk = new MemoryDisk({ [path]: "alive: a 10.0.1.1:7946\nalive: b 10.0.1" });
   const snapshot = new Recording(disk);
   expect(snapshot.recovered.state.alive.size).toBe(1);
@@ -256,7 +253,7 @@ test("a file that was torn goes on with a line of its own", () => {
   expect(snapshot.text).toBe("alive: a 10.0.1.1:7946\nalive: c 10.0.1.3:7946\n");
 });
 
-test("a damaged file is kept aside, and what can be read of it is used", () => {
+test("backs up a corrupt file and recovers its readable records", () => {
   const damaged = "alive: a 10.0.1.1:7946\n\0\0\0\0\nclock: 7\nalive: b";
   const snapshot = new Recording(
     new MemoryDisk({ [path]: damaged, [`${path}.unreadable-1`]: "x" }),
@@ -274,7 +271,7 @@ test("a damaged file is kept aside, and what can be read of it is used", () => {
   ]);
 });
 
-test("a file that went through an editor is read, and goes on as we write it", () => {
+test("reads a file with a BOM and CRLF line endings and rewrites it normally", () => {
   const edited = Buffer.from("\ufeffalive: a 10.0.1.1:7946\r\nclock: 7\r\n", "utf16le");
   const snapshot = new Recording(new MemoryDisk({ [path]: edited }));
   expect(snapshot.recovered.state).toMatchObject({ clock: 7 });
@@ -285,13 +282,13 @@ test("a file that went through an editor is read, and goes on as we write it", (
   expect(snapshot.log.at("warn")).toEqual(["damaged snapshot kept aside"]);
 });
 
-test("of a line without end the log shows the beginning", () => {
+test("logs only the first 200 characters of an unrecognized line", () => {
   const snapshot = new Recording(new MemoryDisk({ [path]: `${"x".repeat(100_000)}\n` }));
   expect(snapshot.log.at("warn")[0]).toBe(`Unrecognized snapshot line: ${"x".repeat(200)}...`);
 });
 
 test.for(["duplicate", "create", "rename"] as const)(
-  "a damaged file that cannot be kept (%s) is not touched, and the agent starts",
+  "starts without modifying a corrupt file when %s fails during its replacement",
   (call) => {
     const disk = new MemoryDisk({ [path]: "clock: 7\njunk\n" });
     disk.refused.set(call, "EIO");
@@ -303,7 +300,7 @@ test.for(["duplicate", "create", "rename"] as const)(
   },
 );
 
-test("a damaged file that no other can replace is kept aside as well", () => {
+test("backs up a corrupt file that can only be rewritten in place", () => {
   const damaged = "alive: a 10.0.1.1:7946\nnonsense\n";
   const disk = new MemoryDisk({ [path]: damaged });
   disk.refused.set("rename", "EPERM");
@@ -314,7 +311,7 @@ test("a damaged file that no other can replace is kept aside as well", () => {
   expect(disk.openHandles).toBe(1);
 });
 
-test("a file that cannot be read is kept aside, and a new one is begun", () => {
+test("renames an unreadable file and starts a new one", () => {
   const disk = new MemoryDisk({ [path]: "clock: 7\n" });
   disk.refused.set("read", "EIO");
   const snapshot = new Recording(disk);
@@ -325,7 +322,7 @@ test("a file that cannot be read is kept aside, and a new one is begun", () => {
   expect(snapshot.log.at("error")).toEqual(["snapshot could not be read"]);
 });
 
-test("a file that can be neither read nor moved is left alone", () => {
+test("leaves a file unchanged if it can be neither read nor renamed", () => {
   const disk = new MemoryDisk({ [path]: "clock: 7\n" });
   disk.refused.set("read", "EACCES").set("rename", "EACCES");
   const snapshot = new Recording(disk);
@@ -333,13 +330,13 @@ test("a file that can be neither read nor moved is left alone", () => {
   expect(snapshot.text).toBe("clock: 7\n");
 });
 
-test("what Serf left when it ended between removing and renaming is found", () => {
+test("recovers the compacted file if Serf crashed between remove and rename", () => {
   const snapshot = new Recording(new MemoryDisk({ [`${path}.compact`]: "clock: 7\n" }));
   expect(snapshot.recovered.state.clock).toBe(7);
   expect([...snapshot.disk.files.keys()]).toEqual([path]);
 });
 
-test("what is left of a compaction counts for nothing", () => {
+test("removes a leftover compacted file when the snapshot exists", () => {
   const disk = new MemoryDisk({ [path]: "clock: 7\n", [`${path}.compact`]: "clock: 9" });
   expect(new Recording(disk).recovered.state.clock).toBe(7);
   expect([...disk.files.keys()]).toEqual([path]);
@@ -456,15 +453,15 @@ const lives = (check: (story: Story) => void): Promise<void> =>
     { numRuns: 200 },
   );
 
-test("wherever the process ends, nothing is lost that is half a second old", async () => {
+test("loses no record older than 500 ms on a crash at any point", async () => {
   await lives((story) => story.check(story.snapshot.disk.next(), story.flushed));
 });
 
-test("wherever the power goes, the file is what it was at some point, and a leave stays", async () => {
+test("recovers a consistent prefix that includes any leave after a power failure at any point", async () => {
   await lives((story) => story.check(story.snapshot.disk.next(true), story.synced));
 });
 
-test("however full the disk is, no line is torn, and with room all is there", async () => {
+test("never leaves a partial line on a full disk and writes everything once space is available", async () => {
   await fc.assert(
     fc.asyncProperty(
       beginnings,
@@ -488,7 +485,7 @@ test("however full the disk is, no line is torn, and with room all is there", as
   );
 });
 
-test("a start that ends anywhere loses nothing of a damaged file", async () => {
+test("preserves a corrupt file if recovery crashes at any point", async () => {
   const damaged = "alive: a 10.0.1.1:7946\njunk\nclock: 7\n";
   for (let life = 0; life < 120; life += 1) {
     const disk = new MemoryDisk({ [path]: damaged });
@@ -511,7 +508,7 @@ function onDisk(file: string): RecoveredSnapshot & { readonly log: RecordedLog }
   return { ...openSnapshot(file, false, surroundings), log };
 }
 
-test("on a real disk: a new file has Serf's mode, a compacted one keeps what it had", async () => {
+test("creates a real file with Serf's mode and preserves the mode across compaction", async () => {
   const directory = tempDir({ old: longFile });
   const made = join(directory, "new");
   const { file } = onDisk(made);
@@ -534,7 +531,7 @@ test("on a real disk: a new file has Serf's mode, a compacted one keeps what it 
   expect(formatAddress(onDisk(link).state.alive.get("a") as never)).toBe("10.0.1.1:7946");
 });
 
-test("on a real disk: a damaged file is kept aside", async () => {
+test("backs up a corrupt snapshot on a real disk", async () => {
   const directory = tempDir({ s: "clock: 7\njunk\n" });
   const { file, state } = onDisk(join(directory, "s"));
   await file?.close();
@@ -545,7 +542,7 @@ test("on a real disk: a damaged file is kept aside", async () => {
   );
 });
 
-test("a path that can be no snapshot is refused with its reason", () => {
+test("rejects an unusable snapshot path with the reason", () => {
   const directory = tempDir({ file: "" });
   mkdirSync(join(directory, "d"));
   const failure = (file: string) => {

@@ -12,11 +12,11 @@ function timeless(text: string): string {
   return text.replace(/\d{4}\/\d\d\/\d\d \d\d:\d\d:\d\d/, "TIME");
 }
 
-describe("a line", () => {
+describe("formatLine", () => {
   const time = new Date(2026, 10, 3, 4, 5, 6, 789).getTime();
   const record = { time, level: "info", component: "serf", fields: {}, message: "hello" } as const;
 
-  test("has Serf's form, in local time", () => {
+  test("uses Serf's log format in local time", () => {
     expect(formatLine(record)).toBe("2026/11/03 04:05:06 [INFO] serf: hello");
   });
 
@@ -25,11 +25,11 @@ describe("a line", () => {
     { level: "debug", name: "DEBUG" },
     { level: "warn", name: "WARN" },
     { level: "error", name: "ERR" },
-  ] as const)("calls $level $name", ({ level, name }) => {
+  ] as const)("labels the level $level as $name", ({ level, name }) => {
     expect(formatLine({ ...record, level })).toBe(`2026/11/03 04:05:06 [${name}] serf: hello`);
   });
 
-  test("ends with the fields", () => {
+  test("appends the fields as key=value pairs", () => {
     const fields = {
       member: "web-1",
       reason: 'no "route"',
@@ -44,7 +44,7 @@ describe("a line", () => {
     );
   });
 
-  test("stays one line, whatever a peer calls itself", () => {
+  test("escapes control characters in messages and fields", () => {
     const message =
       "EventMemberJoin: a\n2026/11/03 04:05:06 [ERR] agent: forged\u001b[2J\u2028 127.0.0.1";
     const fields = { member: "b\nc\u009b" };
@@ -55,8 +55,8 @@ describe("a line", () => {
   });
 });
 
-describe("stdout", () => {
-  test("gets the lines from its level on, indented by four, once the gate is open", () => {
+describe("log output to stdout", () => {
+  test("buffers lines until open and then writes those at or above its level, indented", () => {
     const { logs, written } = logsAt("warn");
     const log = logs.of("agent");
     log.warn({}, "first");
@@ -71,7 +71,7 @@ describe("stdout", () => {
     ]);
   });
 
-  test("follows a change of level from the next line on", () => {
+  test("applies a level change to the next line", () => {
     const { logs, written } = logsAt("INFO");
     logs.open();
     const log = logs.of("serf");
@@ -81,7 +81,7 @@ describe("stdout", () => {
     expect(written()).toEqual(["    TIME [DEBUG] serf: after\n"]);
   });
 
-  test("keeps its level when the new one does not exist", () => {
+  test("keeps the current level when the new one is unknown", () => {
     const { logs, written } = logsAt("err");
     logs.open();
     expect(() => logs.setLevel("loud")).toThrow(
@@ -91,13 +91,13 @@ describe("stdout", () => {
     expect(written()).toEqual([]);
   });
 
-  test("does not start with a level that does not exist", () => {
+  test("rejects an unknown initial level", () => {
     expect(() => logsAt("error")).toThrow("Invalid log level: ERROR.");
   });
 });
 
-describe("a monitor", () => {
-  test("gets the kept lines of its level, also those that stdout does not show, then follows", () => {
+describe("log monitor", () => {
+  test("replays recent lines at the monitor's level and then streams new ones", () => {
     const { logs } = logsAt("err");
     const log = logs.of("agent");
     log.debug({}, "one");
@@ -112,7 +112,7 @@ describe("a monitor", () => {
     expect(seen).toEqual(["TIME [DEBUG] agent: one", "TIME [INFO] agent: three a=1"]);
   });
 
-  test("gets the last 512 lines in order", () => {
+  test("replays the last 512 lines in order", () => {
     const { logs } = logsAt("err");
     const log = logs.of("agent");
     for (let count = 1; count <= 700; count += 1) log.info({}, `line ${count}`);
@@ -121,7 +121,7 @@ describe("a monitor", () => {
     expect(seen).toEqual(Array.from({ length: 512 }, (_, index) => String(189 + index)));
   });
 
-  test("of a level that does not exist is refused", () => {
+  test("rejects an unknown monitor level", () => {
     expect(() => logsAt("err").logs.monitor("loud", () => {})).toThrow("Unknown log level: LOUD");
   });
 });

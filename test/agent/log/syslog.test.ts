@@ -20,13 +20,13 @@ function stripped(text: string): string {
   return text.replaceAll(/>\w{3} [ \d]\d \d\d:\d\d:\d\d serf\[\d+\]/g, ">TIME serf[PID]");
 }
 
-test.for(["BOGUS", "", "16"])("'%s' is no facility", async (facility) => {
+test.for(["BOGUS", "", "16"])("rejects the syslog facility '%s'", async (facility) => {
   await expect(Syslog.open(facility, [])).rejects.toThrow(
     `Syslog setup failed: invalid syslog facility: ${facility}`,
   );
 });
 
-test("without a daemon the places where one would be are named", async () => {
+test("lists the socket paths that were tried when no daemon is listening", async () => {
   const directory = tempDir({ file: "" });
   const places = [join(directory, "none"), join(directory, "file")];
   await expect(Syslog.open("local0", places)).rejects.toThrow(
@@ -34,7 +34,7 @@ test("without a daemon the places where one would be are named", async () => {
   );
 });
 
-test("a daemon that takes connections gets lines on one", async () => {
+test("sends all priorities over one connection to a stream socket daemon", async () => {
   const socket = join(tempDir(), "log");
   let text = "";
   const server = createServer((client) => {
@@ -61,7 +61,7 @@ test("a daemon that takes connections gets lines on one", async () => {
   expect(text).toContain(`serf[${process.pid}]`);
 });
 
-test("syslog gets what stdout gets, at once and without time and level", () => {
+test("copies log records to syslog immediately, without timestamp and level", () => {
   const lines: string[] = [];
   const logs = new Logs("warn", () => {});
   logs.copyTo((level, text) => lines.push(`${level} ${text}`));
@@ -73,9 +73,9 @@ test("syslog gets what stdout gets, at once and without time and level", () => {
 });
 
 describe.skipIf(missingPrograms("logger", "socat").length > 0)(
-  "a daemon that takes datagrams",
+  "syslog over a datagram socket",
   () => {
-    test("gets them from the program logger, in order and whole", async () => {
+    test("delivers complete lines in order through the logger program", async () => {
       const socket = join(tempDir(), "log");
       const daemon = spawn("socat", ["-u", `UNIX-RECV:${socket}`, "STDOUT"]);
       onTestFinished(() => void daemon.kill());
@@ -116,7 +116,7 @@ function textOf(directory: string, file: string): string {
   return existsSync(name) ? readFileSync(name, "utf8") : "";
 }
 
-test("another logger than that of util-linux runs once for each priority", async () => {
+test("starts one logger process per priority when logger is not from util-linux", async () => {
   const directory = replaceLogger('[ "$1" = --version ] && exit 1; cat > "$2 $4"');
   const program = new Syslog(16, loggerProgram("/no/log", "serf[7]"));
   onTestFinished(() => program.close());
@@ -134,7 +134,7 @@ test("another logger than that of util-linux runs once for each priority", async
   expect(textOf(directory, "serf[7] local0.warning")).toBe("two\n");
 });
 
-test("a logger that ends is started anew, and what was dropped meanwhile is counted", async () => {
+test("restarts a logger process that exits and reports the number of dropped lines", async () => {
   const directory = replaceLogger(
     '[ "$1" = --version ] && echo util-linux && exit; read -r line; echo "$line" >> out',
   );
@@ -155,7 +155,7 @@ test("a logger that ends is started anew, and what was dropped meanwhile is coun
   );
 });
 
-test("a logger that reads nothing makes nobody wait", () => {
+test("drops lines instead of blocking when the logger process does not read", () => {
   replaceLogger('[ "$1" = --version ] && echo util-linux && exit; exec sleep 5');
   const program = new Syslog(16, loggerProgram("/no/log", "serf[7]"));
   const before = process.memoryUsage().arrayBuffers;
@@ -166,14 +166,14 @@ test("a logger that reads nothing makes nobody wait", () => {
   expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(5_000_000);
 });
 
-test("without the program that is said", async () => {
+test("throws when the logger program is missing", async () => {
   process.env.PATH = tempDir();
   expect(() => loggerProgram("/no/log", "serf[7]")).toThrow(
     '/no/log takes datagrams, which are sent with the program "logger"',
   );
 });
 
-test("without file descriptors for the program lines are dropped, and later ones come", () => {
+test("drops lines while file descriptors are exhausted and recovers afterwards", () => {
   replaceLogger('[ "$1" = --version ] && echo util-linux && exit; exec cat');
   const module = new URL("../../../dist/agent/log/syslog.js", import.meta.url);
   const script = `

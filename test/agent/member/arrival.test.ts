@@ -15,7 +15,7 @@ function arrival(settings: Partial<typeof nobody> | object = {}, remembered: str
   return { arrived, seen, world };
 }
 
-test("nothing is known before we are a member ourselves", () => {
+test("reports not joined until the local node has started", () => {
   const { arrived } = arrival();
   expect(arrived.isComplete).toBe(false);
   arrived.begin();
@@ -27,7 +27,7 @@ test.for<{ why: string; settings: object; remembered: string[] }>([
   { why: "retry_join", settings: { retryJoin: ["x"] }, remembered: [] },
   { why: "discover", settings: { discover: "x" }, remembered: [] },
   { why: "a snapshot with others", settings: {}, remembered: ["me", "web1"] },
-])("with $why the list is not believed before a member answered or is there", (row) => {
+])("reports not joined with $why until a seed responds or a peer is alive", (row) => {
   const joining = arrival(row.settings, row.remembered);
   joining.arrived.begin();
   joining.seen.push(member("web1", { status: "failed" }));
@@ -45,7 +45,7 @@ test.for<{ why: string; settings: object; remembered: string[] }>([
   expect(met.arrived.isComplete).toBe(true);
 });
 
-test("a snapshot of nobody but ourselves is nobody to wait for", () => {
+test("reports joined when the snapshot contains only the local member", () => {
   const { arrived } = arrival({}, ["me"]);
   arrived.begin();
   expect(arrived.isComplete).toBe(true);
@@ -59,14 +59,14 @@ function calm(settings: object = {}) {
   return { arrived, world };
 }
 
-test("what was joined, suspects nobody and did not change for two seconds is settled", () => {
+test("is settled after two seconds without changes or suspects", () => {
   const { arrived, world } = calm();
   expect(arrived.isSettled).toBe(true);
   world.now = 1_999;
   expect(arrived.isSettled).toBe(false);
 });
 
-test("a change begins two new seconds", () => {
+test("restarts the two-second quiet period on a membership change", () => {
   const { arrived, world } = calm();
   arrived.changed();
   world.now += 1_999;
@@ -75,11 +75,11 @@ test("a change begins two new seconds", () => {
   expect(arrived.isSettled).toBe(true);
 });
 
-test("an agent that has not joined yet is not settled", () => {
+test("is not settled before the agent has joined", () => {
   expect(calm({ retryJoin: ["x"] }).arrived.isSettled).toBe(false);
 });
 
-test("an agent that suspects a member is not settled", () => {
+test("is not settled while a member is suspect", () => {
   const { arrived, world } = calm();
   world.suspect = 1;
   expect(arrived.isSettled).toBe(false);

@@ -32,7 +32,7 @@ class Table {
   }
 }
 
-test("what stayed as it was is neither sorted nor described again", () => {
+test("reuses the sort order and unchanged member objects when the names are the same", () => {
   const table = new Table("c", "a", "b");
   const list = memberList(table);
   const before = list();
@@ -47,7 +47,7 @@ test("what stayed as it was is neither sorted nor described again", () => {
   expect(table.sorts).toBe(1);
 });
 
-test("one that was forgotten and one that came instead are noticed, also if it are as many", () => {
+test("detects added and removed members even if the count is unchanged", () => {
   const table = new Table("a", "b");
   const list = memberList(table);
   list();

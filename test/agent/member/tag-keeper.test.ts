@@ -35,8 +35,8 @@ async function keeper(beneath: Pairs = {}, initial: Pairs = {}) {
   };
 }
 
-describe("a tag that ends with the agent", () => {
-  test("is told and not kept, whatever else changes", async () => {
+describe("transient tags", () => {
+  test("advertises transient tags without writing them to the tags file", async () => {
     const { change, cover, now } = await keeper();
     await cover({ state: "draining", balancer: "edge" });
     expect(now()).toEqual({
@@ -50,7 +50,7 @@ describe("a tag that ends with the agent", () => {
     });
   });
 
-  test("covers what is kept, and shows it again when it is taken back", async () => {
+  test("overrides a persistent tag with a transient one and restores it on removal", async () => {
     const { change, cover, now } = await keeper();
     await change({ state: "starting" });
     await cover({ state: "draining" });
@@ -66,14 +66,17 @@ describe("a tag that ends with the agent", () => {
   test.for<{ set: Pairs; remove: string[]; told: Pairs }>([
     { set: { state: "ready" }, remove: [], told: { role: "web", state: "ready" } },
     { set: {}, remove: ["state"], told: { role: "web" } },
-  ])("gives way to a client that sets $set or deletes $remove", async ({ remove, set, told }) => {
-    const { change, cover, now } = await keeper();
-    await cover({ state: "draining" });
-    await change(set, ...remove);
-    expect(now()).toEqual({ told, kept: told });
-  });
+  ])(
+    "replaces a transient tag when a client sets $set or deletes $remove",
+    async ({ remove, set, told }) => {
+      const { change, cover, now } = await keeper();
+      await cover({ state: "draining" });
+      await change(set, ...remove);
+      expect(now()).toEqual({ told, kept: told });
+    },
+  );
 
-  test("that is too long changes nothing", async () => {
+  test("rejects an oversized transient tag and leaves the tags unchanged", async () => {
     const { change, cover, now } = await keeper();
     await change({ zone: "b" });
     const before = now();
@@ -84,8 +87,8 @@ describe("a tag that ends with the agent", () => {
   });
 });
 
-describe("a state that is found and not ordered", () => {
-  test("is told where nothing else is, and never kept", async () => {
+describe("derived state tag", () => {
+  test("advertises the derived state without writing it to the tags file", async () => {
     const { change, now, underlie } = await keeper({ state: "starting" });
     await underlie({ state: "ready" });
     expect(now()).toEqual({ told: { role: "web", state: "ready" }, kept: undefined });
@@ -96,19 +99,22 @@ describe("a state that is found and not ordered", () => {
     });
   });
 
-  test.for(["maint", "draining"])("gives way to %s until that is taken back", async (order) => {
-    const { change, now, underlie } = await keeper({ state: "starting" });
-    await change({ state: order });
-    await underlie({ state: "ready" });
-    expect(now()).toEqual({
-      told: { role: "web", state: order },
-      kept: { role: "web", state: order },
-    });
-    await change({}, "state");
-    expect(now()).toEqual({ told: { role: "web", state: "ready" }, kept: { role: "web" } });
-  });
+  test.for(["maint", "draining"])(
+    "lets the operator's %s state override the derived state until it is removed",
+    async (order) => {
+      const { change, now, underlie } = await keeper({ state: "starting" });
+      await change({ state: order });
+      await underlie({ state: "ready" });
+      expect(now()).toEqual({
+        told: { role: "web", state: order },
+        kept: { role: "web", state: order },
+      });
+      await change({}, "state");
+      expect(now()).toEqual({ told: { role: "web", state: "ready" }, kept: { role: "web" } });
+    },
+  );
 
-  test("is not overruled by who says ready", async () => {
+  test("ignores an operator's ready state in favor of the derived state", async () => {
     const { change, now, underlie } = await keeper({ state: "starting" }, { state: "ready" });
     await change({ state: "maint" });
     await change({ state: "ready" });
@@ -119,7 +125,7 @@ describe("a state that is found and not ordered", () => {
     });
   });
 
-  test("is covered by what ends with the agent", async () => {
+  test("lets a transient state override the derived state", async () => {
     const { cover, now, underlie } = await keeper({ state: "ready" });
     await cover({ state: "draining" });
     await underlie({ state: "starting" });

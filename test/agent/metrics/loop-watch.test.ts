@@ -61,7 +61,7 @@ test.for<{ what: string; span: Span; told: object[] }>([
     told: [{ how: "clock", took: 5_000 }],
   },
   { what: "a clock that is adjusted", span: { late: 1, jump: 400 }, told: [] },
-])("$what is told as $told", ({ span, told }) => {
+])("reports $what as $told", ({ span, told }) => {
   const { pass, stalls } = watched();
   pass({ late: 0 });
   pass(span);
@@ -69,7 +69,7 @@ test.for<{ what: string; span: Span; told: object[] }>([
   expect(stalls).toEqual(told);
 });
 
-test("stalls that follow each other are told once, and longer ones again", () => {
+test("suppresses further stalls for 10 s unless they are longer", () => {
   const { pass, stalls } = watched();
   for (const late of [500, 400, 500, 600, 300]) pass({ late });
   expect(stalls.map(({ took }) => took)).toEqual([500, 600]);
@@ -78,7 +78,7 @@ test("stalls that follow each other are told once, and longer ones again", () =>
   expect(stalls.map(({ took }) => took)).toEqual([500, 600, 300]);
 });
 
-test("delays are those of the last minute", () => {
+test("computes delay percentiles over the last minute", () => {
   const { pass, watch } = watched();
   expect(watch.delays()).toEqual({ p50: 0, p99: 0, max: 0 });
   pass({ late: 250 });
@@ -88,7 +88,7 @@ test("delays are those of the last minute", () => {
   expect(watch.delays()).toEqual({ p50: 2, p99: 2, max: 2 });
 });
 
-test("it looks no more once it was stopped", () => {
+test("cancels its timer on stop", () => {
   const { isWaiting, pass, watch } = watched();
   pass({ late: 0 });
   watch.stop();

@@ -19,32 +19,35 @@ function connected(sink: { readonly connected: boolean }): Promise<boolean> {
   return until("it is connected", () => sink.connected, { every: 10 });
 }
 
-test.for(["127.0.0.1", "::1"])("statsd gets lines in packets, at %s", async (ip) => {
-  const server = createSocket(ip === "::1" ? "udp6" : "udp4").bind(0, ip);
-  onTestFinished(() => void server.close());
-  await once(server, "listening");
-  const packets: string[] = [];
-  server.on("message", (packet) => packets.push(String(packet)));
-  const sink = openStatsd(at(ip, server.address().port), new RecordedLog());
-  onTestFinished(() => sink.close());
-  await connected(sink);
+test.for(["127.0.0.1", "::1"])(
+  "batches lines into statsd packets of at most 1,400 bytes at %s",
+  async (ip) => {
+    const server = createSocket(ip === "::1" ? "udp6" : "udp4").bind(0, ip);
+    onTestFinished(() => void server.close());
+    await once(server, "listening");
+    const packets: string[] = [];
+    server.on("message", (packet) => packets.push(String(packet)));
+    const sink = openStatsd(at(ip, server.address().port), new RecordedLog());
+    onTestFinished(() => sink.close());
+    await connected(sink);
 
-  sink.write("one:1.000000|c\n");
-  sink.write("two:2.500000|ms\n");
-  await until("they come together", () => packets.length > 0, { every: 10 });
-  expect(packets).toEqual(["one:1.000000|c\ntwo:2.500000|ms\n"]);
+    sink.write("one:1.000000|c\n");
+    sink.write("two:2.500000|ms\n");
+    await until("they come together", () => packets.length > 0, { every: 10 });
+    expect(packets).toEqual(["one:1.000000|c\ntwo:2.500000|ms\n"]);
 
-  packets.length = 0;
-  // Of 100 lines of 27 bytes each, 51 fit into the first packet.
-  const line = (index: number): string => `many${`${index}`.padStart(12, "0")}:1.00000|c\n`;
-  expect(line(0)).toHaveLength(27);
-  for (let index = 0; index < 100; index += 1) sink.write(line(index));
-  await until("all have come", () => packets.join("").length === 2_700, { every: 10 });
-  expect(packets.map((packet) => packet.length)).toEqual([1_377, 1_323]);
-  expect(packets.join("")).toBe(Array.from({ length: 100 }, (_, index) => line(index)).join(""));
-});
+    packets.length = 0;
+    // Of 100 lines of 27 bytes each, 51 fit into the first packet.
+    const line = (index: number): string => `many${`${index}`.padStart(12, "0")}:1.00000|c\n`;
+    expect(line(0)).toHaveLength(27);
+    for (let index = 0; index < 100; index += 1) sink.write(line(index));
+    await until("all have come", () => packets.join("").length === 2_700, { every: 10 });
+    expect(packets.map((packet) => packet.length)).toEqual([1_377, 1_323]);
+    expect(packets.join("")).toBe(Array.from({ length: 100 }, (_, index) => line(index)).join(""));
+  },
+);
 
-test("a statsd server that is not there is told of once, and costs nothing else", async () => {
+test("warns only once about an unreachable statsd server", async () => {
   const log = new RecordedLog();
   const sink = openStatsd(at("127.0.0.1", closedPort), log);
   onTestFinished(() => sink.close());
@@ -60,7 +63,7 @@ test("a statsd server that is not there is told of once, and costs nothing else"
   expect(log.at("warn")).toEqual(["statsd server cannot be reached"]);
 });
 
-test("a name that nobody knows is no reason to end", async () => {
+test("logs a warning and continues when the statsd host does not resolve", async () => {
   const log = new RecordedLog();
   // The label is too long for DNS, so the lookup fails without a network query.
   const host = `${"x".repeat(64)}.invalid`;
@@ -71,7 +74,7 @@ test("a name that nobody knows is no reason to end", async () => {
   expect(log.at("warn")).toEqual(["statsd server cannot be reached"]);
 });
 
-test("statsite gets lines on one connection, and on the next when that breaks", async () => {
+test("sends lines to statsite over one connection and reconnects when it breaks", async () => {
   const log = new RecordedLog();
   const clients: Socket[] = [];
   let text = "";
@@ -109,7 +112,7 @@ test("statsite gets lines on one connection, and on the next when that breaks", 
   ]);
 });
 
-test("what was written before the end still arrives", async () => {
+test("flushes pending lines to statsite on close", async () => {
   let text = "";
   let closed = false;
   const server = createServer((client) => {

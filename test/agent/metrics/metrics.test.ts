@@ -32,7 +32,7 @@ beforeEach(() => {
   process.env.TZ = "UTC";
 });
 
-test("the dump has the format of go-metrics", () => {
+test("dumps metrics in the go-metrics format", () => {
   const bench = new Bench();
   const { metrics } = bench;
   bench.time = begin + 5_987.5;
@@ -58,7 +58,7 @@ test.for([
   { zone: "Europe/Berlin", shown: "[2026-11-21 15:22:40 +0100 CET]" },
   { zone: "Asia/Kolkata", shown: "[2026-11-21 19:52:40 +0530 +0530]" },
   { zone: "America/Sao_Paulo", shown: "[2026-11-21 11:22:40 -0300 -03]" },
-])("times are those of the local zone: $zone", ({ zone, shown }) => {
+])("formats dump times in the local time zone $zone", ({ zone, shown }) => {
   process.env.TZ = zone;
   const bench = new Bench();
   bench.metrics.gauge("g", 1);
@@ -66,7 +66,7 @@ test.for([
   expect(bench.metrics.dump()).toContain(shown);
 });
 
-test("five intervals that are over are kept, and gaps take no place", () => {
+test("keeps the last five completed intervals and skips empty ones", () => {
   const bench = new Bench();
   for (let index = 0; index < 8; index += 1) {
     bench.metrics.gauge("g", index);
@@ -77,7 +77,7 @@ test("five intervals that are over are kept, and gaps take no place", () => {
   expect(values).toEqual(["3", "4", "5", "6", "7"]);
 });
 
-test("an interval tells 4,096 names of a kind apart, whatever is run or said", () => {
+test("tracks at most 4,096 names per metric type and interval", () => {
   const bench = new Bench();
   for (let index = 0; index < 5_000; index += 1) bench.metrics.count(`serf.events.${index}`);
   bench.metrics.count("serf.events.7");
@@ -87,7 +87,7 @@ test("an interval tells 4,096 names of a kind apart, whatever is run or said", (
   expect(lines.find((line) => line.includes(".events.7'"))).toContain("Count: 2 Sum: 2.000");
 });
 
-test("lines carry six decimals, and the host in the names of gauges alone", () => {
+test("sends values with six decimals and the host name only in gauge names", () => {
   const { lines, metrics } = new Bench(true);
   metrics.count("agent.ipc.accept");
   metrics.count("agent.ipc.command", 1, 4);
@@ -104,7 +104,7 @@ test("lines carry six decimals, and the host in the names of gauges alone", () =
   ]);
 });
 
-test("a name is one word of one line, whatever is run or said", () => {
+test("replaces whitespace and statsd delimiters in metric names", () => {
   const bench = new Bench(true);
   bench.metrics.sample("agent.invoke.echo a:b | tee\n/x", 1);
   expect(bench.lines.text).toBe("serf-agent.agent.invoke.echo_a_b___tee_/x:1.000000|ms\n");
@@ -118,7 +118,7 @@ test.for([
   { address: "10.0.0.1:0", fault: "address 10.0.0.1:0: invalid port" },
   { address: "10.0.0.1:99999", fault: "address 99999: invalid port" },
   { address: ":::", fault: "address :::: too many colons in address" },
-])("$address is no address of a server", ({ address, fault }) => {
+])("rejects the metrics server address $address", ({ address, fault }) => {
   expect(() => metricServers({ statsdAddr: address, statsiteAddr: "" })).toThrow(
     `Invalid statsd_addr: ${fault}`,
   );
@@ -127,7 +127,7 @@ test.for([
   );
 });
 
-test("servers are found by name or address", () => {
+test("parses metrics servers given by IP address or with an empty host", () => {
   expect(metricServers({ statsdAddr: "[::1]:8125", statsiteAddr: ":8126" })).toEqual({
     statsd: { host: "::1", ip: "::1", port: 8_125 },
     statsite: { host: "localhost", ip: undefined, port: 8_126 },

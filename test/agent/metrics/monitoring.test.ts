@@ -88,7 +88,7 @@ function isTold(scrape: ReadonlyMap<string, number>, { matchers, metric }: Selec
 }
 
 test.for(["dashboard.json", "alerts.yml"])(
-  "%s asks only for numbers that an agent tells",
+  "references only exported metrics in %s",
   async (file) => {
     const scrape = await everything().scrape();
     const selectors = selectorsIn(monitoring(file));
@@ -100,7 +100,7 @@ test.for(["dashboard.json", "alerts.yml"])(
   },
 );
 
-test("each alert has a test of when it fires", () => {
+test("has a test case for every alert", () => {
   const alerts = Array.from(monitoring("alerts.yml").matchAll(/alert: (\w+)/g), ([, name]) => name);
   const tests = monitoring("alerts.test.yml");
   expect(alerts.length).toBeGreaterThan(20);
@@ -108,7 +108,7 @@ test("each alert has a test of when it fires", () => {
 });
 
 test.for(["alerts.yml", "dashboard.json", "README.md"])(
-  "the commands that %s tells of exist",
+  "mentions only existing gossipd commands in %s",
   (file) => {
     const told = Array.from(
       monitoring(file).matchAll(/\bgossipd ([a-z][a-z-]+)/g),
@@ -120,7 +120,7 @@ test.for(["alerts.yml", "dashboard.json", "README.md"])(
   },
 );
 
-test("the list of targets has the members that are alive, whatever their names and tags are", () => {
+test("generates valid scrape targets for any member names and tags", () => {
   const targets = join(tempDir(), "targets.json");
   const input = `a\t10.0.0.1\tweb\trole=web\nx","y"\t2001:db8::1\t\t"]}\n`;
   const script = fileURLToPath(new URL("../../../docker/monitoring/targets.sh", import.meta.url));
@@ -132,7 +132,7 @@ test("the list of targets has the members that are alive, whatever their names a
   expect(JSON.parse(readFileSync(targets, "utf8"))).toEqual([{ targets: [] }]);
 });
 
-test("the panels of the dashboard do not overlap, and have ids of their own", () => {
+test("gives dashboard panels unique IDs and non-overlapping positions", () => {
   const { panels } = JSON.parse(monitoring("dashboard.json")) as {
     panels: readonly {
       readonly id: number;

@@ -28,7 +28,7 @@ function alone(): ScrapedMember {
   return new ScrapedMember(new SerfCluster(), "a");
 }
 
-test("a scrape tells who is there and who is gone", async () => {
+test("exports member counts by status, membership changes and probe counters", async () => {
   const cluster = new SerfCluster();
   const member = new ScrapedMember(cluster, "a");
   const [, c, d] = ["b", "c", "d"].map((name) => {
@@ -59,7 +59,7 @@ test("a scrape tells who is there and who is gone", async () => {
   expect(scrape.get('gossipd_probe_troubles_total{outcome="tcp"}')).toBe(0);
 });
 
-test("two scrapes tell the same as long as nothing happens", async () => {
+test("returns identical values for two scrapes of an idle agent", async () => {
   const member = alone();
   expect(rises(await member.scrape(), await member.scrape())).toEqual({});
 });
@@ -85,7 +85,7 @@ function told(counters: object, left: readonly string[]): readonly string[] {
 }
 
 test.for(told(new SwimCounters(), notTold.swim) as (keyof SwimCounters)[])(
-  "SWIM's counter %s moves one number of the scrape",
+  "maps the SWIM counter %s to exactly one sample",
   async (name) => {
     const member = alone();
     const before = await member.scrape();
@@ -96,7 +96,7 @@ test.for(told(new SwimCounters(), notTold.swim) as (keyof SwimCounters)[])(
 );
 
 test.for(told(new SerfCounters(), notTold.serf) as (keyof SerfCounters)[])(
-  "Serf's counter %s moves one number of the scrape",
+  "maps the Serf counter %s to exactly one sample",
   async (name) => {
     const member = alone();
     const before = await member.scrape();
@@ -106,7 +106,7 @@ test.for(told(new SerfCounters(), notTold.serf) as (keyof SerfCounters)[])(
   },
 );
 
-test("packets and messages of streams are told by what they are for, with their bytes", async () => {
+test("exports packet and stream message counts and bytes by direction and kind", async () => {
   const member = alone();
   const { streamed, ...packets } = member.node.serf.swimCounters.traffic;
   const before = await member.scrape();
@@ -127,7 +127,7 @@ test("packets and messages of streams are told by what they are for, with their 
   expect(rises(before, await member.scrape())).toEqual(Object.fromEntries(expected));
 });
 
-test("bytes that are no message are told by what is wrong with them", async () => {
+test("exports decode failures by reason", async () => {
   const member = alone();
   const before = await member.scrape();
   const { faults } = member.node.serf.swimCounters;
@@ -190,7 +190,7 @@ const sightings: readonly (readonly [Deed, string])[] = [
   ],
 ];
 
-test.for(sightings)("what the chronicle tells is counted: %o moves %s", async ([deed, name]) => {
+test.for(sightings)("counts the event %o in %s", async ([deed, name]) => {
   const member = alone();
   const before = await member.scrape();
   member.chronicle.note(deed);
@@ -198,7 +198,7 @@ test.for(sightings)("what the chronicle tells is counted: %o moves %s", async ([
   expect(rises(before, await member.scrape())).toEqual({ [name]: 1 });
 });
 
-test("what the chronicle had been told before the first scrape is counted as well", async () => {
+test("counts events recorded before the exporter was created", async () => {
   const chronicle = new Chronicle(() => 0);
   chronicle.note({ kind: "stalled", node: "a", how: "busy", took: 400 });
   const member = new ScrapedMember(new SerfCluster(), "a", { chronicle });
@@ -206,7 +206,7 @@ test("what the chronicle had been told before the first scrape is counted as wel
   expect((await member.scrape()).get('gossipd_stalls_total{how="busy"}')).toBe(2);
 });
 
-test("a member that leaves on purpose has not failed", async () => {
+test("does not count a graceful leave as a failure", async () => {
   const member = alone();
   const before = await member.scrape();
   const gone = { kind: "gone", node, by: node, why: "told", incarnation: 1 } as const;
@@ -214,7 +214,7 @@ test("a member that leaves on purpose has not failed", async () => {
   expect(rises(before, await member.scrape())).toEqual({});
 });
 
-test("how long handlers ran is told by script, of a bounded number of scripts", async () => {
+test("exports handler run times for at most 64 scripts and groups the rest", async () => {
   const member = alone();
   for (let number = 0; number < 500; number += 1) {
     const run = {
@@ -258,7 +258,7 @@ const handler: HandlerState = {
   seen: null,
 };
 
-test("handlers are told one by one", async () => {
+test("exports counters and gauges per handler script", async () => {
   const member = new ScrapedMember(new SerfCluster(), "a", {
     hub: { counters: { dropped: 5, expired: 6, merged: 7 } },
     handlerStates: () => [
@@ -289,7 +289,7 @@ test("handlers are told one by one", async () => {
   });
 });
 
-test("clients are told by how they come", async () => {
+test("exports RPC, HTTP, event loop and send error metrics", async () => {
   const member = new ScrapedMember(new SerfCluster(), "a", {
     rpc: {
       counters: { accepted: 11, refused: 12, requests: 13, droppedRecords: 14 },
@@ -319,7 +319,7 @@ test("clients are told by how they come", async () => {
   });
 });
 
-test("an agent without HTTP, handlers and balancers tells nothing of them", async () => {
+test("omits HTTP, handler and balancer metrics when those are not configured", async () => {
   const names = [...(await alone().scrape()).keys()];
   expect(names.filter((name) => /_(http|balancer|handler_runs)_/.test(name))).toEqual([]);
 });
@@ -340,13 +340,13 @@ test.for(
   Object.keys(noCounts()).filter((key) => key !== "urgentSteps") as (keyof ReturnType<
     typeof noCounts
   >)[],
-)("a balancer's counter %s moves one number of the scrape", async (key) => {
+)("maps the balancer counter %s to exactly one sample", async (key) => {
   const before = await balanced(balancerStatus()).scrape();
   const after = await balanced(balancerStatus({ counters: { ...noCounts(), [key]: 7 } })).scrape();
   expect(Object.values(rises(before, after))).toEqual([7]);
 });
 
-test("a pool is told by what is wanted, why, and what is served", async () => {
+test("exports a pool's servers by desired state, cause and live state", async () => {
   const up = { name: "s1", state: "ready", weight: 1, up: true, inUse: 0 } as const;
   const servers = [
     serverStatus("a"),
@@ -391,7 +391,7 @@ test("a pool is told by what is wanted, why, and what is served", async () => {
   });
 });
 
-test("each scrape asks balancers and handlers once, and anew", async () => {
+test("reads the balancer status and handler states once per scrape", async () => {
   const asked = { balancing: 0, handlers: 0 };
   const member = new ScrapedMember(new SerfCluster(), "a", {
     balancing: {
@@ -410,7 +410,7 @@ test("each scrape asks balancers and handlers once, and anew", async () => {
   expect(asked).toEqual({ balancing: 3, handlers: 3 });
 });
 
-test("a balancer is in step only if it is well and serves the version that is wanted", async () => {
+test("reports a balancer as in step only if it is healthy and has applied the desired version", async () => {
   const inStep = async (parts: Partial<BalancerStatus>): Promise<number | undefined> =>
     (await balanced(balancerStatus(parts)).scrape()).get(
       'gossipd_balancer_in_step{balancer="edge"}',
@@ -422,13 +422,13 @@ test("a balancer is in step only if it is well and serves the version that is wa
   expect(await inStep({ dryRun: true })).toBeUndefined();
 });
 
-test("what a balancer never applied has no time", async () => {
+test("omits the applied timestamp of a balancer that has never applied a change", async () => {
   const scrape = await balanced(balancerStatus({ applied: null, appliedAt: null })).scrape();
   const names = [...scrape.keys()].filter((name) => name.includes("applied_timestamp"));
   expect(names).toEqual([]);
 });
 
-test("a thousand pools do not make a thousand numbers", async () => {
+test("exports at most 100 pools per balancer", async () => {
   const pools = Array.from({ length: 1_000 }, (_, index) => ({
     name: `p${index}`,
     servers: [],

@@ -19,7 +19,7 @@ function ip(text: string): Bytes {
   return bytes;
 }
 
-describe("host and port", () => {
+describe("splitHostPort", () => {
   test.for([
     { text: "a", host: "a", port: undefined },
     { text: "a:1", host: "a", port: 1 },
@@ -29,7 +29,7 @@ describe("host and port", () => {
     { text: "a:HTTP", host: "a", port: 80 },
     { text: "a:+7946", host: "a", port: 7_946 },
     { text: "a:", host: "a", port: 0 },
-  ])("$text", ({ text, host, port }) => {
+  ])("splits $text into host and port", ({ text, host, port }) => {
     expect(splitHostPort(text)).toEqual({ host, port });
   });
 
@@ -40,12 +40,12 @@ describe("host and port", () => {
     { text: "a:99999", fault: "address 99999: invalid port" },
     { text: "[::1", fault: "address [::1: too many colons in address" },
     { text: "[a", fault: "brackets do not match" },
-  ])("$text is refused", ({ text, fault }) => {
+  ])("rejects the address $text", ({ text, fault }) => {
     expect(() => splitHostPort(text)).toThrow(fault);
   });
 });
 
-describe("-bind and -iface", () => {
+describe("resolveBind", () => {
   test.for([
     { bind: "127.0.0.5", bound: "127.0.0.5:7946" },
     { bind: "127.0.0.5:1", bound: "127.0.0.5:1" },
@@ -53,7 +53,7 @@ describe("-bind and -iface", () => {
     { bind: "[::1]:1", bound: "[::1]:1" },
     { bind: ":1", bound: "0.0.0.0:1" },
     { bind: "localhost:1", bound: "127.0.0.1:1" },
-  ])("$bind", async ({ bind, bound }) => {
+  ])("resolves the bind address $bind", async ({ bind, bound }) => {
     const { address, notice } = await resolveBind({ bind, interface: "" });
     expect(formatAddress(address)).toBe(bound);
     expect(notice).toBeUndefined();
@@ -63,13 +63,13 @@ describe("-bind and -iface", () => {
     all?.some(({ address }) => address === "127.0.0.1"),
   )?.[0] as string;
 
-  test("an interface gives the address if none is bound", async () => {
+  test("uses the interface's address when bound to a wildcard address", async () => {
     const { address, notice } = await resolveBind({ bind: "0.0.0.0:1", interface: loopback });
     expect(formatAddress(address)).toBe("127.0.0.1:1");
     expect(notice).toBe(`Using interface '${loopback}' address '127.0.0.1'`);
   });
 
-  test("an interface must own the address that is bound", async () => {
+  test("rejects a bind address that the interface does not have", async () => {
     const { address } = await resolveBind({ bind: "127.0.0.1:1", interface: loopback });
     expect(formatAddress(address)).toBe("127.0.0.1:1");
     await expect(resolveBind({ bind: "127.0.0.9:1", interface: loopback })).rejects.toThrow(
@@ -81,12 +81,12 @@ describe("-bind and -iface", () => {
     { bind: "127.0.0.1:abc", fault: "Invalid bind address: address tcp/abc: unknown port" },
     // The label is too long for DNS, so the lookup fails without a network query.
     { bind: `${"x".repeat(64)}.invalid`, fault: "Invalid bind address: lookup xxx" },
-  ])("$bind is refused", async ({ bind, fault }) => {
+  ])("rejects the bind address $bind", async ({ bind, fault }) => {
     await expect(resolveBind({ bind, interface: "" })).rejects.toThrow(fault);
   });
 });
 
-describe("-advertise", () => {
+describe("advertise address", () => {
   const bound = { ip: ip("127.0.0.5"), port: 1_234 };
 
   test.for([
@@ -99,20 +99,20 @@ describe("-advertise", () => {
     { text: "0.0.0.0", advertised: "127.0.0.5:1234" },
     { text: "[::]:5", advertised: "127.0.0.5:5" },
   ])(
-    "'$text' inherits what it does not say from the bind address",
+    "completes the advertise address '$text' from the bind address",
     async ({ text, advertised }) => {
       const choice = await resolveAdvertise(text);
       expect(formatAddress(advertisedAddress(choice, bound))).toBe(advertised);
     },
   );
 
-  test("IPv4 that was given has four bytes", async () => {
+  test("keeps an explicit IPv4 advertise address in its 4-byte form", async () => {
     const choice = await resolveAdvertise("10.0.0.1");
     expect(advertisedAddress(choice, bound).ip).toEqual(ip("10.0.0.1"));
     expect(advertisedAddress(await resolveAdvertise(""), bound).ip).toEqual(ip("127.0.0.5"));
   });
 
-  test("a bad one is refused by name", async () => {
+  test("names the option when the advertise address is invalid", async () => {
     await expect(resolveAdvertise("127.0.0.1:abc")).rejects.toThrow(
       "Invalid advertise address: address tcp/abc: unknown port",
     );
@@ -127,10 +127,13 @@ describe("-advertise", () => {
     { hosts: ["::1", "2a00::1", "169.254.1.1", "8.8.8.8"], chosen: "8.8.8.8" },
     { hosts: ["::1", "fe80::1", "2a00::1"], chosen: "2a00::1" },
     { hosts: ["::1", "127.0.0.1", "fe80::1"], chosen: undefined },
-  ])("of $hosts it is $chosen when all are bound", ({ hosts, chosen }) => {
-    const found = addressToAdvertise(hosts.map(ip));
-    expect(found === undefined ? undefined : formatIp(found)).toBe(chosen);
-  });
+  ])(
+    "from the host addresses $hosts, advertises $chosen when bound to a wildcard",
+    ({ hosts, chosen }) => {
+      const found = addressToAdvertise(hosts.map(ip));
+      expect(found === undefined ? undefined : formatIp(found)).toBe(chosen);
+    },
+  );
 });
 
 test.for([
@@ -147,11 +150,11 @@ test.for([
   { text: "fd12::1", isIt: false },
   { text: "fe80::1", isIt: false },
   { text: "::1", isIt: false },
-])("$text is public: $isIt", ({ text, isIt }) => {
+])("classifies $text as public: $isIt", ({ text, isIt }) => {
   expect(isPublic(ip(text))).toBe(isIt);
 });
 
-describe("addresses to join", () => {
+describe("join targets", () => {
   test.for([
     { text: "a", target: { host: "a", port: 7 } },
     { text: "a:1", target: { host: "a", port: 1 } },
@@ -161,11 +164,11 @@ describe("addresses to join", () => {
     { text: "[::1]", target: { host: "::1", port: 7 } },
     { text: "::1", target: { host: "::1", port: 7 } },
     { text: "n/fd00::1", target: { host: "fd00::1", port: 7 } },
-  ])("$text", ({ text, target }) => {
+  ])("parses the join target $text", ({ text, target }) => {
     expect(parseTarget(text, 7)).toEqual(target);
   });
 
-  test("a seed that can only be the agent itself is named, with what was meant", () => {
+  test("warns about a seed that can only be the agent itself and suggests the default port", () => {
     const seeds = ["127.0.0.1", "n/localhost", "10.0.0.1", "10.0.0.2", "web1", "127.0.0.1:7946"];
     const named = (port: number) =>
       ownSeeds(seeds, { ip: ip("10.0.0.1"), port }).map((line) => /mean (\S+)\?/.exec(line)?.[1]);
@@ -173,7 +176,7 @@ describe("addresses to join", () => {
     expect(named(7946)).toEqual([]);
   });
 
-  test("are all tried, each once, and the port is our own bind port by default", async () => {
+  test("deduplicates targets and defaults to the bind port", async () => {
     const { targets, failures } = await resolveTargets(
       ["127.0.0.1", "n/127.0.0.2:5", "127.0.0.1:7", "localhost"],
       7,
@@ -185,7 +188,7 @@ describe("addresses to join", () => {
     expect(new Set(targets.map(formatAddress)).size).toBe(targets.length);
   });
 
-  test("that cannot be resolved do not stop the others", async () => {
+  test("resolves the remaining targets when some are invalid", async () => {
     const { targets, failures } = await resolveTargets(["/x", "127.0.0.1", "a:b:c"], 7);
     expect(targets).toEqual([{ ip: ip("127.0.0.1"), port: 7 }]);
     expect(failures).toEqual([
@@ -202,6 +205,6 @@ test.for([
   { host: "10.1.2.3", address: "10.1.2.3:7373" },
   { host: "2001:db8::5", address: "[2001:db8::5]:7373" },
   { host: "localhost", address: "localhost:7373" },
-])("what listens at '$host' is reached at $address", ({ host, address }) => {
+])("maps the listen host '$host' to the client address $address", ({ host, address }) => {
   expect(localAddress(host, 7373)).toBe(address);
 });

@@ -5,13 +5,16 @@ test.for([
   { descriptors: Number.POSITIVE_INFINITY, http: 1 },
   { descriptors: 1_048_576, http: 2 },
   { descriptors: 4_096, http: 0 },
-])("with $descriptors descriptors there is room for all connections", ({ descriptors, http }) => {
-  const all = { gossip: 2_048, dialled: 512, rpc: 256, http: 1_200 };
-  expect(connectionLimits(descriptors, http)).toEqual(all);
-});
+])(
+  "uses the default connection limits with $descriptors file descriptors",
+  ({ descriptors, http }) => {
+    const all = { gossip: 2_048, dialled: 512, rpc: 256, http: 1_200 };
+    expect(connectionLimits(descriptors, http)).toEqual(all);
+  },
+);
 
 test.for([64, 256, 1_024, 4_096])(
-  "of %i descriptors some are kept for the agent itself",
+  "reserves file descriptors for the agent when the limit is %i",
   (descriptors) => {
     for (const addresses of [0, 1, 3]) {
       const { dialled, gossip, http, rpc } = connectionLimits(descriptors, addresses);

@@ -36,7 +36,7 @@ async function startServer(known = true) {
   return { address, log, server, state, timers };
 }
 
-test("by UDP and TCP at one port, several questions on one connection", async () => {
+test("serves UDP and TCP on one port and answers pipelined TCP queries", async () => {
   const { address, server } = await startServer();
   expect((await askUdp(address, "A web.gossipd")).answers).toHaveLength(2);
   const [one, other] = await askTcp(address, ["A db1.node.gossipd", "A nosuch.gossipd"]);
@@ -49,7 +49,7 @@ test("by UDP and TCP at one port, several questions on one connection", async ()
   });
 });
 
-test("a question from port 0, to which nothing can be sent, is dropped", async () => {
+test("drops a query from source port 0", async () => {
   const sockets: Socket[] = [];
   const note = (message: unknown) => void sockets.push((message as { socket: Socket }).socket);
   subscribe("udp.socket", note);
@@ -59,7 +59,7 @@ test("a question from port 0, to which nothing can be sent, is dropped", async (
   expect(server.figures.answers.size).toBe(0);
 });
 
-test("a question waits until the members are known", async () => {
+test("holds a query until the member list is complete", async () => {
   const { address, server, state, timers } = await startServer(false);
   const asked = askUdp(address, "A db1.node.gossipd");
   await until("it waits", () => timers.size === 1);
@@ -72,7 +72,7 @@ test("a question waits until the members are known", async () => {
   expect(timers.size).toBe(0);
 });
 
-test("and no longer than it is asked again", async () => {
+test("answers SERVFAIL when a held query times out", async () => {
   const { address, timers } = await startServer(false);
   const asked = askUdp(address, "A db1.node.gossipd");
   await until("it waits", () => timers.size === 1);
@@ -80,7 +80,7 @@ test("and no longer than it is asked again", async () => {
   expect((await asked).rcode).toBe("SERVFAIL");
 });
 
-test("beyond 10,000 in a second there is no answer, which is said once", async () => {
+test("drops queries above 10,000 per second and warns once", async () => {
   const { address, log, server, state } = await startServer();
   const many = Array.from({ length: 10_050 }, () => "A nosuch.gossipd");
   expect(await askTcp(address, many, 10_000)).toHaveLength(10_000);
@@ -90,7 +90,7 @@ test("beyond 10,000 in a second there is no answer, which is said once", async (
   expect(log.at("warn")).toEqual(["too many dns questions in a second, the rest gets no answer"]);
 });
 
-test("a connection with a question that is too long ends", async () => {
+test("closes a TCP connection that sends an oversized query", async () => {
   const { address } = await startServer();
   const [host, port] = splitAddress(address);
   const socket = connect({ host, port });

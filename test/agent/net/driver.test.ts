@@ -20,7 +20,7 @@ async function agree(
   });
 }
 
-describe("two members on real sockets", () => {
+describe("Driver with real sockets", () => {
   test.for([
     { how: "over IPv4", one: "127.0.0.1", other: "127.0.0.2", config: {} },
     { how: "over IPv6", one: "::1", other: "::1", config: {} },
@@ -31,7 +31,7 @@ describe("two members on real sockets", () => {
       other: "127.0.0.1",
       config: { keyring: new Keyring([new Uint8Array(32).fill(7)]) },
     },
-  ])("join, see a leave, and nobody objects to a packet ($how)", async ({ one, other, config }) => {
+  ])("joins and leaves without warnings ($how)", async ({ one, other, config }) => {
     const a = await startMember("a", one, config);
     const b = await startMember("b", other, config);
     expect(await a.join(b.address)).toEqual({ contacted: 1, failures: [] });
@@ -47,7 +47,7 @@ describe("two members on real sockets", () => {
     ]);
   });
 
-  test("a member that is bound to all addresses takes streams over IPv4 and IPv6", async () => {
+  test("accepts IPv4 and IPv6 streams when bound to the wildcard address", async () => {
     const advertise = { ip: ipOf("::ffff:127.0.0.1"), port: 0 };
     const everywhere = await startMember("everywhere", "0.0.0.0", { advertise });
     const four = await startMember("four", "127.0.0.3");
@@ -58,14 +58,14 @@ describe("two members on real sockets", () => {
     await agree([everywhere], { everywhere: "alive", four: "alive", six: "alive" });
   });
 
-  test("joining oneself counts as one", async () => {
+  test("counts a join of its own address as one contact", async () => {
     const a = await startMember("a", "127.0.0.1");
     expect(await a.join(a.address)).toEqual({ contacted: 1, failures: [] });
   });
 });
 
-describe("what cannot be reached", () => {
-  test("is told in Go's words, and the other targets are tried", async () => {
+describe("Driver network errors", () => {
+  test("reports a refused join in Go's wording and tries the other targets", async () => {
     const a = await startMember("a", "127.0.0.1");
     const b = await startMember("b", "127.0.0.1");
     const gone = { ip: ipOf("127.0.0.77"), port: b.address.port };
@@ -81,7 +81,7 @@ describe("what cannot be reached", () => {
     { what: "IPv6 from an IPv4 socket", address: { ip: ipOf("::1"), port: 9 } },
     { what: "no address", address: { ip: Uint8Array.of(1, 2, 3), port: 9 } },
     { what: "a broadcast address", address: { ip: Uint8Array.of(255, 255, 255, 255), port: 9 } },
-  ])("$what is a failure, not an accident", async ({ address }) => {
+  ])("reports a join failure without crashing for $what", async ({ address }) => {
     const a = await startMember("a", "127.0.0.1");
     const { failures } = await a.join(address);
     expect(failures).toHaveLength(1);
@@ -89,7 +89,7 @@ describe("what cannot be reached", () => {
     expect(await a.join(a.address)).toMatchObject({ contacted: 1 });
   });
 
-  test("a peer that cuts the connection is a failure", async () => {
+  test("reports a join failure when the peer resets the connection", async () => {
     const server = createServer((socket) => socket.resetAndDestroy());
     server.listen(0, "127.0.0.1");
     await once(server, "listening");
@@ -100,7 +100,7 @@ describe("what cannot be reached", () => {
     expect(failures[0]?.reason).toMatch(/connection reset by peer|broken pipe|EOF/);
   });
 
-  test("a port that is taken is named", async () => {
+  test("names the address when the TCP or UDP port is in use", async () => {
     const a = await startMember("a", "127.0.0.1");
     const { openSockets } = await import("../../../src/agent/net/sockets.js");
     const { port } = a.address;
@@ -117,8 +117,8 @@ describe("what cannot be reached", () => {
   });
 });
 
-describe("what strangers send", () => {
-  test("does not disturb: junk and empty datagrams, junk and silent streams", async () => {
+describe("Driver with invalid input", () => {
+  test("keeps working after junk datagrams and junk, idle or reset streams", async () => {
     const a = await startMember("a", "127.0.0.1");
     const { port } = a.address;
     const udp = createSocket("udp4");
@@ -143,7 +143,7 @@ describe("what strangers send", () => {
     await agree([a, b], { a: "alive", b: "alive" });
   });
 
-  test("an error frame reaches who dialled, though not all of what it sent was read", async () => {
+  test("delivers an error frame to the dialer even if its request was not fully read", async () => {
     const keyring = new Keyring([new Uint8Array(16).fill(1)]);
     const secret = await startMember("secret", "127.0.0.1", { keyring });
     const open = await startMember("open", "127.0.0.1");
@@ -152,7 +152,7 @@ describe("what strangers send", () => {
   });
 });
 
-test("after a stall all that waits is read before any timer runs", async () => {
+test("reads all buffered packets before running timers after a stall", async () => {
   const { address, serf } = await startMember("a", "127.0.0.1");
   const inputs: string[] = [];
   const receivePacket = serf.receivePacket.bind(serf);
@@ -176,7 +176,7 @@ test("after a stall all that waits is read before any timer runs", async () => {
   expect(inputs.indexOf("timeout")).toBe(150);
 });
 
-test("a stopped driver lets go of its port and of the process", async () => {
+test("closes its listener on stop", async () => {
   const a = await startMember("a", freshIp());
   const b = await startMember("b", "127.0.0.1");
   await b.join(a.address);

@@ -8,11 +8,11 @@ test.for([
   { text: "localhost:0", host: "localhost", port: 0 },
   { text: "[::1]:7380", host: "::1", port: 7380 },
   { text: "[::]:7380", host: "::", port: 7380 },
-])("$text is port $port of $host", ({ text, host, port }) => {
+])("parses $text as port $port on $host", ({ text, host, port }) => {
   expect(parseHttpAddress(text)).toEqual({ kind: "tcp", host, port });
 });
 
-test("unix:/run/g.sock is a socket", () => {
+test("parses unix:/run/g.sock as a Unix socket path", () => {
   expect(parseHttpAddress("unix:/run/g.sock")).toEqual({ kind: "unix", path: "/run/g.sock" });
 });
 
@@ -26,7 +26,7 @@ test.for([
   { text: "unix:run/g.sock", fault: "the path has to be absolute" },
   { text: "unix:", fault: "the path has to be absolute" },
   { text: `unix:/${"x".repeat(107)}`, fault: "at most 107 bytes" },
-])("'$text' is refused: $fault", ({ text, fault }) => {
+])("rejects the HTTP address '$text' with: $fault", ({ text, fault }) => {
   expect(() => parseHttpAddress(text)).toThrow(`-http-addr ${text}: `);
   expect(() => parseHttpAddress(text)).toThrow(fault);
 });

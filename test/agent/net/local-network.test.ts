@@ -9,7 +9,7 @@ const discovery = vi.hoisted(() => ({ find: vi.fn(async () => []), close: vi.fn(
 // Mock mDNS so that the test sends no multicast traffic.
 vi.mock("../../../src/agent/net/mdns.js", () => ({ discover: async () => discovery }));
 
-test("an agent that goes asks the local network no more, which would open sockets again", async () => {
+test("stops mDNS queries after a leave so that no sockets are reopened", async () => {
   const { settings } = configOf({ discover: "web" });
   const network = new LocalNetwork({
     logs: { of: () => new RecordedLog() },

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { isNode, LookupProcess, lookupHost } from "../../../src/agent/net/lookup.js";
 
-test("a process of its own finds what the system's resolver knows, for all who ask", async () => {
+test("resolves concurrent and repeated lookups in a child process", async () => {
   const apart = new LookupProcess();
   const [one, other] = await Promise.all([apart.lookUp("localhost"), apart.lookUp("localhost")]);
   expect(one.addresses.map(({ address }) => address)).toContain("127.0.0.1");
@@ -17,10 +17,10 @@ test.for([
   ["/opt/shop/web", false],
   ["/usr/lib/node-red/electron", false],
   ["/opt/node-red", false],
-] as const)("%s runs what it is told to: %j", ([path, expected]) => {
+] as const)("detects whether %s is a Node.js binary: %j", ([path, expected]) => {
   expect(isNode(path)).toBe(expected);
 });
 
-test("a name without any address is told in Go's words", async () => {
+test("reports a failed lookup in Go's wording", async () => {
   await expect(lookupHost("a..b")).rejects.toThrow(/^lookup a\.\.b: /);
 });

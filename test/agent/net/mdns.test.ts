@@ -41,14 +41,14 @@ test.for<{ name: string; type: TypeName; records: DnsRecord[] }>([
   { name: instance, type: "ANY", records: [server, address, text] },
   { name: catalogue, type: "PTR", records: [listed] },
   { name: "vm", type: "A", records: [address] },
-])("asked for $type of $name", ({ name, type, records }) => {
+])("returns the expected records for a $type query for $name", ({ name, type, records }) => {
   expect(answersOf(announcement)({ name, type })).toEqual(records);
 });
 
 test.for([
   { ip: "::ffff:10.77.0.1", type: "A", data: "10.77.0.1" },
   { ip: "fd00::1", type: "AAAA", data: "fd00::1" },
-] as const)("$ip is announced as $type", ({ data, ip, type }) => {
+] as const)("announces $ip as a record of type $type", ({ data, ip, type }) => {
   const here = { ...advertised, ip: parseIp(ip) as Bytes };
   const answers = answersOf({ ...announcement, advertised: here });
   expect(answers({ name: "vm", type })).toEqual([{ ...address, type, data: ipOf(data) }]);
@@ -64,29 +64,29 @@ test.for([
     nodeName: "x".repeat(60).concat(".").repeat(4),
     label: `${"x".repeat(60)}.${"x".repeat(60)}.xxxxx`,
   },
-])("the name $nodeName fits into a DNS name", ({ nodeName, label }) => {
+])("converts the node name $nodeName to valid DNS labels", ({ nodeName, label }) => {
   const [first] = answersOf({ ...announcement, nodeName })({ name: service, type: "PTR" });
   expect(first).toMatchObject({ data: `${label}.${service}` });
 });
 
 test.for([".", "a..b", "a.", "x".repeat(58), "a.".repeat(60).concat("a")])(
-  "'%s' is no name of a cluster to find",
+  "rejects the cluster name '%s'",
   (cluster) => {
     expect(() => serviceName(cluster)).toThrow("cannot be part of a DNS name");
   },
 );
 
-describe("the members in an answer", () => {
+describe("extractPeers", () => {
   const found = (records: readonly DnsRecord[]): string[] =>
     peersIn(records, service).map(formatAddress);
 
-  test("are where their servers' hosts are", () => {
+  test("combines SRV ports with the addresses of their target hosts", () => {
     expect(found([pointer, server, address, text])).toEqual(["10.77.0.1:7950"]);
     const ipv6: DnsRecord = { name: "VM.", type: "AAAA", ttl: 120, data: ipOf("fd00::1") };
     expect(found([ipv6, server])).toEqual(["[fd00::1]:7950"]);
   });
 
-  test("are not those of other services, without host or without port", () => {
+  test("ignores other services, SRV records without an address, and port 0", () => {
     const other: DnsRecord = { ...server, name: "stock.a._serf_other._tcp.local" };
     const portless: DnsRecord = {
       ...server,
@@ -98,7 +98,7 @@ describe("the members in an answer", () => {
     expect(found([server, elsewhere])).toEqual([]);
   });
 
-  test("are at most 64", () => {
+  test("returns at most 64 peers per packet", () => {
     expect(found([...Array.from({ length: 100 }, () => server), address])).toHaveLength(64);
   });
 });
@@ -112,12 +112,12 @@ function foundOf(...ips: string[]) {
   return find();
 }
 
-test("an agent that answers is found once, but for ourselves", async () => {
+test("deduplicates discovered peers and excludes the local agent", async () => {
   const found = await foundOf("10.77.0.1", "10.77.0.2", "10.77.0.3", "10.77.0.2");
   expect(found.map(formatAddress)).toEqual(["10.77.0.2:7950", "10.77.0.3:7950"]);
 });
 
-test("that nobody can be asked is the operator's to know", async () => {
+test("rejects with the reason when no mDNS query can be sent", async () => {
   const find = finder(announcement, () => Promise.reject(new Error("no interface")));
   await expect(find()).rejects.toThrow("Failed to poll for new hosts: no interface");
 });

@@ -92,7 +92,7 @@ function member(name: string, at: string, status: Member["status"]): Member {
   return { name, address: address(at), tags: new Map(), status, protocol, delegate };
 }
 
-test("an address that the agent chose follows that of the host, once it has another", async () => {
+test("advertises the host's new address when an automatically chosen one is lost", async () => {
   const others = { "10.0.0.5:7946": "failed" } as const;
   const bench = new Bench({ has: ["10.0.0.1"], others });
   await bench.look(30);
@@ -108,21 +108,21 @@ test("an address that the agent chose follows that of the host, once it has anot
   ]);
 });
 
-test("a further address is of no interest to a member that others reach", async () => {
+test("ignores an additional host address while a peer is alive", async () => {
   const bench = new Bench({ has: ["10.0.0.1"], others: { "10.0.0.5:7946": "alive" } });
   bench.host = { ...bench.host, has: ["10.9.0.1", "10.0.0.1"] };
   await bench.look(30);
   expect(bench.told).toEqual([]);
 });
 
-test("while nobody is there the address on the way to the seeds is taken", async () => {
+test("switches to the source address for the seeds while no peer is alive", async () => {
   const bench = new Bench({ has: ["10.0.0.1"], seeds: ["10.9.0.5:7946"] });
   bench.host = { ...bench.host, has: ["10.9.0.1", "10.0.0.1"] };
   await bench.look(10);
   expect(bench.told).toEqual(["10.9.0.1:7946"]);
 });
 
-test("the agent listens at the address that its interface has by now", async () => {
+test("rebinds when the configured interface gets a new address", async () => {
   const bench = new Bench({ has: ["10.0.0.1"], plan: { boundTo: "lo" } });
   await bench.look();
   bench.host = { has: ["127.0.0.1"] };
@@ -132,7 +132,7 @@ test("the agent listens at the address that its interface has by now", async () 
   expect(bench.told).toEqual(["127.0.0.1:7946"]);
 });
 
-test("an address that the operator gave is never changed, and its loss is told once", async () => {
+test("keeps an explicit address and warns once when the host loses it", async () => {
   const others = { "10.0.0.5:7946": "alive" } as const;
   const bench = new Bench({ has: ["10.0.0.1"], others, plan: { choosesAddress: false } });
   bench.host = { has: ["10.0.0.9"], others };
@@ -142,7 +142,7 @@ test("an address that the operator gave is never changed, and its loss is told o
   expect(formatAddress(bench.own.advertised)).toBe("10.0.0.1:7946");
 });
 
-test("an address whose link is down is not lost", async () => {
+test("does not report an address as lost while its link is down", async () => {
   const others = { "10.0.0.5:7946": "alive" } as const;
   const bench = new Bench({ has: ["10.0.0.1"], others, plan: { choosesAddress: false } });
   bench.host = { has: [], source: "10.0.0.1", others };
@@ -155,13 +155,13 @@ test("an address whose link is down is not lost", async () => {
   expect(bench.lost).toEqual(["10.0.0.1:7946 10.0.0.9:7946"]);
 });
 
-test("behind address translation the host never had it, which is no loss", async () => {
+test("does not report a NAT address that the host never had as lost", async () => {
   const bench = new Bench({ has: ["172.17.0.2"], plan: { choosesAddress: false } });
   await bench.look(30);
   expect([bench.told, bench.lost]).toEqual([[], []]);
 });
 
-test("while the host's addresses cannot be read, the agent goes on and looks again", async () => {
+test("keeps polling when the host's addresses cannot be read", async () => {
   const bench = new Bench({ has: ["10.0.0.1"] });
   const unreadable: Host = {
     get has(): never {

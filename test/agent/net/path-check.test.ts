@@ -26,7 +26,7 @@ function findings(probed: ProbedPath, heard = false): PathFindings {
   return { ...probed, member: "b", advertised, own, heard };
 }
 
-describe("what is wrong with a way on which TCP alone works", () => {
+describe("diagnosePath", () => {
   test.for([
     ["answers", "answers", "192.0.2.7", false, /address translation \(NAT\)/],
     ["answers", "silent", "192.0.2.7", true, /address translation \(NAT\)/],
@@ -36,20 +36,26 @@ describe("what is wrong with a way on which TCP alone works", () => {
     ["answers", "silent", "172.17.0.2", false, /^datagrams of another member do not arrive here/],
     ["answers", "silent", "172.17.0.2", true, /^datagrams of this agent do not reach/],
     ["answers", "refused", undefined, true, /^datagrams of this agent do not reach/],
-  ] as const)("TCP %s, UDP %s, seen at %s, heard %s", ([tcp, udp, seenAs, heard, words]) => {
-    expect(pathFault(findings(path(tcp, udp, seenAs), heard))?.message).toMatch(words);
-  });
+  ] as const)(
+    "names the cause for TCP %s, UDP %s, seen as %s, UDP received %s",
+    ([tcp, udp, seenAs, heard, words]) => {
+      expect(pathFault(findings(path(tcp, udp, seenAs), heard))?.message).toMatch(words);
+    },
+  );
 
   test.for([
     ["answers", "answers", "172.17.0.2", true],
     ["silent", "silent", undefined, false],
     ["refused", "refused", undefined, false],
     ["mute", "answers", undefined, false],
-  ] as const)("TCP %s, UDP %s, seen at %s, heard %s: nothing", ([tcp, udp, seenAs, heard]) => {
-    expect(pathFault(findings(path(tcp, udp, seenAs), heard))).toBeUndefined();
-  });
+  ] as const)(
+    "reports no problem for TCP %s, UDP %s, seen as %s, UDP received %s",
+    ([tcp, udp, seenAs, heard]) => {
+      expect(pathFault(findings(path(tcp, udp, seenAs), heard))).toBeUndefined();
+    },
+  );
 
-  test("the address that others see is told beside the one that is advertised", () => {
+  test("includes the advertised and the observed address in the log fields", () => {
     const fault = pathFault(findings(path("answers", "answers", "192.0.2.7")));
     const fields = { member: "b", advertised: "172.17.0.2:7946", seenAs: "192.0.2.7" };
     expect(fault?.fields).toEqual(fields);
@@ -101,7 +107,7 @@ function check(probed: ProbedPath) {
 
 const translated = path("answers", "answers", "192.0.2.7");
 
-test("it warns once, after the second probe of a member that TCP alone answered", async () => {
+test("warns once after two consecutive TCP-only probes of a member", async () => {
   const { probes, trouble, warnings } = check(translated);
   await trouble("b");
   expect(probes).toEqual([]);
@@ -111,7 +117,7 @@ test("it warns once, after the second probe of a member that TCP alone answered"
   expect({ probes: probes.length, warnings: warnings.length }).toEqual({ probes: 1, warnings: 1 });
 });
 
-test("an answer to a ping in between begins the count anew", async () => {
+test("resets the TCP-only streak when a UDP ack arrives", async () => {
   const { chronicle, probes, trouble } = check(translated);
   for (let round = 0; round < 5; round += 1) {
     await trouble("b");
@@ -120,7 +126,7 @@ test("an answer to a ping in between begins the count anew", async () => {
   expect(probes).toEqual([]);
 });
 
-test("members that fail, and pings that are late or helped, are nobody's network", async () => {
+test("ignores lost, late and indirectly acked probes", async () => {
   const { probes, trouble } = check(translated);
   for (const outcome of ["lost", "late", "helped"] as const) {
     for (let round = 0; round < 3; round += 1) await trouble("b", outcome);
@@ -128,14 +134,14 @@ test("members that fail, and pings that are late or helped, are nobody's network
   expect(probes).toEqual([]);
 });
 
-test("what says nothing is looked at again, but not for ever", async () => {
+test("stops after eight inconclusive diagnoses", async () => {
   const { probes, trouble, warnings } = check(path("silent", "silent"));
   for (let round = 0; round < 100; round += 1) await trouble("b");
   expect(warnings).toEqual([]);
   expect(probes).toHaveLength(8);
 });
 
-test("a member that is not known any more is not looked at", async () => {
+test("does not diagnose a member that is no longer known", async () => {
   const { probes, trouble } = check(translated);
   for (let round = 0; round < 4; round += 1) await trouble("gone");
   expect(probes).toEqual([]);

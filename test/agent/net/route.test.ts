@@ -52,7 +52,7 @@ async function chosen(seeds: readonly string[], finder: RouteFinder): Promise<st
 
 const two = ["127.0.0.1", "172.18.0.5", "10.0.9.5"];
 
-test("of two networks it is the one in which the seed is, though nobody is there yet", async () => {
+test("chooses the address on the seed's network without connecting to the seed", async () => {
   const { finder, tried } = network({
     own: two,
     names: { lb: ["10.0.9.2"] },
@@ -62,14 +62,14 @@ test("of two networks it is the one in which the seed is, though nobody is there
   expect(tried).toEqual([]);
 });
 
-test("one address leaves nothing to choose, and without seeds there is nothing to go by", async () => {
+test("returns undefined with a single routable address or without seeds", async () => {
   const scene = { names: { lb: ["10.0.9.2"] }, routes: { "10.0.9.2": "10.0.9.5" } };
   const alone = network({ ...scene, own: ["127.0.0.1", "fe80::1", "10.0.9.5"] });
   expect(await chosen(["lb"], alone.finder)).toBeUndefined();
   expect(await chosen([], network({ ...scene, own: two }).finder)).toBeUndefined();
 });
 
-test("where the ways part, the first seed that answers decides", async () => {
+test("uses the first reachable seed when routes have different source addresses", async () => {
   const scene = {
     own: two,
     names: { lb: ["172.18.0.2", "10.0.9.2"] },
@@ -81,7 +81,7 @@ test("where the ways part, the first seed that answers decides", async () => {
   expect(await chosen(["lb"], network({ ...scene, answering: [] }).finder)).toBe("172.18.0.5");
 });
 
-test("IPv4 comes first", async () => {
+test("prefers IPv4 when a seed has IPv4 and IPv6 addresses", async () => {
   const { finder } = network({
     own: ["172.18.0.5", "fd00::5"],
     names: { lb: ["fd00::2", "172.18.0.2"] },
@@ -90,7 +90,7 @@ test("IPv4 comes first", async () => {
   expect(await chosen(["lb"], finder)).toBe("172.18.0.5");
 });
 
-test("a seed on this host, or one without a way to it, says nothing", async () => {
+test("ignores loopback seeds and seeds without a route", async () => {
   const { finder } = network({
     own: two,
     names: { here: ["127.0.0.1"], far: ["192.0.2.1"] },
@@ -99,7 +99,7 @@ test("a seed on this host, or one without a way to it, says nothing", async () =
   expect(await chosen(["here", "far"], finder)).toBeUndefined();
 });
 
-test("a name that is known soon is waited for, and one that is never known for three seconds", async () => {
+test("retries resolving a seed name for up to three seconds", async () => {
   const scene = {
     own: two,
     names: { lb: ["10.0.9.2"] },
@@ -113,7 +113,7 @@ test("a name that is known soon is waited for, and one that is never known for t
   expect(never.time()).toBeLessThanOrEqual(3_000);
 });
 
-test("for the choice between IPv4 and IPv6 alone no name is waited for", async () => {
+test("does not wait for a seed name when the host has one address per family", async () => {
   const { finder, time } = network({
     own: ["127.0.0.1", "::1", "fd00::5", "10.0.9.5"],
     names: { lb: ["10.0.9.2"] },
@@ -124,7 +124,7 @@ test("for the choice between IPv4 and IPv6 alone no name is waited for", async (
   expect(time()).toBe(0);
 });
 
-test("the system tells the way without a packet", async () => {
+test("looks up routes, reachability and seed addresses on the real system", async () => {
   const source = await systemRoutes.sourceFor({ ip: ip("127.9.9.9"), port: 7946 });
   expect(source && formatIp(source)).toBe("127.0.0.1");
   const nowhere = { ip: ip("255.255.255.255"), port: 7946 };

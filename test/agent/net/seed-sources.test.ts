@@ -11,7 +11,7 @@ test.for([
   { is: "one a line", entry: "exec=printf '10.0.0.1\\n10.0.0.2:8\\n'", addresses: 2 },
   { is: "none now", entry: "exec=true", addresses: 0 },
   { is: "beside warnings", entry: "exec=echo hm >&2; echo 10.0.0.1, 2>&1 | tr -d ,", addresses: 1 },
-])("a command prints whom to join: $is", async ({ addresses, entry }) => {
+])("parses the addresses that a seed command prints: $is", async ({ addresses, entry }) => {
   expect(await found(entry)).toEqual(["10.0.0.1:7", "10.0.0.2:8"].slice(0, addresses));
 });
 
@@ -22,11 +22,11 @@ test.for([
   },
   { entry: "exec=kill -9 $$", fault: "SIGKILL" },
   { entry: "exec=echo a:b:c", fault: "too many colons in address" },
-])("a command that fails finds nobody: $fault", async ({ entry, fault }) => {
+])("rejects a failing seed command with: $fault", async ({ entry, fault }) => {
   await expect(found(entry)).rejects.toThrow(fault);
 });
 
-test("a client that names addresses to an agent cannot have it run a command", async () => {
+test("rejects exec= in join addresses from a client", async () => {
   const { failures, targets } = await resolveTargets(["exec=echo 10.0.0.1"], 7);
   expect(targets).toEqual([]);
   expect(failures[0]).toContain("only the agent's own -retry-join may be a command");

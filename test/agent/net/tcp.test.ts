@@ -32,14 +32,14 @@ async function endOf(host: string, port: number): Promise<End> {
   });
 }
 
-test("a host on whose port nobody listens refuses the stream", async () => {
+test("reports a stream to a closed port as refused", async () => {
   const port = closedPort;
   const { reason, refused } = await endOf("127.0.0.1", port);
   expect(reason).toBe(`dial tcp 127.0.0.1:${port}: connect: connection refused`);
   expect(refused).toBe(true);
 });
 
-test("a peer that takes the stream and resets it has not refused it", async () => {
+test("does not report a reset after accept as refused", async () => {
   const server = createServer((socket) => socket.resetAndDestroy()).listen(0, "127.0.0.1");
   onTestFinished(() => void server.close());
   await once(server, "listening");
@@ -49,7 +49,7 @@ test("a peer that takes the stream and resets it has not refused it", async () =
   expect(refused).toBe(false);
 });
 
-test("of too many connections the one that was silent longest makes way", async () => {
+test("evicts the least recently active connection at the connection limit", async () => {
   const log = new RecordedLog();
   const limits = { gossip: 2, dialled: 1 };
   const tcp = await TcpStreams.listen({ ip: ipOf("127.0.0.1"), port: 0 }, limits, log);
@@ -69,7 +69,7 @@ test("of too many connections the one that was silent longest makes way", async 
   expect(log.at("warn")).toHaveLength(1);
 });
 
-test("an address that cannot be dialled has not refused either", async () => {
+test("does not report an undialable address as refused", async () => {
   const { reason, refused = false } = await endOf("255.255.255.255", 9);
   expect(reason).toContain("dial tcp");
   expect(refused).toBe(false);

@@ -12,7 +12,7 @@ interface Received {
   readonly text: string;
 }
 
-test("one socket for all addresses speaks IPv4 and IPv6, and knows IPv4 in its short form", async () => {
+test("sends and receives IPv4 and IPv6 on a dual-stack socket and reports IPv4 as 4 bytes", async () => {
   const log = new RecordedLog();
   const socket = await UdpSocket.bind({ host: "::", port: 0, dual: true }, log);
   onTestFinished(() => socket.close());
@@ -47,7 +47,7 @@ test("one socket for all addresses speaks IPv4 and IPv6, and knows IPv4 in its s
   expect(log.lines).toEqual([]);
 });
 
-test("what cannot be sent is counted and told at debug", async () => {
+test("counts send errors and logs them at debug level", async () => {
   const log = new RecordedLog();
   const socket = await UdpSocket.bind({ host: "127.0.0.1", port: 0, dual: false }, log);
   onTestFinished(() => socket.close());

@@ -47,20 +47,20 @@ async function listening(server: Server, ip = "127.0.0.1", port = 0): Promise<nu
   return typeof address === "object" && address !== null ? address.port : 0;
 }
 
-test("a member confirms pings over TCP and over UDP, sealed or not", async () => {
+test("gets acks over TCP and UDP from members with and without encryption", async () => {
   const plain = await startMember("plain", "127.0.0.1");
   const sealed = await startMember("sealed", "127.0.0.1", { keyring: key(1) });
   expect(await probe(plain.address)).toMatchObject({ tcp: "answers", udp: "answers" });
   expect(await probe(sealed.address, key(1))).toMatchObject({ tcp: "answers", udp: "answers" });
 });
 
-test("an agent that asks over TCP is told the address that it is seen at", async () => {
+test("learns its own address as seen by the member from the TCP ack", async () => {
   const member = await startMember("a", "127.0.0.1");
   const path = await probePath({ address: member.address, keyring: undefined, timeout });
   expect(path).toMatchObject({ reach: { tcp: "answers" }, seenAs: ipOf("127.0.0.1") });
 });
 
-test("other keys, or none, are seen as a peer that takes the connection and does not answer", async () => {
+test("reports TCP as mute and UDP as silent when the keys do not match", async () => {
   const plain = await startMember("plain", "127.0.0.1");
   const sealed = await startMember("sealed", "127.0.0.1", { keyring: key(1) });
   const mute = { tcp: "mute", udp: "silent" };
@@ -72,18 +72,18 @@ test("other keys, or none, are seen as a peer that takes the connection and does
   expect(await Promise.all(probes)).toMatchObject([mute, mute, mute]);
 });
 
-test("a port where nobody listens refuses both ways", async () => {
+test("reports TCP and UDP as refused for a closed port", async () => {
   const port = closedPort;
   const found = await probe({ ip: ipOf("127.0.0.1"), port });
   expect(found).toEqual({ address: `127.0.0.1:${port}`, tcp: "refused", udp: "refused" });
 });
 
-test("an address that no packet can be sent to is told, and harms nobody", async () => {
+test("reports an unroutable address as unreachable without throwing", async () => {
   const found = await probe({ ip: ipOf("255.255.255.255"), port: 7_946 });
   expect(found).toMatchObject({ tcp: "unreachable", udp: "unreachable" });
 });
 
-test("datagrams that get lost are told from connections that stand", async () => {
+test("reports UDP as silent and TCP as answering when only UDP is dropped", async () => {
   const member = await startMember("a", "127.0.0.1");
   const { port } = member.address;
   // TCP is proxied to the member. UDP goes to a socket that never replies, like a firewall that
@@ -126,7 +126,7 @@ function answersOf(members: readonly LoopbackMember[] = [], application?: Applic
   };
 }
 
-test("a peer tries the address that it knows of a member, and no other", async () => {
+test("probes a member by name and never an arbitrary address", async () => {
   const other = await startMember("b", "127.0.0.1");
   const { ask, topics } = answersOf([other]);
   const reach = { tcp: "answers", udp: "answers" };
@@ -136,7 +136,7 @@ test("a peer tries the address that it knows of a member, and no other", async (
   expect(await topics.answer("setup", {})).toEqual(setup);
 });
 
-test("a peer says whether a port of its own is open, to all or only on its loopback", async () => {
+test("reports whether a local port listens on all addresses, on loopback only or not at all", async () => {
   const { ask } = answersOf();
   const open = await listening(createServer(), "0.0.0.0");
   const shut = await listening(createServer(), "127.0.0.1");
@@ -157,7 +157,7 @@ test.for([
   ["a port that is a text", '{"port":"80"}'],
   ["a number of faults that is none", '{"application":-1}'],
   ["too long", JSON.stringify({ node: "x".repeat(2_000) })],
-])("a question that is %s is not answered", async ([, text]) => {
+])("ignores an invalid reach request: %s", async ([, text]) => {
   const insight = newInsight();
   answerDoctor(insight, { ...own, members: () => [], application: () => undefined });
   const answer = await insight.peers.get("gossipd-reach")?.(Buffer.from(text as string), "b");
@@ -181,13 +181,13 @@ const missing = (folders: number): ApplicationState => ({
   complaint: null,
 });
 
-test("a peer that runs no application says so", async () => {
+test("reports a null application when none is supervised", async () => {
   const { ask, topics } = answersOf();
   expect((await ask({ application: 0 }))?.application).toBeNull();
   expect(await topics.answer("application", {})).toEqual({ application: null });
 });
 
-test("a peer tells what its application lacks, a few faults in each answer", async () => {
+test("pages the application findings across several responses", async () => {
   const state = missing(9);
   const { ask, topics } = answersOf([], state);
   expect(await topics.answer("application", {})).toEqual({ application: state });
@@ -202,7 +202,7 @@ test("a peer tells what its application lacks, a few faults in each answer", asy
   expect((await ask({ application: 9 }))?.application?.faults).toEqual([]);
 });
 
-test("a fault that is too long for an answer is told in fewer words", async () => {
+test("shortens a finding that does not fit into one response", async () => {
   const long = `/${"nowhere/".repeat(60)}data`;
   const state = { ...missing(0), command: ["/bin/sleep", `--data-dir=${long}`] };
   const { ask } = answersOf([], state);
@@ -210,7 +210,7 @@ test("a fault that is too long for an answer is told in fewer words", async () =
   expect(fault).toMatchObject({ found: "there is no such folder", remedy: [] });
 });
 
-test("a member that asks for many probes at once gets no more than a few", async () => {
+test("answers at most four reach queries concurrently", async () => {
   const other = await startMember("b", "127.0.0.1");
   const { ask } = answersOf([other]);
   const answers = await Promise.all(Array.from({ length: 12 }, () => ask({ node: "b" })));

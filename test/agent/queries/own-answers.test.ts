@@ -36,7 +36,7 @@ function answering(answer: PeerAnswer): {
   return { take, log, responses };
 }
 
-test("a question of another agent whose answer fails unforeseen is logged and does no harm", async () => {
+test("logs an unexpected error from a peer query handler and sends no response", async () => {
   const { log, take, responses } = answering(() => {
     throw new RangeError("Port should be > 0");
   });
@@ -48,7 +48,7 @@ test("a question of another agent whose answer fails unforeseen is logged and do
   expect(responses).toEqual([]);
 });
 
-test("what the one who asks can mend is answered", async () => {
+test("responds with the message of an OperatorError", async () => {
   const { take, responses } = answering(() => Promise.reject(new OperatorError("node is no name")));
   take(query);
   await until("it is answered", () => responses.length > 0);

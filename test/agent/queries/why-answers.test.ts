@@ -93,8 +93,8 @@ const gone = (node: string, by: string, incarnation = 1): Deed => ({
   confirmations: 1,
 });
 
-describe("what a member tells of another", () => {
-  test("has the time on the clock of the member that asks, whatever its own says", () => {
+describe("gossipd-why responses", () => {
+  test("converts event times to the requester's clock", () => {
     const teller = new Teller();
     teller.tell(suspected("web", "a"));
     teller.now += 2_000;
@@ -103,7 +103,7 @@ describe("what a member tells of another", () => {
     expect(item?.kind === "fact" && item.fact.at).toBe(teller.now + 500_000 - 2_000);
   });
 
-  test("is about it and about the teller itself, and names the others that it lost as well", () => {
+  test("includes events about the member and the responder, and other members it lost", () => {
     const teller = new Teller();
     const stalled: Deed = { kind: "stalled", node: "a", how: "busy", took: 900 };
     teller.tell(lost("db"), gone("db", "a"), stalled, lost("web"), suspected("web", "a"));
@@ -117,7 +117,7 @@ describe("what a member tells of another", () => {
   test.for([
     { later: 40_000, how: "lost", what: "outweighs that helpers reached it soon after" },
     { later: 70_000, how: "helped", what: "is over when they do so long after" },
-  ])("that another was lost $what", ({ how, later }) => {
+  ])("summarizes a lost probe of another member: the loss $what", ({ how, later }) => {
     const teller = new Teller();
     teller.tell(lost("db"));
     teller.now += later;
@@ -127,7 +127,7 @@ describe("what a member tells of another", () => {
     ]);
   });
 
-  test("begins with what tells most, and of that with the newest", () => {
+  test("orders items by significance and then newest first", () => {
     const teller = new Teller();
     teller.tell(
       suspected("web", "b"),
@@ -139,7 +139,7 @@ describe("what a member tells of another", () => {
     expect(kinds).toEqual(["gone", "suspected", "told", "health"]);
   });
 
-  test("fits into a response, page by page, and all of it comes once", () => {
+  test("pages items within the response size limit without duplicates", () => {
     const teller = new Teller();
     const count = 150;
     for (let number = 1; number <= count; number += 1) {
@@ -155,13 +155,13 @@ describe("what a member tells of another", () => {
     }
   });
 
-  test("says once what happened a hundred times in a row", () => {
+  test("collapses 100 identical consecutive events into one item", () => {
     const teller = new Teller();
     for (let number = 0; number < 100; number += 1) teller.tell(probe("web", "tcp"));
     expect(teller.ask().items).toMatchObject([{ fact: { times: 100 } }]);
   });
 
-  test("has neither the arguments of handlers nor other members' names", () => {
+  test("omits handler arguments and the names of other members", () => {
     const teller = new Teller();
     const nodes = ["db", "web"];
     const event = "member-failed";
@@ -189,18 +189,18 @@ describe("what a member tells of another", () => {
     ["TOKEN=s3cret /opt/notify", "notify"],
     ['A=1 TOKEN=\'s3 cret\' B="s3 \\" cret" ./notify --now', "notify"],
     ["notify TOKEN=s3cret", "notify"],
-  ])("names the program of %s alone", (script, program) => {
+  ])("reports only the program name of the handler %s", (script, program) => {
     const teller = new Teller();
     const about = { event: "member-failed", nodes: ["web"], count: 1, took: 9 } as const;
     teller.tell({ kind: "handler", run: 1, script, ...about });
     expect(deedsOf(teller.ask().items)).toMatchObject([{ kind: "handler", script: program }]);
   });
 
-  test("is nothing if not even the frame of an answer has room", () => {
+  test("sends no response if even an empty one exceeds the size limit", () => {
     expect(new Teller(170).ask().bytes).toBe(0);
   });
 
-  test("is nothing if the question is none", () => {
+  test("sends no response to a malformed request", () => {
     const teller = new Teller();
     teller.tell(lost("web"));
     for (const text of ["", "{", "[]", '{"node":7}', '{"node":"web","within":-1,"page":0}']) {
@@ -214,8 +214,8 @@ describe("what a member tells of another", () => {
   });
 });
 
-describe("an answer of anybody", () => {
-  test("is left out where no date can be told of it", () => {
+describe("parsing untrusted gossipd-why responses", () => {
+  test("drops items whose time is out of range", () => {
     const ages = [Number.MAX_SAFE_INTEGER, 8.64e15, 1e12];
     const items = ages.flatMap((age) => [
       ["started", 1, age, { node: "web", address: "x" }],
@@ -230,12 +230,12 @@ describe("an answer of anybody", () => {
     expect(readWhyAnswer({ v: 1, reach, items: [] }, "web", Date.now())).toBeUndefined();
   });
 
-  test("is packed with the same dictionary by all releases", () => {
+  test("keeps the compression dictionary stable across releases", () => {
     const digest = createHash("sha256").update(whyDictionary).digest("hex");
     expect(digest).toBe("77b5d9ba5e58ddb53edd97dce015bf1b116c781540f3e273cd834c655d2aa71a");
   });
 
-  test("with another dictionary begins with a byte by which it is passed over", () => {
+  test("rejects a response whose first byte marks another dictionary", () => {
     const packed = packJson('{"v":1,"more":true,"reach":1,"items":[]}', dictionary);
     expect(readWhyAnswer(unpackJson(packed, dictionary), "web", 0)).toBeDefined();
     for (let number = 0; number < 32; number += 1) {
@@ -244,7 +244,7 @@ describe("an answer of anybody", () => {
     }
   });
 
-  test("is read without a throw, whatever it is", () => {
+  test("never throws on arbitrary input", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (junk) => {
         expect(readWhyAnswer(unpackJson(junk, dictionary), "web", 0)).toBeUndefined();
@@ -258,7 +258,7 @@ describe("an answer of anybody", () => {
     );
   });
 
-  test("has only what is a record of ours", () => {
+  test("keeps only well-formed items", () => {
     const items = [
       ["suspected", 1, 5, { by: "b", incarnation: 1, unheard: false }],
       ["suspected", 2, 5, { by: 7, incarnation: 1, unheard: false }],

@@ -171,8 +171,8 @@ async function wants({ host, wanted }: Bench, ...servers: string[]): Promise<voi
   );
 }
 
-describe("the load balancer inside an agent", () => {
-  test("is shown the members, and what becomes of them", async () => {
+describe("LbComponent", () => {
+  test("passes members and their tag changes to the load balancer", async () => {
     const bench = await balancing();
     await bench.part.open(bench.config());
     bench.part.start();
@@ -184,7 +184,7 @@ describe("the load balancer inside an agent", () => {
   });
 
   test.for(["the address", "the whole section"])(
-    "takes its tag vip back when a reload drops %s, and only then",
+    "clears the vip tag only when a reload removes %s",
     async (dropped) => {
       const { config, host, part, set, tags } = await balancing();
       // The host already has this address and no other member claims it, so no command is run.
@@ -201,7 +201,7 @@ describe("the load balancer inside an agent", () => {
     },
   );
 
-  test("hears of suspicions", async () => {
+  test("drains a suspected member", async () => {
     const bench = await balancing();
     const pool = { name: "web", members: "role=web", port: 80, max_suspects: 1, probe: false };
     await bench.part.open(bench.config({ pools: [pool] }));
@@ -212,7 +212,7 @@ describe("the load balancer inside an agent", () => {
     await wants(bench, "w1 drain (suspected)", "w2 ready (alive)");
   });
 
-  test("writes nothing before the agent has joined, or is told how things are", async () => {
+  test("writes nothing until the agent has joined", async () => {
     const bench = await balancing();
     await bench.part.open(bench.config());
     bench.unjoin();
@@ -225,7 +225,7 @@ describe("the load balancer inside an agent", () => {
     await wants(bench, "w1 ready (alive)");
   });
 
-  test("that knows nobody leaves the file alone, but a member that serves itself is a cluster", async () => {
+  test("leaves the config unchanged on a lone member unless a pool includes the member itself", async () => {
     const bench = await balancing();
     writeFileSync(join(bench.folder, "proxy.cfg"), "as it was\n");
     await bench.part.open(bench.config());
@@ -239,7 +239,7 @@ describe("the load balancer inside an agent", () => {
     await wants(bench, "lb ready (alive)");
   });
 
-  test("is told when our own health changes, of which there is no event", async () => {
+  test("holds failed servers while isolated and releases them when local health recovers", async () => {
     const bench = await balancing();
     await bench.part.open(bench.config({ guard: { keep_share: 0.5, min_servers: 1 } }));
     bench.part.start();
@@ -254,7 +254,7 @@ describe("the load balancer inside an agent", () => {
     await bench.host.until("it is out", () => bench.wanted()[0] !== "w1 ready (held)");
   });
 
-  test("answers the queries about balancing, and no others", async () => {
+  test("answers load balancing queries only while running and ignores other queries", async () => {
     const bench = await balancing();
     expect(bench.ask("lb-drained", "w1")).toBeUndefined();
     await bench.part.open(bench.config());
@@ -276,7 +276,7 @@ describe("the load balancer inside an agent", () => {
     expect(bench.ask("lb-drained", "w1")).toBeUndefined();
   });
 
-  test("tells by a tag which balancers others may ask, and by info where its status is", async () => {
+  test("advertises its balancers in a tag and exposes the status file path", async () => {
     const bench = await balancing();
     expect(bench.part.statusFile).toBeUndefined();
     const other = { config: join(bench.folder, "other.cfg"), kind: "command", reload: ["true"] };
@@ -299,8 +299,8 @@ describe("the load balancer inside an agent", () => {
   });
 });
 
-describe("a reload", () => {
-  test("that changes nothing disturbs nothing", async () => {
+describe("LbComponent reload", () => {
+  test("does nothing when the reloaded configuration is unchanged", async () => {
     const bench = await balancing();
     await bench.part.open(bench.config());
     bench.part.start();
@@ -309,7 +309,7 @@ describe("a reload", () => {
     expect(bench.tags).toHaveLength(1);
   });
 
-  test("takes over what is right", async () => {
+  test("applies a changed configuration on reload", async () => {
     const bench = await balancing();
     await bench.part.open(bench.config());
     bench.part.start();
@@ -324,7 +324,7 @@ describe("a reload", () => {
     expect(bench.tags.at(-1)).toEqual({ balancer: "inner" });
   });
 
-  test("can begin to balance, and end it", async () => {
+  test("enables and disables load balancing through reloads", async () => {
     const bench = await balancing();
     bench.part.start();
     bench.set(web("w1"));
@@ -349,20 +349,25 @@ describe("a reload", () => {
         config({}, { state_dir: join(folder, "proxy.cfg", "state") }),
       reasons: [expect.stringContaining("proxy.cfg")],
     },
-  ])("refuses what $what, says why, and goes on as before", async ({ read, reasons }) => {
-    const bench = await balancing();
-    await bench.part.open(bench.config());
-    bench.part.start();
-    await bench.part.reload(async () => read(bench));
-    const errors = bench.log.lines.filter((line) => line.startsWith("ERR"));
-    expect(errors.map((line) => JSON.parse(line.slice(line.indexOf("{"))).reason)).toEqual(reasons);
-    bench.set(web("w1"));
-    await wants(bench, "w1 ready (alive)");
-    expect(bench.ask("lb-status")).toMatchObject({ balancer: "edge" });
-  });
+  ])(
+    "logs the errors and keeps the old configuration if the new one $what",
+    async ({ read, reasons }) => {
+      const bench = await balancing();
+      await bench.part.open(bench.config());
+      bench.part.start();
+      await bench.part.reload(async () => read(bench));
+      const errors = bench.log.lines.filter((line) => line.startsWith("ERR"));
+      expect(errors.map((line) => JSON.parse(line.slice(line.indexOf("{"))).reason)).toEqual(
+        reasons,
+      );
+      bench.set(web("w1"));
+      await wants(bench, "w1 ready (alive)");
+      expect(bench.ask("lb-status")).toMatchObject({ balancer: "edge" });
+    },
+  );
 });
 
-test("a reload that can open neither configuration says so, and the next one is taken over", async () => {
+test("logs an error when neither configuration can be opened and recovers on the next reload", async () => {
   const bench = await balancing();
   await bench.part.open(bench.config());
   bench.part.start();
@@ -383,7 +388,7 @@ test("a reload that can open neither configuration says so, and the next one is 
   expect(bench.part.names).toEqual(["edge"]);
 });
 
-test("the end of the agent waits for a change of the configuration, which leaves nothing open", async () => {
+test("waits for a pending reload on stop and releases the state lock", async () => {
   const bench = await balancing();
   await bench.part.open(bench.config());
   bench.part.start();
@@ -396,7 +401,7 @@ test("the end of the agent waits for a change of the configuration, which leaves
   await changed;
 });
 
-test("at the end of the agent the proxy keeps what it has", async () => {
+test("leaves the proxy config unchanged after stop", async () => {
   const bench = await balancing();
   await bench.part.open(bench.config());
   bench.part.start();
@@ -410,7 +415,7 @@ test("at the end of the agent the proxy keeps what it has", async () => {
   expect(readFileSync(join(bench.folder, "proxy.cfg"), "utf8")).toBe(file);
 });
 
-describe("its configuration", () => {
+describe("loadLbConfig", () => {
   const section = {
     balancers: [{ config: "/etc/nginx/up.conf", kind: "nginx", pools: [{ members: "role=web" }] }],
   };
@@ -419,7 +424,7 @@ describe("its configuration", () => {
     origins: { ...config.origins, loadBalancer: { kind: "file", name } },
   });
 
-  test("may be a section or a file, and need not be there", async () => {
+  test("loads the same configuration from a section or a file, and none if both are absent", async () => {
     expect(await lbConfigOf(configOf({}))).toBeUndefined();
     const folder = tempDir({ "lb.json": JSON.stringify(section) });
     const inFile = await lbConfigOf(configOf({ lbFile: join(folder, "lb.json") }));
@@ -428,13 +433,13 @@ describe("its configuration", () => {
     expect(JSON.stringify(inSection)).toBe(JSON.stringify(inFile));
   });
 
-  test("cannot be both", async () => {
+  test("rejects lb_file and load_balancer together", async () => {
     await expect(lbConfigOf(configOf({ lbFile: "x", loadBalancer: section }))).rejects.toThrow(
       "-lb (lb_file) and load_balancer say the same thing",
     );
   });
 
-  test("names the file with what is wrong in it", async () => {
+  test("includes the file name in configuration errors", async () => {
     const wrong = { balancers: [{ config: "/x.cfg", kind: "haproxy", poools: [] }] };
     const config = from(configOf({ loadBalancer: wrong }), "/etc/a.json");
     await expect(lbConfigOf(config)).rejects.toThrow(

@@ -44,11 +44,11 @@ test.for([
   [{ state: "ready" }, "web is healthy: it answers, state ready"],
   [{ name: " a\\tb $(id) * " }, " a\\tb $(id) *  is healthy: it answers"],
   [{ name: "two\nlines" }, "two\\nlines is healthy: it answers"],
-] as const)("the shell says what the agent would: %j", ([standing, text]) => {
+] as const)("prints the agent's health message from the file for %j", ([standing, text]) => {
   expect(agent(standing).run("health")).toEqual({ status: 0, stdout: `${text}\n` });
 });
 
-test("-ready has a line of its own, and other flags are for the agent", () => {
+test("answers health -ready from the file and falls back to the agent for other flags", () => {
   const { run } = agent({ state: "maint" });
   expect(run("health").status).toBe(0);
   const stdout = "web is not ready: its state is maint\n";
@@ -56,7 +56,7 @@ test("-ready has a line of its own, and other flags are for the agent", () => {
   expect(run("health", "-timeout", "1s")).toEqual(asks);
 });
 
-test("what changes is there at once after a rest", () => {
+test("writes a state change immediately once the minimum write interval has passed", () => {
   vi.useFakeTimers({ toFake: ["performance"] });
   onTestFinished(() => void vi.useRealTimers());
   const { become, run } = agent({ state: "starting" });
@@ -71,13 +71,13 @@ test.for<[string, (text: string) => string]>([
   ["of a process that is gone", (text) => text.replace(/ \d+ /, " 999999999 ")],
   ["of another process of this number", (text) => text.replace(/\d+(?=\n)/, "7")],
   ["half of it", (text) => text.slice(0, text.indexOf("\n"))],
-])("the agent is asked if the file is %s", ([, change]) => {
+])("falls back to the agent if the health file is %s", ([, change]) => {
   const { path, run } = agent();
   writeFileSync(path, change(readFileSync(path, "utf8")));
   expect(run("health")).toEqual(asks);
 });
 
-test("the agent is asked if the file is a link, which others may have made", () => {
+test("falls back to the agent if the health file is a symlink", () => {
   const { path, run } = agent();
   renameSync(path, `${path}.real`);
   onTestFinished(() => rmSync(`${path}.real`));
@@ -85,7 +85,7 @@ test("the agent is asked if the file is a link, which others may have made", () 
   expect(run("health")).toEqual(asks);
 });
 
-test("an agent ends also if the file has become another user's, and leaves nothing of its own", () => {
+test("stops cleanly and removes its temporary file when another user owns the health file", () => {
   const { file, path } = agent();
   const foreign = readFileSync(path);
   asOrdinaryUser(() => {
@@ -97,7 +97,7 @@ test("an agent ends also if the file has become another user's, and leaves nothi
   rmSync(path, { force: true });
 });
 
-test("the file goes with the agent, and handlers do not hear of it", () => {
+test("removes the health file on stop and hides its variable from handlers", () => {
   const { env, file, path, run } = agent();
   expect(env).toEqual({});
   file.stop();
@@ -105,7 +105,7 @@ test("the file goes with the agent, and handlers do not hear of it", () => {
   expect(run("health")).toEqual(asks);
 });
 
-test("an agent that checks without flags would not find writes nothing", () => {
+test("writes no health file if the agent does not listen on the default RPC address", () => {
   const path = `/dev/shm/gossipd-health-${randomInt(2 ** 40)}`;
   const served = { rpc: "127.0.0.1:7374" };
   healthFile({ GOSSIPD_HEALTH_FILE: path }, served, () => expect.fail("asked"))?.serve();

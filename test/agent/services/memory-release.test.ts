@@ -38,7 +38,7 @@ function process() {
   return { collections, memory, pass, release };
 }
 
-test("memory is given back when the start is over, right after a probe was answered", () => {
+test("collects right after the first probe ack that follows the quiet period", () => {
   const { collections, pass, release } = process();
   release.begin();
   release.noteAck();
@@ -49,14 +49,14 @@ test("memory is given back when the start is over, right after a probe was answe
   expect(collections).toEqual([seconds(3.5)]);
 });
 
-test("an agent that is alone waits for no answer", () => {
+test("collects after the ack timeout when no ack arrives", () => {
   const { collections, pass, release } = process();
   release.begin();
   pass(seconds(10));
   expect(collections).toEqual([seconds(6)]);
 });
 
-test("a join while it waits for an answer puts the collection off", () => {
+test("postpones the collection if membership changes while waiting for an ack", () => {
   const { collections, pass, release } = process();
   release.begin();
   pass(seconds(4));
@@ -66,7 +66,7 @@ test("a join while it waits for an answer puts the collection off", () => {
   expect(collections).toEqual([seconds(10)]);
 });
 
-test("it waits until nobody joins any more", () => {
+test("does not collect while members keep joining", () => {
   const { collections, memory, pass, release } = process();
   release.begin();
   pass(minutes(1));
@@ -80,7 +80,7 @@ test("it waits until nobody joins any more", () => {
   expect(collections).toHaveLength(2);
 });
 
-test("little garbage is left alone, and what has gathered slowly is found", () => {
+test("skips collection for small heap growth and collects once it exceeds the threshold", () => {
   const { collections, memory, pass, release } = process();
   release.begin();
   pass(minutes(1));
@@ -93,7 +93,7 @@ test("little garbage is left alone, and what has gathered slowly is found", () =
   expect(collections).toHaveLength(2);
 });
 
-test("nothing is collected in an agent that has ended", () => {
+test("does not collect after stop", () => {
   const { collections, pass, release } = process();
   release.begin();
   pass(seconds(4));
@@ -103,7 +103,7 @@ test("nothing is collected in an agent that has ended", () => {
   expect(collections).toEqual([]);
 });
 
-test("this Node.js gives back what nobody needs", () => {
+test("releases unreachable objects with the real garbage collector", () => {
   // Keep the objects reachable until they are measured, so that V8 does not collect them first.
   const needed = new Set<object>();
   const fill = (): void => void needed.add(Array.from({ length: 1e6 }, (_, index) => ({ index })));

@@ -47,7 +47,7 @@ async function startNames(more: Partial<Settings> = {}) {
   return { ask, group, log, names, settings };
 }
 
-test("a member that an agent finds dead while it hears no other stays, and goes when the agent hears others", async () => {
+test("keeps serving a member that fails while the agent is isolated and drops it afterwards", async () => {
   const { ask, group, names } = await startNames();
   expect(await ask("A web.gossipd")).toEqual(["10.0.0.1", "10.0.0.2"]);
   group.isIsolated = true;
@@ -60,7 +60,7 @@ test("a member that an agent finds dead while it hears no other stays, and goes 
   expect(await ask("A web.gossipd")).toEqual(["10.0.0.1"]);
 });
 
-test("a reload changes names, and what is wrong with it leaves them as they are", async () => {
+test("applies new DNS settings on reload and keeps the old ones if they are invalid", async () => {
   const { ask, log, names, settings } = await startNames();
   const dnsServices = { all: "*" };
   await names.reload({ ...settings, dnsDomain: "Consul.", dnsServices });
@@ -78,7 +78,7 @@ test.for([
   { dnsServices: { a: 1 }, fault: "dns_services a: expected a selector" },
   { dnsAllow: ["10.0.0.0/33"], fault: "dns_allow: 10.0.0.0/33 is no address and no network" },
   { dnsAddr: ["localhost"], fault: "-dns-addr localhost: no port: say host:port or a port" },
-])("refused: $fault", async ({ fault, ...wrong }) => {
+])("rejects invalid DNS settings with: $fault", async ({ fault, ...wrong }) => {
   const settings = { ...defaults, dnsAddr: ["53"], ...wrong };
   await expect(dnsPlanOf(settings)).rejects.toThrow(fault);
 });

@@ -31,8 +31,8 @@ function group(coordinates = true) {
   return { cluster, infos, others: others as [ClusterNode, ...ClusterNode[]] };
 }
 
-describe("a member is described", () => {
-  test("with address, status, tags, versions, and how long its answers take", () => {
+describe("member info", () => {
+  test("includes the address, status, tags, versions and round-trip times", () => {
     const { infos } = group();
     const [a, b] = infos.matching({});
     expect(b).toMatchObject({
@@ -53,12 +53,12 @@ describe("a member is described", () => {
     expect(a).toMatchObject({ name: "a", rttMillis: null, lastRttMillis: null, lastAckedAt: null });
   });
 
-  test("without an estimate where there are no coordinates", () => {
+  test("reports a null RTT estimate when coordinates are disabled", () => {
     const { infos } = group(false);
     expect(infos.matching({}).map(({ rttMillis }) => rttMillis)).toEqual(Array(5).fill(null));
   });
 
-  test("with its accusers, since when, and the probes that were lost", () => {
+  test("includes the accusers, suspicion start time and lost probes of a suspect", () => {
     const { cluster, infos, others } = group();
     cluster.crash(others[0]);
     for (let waited = 0; infos.counts().suspected === 0 && waited < 20; waited += 1)
@@ -78,7 +78,7 @@ describe("a member is described", () => {
     expect(later?.lostProbes).toBeGreaterThan(0);
   });
 
-  test("so that JSON carries it, whatever its tags are called", () => {
+  test("serializes a tag named __proto__ to JSON", () => {
     const { serf } = new SerfCluster().add("x", { tags: new Map([["__proto__", "y"]]) });
     const own = memberInfos({
       serf,
@@ -92,7 +92,7 @@ describe("a member is described", () => {
   });
 });
 
-describe("the members that are asked for", () => {
+describe("member info filter", () => {
   const { infos } = group();
 
   test.for([
@@ -101,7 +101,7 @@ describe("the members that are asked for", () => {
     { ask: { status: "failed" }, names: "" },
     { ask: { tags: { role: "web" } }, names: "b c" },
     { ask: { name: "", tags: {} }, names: "a b c d e" },
-  ])("by $ask are $names", ({ ask, names }) => {
+  ])("matches the filter $ask to the members '$names'", ({ ask, names }) => {
     const found = infos.matching(ask);
     expect(found.map(({ name }) => name).join(" ")).toBe(names);
   });
@@ -113,7 +113,7 @@ describe("the members that are asked for", () => {
     { ask: { tags: ["role"] }, why: "tags is no object of expressions" },
     { ask: { tags: { role: 2 } }, why: "tag role is no expression" },
     { ask: { name: "(" }, why: "Failed to compile regex for name" },
-  ])("is refused as $why", ({ ask, why }) => {
+  ])("rejects an invalid filter with: $why", ({ ask, why }) => {
     const asked = ask as Parameters<typeof infos.matching>[0];
     expect(() => infos.matching(asked)).toThrow(OperatorError);
     expect(() => infos.matching(asked)).toThrow(why);

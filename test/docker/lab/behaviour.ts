@@ -28,7 +28,7 @@ export function testLab(lab: Lab, stack: string): void {
 
   afterAll(() => lab.project.down());
 
-  test("two web servers answer at the published port, and the page shows both", async () => {
+  test("two web servers respond on the published port and appear on the stats page", async () => {
     const published = await lab.project.compose("port", "ha", "8080");
     const answered = new Set<string | null>();
     await waitUntil("both answer", async () => {
@@ -40,7 +40,7 @@ export function testLab(lab: Lab, stack: string): void {
     expect(await lab.page()).toEqual(await lab.living());
   });
 
-  test("scaled from two to five and back under load: nothing is lost", async () => {
+  test("scales from two to five servers and back without losing requests", async () => {
     load = lab.load();
     await load.more(100);
     const up = await untilServing(lab, load, 5);
@@ -72,7 +72,7 @@ export function testLab(lab: Lab, stack: string): void {
     });
   });
 
-  test("a web server that is killed is removed from the page", async () => {
+  test("removes a killed web server from the stats page", async () => {
     await lab.scale(3);
     await lab.untilPageIsTrue();
     const [victim = ""] = await lab.project.containers("web");
@@ -97,7 +97,7 @@ export function testLab(lab: Lab, stack: string): void {
     });
   });
 
-  test("it returns under its name at another address, though another container is at the old one", async () => {
+  test("routes to a restarted server at its new address while another container has the old one", async () => {
     const [, returning = ""] = await lab.project.containers("web");
     const network = await lab.network();
     const old = await lab.project.address(returning);
@@ -131,7 +131,7 @@ export function testLab(lab: Lab, stack: string): void {
     }
   });
 
-  test("HAProxy is killed, and started again with the servers that it had", async () => {
+  test("restarts a killed HAProxy with the same servers", async () => {
     const before = await masterOf(lab);
     load = lab.load();
     await load.more(50);
@@ -158,7 +158,7 @@ export function testLab(lab: Lab, stack: string): void {
     });
   });
 
-  test("the application of one container is killed, and started again", async () => {
+  test("restarts a killed application and routes to it again", async () => {
     const [victim = ""] = await lab.living();
     load = lab.load();
     await load.more(50);

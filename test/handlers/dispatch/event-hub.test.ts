@@ -5,7 +5,7 @@ import type { SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 import { hubWith } from "../handler-scripts.js";
 
-test("a stream gets what passes its filters, once and at once, until it ends", () => {
+test("delivers each matching event to a subscriber once until it unsubscribes", () => {
   const { hub } = hubWith([]);
   const seen: SerfEvent[] = [];
   const end = hub.subscribe("member-join,member-join,user:deploy", (event) => seen.push(event));
@@ -19,7 +19,7 @@ test("a stream gets what passes its filters, once and at once, until it ends", (
   expect(seen).toHaveLength(2);
 });
 
-test("a stream may end while it is told", () => {
+test("allows a subscriber to unsubscribe during delivery", () => {
   const { hub } = hubWith([]);
   const seen: string[] = [];
   const end = hub.subscribe("", () => {
@@ -32,13 +32,13 @@ test("a stream may end while it is told", () => {
   expect(seen).toEqual(["first", "second", "second"]);
 });
 
-test("an unknown filter is refused", () => {
+test("rejects a subscription with an unknown filter", () => {
   expect(() => hubWith([]).hub.subscribe("member-join,x", () => {})).toThrow(
     new OperatorError("Invalid event filter"),
   );
 });
 
-test("every event is a line in the log, with or without handlers", () => {
+test("logs every event even without handlers", () => {
   const { hub, log } = hubWith([]);
   hub.handle(memberEvent("member-reap", member("a"), member("b")));
   hub.handle(userEvent("deploy"));
@@ -50,7 +50,7 @@ test("every event is a line in the log, with or without handlers", () => {
   ]);
 });
 
-test("the statistics name every handler of the present configuration", () => {
+test("lists the currently configured handlers by filter", () => {
   const { hub } = hubWith(["a.sh", "user:deploy=b.sh", "user=c.sh", "user=d.sh"]);
   expect([...hub.handlers()]).toEqual([
     ["*:", "a.sh"],
@@ -61,7 +61,7 @@ test("the statistics name every handler of the present configuration", () => {
   expect([...hub.handlers()]).toEqual([["query:load", "e.sh"]]);
 });
 
-test("a script behind several filters is one handler", () => {
+test("counts a script with several filters as one event handler and one state handler", () => {
   const { hub } = hubWith([
     "member-join,member-leave,member-failed=a.sh",
     "user=a.sh",
@@ -70,7 +70,7 @@ test("a script behind several filters is one handler", () => {
   expect(hub.scripts()).toHaveLength(2);
 });
 
-test("of whom it tells is noted, before it does; of many at once only the first and the count", () => {
+test("records a member event with at most 16 names before delivering it", () => {
   const deeds: unknown[] = [];
   const { hub } = hubWith([], { note: (deed) => deeds.push(deed) });
   hub.subscribe("*", ({ kind }) => deeds.push(kind));

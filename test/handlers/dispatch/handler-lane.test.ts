@@ -8,7 +8,7 @@ import { keptLog, member, memberEvent, query, userEvent } from "../handler-event
 
 const specs = (...texts: string[]) => texts.flatMap(parseHandlerSpec);
 
-describe("lanes", () => {
+describe("groupHandlersByWorker", () => {
   test.for([
     {
       what: "scripts that hear all have their own",
@@ -30,7 +30,7 @@ describe("lanes", () => {
       texts: ["member-join=x", "member-leave=x", "user=x", "member-failed=x"],
       lanes: [["member-join=x", "member-leave=x", "user=x", "member-failed=x"]],
     },
-  ])("$what", ({ texts, lanes }) => {
+  ])("groups handlers: $what", ({ texts, lanes }) => {
     expect(
       arrangeLanes(specs(...texts)).map((lane) =>
         lane.map(({ filter, script }) => `${formatFilter(filter)}=${script}`),
@@ -95,7 +95,7 @@ const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resol
 const joins = (...names: string[]) =>
   memberEvent("member-join", ...names.map((name) => member(name)));
 
-test("handlers of a lane run one after the other, in the order of their configuration", async () => {
+test("runs a worker's handlers sequentially in configuration order", async () => {
   const { started, parts, end } = workshop();
   const lane = new HandlerLane(specs("*=a", "user=b", "*,user=c"), parts);
   lane.offer(userEvent("one"));
@@ -114,7 +114,7 @@ test("handlers of a lane run one after the other, in the order of their configur
   expect(lane.busy).toBe(false);
 });
 
-test("a lane that ends its work takes what comes at that moment", async () => {
+test("processes an event that arrives just as the worker becomes idle", async () => {
   const { started, parts, end } = workshop();
   const lane = new HandlerLane(specs("a"), parts);
   for (let round = 0; round < 3; round += 1) {
@@ -126,7 +126,7 @@ test("a lane that ends its work takes what comes at that moment", async () => {
   expect(started).toHaveLength(3);
 });
 
-test("idle lanes begin in the order of registration, no more than there are slots", async () => {
+test("starts workers in FIFO order up to the concurrency limit", async () => {
   const { started, parts, end } = workshop({ slots: 2 });
   const lanes = ["a", "b", "c", "d"].map((script) => new HandlerLane(specs(script), parts));
   for (const lane of lanes) lane.offer(userEvent("x"));
@@ -138,7 +138,7 @@ test("idle lanes begin in the order of registration, no more than there are slot
   expect(started.at(-1)).toBe("d user x");
 });
 
-test("a query that is over when its turn comes is not run", async () => {
+test("skips a query whose deadline passes while it is queued", async () => {
   const { clock, started, parts, end } = workshop();
   const lane = new HandlerLane(specs("query=a", "query=b"), parts);
   lane.offer(query("load", { deadline: 100 }));
@@ -149,7 +149,7 @@ test("a query that is over when its turn comes is not run", async () => {
   expect(lane.counts.expired).toBe(1);
 });
 
-test("a lane that had to drop events says so, but not for each", async () => {
+test("rate-limits warnings about dropped events", async () => {
   const { log, clock, parts, end } = workshop();
   const lane = new HandlerLane(specs("slow"), parts);
   lane.offer(userEvent("first"));
@@ -168,7 +168,7 @@ test("a lane that had to drop events says so, but not for each", async () => {
   expect(log.lines[2]).toContain('"dropped":1,');
 });
 
-test("a lane waits for an earlier one with the same script, which ends its own work first", async () => {
+test("waits for a retired worker with the same script to drain its queue", async () => {
   const { started, parts, end } = workshop();
   const old = new HandlerLane(specs("a", "b"), parts);
   old.offer(userEvent("one"));
@@ -187,8 +187,8 @@ test("a lane waits for an earlier one with the same script, which ends its own w
   expect([old.busy, lane.busy]).toEqual([false, false]);
 });
 
-describe("a handler that is to run again if it fails", () => {
-  test("rests longer each time, is told the same, and is given up after ten tries", async () => {
+describe("handler retries", () => {
+  test("retries with exponential backoff and gives up after ten attempts", async () => {
     const { started, givenUp, parts, end, pass } = workshop();
     const lane = new HandlerLane(specs("retry:member-join=a", "user=b"), parts);
     lane.offer(joins("x"));
@@ -208,7 +208,7 @@ describe("a handler that is to run again if it fails", () => {
     expect(started.slice(10)).toEqual(["b user later"]);
   });
 
-  test("is told no more of whom something newer waits", async () => {
+  test("omits members with a newer queued event from a retry", async () => {
     const { started, parts, end, pass } = workshop();
     const lane = new HandlerLane(specs("retry:member-join,member-leave,member-failed=a"), parts);
     lane.offer(joins("x", "y"));
@@ -221,7 +221,7 @@ describe("a handler that is to run again if it fails", () => {
     expect(started.slice(2)).toEqual(["a member-failed x"]);
   });
 
-  test("has nothing to be told again when all of it is out of date", async () => {
+  test("skips a retry when all its members have been superseded", async () => {
     const { started, givenUp, parts, end, pass } = workshop();
     const lane = new HandlerLane(specs("retry:*=a"), parts);
     lane.offer(joins("x"));
@@ -233,7 +233,7 @@ describe("a handler that is to run again if it fails", () => {
     expect(givenUp).toEqual([]);
   });
 
-  test("answers a query again only while the asker waits for it", async () => {
+  test("retries a query only until its deadline", async () => {
     const { started, givenUp, parts, end, pass } = workshop();
     const lane = new HandlerLane(specs("retry:query=a"), parts);
     lane.offer(query("load", { deadline: 2_500 }));
@@ -246,7 +246,7 @@ describe("a handler that is to run again if it fails", () => {
     expect([started.length, givenUp]).toEqual([2, ["a"]]);
   });
 
-  test("lets one without that mark go on after a failure", async () => {
+  test("continues with the next event after a failure without the retry prefix", async () => {
     const { started, parts, end } = workshop();
     const lane = new HandlerLane(specs("member-join=a"), parts);
     lane.offer(joins("x"));
@@ -256,7 +256,7 @@ describe("a handler that is to run again if it fails", () => {
     expect(started.slice(1)).toEqual(["a member-join y"]);
   });
 
-  test("stops when a reload takes it away, and when the agent ends", async () => {
+  test("cancels a pending retry on reload and on stop", async () => {
     for (const how of ["retire", "stop"] as const) {
       const { started, parts, end, pass } = workshop();
       const lane = new HandlerLane(specs("retry:member-join=a"), parts);
@@ -270,7 +270,7 @@ describe("a handler that is to run again if it fails", () => {
     }
   });
 
-  test("is not run by hand any more once a reload has taken it away", async () => {
+  test("cancels a queued rerun when a reload removes its handler", async () => {
     const { started, parts, end } = workshop();
     const [a, b] = specs("member-join=a", "member-join=b");
     if (a === undefined || b === undefined) throw new Error("no handlers");
@@ -291,7 +291,7 @@ describe("a handler that is to run again if it fails", () => {
     expect(runs.slice(1)).toEqual([["b", 3]]);
   });
 
-  test("runs at once for who asks for it while it rests", async () => {
+  test("ends the backoff early when a rerun is requested", async () => {
     const { started, parts, end, pass } = workshop();
     const [handler] = specs("retry:member-join=a");
     const lane = new HandlerLane(handler === undefined ? [] : [handler], parts);

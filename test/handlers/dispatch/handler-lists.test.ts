@@ -91,12 +91,12 @@ class History {
   }
 }
 
-describe("a script that knows only the events", () => {
+describe("member list built from handler events", () => {
   test.for([
     { how: "quick", longest: 1, failures: 0 },
     { how: "slow", longest: 20_000, failures: 0 },
     { how: "slow, and fails at times", longest: 5_000, failures: 20 },
-  ])("has the right list whenever nothing happens, if it is $how", async (pace) => {
+  ])("converges to the actual member list when the script is $how", async (pace) => {
     let merged = 0;
     await fc.assert(
       fc.asyncProperty(steps, fc.nat(), async (sequence, seed) => {

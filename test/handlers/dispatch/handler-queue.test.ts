@@ -46,7 +46,7 @@ function afterSteps(filterText: string, steps: readonly string[]): string[] {
   return drain(queue).map(described);
 }
 
-describe("of each member only what still has to be told waits", () => {
+describe("member event coalescing", () => {
   test.for([
     { steps: ["join a", "update a:2"], told: ["member-join a:2"] },
     { steps: ["update a", "update a:2"], told: ["member-update a:2"] },
@@ -72,11 +72,11 @@ describe("of each member only what still has to be told waits", () => {
     { steps: ["update a", "leave a"], told: ["member-leave a:1"] },
     { steps: ["join a", "take", "update a:2"], told: ["member-update a:2"] },
     { steps: ["failed a", "join a:2", "take", "update a:3"], told: ["member-join a:3"] },
-  ])("$steps -> $told", ({ steps, told }) => {
+  ])("coalesces $steps into $told", ({ steps, told }) => {
     expect(afterSteps("*", steps)).toEqual(told);
   });
 
-  test("changes of one kind are told together, sorted, at the place of the first", () => {
+  test("batches changes of one kind, sorted by name, at the position of the first", () => {
     const steps = ["user one", "join b", "user two", "failed c", "join a", "user three"];
     expect(afterSteps("*", steps)).toEqual([
       "user one",
@@ -87,7 +87,7 @@ describe("of each member only what still has to be told waits", () => {
     ]);
   });
 
-  test("what nobody listens to does not wait, but lends its data to a join that does", () => {
+  test("drops unsubscribed events but folds an update into a pending join", () => {
     expect(afterSteps("member-join", ["join a", "update a:2", "failed a", "user x"])).toEqual([
       "member-join a:2",
     ]);
@@ -98,8 +98,8 @@ describe("of each member only what still has to be told waits", () => {
   });
 });
 
-describe("user events and queries", () => {
-  test("make members wait for one of them, however many there are", () => {
+describe("queued user events and queries", () => {
+  test("delays member changes by at most one user event", () => {
     const steps = ["user x", "user y", "user z", "join a", "update b", "failed c"];
     expect(afterSteps("*", steps)).toEqual([
       "user x",
@@ -111,7 +111,7 @@ describe("user events and queries", () => {
     ]);
   });
 
-  test("keep their order and lose the oldest beyond the bound", () => {
+  test("keeps FIFO order and drops the oldest message at the count limit", () => {
     const queue = queueFor("*", { ...queueLimits, messages: 3 });
     for (const name of ["a", "b", "c", "d"]) queue.push(userEvent(name));
     queue.push(query("e"));
@@ -119,7 +119,7 @@ describe("user events and queries", () => {
     expect(queue.dropped).toBe(2);
   });
 
-  test("are bounded in bytes too", () => {
+  test("drops the oldest message at the payload size limit", () => {
     const queue = queueFor("*", { ...queueLimits, payloadBytes: 10 });
     for (const name of ["a", "b", "c"]) queue.push(userEvent(name, "12345"));
     expect(drain(queue).map(described)).toEqual(["user b", "user c"]);
@@ -128,7 +128,7 @@ describe("user events and queries", () => {
     expect(queue.dropped).toBe(1);
   });
 
-  test("a query whose deadline passed is not told", () => {
+  test("skips a query whose deadline has passed", () => {
     const queue = queueFor("*");
     queue.push(query("early", { deadline: 100 }));
     queue.push(query("late", { deadline: 101 }));
@@ -136,7 +136,7 @@ describe("user events and queries", () => {
     expect(queue.expired).toBe(1);
   });
 
-  test("do not push out members", () => {
+  test("keeps member changes during a flood of user events", () => {
     const queue = queueFor("*");
     queue.push(memberEvent("member-join", member("a")));
     for (let count = 0; count < 10_000; count += 1) queue.push(userEvent(`${count}`));
@@ -147,7 +147,7 @@ describe("user events and queries", () => {
   });
 });
 
-test("members are bounded in number, the longest waiting are given up", () => {
+test("drops the oldest member change at the member limit", () => {
   const queue = queueFor("*", { ...queueLimits, members: 2 });
   for (const name of ["a", "b", "c"]) queue.push(memberEvent("member-join", member(name)));
   expect(drain(queue).map(described)).toEqual(["member-join b:7946,c:7946"]);
@@ -267,8 +267,8 @@ function play(filterText: string, sequence: readonly Step[]) {
   return { truth, told, queue, pushed, taken };
 }
 
-describe("whatever happens and however slow the handler is", () => {
-  test("what it was told, applied in order, is the truth", () => {
+describe("HandlerQueue properties", () => {
+  test("yields the same member list as delivering every event", () => {
     let merged = 0;
     fc.assert(
       fc.property(steps, (sequence) => {
@@ -290,7 +290,7 @@ describe("whatever happens and however slow the handler is", () => {
     "member-failed",
     "member-leave",
     "member-reap",
-  ])("also if it hears of %s only, as far as the status goes", (filterText) => {
+  ])("yields the same member statuses with the filter %s", (filterText) => {
     fc.assert(
       fc.property(steps, (sequence) => {
         const { truth, told } = play(filterText, sequence);
@@ -302,7 +302,7 @@ describe("whatever happens and however slow the handler is", () => {
     );
   });
 
-  test("it is never told more often than things happened, and what waits has a bound", () => {
+  test("never delivers more events than were pushed and at most four per blocked member", () => {
     fc.assert(
       fc.property(steps, (sequence) => {
         const { pushed, taken } = play("*", sequence);

@@ -10,7 +10,7 @@ import { hubWith, isGone } from "../handler-scripts.js";
 
 const web = member("w\t1", { port: 8001, tags: { role: "web", "a-b.c": "1,2=3" } });
 
-describe("a script is told what Serf tells it", () => {
+describe("handler input and environment", () => {
   const about = ["SERF_EVENT", "SERF_SELF_NAME=me", "SERF_SELF_ROLE=lb", "SERF_TAG_ROLE=lb"];
   const ofMember = {
     stdin: "w\\t1\t10.0.0.1\tweb\ta-b.c=1,2=3,role=web\n",
@@ -33,61 +33,67 @@ describe("a script is told what Serf tells it", () => {
       environment: ["SERF_QUERY_NAME=load", "SERF_QUERY_LTIME=9"],
     },
   ];
-  test.for(cases)("$event.kind", async ({ event, stdin, environment }) => {
-    const filters = ["*", event.kind, "member-join,member-leave,user:other,query:other"];
-    const { hub, log, written, runs } = hubWith(
-      filters.map(
-        (filter, index) =>
-          `${filter}=cd $DIR || exit; env | grep ^SERF_ | sort >env${index}; cat >in${index}`,
-      ),
-    );
-    hub.handle(event);
-    const heard = filters.flatMap((filter, index) =>
-      index < 2 || filter.split(",").includes(event.kind) ? [index] : [],
-    );
-    await runs(heard.length);
-    const expected = [`SERF_EVENT=${event.kind}`, ...about.slice(1), ...environment].sort();
-    for (const index of heard) {
-      expect(written(`env${index}`).trimEnd().split("\n")).toEqual(expected);
-      expect(written(`in${index}`)).toBe(stdin);
-    }
-    expect(written("env2") === "").toBe(!heard.includes(2));
-    const named = "name" in event ? `: ${event.name}` : "";
-    const said = event.kind === "user" ? "user-event" : event.kind;
-    expect(log.lines[0]).toBe(`INFO Received event: ${said}${named}`);
-    expect(log.lines.slice(1)).toEqual(
-      heard.map(() => `DEBUG Event '${event.kind}' script output: `),
-    );
-  });
+  test.for(cases)(
+    "passes Serf's stdin and environment for a $event.kind event",
+    async ({ event, stdin, environment }) => {
+      const filters = ["*", event.kind, "member-join,member-leave,user:other,query:other"];
+      const { hub, log, written, runs } = hubWith(
+        filters.map(
+          (filter, index) =>
+            `${filter}=cd $DIR || exit; env | grep ^SERF_ | sort >env${index}; cat >in${index}`,
+        ),
+      );
+      hub.handle(event);
+      const heard = filters.flatMap((filter, index) =>
+        index < 2 || filter.split(",").includes(event.kind) ? [index] : [],
+      );
+      await runs(heard.length);
+      const expected = [`SERF_EVENT=${event.kind}`, ...about.slice(1), ...environment].sort();
+      for (const index of heard) {
+        expect(written(`env${index}`).trimEnd().split("\n")).toEqual(expected);
+        expect(written(`in${index}`)).toBe(stdin);
+      }
+      expect(written("env2") === "").toBe(!heard.includes(2));
+      const named = "name" in event ? `: ${event.name}` : "";
+      const said = event.kind === "user" ? "user-event" : event.kind;
+      expect(log.lines[0]).toBe(`INFO Received event: ${said}${named}`);
+      expect(log.lines.slice(1)).toEqual(
+        heard.map(() => `DEBUG Event '${event.kind}' script output: `),
+      );
+    },
+  );
 });
 
-describe("how a run ends", () => {
+describe("script completion", () => {
   test.for([
     { script: "exit 3", failure: "exit status 3" },
     { script: "kill -KILL $$", failure: "signal: killed" },
     { script: "kill -TERM $$", failure: "signal: terminated" },
     { script: "/no/such/handler.sh", failure: "exit status 127" },
     { script: "if", failure: "exit status 2" },
-  ])("$script: one line in the log, and the next event is handled", async ({ script, failure }) => {
-    const { hub, lines, runs, written } = hubWith([
-      `user:bad=${script}`,
-      "user:good=echo ok >$DIR/ok",
-    ]);
-    hub.handle(userEvent("bad"));
-    hub.handle(userEvent("good"));
-    await runs(2);
-    expect(lines("ERR")).toEqual([`Error invoking script '${script}': ${failure}`]);
-    expect(written("ok")).toBe("ok\n");
-  });
+  ])(
+    "logs one error for the script $script and continues with the next event",
+    async ({ script, failure }) => {
+      const { hub, lines, runs, written } = hubWith([
+        `user:bad=${script}`,
+        "user:good=echo ok >$DIR/ok",
+      ]);
+      hub.handle(userEvent("bad"));
+      hub.handle(userEvent("good"));
+      await runs(2);
+      expect(lines("ERR")).toEqual([`Error invoking script '${script}': ${failure}`]);
+      expect(written("ok")).toBe("ok\n");
+    },
+  );
 
-  test("following handlers of the same event still run", async () => {
+  test("runs the remaining handlers of an event after one fails", async () => {
     const { hub, runs, written } = hubWith(["member-join=exit 1", "member-join=cat >$DIR/in"]);
     hub.handle(memberEvent("member-join", member("a")));
     await runs(2);
     expect(written("in")).toBe("a\t10.0.0.1\t\t\n");
   });
 
-  test("of 20 MiB output the last 8 KiB are kept", async () => {
+  test("keeps the last 8 KiB of 20 MiB of output", async () => {
     const { hub, lines, runs } = hubWith(["head -c 20971520 /dev/zero | tr '\\0' x; echo end"]);
     hub.handle(userEvent("big"));
     await runs(1);
@@ -96,7 +102,7 @@ describe("how a run ends", () => {
     expect(output).toBe(`Event 'user' script output: ${"x".repeat(8_188)}end\n`);
   });
 
-  test("a script need not read its input, however large", async () => {
+  test("succeeds when a script ignores a large stdin", async () => {
     const { hub, log, lines, runs } = hubWith(["true"]);
     const members = Array.from({ length: 20_000 }, (_, index) => member(`node-${index}`));
     hub.handle(memberEvent("member-join", ...members));
@@ -105,7 +111,7 @@ describe("how a run ends", () => {
     expect(log.lines).toHaveLength(2);
   });
 
-  test("a script that does read it gets all of it, and the ports of those that fit", async () => {
+  test("passes all 5,000 members on stdin and truncates SERF_MEMBER_PORTS", async () => {
     const { hub, runs, written } = hubWith([
       'cd $DIR || exit; wc -l >lines; echo "$SERF_MEMBER_PORTS" | wc -l >ports; echo "$SERF_MEMBER_PORTS_OMITTED" >>ports',
     ]);
@@ -118,7 +124,7 @@ describe("how a run ends", () => {
     expect(ports + omitted).toBe(5_000);
   });
 
-  test("a background child that holds the output holds up the queue, a detached one does not", async () => {
+  test("waits for a background child that holds stdout but not for a redirected one", async () => {
     const script = [
       "cd $DIR || exit; case $SERF_USER_EVENT in",
       "hold) (read _ <gate; echo held) & ;;",
@@ -140,7 +146,7 @@ describe("how a run ends", () => {
     await until("the detached child", () => written("order").endsWith("detached\n"));
   });
 
-  test("an environment that is too large is an error of that run alone", async () => {
+  test("fails the run without crashing when the environment is too large", async () => {
     const environment = () => ({ HUGE: "x".repeat(200_000) });
     const { hub, lines, runs } = hubWith(["true"], { environment });
     hub.handle(userEvent("x"));
@@ -148,7 +154,7 @@ describe("how a run ends", () => {
     expect(lines("ERR")).toEqual(["Error invoking script 'true': spawn E2BIG"]);
   });
 
-  test("a slow script is told of once", async () => {
+  test("warns once about a slow script", async () => {
     const script = "echo >$DIR/begun; read _ <$DIR/gate";
     const { hub, gate, lines, pass, runs, written } = hubWith([script]);
     const open = gate("gate");
@@ -166,7 +172,7 @@ describe("how a run ends", () => {
 
 const gone = (pid: number) => until(`${pid} is gone`, () => isGone(pid), { every: 5 });
 
-describe("the time limit", () => {
+describe("handler timeout", () => {
   const [limit, killGrace, pipeGrace] = [60_000, 5_000, 1_000];
   /**
    * A child process that writes its parent's PID and its own once it can receive signals, and then
@@ -193,7 +199,7 @@ describe("the time limit", () => {
       trap: "trap 'exit 0' TERM",
       failure: "told to end",
     },
-  ])("$what", async ({ trap, failure }) => {
+  ])("terminates a script that times out: $what", async ({ trap, failure }) => {
     const script = `${trap}\n${child} & wait; wait`;
     const { hub, lines, pass, pids, runs } = await overdue(script);
     expect(pids).toHaveLength(2);
@@ -209,7 +215,7 @@ describe("the time limit", () => {
     expect(counts).toMatchObject({ runs: 1, failures: 1, timeouts: 1 });
   });
 
-  test("a background child in the group that outlives the script is ended before the next run", async () => {
+  test("kills a surviving background child before the next run starts", async () => {
     const { hub, pass, pids, results, runs } = await overdue(
       `[ -e $DIR/pids ] && exit 0; (trap '' TERM; exec ${child}) >/dev/null 2>&1 & wait`,
     );
@@ -223,7 +229,7 @@ describe("the time limit", () => {
     expect(results()).toEqual(["timed out", "ok"]);
   });
 
-  test("a process that left the group loses the output", async () => {
+  test("closes the output pipe held by a process that left the group", async () => {
     const { lines, pass, pids, runs } = await overdue(`setsid ${child} & wait`);
     onTestFinished(() => void process.kill(pids[1]));
     await pass(killGrace);
@@ -233,14 +239,14 @@ describe("the time limit", () => {
     expect(isGone(pids[1])).toBe(false);
   });
 
-  test("may be longer than a timer of the system", async () => {
+  test("accepts a timeout above the maximum timer delay", async () => {
     const { hub, lines, runs } = hubWith(["sleep 0.1"], { handlerTimeout: 2 ** 32, schedule });
     hub.handle(userEvent("x"));
     await runs(1);
     expect(lines("ERR")).toEqual([]);
   });
 
-  test("0 is no limit", async () => {
+  test("disables the timeout when it is 0", async () => {
     const script = "echo >$DIR/begun; read _ <$DIR/gate";
     const { hub, gate, pass, results, runs, written } = hubWith([script], { handlerTimeout: 0 });
     const open = gate("gate");
@@ -253,7 +259,7 @@ describe("the time limit", () => {
   });
 });
 
-describe("answers to queries", () => {
+describe("query responses", () => {
   test.for([
     { script: "echo 0.42", answer: ["1: 0.42\n"] },
     { script: "printf 0.42", answer: ["1: 0.42"] },
@@ -266,21 +272,21 @@ describe("answers to queries", () => {
       script: "for i in 1 2 3 4; do echo out $i; echo err $i >&2; done",
       answer: [`1: ${[1, 2, 3, 4].map((i) => `out ${i}\nerr ${i}\n`).join("")}`],
     },
-  ])("$script", async ({ script, answer }) => {
+  ])("sends the expected response, if any, for the script $script", async ({ script, answer }) => {
     const { hub, responses, runs } = hubWith([`query:load=${script}`]);
     hub.handle(query("load", { payload: "payload" }));
     await runs(1);
     expect(responses).toEqual(answer);
   });
 
-  test("are for queries alone", async () => {
+  test("sends no response for a user event", async () => {
     const { hub, responses, runs } = hubWith(["echo out"]);
     hub.handle(userEvent("load"));
     await runs(1);
     expect(responses).toEqual([]);
   });
 
-  test("that cannot be given are a warning", async () => {
+  test("logs a warning when the response cannot be sent", async () => {
     const { hub, lines, runs } = hubWith(["query=echo 1", "query=echo 2"], {
       respond: () => {
         throw new OperatorError("response has already been sent");
@@ -292,7 +298,7 @@ describe("answers to queries", () => {
     expect(lines("WARN")).toEqual([warning, warning]);
   });
 
-  test("a query that waited too long is not run", async () => {
+  test("skips a query that expired in the queue", async () => {
     let now = 0;
     const { hub, gate, runs, responses } = hubWith(["user,query=read _ <$DIR/gate; echo late"], {
       now: () => now,
@@ -311,7 +317,7 @@ describe("answers to queries", () => {
   });
 });
 
-test("5,000 events while a script is blocked: streams are told at once, nothing is lost", async () => {
+test("streams 5,000 events immediately and coalesces them for a blocked script", async () => {
   const { hub, dir, results, written } = hubWith([
     'cd $DIR || exit; until [ -e open ]; do sleep 0.02; done; echo "$SERF_EVENT$SERF_USER_EVENT\n$SERF_MEMBER_PORTS" >>told',
   ]);
@@ -353,7 +359,7 @@ const look = (kind: string, address: string) => (kind === "member-failed" ? "fai
 /** The events that each member cycles through. */
 const ageing = ["member-update", "member-failed", "member-join"] as const;
 
-test("scripts do not hold up each other, except those that hear parts of the same life", async () => {
+test("runs scripts concurrently except those that share the member lifecycle events", async () => {
   const { hub, gate, runs, written } = hubWith([
     "member-join=cd $DIR || exit; read _ <gate; echo added >>order",
     "*=echo heard >>$DIR/order",
@@ -370,7 +376,7 @@ test("scripts do not hold up each other, except those that hear parts of the sam
   expect(written("order")).toBe("heard\nheard\nadded\nremoved\n");
 });
 
-test("a reload touches no running script, keeps what waits for those that stay, drops the rest", async () => {
+test("keeps running scripts and their queues on reload and drops the queues of removed handlers", async () => {
   const stays = "cd $DIR || exit; echo >stays.begun; read _ <gate; cat >>stays";
   const goes = "cd $DIR || exit; echo >goes.begun; read _ <gate2; cat >>goes";
   const { hub, gate, lines, runs, written } = hubWith([`*=${stays}`, `user=${goes}`]);
@@ -395,8 +401,8 @@ test("a reload touches no running script, keeps what waits for those that stay, 
   expect(written("goes")).toBe("1\n");
 });
 
-describe("stopping", () => {
-  test("lets a script come to its end", async () => {
+describe("EventHub.stop", () => {
+  test("waits for a running script and drops queued events", async () => {
     const { hub, gate, written, lines } = hubWith([
       "cd $DIR || exit; echo >begun; read _ <gate; echo >ended",
     ]);
@@ -416,7 +422,7 @@ describe("stopping", () => {
   test.for([
     { what: "SIGTERM", trap: "echo cleaned >cleaned; exit 1", cleaned: "cleaned\n" },
     { what: "SIGKILL", trap: "", cleaned: "" },
-  ])("ends what takes too long with $what", async ({ trap, cleaned }) => {
+  ])("terminates a script that exceeds the grace period with $what", async ({ trap, cleaned }) => {
     const { hub, pass, results, written } = hubWith([
       `cd $DIR || exit; trap '${trap}' TERM; echo $$ >new; mv new pid; while :; do sleep 0.02; done`,
     ]);
@@ -433,7 +439,7 @@ describe("stopping", () => {
     expect(results()).toEqual(["stopped"]);
   });
 
-  test("leaves no file behind and is over at once when nothing runs", async () => {
+  test("stops immediately and leaves no files when no script is running", async () => {
     const { hub, dir } = hubWith(["true"]);
     await hub.stop();
     expect(readdirSync(dir)).toEqual([]);

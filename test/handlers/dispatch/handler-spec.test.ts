@@ -9,7 +9,7 @@ import {
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 
-describe("a handler is FILTERS=SCRIPT", () => {
+describe("parseHandlerSpec", () => {
   test.for([
     { text: "x.sh", handlers: ["* -> x.sh"] },
     { text: "=x.sh", handlers: ["* -> x.sh"] },
@@ -28,7 +28,7 @@ describe("a handler is FILTERS=SCRIPT", () => {
     { text: "user:,query:=x", handlers: ["user -> x", "query -> x"] },
     { text: "user:a:b=x", handlers: ["user:a:b -> x"] },
     { text: "member-reap,member-update=", handlers: ["member-reap -> ", "member-update -> "] },
-  ])("$text", ({ text, handlers }) => {
+  ])("parses the handler $text", ({ text, handlers }) => {
     const parsed = parseHandlerSpec(text);
     expect(parsed.map(({ filter, script }) => `${formatFilter(filter)} -> ${script}`)).toEqual(
       handlers,
@@ -43,13 +43,13 @@ describe("a handler is FILTERS=SCRIPT", () => {
     { text: ",=x.sh", named: "Event '' invoking 'x.sh'" },
     { text: "member-join:web=x.sh", named: "Event 'member-join:web' invoking 'x.sh'" },
     { text: "constructor=x.sh", named: "Event 'constructor' invoking 'x.sh'" },
-  ])("$text is refused", ({ text, named }) => {
+  ])("rejects the handler $text", ({ text, named }) => {
     expect(() => parseHandlerSpec(text)).toThrow(
       new OperatorError(`Invalid event script: ${named}`),
     );
   });
 
-  test("a stream has filters of the same form and its own complaint", () => {
+  test("parses stream filters with the same syntax and a different error message", () => {
     expect(parseStreamFilters("member-join,user:x").map(formatFilter)).toEqual([
       "member-join",
       "user:x",
@@ -59,7 +59,7 @@ describe("a handler is FILTERS=SCRIPT", () => {
   });
 });
 
-test("every filter lets pass what it names and nothing else", () => {
+test("matches exactly the events that a filter names", () => {
   const events: SerfEvent[] = [
     memberEvent("member-join", member("a")),
     memberEvent("member-leave", member("a")),

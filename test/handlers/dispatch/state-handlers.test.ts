@@ -12,7 +12,7 @@ import { until } from "../../../src/kit/waiting.js";
 import { keptLog, member } from "../handler-events.js";
 import { hubWith } from "../handler-scripts.js";
 
-describe("a handler of states", () => {
+describe("parseStateSpec", () => {
   test.for([
     { text: "state=x.sh a=b", filter: "state", tags: {}, json: false, script: "x.sh a=b" },
     { text: "state+json=x", filter: "state+json", tags: {}, json: true, script: "x" },
@@ -30,12 +30,12 @@ describe("a handler of states", () => {
       json: true,
       script: "cat >/tmp/x,y",
     },
-  ])("$text", ({ text, tags, ...rest }) => {
+  ])("parses the state handler $text", ({ text, tags, ...rest }) => {
     expect(parseStateSpec(text)).toEqual({ ...rest, tags: new Map(Object.entries(tags)) });
   });
 
   test.for(["state:role=web", "state:role", "state:", "state=", "state:a=1,a=2=x", "state:=1=x"])(
-    "%s is refused, with what would be right",
+    "rejects %s and shows the expected syntax",
     (text) => {
       expect(() => parseStateSpec(text)).toThrow(
         `Invalid event script: '${text}' is not of the form state[+json][:TAG=VALUE{,TAG=VALUE}]=SCRIPT`,
@@ -44,7 +44,7 @@ describe("a handler of states", () => {
   );
 
   test.for(["stateful=x", "state", "user:state=x", "member-join,state=x", "state+yaml=x"])(
-    "%s is none",
+    "returns undefined for %s, which is not a state handler",
     (text) => {
       expect(parseStateSpec(text)).toBeUndefined();
     },
@@ -128,8 +128,8 @@ function handlersOf(...texts: string[]) {
 const web = (name: string, tags: Readonly<Record<string, string>> = {}) =>
   member(name, { tags: { role: "web", ...tags } });
 
-describe("a script for a list of members", () => {
-  test("is given the list at the start, be it empty, and then whenever it is another one", async () => {
+describe("StateHandlers", () => {
+  test("runs at startup, even for an empty list, and whenever the list changes", async () => {
     const { begun, end, pass, set } = handlersOf("state:role=web=x");
     await pass(50);
     expect(begun()).toEqual(["x: "]);
@@ -154,7 +154,7 @@ describe("a script for a list of members", () => {
       to: { ...member("a"), protocol: { min: 1, max: 5, current: 4 } },
       runs: 1,
     },
-  ])("$what is a change: $runs runs", async ({ to, runs }) => {
+  ])("given a member with $what, runs $runs times in total", async ({ to, runs }) => {
     const { begun, end, pass, set } = handlersOf("state=x");
     set(member("a"));
     await pass(50);
@@ -164,7 +164,7 @@ describe("a script for a list of members", () => {
     expect(begun()).toHaveLength(runs);
   });
 
-  test("does not run before all members are known", async () => {
+  test("does not run until the member list is complete", async () => {
     const { begun, pass, set, unknown } = handlersOf("state=x");
     unknown();
     await pass(60_000);
@@ -174,7 +174,7 @@ describe("a script for a list of members", () => {
     expect(begun()).toEqual(["x: a"]);
   });
 
-  test("waits until a burst is over, but not for ever", async () => {
+  test("debounces a burst of changes for at most 500 ms", async () => {
     const { begun, pass, set } = handlersOf("state=x");
     for (let count = 0; count < 11; count += 1) {
       expect(begun()).toEqual([]);
@@ -184,7 +184,7 @@ describe("a script for a list of members", () => {
     expect(begun()).toEqual(["x: m0 m1 m2 m3 m4 m5 m6 m7 m8 m9"]);
   });
 
-  test("never runs twice at once, and next with the newest list alone", async () => {
+  test("never overlaps runs and skips to the newest list", async () => {
     const { begun, end, pass, set } = handlersOf("state=x");
     await pass(50);
     for (const name of ["a", "b", "c"]) {
@@ -199,7 +199,7 @@ describe("a script for a list of members", () => {
     expect(begun()).toHaveLength(2);
   });
 
-  test("is told nothing if all is as it was when it succeeded", async () => {
+  test("does not run if the list reverts to the last delivered one", async () => {
     const { begun, end, pass, set } = handlersOf("state=x");
     set(web("a"));
     await pass(50);
@@ -210,7 +210,7 @@ describe("a script for a list of members", () => {
     expect(begun()).toHaveLength(1);
   });
 
-  test("runs again after 1 s, 2 s and so on up to 60 s until it succeeds", async () => {
+  test("retries with exponential backoff from 1 s to 60 s until it succeeds", async () => {
     const { begun, end, log, pass } = handlersOf("state=x");
     await pass(50);
     const rests = [1, 2, 4, 8, 16, 32, 60, 60];
@@ -230,7 +230,7 @@ describe("a script for a list of members", () => {
     ]);
   });
 
-  test("a change ends its rest, and what does not concern it does not", async () => {
+  test("ends the backoff on a relevant change but not on an unrelated one", async () => {
     const { begun, end, pass, set } = handlersOf("state:role=web=x");
     await pass(50);
     await end(false);
@@ -249,7 +249,7 @@ describe("a script for a list of members", () => {
     expect(begun()).toHaveLength(3);
   });
 
-  test("a list that came back is told if the script failed with another one since", async () => {
+  test("redelivers an earlier list if a run for another list failed in between", async () => {
     const { begun, end, pass, set } = handlersOf("state=x");
     set(web("a"));
     await pass(50);
@@ -262,7 +262,7 @@ describe("a script for a list of members", () => {
     expect(begun()).toEqual(["x: a", "x: ", "x: a"]);
   });
 
-  test("behind two filters, or given twice, still never runs twice at once", async () => {
+  test("never overlaps runs of a script that has several filters", async () => {
     const { begun, end, pass, set } = handlersOf(
       "state:role=web=x",
       "state:zone=b=x",
@@ -278,13 +278,13 @@ describe("a script for a list of members", () => {
     expect(begun()).toEqual(["x: a", "x: c"]);
   });
 
-  test("different scripts run side by side", async () => {
+  test("runs different scripts concurrently", async () => {
     const { begun, pass } = handlersOf("state=x", "state=y");
     await pass(50);
     expect(begun()).toEqual(["x: ", "y: "]);
   });
 
-  test("that a reload adds is run, one that stays is not, one that goes runs no more", async () => {
+  test("runs only the added handlers after a reload", async () => {
     const { begun, end, pass, replace, set } = handlersOf("state=x", "state=z");
     set(web("a"));
     await pass(50);
@@ -295,7 +295,7 @@ describe("a script for a list of members", () => {
     expect(end).toBeDefined();
   });
 
-  test("that rests while a reload takes it away does not run again", async () => {
+  test("cancels the retry of a handler that a reload removes", async () => {
     const { begun, end, pass, replace } = handlersOf("state=x");
     await pass(50);
     await end(false);
@@ -304,7 +304,7 @@ describe("a script for a list of members", () => {
     expect(begun()).toHaveLength(1);
   });
 
-  test("is not begun once the agent stops", async () => {
+  test("starts no runs after stop", async () => {
     const { begun, end, handlers, pass, set } = handlersOf("state=x");
     await pass(50);
     set(web("a"));
@@ -316,14 +316,14 @@ describe("a script for a list of members", () => {
   });
 });
 
-describe("a real script", () => {
+describe("state handlers with real scripts", () => {
   const members = [
     member("db", { tags: { role: "db" } }),
     member("w\t1", { port: 8001, tags: { role: "web", v: "1,2" } }),
     member("w2", { tags: { role: "web" }, status: "failed" }),
   ];
 
-  test("finds Serf's columns on its input, and what handlers always find around it", async () => {
+  test("passes the matching members in Serf's columns with the usual environment", async () => {
     const { hub, runs, written } = hubWith(
       ["state:role=web=cd $DIR || exit; env | grep ^SERF_ | sort >env; cat >in"],
       { members: () => members },
@@ -342,7 +342,7 @@ describe("a real script", () => {
     );
   });
 
-  test("may have them as JSON", async () => {
+  test("passes the members as one line of JSON with state+json", async () => {
     const { runs, written } = hubWith(["state+json:role=web=cat >$DIR/in"], {
       members: () => members,
     });
@@ -362,7 +362,7 @@ describe("a real script", () => {
     expect(written("in")).toMatch(/^[^\n]*\n$/);
   });
 
-  test("that fails is run again, and what it said is in the log", async () => {
+  test("logs the error and retries a script that fails", async () => {
     const { lines, pass, runs, written } = hubWith(
       ["state=cd $DIR || exit; echo run >>runs; [ -e failed ] || { : >failed; exit 3; }"],
       { members: () => members },
@@ -376,7 +376,7 @@ describe("a real script", () => {
     ]);
   });
 
-  test("is ended with the agent", async () => {
+  test("terminates a running script on stop", async () => {
     const { gate, runs, stop, written } = hubWith(
       ["state=echo $$ >$DIR/pid; read _ <$DIR/gate; echo on >>$DIR/after"],
       { members: () => members },

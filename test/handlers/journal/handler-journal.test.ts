@@ -23,7 +23,7 @@ function journalPath(): string {
   return join(tempDir(), "journal");
 }
 
-test("a run is on record from its start to its end", () => {
+test("records a run's start, outcome and statistics", () => {
   const deeds: HandlerRan[] = [];
   const { begin, clock, end, journal, runs } = journalWith({ note: (deed) => deeds.push(deed) });
   journal.setHandlers([
@@ -80,7 +80,7 @@ test("a run is on record from its start to its end", () => {
   ]);
 });
 
-test("of a long output the end is kept, and of many members the first names", () => {
+test("keeps the tail of a long output and the first 1,024 member names", () => {
   const { begin, end, journal, runs } = journalWith();
   const names = Array.from({ length: 2_000 }, (_, index) => `n${index}`);
   end(begin("a", joined(...names)), "ok", `${"ä".repeat(5_000)}!`);
@@ -91,7 +91,7 @@ test("of a long output the end is kept, and of many members the first names", ()
   expect(journal.runs()[0]?.names).toHaveLength(1_024);
 });
 
-test("a script that runs all the time leaves the others their past", () => {
+test("evicts runs of the busiest script first", () => {
   const { begin, end, told } = journalWith();
   end(begin("rare", userEvent("deploy")));
   for (let count = 0; count < 2_000; count += 1) end(begin("often", query("load")));
@@ -100,7 +100,7 @@ test("a script that runs all the time leaves the others their past", () => {
   expect(told().at(-1)).toBe("2001 often query:load : ok");
 });
 
-test("a script that is told events and lists of members has numbers for each", () => {
+test("keeps separate statistics for a script's event and state handlers", () => {
   const path = journalPath();
   const { begin, end, journal, runs } = journalWith({ path });
   const state = {
@@ -125,8 +125,8 @@ test("a script that is told events and lists of members has numbers for each", (
   expect(journalWith({ path }).journal.takeUnfinished()).toMatchObject([{ id: 1 }]);
 });
 
-describe("secrets", () => {
-  test("are masked wherever a script or its command line says them, and payloads are not kept", () => {
+describe("journal redaction", () => {
+  test("redacts secrets in command lines and output and never stores payloads", () => {
     const path = journalPath();
     const { begin, end, journal, runs } = journalWith({ path, secrets: () => ["k3y+/=", "t0ken"] });
     end(begin("curl -H t0ken", userEvent("deploy", "payl0ad")), "failed", "key k3y+/= of t0ken\n");
@@ -138,8 +138,8 @@ describe("secrets", () => {
   });
 });
 
-describe("the file", () => {
-  test("is the owner's alone and tells the next agent of every run", () => {
+describe("journal file", () => {
+  test("writes the journal with mode 0600 and restores all runs after a restart", () => {
     const path = journalPath();
     const first = journalWith({ path });
     first.journal.setHandlers([all("a")]);
@@ -159,7 +159,7 @@ describe("the file", () => {
     });
   });
 
-  test("of an agent that was killed shows what was under way as interrupted, whatever byte was the last", () => {
+  test("marks an unfinished run as interrupted wherever the file was truncated", () => {
     const path = journalPath();
     const first = journalWith({ path });
     first.end(first.begin("a", joined("x")));
@@ -182,7 +182,7 @@ describe("the file", () => {
     }
   });
 
-  test("skips lines that it cannot read", () => {
+  test("skips malformed lines", () => {
     const path = journalPath();
     const first = journalWith({ path });
     first.end(first.begin("a", joined("x")));
@@ -191,7 +191,7 @@ describe("the file", () => {
     expect(journalWith({ path }).told()).toEqual(["1 a member-join x: ok"]);
   });
 
-  test("that is something else is left alone", () => {
+  test("rejects a file that is not a journal and leaves it unchanged", () => {
     const path = journalPath();
     writeFileSync(path, "precious\n");
     expect(() => journalWith({ path })).toThrow(OperatorError);
@@ -201,12 +201,12 @@ describe("the file", () => {
     expect(readFileSync(path, "utf8")).toBe("precious\n");
   });
 
-  test("that cannot be written is named", () => {
+  test("reports the path when the journal cannot be written", () => {
     const dir = tempDir();
     expect(() => journalWith({ path: dir })).toThrow(`-handler-journal ${dir}: is a directory`);
   });
 
-  test("does not grow without bound, and forgets nothing that counts", () => {
+  test("compacts the file and keeps seen members and unfinished runs", () => {
     const path = journalPath();
     const first = journalWith({ path });
     first.journal.setHandlers([all("a")]);
@@ -226,13 +226,13 @@ describe("the file", () => {
   });
 });
 
-describe("what is left undone", () => {
+describe("takeUnfinished", () => {
   test.for([
     { what: "a run that ended well", again: true, result: "ok", undone: false },
     { what: "a failure without retry", again: false, result: "failed", undone: false },
     { what: "a failure that was to be repeated", again: true, result: "failed", undone: true },
     { what: "a run that ended with the agent", again: false, result: "stopped", undone: true },
-  ] as const)("$what: $undone", ({ again, result, undone }) => {
+  ] as const)("treats $what as unfinished: $undone", ({ again, result, undone }) => {
     const path = journalPath();
     const first = journalWith({ path });
     first.end(first.begin("a", failed("x"), again), result);
@@ -241,7 +241,7 @@ describe("what is left undone", () => {
   });
 });
 
-test("no line of the file makes its reader throw", () => {
+test("returns undefined for malformed journal lines without throwing", () => {
   for (const text of [
     "",
     "{",

@@ -17,6 +17,6 @@ test.for([
   },
   { text: "en is harmless", isCut: true, masked: "en is harmless" },
   { text: "nothing", isCut: true, masked: "nothing" },
-])("$text (cut: $isCut)", ({ isCut, masked, text }) => {
+])("redacts secrets in $text (truncated: $isCut)", ({ isCut, masked, text }) => {
   expect(withoutSecrets(text, ["s3cret", "", "s3cret-token"], isCut)).toBe(masked);
 });

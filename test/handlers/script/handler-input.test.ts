@@ -10,7 +10,7 @@ import { member, memberEvent, query, userEvent } from "../handler-events.js";
 const stdin = (...members: Parameters<typeof memberEvent>[1][]) =>
   Buffer.from(handlerInput(memberEvent("member-join", ...members))).toString("latin1");
 
-describe("stdin of member events", () => {
+describe("handler stdin for member events", () => {
   test.for([
     { what: "no tags", one: member("b"), line: "b\t10.0.0.1\t\t\n" },
     {
@@ -38,11 +38,11 @@ describe("stdin of member events", () => {
       one: member(decodeText(Uint8Array.of(0x61, 0xff, 0xc3, 0xa9))),
       line: "a\xff\xc3\xa9\t10.0.0.1\t\t\n",
     },
-  ])("$what", ({ one, line }) => {
+  ])("formats the member line for: $what", ({ one, line }) => {
     expect(stdin(one)).toBe(line);
   });
 
-  test("several members are several lines", () => {
+  test("writes one line per member", () => {
     expect(stdin(member("a"), member("b"))).toBe("a\t10.0.0.1\t\t\nb\t10.0.0.1\t\t\n");
   });
 });
@@ -53,15 +53,18 @@ test.for([
   { payload: "x\n", bytes: "x\n" },
   { payload: "\n", bytes: "\n" },
   { payload: "a\nb", bytes: "a\nb\n" },
-])("the payload $payload of user events and queries ends in a newline", ({ payload, bytes }) => {
-  expect(Buffer.from(handlerInput(userEvent("e", payload))).toString()).toBe(bytes);
-  expect(Buffer.from(handlerInput(query("q", { payload }))).toString()).toBe(bytes);
-});
+])(
+  "terminates the non-empty user event or query payload $payload with one newline",
+  ({ payload, bytes }) => {
+    expect(Buffer.from(handlerInput(userEvent("e", payload))).toString()).toBe(bytes);
+    expect(Buffer.from(handlerInput(query("q", { payload }))).toString()).toBe(bytes);
+  },
+);
 
-describe("environment", () => {
+describe("handler environment", () => {
   const self = member("me", { tags: { role: "lb", "we-ird.tag": "v", "1x": "one" } });
 
-  test("of a member event: whose agent this is, and the ports", () => {
+  test("sets the SERF_SELF, SERF_TAG and SERF_MEMBER_PORTS variables for a member event", () => {
     const event = memberEvent(
       "member-join",
       member("a\tb", { port: 8001 }),
@@ -83,14 +86,17 @@ describe("environment", () => {
     { own: {}, address: "10.0.0.1:1" },
     { own: { SERF_RPC_ADDR: "" }, address: "10.0.0.1:1" },
     { own: { SERF_RPC_ADDR: "10.0.0.2:2" }, address: "10.0.0.2:2" },
-  ])("names the agent's own RPC address, unless it was given one: $own", ({ own, address }) => {
-    expect(inheritedEnvironment({ PATH: "/bin", ...own }, "10.0.0.1:1")).toEqual({
-      PATH: "/bin",
-      SERF_RPC_ADDR: address,
-    });
-  });
+  ])(
+    "defaults SERF_RPC_ADDR to the agent's RPC address given the environment $own",
+    ({ own, address }) => {
+      expect(inheritedEnvironment({ PATH: "/bin", ...own }, "10.0.0.1:1")).toEqual({
+        PATH: "/bin",
+        SERF_RPC_ADDR: address,
+      });
+    },
+  );
 
-  test("the secrets of the agent's own configuration are not handed down", () => {
+  test("omits the agent's secrets from the inherited environment", () => {
     const own = { GOSSIPD_ENCRYPT_KEY: "k", GOSSIPD_RPC_AUTH: "t", GOSSIPD_BIND: "b" };
     expect(inheritedEnvironment(own, "10.0.0.1:1")).toEqual({
       GOSSIPD_BIND: "b",
@@ -98,7 +104,7 @@ describe("environment", () => {
     });
   });
 
-  test("of user events and queries: name and time", () => {
+  test("sets the name and Lamport time for user events and queries", () => {
     expect(handlerEnvironment(userEvent("deploy"), member("me"), {})).toEqual({
       SERF_EVENT: "user",
       SERF_SELF_NAME: "me",
@@ -124,7 +130,7 @@ describe("environment", () => {
     { tag: "ſ", variable: "SERF_TAG_S" },
     { tag: "", variable: "SERF_TAG_" },
     { tag: "a\nb=c", variable: "SERF_TAG_A_B_C" },
-  ])("tag $tag is $variable", ({ tag, variable }) => {
+  ])("exports tag $tag as $variable", ({ tag, variable }) => {
     const environment = handlerEnvironment(
       userEvent("e"),
       member("me", { tags: { [tag]: "v\n=w" } }),
@@ -133,12 +139,12 @@ describe("environment", () => {
     expect(environment[variable]).toBe("v\n=w");
   });
 
-  test("of two tags with one variable the last in order wins", () => {
+  test("uses the last tag in byte order when several map to the same variable", () => {
     const tags = { "a.b": "2", "a-b": "1", a_b: "3" };
     expect(handlerEnvironment(userEvent("e"), member("me", { tags }), {}).SERF_TAG_A_B).toBe("3");
   });
 
-  test("thousands of members do not outgrow what execve takes", () => {
+  test("truncates SERF_MEMBER_PORTS at 64 KiB and reports the number of omitted members", () => {
     const members = Array.from({ length: 20_000 }, (_, index) => member(`node-${index}`));
     const environment = handlerEnvironment(memberEvent("member-join", ...members), self, {});
     const lines = (environment.SERF_MEMBER_PORTS ?? "").split("\n");
@@ -148,7 +154,7 @@ describe("environment", () => {
     expect(environment.SERF_MEMBER_PORTS_OMITTED).toBe(String(20_000 - lines.length));
   });
 
-  test("what no variable can hold does not stop the script", () => {
+  test("replaces NUL and truncates an oversized event name", () => {
     const { SERF_USER_EVENT } = handlerEnvironment(userEvent(`a\0${"ü".repeat(99_999)}`), self, {});
     expect(SERF_USER_EVENT?.slice(0, 3)).toBe("a\ufffdü");
     expect(Buffer.byteLength(SERF_USER_EVENT ?? "")).toBeLessThan(128 * 1024);
