@@ -1,4 +1,4 @@
-import { intBelow, SeededRandom } from "#base/random.js";
+import { randomIntBelow, SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import { type NetworkFault, quietConditions } from "#sim/network.js";
@@ -191,7 +191,7 @@ class DetectionRun {
     const world = this.#world;
     const others = world.nodes.filter((other) => other !== node && other.process?.runs === true);
     const process = world.start(node);
-    const other = others[intBelow(this.#random, Math.max(1, others.length))];
+    const other = others[randomIntBelow(this.#random, Math.max(1, others.length))];
     if (other !== undefined) process.join([other], true);
   }
 
@@ -216,7 +216,7 @@ class DetectionRun {
   #pick(count: number): WorldNode[] {
     const left = [...this.#world.nodes];
     return Array.from({ length: count }, () => {
-      const [node] = left.splice(intBelow(this.#random, left.length), 1);
+      const [node] = left.splice(randomIntBelow(this.#random, left.length), 1);
       return node as WorldNode;
     });
   }

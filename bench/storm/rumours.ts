@@ -1,5 +1,5 @@
 import { assert } from "#base/errors.js";
-import { intBelow, SeededRandom } from "#base/random.js";
+import { randomIntBelow, SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import { quietConditions } from "#sim/network.js";
@@ -84,7 +84,7 @@ class Group {
 
   tell(number: number): void {
     const { members } = this.#options;
-    const node = this.#world.node(intBelow(this.#random, members));
+    const node = this.#world.node(randomIntBelow(this.#random, members));
     const at = this.#world.now;
     const sentBefore = this.#world.total("packetsSent");
     this.#heard.clear();

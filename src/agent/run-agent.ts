@@ -1,6 +1,11 @@
 import { formatAddress } from "../base/address.js";
 import { deferred } from "../base/deferred.js";
-import { asFault, introduce, type OperatorError, withPrefix } from "../base/errors.js";
+import {
+  asOperatorError,
+  type OperatorError,
+  withPrefix,
+  withPrefixAsync,
+} from "../base/errors.js";
 import type { Warn } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import { Agent } from "./agent.js";
@@ -119,7 +124,7 @@ class AgentRun {
 
   /** Starts the agent, waits for the outcome, stops the agent, and resolves with the exit code. */
   async run(make: CompanionMaker | undefined): Promise<number> {
-    this.#start(make).catch((thrown: unknown) => this.#refuseStart(asFault(thrown)));
+    this.#start(make).catch((thrown: unknown) => this.#refuseStart(asOperatorError(thrown)));
     const outcome = await this.#outcome.promise;
     const agent = this.#agent;
     await agent?.stop();
@@ -146,7 +151,7 @@ class AgentRun {
     };
     const rpcServed = (): void => this.#say(`Starting ${title} agent RPC...`);
     const host = { plan, files, logs, title, exit, rpcServed, companion, hasProcess: true };
-    const agent = await introduce(failedTo("start"), () => Agent.start(host));
+    const agent = await withPrefixAsync(failedTo("start"), () => Agent.start(host));
     this.#agent = agent;
     // Honor a signal that arrived while the agent was still starting.
     if (this.#isOver) return await agent.stop();
@@ -214,7 +219,7 @@ class AgentRun {
       const fault = agent.reload(this.#loadConfig(), this.#warn);
       if (fault !== undefined) this.#say(fault);
     } catch (error) {
-      this.#say(asFault(error).message);
+      this.#say(asOperatorError(error).message);
       this.#say("Failed to reload configs");
     }
   }

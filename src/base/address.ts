@@ -13,21 +13,21 @@ export interface Address {
 }
 
 /** Returns true if both addresses have the same IP and port. */
-export function sameAddress(one: Address, other: Address): boolean {
-  return one.port === other.port && sameIp(one.ip, other.ip);
+export function sameAddress(a: Address, b: Address): boolean {
+  return a.port === b.port && sameIp(a.ip, b.ip);
 }
 
 /** Compares two IP addresses, treating an IPv4 address and its IPv4-mapped form as equal. */
-export function sameIp(one: Bytes, other: Bytes): boolean {
-  if (one.length === other.length) return sameBytes(one, other);
-  return sameBytes(unmapped(one), unmapped(other));
+export function sameIp(a: Bytes, b: Bytes): boolean {
+  if (a.length === b.length) return sameBytes(a, b);
+  return sameBytes(toUnmappedIp(a), toUnmappedIp(b));
 }
 
-export function sameBytes(one: Bytes, other: Bytes): boolean {
-  if (one === other) return true;
-  if (one.length !== other.length) return false;
-  for (let index = 0; index < one.length; index += 1) {
-    if (one[index] !== other[index]) return false;
+export function sameBytes(a: Bytes, b: Bytes): boolean {
+  if (a === b) return true;
+  if (a.length !== b.length) return false;
+  for (let index = 0; index < a.length; index += 1) {
+    if (a[index] !== b[index]) return false;
   }
   return true;
 }
@@ -54,7 +54,7 @@ export function formatIp(ip: Bytes): string {
   if (ip.length === 0) return "<nil>";
   if (ip.length !== 16)
     return `?${Array.from(ip, (byte) => byte.toString(16).padStart(2, "0")).join("")}`;
-  const short = unmapped(ip);
+  const short = toUnmappedIp(ip);
   return short.length === 4 ? short.join(".") : formatIpv6(ip);
 }
 
@@ -62,7 +62,7 @@ export function formatIp(ip: Bytes): string {
  * Converts an IPv4 address to its IPv4-mapped IPv6 form (::ffff:a.b.c.d). IPv6 addresses are
  * returned unchanged.
  */
-export function mapped(ip: Bytes): Bytes {
+export function toMappedIp(ip: Bytes): Bytes {
   if (ip.length !== 4) return ip;
   const long = new Uint8Array(16);
   long.fill(0xff, 10, 12);
@@ -74,7 +74,7 @@ export function mapped(ip: Bytes): Bytes {
  * Converts an IPv4-mapped address to 4 bytes and returns any other address unchanged. The result
  * may share memory with `ip`.
  */
-export function unmapped(ip: Bytes): Bytes {
+export function toUnmappedIp(ip: Bytes): Bytes {
   return isMappedIpv4(ip) ? ip.subarray(12) : ip;
 }
 
@@ -89,11 +89,12 @@ function isMappedIpv4(ip: Bytes): boolean {
  * shortened to `::`.
  */
 function formatIpv6(ip: Bytes): string {
-  const groupAt = (at: number): number => ((ip[at] as number) << 8) | (ip[at + 1] as number);
+  const groupAt = (offset: number): number =>
+    ((ip[offset] as number) << 8) | (ip[offset + 1] as number);
   const text = Array.from({ length: 8 }, (_, index) => groupAt(2 * index).toString(16)).join(":");
   const runs = [...text.matchAll(/(?:^|:)0(?::0)+(?::|$)/g)];
-  const zeros = ([run]: RegExpExecArray): number => run.replaceAll(":", "").length;
-  const [longest] = runs.sort((one, other) => zeros(other) - zeros(one));
+  const countZeros = ([run]: RegExpExecArray): number => run.replaceAll(":", "").length;
+  const [longest] = runs.sort((a, b) => countZeros(b) - countZeros(a));
   if (longest === undefined) return text;
   return `${text.slice(0, longest.index)}::${text.slice(longest.index + longest[0].length)}`;
 }
@@ -142,10 +143,10 @@ function parseIpv6(text: string): Bytes | undefined {
  * Parses colon-separated 16-bit groups into bytes. If `allowIpv4Suffix` is set, the last group may
  * be a dotted IPv4 address.
  */
-function parseGroups(text: string, last: boolean): number[] | undefined {
+function parseGroups(text: string, allowIpv4Suffix: boolean): number[] | undefined {
   if (text === "") return [];
   const parts = text.split(":");
-  const dotted = last ? parseIpv4(parts.at(-1) as string) : undefined;
+  const dotted = allowIpv4Suffix ? parseIpv4(parts.at(-1) as string) : undefined;
   if (dotted !== undefined) parts.pop();
   if (!parts.every((part) => /^[0-9a-fA-F]{1,4}$/.test(part))) return undefined;
   const groups = parts.map((part) => Number.parseInt(part, 16));
@@ -156,6 +157,6 @@ function parseGroups(text: string, last: boolean): number[] | undefined {
  * Strips the credentials, query and fragment from a URL so that it can be displayed without leaking
  * secrets.
  */
-export function bareUrl(url: string): string {
+export function redactUrl(url: string): string {
   return url.replace(/^([a-z]+:\/\/)[^/?#]*@/i, "$1").replace(/[?#].*/s, "");
 }

@@ -2,7 +2,7 @@
  * The fields of a Vivaldi coordinate that are needed to compute a distance. All values are in
  * seconds.
  */
-export interface Position {
+export interface VivaldiPosition {
   readonly vec: readonly number[];
   readonly height: number;
   readonly adjustment: number;
@@ -12,20 +12,20 @@ export interface Position {
  * Returns the Vivaldi distance in seconds, ignoring the adjustment terms. Both vectors must have
  * the same dimensionality.
  */
-export function rawDistance(one: Position, other: Position): number {
+export function rawDistance(a: VivaldiPosition, b: VivaldiPosition): number {
   // This runs four times per ack, so avoid allocating intermediate arrays.
-  const length = one.vec.length;
+  const length = a.vec.length;
   let sum = 0;
   for (let index = 0; index < length; index += 1) {
-    const part = (one.vec[index] as number) - (other.vec[index] as number);
-    sum += part * part;
+    const delta = (a.vec[index] as number) - (b.vec[index] as number);
+    sum += delta * delta;
   }
-  return Math.sqrt(sum) + one.height + other.height;
+  return Math.sqrt(sum) + a.height + b.height;
 }
 
 /** Returns the estimated round-trip time in whole nanoseconds. */
-export function distanceNanos(one: Position, other: Position): number {
-  const raw = rawDistance(one, other);
-  const adjusted = raw + one.adjustment + other.adjustment;
+export function distanceNanos(a: VivaldiPosition, b: VivaldiPosition): number {
+  const raw = rawDistance(a, b);
+  const adjusted = raw + a.adjustment + b.adjustment;
   return Math.trunc((adjusted > 0 ? adjusted : raw) * 1e9);
 }

@@ -25,17 +25,18 @@ export function parseDuration(text: string): Millis {
   const sign = /^[+-]/.exec(text)?.[0] ?? "";
   let rest = text.slice(sign.length);
   if (rest === "0") return 0;
-  const wrong = (what: string) => new OperatorError(`time: ${what} ${JSON.stringify(text)}`);
-  if (rest === "") throw wrong("invalid duration");
+  const parseError = (problem: string) =>
+    new OperatorError(`time: ${problem} ${JSON.stringify(text)}`);
+  if (rest === "") throw parseError("invalid duration");
   let total = 0;
   while (rest !== "") {
-    const [whole, count, unit = ""] = /^(\d+(?:\.\d*)?|\.\d+)([^\d.]*)/.exec(rest) ?? [];
-    if (whole === undefined) throw wrong("invalid duration");
-    if (unit === "") throw wrong("missing unit in duration");
+    const [segment, count, unit = ""] = /^(\d+(?:\.\d*)?|\.\d+)([^\d.]*)/.exec(rest) ?? [];
+    if (segment === undefined) throw parseError("invalid duration");
+    if (unit === "") throw parseError("missing unit in duration");
     const millis = Object.hasOwn(unitMillis, unit) ? unitMillis[unit] : undefined;
-    if (millis === undefined) throw wrong(`unknown unit ${JSON.stringify(unit)} in duration`);
+    if (millis === undefined) throw parseError(`unknown unit ${JSON.stringify(unit)} in duration`);
     total += Number(count) * millis;
-    rest = rest.slice(whole.length);
+    rest = rest.slice(segment.length);
   }
   return sign === "-" ? -total : total;
 }
@@ -50,14 +51,14 @@ export function formatDuration(duration: Millis): string {
     const micros = Math.round(duration * 1_000);
     return micros === 0 ? "0s" : `${micros}µs`;
   }
-  if (duration < 1_000) return `${trimmed(duration)}ms`;
+  if (duration < 1_000) return `${formatDecimal(duration)}ms`;
   const minutes = Math.floor(duration / 60_000);
-  const seconds = `${trimmed((duration - minutes * 60_000) / 1_000)}s`;
+  const seconds = `${formatDecimal((duration - minutes * 60_000) / 1_000)}s`;
   if (minutes === 0) return seconds;
   if (minutes < 60) return `${minutes}m${seconds}`;
   return `${Math.floor(minutes / 60)}h${minutes % 60}m${seconds}`;
 }
 
-function trimmed(value: number): string {
+function formatDecimal(value: number): string {
   return String(Number(value.toFixed(3)));
 }

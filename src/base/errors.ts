@@ -85,8 +85,8 @@ export function withFallbackCode(error: OperatorError, code: OperatorErrorCode):
 }
 
 /** Returns the message of a caught value, for use in a log line or another error. */
-export function reasonOf(thrown: unknown): string {
-  return thrown instanceof Error ? thrown.message : String(thrown);
+export function errorMessage(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
 }
 
 /**
@@ -98,24 +98,24 @@ export function assert(condition: boolean, message: string): asserts condition {
 }
 
 /** Returns a caught value if it is an {@link OperatorError}, and rethrows anything else. */
-export function asFault(thrown: unknown): OperatorError {
-  if (thrown instanceof OperatorError) return thrown;
-  throw thrown;
+export function asOperatorError(error: unknown): OperatorError {
+  if (error instanceof OperatorError) return error;
+  throw error;
 }
 
 /** Swallows a caught {@link OperatorError} and rethrows anything else. */
-export function ignoreFault(thrown: unknown): undefined {
-  asFault(thrown);
+export function ignoreOperatorError(error: unknown): undefined {
+  asOperatorError(error);
 }
 
 /**
  * Returns the result of `run`, or the {@link OperatorError} that it throws. Other errors propagate.
  */
-export function attempt<T>(run: () => T): T | OperatorError {
+export function catchOperatorError<T>(run: () => T): T | OperatorError {
   try {
     return run();
-  } catch (thrown) {
-    return asFault(thrown);
+  } catch (error) {
+    return asOperatorError(error);
   }
 }
 
@@ -123,8 +123,8 @@ export function attempt<T>(run: () => T): T | OperatorError {
  * Returns the result of `run`, or undefined if it throws an {@link OperatorError}. Other errors
  * propagate.
  */
-export function unlessFault<T>(run: () => T): T | undefined {
-  const result = attempt(run);
+export function tryOrUndefined<T>(run: () => T): T | undefined {
+  const result = catchOperatorError(run);
   return result instanceof OperatorError ? undefined : result;
 }
 
@@ -136,16 +136,16 @@ export function withPrefix<T>(prefix: string, step: () => T): T {
   try {
     return step();
   } catch (error) {
-    throw prefixed(prefix, error);
+    throw wrapOperatorError(prefix, error);
   }
 }
 
 /** Async version of {@link withPrefix}. */
-export async function introduce<T>(prefix: string, step: () => Promise<T>): Promise<T> {
+export async function withPrefixAsync<T>(prefix: string, step: () => Promise<T>): Promise<T> {
   try {
     return await step();
   } catch (error) {
-    throw prefixed(prefix, error);
+    throw wrapOperatorError(prefix, error);
   }
 }
 
@@ -153,6 +153,6 @@ export async function introduce<T>(prefix: string, step: () => Promise<T>): Prom
  * Wraps a caught {@link OperatorError}, prepending `prefix` to its message. Rethrows any other
  * error.
  */
-export function prefixed(prefix: string, thrown: unknown): OperatorError {
-  return new OperatorError(`${prefix}: ${asFault(thrown).message}`, { cause: thrown });
+export function wrapOperatorError(prefix: string, error: unknown): OperatorError {
+  return new OperatorError(`${prefix}: ${asOperatorError(error).message}`, { cause: error });
 }

@@ -1,23 +1,23 @@
 /** Matches characters that would break a line or that a terminal would interpret. */
 const controls = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
-const controlsAndBlanks = /[\p{Cc}\p{Z}\p{Bidi_Control}]/gu;
+const controlsAndSpaces = /[\p{Cc}\p{Z}\p{Bidi_Control}]/gu;
 
 const shortEscapes: Readonly<Record<string, string>> = { "\t": "\\t", "\n": "\\n", "\r": "\\r" };
 
 /** Escapes control characters so that `text` prints on a single line. */
 export function escapeControls(text: string): string {
-  return text.replace(controls, escapeOne);
+  return text.replace(controls, escapeCharacter);
 }
 
 /**
  * Escapes control characters and whitespace so that `text` prints as a single field. Otherwise a
  * name that contains spaces could spoof the following columns.
  */
-export function escapeWord(text: string): string {
-  return text.replace(controlsAndBlanks, escapeOne);
+export function escapeField(text: string): string {
+  return text.replace(controlsAndSpaces, escapeCharacter);
 }
 
-function escapeOne(character: string): string {
+function escapeCharacter(character: string): string {
   const code = character.charCodeAt(0);
   const hex = code.toString(16);
   return (

@@ -11,12 +11,12 @@ import type { Instant } from "./units.js";
 export class EventQueue<Item> {
   /** The arrays never shrink, so their length is the peak queue length. */
   readonly #times: Instant[] = [];
-  readonly #orders: number[] = [];
-  readonly #places: number[] = [];
+  readonly #sequences: number[] = [];
+  readonly #slots: number[] = [];
   readonly #items: (Item | undefined)[] = [];
-  readonly #freePlaces: number[] = [];
+  readonly #freeSlots: number[] = [];
   #length = 0;
-  #order = 0;
+  #lastSequence = 0;
 
   get length(): number {
     return this.#length;
@@ -28,74 +28,74 @@ export class EventQueue<Item> {
   }
 
   add(at: Instant, item: Item): void {
-    const place = this.#freePlaces.pop() ?? this.#items.length;
-    this.#items[place] = item;
+    const slot = this.#freeSlots.pop() ?? this.#items.length;
+    this.#items[slot] = item;
     this.#length += 1;
-    this.#order += 1;
-    this.#siftUp(at, this.#order, place);
+    this.#lastSequence += 1;
+    this.#siftUp(at, this.#lastSequence, slot);
   }
 
   /** Removes and returns the earliest item, or undefined if the queue is empty. */
-  take(): Item | undefined {
+  pop(): Item | undefined {
     if (this.#length === 0) return undefined;
-    const place = this.#places[0] as number;
-    const item = this.#items[place];
-    this.#items[place] = undefined;
-    this.#freePlaces.push(place);
+    const slot = this.#slots[0] as number;
+    const item = this.#items[slot];
+    this.#items[slot] = undefined;
+    this.#freeSlots.push(slot);
     this.#length -= 1;
     if (this.#length > 0) this.#siftDown();
     return item;
   }
 
-  #siftUp(time: Instant, order: number, place: number): void {
+  #siftUp(time: Instant, sequence: number, slot: number): void {
     let index = this.#length - 1;
     while (index > 0) {
-      const above = (index - 1) >> 1;
-      if (!this.#isLater(above, time, order)) break;
-      this.#move(above, index);
-      index = above;
+      const parent = (index - 1) >> 1;
+      if (!this.#isLater(parent, time, sequence)) break;
+      this.#move(parent, index);
+      index = parent;
     }
-    this.#put(index, time, order, place);
+    this.#put(index, time, sequence, slot);
   }
 
   /** Moves the last entry to the root and sifts it down. */
   #siftDown(): void {
     const length = this.#length;
     const time = this.#times[length] as number;
-    const order = this.#orders[length] as number;
-    const place = this.#places[length] as number;
+    const sequence = this.#sequences[length] as number;
+    const slot = this.#slots[length] as number;
     let index = 0;
     for (;;) {
-      let below = 2 * index + 1;
-      if (below >= length) break;
-      const right = below + 1;
+      let child = 2 * index + 1;
+      if (child >= length) break;
+      const right = child + 1;
       if (
         right < length &&
-        this.#isLater(below, this.#times[right] as number, this.#orders[right] as number)
+        this.#isLater(child, this.#times[right] as number, this.#sequences[right] as number)
       ) {
-        below = right;
+        child = right;
       }
-      if (this.#isLater(below, time, order)) break;
-      this.#move(below, index);
-      index = below;
+      if (this.#isLater(child, time, sequence)) break;
+      this.#move(child, index);
+      index = child;
     }
-    this.#put(index, time, order, place);
+    this.#put(index, time, sequence, slot);
   }
 
-  #isLater(index: number, time: Instant, order: number): boolean {
-    const other = this.#times[index] as number;
-    return other === time ? (this.#orders[index] as number) > order : other > time;
+  #isLater(index: number, time: Instant, sequence: number): boolean {
+    const entryTime = this.#times[index] as number;
+    return entryTime === time ? (this.#sequences[index] as number) > sequence : entryTime > time;
   }
 
   #move(from: number, to: number): void {
     this.#times[to] = this.#times[from] as number;
-    this.#orders[to] = this.#orders[from] as number;
-    this.#places[to] = this.#places[from] as number;
+    this.#sequences[to] = this.#sequences[from] as number;
+    this.#slots[to] = this.#slots[from] as number;
   }
 
-  #put(index: number, time: Instant, order: number, place: number): void {
+  #put(index: number, time: Instant, sequence: number, slot: number): void {
     this.#times[index] = time;
-    this.#orders[index] = order;
-    this.#places[index] = place;
+    this.#sequences[index] = sequence;
+    this.#slots[index] = slot;
   }
 }

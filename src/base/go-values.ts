@@ -6,13 +6,13 @@ export function parseBoolean(text: string): boolean | undefined {
 }
 
 /** The reason an integer failed to parse, worded as in Go's flag package. */
-export type IntegerFault = "parse error" | "value out of range";
+export type IntegerParseError = "parse error" | "value out of range";
 
 /**
  * Parses an integer like Go's flag package: decimal, or hexadecimal, octal or binary with the usual
  * prefix.
  */
-export function parseInteger(text: string): number | IntegerFault {
+export function parseInteger(text: string): number | IntegerParseError {
   const [, sign = "", digits = ""] = /^([+-]?)(.*)$/s.exec(text) ?? [];
   const octal = /^0[0-7]+$/.test(digits) ? `0o${digits.slice(1)}` : digits;
   const wellFormed = /^(\d+|0x[\da-f]+|0o[0-7]+|0b[01]+)$/i.test(octal);

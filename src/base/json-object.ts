@@ -1,5 +1,5 @@
 /** Returns an own property of a parsed JSON object. A null value is treated as absent. */
-export function present(object: Readonly<Record<string, unknown>>, key: string): unknown {
+export function getJsonField(object: Readonly<Record<string, unknown>>, key: string): unknown {
   return Object.hasOwn(object, key) ? (object[key] ?? undefined) : undefined;
 }
 
@@ -8,8 +8,8 @@ export function isObject(value: unknown): value is Readonly<Record<string, unkno
 }
 
 /** Returns `value` if it is a number in [`min`, `max`], and undefined otherwise. */
-export function numberIn(value: unknown, least: number, most: number): number | undefined {
-  return typeof value === "number" && value >= least && value <= most ? value : undefined;
+export function asNumberInRange(value: unknown, min: number, max: number): number | undefined {
+  return typeof value === "number" && value >= min && value <= max ? value : undefined;
 }
 
 /** Parses JSON, returning undefined if `text` is invalid. */
@@ -29,10 +29,10 @@ export function parseObject(text: string): Readonly<Record<string, unknown>> | u
   return isObject(value) ? value : undefined;
 }
 
-export function isCount(value: unknown): value is number {
+export function isNonNegativeInteger(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
-export function isTexts(value: unknown): value is string[] {
+export function isStringArray(value: unknown): value is string[] {
   return Array.isArray(value) && value.every((item) => typeof item === "string");
 }

@@ -1,7 +1,7 @@
 import { OperatorError } from "./errors.js";
 
 /** The first syntax error in a JSON document. */
-interface JsonFault {
+interface JsonSyntaxError {
   readonly index: number;
   /** Description of the token that was expected at `index`. */
   readonly expected: string;
@@ -16,13 +16,13 @@ interface TrailingData {
 }
 
 /** The token that the scanner expects next. The "or end" states also accept a closing bracket. */
-type Next = "value" | "item or end" | "key" | "key or end" | "colon" | "comma or end";
+type ExpectedToken = "value" | "item or end" | "key" | "key or end" | "colon" | "comma or end";
 
-const blanks = /[ \t\r\n]*/y;
+const whitespace = /[ \t\r\n]*/y;
 // biome-ignore lint/suspicious/noControlCharactersInRegex: JSON strings must not contain control characters
-const plain = /[^"\\\u0000-\u001f]*/y;
-const escaped = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})/y;
-const word = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)(?![\w.+-])/y;
+const unescapedChars = /[^"\\\u0000-\u001f]*/y;
+const escapeSequence = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})/y;
+const literal = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)(?![\w.+-])/y;
 
 /**
  * Parses the first JSON value in `text` and ignores anything after it, as Serf does. Code that
@@ -34,22 +34,22 @@ const word = /(?:-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null)(?!
 export function parseFirstJson(text: string): unknown {
   const start = text.search(/[^ \t\r\n]/);
   if (start < 0) throw new OperatorError("EOF");
-  const end = endOfValue(text, start);
+  const end = findValueEnd(text, start);
   if (end === undefined) throw new OperatorError("unexpected EOF");
   try {
     return JSON.parse(text.slice(start, end));
   } catch {
-    throw new OperatorError(describeFault(text, start));
+    throw new OperatorError(describeSyntaxError(text, start));
   }
 }
 
 /** Returns undefined if only whitespace follows the first JSON value, or if that value is invalid. */
 export function findTrailingData(text: string): TrailingData | undefined {
   const valueStart = text.search(/[^ \t\r\n]/);
-  const valueEnd = valueStart < 0 ? undefined : endOfValue(text, valueStart);
+  const valueEnd = valueStart < 0 ? undefined : findValueEnd(text, valueStart);
   if (valueEnd === undefined) return undefined;
   const offset = text.slice(valueEnd).search(/\S/);
-  if (offset < 0 || findJsonFault(text, valueStart) !== undefined) return undefined;
+  if (offset < 0 || findJsonSyntaxError(text, valueStart) !== undefined) return undefined;
   return { valueEnd, start: valueEnd + offset };
 }
 
@@ -59,26 +59,26 @@ export function describePosition(text: string, index: number): string {
   return `line ${lines.length}, column ${(lines.at(-1) ?? "").length + 1}`;
 }
 
-function describeFault(text: string, start: number): string {
-  const fault = findJsonFault(text, start);
-  if (fault === undefined) return "invalid JSON";
-  const place = describePosition(text, fault.index);
-  return `invalid JSON at ${place}: expected ${fault.expected}${hintAt(text, fault.index)}`;
+function describeSyntaxError(text: string, start: number): string {
+  const error = findJsonSyntaxError(text, start);
+  if (error === undefined) return "invalid JSON";
+  const position = describePosition(text, error.index);
+  return `invalid JSON at ${position}: expected ${error.expected}${syntaxHint(text, error.index)}`;
 }
 
 /** Returns a hint for the common mistakes of comments and trailing commas, or an empty string. */
-function hintAt(text: string, index: number): string {
+function syntaxHint(text: string, index: number): string {
   if (/^(#|\/[/*])/.test(text.slice(index, index + 2))) return "; JSON has no comments";
-  const isLast = /^[}\]]/.test(text.slice(index)) && /,\s*$/.test(text.slice(0, index));
-  return isLast ? "; no comma stands behind the last one" : "";
+  const isTrailingComma = /^[}\]]/.test(text.slice(index)) && /,\s*$/.test(text.slice(0, index));
+  return isTrailingComma ? "; no comma stands behind the last one" : "";
 }
 
 /**
  * Returns the index just past the value that begins at `start`, or undefined if a bracket or quote
  * is never closed.
  */
-function endOfValue(text: string, start: number): number | undefined {
-  if (!'"{}[]'.includes(text.charAt(start))) return endOfWord(text, start + 1);
+function findValueEnd(text: string, start: number): number | undefined {
+  if (!'"{}[]'.includes(text.charAt(start))) return findLiteralEnd(text, start + 1);
   let depth = 0;
   let inString = false;
   for (let index = start; index < text.length; index += 1) {
@@ -97,7 +97,7 @@ function endOfValue(text: string, start: number): number | undefined {
  * Returns the index just past a number, `true`, `false` or `null`, which end at whitespace or
  * punctuation.
  */
-function endOfWord(text: string, from: number): number {
+function findLiteralEnd(text: string, from: number): number {
   let index = from;
   while (index < text.length && !/[\s,:"{}[\]]/.test(text[index] as string)) index += 1;
   return index;
@@ -110,10 +110,10 @@ function endOfWord(text: string, from: number): number {
  * We cannot use the messages of `JSON.parse`: they quote the surrounding input, which may contain a
  * key or token, and some of them omit the position.
  */
-export function findJsonFault(text: string, start: number): JsonFault | undefined {
+export function findJsonSyntaxError(text: string, start: number): JsonSyntaxError | undefined {
   /** Stack of the closing brackets of the open arrays and objects. */
   const open: string[] = [];
-  let next: Next = "value";
+  let next: ExpectedToken = "value";
   let index = start;
   const skip = (pattern: RegExp): boolean => {
     pattern.lastIndex = index;
@@ -129,14 +129,14 @@ export function findJsonFault(text: string, start: number): JsonFault | undefine
     const start = index;
     if (text[index] !== '"') return false;
     index += 1;
-    do skip(plain);
-    while (skip(escaped));
+    do skip(unescapedChars);
+    while (skip(escapeSequence));
     if (text[index] === '"') index += 1;
     else index = start;
     return index > start;
   };
   for (;;) {
-    skip(blanks);
+    skip(whitespace);
     const character = text[index];
     if (next.endsWith("end") && character !== undefined && character === open.at(-1)) {
       open.pop();
@@ -149,7 +149,8 @@ export function findJsonFault(text: string, start: number): JsonFault | undefine
         next = character === "{" ? "key or end" : "item or end";
         continue;
       }
-      if (!skipString() && !skip(word)) return { index, expected: expectedFor(character) };
+      if (!skipString() && !skip(literal))
+        return { index, expected: describeExpectedValue(character) };
       next = "comma or end";
     } else if (next === "key" || next === "key or end") {
       if (!skipString()) return { index, expected: "a key in double quotes" };
@@ -167,7 +168,7 @@ export function findJsonFault(text: string, start: number): JsonFault | undefine
   }
 }
 
-function expectedFor(character: string | undefined): string {
+function describeExpectedValue(character: string | undefined): string {
   if (character !== '"') return "a value";
   return 'a string on one line, in which a backslash stands before " \\ / b f n r t or u alone';
 }

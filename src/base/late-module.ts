@@ -1,5 +1,5 @@
 import { OperatorError } from "./errors.js";
-import { systemCode } from "./system-texts.js";
+import { errnoCode } from "./system-texts.js";
 
 /** Error codes that `import` and `require` use for a missing module. */
 const missingCodes = ["ERR_MODULE_NOT_FOUND", "MODULE_NOT_FOUND"];
@@ -9,13 +9,13 @@ const missingCodes = ["ERR_MODULE_NOT_FOUND", "MODULE_NOT_FOUND"];
  * module may be missing. In that case this rejects with an {@link OperatorError} that asks for a
  * restart, and modules that are already loaded keep working.
  */
-export async function lateModule<Module>(load: () => Promise<Module>): Promise<Module> {
+export async function lazyImport<Module>(load: () => Promise<Module>): Promise<Module> {
   try {
     return await load();
-  } catch (thrown) {
-    if (!missingCodes.includes(systemCode(thrown) ?? "")) throw thrown;
+  } catch (error) {
+    if (!missingCodes.includes(errnoCode(error) ?? "")) throw error;
     throw new OperatorError("the program's files were replaced: restart the agent", {
-      cause: thrown,
+      cause: error,
     });
   }
 }

@@ -1,5 +1,5 @@
 /** Structured fields of a log line. They must never contain encryption keys or payloads. */
-export type Fields = Readonly<Record<string, unknown>>;
+export type LogFields = Readonly<Record<string, unknown>>;
 
 /**
  * A structured logger.
@@ -12,9 +12,9 @@ export type Fields = Readonly<Record<string, unknown>>;
  * seeing in a quiet cluster, `debug` for each protocol decision and `trace` for each packet.
  */
 export interface Log {
-  trace(fields: Fields, message: string): void;
-  debug(fields: Fields, message: string): void;
-  info(fields: Fields, message: string): void;
-  warn(fields: Fields, message: string): void;
-  error(fields: Fields, message: string): void;
+  trace(fields: LogFields, message: string): void;
+  debug(fields: LogFields, message: string): void;
+  info(fields: LogFields, message: string): void;
+  warn(fields: LogFields, message: string): void;
+  error(fields: LogFields, message: string): void;
 }

@@ -44,7 +44,7 @@ export type MemberState = "ready" | "draining" | "maintenance" | "starting";
  * Returns the state that a member advertises in its tags. Unknown values map to "maintenance", so
  * that the member receives no requests.
  */
-export function stateOf(tags: ReadonlyMap<string, string>): MemberState {
+export function getMemberState(tags: ReadonlyMap<string, string>): MemberState {
   const state = tags.get(stateTag) ?? "ready";
   return state === "ready" || state === "draining" || state === "starting" ? state : "maintenance";
 }
@@ -53,7 +53,7 @@ export function stateOf(tags: ReadonlyMap<string, string>): MemberState {
  * Returns true if the member is draining or in maintenance. A member that is only starting does not
  * count.
  */
-export function isTakenOut(tags: ReadonlyMap<string, string>): boolean {
-  const state = stateOf(tags);
+export function isOutOfService(tags: ReadonlyMap<string, string>): boolean {
+  const state = getMemberState(tags);
   return state === "draining" || state === "maintenance";
 }

@@ -14,4 +14,4 @@ export interface Meter {
 }
 
 /** A meter that discards all metrics. */
-export const noMeter: Meter = { count: () => {}, sample: () => {}, gauge: () => {} };
+export const noopMeter: Meter = { count: () => {}, sample: () => {}, gauge: () => {} };

@@ -22,7 +22,7 @@ export function lengthWidth(tag: number): number {
  * Returns the number of values nested directly in a map or array. `length` is the value of the
  * length field.
  */
-export function valuesIn(tag: number, length: number): number {
+export function nestedValueCount(tag: number, length: number): number {
   if (tag >= 0x80 && tag <= 0x8f) return 2 * (tag & 0x0f);
   if (tag >= 0x90 && tag <= 0x9f) return tag & 0x0f;
   if (tag === 0xdc || tag === 0xdd) return length;

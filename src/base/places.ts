@@ -1,59 +1,59 @@
 /** Options for {@link ConnectionLimiter}. */
-export interface PlacesParts<Guest> {
+export interface ConnectionLimiterOptions<Connection> {
   readonly limit: number;
   /**
    * Returns true if the connection may be evicted to admit a new one, for example because it is
    * unauthenticated or idle.
    */
-  readonly mayGo: (guest: Guest) => boolean;
+  readonly canEvict: (connection: Connection) => boolean;
   /** Closes a connection that has been evicted. */
-  readonly end: (guest: Guest) => void;
+  readonly evict: (connection: Connection) => void;
   /**
    * Called when the limit is reached. It is not called again until usage has dropped to half the
    * limit.
    */
-  readonly full: () => void;
+  readonly onFull: () => void;
 }
 
 /**
  * Caps open connections, with LRU eviction. At the limit, a new connection replaces the least
  * recently active one that `canEvict` allows, so idle clients cannot lock out real peers.
  */
-export class Places<Guest> {
-  readonly #parts: PlacesParts<Guest>;
+export class ConnectionLimiter<Connection> {
+  readonly #options: ConnectionLimiterOptions<Connection>;
   /** Ordered from least to most recently active. */
-  readonly #guests = new Set<Guest>();
+  readonly #connections = new Set<Connection>();
   #isFull = false;
 
-  constructor(parts: PlacesParts<Guest>) {
-    this.#parts = parts;
+  constructor(options: ConnectionLimiterOptions<Connection>) {
+    this.#options = options;
   }
 
   /** Returns false if the limit is reached and no connection can be evicted. */
-  take(guest: Guest): boolean {
-    if (this.#guests.size >= this.#parts.limit && !this.#makeRoom()) return false;
-    this.#guests.add(guest);
+  admit(connection: Connection): boolean {
+    if (this.#connections.size >= this.#options.limit && !this.#evictOne()) return false;
+    this.#connections.add(connection);
     return true;
   }
 
   /** Marks the connection as the most recently active. */
-  hear(guest: Guest): void {
-    if (this.#guests.delete(guest)) this.#guests.add(guest);
+  touch(connection: Connection): void {
+    if (this.#connections.delete(connection)) this.#connections.add(connection);
   }
 
-  leave(guest: Guest): void {
-    this.#guests.delete(guest);
-    if (2 * this.#guests.size <= this.#parts.limit) this.#isFull = false;
+  release(connection: Connection): void {
+    this.#connections.delete(connection);
+    if (2 * this.#connections.size <= this.#options.limit) this.#isFull = false;
   }
 
-  #makeRoom(): boolean {
-    const { end, full, mayGo } = this.#parts;
-    if (!this.#isFull) full();
+  #evictOne(): boolean {
+    const { evict, onFull, canEvict } = this.#options;
+    if (!this.#isFull) onFull();
     this.#isFull = true;
-    for (const guest of this.#guests) {
-      if (!mayGo(guest)) continue;
-      this.#guests.delete(guest);
-      end(guest);
+    for (const connection of this.#connections) {
+      if (!canEvict(connection)) continue;
+      this.#connections.delete(connection);
+      evict(connection);
       return true;
     }
     return false;

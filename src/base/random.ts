@@ -5,17 +5,17 @@ export interface Random {
 }
 
 /** Returns a random integer in [0, bound). `bound` must be at least 1. */
-export function intBelow(random: Random, bound: number): number {
+export function randomIntBelow(random: Random, bound: number): number {
   return Math.floor(random.next() * bound);
 }
 
 /** Shuffles `items` in place (Fisher-Yates). */
 export function shuffle<T>(random: Random, items: T[]): void {
   for (let last = items.length - 1; last > 0; last -= 1) {
-    const other = intBelow(random, last + 1);
-    const held = items[last] as T;
-    items[last] = items[other] as T;
-    items[other] = held;
+    const index = randomIntBelow(random, last + 1);
+    const swapped = items[last] as T;
+    items[last] = items[index] as T;
+    items[index] = swapped;
   }
 }
 
@@ -54,15 +54,15 @@ export class SeededRandom implements Random {
  * Hashes a sequence of small integers to a well-distributed, platform-independent 32-bit value
  * (FNV-1a followed by {@link fmix32}).
  */
-export function scatter(units: Iterable<number>, seed = 0): number {
+export function hash32(units: Iterable<number>, seed = 0): number {
   let hash = 0x811c9dc5 ^ seed;
   for (const unit of units) hash = Math.imul(hash ^ unit, 0x01000193);
-  return mixed(hash);
+  return fmix32(hash);
 }
 
 /** The MurmurHash3 finalizer, which makes every input bit affect all 32 output bits. */
-export function mixed(hash: number): number {
-  const once = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
-  const twice = Math.imul(once ^ (once >>> 13), 0xc2b2ae35);
-  return (twice ^ (twice >>> 16)) >>> 0;
+export function fmix32(hash: number): number {
+  const round1 = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
+  const round2 = Math.imul(round1 ^ (round1 >>> 13), 0xc2b2ae35);
+  return (round2 ^ (round2 >>> 16)) >>> 0;
 }

@@ -10,33 +10,33 @@ export interface TextStream {
  * Formats a newline-terminated notice that `count` lines were dropped. `error` is the last write
  * error, if any.
  */
-export type TellLoss = (count: number, error: Error | undefined) => string;
+export type DropNoticeFormatter = (count: number, error: Error | undefined) => string;
 
 /**
  * Maximum amount of data buffered for a stalled reader. This is a few thousand lines, each of which
  * has some memory overhead beyond its text.
  */
-const maxWaiting = 262_144;
+const maxBufferedBytes = 262_144;
 
 /**
  * Writes lines, such as log output, to a stream that may stall, close or run out of disk space. It
  * never blocks or throws, and buffers at most {@link maxBufferedBytes}. Lines that cannot be
  * written are dropped and counted, and a notice precedes the next line that is written.
  */
-export class RecordOutlet {
-  readonly #tellLoss: TellLoss;
+export class NonBlockingWriter {
+  readonly #formatDropNotice: DropNoticeFormatter;
   readonly #limit: number;
-  #lost = 0;
+  #dropped = 0;
   #error: Error | undefined;
 
-  constructor(tellLoss: TellLoss, limit = maxWaiting) {
-    this.#tellLoss = tellLoss;
+  constructor(formatDropNotice: DropNoticeFormatter, limit = maxBufferedBytes) {
+    this.#formatDropNotice = formatDropNotice;
     this.#limit = limit;
   }
 
   /** Number of lines dropped since the last successful write. */
-  get lost(): number {
-    return this.#lost;
+  get dropped(): number {
+    return this.#dropped;
   }
 
   /**
@@ -45,15 +45,15 @@ export class RecordOutlet {
    */
   write(stream: TextStream | undefined, line: string): void {
     if (stream === undefined || stream.writableLength > this.#limit) {
-      this.#lost += 1;
+      this.#dropped += 1;
       return;
     }
-    const lost = this.#lost;
-    const notice = lost === 0 ? "" : this.#tellLoss(lost, this.#error);
-    this.#lost = 0;
+    const dropped = this.#dropped;
+    const notice = dropped === 0 ? "" : this.#formatDropNotice(dropped, this.#error);
+    this.#dropped = 0;
     stream.write(`${notice}${line}`, (error) => {
       this.#error = error ?? undefined;
-      if (error) this.#lost += lost + 1;
+      if (error) this.#dropped += dropped + 1;
     });
   }
 }

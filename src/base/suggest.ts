@@ -8,11 +8,11 @@ import { closestMatch } from "leven";
  * The limit is strict so that the removed option `leave_on_interrupt` does not suggest
  * `skip_leave_on_interrupt`, which has the opposite meaning.
  */
-export function suggest(given: string, known: Iterable<string>): string | undefined {
-  const tolerated = given.length < 4 ? 1 : Math.max(2, Math.floor(given.length / 4));
+export function suggest(input: string, known: Iterable<string>): string | undefined {
+  const maxDistance = input.length < 4 ? 1 : Math.max(2, Math.floor(input.length / 4));
   const candidates = new Map(Array.from(known, (name) => [name.toLowerCase(), name]));
-  const nearest = closestMatch(given.toLowerCase(), [...candidates.keys()], {
-    maxDistance: tolerated,
+  const nearest = closestMatch(input.toLowerCase(), [...candidates.keys()], {
+    maxDistance,
   });
   return nearest === undefined ? undefined : candidates.get(nearest);
 }

@@ -1,7 +1,7 @@
-import { OperatorError, type OperatorErrorCode, reasonOf } from "./errors.js";
+import { errorMessage, OperatorError, type OperatorErrorCode } from "./errors.js";
 
 /** Go's messages for system errors, which Serf users and their scripts expect. */
-const goTexts: Readonly<Record<string, string>> = {
+const goErrorMessages: Readonly<Record<string, string>> = {
   EACCES: "permission denied",
   EADDRINUSE: "address already in use",
   EADDRNOTAVAIL: "cannot assign requested address",
@@ -31,26 +31,26 @@ const goTexts: Readonly<Record<string, string>> = {
 };
 
 /** Returns Go's message for an error code such as `ENOENT`, or undefined if the code is unknown. */
-export function systemText(code: string): string | undefined {
-  return Object.hasOwn(goTexts, code) ? goTexts[code] : undefined;
+export function errnoMessage(code: string): string | undefined {
+  return Object.hasOwn(goErrorMessages, code) ? goErrorMessages[code] : undefined;
 }
 
 /** Returns the code of a system error, such as `ENOENT`, or undefined if the error has none. */
-export function systemCode(thrown: unknown): string | undefined {
+export function errnoCode(error: unknown): string | undefined {
   // An OperatorError has a `code` too, but it is not an errno name.
-  if (thrown instanceof OperatorError) return undefined;
-  const code = thrown instanceof Error && "code" in thrown ? thrown.code : undefined;
+  if (error instanceof OperatorError) return undefined;
+  const code = error instanceof Error && "code" in error ? error.code : undefined;
   return typeof code === "string" ? code : undefined;
 }
 
 /** Returns Go's message for a system error, falling back to the error's own message. */
-export function systemFault(thrown: unknown): string {
-  return systemText(systemCode(thrown) ?? "") ?? reasonOf(thrown);
+export function formatSystemError(error: unknown): string {
+  return errnoMessage(errnoCode(error) ?? "") ?? errorMessage(error);
 }
 
 /** Classifies the system error of a failed `listen` or `bind` call. */
 export function listenErrorCode(thrown: unknown): OperatorErrorCode {
-  const code = systemCode(thrown);
+  const code = errnoCode(thrown);
   if (code === "EADDRINUSE") return "GOSSIPD_ERR_ADDRESS_IN_USE";
   return code === "EACCES" ? "GOSSIPD_ERR_PERMISSION_DENIED" : "GOSSIPD_ERR_LISTEN_FAILED";
 }

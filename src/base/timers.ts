@@ -19,11 +19,11 @@ export interface Timers {
  * interval`.
  */
 export function repeat(timers: Timers, now: Instant, interval: Millis, run: TimerCallback): void {
-  const again = (then: Instant): void => {
-    run(then);
-    timers.at(then + interval, again);
+  const tick = (firedAt: Instant): void => {
+    run(firedAt);
+    timers.at(firedAt + interval, tick);
   };
-  timers.at(now + interval, again);
+  timers.at(now + interval, tick);
 }
 
 /**
@@ -52,6 +52,6 @@ export class TimerQueue implements Timers {
    * earlier.
    */
   runDue(now: Instant): void {
-    while (this.length > 0 && this.#queue.nextAt <= now) this.#queue.take()?.(now);
+    while (this.length > 0 && this.#queue.nextAt <= now) this.#queue.pop()?.(now);
   }
 }

@@ -23,4 +23,4 @@ export const nanosPerMilli = 1e6;
  * The maximum delay of a Node.js timer, about 25 days. A timer with a longer delay fires
  * immediately.
  */
-export const longestTimer: Millis = 2 ** 31 - 1;
+export const maxTimerDelay: Millis = 2 ** 31 - 1;

@@ -1,5 +1,5 @@
 import { parseDuration } from "../base/duration.js";
-import { OperatorError, unlessFault } from "../base/errors.js";
+import { OperatorError, tryOrUndefined } from "../base/errors.js";
 import { parseBoolean, parseInteger } from "../base/go-values.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
 import type { Arguments, Command, OptionSpec } from "./command.js";
@@ -165,7 +165,7 @@ function readInteger(flag: string, text: string): number {
 }
 
 function readDuration(flag: string, text: string): Millis {
-  const duration = unlessFault(() => parseDuration(text));
+  const duration = tryOrUndefined(() => parseDuration(text));
   if (duration !== undefined && Math.abs(duration) < longestDuration) return duration;
   throw new FlagError(`invalid value ${JSON.stringify(text)} for flag -${flag}: parse error`);
 }

@@ -1,4 +1,4 @@
-import { introduce } from "../base/errors.js";
+import { withPrefixAsync } from "../base/errors.js";
 import type { Member } from "../base/member.js";
 import { type Bytes, seconds } from "../base/units.js";
 import type { MemberFilter } from "../rpc/api.js";
@@ -7,13 +7,13 @@ import type { RpcClient } from "../rpc/client.js";
 
 /** Returns the agent's node name. */
 export async function ownName(agent: RpcClient, failure = "Error querying agent"): Promise<string> {
-  const stats = await introduce(failure, () => agent.stats());
+  const stats = await withPrefixAsync(failure, () => agent.stats());
   return stats.get("agent")?.get("name") ?? "";
 }
 
 /** Returns the members known to the agent, optionally filtered. */
 export function membersOf(agent: RpcClient, filter?: MemberFilter): Promise<readonly Member[]> {
-  return introduce("Error retrieving members", () => agent.members(filter));
+  return withPrefixAsync("Error retrieving members", () => agent.members(filter));
 }
 
 export function aliveNames(members: readonly Member[]): string[] {
@@ -22,7 +22,7 @@ export function aliveNames(members: readonly Member[]): string[] {
 
 /** Calls {@link queryMembers} and adds Serf's error prefix on failure. */
 export function sendQuery(...asked: Parameters<typeof askMembers>): Promise<void> {
-  return introduce("Error sending query", () => askMembers(...asked));
+  return withPrefixAsync("Error sending query", () => askMembers(...asked));
 }
 
 /**
@@ -31,5 +31,5 @@ export function sendQuery(...asked: Parameters<typeof askMembers>): Promise<void
  */
 export function askPeers(agent: RpcClient, inquiry: Inquiry): Promise<ReadonlyMap<string, Bytes>> {
   const limited = { ...inquiry, timeout: seconds(3), afterAck: 500 };
-  return introduce("Error sending query", () => collectAnswers(agent, limited));
+  return withPrefixAsync("Error sending query", () => collectAnswers(agent, limited));
 }

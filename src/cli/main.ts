@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { OperatorError } from "../base/errors.js";
-import { systemCode, systemFault } from "../base/system-texts.js";
+import { errnoCode, formatSystemError } from "../base/system-texts.js";
 import type { Millis } from "../base/units.js";
 import {
   asksForHelp,
@@ -11,7 +11,7 @@ import {
   UsageError,
 } from "./argv.js";
 import type { Command, Terminal } from "./command.js";
-import { escapeWord } from "./output.js";
+import { escapeField } from "./output.js";
 import { programUsage, registry } from "./registry.js";
 import { adviceFor } from "./rpc-options.js";
 import { hasColours, StandardOutput } from "./standard-output.js";
@@ -31,8 +31,8 @@ export async function start(): Promise<void> {
   const err = new StandardOutput(process.stderr, () => {});
   const out = new StandardOutput(process.stdout, (error) => {
     // EPIPE is normal when the reader exits early, as in `members | head -1`, so do not report it.
-    if (systemCode(error) !== "EPIPE") {
-      err.write(`gossipd: cannot write to standard output: ${systemFault(error)}\n`);
+    if (errnoCode(error) !== "EPIPE") {
+      err.write(`gossipd: cannot write to standard output: ${formatSystemError(error)}\n`);
     }
     process.exit(1);
   });
@@ -111,7 +111,7 @@ export async function runCommandLine(
   const called = await findCommand(argv);
   if (called !== undefined) return await runCommand(called.command, called.rest, terminal);
   const name = argv[position] as string;
-  terminal.err(`There is no command ${escapeWord(name)}.\n`);
+  terminal.err(`There is no command ${escapeField(name)}.\n`);
   const near = await nearestName(name, registry);
   if (near !== undefined) terminal.err(`Did you mean ${near}?\n`);
   terminal.err(`All commands: ${terminal.program} -h\n`);

@@ -3,7 +3,7 @@ import { OperatorError } from "../base/errors.js";
 import { localTime } from "../system/timers.js";
 import type { Arguments, OptionSpec, Terminal } from "./command.js";
 
-export { escapeControls, escapeWord } from "../base/escape-controls.js";
+export { escapeControls, escapeField } from "../base/escape-controls.js";
 
 export const formatOption: OptionSpec = {
   flag: "format",

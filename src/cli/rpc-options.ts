@@ -1,6 +1,6 @@
 import { formatHostPort } from "../base/address.js";
-import { introduce, OperatorError, prefixed } from "../base/errors.js";
-import { unquoted } from "../base/shell-words.js";
+import { OperatorError, withPrefixAsync, wrapOperatorError } from "../base/errors.js";
+import { stripQuotes } from "../base/shell-words.js";
 import { portNumber } from "../files/port-number.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
@@ -77,7 +77,7 @@ export async function connectAgent(
   try {
     return await RpcClient.connect({ host, port, authKey, timeouts });
   } catch (thrown) {
-    const fault = prefixed(connectFailure, thrown);
+    const fault = wrapOperatorError(connectFailure, thrown);
     if (fault.code !== "GOSSIPD_ERR_CONNECTION_REFUSED") throw fault;
     throw new NoAgentError(fault.message, formatHostPort(host, port), program);
   }
@@ -90,7 +90,7 @@ export async function askAgent<T>(
   failure: string,
   ask: (agent: RpcClient) => Promise<T>,
 ): Promise<T> {
-  return await withAgent(args, terminal, (agent) => introduce(failure, () => ask(agent)));
+  return await withAgent(args, terminal, (agent) => withPrefixAsync(failure, () => ask(agent)));
 }
 
 /** Resolves on SIGINT, which then no longer terminates the process. */
@@ -108,10 +108,10 @@ export function unlessInterrupted(terminal: Terminal, run: () => Promise<number>
 }
 
 function agentAddress(args: Arguments, env: Terminal["env"]): { host: string; port: number } {
-  const address = args.text("rpc-addr") ?? (unquoted(env.SERF_RPC_ADDR ?? "") || undefined);
+  const address = args.text("rpc-addr") ?? (stripQuotes(env.SERF_RPC_ADDR ?? "") || undefined);
   if (address !== undefined) return parseHostPort(address);
   // GOSSIPD_RPC_ADDR is the agent's bind address, so it may be a wildcard.
-  const { host, port } = parseHostPort(unquoted(env.GOSSIPD_RPC_ADDR ?? "") || defaultAddress);
+  const { host, port } = parseHostPort(stripQuotes(env.GOSSIPD_RPC_ADDR ?? "") || defaultAddress);
   return { host: loopbackOf[host] ?? host, port };
 }
 

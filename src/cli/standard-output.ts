@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { Socket } from "node:net";
-import { RecordOutlet, type TextStream } from "../base/record-outlet.js";
-import { systemFault } from "../base/system-texts.js";
+import { NonBlockingWriter, type TextStream } from "../base/record-outlet.js";
+import { formatSystemError } from "../base/system-texts.js";
 import type { Bytes } from "../base/units.js";
 
 /**
@@ -29,7 +29,7 @@ export class StandardOutput {
    * part of a chunk.
    */
   readonly #isFile: boolean;
-  #record: RecordOutlet | undefined;
+  #record: NonBlockingWriter | undefined;
 
   /** `onError` is called when a write fails, except in log mode. */
   constructor(stream: StandardStream, onFault: (error: Error) => void) {
@@ -54,7 +54,7 @@ export class StandardOutput {
    * output.
    */
   outlive(): void {
-    this.#record = new RecordOutlet(lossOf);
+    this.#record = new NonBlockingWriter(lossOf);
     // Node.js writes to TTYs synchronously, so a terminal paused with Ctrl-S would block the whole
     // process.
     const { _handle: handle } = this.#stream as { _handle?: { setBlocking?(on: boolean): void } };
@@ -82,6 +82,6 @@ function writeToFile(fd: number, text: string | Bytes): Error | undefined {
 function lossOf(lines: number, error: Error | undefined): string {
   // A full disk may have left a partial line, so start a new one.
   const [begin, reason] =
-    error === undefined ? ["", "the reader was too slow"] : ["\n", systemFault(error)];
+    error === undefined ? ["", "the reader was too slow"] : ["\n", formatSystemError(error)];
   return `${begin}==> Warning: log lines lost: ${lines} (${reason})\n`;
 }

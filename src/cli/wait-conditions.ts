@@ -1,7 +1,7 @@
 import { sortedByKey } from "../base/compare-texts.js";
-import { introduce } from "../base/errors.js";
+import { withPrefixAsync } from "../base/errors.js";
 import { balancerTag, type Member } from "../base/member.js";
-import { firstOf } from "../base/phrases.js";
+import { formatTruncatedList } from "../base/phrases.js";
 import { type Millis, seconds } from "../base/units.js";
 import { parseStatusAnswers, type StatusAnswer } from "../lb/questions.js";
 import type { SelfInfo } from "../observe/member-info.js";
@@ -11,7 +11,7 @@ import type { RpcClient } from "../rpc/client.js";
 import { aliveNames, askPeers, membersOf } from "./asking.js";
 import { askDigests, viewOf } from "./members/agreement.js";
 import { memberChanges } from "./members/changes.js";
-import { escapeControls, escapeWord } from "./output.js";
+import { escapeControls, escapeField } from "./output.js";
 
 /**
  * A condition for `gossipd wait`. Each call evaluates it once, and rejects with `OperatorError` if
@@ -56,7 +56,9 @@ export function hasSettled(now: () => number): Condition {
   let changedAt = 0;
   return async (agent) => {
     if (knowsItself) {
-      const self = await introduce("Error querying agent", () => agent.askIfKnown("self", {}));
+      const self = await withPrefixAsync("Error querying agent", () =>
+        agent.askIfKnown("self", {}),
+      );
       if (self !== undefined) return settledStateOf(self);
       knowsItself = false;
     }
@@ -106,7 +108,7 @@ function disagreement(members: readonly Member[], digests: ReadonlyMap<string, D
 
 /** Formats names as `a, b and 3 more`. */
 function firstNames(names: readonly string[]): string {
-  return firstOf(names.map(escapeWord), maxNamed);
+  return formatTruncatedList(names.map(escapeField), maxNamed);
 }
 
 /**
@@ -132,7 +134,8 @@ export async function balancersApplied(agent: RpcClient): Promise<ConditionState
     const why = whyNotApplied(answer);
     return why === undefined ? [] : `${answer.balancer} on ${member}: ${why}`;
   });
-  if (waiting.length > 0) return { holds: false, words: escapeControls(firstOf(waiting, 1)) };
+  if (waiting.length > 0)
+    return { holds: false, words: escapeControls(formatTruncatedList(waiting, 1)) };
   const noun = balancers.length === 1 ? "load balancer has" : "load balancers have";
   return { holds: balancers.length > 0, words: `${balancers.length} ${noun} applied it` };
 }

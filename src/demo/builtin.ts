@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { createServer, type IncomingMessage, request, type ServerResponse } from "node:http";
 import { isIPv4 } from "node:net";
 import { join } from "node:path";
-import { reasonOf } from "../base/errors.js";
+import { errorMessage } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import { packageRoot } from "../kit/agent-program.js";
 import { askStatus, type DemoProxy, type Listen } from "./load-balancer.js";
@@ -110,7 +110,7 @@ export function runBalancer(args: readonly string[]): void {
     try {
       balancer.backends = parseBackendList(readFileSync(list, "utf8"));
     } catch (error) {
-      process.stdout.write(`kept the backends as they were: ${reasonOf(error)}\n`);
+      process.stdout.write(`kept the backends as they were: ${errorMessage(error)}\n`);
     }
   };
   read();

@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { shellQuoted } from "../base/shell-words.js";
+import { shellQuote } from "../base/shell-words.js";
 import type { Millis } from "../base/units.js";
 import { AgentProgram, type AgentProgramOptions, packageRoot } from "../kit/agent-program.js";
 import { freePort } from "../kit/loopback.js";
@@ -43,7 +43,7 @@ export class Cluster {
   }
 
   async startBalancerAgent({ env, handler }: DemoProxy): Promise<void> {
-    const script = shellQuoted(join(packageRoot, handler));
+    const script = shellQuote(join(packageRoot, handler));
     const agent = await this.#startAgent({
       name: "balancer",
       ip: this.#takeIp(),

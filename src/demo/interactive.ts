@@ -1,6 +1,6 @@
 import type { ReadStream } from "node:tty";
 import { deferred } from "../base/deferred.js";
-import { reasonOf } from "../base/errors.js";
+import { errorMessage } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import { within } from "../system/timers.js";
 import type { Cluster } from "./cluster.js";
@@ -115,7 +115,7 @@ export class Interactive {
       const settled = `settled after ${formatSeconds(phase.watch.settledAfter)}`;
       tell("clients", `${settled}: ${answered} answers, ${lost} requests lost`);
     } catch (error) {
-      tell(step.name, reasonOf(error));
+      tell(step.name, errorMessage(error));
     }
   }
 }

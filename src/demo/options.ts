@@ -1,5 +1,5 @@
 import { parseArgs } from "node:util";
-import { OperatorError, reasonOf } from "../base/errors.js";
+import { errorMessage, OperatorError } from "../base/errors.js";
 
 /** The proxies that the demo supports. `auto` picks the first one that is installed. */
 const proxyNames = ["auto", "haproxy", "nginx", "builtin"] as const;
@@ -47,6 +47,6 @@ function parse(args: readonly string[]) {
       },
     }).values;
   } catch (error) {
-    throw new OperatorError(`${reasonOf(error)}\nSee npm run demo -- --help`);
+    throw new OperatorError(`${errorMessage(error)}\nSee npm run demo -- --help`);
   }
 }

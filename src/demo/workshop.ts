@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:
 import { tmpdir } from "node:os";
 import { delimiter, join, resolve } from "node:path";
 import { OperatorError } from "../base/errors.js";
-import { shellQuoted } from "../base/shell-words.js";
+import { shellQuote } from "../base/shell-words.js";
 import type { Millis } from "../base/units.js";
 import { gossipdBin, packageRoot } from "../kit/agent-program.js";
 import { Program } from "../kit/program.js";
@@ -46,7 +46,7 @@ export class Workshop {
     mkdirSync(join(this.folder, "bin"));
     this.gossipd = join(this.folder, "bin", "gossipd");
     const words = other === undefined ? [process.execPath, gossipdBin] : [resolve(other)];
-    const command = words.map(shellQuoted).join(" ");
+    const command = words.map(shellQuote).join(" ");
     writeFileSync(this.gossipd, `#!/bin/sh\nexec ${command} "$@"\n`, { mode: 0o755 });
     this.path = `${join(this.folder, "bin")}${delimiter}${searched}`;
   }

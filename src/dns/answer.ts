@@ -1,5 +1,5 @@
-import { firstIndex } from "../base/collections.js";
-import { intBelow, type Random, shuffle } from "../base/random.js";
+import { binarySearch } from "../base/collections.js";
+import { type Random, randomIntBelow, shuffle } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { Directory, FoundGroup } from "./directory.js";
 import { type DnsPlace, type PlaceGroup, type PlaceType, ringPointOf } from "./group.js";
@@ -178,7 +178,7 @@ function choosePlaces(
   let left = room;
   let isTruncated = false;
   const take = (ring: readonly DnsPlace[], most: number): DnsPlace[] => {
-    const start = some < ring.length ? intBelow(random, ring.length) : ringStart(ring, ip);
+    const start = some < ring.length ? randomIntBelow(random, ring.length) : ringStart(ring, ip);
     const taken: DnsPlace[] = [];
     while (taken.length < Math.min(most, ring.length) && !isTruncated) {
       const place = ring[(start + taken.length) % ring.length] as DnsPlace;
@@ -197,7 +197,7 @@ function choosePlaces(
 /** Returns the index of the first target at or after the client's position on the hash ring. */
 function ringStart(ring: readonly DnsPlace[], ip: string): number {
   const point = ringPointOf(ip);
-  return firstIndex(0, ring.length, (index) => (ring[index] as DnsPlace).hash >= point);
+  return binarySearch(0, ring.length, (index) => (ring[index] as DnsPlace).hash >= point);
 }
 
 /**

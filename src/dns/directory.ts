@@ -1,4 +1,4 @@
-import { formatIp, parseIp, unmapped } from "../base/address.js";
+import { formatIp, parseIp, toUnmappedIp } from "../base/address.js";
 import { groupBy } from "../base/collections.js";
 import { balancerTag } from "../base/member.js";
 import type { Bytes } from "../base/units.js";
@@ -258,7 +258,7 @@ export class Directory {
     const ip = member.status === "alive" ? parseIp(member.ip) : undefined;
     if (ip === undefined) return undefined;
     const { name, suspected } = member;
-    const place = this.#placeAt(unmapped(ip));
+    const place = this.#placeAt(toUnmappedIp(ip));
     return { ...place, target: this.#nameOf(member, ip), hash: ringPointOf(name), suspected };
   }
 
@@ -290,7 +290,7 @@ export class Directory {
 function heldBy({ status, tags }: LbMember): Bytes | undefined {
   const claim = status === "alive" ? parseClaim(tags.get(claimTag)) : undefined;
   const ip = claim && isHolding(claim.stand) ? parseIp(claim.address) : undefined;
-  return ip && unmapped(ip);
+  return ip && toUnmappedIp(ip);
 }
 
 /** Indexes members by `value.key` and by `key` alone. */
@@ -317,7 +317,7 @@ function parentsOf(name: string): string[] {
 }
 
 function hexOf(ip: Bytes): string {
-  return Buffer.from(unmapped(ip)).toString("hex");
+  return Buffer.from(toUnmappedIp(ip)).toString("hex");
 }
 
 /** Parses a reverse lookup name into its address (RFC 1035 section 3.5, RFC 3596 section 2.5). */

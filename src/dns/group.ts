@@ -1,5 +1,5 @@
-import { formatIp, parseIp, unmapped } from "../base/address.js";
-import { scatter } from "../base/random.js";
+import { formatIp, parseIp, toUnmappedIp } from "../base/address.js";
+import { hash32 } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
 import { wishOf } from "../lb/policy/backends.js";
@@ -65,7 +65,7 @@ export function nameStandingOf(
     ...(port === undefined ? ["no tag port, not in SRV"] : []),
   ];
   const target = nameOf(member, ip);
-  const place = { ip: unmapped(ip), port, weight, target, hash: ringPointOf(name), suspected };
+  const place = { ip: toUnmappedIp(ip), port, weight, target, hash: ringPointOf(name), suspected };
   return { place, words: notes.join("; ") };
 }
 
@@ -120,5 +120,5 @@ function fits(type: PlaceType, { ip, port }: DnsPlace): boolean {
 
 /** Returns the position of a name or address on the hash ring. */
 export function ringPointOf(text: string): number {
-  return scatter(text.split("").map((unit) => unit.charCodeAt(0)));
+  return hash32(text.split("").map((unit) => unit.charCodeAt(0)));
 }

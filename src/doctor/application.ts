@@ -1,6 +1,6 @@
 import { basename } from "node:path";
 import { classifyExit } from "../base/application-exit.js";
-import { firstCommand } from "../base/shell-words.js";
+import { parseFirstCommand } from "../base/shell-words.js";
 import type { ApplicationCheck, ApplicationState } from "../observe/setup.js";
 import { listenersOf, portStateOf } from "../system/listeners.js";
 import { asWarning, type Details, Findings, type Found, pathWord } from "./finding.js";
@@ -37,7 +37,7 @@ export function readPortTag(text: string | undefined): number | undefined {
 function commandWords(command: readonly string[]): readonly string[] {
   const [program = "", flag = "", script] = command;
   const isShell = /^(sh|bash|dash|ash)$/.test(basename(program)) && /^-\w*c$/.test(flag);
-  return isShell && script !== undefined ? firstCommand(script).words : command;
+  return isShell && script !== undefined ? parseFirstCommand(script).words : command;
 }
 
 function tellEnd(state: ApplicationState, isExplained: boolean, findings: Findings): Found {

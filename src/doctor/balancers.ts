@@ -1,6 +1,6 @@
 import { dirname } from "node:path";
 import { formatDuration } from "../base/duration.js";
-import { shellWord } from "../base/shell-words.js";
+import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { BalancerConfig, LbConfig, PoolConfig } from "../lb/config/config.js";
 import type { View } from "../lb/model.js";
 import { type Candidate, Candidates, rosterOf } from "../lb/policy/backends.js";
@@ -190,7 +190,7 @@ function explainNoMembers(pool: PoolConfig, view: View, findings: Findings): Fou
   }
   const term = select.terms.find(({ negated }) => !negated);
   const [value = "VALUE"] = term?.values ?? [];
-  const tag = term === undefined ? "role=web" : shellWord(`${term.tag}=${value}`);
+  const tag = term === undefined ? "role=web" : shellQuoteIfNeeded(`${term.tag}=${value}`);
   return findings.fail(`no member matches "members": ${JSON.stringify(select.text)}`, {
     cause: tagsOf(view, pool),
     remedy: [
@@ -233,7 +233,7 @@ function examineStatus(status: BalancerStatus): Found {
   }
   if (condition === "paused") {
     findings.fail("is paused: it changes nothing", {
-      remedy: `gossipd lb resume -balancer ${shellWord(name)}`,
+      remedy: `gossipd lb resume -balancer ${shellQuoteIfNeeded(name)}`,
     });
   }
   for (const hold of holds) {
@@ -242,7 +242,7 @@ function examineStatus(status: BalancerStatus): Found {
       findings.warn(`leaves pool ${hold.pool} as it is: ${hold.reason}`, { remedy });
     } else {
       const nodes = hold.nodes.slice(0, 5).join(", ");
-      const remedy = `if they are really gone: gossipd lb accept -balancer ${shellWord(name)}`;
+      const remedy = `if they are really gone: gossipd lb accept -balancer ${shellQuoteIfNeeded(name)}`;
       findings.warn(`holds ${nodes} in pool ${hold.pool}: ${hold.reason}`, { remedy });
     }
   }

@@ -1,5 +1,5 @@
 import { formatAddress } from "../base/address.js";
-import { asFault } from "../base/errors.js";
+import { asOperatorError } from "../base/errors.js";
 import type { Member } from "../base/member.js";
 import type { Reach } from "../observe/reach.js";
 import type { RpcClient } from "../rpc/client.js";
@@ -243,7 +243,7 @@ function examineViews(alive: number, answers: ReachAnswers): Found {
 async function examineKeys({ agent, encrypted }: ClusterQuestion): Promise<Found> {
   const findings = new Findings("keys", "keys of the members");
   if (!encrypted) return findings.skip("gossip is not encrypted");
-  const answer = await agent.keys("list").catch(asFault);
+  const answer = await agent.keys("list").catch(asOperatorError);
   if (answer instanceof Error)
     return findings.skip(`they could not be asked for: ${answer.message}`);
   const { error, keys, messages, numNodes } = answer;

@@ -1,5 +1,5 @@
 import { formatHostPort } from "../base/address.js";
-import { asFault, OperatorError } from "../base/errors.js";
+import { asOperatorError, OperatorError } from "../base/errors.js";
 import { within } from "../system/timers.js";
 import { type Contact, examineAgent, reachAgent } from "./agent-contact.js";
 import { examineApplication } from "./application.js";
@@ -24,7 +24,8 @@ import { examineKeepalived } from "./shared-address.js";
 
 /** Runs all applicable checks concurrently and collects their findings. */
 export async function examine(examination: Examination): Promise<Diagnosis> {
-  const reached = examination.wrongAddress ?? (await reachAgent(examination).catch(asFault));
+  const reached =
+    examination.wrongAddress ?? (await reachAgent(examination).catch(asOperatorError));
   const contact = reached instanceof OperatorError ? undefined : reached;
   try {
     const parts: ExaminedPart[] = [
@@ -63,7 +64,9 @@ async function gather(parts: readonly ExaminedPart[], timeout: number): Promise<
     const [title, found] = part;
     // If the agent disappears during the run, fail only this task.
     const failed = (thrown: unknown) =>
-      new Findings("agent", title).fail(`could not be looked at: ${asFault(thrown).message}`);
+      new Findings("agent", title).fail(
+        `could not be looked at: ${asOperatorError(thrown).message}`,
+      );
     findings.push(...(await Promise.resolve(found).catch(failed)));
     open.delete(part);
   });

@@ -1,4 +1,4 @@
-import { shellWord } from "../base/shell-words.js";
+import { shellQuoteIfNeeded } from "../base/shell-words.js";
 
 /**
  * Check names, ordered from cause to effect. When several checks fail, the earliest is the most
@@ -125,7 +125,7 @@ export function nameList(some: readonly { readonly name: string }[], most = some
 
 /** Quotes a path for the shell and ensures that it cannot be mistaken for a flag. */
 export function pathWord(path: string): string {
-  return shellWord(notFlag(path));
+  return shellQuoteIfNeeded(notFlag(path));
 }
 
 /** Prefixes a path that starts with `-` with `./`. */
@@ -138,5 +138,5 @@ export function notFlag(path: string): string {
  * names are untrusted, so a member could be called `-prune`.
  */
 export function operand(text: string): string {
-  return text.startsWith("-") ? `-- ${shellWord(text)}` : shellWord(text);
+  return text.startsWith("-") ? `-- ${shellQuoteIfNeeded(text)}` : shellQuoteIfNeeded(text);
 }

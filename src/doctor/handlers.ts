@@ -1,6 +1,6 @@
 import { basename, isAbsolute } from "node:path";
 import { formatDuration } from "../base/duration.js";
-import { firstCommand } from "../base/shell-words.js";
+import { parseFirstCommand } from "../base/shell-words.js";
 import type { HandlerRun, HandlerState } from "../observe/handler-run.js";
 import { findInPath, isExecutable } from "../system/paths.js";
 import { Findings, type Found, operand, pathWord } from "./finding.js";
@@ -33,7 +33,7 @@ export async function examineHandler(handler: HandlerSetup, place: CommandPlace)
     "handler",
     `handler ${handler.filters.join(",")}=${handler.script}`,
   );
-  const { words, isWhole } = firstCommand(handler.script);
+  const { words, isComplete } = parseFirstCommand(handler.script);
   const [program = ""] = words;
   if (program === "" || program.includes("$")) {
     return findings.skip("only a shell can tell what it runs");
@@ -58,7 +58,7 @@ export async function examineHandler(handler: HandlerSetup, place: CommandPlace)
       findings.warn(found, { remedy: "write the whole path in the handler" });
     }
   }
-  return findings.orOk(isWhole ? "can be run" : "begins with something that can be run");
+  return findings.orOk(isComplete ? "can be run" : "begins with something that can be run");
 }
 
 /**

@@ -1,6 +1,6 @@
 import { stat } from "node:fs/promises";
 import { canonicalIp } from "../base/address.js";
-import { asFault } from "../base/errors.js";
+import { asOperatorError } from "../base/errors.js";
 import { statRows } from "../lb/haproxy/answers.js";
 import { bindAddresses } from "../lb/haproxy/binds.js";
 import { checkHaproxy } from "../lb/haproxy/check.js";
@@ -84,7 +84,9 @@ const columns = ["type", "pxname", "svname", "status", "check_status", "last_chk
 
 async function askWorker(look: ProcessLook, path: string): Promise<Found> {
   const { parsed, running } = look;
-  const answers = await new RuntimeSocket(path, socketTimeout).ask(["show stat"]).catch(asFault);
+  const answers = await new RuntimeSocket(path, socketTimeout)
+    .ask(["show stat"])
+    .catch(asOperatorError);
   if (answers instanceof Error) {
     const { code, message } = answers;
     if (code === "GOSSIPD_ERR_PERMISSION_DENIED") {
@@ -129,7 +131,7 @@ function compare(look: ProcessLook, served: Map<string, string>): Found {
 }
 
 async function askMaster({ file, loaded, reload }: ProcessLook, path: string): Promise<void> {
-  const state = await new MasterSocket(path, socketTimeout).state().catch(asFault);
+  const state = await new MasterSocket(path, socketTimeout).state().catch(asOperatorError);
   if (state instanceof Error) {
     const remedy = `start HAProxy with: -W -S ${path},mode,600`;
     loaded.fail(`its master cannot be asked: ${state.message}`, { remedy });

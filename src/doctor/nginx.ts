@@ -1,5 +1,5 @@
 import { readFile } from "node:fs/promises";
-import { ignoreFault } from "../base/errors.js";
+import { ignoreOperatorError } from "../base/errors.js";
 import { findBlocks } from "../lb/file/marker.js";
 import { checkNginx } from "../lb/nginx/check.js";
 import {
@@ -26,7 +26,7 @@ export async function inspectNginx(question: ProxyQuestion, text: string): Promi
     findPlaces: () => void findBlocks(text, pools, { file }),
     examineRunning: async (binary) => {
       // Config validation already reports why the installation cannot be found.
-      const found = await find(binary).catch(ignoreFault);
+      const found = await find(binary).catch(ignoreOperatorError);
       return found === undefined ? [] : examineProcess(found);
     },
     groups: upstreamsOf(text).map((one) => ({ ...one, instead: "no server that is not down" })),

@@ -1,4 +1,4 @@
-import { ignoreFault } from "../base/errors.js";
+import { ignoreOperatorError } from "../base/errors.js";
 import { isObject, parseObject } from "../base/json-object.js";
 import { parseStatusAnswers, type StatusAnswer } from "../lb/questions.js";
 import {
@@ -114,9 +114,9 @@ export class Peers {
   async #tell<Name extends TopicName>(topic: Name, ask: Topics[Name]["ask"]) {
     // Use a separate connection, because the agent handles the requests on one connection serially
     // and some take seconds.
-    const agent = await this.#connect?.().catch(ignoreFault);
+    const agent = await this.#connect?.().catch(ignoreOperatorError);
     const answer = agent?.ask(topic, ask, patience).finally(() => agent.close());
-    return answer?.catch(ignoreFault);
+    return answer?.catch(ignoreOperatorError);
   }
 
   async #reachAnswers(question: ReachQuestion, names: readonly string[]): Promise<ReachAnswers> {

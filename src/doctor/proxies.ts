@@ -1,9 +1,9 @@
 import { basename, resolve } from "node:path";
 import { formatHostPort, formatIp } from "../base/address.js";
-import { occurrences } from "../base/collections.js";
-import { attempt, unlessFault } from "../base/errors.js";
-import { balancerTag, type Member, stateOf } from "../base/member.js";
-import { firstCommand, shellWord } from "../base/shell-words.js";
+import { countOccurrences } from "../base/collections.js";
+import { catchOperatorError, tryOrUndefined } from "../base/errors.js";
+import { balancerTag, getMemberState, type Member } from "../base/member.js";
+import { parseFirstCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
 import { readAnyText } from "../files/read-text.js";
 import type { LbConfig } from "../lb/config/config.js";
 import { guessKind, readLbConfig } from "../lb/config/config-file.js";
@@ -45,7 +45,8 @@ export function* proxyParts(scene: Scene): Generator<ExaminedPart> {
   const warnings = new Findings("config", "configuration of the load balancer");
   const warn = (warning: string): void => void warnings.warn(warning.replace(/^Warning: /, ""));
   const lb =
-    scene.plan.lb ?? (lbFile === null ? undefined : attempt(() => readLbConfig(lbFile, warn)));
+    scene.plan.lb ??
+    (lbFile === null ? undefined : catchOperatorError(() => readLbConfig(lbFile, warn)));
   if (warnings.hasFaults) yield ["the load balancer's file", Promise.resolve(warnings.all)];
   if (lb !== undefined) yield ["the load balancer", examineLb(lb, scene, deps)];
   const balancers = lb instanceof Error ? undefined : lb?.balancers;
@@ -70,7 +71,7 @@ async function examineLb(config: LbConfig | Error, scene: Scene, deps: ServerDep
   const health = { isolated: false, awareness: 0 };
   const view = contact && { self, members: members.map(lbMember), health, joined: true };
   const isOurs = setup === undefined || (await isSeenHere(setup));
-  const status = unlessFault(() => readStatus(statusFileIn(config.stateDir)));
+  const status = tryOrUndefined(() => readStatus(statusFileIn(config.stateDir)));
   return examineBalancers({ config, path, view, deps, status, told, isOurs, file: setup?.lbFile });
 }
 
@@ -99,7 +100,7 @@ function serverDeps({ contact, plan }: Scene): ServerDeps {
  */
 function filesOfHandlers({ variables, folder, handlers }: Scene): readonly string[] {
   return handlers.flatMap(({ script }) => {
-    const files = firstCommand(script).words.map((word) => resolve(folder, word));
+    const files = parseFirstCommand(script).words.map((word) => resolve(folder, word));
     const names = files.map((file) => basename(file));
     if (names.includes("haproxy.sh")) return [variables.HAPROXY_CFG || "/etc/haproxy/haproxy.cfg"];
     if (names.includes("nginx.sh")) return [variables.NGINX_CFG || "/etc/nginx/nginx.conf"];
@@ -162,7 +163,7 @@ async function examineListed(file: string, scene: Scene, handler?: string): Prom
   const inFile = others.filter(isListed);
   const role = variables.BACKEND_ROLE ?? commonRole(inFile) ?? "web";
   const meant = alive.filter(({ tags }) => tags.get("role") === role);
-  const missing = meant.filter((one) => !isListed(one) && stateOf(one.tags) === "ready");
+  const missing = meant.filter((one) => !isListed(one) && getMemberState(one.tags) === "ready");
   if (missing.length > 0) {
     const found = `alive with role=${role}, but not in the file: ${nameList(missing, 8)}`;
     findings.fail(found, whyUnlisted(scene, handler));
@@ -172,7 +173,7 @@ async function examineListed(file: string, scene: Scene, handler?: string): Prom
     const roles = [...seen].join(", ");
     findings.fail(`no member that is alive has the tag role=${role}`, {
       cause: roles === "" ? "the agent knows no other member that is alive" : `they have: ${roles}`,
-      remedy: `on each web server: gossipd tags -set role=${shellWord(role)}`,
+      remedy: `on each web server: gossipd tags -set role=${shellQuoteIfNeeded(role)}`,
     });
   }
   const stale = inFile.filter(({ status }) => status === "failed" || status === "left");
@@ -200,6 +201,6 @@ function whyUnlisted(scene: Scene, handler: string | undefined): Details {
 }
 
 function commonRole(members: readonly Member[]): string | undefined {
-  const counts = occurrences(members.flatMap(({ tags }) => tags.get("role") ?? []));
+  const counts = countOccurrences(members.flatMap(({ tags }) => tags.get("role") ?? []));
   return [...counts].sort(([, one], [, other]) => other - one)[0]?.[0];
 }

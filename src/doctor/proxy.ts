@@ -1,4 +1,4 @@
-import { asFault, attempt, type OperatorError } from "../base/errors.js";
+import { asOperatorError, catchOperatorError, type OperatorError } from "../base/errors.js";
 import { readAnyText } from "../files/read-text.js";
 import { Findings, type Found } from "./finding.js";
 import { inspectHaproxy } from "./haproxy.js";
@@ -49,7 +49,7 @@ export async function examineProxy(question: ProxyQuestion, deps: ServerDeps): P
   program.orOk(`is at ${binary}`);
   if (!isThere) return [...program.all, ...config.all];
   if (binary !== undefined) {
-    const refusal = await inspection.check(binary).catch(asFault);
+    const refusal = await inspection.check(binary).catch(asOperatorError);
     if (refusal) config.fail(refusal.message, explainRefusal(refusal, binary, text, question));
   }
   examineMarkers(inspection, text, question, config);
@@ -116,7 +116,7 @@ function examineMarkers(
   findings: Findings,
 ): void {
   const { group } = kinds[proxy.kind];
-  const fault = pools.length > 0 && attempt(inspection.findPlaces);
+  const fault = pools.length > 0 && catchOperatorError(inspection.findPlaces);
   if (fault instanceof Error) {
     findings.fail(fault.message, {
       cause: "without markers gossipd does not know which lines are its own",

@@ -1,6 +1,6 @@
 import { realpathSync } from "node:fs";
 import { basename, dirname, isAbsolute } from "node:path";
-import { shellWord } from "../base/shell-words.js";
+import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
 import { findInPath, isExecutable, kindOfPath, unlessRefused } from "../system/paths.js";
 import { type Findings, type Found, notFlag, pathWord } from "./finding.js";
@@ -92,7 +92,7 @@ function remedyOfMissing(file: string): readonly string[] {
     return [`if ${near} is meant, write that path, or: mv ${pathWord(near)} ${word}`];
   return [
     `put it there; in a Dockerfile: COPY ${basename(file)} ${word}`,
-    `or write the path where it is: find / -name ${shellWord(basename(file))}`,
+    `or write the path where it is: find / -name ${shellQuoteIfNeeded(basename(file))}`,
   ];
 }
 
@@ -142,7 +142,7 @@ async function examineShellText(runnable: Runnable, text: string, shell: string)
   const result = await runProgram(argv, { timeout: syntaxLimit });
   if (result.code !== undefined && result.code !== 0) {
     const words = result.output.trim().split("\n")[0] ?? "";
-    const remedy = argv.map(shellWord).join(" ");
+    const remedy = argv.map(shellQuoteIfNeeded).join(" ");
     return findings.fail(`${plain} cannot read it: ${words}`, { remedy });
   }
   examineTools(runnable, text);

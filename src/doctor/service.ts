@@ -1,6 +1,6 @@
 import { constants } from "node:fs";
 import { basename, dirname, extname } from "node:path";
-import { firstCommand } from "../base/shell-words.js";
+import { parseFirstCommand } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
 import { portStateOf, readListeners } from "../system/listeners.js";
 import { isAllowed, kindOfPath } from "../system/paths.js";
@@ -22,7 +22,7 @@ const interpreters = /^(sh|bash|dash|ash|python[\d.]*|node|perl|ruby|php|java)$/
  */
 export async function examineService(command: string, place: CommandPlace, tries: boolean) {
   const findings = new Findings("service", `service ${command}`);
-  const { words } = firstCommand(command);
+  const { words } = parseFirstCommand(command);
   const [program = "", ...rest] = words;
   if (program === "") return findings.skip("only a shell can tell what it runs");
   await examineCommand(words, place, findings);

@@ -1,5 +1,5 @@
 import { networkInterfaces } from "node:os";
-import { firstCommand, shellWord } from "../base/shell-words.js";
+import { parseFirstCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
 import { readAnyText } from "../files/read-text.js";
 import { ipOf, type LbConfig } from "../lb/config/config.js";
 import type { View } from "../lb/model.js";
@@ -116,7 +116,9 @@ async function checkWords(file: string, path: string, findings: Findings): Promi
     });
     return;
   }
-  findings.fail(`keepalived refuses it: ${failure}`, { remedy: argv.map(shellWord).join(" ") });
+  findings.fail(`keepalived refuses it: ${failure}`, {
+    remedy: argv.map(shellQuoteIfNeeded).join(" "),
+  });
 }
 
 interface KeepalivedBlock {
@@ -155,7 +157,7 @@ function examineScript(
   const script = /^\s*script\s+(?:"([^"]*)"|(\S.*))$/m.exec(body);
   const command = script?.[1] ?? script?.[2] ?? "";
   const weight = Number(/^\s*weight\s+(-?\d+)/m.exec(body)?.[1] ?? 0);
-  const [program = ""] = firstCommand(command).words;
+  const [program = ""] = parseFirstCommand(command).words;
   const isThere = program.includes("/")
     ? kindOfPath(program) === "file"
     : findProgram(program, path) !== undefined;

@@ -1,7 +1,7 @@
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { OperatorError } from "../base/errors.js";
-import { systemCode, systemFault } from "../base/system-texts.js";
+import { errnoCode, formatSystemError } from "../base/system-texts.js";
 import { decodeAnyText, decodeFileText } from "./file-text.js";
 
 /**
@@ -28,7 +28,7 @@ export function readTextIfThere(path: string, maxBytes = usualLimit): string | u
   try {
     return readTextFile(path, maxBytes);
   } catch (error) {
-    if (systemCode((error as OperatorError).cause) === "ENOENT") return undefined;
+    if (errnoCode((error as OperatorError).cause) === "ENOENT") return undefined;
     throw error;
   }
 }
@@ -52,7 +52,7 @@ function readLimited(path: string, maxBytes: number): Buffer {
     return withFile(openSync(path, "r"), (file) => readToEnd(file, maxBytes));
   } catch (error) {
     if (error instanceof OperatorError) throw error;
-    throw new OperatorError(systemFault(error), { cause: error });
+    throw new OperatorError(formatSystemError(error), { cause: error });
   }
 }
 

@@ -14,7 +14,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname, resolve } from "node:path";
-import { systemCode } from "../base/system-texts.js";
+import { errnoCode } from "../base/system-texts.js";
 import { unlessRefused } from "../system/paths.js";
 import { isOnlyInPlace, rewriteFile } from "./in-place.js";
 import { withFile } from "./read-text.js";
@@ -40,7 +40,7 @@ export function replaceFile(path: string, text: string, permissions: Permissions
     renameSync(temporary, target);
   } catch (error) {
     rmSync(temporary, { force: true });
-    if (before === undefined || !isOnlyInPlace(systemCode(error))) throw error;
+    if (before === undefined || !isOnlyInPlace(errnoCode(error))) throw error;
     rewriteFile(target, Buffer.from(text));
     return;
   }
@@ -56,7 +56,7 @@ function realPath(path: string): string {
   try {
     return realpathSync(path);
   } catch (error) {
-    if (systemCode(error) !== "ENOENT") throw error;
+    if (errnoCode(error) !== "ENOENT") throw error;
     const entry = lstatSync(path, { throwIfNoEntry: false });
     return entry?.isSymbolicLink() ? resolve(dirname(path), readlinkSync(path)) : path;
   }

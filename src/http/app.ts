@@ -4,8 +4,8 @@ import { getRequestListener, RequestError } from "@hono/node-server";
 import { bodyLimit } from "hono/body-limit";
 import { Hono } from "hono/tiny";
 import { groupBy } from "../base/collections.js";
-import { InvariantError, OperatorError, reasonOf } from "../base/errors.js";
-import { lateModule } from "../base/late-module.js";
+import { errorMessage, InvariantError, OperatorError } from "../base/errors.js";
+import { lazyImport } from "../base/late-module.js";
 import { changingRoutes } from "./changing.js";
 import { refuseStrangers, refuseWhileUnsent, requireToken } from "./guard.js";
 import type { HttpHost } from "./host.js";
@@ -63,7 +63,7 @@ export const routes: readonly Route[] = [
     summary: "This document",
     gives: response("OpenAPI 3.1.", { type: "object" }),
     async answer(c): Promise<Response> {
-      const { openapiOf } = await lateModule(() => import("./openapi.js"));
+      const { openapiOf } = await lazyImport(() => import("./openapi.js"));
       return json(c, openapiOf(routes));
     },
   }),
@@ -134,7 +134,7 @@ function refusalFor(error: unknown, { log }: HttpHost): Refusal {
       throw error;
     });
   }
-  log.error({ reason: reasonOf(error) }, "http request failed");
+  log.error({ reason: errorMessage(error) }, "http request failed");
   return new Refusal(500, "the agent failed to answer", "Its log says why.");
 }
 

@@ -1,5 +1,11 @@
 import { isUtf8 } from "node:buffer";
-import { isCount, isObject, isTexts, parseJson, present } from "../base/json-object.js";
+import {
+  getJsonField,
+  isNonNegativeInteger,
+  isObject,
+  isStringArray,
+  parseJson,
+} from "../base/json-object.js";
 import { Refusal } from "./refusal.js";
 import type { RouteContext } from "./route.js";
 import {
@@ -26,7 +32,7 @@ export const parameter = {
   count: (about: string): Parameter<number> => ({
     schema: said(about, { ...integer, minimum: 0 }),
     read([sent = ""], key) {
-      if (/^\d{1,16}$/.test(sent) && isCount(Number(sent))) return Number(sent);
+      if (/^\d{1,16}$/.test(sent) && isNonNegativeInteger(Number(sent))) return Number(sent);
       throw hasToBe(key, `a whole number from 0 to ${Number.MAX_SAFE_INTEGER}`);
     },
   }),
@@ -47,14 +53,15 @@ export const field = {
   }),
   text: (about?: string) => optionalField(said(about, text), "a text", isText),
   flag: (about?: string) => optionalField(said(about, flag), "true or false", isFlag),
-  texts: (about: string) => optionalField(said(about, list(text)), "a list of texts", isTexts),
+  texts: (about: string) =>
+    optionalField(said(about, list(text)), "a list of texts", isStringArray),
   pairs: (about: string) => optionalField(said(about, pairs), "an object of texts", isPairs),
   count(bounds: { readonly minimum: number; readonly maximum?: number }, about?: string) {
     const { minimum, maximum = Number.MAX_SAFE_INTEGER } = bounds;
     return optionalField(
       said(about, { ...integer, ...bounds }),
       `a whole number from ${minimum} to ${maximum}`,
-      (sent): sent is number => isCount(sent) && sent >= minimum && sent <= maximum,
+      (sent): sent is number => isNonNegativeInteger(sent) && sent >= minimum && sent <= maximum,
     );
   },
 };
@@ -104,7 +111,7 @@ export async function readFields<Values>(
   if (Object.keys(body).some((key) => !Object.hasOwn(table, key))) {
     throw new Refusal(400, "the body has a field that is not known", hintAt(Object.keys(table)));
   }
-  return (key) => table[key].read(present(body, key), key);
+  return (key) => table[key].read(getJsonField(body, key), key);
 }
 
 export async function readJsonText(c: RouteContext): Promise<string> {
@@ -132,7 +139,7 @@ function optionalField<Value>(
 const isText = (sent: unknown) => typeof sent === "string";
 const isFlag = (sent: unknown) => typeof sent === "boolean";
 const isPairs = (sent: unknown): sent is Record<string, string> =>
-  isObject(sent) && isTexts(Object.values(sent));
+  isObject(sent) && isStringArray(Object.values(sent));
 
 function splitPair(pair: string, key: string): [string, string] {
   const split = pair.indexOf("=");

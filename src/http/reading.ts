@@ -1,5 +1,5 @@
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
-import { programOf } from "../base/shell-words.js";
+import { getProgramName } from "../base/shell-words.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { HandlerState } from "../observe/handler-run.js";
 import type { TopicName, Topics } from "../observe/topics.js";
@@ -157,7 +157,7 @@ export function requireBalancer(c: RouteContext): LbStatus {
  * unauthenticated.
  */
 export function withProgram<Run extends { readonly script: string }>(run: Run): Run {
-  return { ...run, script: programOf(run.script) };
+  return { ...run, script: getProgramName(run.script) };
 }
 
 function withPrograms(handler: HandlerState): HandlerState {

@@ -11,9 +11,9 @@ import { connect, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { isMainThread } from "node:worker_threads";
 import { formatHostPort } from "../base/address.js";
-import { OperatorError, reasonOf } from "../base/errors.js";
-import { lateModule } from "../base/late-module.js";
-import { Places } from "../base/places.js";
+import { errorMessage, OperatorError } from "../base/errors.js";
+import { lazyImport } from "../base/late-module.js";
+import { ConnectionLimiter } from "../base/places.js";
 import { bind } from "../rpc/listener.js";
 import type { openApp } from "./app.js";
 import { EventLog } from "./event-log.js";
@@ -50,7 +50,7 @@ export class HttpServer {
 
   /** `connections` is the connection limit per listen address. */
   constructor(host: HttpHost, connections: number, options: HttpServerOptions = {}) {
-    const { load = () => lateModule(() => import("./app.js")), page } = options;
+    const { load = () => lazyImport(() => import("./app.js")), page } = options;
     const limits = { ...httpLimits(connections), ...options.limits };
     const events: EventLog = new EventLog(limits.eventBytes, () => streams.wake());
     const streams = new EventStreams(events, limits);
@@ -90,13 +90,13 @@ export class HttpServer {
     const places = this.#placesFor(address);
     server.on("connection", (socket) => this.#accept(socket, address.kind === "unix", places));
     server.on("request", (incoming, outgoing) => {
-      places.hear(incoming.socket);
+      places.touch(incoming.socket);
       this.#take(incoming, outgoing);
     });
     server.on("clientError", answerClientError);
     const where = await listenAt(server, address);
     server.on("error", (error) => {
-      host.log.error({ reason: reasonOf(error) }, "http client could not be accepted");
+      host.log.error({ reason: errorMessage(error) }, "http client could not be accepted");
     });
     this.#servers.push(server);
     return where;
@@ -120,27 +120,27 @@ export class HttpServer {
     clearTimeout(limit);
   }
 
-  #placesFor(address: HttpAddress): Places<Socket> {
+  #placesFor(address: HttpAddress): ConnectionLimiter<Socket> {
     const { host, limits } = this.#site;
     const at = address.kind === "unix" ? address.path : formatHostPort(address.host, address.port);
     const facts = { at, connections: limits.connections };
-    return new Places({
+    return new ConnectionLimiter({
       limit: limits.connections,
-      mayGo: (socket) => this.#site.connections.get(socket)?.open === 0,
-      end: (socket) => socket.destroy(),
-      full: () => host.log.warn(facts, "too many http clients, idle ones are closed"),
+      canEvict: (socket) => this.#site.connections.get(socket)?.open === 0,
+      evict: (socket) => socket.destroy(),
+      onFull: () => host.log.warn(facts, "too many http clients, idle ones are closed"),
     });
   }
 
-  #accept(socket: Socket, isTrusted: boolean, places: Places<Socket>): void {
-    if (!places.take(socket)) {
+  #accept(socket: Socket, isTrusted: boolean, places: ConnectionLimiter<Socket>): void {
+    if (!places.admit(socket)) {
       socket.destroy();
       return;
     }
     this.#site.connections.set(socket, { isTrusted, open: 0, unsentBytes: 0 });
     socket.once("close", () => {
       this.#site.connections.delete(socket);
-      places.leave(socket);
+      places.release(socket);
     });
   }
 
@@ -182,7 +182,7 @@ export class HttpServer {
       this.#app = undefined;
       // The import can fail if an upgrade replaced the files under a running agent. That must not
       // take the agent down.
-      site.host.log.error({ reason: reasonOf(thrown) }, "http request failed");
+      site.host.log.error({ reason: errorMessage(thrown) }, "http request failed");
       const { body, status } = new Refusal(500, "the agent failed to answer", "Restart it.");
       outgoing.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
     }

@@ -1,5 +1,5 @@
 import { formatHostPort } from "../base/address.js";
-import { asFault, OperatorError } from "../base/errors.js";
+import { asOperatorError, OperatorError } from "../base/errors.js";
 import { isObject } from "../base/json-object.js";
 import type { Millis } from "../base/units.js";
 import type { BalancerConfig, CommandConfig } from "./config/config.js";
@@ -46,7 +46,7 @@ export function openCommand(
       const { version, servers } = readLoaded(deps.notes.read(key));
       const known = { process: version ?? "", servers, lingering: 0, trouble: undefined };
       if (confirm === undefined || version === undefined) return known;
-      const denial = await run(confirm, reloadTimeout).catch(asFault);
+      const denial = await run(confirm, reloadTimeout).catch(asOperatorError);
       if (denial === undefined) return known;
       // The program restarted or serves a different configuration. This is not an error; it
       // triggers a reload.

@@ -1,7 +1,7 @@
 import { join } from "node:path";
-import { attempt, OperatorError, reasonOf } from "../base/errors.js";
-import { lateModule } from "../base/late-module.js";
-import { balancerTag, isTakenOut } from "../base/member.js";
+import { catchOperatorError, errorMessage, OperatorError } from "../base/errors.js";
+import { lazyImport } from "../base/late-module.js";
+import { balancerTag, isOutOfService } from "../base/member.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { BalancerConfig, LbConfig } from "./config/config.js";
 import { ConfigStore } from "./file/config-store.js";
@@ -175,7 +175,7 @@ export class LoadBalancer {
       const names = this.#balancers.map(({ config }) => config.name).join(", ");
       throw new OperatorError(`there is no balancer ${order.balancer}, but ${names}`);
     }
-    const answers = named.map((balancer) => attempt(() => balancer.order(order)));
+    const answers = named.map((balancer) => catchOperatorError(() => balancer.order(order)));
     const done = answers.filter((answer) => typeof answer === "string");
     // A command can name a pool that only one balancer has, so fail only if every balancer rejects
     // it.
@@ -206,7 +206,7 @@ export class LoadBalancer {
     if (this.#trackFile === undefined) return;
     const isPreferred = this.#preferred !== undefined && this.#preferred === this.#view?.self;
     const own = this.#view?.members.find(({ name }) => name === this.#view?.self);
-    this.#trackFile.set(trackValue(this.#statuses(), isPreferred, own && isTakenOut(own.tags)));
+    this.#trackFile.set(trackValue(this.#statuses(), isPreferred, own && isOutOfService(own.tags)));
   }
 
   #statuses(): readonly BalancerStatus[] {
@@ -237,7 +237,7 @@ export class LoadBalancer {
     } catch (error) {
       // A full disk must not block shutdown. The next process ignores a lock whose owner has
       // exited.
-      const fields = { folder: this.#folder.path, error: reasonOf(error) };
+      const fields = { folder: this.#folder.path, error: errorMessage(error) };
       this.#host.log.warn(fields, "lock not released");
     }
   }
@@ -300,13 +300,13 @@ function balancersOn(member: LbMember): readonly string[] {
 export async function openProxy(config: BalancerConfig, deps: ProxyDeps): Promise<Proxy> {
   const { proxy } = config;
   if (proxy.kind === "haproxy") {
-    const { Haproxy } = await lateModule(() => import("./haproxy/haproxy.js"));
+    const { Haproxy } = await lazyImport(() => import("./haproxy/haproxy.js"));
     return new Haproxy(config, proxy, deps);
   }
   if (proxy.kind === "nginx") {
-    const { Nginx } = await lateModule(() => import("./nginx/nginx.js"));
+    const { Nginx } = await lazyImport(() => import("./nginx/nginx.js"));
     return new Nginx(config, proxy, deps);
   }
-  const { openCommand } = await lateModule(() => import("./command.js"));
+  const { openCommand } = await lazyImport(() => import("./command.js"));
   return openCommand(config, proxy, deps);
 }

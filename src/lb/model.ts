@@ -1,5 +1,5 @@
 import { formatIp } from "../base/address.js";
-import { compareTexts } from "../base/compare-texts.js";
+import { compareStrings } from "../base/compare-texts.js";
 import type { Member } from "../base/member.js";
 import type { Instant, Millis } from "../base/units.js";
 
@@ -213,7 +213,7 @@ export function unobserved(trouble: string): ProxyObservation {
 
 /** Comparator for the servers in an observation. */
 export function byPoolAndName(one: ServedServer, other: ServedServer): number {
-  return compareTexts(one.pool, other.pool) || compareTexts(one.name, other.name);
+  return compareStrings(one.pool, other.pool) || compareStrings(one.name, other.name);
 }
 
 /**

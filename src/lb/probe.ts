@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import { connect, type Socket } from "node:net";
-import { systemCode } from "../base/system-texts.js";
+import { errnoCode } from "../base/system-texts.js";
 import type { Millis } from "../base/units.js";
 import { inTime } from "../system/timers.js";
 import type { ProbeQuestion } from "./policy/decision.js";
@@ -102,7 +102,7 @@ function markOf({ headers, statusCode = 500 }: IncomingMessage): TryResult {
 }
 
 function outcomeOf(error: Error): TryResult {
-  const code = systemCode(error);
+  const code = errnoCode(error);
   // The service is up if it responds in a protocol other than HTTP, or demands a client certificate
   // that only the proxy has.
   if (code?.startsWith("HPE_") || /^ERR_SSL_.*ALERT/.test(code ?? "")) return { mark: "" };

@@ -1,6 +1,6 @@
 import { parseDuration } from "../base/duration.js";
-import { asFault, OperatorError } from "../base/errors.js";
-import { parseObject, present } from "../base/json-object.js";
+import { asOperatorError, OperatorError } from "../base/errors.js";
+import { getJsonField, parseObject } from "../base/json-object.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { DrainAnswer, LbOrder } from "./host.js";
 import type { LoadBalancer } from "./load-balancer.js";
@@ -134,7 +134,7 @@ function carryOut(balancer: Answerer, text: string, now: Instant): string | unde
     if (name !== undefined && !known) return undefined;
     return clipped(balancer.order(order), answerBytes);
   } catch (thrown) {
-    return clipped(`${orderFailure}${asFault(thrown).message}`, answerBytes);
+    return clipped(`${orderFailure}${asOperatorError(thrown).message}`, answerBytes);
   }
 }
 
@@ -192,7 +192,7 @@ function nodeField(value: Readonly<Record<string, unknown>>): string {
 }
 
 function textField(value: Readonly<Record<string, unknown>>, key: string): string | undefined {
-  const text = present(value, key);
+  const text = getJsonField(value, key);
   if (text === undefined || (typeof text === "string" && text !== "")) return text;
   throw new OperatorError(`${key} must be a text`);
 }

@@ -1,6 +1,6 @@
 import { basename } from "node:path";
 import { OutputTail } from "../base/output-tail.js";
-import { systemCode, systemFault } from "../base/system-texts.js";
+import { errnoCode, formatSystemError } from "../base/system-texts.js";
 import type { Bytes, Millis } from "../base/units.js";
 import { Child, type ChildEnd } from "../system/child.js";
 import { defaultPath } from "../system/paths.js";
@@ -62,8 +62,8 @@ export async function runProgram(
     code: status ?? undefined,
     signal: signal ?? undefined,
     timedOut: end === undefined,
-    output: fault === undefined ? output.text() : systemFault(fault),
-    missing: systemCode(fault) === "ENOENT",
+    output: fault === undefined ? output.text() : formatSystemError(fault),
+    missing: errnoCode(fault) === "ENOENT",
   };
   return { ...result, failure: runFailure(argv[0] ?? "", timeout, result) };
 }

@@ -1,5 +1,5 @@
 import { hash } from "node:crypto";
-import { setNewest } from "../base/collections.js";
+import { lruSet } from "../base/collections.js";
 
 /** LRU cache of recent hashes. Every poll hashes the same few texts. */
 const known = new Map<string, string>();
@@ -8,7 +8,7 @@ const mostKnown = 6;
 /** Returns a hash for comparing texts without retaining them. */
 export function textHash(text: string): string {
   const digits = known.get(text) ?? hash("sha256", text).slice(0, 32);
-  setNewest(known, text, digits, mostKnown);
+  lruSet(known, text, digits, mostKnown);
   return digits;
 }
 

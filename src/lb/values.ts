@@ -1,5 +1,5 @@
-import { formatIp, parseIp, unmapped } from "../base/address.js";
-import { reasonOf } from "../base/errors.js";
+import { formatIp, parseIp, toUnmappedIp } from "../base/address.js";
+import { errorMessage } from "../base/errors.js";
 
 /** Either a validated value or a one-line validation error. */
 export type Checked<T> =
@@ -36,7 +36,7 @@ export function readIp(text: string): Checked<string> {
   const value = formatIp(ip);
   // Reject the unspecified address too. It connects to the local host or, in HAProxy, to the
   // client's original destination.
-  const bytes = unmapped(ip);
+  const bytes = toUnmappedIp(ip);
   const [first = 0] = bytes;
   const multicast = bytes.length === 4 ? first >= 224 : first === 0xff;
   if (multicast || bytes.every((byte) => byte === 0)) {
@@ -110,7 +110,7 @@ export function templateTags(tags: ReadonlyMap<string, string>): ReadonlyMap<str
 
 /** Returns an error's message as one truncated line, because it may contain long program output. */
 export function reasonLine(thrown: unknown): string {
-  const line = reasonOf(thrown)
+  const line = errorMessage(thrown)
     .replace(/\s*\n\s*/g, "; ")
     .trim();
   return line.length > 1_000 ? `${line.slice(0, 1_000)}...` : line;

@@ -1,4 +1,4 @@
-import { compareTexts } from "../base/compare-texts.js";
+import { compareStrings } from "../base/compare-texts.js";
 
 /** The tag in which a balancer publishes its virtual IP claim. */
 export const claimTag = "vip";
@@ -65,5 +65,5 @@ export function compareClaims(
   one: { readonly name: string; readonly term: number },
   other: { readonly name: string; readonly term: number },
 ): number {
-  return other.term - one.term || compareTexts(one.name, other.name);
+  return other.term - one.term || compareStrings(one.name, other.name);
 }

@@ -1,5 +1,5 @@
 import { OperatorError } from "../base/errors.js";
-import { isObject, isTexts } from "../base/json-object.js";
+import { isObject, isStringArray } from "../base/json-object.js";
 import type { StringRecord } from "./members.js";
 
 /*
@@ -14,7 +14,7 @@ export function textOf(name: string, value: string): string {
 }
 
 export function textsOf(name: string, value: readonly string[]): readonly string[] {
-  if (isTexts(value)) return value;
+  if (isStringArray(value)) return value;
   throw wrongType(name, "a list of strings");
 }
 
@@ -34,7 +34,7 @@ export function checkFunction(name: string, value: unknown): void {
 
 export function isTextRecord(value: unknown): value is Record<string, string> {
   if (!isObject(value)) return false;
-  return !(value instanceof Map) && isTexts(Object.values(value));
+  return !(value instanceof Map) && isStringArray(Object.values(value));
 }
 
 /** The message omits the value because it may be a secret key. */

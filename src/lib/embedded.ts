@@ -4,8 +4,8 @@ import { type Option, options, type Settings, type Values } from "../agent/confi
 import { readAgentFiles } from "../agent/disk/agent-files.js";
 import { Logs } from "../agent/log/logs.js";
 import { planAgent } from "../agent/preflight/plan.js";
-import { asFault, OperatorError, withFallbackCode } from "../base/errors.js";
-import { isCount, isObject, isTexts } from "../base/json-object.js";
+import { asOperatorError, OperatorError, withFallbackCode } from "../base/errors.js";
+import { isNonNegativeInteger, isObject, isStringArray } from "../base/json-object.js";
 import { suggest } from "../base/suggest.js";
 import type { Warn } from "../base/trailing-data.js";
 import type { AgentOptions } from "./agent-options.js";
@@ -37,13 +37,13 @@ const isTime = (value: unknown): boolean => Number.isFinite(value) && Number(val
 /** The expected type and its predicate for each kind of setting. */
 const types: Record<Option["kind"], [wanted: string, fits: (value: unknown) => boolean]> = {
   text: ["a string", (value) => typeof value === "string"],
-  integer: ["a whole number, not negative", isCount],
+  integer: ["a whole number, not negative", isNonNegativeInteger],
   duration: ["a time in milliseconds, not negative", isTime],
   limit: ["a time in milliseconds, not negative", isTime],
   switch: ["a boolean", (value) => typeof value === "boolean"],
   toggle: ["a boolean", (value) => typeof value === "boolean"],
   object: ["an object", isObject],
-  list: ["a list of strings", isTexts],
+  list: ["a list of strings", isStringArray],
   tags: ["an object of strings", isTextRecord],
 };
 
@@ -106,7 +106,7 @@ async function loadingConfig<Result>(step: () => Result | Promise<Result>): Prom
   try {
     return await step();
   } catch (thrown) {
-    throw withFallbackCode(asFault(thrown), "GOSSIPD_ERR_INVALID_CONFIG");
+    throw withFallbackCode(asOperatorError(thrown), "GOSSIPD_ERR_INVALID_CONFIG");
   }
 }
 

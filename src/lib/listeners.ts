@@ -1,4 +1,4 @@
-import { reasonOf } from "../base/errors.js";
+import { errorMessage } from "../base/errors.js";
 import {
   type ClusterEvent,
   type EventName,
@@ -50,7 +50,7 @@ export class Listeners {
 export function call<Event>(name: string, listener: Listener<Event>, event: Event): void {
   const warn = (thrown: unknown): void => {
     const detail = thrown instanceof Error ? thrown.stack : undefined;
-    process.emitWarning(`a listener of ${name} failed: ${reasonOf(thrown)}`, {
+    process.emitWarning(`a listener of ${name} failed: ${errorMessage(thrown)}`, {
       type: "GossipdWarning",
       code: "GOSSIPD_LISTENER",
       ...(detail === undefined ? {} : { detail }),

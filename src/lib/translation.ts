@@ -2,7 +2,7 @@
 
 import { EventEmitter, on } from "node:events";
 import { formatIp } from "../base/address.js";
-import { asFault, OperatorError, withFallbackCode } from "../base/errors.js";
+import { asOperatorError, OperatorError, withFallbackCode } from "../base/errors.js";
 import type { KeyReport as ClusterKeyReport } from "../base/key-report.js";
 import type { Member as ClusterMember } from "../base/member.js";
 import type * as rpc from "../rpc/api.js";
@@ -127,7 +127,7 @@ export function keyReportOf({ messages, keys, error, ...counts }: ClusterKeyRepo
 
 /** Rethrows a join failure with Serf's multi-line error list collapsed to a single line. */
 export function failJoin(cause: unknown): never {
-  const { message } = asFault(cause);
+  const { message } = asOperatorError(cause);
   const failures = parseJoinFailures(message);
   throw new OperatorError(failures.length === 0 ? message.trim() : failures.join("; "), { cause });
 }
@@ -137,7 +137,7 @@ export function failJoin(cause: unknown): never {
  * Serf layer reports errors in Serf's own words, which are the error strings of the RPC protocol.
  */
 export function rethrowWithRpcCode(thrown: unknown): never {
-  const error = asFault(thrown);
+  const error = asOperatorError(thrown);
   throw withFallbackCode(error, rpcErrorCode(error.message));
 }
 

@@ -1,4 +1,4 @@
-import { setNewest } from "../base/collections.js";
+import { lruSet } from "../base/collections.js";
 import type { Millis } from "../base/units.js";
 import type { Acked, Observation } from "../swim/observation.js";
 import { type Deed, maxNamed } from "./deed.js";
@@ -114,7 +114,7 @@ export class Chronicle {
     const kept = this.#roundTrips.get(node) ?? [];
     kept.push({ at: this.#wallClock(), rtt });
     if (kept.length > maxRoundTrips) kept.shift();
-    setNewest(this.#roundTrips, node, kept, maxTimed);
+    lruSet(this.#roundTrips, node, kept, maxTimed);
   }
 }
 

@@ -1,5 +1,5 @@
 import { escapeControls } from "../base/escape-controls.js";
-import { counted } from "../base/phrases.js";
+import { pluralize } from "../base/phrases.js";
 import type { SelfInfo } from "./member-info.js";
 
 /** The inputs of an agent health check. */
@@ -38,7 +38,7 @@ function healthFault({ self, state }: HealthFacts, mustBeReady: boolean): string
 
 function describeHealth({ self, state }: HealthFacts): string {
   const company =
-    self === undefined ? "it answers" : `${counted(self.members.alive, "member")} alive`;
+    self === undefined ? "it answers" : `${pluralize(self.members.alive, "member")} alive`;
   const silence = self?.isolated === true ? ", but it hears nobody" : "";
   return `${company}${silence}${state === "" ? "" : `, state ${state}`}`;
 }

@@ -1,4 +1,4 @@
-import { systemCode } from "../base/system-texts.js";
+import { errnoCode } from "../base/system-texts.js";
 import type { ApplicationReport } from "./setup.js";
 
 /**
@@ -15,7 +15,7 @@ const noWay = ["EHOSTUNREACH", "ENETUNREACH", "EADDRNOTAVAIL", "EACCES", "EPERM"
 
 /** Maps a socket error to the reachability of the target address. */
 export function reachedBy(error: unknown): "refused" | "unreachable" | "silent" {
-  const code = systemCode(error) ?? "";
+  const code = errnoCode(error) ?? "";
   if (code === "ECONNREFUSED") return "refused";
   return noWay.includes(code) ? "unreachable" : "silent";
 }

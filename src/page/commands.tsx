@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
-import { shellWord } from "../base/shell-words.js";
+import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { SelfInfo } from "../observe/member-info.js";
 
 /** A command to copy, with where to run it and any prerequisites. */
@@ -19,31 +19,31 @@ type AgentFacts = Pick<SelfInfo, "address" | "encrypted" | "name" | "profile" | 
 export function whyAdvice(agent: AgentFacts, member: string): Advice | undefined {
   const { name, rpc, rpcAuth } = agent;
   if (rpc === "" || /^-|\p{C}/u.test(member)) return undefined;
-  const address = rpc === "127.0.0.1:7373" ? "" : ` -rpc-addr=${shellWord(rpc)}`;
+  const address = rpc === "127.0.0.1:7373" ? "" : ` -rpc-addr=${shellQuoteIfNeeded(rpc)}`;
   return {
     where: isOnLoopback(rpc) ? `On the machine of ${name}:` : `Where ${rpc} can be reached:`,
-    command: `gossipd why${address} ${shellWord(member)}`,
+    command: `gossipd why${address} ${shellQuoteIfNeeded(member)}`,
     hints: rpcAuth ? ["The agent asks for its rpc_auth: export SERF_RPC_AUTH before."] : [],
   };
 }
 
 /** Returns the command with which another agent can join this one. */
 export function joinAdvice({ address, encrypted, profile, rpc }: AgentFacts): Advice {
-  const timing = profile === "lan" ? "" : ` -profile=${shellWord(profile)}`;
+  const timing = profile === "lan" ? "" : ` -profile=${shellQuoteIfNeeded(profile)}`;
   const key = encrypted
     ? ["The gossip is encrypted: export GOSSIPD_ENCRYPT_KEY with the same key before."]
     : [];
   if (!isOnLoopback(address)) {
     return {
       where: "On another machine:",
-      command: `gossipd agent${timing} -join=${shellWord(address)}`,
+      command: `gossipd agent${timing} -join=${shellQuoteIfNeeded(address)}`,
       hints: [...key, `It has to reach ${address} over UDP and TCP.`],
     };
   }
   const commands = next(rpc === "" ? "127.0.0.1:7373" : rpc);
   return {
     where: "On this machine, in another terminal:",
-    command: `gossipd agent -node=second${timing} -bind=${shellWord(next(address))} -rpc-addr=${shellWord(commands)} -join=${shellWord(address)}`,
+    command: `gossipd agent -node=second${timing} -bind=${shellQuoteIfNeeded(next(address))} -rpc-addr=${shellQuoteIfNeeded(commands)} -join=${shellQuoteIfNeeded(address)}`,
     hints: [
       ...key,
       `Other machines cannot reach ${address}: for them start this agent with -bind=ITS-ADDRESS.`,

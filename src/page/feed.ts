@@ -1,4 +1,4 @@
-import { reasonOf } from "../base/errors.js";
+import { errorMessage } from "../base/errors.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import type { TimedEntry } from "../observe/topics.js";
@@ -220,7 +220,7 @@ async function refusalIn(answer: Response): Promise<Error> {
 
 /** `fetch` throws a `TypeError` if it cannot connect. */
 function whyLost(error: unknown): string {
-  return error instanceof TypeError ? "it cannot be reached" : reasonOf(error);
+  return error instanceof TypeError ? "it cannot be reached" : errorMessage(error);
 }
 
 /**

@@ -1,4 +1,4 @@
-import type { Position } from "../base/coordinate-distance.js";
+import type { VivaldiPosition } from "../base/coordinate-distance.js";
 import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Member } from "../base/member.js";
 import type { Bytes, Millis } from "../base/units.js";
@@ -69,7 +69,7 @@ export function refusedKeys(error: string): KeyReport {
 /**
  * A Vivaldi network coordinate. All values are in seconds, except `error`, which is dimensionless.
  */
-export interface RpcCoordinate extends Position {
+export interface RpcCoordinate extends VivaldiPosition {
   readonly error: number;
 }
 

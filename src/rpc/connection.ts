@@ -2,9 +2,9 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { formatHostPort } from "../base/address.js";
 import { deferred } from "../base/deferred.js";
-import { OperatorError, type OperatorErrorCode, reasonOf } from "../base/errors.js";
-import { systemCode, systemFault } from "../base/system-texts.js";
-import { longestTimer, type Millis, seconds } from "../base/units.js";
+import { errorMessage, OperatorError, type OperatorErrorCode } from "../base/errors.js";
+import { errnoCode, formatSystemError } from "../base/system-texts.js";
+import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
 import { toRpcError } from "./errors.js";
 import { FramingError, ValueReader } from "./framing.js";
 import {
@@ -111,7 +111,7 @@ export class RpcConnection {
     this.#socket = socket;
     this.timeouts = timeouts;
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
-    socket.on("error", (error) => this.end(reasonOf(error)));
+    socket.on("error", (error) => this.end(errorMessage(error)));
     this.closed = new Promise((resolve) => {
       socket.on("close", () => resolve(this.end("connection closed by the agent")));
     });
@@ -206,7 +206,7 @@ export class RpcConnection {
   endAfter(patience: Millis, reason: string): NodeJS.Timeout {
     return setTimeout(
       () => this.end(reason, "GOSSIPD_ERR_TIMEOUT"),
-      Math.min(patience, longestTimer),
+      Math.min(patience, maxTimerDelay),
     );
   }
 
@@ -259,7 +259,7 @@ async function dial(host: string, port: number, timeout: Millis): Promise<Socket
   const attempt = `dial tcp ${formatHostPort(host, port)}`;
   const giveUp = () =>
     socket.destroy(new OperatorError(`${attempt}: i/o timeout`, { code: "GOSSIPD_ERR_TIMEOUT" }));
-  const timer = setTimeout(giveUp, Math.min(timeout, longestTimer));
+  const timer = setTimeout(giveUp, Math.min(timeout, maxTimerDelay));
   try {
     await once(socket, "connect");
     return socket;
@@ -267,13 +267,13 @@ async function dial(host: string, port: number, timeout: Millis): Promise<Socket
     if (thrown instanceof OperatorError) throw thrown;
     // If the host has several addresses, there is one error per address.
     const first: unknown = thrown instanceof AggregateError ? thrown.errors[0] : thrown;
-    const code = systemCode(first);
+    const code = errnoCode(first);
     if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
       throw new OperatorError(`dial tcp: lookup ${host}: no such host`, {
         code: "GOSSIPD_ERR_HOST_NOT_FOUND",
       });
     }
-    throw new OperatorError(`${attempt}: connect: ${systemFault(first)}`, {
+    throw new OperatorError(`${attempt}: connect: ${formatSystemError(first)}`, {
       cause: first,
       code:
         code === "ECONNREFUSED" ? "GOSSIPD_ERR_CONNECTION_REFUSED" : "GOSSIPD_ERR_CONNECT_FAILED",

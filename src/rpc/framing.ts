@@ -5,8 +5,8 @@ import {
   isExtension,
   isString,
   lengthWidth,
+  nestedValueCount,
   unusedTag,
-  valuesIn,
 } from "../base/msgpack-tags.js";
 
 /** Thrown when the peer violates the protocol. The connection is then closed. */
@@ -186,7 +186,7 @@ export class ValueReader {
     const body = this.#walked + 1 + width;
     if (body > this.#end) return false;
     const length = width === 0 ? 0 : this.#buffer.readUIntBE(this.#walked + 1, width);
-    const values = valuesIn(type, length);
+    const values = nestedValueCount(type, length);
     const end = body + bodyBytes(type, length);
     if (end + values - this.#start > this.#maxValueBytes) {
       throw new FramingError(`a value is longer than ${this.#maxValueBytes} bytes`);

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import type { Server, Socket } from "node:net";
 import { canonicalIp, formatHostPort } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
-import { listenErrorCode, systemFault } from "../base/system-texts.js";
+import { formatSystemError, listenErrorCode } from "../base/system-texts.js";
 
 type ServerAddress = { readonly host: string; readonly port: number } | { readonly path: string };
 
@@ -15,7 +15,7 @@ type ServerAddress = { readonly host: string; readonly port: number } | { readon
 export async function bind(server: Server, at: ServerAddress): Promise<number> {
   await once(server.listen(at), "listening").catch((cause: unknown) => {
     const name = "path" in at ? `unix ${at.path}` : `tcp ${formatHostPort(at.host, at.port)}`;
-    throw new OperatorError(`listen ${name}: bind: ${systemFault(cause)}`, {
+    throw new OperatorError(`listen ${name}: bind: ${formatSystemError(cause)}`, {
       cause,
       code: listenErrorCode(cause),
     });

@@ -1,4 +1,4 @@
-import { oncePer } from "../base/collections.js";
+import { weakMemoize } from "../base/collections.js";
 import { OperatorError } from "../base/errors.js";
 import { type Member, memberStatuses } from "../base/member.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
@@ -113,7 +113,7 @@ const member: Codec<Member> = {
 };
 
 /** Memoised per member, because clients list members more often than members change. */
-const packMember = oncePer((one: Member) => Packed.of([member.encode(one)]));
+const packMember = weakMemoize((one: Member) => Packed.of([member.encode(one)]));
 
 /**
  * As in Serf, an empty list is never encoded as nil, because clients in other languages iterate it

@@ -1,7 +1,7 @@
 import { createServer, type Server, type Socket } from "node:net";
 import { formatHostPort } from "../base/address.js";
-import { reasonOf } from "../base/errors.js";
-import { Places } from "../base/places.js";
+import { errorMessage } from "../base/errors.js";
+import { ConnectionLimiter } from "../base/places.js";
 import type { Millis } from "../base/units.js";
 import type { RpcApi } from "./api.js";
 import { type RpcCounters, type RpcHost, type RpcLimits, rpcLimits } from "./host.js";
@@ -33,7 +33,7 @@ export class RpcServer {
    * Evicts clients that have not completed the handshake and authentication when the limit is
    * reached.
    */
-  readonly #places: Places<Socket>;
+  readonly #places: ConnectionLimiter<Socket>;
   /** Remaining tokens for info-level logging, at most {@link logBurst}. */
   #logCredit = maxLogCredit;
   #loggedAt = 0;
@@ -46,11 +46,11 @@ export class RpcServer {
     // A client may half-close right after its request, as node-serf's `leave` does, and still
     // expect the response.
     this.#server = createServer({ allowHalfOpen: true, ...socketOptions });
-    this.#places = new Places({
+    this.#places = new ConnectionLimiter({
       limit: limits.connections,
-      mayGo: (socket) => this.#sessions.get(socket)?.isAdmitted !== true,
-      end: (socket) => socket.destroy(),
-      full: () => {
+      canEvict: (socket) => this.#sessions.get(socket)?.isAdmitted !== true,
+      evict: (socket) => socket.destroy(),
+      onFull: () => {
         const facts = { connections: limits.connections };
         log.warn(facts, "too many rpc clients, refusing further ones");
       },
@@ -70,7 +70,7 @@ export class RpcServer {
   async listen(host: string, port: number): Promise<number> {
     const bound = await bind(this.#server, { host, port });
     this.#server.on("error", (error) => {
-      this.#host.log.error({ reason: reasonOf(error) }, "rpc client could not be accepted");
+      this.#host.log.error({ reason: errorMessage(error) }, "rpc client could not be accepted");
     });
     return bound;
   }
@@ -85,7 +85,7 @@ export class RpcServer {
   }
 
   #accept(socket: Socket): void {
-    if (!this.#places.take(socket)) {
+    if (!this.#places.admit(socket)) {
       this.counters.refused += 1;
       socket.on("error", () => {});
       socket.destroy();
@@ -98,7 +98,7 @@ export class RpcServer {
     this.#sessions.set(socket, session);
     socket.on("close", () => {
       this.#sessions.delete(socket);
-      this.#places.leave(socket);
+      this.#places.release(socket);
     });
     void session.run();
   }

@@ -1,5 +1,5 @@
 import type { Socket } from "node:net";
-import { InvariantError, OperatorError, reasonOf } from "../base/errors.js";
+import { errorMessage, InvariantError, OperatorError } from "../base/errors.js";
 import { parseObject } from "../base/json-object.js";
 import type { KeyReport } from "../base/key-report.js";
 import type { Sequence } from "./codecs.js";
@@ -191,7 +191,7 @@ export class Session {
       return { ...answer, body: encode(answer.body) };
     } catch (thrown) {
       if (thrown instanceof InvariantError) throw thrown;
-      const reason = reasonOf(thrown);
+      const reason = errorMessage(thrown);
       if (!(thrown instanceof OperatorError)) {
         this.#host.log.error({ command, reason }, "rpc request failed");
       }

@@ -1,5 +1,5 @@
 import type { Log } from "../base/log.js";
-import { type Meter, noMeter } from "../base/meter.js";
+import { type Meter, noopMeter } from "../base/meter.js";
 import type { Random } from "../base/random.js";
 import { TimerQueue, type Timers } from "../base/timers.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
@@ -105,7 +105,7 @@ export function createSerfBaseContext(
   host: SerfHost,
 ): Omit<SerfBaseContext, "swim"> {
   const { name, snapshot } = config;
-  const { meter = noMeter, random } = host;
+  const { meter = noopMeter, random } = host;
   const own = new OwnState(config.tags);
   const clocks = {
     member: new LamportClock(),

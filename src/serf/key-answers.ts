@@ -1,5 +1,5 @@
 import { encodeBase64 } from "../base/base64.js";
-import { asFault } from "../base/errors.js";
+import { asOperatorError } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
@@ -56,7 +56,7 @@ export function changeKeys(
     keyring[change](asked.key ?? noBytes);
     ctx.saveKeyring(keyring.keys());
   } catch (thrown) {
-    const { message } = asFault(thrown);
+    const { message } = asOperatorError(thrown);
     keyring.restore(before);
     return refuseRequest(log, message, `${failures[change]}: ${message}`);
   }

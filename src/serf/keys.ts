@@ -1,4 +1,4 @@
-import { asFault, OperatorError } from "../base/errors.js";
+import { asOperatorError, OperatorError } from "../base/errors.js";
 import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
@@ -86,7 +86,7 @@ function askGroup(
       handleDone: (then) => done(then, { ...tally, error: errorOf(tally) }),
     });
   } catch (thrown) {
-    done(now, { ...tally, numNodes: 0, error: asFault(thrown).message });
+    done(now, { ...tally, numNodes: 0, error: asOperatorError(thrown).message });
   }
 }
 

@@ -1,5 +1,5 @@
 import { formatIp, sameAddress } from "../base/address.js";
-import { byName } from "../base/compare-texts.js";
+import { compareByName } from "../base/compare-texts.js";
 import type { Member, MemberEventKind, VersionRange } from "../base/member.js";
 import { OwnedRecordMap, type RecordMap } from "../base/record-map.js";
 import type { Timers } from "../base/timers.js";
@@ -139,7 +139,7 @@ export class MemberEvents {
     for (const kind of order) {
       const ofKind = changes.filter((change) => change.kind === kind);
       if (ofKind.length === 0) continue;
-      const members = ofKind.map(({ member }) => member).sort(byName);
+      const members = ofKind.map(({ member }) => member).sort(compareByName);
       if (kind !== "member-update") this.#ctx.emit({ kind, members });
       else this.#ctx.emit({ kind, members, before: formerOf(ofKind) });
     }

@@ -1,4 +1,4 @@
-import { oncePer } from "../base/collections.js";
+import { weakMemoize } from "../base/collections.js";
 import type { Member, MemberStatus } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
 import type { SwimMember } from "../swim/member.js";
@@ -36,7 +36,7 @@ export function memberOf(peer: SwimMember, status: MemberStatus): Member {
 }
 
 /** Memoized, so that members that share a version array also share the decoded ranges. */
-const rangesOf = oncePer((versions: Bytes) => {
+const rangesOf = weakMemoize((versions: Bytes) => {
   const version = (index: number): number => versions[index] ?? 0;
   return {
     protocol: { min: version(0), max: version(1), current: version(2) },

@@ -1,5 +1,5 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
-import { asFault } from "../base/errors.js";
+import { asOperatorError } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import { type Bytes, type Instant, type Millis, minutes, seconds } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
@@ -204,7 +204,10 @@ export function pollMembers(
       handleDone: (then) => done(then, opinions),
     });
   } catch (thrown) {
-    log.error({ reason: asFault(thrown).message }, "members cannot be asked where they hold us");
+    log.error(
+      { reason: asOperatorError(thrown).message },
+      "members cannot be asked where they hold us",
+    );
     done(now, []);
   }
 }

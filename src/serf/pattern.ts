@@ -1,5 +1,5 @@
 import { RE2JS } from "re2js";
-import { setNewest } from "../base/collections.js";
+import { lruSet } from "../base/collections.js";
 
 /** Maximum expression length. A stock query, including its filters, is at most 1024 bytes. */
 const maxExpressionLength = 1_024;
@@ -34,7 +34,7 @@ export class PatternCache {
     if (cost > maxKeptCost) return compile(expression);
     const known = this.#compiled.has(expression);
     const pattern = known ? this.#compiled.get(expression) : compile(expression);
-    setNewest(this.#compiled, expression, pattern, maxCompiled);
+    lruSet(this.#compiled, expression, pattern, maxCompiled);
     return pattern;
   }
 }

@@ -1,5 +1,5 @@
 import { OperatorError } from "../base/errors.js";
-import { intBelow } from "../base/random.js";
+import { randomIntBelow } from "../base/random.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import { queryTimeout } from "../swim/scaling.js";
 import { encodeFilter, encodeSerfMessage } from "../wire/serf-codec.js";
@@ -208,7 +208,7 @@ export class Queries {
   }
 
   #freshId(): number {
-    let id = intBelow(this.#ctx.random, idBound);
+    let id = randomIntBelow(this.#ctx.random, idBound);
     while (this.#running.has(id)) id = (id + 1) % idBound;
     return id;
   }

@@ -1,6 +1,6 @@
 import type { Address } from "../base/address.js";
 import type { Member } from "../base/member.js";
-import { intBelow } from "../base/random.js";
+import { randomIntBelow } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import { isIp } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
@@ -85,7 +85,7 @@ function pickHelpers({ config, membership, random }: ReplyParts, count: number):
   const picked: Member[] = [];
   while (picked.length < count && able.length > 0) {
     const last = able.pop() as Member;
-    const index = intBelow(random, able.length + 1);
+    const index = randomIntBelow(random, able.length + 1);
     if (index === able.length) picked.push(last);
     else picked.push(...able.splice(index, 1, last));
   }

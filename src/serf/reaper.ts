@@ -1,6 +1,6 @@
 import { formatAddress } from "../base/address.js";
 import type { Member } from "../base/member.js";
-import { intBelow } from "../base/random.js";
+import { randomIntBelow } from "../base/random.js";
 import { repeat } from "../base/timers.js";
 import type { Instant } from "../base/units.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
@@ -51,7 +51,7 @@ function reconnect(ctx: SerfContext, now: Instant): void {
     log.debug({ failed: failed.length }, "forgoing reconnect for random throttling");
     return;
   }
-  const { address, name } = failed[intBelow(random, failed.length)] as Member;
+  const { address, name } = failed[randomIntBelow(random, failed.length)] as Member;
   log.info({}, `attempting reconnect to ${name} ${formatAddress(address)}`);
   ctx.swim.join(now, [address], () => {});
 }

@@ -1,6 +1,6 @@
 import type { Address } from "../base/address.js";
 import { formatAddress, sameAddress } from "../base/address.js";
-import { intBelow, shuffle } from "../base/random.js";
+import { randomIntBelow, shuffle } from "../base/random.js";
 import type { Instant } from "../base/units.js";
 import type { SerfContext } from "./context.js";
 
@@ -58,7 +58,7 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
   function tryMissing(now: Instant): void {
     const late = now - startedAt > config.reconnectTimeout;
     const missing = late ? [] : targets.filter(({ name }) => !membership.get(name));
-    const target = missing[intBelow(random, Math.max(1, missing.length))];
+    const target = missing[randomIntBelow(random, Math.max(1, missing.length))];
     const share = missing.length / Math.max(1, membership.here);
     if (target === undefined || random.next() > share) lookAgain(now);
     else contact(now, target, lookAgain);

@@ -1,5 +1,5 @@
 import { type Address, formatAddress } from "../base/address.js";
-import { setNewest } from "../base/collections.js";
+import { lruSet } from "../base/collections.js";
 import { type Instant, minutes, seconds } from "../base/units.js";
 import type { Rival } from "../swim/host.js";
 
@@ -54,7 +54,7 @@ export class Rivals {
       return known;
     }
     const added = { latest: rival, younger, quietUntil: now, silentAt: undefined };
-    setNewest(this.#known, place, added, maxRivals);
+    lruSet(this.#known, place, added, maxRivals);
     return added;
   }
 

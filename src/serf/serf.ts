@@ -1,5 +1,5 @@
 import type { Address } from "../base/address.js";
-import { byName } from "../base/compare-texts.js";
+import { compareByName } from "../base/compare-texts.js";
 import { assert } from "../base/errors.js";
 import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Member } from "../base/member.js";
@@ -255,7 +255,7 @@ export class Serf {
   /** Returns the members in any status, sorted by name. */
   members(): Member[] {
     const members = Array.from(this.#ctx.membership.records(), ({ member }) => member);
-    return members.sort(byName);
+    return members.sort(compareByName);
   }
 
   /** Returns true if `node` is currently suspected of having failed. */

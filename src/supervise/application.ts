@@ -2,8 +2,8 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { isatty } from "node:tty";
 import { deferred } from "../base/deferred.js";
-import { systemCode, systemFault } from "../base/system-texts.js";
-import { longestTimer, type Millis, seconds } from "../base/units.js";
+import { errnoCode, formatSystemError } from "../base/system-texts.js";
+import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
 import { findInPath, kindOfPath, placesOf } from "../system/paths.js";
 import { type Environment, ignores, signalGroup, signalProcess } from "../system/process-group.js";
 import { ownEntry } from "../system/processes.js";
@@ -121,7 +121,7 @@ export class ProcessApplication {
       signalGroup(group, heeded);
       // A stopped process does not handle the signal until it is continued.
       signalGroup(group, "SIGCONT");
-      this.#limit = setTimeout(() => this.kill(), Math.min(grace, longestTimer));
+      this.#limit = setTimeout(() => this.kill(), Math.min(grace, maxTimerDelay));
     });
   }
 
@@ -261,7 +261,7 @@ function hiddenVariables(environment: Environment): string[] {
  * found, 126 if it is not executable.
  */
 function notStarted(program: string, environment: Environment, thrown: unknown): Ending {
-  const code = systemCode(thrown);
+  const code = errnoCode(thrown);
   const found = placesOf(program, environment.PATH).find((path) => existsSync(path));
   const because = (status: 126 | 127, reason: string): Ending => ({
     kind: "not started",
@@ -278,5 +278,5 @@ function notStarted(program: string, environment: Environment, thrown: unknown):
     return because(126, "is a directory");
   }
   if (code === "EACCES") return because(126, "permission denied: it is not executable for us");
-  return because(126, systemFault(thrown));
+  return because(126, formatSystemError(thrown));
 }

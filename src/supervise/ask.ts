@@ -1,7 +1,7 @@
-import { bareUrl } from "../base/address.js";
+import { redactUrl } from "../base/address.js";
 import { OutputTail } from "../base/output-tail.js";
-import { systemFault } from "../base/system-texts.js";
-import { longestTimer, type Millis } from "../base/units.js";
+import { formatSystemError } from "../base/system-texts.js";
+import { type Millis, maxTimerDelay } from "../base/units.js";
 import { Child, type ChildEnd } from "../system/child.js";
 import { tryConnecting } from "../system/listeners.js";
 import type { Environment } from "../system/process-group.js";
@@ -23,7 +23,7 @@ export async function askAll(
   timeout: Millis,
   environment: Environment,
 ): Promise<Complaint> {
-  const limit = Math.min(timeout, longestTimer);
+  const limit = Math.min(timeout, maxTimerDelay);
   const faults = await Promise.all(checks.map((check) => runCheck(check, limit, environment)));
   return faults.find((fault) => fault !== undefined);
 }
@@ -43,13 +43,13 @@ async function runCheck(
         return await askCommand(check.target, limit, environment);
     }
   } catch (thrown) {
-    return systemFault(thrown);
+    return formatSystemError(thrown);
   }
 }
 
 async function askTcp(host: string, port: number, limit: Millis): Promise<Complaint> {
   const fault = await tryConnecting({ host, port }, limit);
-  return fault === undefined ? undefined : `TCP ${host}:${port}: ${systemFault(fault)}`;
+  return fault === undefined ? undefined : `TCP ${host}:${port}: ${formatSystemError(fault)}`;
 }
 
 /**
@@ -64,13 +64,13 @@ async function askHttp(url: string, limit: Millis): Promise<Complaint> {
     const end = (fault: Complaint): void => {
       clearTimeout(timer);
       asking.destroy();
-      resolve(fault === undefined ? undefined : `GET ${bareUrl(url)}: ${fault}`);
+      resolve(fault === undefined ? undefined : `GET ${redactUrl(url)}: ${fault}`);
     };
     const timer = setTimeout(() => end(`no answer in ${limit} ms`), limit);
     asking.once("response", ({ statusCode = 0 }) =>
       end(statusCode >= 200 && statusCode < 400 ? undefined : `status ${statusCode}`),
     );
-    asking.on("error", (error) => end(systemFault(error)));
+    asking.on("error", (error) => end(formatSystemError(error)));
     asking.end();
   });
 }
@@ -103,7 +103,7 @@ async function askCommand(
 }
 
 function complaintAbout({ fault, signal, status }: ChildEnd): Complaint {
-  if (fault !== undefined) return systemFault(fault);
+  if (fault !== undefined) return formatSystemError(fault);
   if (signal !== null) return `ended by ${signal}`;
   return status === 0 ? undefined : `exit status ${status}`;
 }

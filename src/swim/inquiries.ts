@@ -1,5 +1,5 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
-import { setNewest } from "../base/collections.js";
+import { lruSet } from "../base/collections.js";
 import { type Instant, minutes } from "../base/units.js";
 import type { Alive } from "../wire/swim-messages.js";
 import { type Asking, askAtEach } from "./asking.js";
@@ -159,7 +159,7 @@ export class Inquiries {
     const { gossipInterval, probeInterval } = this.#ctx.config.timing;
     // Cache the result so that forged alive messages cannot trigger a probe each.
     const until = now + (answered ? probeInterval : silentRounds * gossipInterval);
-    setNewest(this.#findings, name, { address, answered, until }, maxFindings);
+    lruSet(this.#findings, name, { address, answered, until }, maxFindings);
   }
 
   #findingAbout(now: Instant, { address, name }: KnownMember): InquiryResult | undefined {

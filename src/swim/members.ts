@@ -1,4 +1,4 @@
-import { intBelow, type Random } from "../base/random.js";
+import { type Random, randomIntBelow } from "../base/random.js";
 import type { RecordMap } from "../base/record-map.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { RemoteState } from "../wire/swim-messages.js";
@@ -123,7 +123,7 @@ export class Members {
     for (let looked = 0; looked < ring.length; looked += 1) {
       if (this.#cursor >= ring.length) this.#beginRound(now, local, graceTime);
       const left = ring.length - this.#cursor;
-      ring.swap(this.#cursor, this.#cursor + intBelow(this.#random, left));
+      ring.swap(this.#cursor, this.#cursor + randomIntBelow(this.#random, left));
       const member = ring.at(this.#cursor);
       this.#cursor += 1;
       if (member !== local && !isGone(member)) return member;
@@ -143,7 +143,7 @@ export class Members {
     /** A sparse Fisher-Yates shuffle that records only the indexes it has swapped. */
     const moved = new Map<number, number>();
     for (let left = this.#ring.length; left > 0 && picked.length < count; left -= 1) {
-      const draw = intBelow(this.#random, left);
+      const draw = randomIntBelow(this.#random, left);
       const member = this.#ring.at(moved.get(draw) ?? draw);
       moved.set(draw, moved.get(left - 1) ?? left - 1);
       if (accept(member)) picked.push(member);

@@ -1,5 +1,5 @@
-import { type Address, unmapped } from "../base/address.js";
-import { scatter } from "../base/random.js";
+import { type Address, toUnmappedIp } from "../base/address.js";
+import { hash32 } from "../base/random.js";
 import { isGone, type KnownMember, type SwimMember } from "./member.js";
 import type { Members } from "./members.js";
 
@@ -109,5 +109,5 @@ const ringSize = 2 ** 32;
  * be adjacent.
  */
 function placeOf({ ip, port }: Address): number {
-  return scatter(unmapped(ip), port);
+  return hash32(toUnmappedIp(ip), port);
 }

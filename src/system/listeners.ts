@@ -1,7 +1,7 @@
 import { readdir, readlink } from "node:fs/promises";
 import { connect, createServer, type ListenOptions, type NetConnectOpts } from "node:net";
 import { formatIp } from "../base/address.js";
-import { longestTimer } from "../base/units.js";
+import { maxTimerDelay } from "../base/units.js";
 import { familyOf, procText } from "./processes.js";
 import { schedule } from "./timers.js";
 
@@ -151,7 +151,7 @@ export function tryListening(address: ListenOptions): Promise<string | undefined
  * Opens a connection and closes it without sending data. Returns the error if the attempt fails or
  * times out.
  */
-export async function tryConnecting(to: NetConnectOpts, limit = longestTimer): Promise<unknown> {
+export async function tryConnecting(to: NetConnectOpts, limit = maxTimerDelay): Promise<unknown> {
   const socket = connect(to);
   const cancel = schedule(limit, () => socket.destroy(new Error(`no answer in ${limit} ms`)));
   const fault = await new Promise((resolve) => socket.on("connect", resolve).on("error", resolve));

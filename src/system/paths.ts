@@ -1,6 +1,6 @@
 import { accessSync, constants, statSync } from "node:fs";
 import { join } from "node:path";
-import { systemCode } from "../base/system-texts.js";
+import { errnoCode } from "../base/system-texts.js";
 
 /** The type of file at a path. */
 export type PathKind = "missing" | "folder" | "file" | "other";
@@ -13,7 +13,7 @@ export function unlessRefused<T>(call: () => T): T | undefined {
   try {
     return call();
   } catch (thrown) {
-    if (systemCode(thrown) === undefined) throw thrown;
+    if (errnoCode(thrown) === undefined) throw thrown;
     return undefined;
   }
 }

@@ -1,13 +1,13 @@
-import { OperatorError, reasonOf } from "../base/errors.js";
+import { errorMessage, OperatorError } from "../base/errors.js";
 import type { Log } from "../base/log.js";
-import { systemCode, systemText } from "../base/system-texts.js";
+import { errnoCode, errnoMessage } from "../base/system-texts.js";
 
 /**
  * Describes a system error without the syscall and its arguments, using Go's wording where known.
  */
 export function systemReason(thrown: unknown): string {
-  const code = systemCode(thrown);
-  return code === undefined ? reasonOf(thrown) : (systemText(code) ?? code);
+  const code = errnoCode(thrown);
+  return code === undefined ? errorMessage(thrown) : (errnoMessage(code) ?? code);
 }
 
 /** Runs `fn` and converts any error into an {@link OperatorError} of the form `prefix: reason`. */
@@ -21,7 +21,7 @@ export function askingSystem<T>(what: string, step: () => T): T {
 
 /** Describes a system error or an `OperatorError`. Rethrows any other error. */
 export function reasonOfRefusal(error: unknown): string {
-  if (error instanceof OperatorError || systemCode(error) !== undefined) return systemReason(error);
+  if (error instanceof OperatorError || errnoCode(error) !== undefined) return systemReason(error);
   throw error;
 }
 
@@ -52,7 +52,7 @@ export class DiskTrouble {
     try {
       step();
     } catch (error) {
-      if (systemCode(error) === undefined) throw error;
+      if (errnoCode(error) === undefined) throw error;
       const reason = systemReason(error);
       if (!this.isOn) this.#log.error({ path, reason }, begins);
       else if (lasts !== undefined) this.#log.debug({ path, reason }, lasts);

@@ -1,8 +1,8 @@
-import { longestTimer, type Millis } from "../base/units.js";
+import { type Millis, maxTimerDelay } from "../base/units.js";
 
 /** Calls `callback` after `delay`. Returns a function that cancels the timer. */
 export function schedule(delay: Millis, run: () => void): () => void {
-  const timer = setTimeout(run, Math.min(Math.max(0, Math.ceil(delay)), longestTimer));
+  const timer = setTimeout(run, Math.min(Math.max(0, Math.ceil(delay)), maxTimerDelay));
   return () => clearTimeout(timer);
 }
 

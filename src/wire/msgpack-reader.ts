@@ -1,4 +1,4 @@
-import { byName } from "../base/compare-texts.js";
+import { compareByName } from "../base/compare-texts.js";
 import { isString, lengthWidth } from "../base/msgpack-tags.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
@@ -39,7 +39,7 @@ export class StructFields<Field extends Named> {
 
   constructor(declared: readonly Field[]) {
     this.declared = declared;
-    this.written = declared.toSorted(byName).map((field) => {
+    this.written = declared.toSorted(compareByName).map((field) => {
       const name = Uint8Array.from(Buffer.from(field.name));
       return { field, head: Uint8Array.of(0xa0 | name.length, ...name), name };
     });

@@ -1,4 +1,4 @@
-import { bodyBytes, lengthWidth, unusedTag, valuesIn } from "../base/msgpack-tags.js";
+import { bodyBytes, lengthWidth, nestedValueCount, unusedTag } from "../base/msgpack-tags.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { readUnsigned } from "./plain-bytes.js";
@@ -35,7 +35,7 @@ export class Scanner {
       if (body > end) return false;
       const length = readUnsigned(bytes, body - width, width);
       this.position = body + bodyBytes(tag, length);
-      this.pending += valuesIn(tag, length) - 1;
+      this.pending += nestedValueCount(tag, length) - 1;
     }
     return this.position <= end;
   }

@@ -3,7 +3,7 @@ import { Driver } from "../../src/agent/net/driver.js";
 import { nonce } from "../../src/agent/net/entropy.js";
 import { openSockets, type Sockets } from "../../src/agent/net/sockets.js";
 import type { TcpLimits } from "../../src/agent/net/tcp.js";
-import { type Address, parseIp, unmapped } from "../../src/base/address.js";
+import { type Address, parseIp, toUnmappedIp } from "../../src/base/address.js";
 import type { Bytes } from "../../src/base/units.js";
 import { type SerfConfig, serfDefaults } from "../../src/serf/config.js";
 import type { SerfEvent } from "../../src/serf/events.js";
@@ -80,7 +80,7 @@ export async function startMember(
     serf,
     driver,
     sockets,
-    address: { ip: unmapped(address.ip), port },
+    address: { ip: toUnmappedIp(address.ip), port },
     events,
     log,
     join: (...others) => {

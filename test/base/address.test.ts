@@ -4,11 +4,11 @@ import { describe, expect, test } from "vitest";
 import {
   formatAddress,
   formatIp,
-  mapped,
   parseIp,
   sameAddress,
   sameBytes,
-  unmapped,
+  toMappedIp,
+  toUnmappedIp,
 } from "../../src/base/address.js";
 import "../support/seed.js";
 
@@ -93,7 +93,7 @@ describe("formatIp and parseIp", () => {
         const own = Uint8Array.from(given);
         const text = formatIp(own);
         expect(isIP(text)).not.toBe(0);
-        expect(parseIp(text)).toEqual(unmapped(own));
+        expect(parseIp(text)).toEqual(toUnmappedIp(own));
       }),
       { numRuns: 500 },
     );
@@ -168,6 +168,6 @@ test.for([
 test("converts IPv4 to and from the mapped form and leaves IPv6 unchanged", () => {
   const [short, long] = [bytes("0a000001"), bytes("00000000000000000000ffff0a000001")];
   const ipv6 = bytes("fd000000000000000000000000000001");
-  expect([short, long, ipv6].map(mapped)).toEqual([long, long, ipv6]);
-  expect([short, long, ipv6].map(unmapped)).toEqual([short, short, ipv6]);
+  expect([short, long, ipv6].map(toMappedIp)).toEqual([long, long, ipv6]);
+  expect([short, long, ipv6].map(toUnmappedIp)).toEqual([short, short, ipv6]);
 });

@@ -11,8 +11,8 @@ test("pops items in time order, and in insertion order for equal times", () => {
       const items = instants.map((at, order) => ({ at, text: `${at} ${order}` }));
       for (const { at, text } of items) queue.add(at, text);
       const expected = items.toSorted((one, other) => one.at - other.at).map(({ text }) => text);
-      expect(instants.map(() => queue.take())).toEqual(expected);
-      expect(queue.take()).toBeUndefined();
+      expect(instants.map(() => queue.pop())).toEqual(expected);
+      expect(queue.pop()).toBeUndefined();
     }),
     { numRuns: 50 },
   );
@@ -23,9 +23,9 @@ test("keeps the order when adds and pops are interleaved", () => {
   queue.add(5, 5);
   queue.add(1, 1);
   expect(queue.nextAt).toBe(1);
-  expect(queue.take()).toBe(1);
+  expect(queue.pop()).toBe(1);
   queue.add(3, 3);
   queue.add(5, 6);
-  expect([queue.take(), queue.take(), queue.take()]).toEqual([3, 5, 6]);
+  expect([queue.pop(), queue.pop(), queue.pop()]).toEqual([3, 5, 6]);
   expect(queue.nextAt).toBe(Number.POSITIVE_INFINITY);
 });

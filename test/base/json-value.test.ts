@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { findJsonFault, parseFirstJson } from "../../src/base/json-value.js";
+import { findJsonSyntaxError, parseFirstJson } from "../../src/base/json-value.js";
 
 test.for([
   { text: '{"a":1}', value: { a: 1 } },
@@ -17,7 +17,7 @@ test.for([
 test("locates a syntax error after very long strings", () => {
   const text = `["${"x".repeat(9_000_000)}", "${"\\n".repeat(1_000_000)}" 1]`;
   const index = text.length - 2;
-  expect(findJsonFault(text, 0)).toEqual({ index, expected: ", or ]" });
+  expect(findJsonSyntaxError(text, 0)).toEqual({ index, expected: ", or ]" });
 });
 
 function at(line: number, column: number, expected: string): string {
@@ -68,7 +68,7 @@ describe("findJsonSyntaxError", () => {
       fc.property(texts, (parts) => {
         // Wrap the input in an array, because trailing data is not a syntax error.
         const text = `[${parts.join("")}]`;
-        const fault = findJsonFault(text, 0);
+        const fault = findJsonSyntaxError(text, 0);
         if (isJson(text)) expect(fault).toBeUndefined();
         else if (fault === undefined) expect(parseFirstJson(text)).toBeDefined();
       }),
@@ -79,7 +79,7 @@ describe("findJsonSyntaxError", () => {
   test("reports no error for valid JSON", () => {
     fc.assert(
       fc.property(fc.json(), (text) => {
-        expect(findJsonFault(text, 0)).toBeUndefined();
+        expect(findJsonSyntaxError(text, 0)).toBeUndefined();
       }),
     );
   });

@@ -1,11 +1,11 @@
 import { createRequire } from "node:module";
 import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { lateModule } from "../../src/base/late-module.js";
+import { lazyImport } from "../../src/base/late-module.js";
 
 test("asks for a restart when an ES module is missing", async () => {
   const gone = "../../src/base/gone.js";
-  const loading = lateModule(
+  const loading = lazyImport(
     () => import(/* @vite-ignore */ `file://${import.meta.dirname}/${gone}`),
   );
   await expect(loading).rejects.toThrow(OperatorError);
@@ -14,10 +14,10 @@ test("asks for a restart when an ES module is missing", async () => {
 
 test("asks for a restart when a CommonJS module is missing", async () => {
   const load = async (): Promise<unknown> => createRequire(import.meta.url)("./gone.cjs");
-  await expect(lateModule(load)).rejects.toThrow("restart the agent");
+  await expect(lazyImport(load)).rejects.toThrow("restart the agent");
 });
 
 test("rethrows other load errors unchanged", async () => {
   const fault = new Error("ours");
-  await expect(lateModule(() => Promise.reject(fault))).rejects.toBe(fault);
+  await expect(lazyImport(() => Promise.reject(fault))).rejects.toBe(fault);
 });

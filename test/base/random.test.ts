@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { intBelow, type Random, SeededRandom, shuffle } from "../../src/base/random.js";
+import { type Random, randomIntBelow, SeededRandom, shuffle } from "../../src/base/random.js";
 import "../support/seed.js";
 
 const draw = (random: Random, count: number): number[] =>
@@ -57,10 +57,10 @@ describe("SeededRandom", () => {
   test("randomIntBelow returns every integer in [0, bound) and no others", () => {
     const random = new SeededRandom(4);
     for (const bound of [1, 2, 3, 10]) {
-      const seen = new Set(Array.from({ length: 500 }, () => intBelow(random, bound)));
+      const seen = new Set(Array.from({ length: 500 }, () => randomIntBelow(random, bound)));
       expect([...seen].sort((a, b) => a - b)).toEqual(Array.from({ length: bound }, (_, n) => n));
     }
-    expect(intBelow({ next: () => 1 - 2 ** -32 }, 7)).toBe(6);
+    expect(randomIntBelow({ next: () => 1 - 2 ** -32 }, 7)).toBe(6);
   });
 });
 

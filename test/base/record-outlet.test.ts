@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { RecordOutlet, type TextStream } from "../../src/base/record-outlet.js";
+import { NonBlockingWriter, type TextStream } from "../../src/base/record-outlet.js";
 
 /** A fake stream that can stall or fail on demand. */
 class Reader implements TextStream {
@@ -27,7 +27,10 @@ class Reader implements TextStream {
 }
 
 const outletOf = (limit?: number) =>
-  new RecordOutlet((lost, error) => `${lost} lost${error ? `: ${error.message}` : ""}\n`, limit);
+  new NonBlockingWriter(
+    (lost, error) => `${lost} lost${error ? `: ${error.message}` : ""}\n`,
+    limit,
+  );
 
 test("drops lines beyond the limit while the stream is stalled and reports them once", () => {
   const reader = new Reader();
@@ -47,11 +50,11 @@ test("drops lines while the disk is full and reports the count with the error", 
   const outlet = outletOf();
   reader.fault = new Error("no space");
   for (const line of ["one\n", "two\n", "three\n"]) outlet.write(reader, line);
-  expect(outlet.lost).toBe(3);
+  expect(outlet.dropped).toBe(3);
   reader.fault = undefined;
   outlet.write(reader, "four\n");
   expect(reader.taken).toBe("3 lost: no space\nfour\n");
-  expect(outlet.lost).toBe(0);
+  expect(outlet.dropped).toBe(0);
 });
 
 test("drops lines while there is no stream and reports them later", () => {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { shellWord } from "../../src/base/shell-words.js";
+import { shellQuoteIfNeeded } from "../../src/base/shell-words.js";
 import { diagnosisJson, diagnosisText, exitCodeOf } from "../../src/cli/commands/doctor.js";
 import {
   type CheckName,
@@ -94,7 +94,7 @@ test("reports the verdict through the exit code, JSON and the summary line", () 
 test("escapes control characters in findings and quotes shell arguments", () => {
   const text = diagnosisText({ findings: fault("members", "a\u001b[2Jb\nc"), cutOff: [] }, false);
   expect(text).toContain("a\\x1b[2Jb\\nc");
-  expect(["web-1", "a b", "$(x)", "it's"].map(shellWord)).toEqual([
+  expect(["web-1", "a b", "$(x)", "it's"].map(shellQuoteIfNeeded)).toEqual([
     "web-1",
     "'a b'",
     "'$(x)'",

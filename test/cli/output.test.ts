@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { escapeControls, escapeWord, layOut, toJson, toObject } from "../../src/cli/output.js";
+import { escapeControls, escapeField, layOut, toJson, toObject } from "../../src/cli/output.js";
 import { anyCharacter } from "../support/seed.js";
 
 test("formatColumns pads every column except the last to its widest cell", () => {
@@ -30,10 +30,10 @@ test.for([
 });
 
 test("escapeWord escapes all whitespace so that a name stays one word", () => {
-  expect(escapeWord("a b\u00a0c\u3000d\t")).toBe("a\\x20b\\u00a0c\\u3000d\\t");
+  expect(escapeField("a b\u00a0c\u3000d\t")).toBe("a\\x20b\\u00a0c\\u3000d\\t");
   fc.assert(
     fc.property(fc.string({ unit: anyCharacter, minLength: 1 }), (name) => {
-      expect(`${escapeWord(name)} x`.split(/\s+/u)).toHaveLength(2);
+      expect(`${escapeField(name)} x`.split(/\s+/u)).toHaveLength(2);
     }),
   );
 });

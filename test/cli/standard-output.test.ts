@@ -2,7 +2,7 @@ import { openSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
 import { expect, test } from "vitest";
-import { systemFault } from "../../src/base/system-texts.js";
+import { formatSystemError } from "../../src/base/system-texts.js";
 import { StandardOutput } from "../../src/cli/standard-output.js";
 import { tempDir } from "../agent/temp-dir.js";
 
@@ -13,7 +13,7 @@ function outputTo(path: string): { output: StandardOutput; faults: string[] } {
   const output = new StandardOutput(
     stream as unknown as ConstructorParameters<typeof StandardOutput>[0],
     (error) => {
-      faults.push(systemFault(error));
+      faults.push(formatSystemError(error));
     },
   );
   return { output, faults };

@@ -1,6 +1,6 @@
 import { Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { asFault } from "../../src/base/errors.js";
+import { asOperatorError } from "../../src/base/errors.js";
 import { examineAgent, reachAgent } from "../../src/doctor/agent-contact.js";
 import type { Examination } from "../../src/doctor/examination.js";
 import { Bench } from "../rpc/bench.js";
@@ -16,7 +16,7 @@ function refuseConnections(): void {
 async function diagnose(target: Examination["target"]) {
   const options = { target, plan: { isGiven: false }, proxyConfigs: [], services: [] };
   const examination = options as unknown as Examination;
-  return examineAgent(examination, await reachAgent(examination).catch(asFault));
+  return examineAgent(examination, await reachAgent(examination).catch(asOperatorError));
 }
 
 test("reports a stopped agent at auth-1:7373 as not running, not as an auth failure", async () => {

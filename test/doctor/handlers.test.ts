@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { firstCommand, programOf } from "../../src/base/shell-words.js";
+import { getProgramName, parseFirstCommand } from "../../src/base/shell-words.js";
 import { examineHandler, examineRuns } from "../../src/doctor/handlers.js";
 import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
@@ -14,7 +14,7 @@ test.for([
   ["a $(b)", ["a", "$"], false],
   ["", [], true],
 ] as const)("firstCommand parses %j as %j", ([line, expected, isWhole]) => {
-  expect(firstCommand(line)).toEqual({ words: expected, isWhole });
+  expect(parseFirstCommand(line)).toEqual({ words: expected, isComplete: isWhole });
 });
 
 test.for([
@@ -25,7 +25,7 @@ test.for([
   ['"$(curl https://me:secret@x)"', "sh"],
   ["env -u TOKEN x secret", "sh"],
 ] as const)("reduces %j to the program name %s, without secrets", ([line, program]) => {
-  expect(programOf(line)).toBe(program);
+  expect(getProgramName(line)).toBe(program);
 });
 
 const path = "/usr/local/bin:/usr/bin:/bin";

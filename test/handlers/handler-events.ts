@@ -1,4 +1,4 @@
-import type { Fields, Log } from "../../src/base/log.js";
+import type { Log, LogFields } from "../../src/base/log.js";
 import type { Member, MemberEventKind } from "../../src/base/member.js";
 import type { MemberEvent, QueryEvent, UserEvent } from "../../src/serf/events.js";
 
@@ -51,7 +51,7 @@ export function query(
 /** Creates a logger that records each line as `LEVEL message {fields}`. */
 export function keptLog(): Log & { readonly lines: string[] } {
   const lines: string[] = [];
-  const line = (level: string) => (fields: Fields, message: string) => {
+  const line = (level: string) => (fields: LogFields, message: string) => {
     const facts = Object.keys(fields).length === 0 ? "" : ` ${JSON.stringify(fields)}`;
     lines.push(`${level} ${message}${facts}`);
   };

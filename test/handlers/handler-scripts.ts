@@ -13,7 +13,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { onTestFinished } from "vitest";
-import { systemCode } from "../../src/base/system-texts.js";
+import { errnoCode } from "../../src/base/system-texts.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Millis } from "../../src/base/units.js";
 import { EventHub, type EventHubOptions } from "../../src/handlers/dispatch/event-hub.js";
@@ -124,7 +124,7 @@ function letPass(path: string): boolean {
     closeSync(pipe);
     return true;
   } catch (error) {
-    if (systemCode(error) === "ENXIO") return false;
+    if (errnoCode(error) === "ENXIO") return false;
     throw error;
   }
 }

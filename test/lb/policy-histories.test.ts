@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { intBelow, type Random, SeededRandom } from "../../src/base/random.js";
+import { type Random, randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember, Server } from "../../src/lb/model.js";
 import { mostSuspects } from "../../src/lb/policy/admissions.js";
@@ -262,25 +262,25 @@ const anyStep: fc.Arbitrary<Step> = fc.oneof(
 );
 
 function stepOf(random: Random): Step {
-  const who = intBelow(random, size);
-  const roll = intBelow(random, 100);
+  const who = randomIntBelow(random, size);
+  const roll = randomIntBelow(random, 100);
   if (roll < 24) return { kind: "join", who };
   if (roll < 32) return { kind: "leave", who };
   if (roll < 48) return { kind: "crash", who };
-  if (roll < 51) return { kind: "crash-many", who, count: intBelow(random, size) };
+  if (roll < 51) return { kind: "crash-many", who, count: randomIntBelow(random, size) };
   if (roll < 54) return { kind: "return-all" };
   if (roll < 60) return { kind: "suspect", who };
   if (roll < 63) return { kind: "refute", who };
-  if (roll < 67) return { kind: "move", who, to: intBelow(random, 7) };
+  if (roll < 67) return { kind: "move", who, to: randomIntBelow(random, 7) };
   if (roll < 79) {
-    const [tag, values] = tagValues[intBelow(random, tagValues.length)] ?? ["note", [""]];
-    return { kind: "tag", who, tag, value: values[intBelow(random, values.length)] ?? "" };
+    const [tag, values] = tagValues[randomIntBelow(random, tagValues.length)] ?? ["note", [""]];
+    return { kind: "tag", who, tag, value: values[randomIntBelow(random, values.length)] ?? "" };
   }
   if (roll < 82) return { kind: "reap", who };
   if (roll < 84) return { kind: "alone", is: roll === 82 };
   if (roll < 86) return { kind: "restart" };
   const times = [1, 50, 700, 1_000, 9_000, 61_000, 700_000];
-  return { kind: "pass", millis: times[intBelow(random, times.length)] ?? 1 };
+  return { kind: "pass", millis: times[randomIntBelow(random, times.length)] ?? 1 };
 }
 
 function expectSettled(history: History): void {

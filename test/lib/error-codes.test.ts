@@ -1,7 +1,12 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { asFault, introduce, prefixed, withFallbackCode } from "../../src/base/errors.js";
-import { systemCode } from "../../src/base/system-texts.js";
+import {
+  asOperatorError,
+  withFallbackCode,
+  withPrefixAsync,
+  wrapOperatorError,
+} from "../../src/base/errors.js";
+import { errnoCode } from "../../src/base/system-texts.js";
 import { Agent, type AgentOptions, OperatorError, RpcClient } from "../../src/lib/index.js";
 import { rpcErrorCode } from "../../src/rpc/errors.js";
 
@@ -22,7 +27,7 @@ async function codeOf(operation: () => unknown): Promise<string> {
     await operation();
     return "no error";
   } catch (thrown) {
-    return asFault(thrown).code;
+    return asOperatorError(thrown).code;
   }
 }
 
@@ -35,13 +40,13 @@ test("an OperatorError has the default code unless one is given, and keeps its c
 test("wrapping an OperatorError preserves its code", async () => {
   const code = "GOSSIPD_ERR_TIMEOUT";
   const error = new OperatorError("x", { code });
-  expect(prefixed("outer", prefixed("inner", error)).code).toBe(code);
+  expect(wrapOperatorError("outer", wrapOperatorError("inner", error)).code).toBe(code);
   expect(withFallbackCode(error, "GOSSIPD_ERR_INVALID_CONFIG").code).toBe(code);
-  expect(await codeOf(() => introduce("outer", () => Promise.reject(error)))).toBe(code);
+  expect(await codeOf(() => withPrefixAsync("outer", () => Promise.reject(error)))).toBe(code);
 });
 
 test("the code of an OperatorError is not mistaken for an errno name", () => {
-  expect(systemCode(new OperatorError("x"))).toBeUndefined();
+  expect(errnoCode(new OperatorError("x"))).toBeUndefined();
 });
 
 test("docs/library.md lists exactly the declared codes", () => {

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { intBelow, SeededRandom } from "../../src/base/random.js";
+import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { pause, until } from "../../src/kit/waiting.js";
 import { EventLedger } from "../support/churn-ledger.js";
@@ -34,7 +34,7 @@ afterAll(async () => {
   rmSync(folder, { recursive: true });
 });
 
-const pick = <T>(items: readonly T[]): T => items[intBelow(random, items.length)] as T;
+const pick = <T>(items: readonly T[]): T => items[randomIntBelow(random, items.length)] as T;
 const present = (): ChurnNode[] => nodes.filter(({ up }) => up);
 const history: string[] = [];
 const note = (text: string): void => {
@@ -76,7 +76,7 @@ async function say(node: ChurnNode): Promise<void> {
 }
 
 async function tag(node: ChurnNode): Promise<void> {
-  const value = String(intBelow(random, 1_000_000));
+  const value = String(randomIntBelow(random, 1_000_000));
   note(`${node.name} tags itself n=${value}`);
   node.tags.n = value;
   expect(await node.cli("tags", "-set", `n=${value}`)).toMatchObject({ code: 0 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { formatAddress, mapped, sameAddress } from "../../src/base/address.js";
+import { formatAddress, sameAddress, toMappedIp } from "../../src/base/address.js";
 import { type Millis, minutes, seconds } from "../../src/base/units.js";
 import { LoneSerf, peerAddress, remoteState, stockVersions } from "../support/lone-serf.js";
 import { seeds } from "../support/seeds.js";
@@ -235,7 +235,7 @@ describe("a node that rejoins", () => {
     cluster.crash(n);
     const ip = Uint8Array.of(10, 0, 0, 3);
     const tags = new Map([["life", "second"]]);
-    const back = cluster.add("n", { host: 3, advertise: { ip: mapped(ip), port: 7946 }, tags });
+    const back = cluster.add("n", { host: 3, advertise: { ip: toMappedIp(ip), port: 7946 }, tags });
     cluster.join(back, a);
     cluster.run(seconds(20));
     expect(back.stopped).toBeUndefined();

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
-import { intBelow, SeededRandom } from "../../src/base/random.js";
+import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { minutes, seconds } from "../../src/base/units.js";
 import { seeds } from "../support/seeds.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
@@ -28,7 +28,7 @@ class Adversity {
 
   /** Advances time by a random amount below `limit`. */
   pause(limit: number): void {
-    this.cluster.run(intBelow(this.#random, limit));
+    this.cluster.run(randomIntBelow(this.#random, limit));
   }
 
   start(name: string, host: number): ClusterNode {

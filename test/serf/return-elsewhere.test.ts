@@ -1,6 +1,6 @@
 import { afterAll, describe, expect, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
-import { intBelow, SeededRandom } from "../../src/base/random.js";
+import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { type Millis, seconds } from "../../src/base/units.js";
 import { seeds } from "../support/seeds.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
@@ -56,7 +56,7 @@ class Churn {
   }
 
   pick(): ClusterNode {
-    return this.live[intBelow(this.#random, this.live.length)] as ClusterNode;
+    return this.live[randomIntBelow(this.#random, this.live.length)] as ClusterNode;
   }
 
   /**
@@ -66,7 +66,7 @@ class Churn {
   stir(spared: string): void {
     const { cluster } = this;
     const run = (what: () => void): void => {
-      cluster.at(cluster.now + intBelow(this.#random, 6_000), what);
+      cluster.at(cluster.now + randomIntBelow(this.#random, 6_000), what);
     };
     run(() => {
       this.#guests += 1;
@@ -108,7 +108,7 @@ class Churn {
 
   #someoneBut(name: string): ClusterNode {
     const others = this.live.filter(({ serf }) => serf.local.name !== name);
-    return others[intBelow(this.#random, others.length)] as ClusterNode;
+    return others[randomIntBelow(this.#random, others.length)] as ClusterNode;
   }
 
   #add(name: string): ClusterNode {

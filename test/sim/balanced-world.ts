@@ -1,7 +1,7 @@
 import { lbMembers } from "../../src/agent/member/member-list.js";
 import { formatIp } from "../../src/base/address.js";
 import { OperatorError } from "../../src/base/errors.js";
-import { intBelow, SeededRandom } from "../../src/base/random.js";
+import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { type Instant, type Millis, seconds } from "../../src/base/units.js";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { Balancer } from "../../src/lb/machine/balancer.js";
@@ -293,9 +293,11 @@ export class BalancedWorld {
 
   #carryOut(life: number, task: Task, done: (outcome: TaskOutcome) => void): void {
     const isTroubled = this.world.now < this.#troubleUntil;
-    const isLate = isTroubled && intBelow(this.#random, 4) === 0;
-    const fate = isTroubled ? intBelow(this.#random, 4) : 3;
-    const delay = isLate ? seconds(1 + intBelow(this.#random, 3)) : intBelow(this.#random, 20);
+    const isLate = isTroubled && randomIntBelow(this.#random, 4) === 0;
+    const fate = isTroubled ? randomIntBelow(this.#random, 4) : 3;
+    const delay = isLate
+      ? seconds(1 + randomIntBelow(this.#random, 3))
+      : randomIntBelow(this.#random, 20);
     this.world.at(this.world.now + delay, () => {
       // A killed balancer instance receives no more results.
       if (life === this.#life) done(this.#outcome(task, fate));

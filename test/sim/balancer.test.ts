@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { intBelow, SeededRandom } from "../../src/base/random.js";
+import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { seconds } from "../../src/base/units.js";
 import type { WorldNode } from "../../src/sim/engine/world.js";
 import { seeds } from "../support/seeds.js";
@@ -11,7 +11,7 @@ const steady = 5;
 /** Runs one random action and returns its description. */
 function happen(balanced: BalancedWorld, random: SeededRandom): string {
   const { proxy, world } = balanced;
-  const node = world.node(1 + steady + intBelow(random, 5)) as WorldNode;
+  const node = world.node(1 + steady + randomIntBelow(random, 5)) as WorldNode;
   const isUp = node.process?.up === true;
   const deeds: readonly (readonly [string, () => void])[] = [
     [`start ${node.name}`, () => !isUp && balanced.start(node)],
@@ -28,11 +28,11 @@ function happen(balanced: BalancedWorld, random: SeededRandom): string {
     ["restart of the agent", () => balanced.open()],
     ["restart of the proxy", () => proxy.restart(balanced.text)],
     ["trouble", () => balanced.trouble(seconds(5))],
-    ["a line", () => balanced.edit("global", intBelow(random, 2) === 0)],
+    ["a line", () => balanced.edit("global", randomIntBelow(random, 2) === 0)],
     ["a bad line", () => balanced.edit("bad", false)],
     ["a line that only the reload refuses", () => balanced.edit("trap", false)],
   ];
-  const [words, deed] = deeds[intBelow(random, deeds.length)] ?? ["nothing", () => {}];
+  const [words, deed] = deeds[randomIntBelow(random, deeds.length)] ?? ["nothing", () => {}];
   deed();
   return words;
 }
@@ -53,7 +53,7 @@ test.for(seeds(6))(
     watch(seconds(20));
     for (let step = 0; step < 60; step += 1) {
       told.push(`${world.now}: ${happen(balanced, random)}`);
-      watch(intBelow(random, seconds(8)));
+      watch(randomIntBelow(random, seconds(8)));
     }
     watch(seconds(120));
     expect(balanced.served).toEqual(balanced.rightful);

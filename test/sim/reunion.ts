@@ -1,4 +1,4 @@
-import { intBelow, type Random, SeededRandom, shuffle } from "../../src/base/random.js";
+import { type Random, randomIntBelow, SeededRandom, shuffle } from "../../src/base/random.js";
 import { type Instant, type Millis, minutes, seconds } from "../../src/base/units.js";
 import type { SeedSource } from "../../src/serf/seeds.js";
 import { silent } from "../../src/sim/engine/process.js";
@@ -50,7 +50,7 @@ class Reunion {
     const random = new SeededRandom(seed, 0x5eed);
     this.#random = random;
     this.#world = new World({ seed });
-    const members = 2 + intBelow(random, random.next() < 0.8 ? 10 : 40);
+    const members = 2 + randomIntBelow(random, random.next() < 0.8 ? 10 : 40);
     this.#nodes = Array.from({ length: members }, (_, index) => this.#world.add(`n${index}`));
     this.#graph = drawSeeds(random, members);
   }
@@ -60,7 +60,7 @@ class Reunion {
     this.#watchUntil(seconds(30));
     const apart = this.#world.add("apart");
     this.#part(apart);
-    for (let turns = 1 + intBelow(this.#random, 4); turns > 0; turns -= 1) {
+    for (let turns = 1 + randomIntBelow(this.#random, 4); turns > 0; turns -= 1) {
       this.#disturb();
       if (this.#random.next() < 0.5) this.#watchUntil(this.#busyUntil + seconds(20));
     }
@@ -96,13 +96,13 @@ class Reunion {
     const random = this.#random;
     const away = random.next() < 0.5 ? seconds(10) : minutes(5);
     const count =
-      random.next() < 0.3 ? this.#nodes.length : 1 + intBelow(random, this.#nodes.length);
+      random.next() < 0.3 ? this.#nodes.length : 1 + randomIntBelow(random, this.#nodes.length);
     const order = [...this.#nodes];
     shuffle(random, order);
     const staying = new Set(this.#nodes.map(({ index }) => index));
     for (const node of order.slice(0, count)) {
       const wait = random.next() * seconds(5);
-      const way = ends[intBelow(random, ends.length)] ?? "leave";
+      const way = ends[randomIntBelow(random, ends.length)] ?? "leave";
       const endsAt = this.#world.now + wait;
       this.#world.at(endsAt, () => this.#end(node, way));
       this.#busyUntil = Math.max(this.#busyUntil, endsAt);
@@ -203,14 +203,15 @@ const removed = -1;
  */
 function drawSeeds(random: Random, members: number): SeedGraph {
   const seeds: number[][][] = Array.from({ length: members }, () => []);
-  const shape = (["star", "star", "name", "chain", "tree"] as const)[intBelow(random, 5)];
+  const shape = (["star", "star", "name", "chain", "tree"] as const)[randomIntBelow(random, 5)];
   const named = Array.from({ length: Math.min(members, 3) }, (_, index) => index);
   for (let index = 1; index < members; index += 1) {
-    const other = shape === "chain" ? index - 1 : shape === "tree" ? intBelow(random, index) : 0;
+    const other =
+      shape === "chain" ? index - 1 : shape === "tree" ? randomIntBelow(random, index) : 0;
     if (shape === "name") seeds[index]?.push(named);
     else if (shape === "tree" && random.next() < 0.3) seeds[other]?.push([index]);
     else seeds[index]?.push([other]);
-    if (random.next() < 0.1) seeds[index]?.push([intBelow(random, members)]);
+    if (random.next() < 0.1) seeds[index]?.push([randomIntBelow(random, members)]);
     if (random.next() < 0.1) seeds[index]?.push([removed]);
   }
   return seeds;

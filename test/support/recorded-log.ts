@@ -1,32 +1,32 @@
-import type { Fields, Log } from "../../src/base/log.js";
+import type { Log, LogFields } from "../../src/base/log.js";
 
 export interface LogLine {
   readonly level: keyof Log;
   readonly message: string;
-  readonly fields: Fields;
+  readonly fields: LogFields;
 }
 
 /** A `Log` that records every line for assertions. */
 export class RecordedLog implements Log {
   readonly lines: LogLine[] = [];
 
-  trace(fields: Fields, message: string): void {
+  trace(fields: LogFields, message: string): void {
     this.lines.push({ level: "trace", message, fields });
   }
 
-  debug(fields: Fields, message: string): void {
+  debug(fields: LogFields, message: string): void {
     this.lines.push({ level: "debug", message, fields });
   }
 
-  info(fields: Fields, message: string): void {
+  info(fields: LogFields, message: string): void {
     this.lines.push({ level: "info", message, fields });
   }
 
-  warn(fields: Fields, message: string): void {
+  warn(fields: LogFields, message: string): void {
     this.lines.push({ level: "warn", message, fields });
   }
 
-  error(fields: Fields, message: string): void {
+  error(fields: LogFields, message: string): void {
     this.lines.push({ level: "error", message, fields });
   }
 

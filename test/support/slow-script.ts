@@ -1,5 +1,5 @@
 import { setImmediate } from "node:timers/promises";
-import { intBelow, type Random } from "../../src/base/random.js";
+import { type Random, randomIntBelow } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Instant, Millis } from "../../src/base/units.js";
 import { HandlerLane } from "../../src/handlers/dispatch/handler-lane.js";
@@ -43,9 +43,9 @@ export class SlowScript {
         },
         run: async (_script, event) => {
           await new Promise<void>((resolve) => {
-            this.#schedule(intBelow(random, longest), resolve);
+            this.#schedule(randomIntBelow(random, longest), resolve);
           });
-          const isOk = intBelow(random, 100) >= failures;
+          const isOk = randomIntBelow(random, 100) >= failures;
           if (isOk && "members" in event && event.kind !== "state") this.script.run(event);
           runs += 1;
           return { id: runs, isOk };

@@ -1,5 +1,5 @@
 import { type Address, formatAddress, parseIp } from "../../src/base/address.js";
-import type { Fields, Log } from "../../src/base/log.js";
+import type { Log, LogFields } from "../../src/base/log.js";
 import { SeededRandom } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Bytes, Instant, Millis } from "../../src/base/units.js";
@@ -62,7 +62,7 @@ export class TestHost implements Host {
     this.random = new SeededRandom(seed);
     const write =
       (level: string) =>
-      (_fields: Fields, message: string): void => {
+      (_fields: LogFields, message: string): void => {
         this.lines.push(`${level} ${message}`);
       };
     this.log = {

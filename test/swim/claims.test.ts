@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { mapped } from "../../src/base/address.js";
+import { toMappedIp } from "../../src/base/address.js";
 import { handleDead, handleSuspect } from "../../src/swim/accusations.js";
 import { handleAlive } from "../../src/swim/alive-claims.js";
 import { createSwimContext } from "../../src/swim/context.js";
@@ -52,7 +52,7 @@ function waiting(bench: SwimBench): PacketMessage[] {
 describe("alive messages", () => {
   test("does not treat an IPv4-mapped address as a move, and rebroadcasts it unchanged", () => {
     const bench = knowing(1);
-    const ip = mapped(aliveClaim("m2").ip);
+    const ip = toMappedIp(aliveClaim("m2").ip);
     bench.receive(from, aliveClaim("m2", { incarnation: 2, ip }));
     expect(bench.delegate.events).toEqual([]);
     expect(bench.swim.members.get("m2")).toMatchObject({ incarnation: 2, address: { ip } });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { mapped } from "../../src/base/address.js";
+import { toMappedIp } from "../../src/base/address.js";
 import { judgeDead, judgeSuspect, stateAfter } from "../../src/swim/accusations.js";
 import { isSound, judgeAlive } from "../../src/swim/alive-claims.js";
 import { refutingIncarnation } from "../../src/swim/local-member.js";
@@ -50,7 +50,7 @@ describe("judgeAlive for a remote member", () => {
   );
 
   test("treats the IPv4-mapped form as the same address", () => {
-    const ip = mapped(Uint8Array.of(10, 0, 0, 5));
+    const ip = toMappedIp(Uint8Array.of(10, 0, 0, 5));
     const verdicts = [5, 6].map((incarnation) =>
       judgeAlive({ ...claim, ip, incarnation }, { ...others, known: held("alive") }),
     );

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { intBelow, SeededRandom } from "../../src/base/random.js";
+import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { patience, waitUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
@@ -82,7 +82,9 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("random membership change
     `converges on the expected pool after ${count} joins, leaves, crashes, tag changes and restarts (SEED=${seed})`,
     async () => {
       const random = new SeededRandom(seed);
-      const { deeds, nodes } = planDeeds({ names, up, count }, (limit) => intBelow(random, limit));
+      const { deeds, nodes } = planDeeds({ names, up, count }, (limit) =>
+        randomIntBelow(random, limit),
+      );
       const watch = new ConfigWatch(stage.haproxy.place.config);
       for (const name of up) await perform({ kind: "join", node: name });
       await stage.inStep();

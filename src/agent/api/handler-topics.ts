@@ -1,5 +1,5 @@
 import { OperatorError } from "../../base/errors.js";
-import { programOf } from "../../base/shell-words.js";
+import { getProgramName } from "../../base/shell-words.js";
 import type { Millis } from "../../base/units.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import type { ConfiguredScript } from "../../handlers/dispatch/handler-spec.js";
@@ -142,7 +142,9 @@ function runsCalled(journal: HandlerJournal, script: string | undefined): readon
   if (script === undefined) return journal.runs();
   const name = journal.nameOf(script);
   const same = journal.runs().filter((run) => run.script === name);
-  return same.length > 0 ? same : journal.runs().filter((run) => programOf(run.script) === script);
+  return same.length > 0
+    ? same
+    : journal.runs().filter((run) => getProgramName(run.script) === script);
 }
 
 function refuseUnless(isRight: boolean, fault: string): asserts isRight {

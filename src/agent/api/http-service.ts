@@ -1,5 +1,5 @@
-import { introduce } from "../../base/errors.js";
-import { lateModule } from "../../base/late-module.js";
+import { withPrefixAsync } from "../../base/errors.js";
+import { lazyImport } from "../../base/late-module.js";
 import type { HttpHost } from "../../http/host.js";
 import type { HttpServer } from "../../http/server.js";
 import type { LiveSettings } from "../config/live-settings.js";
@@ -57,7 +57,7 @@ export function httpService(context: ServiceContext): AgentPart {
     };
     const opened = new HttpServer(host, plan.connections.http);
     server = opened;
-    await introduce("Error starting HTTP listener", async () => {
+    await withPrefixAsync("Error starting HTTP listener", async () => {
       for (const address of plan.http) served.http.push(await opened.listen(address));
     });
   }
@@ -68,7 +68,7 @@ export function httpService(context: ServiceContext): AgentPart {
    */
   async function metrics(): ReturnType<HttpHost["metrics"]> {
     if (scrape === undefined) {
-      const { openMetrics } = await lateModule(() => import("../prometheus/open.js"));
+      const { openMetrics } = await lazyImport(() => import("../prometheus/open.js"));
       scrape ??= openMetrics({ ...context, now, loop: standing.loop, http: server });
     }
     return await scrape();

@@ -1,5 +1,5 @@
 import { arch, availableParallelism } from "node:os";
-import { asFault, OperatorError } from "../../base/errors.js";
+import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
 import type { Log } from "../../base/log.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
@@ -86,7 +86,7 @@ export function agentApi(context: ApiContext, leave: () => Promise<unknown>): Rp
           driver.feed((at) => serf.keys(at, operation, key, resolve));
         });
       } catch (thrown) {
-        return refusedKeys(asFault(thrown).message);
+        return refusedKeys(asOperatorError(thrown).message);
       }
     },
   };

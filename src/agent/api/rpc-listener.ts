@@ -1,4 +1,9 @@
-import { asFault, ignoreFault, OperatorError, withPrefix } from "../../base/errors.js";
+import {
+  asOperatorError,
+  ignoreOperatorError,
+  OperatorError,
+  withPrefix,
+} from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { RpcServer } from "../../rpc/server.js";
 import type { LiveSettings } from "../config/live-settings.js";
@@ -22,7 +27,7 @@ export function rpcListener({ live, log, served }: RpcListenerDeps, server: RpcS
       const listening = host === "" ? listenEverywhere(server, port) : server.listen(host, port);
       served.rpc = localAddress(host, await listening);
     } catch (error) {
-      const { code, message: reason } = asFault(error);
+      const { code, message: reason } = asOperatorError(error);
       throw new OperatorError(`Error starting RPC listener: ${reason}`, {
         cause: error,
         code: code === "GOSSIPD_ERR_ADDRESS_IN_USE" ? "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE" : code,
@@ -37,6 +42,6 @@ export function rpcListener({ live, log, served }: RpcListenerDeps, server: RpcS
 
 /** Listens on all addresses: dual-stack if IPv6 is available, otherwise IPv4 only. */
 async function listenEverywhere(server: RpcServer, port: number): Promise<number> {
-  const bound = await server.listen("::", port).catch(ignoreFault);
+  const bound = await server.listen("::", port).catch(ignoreOperatorError);
   return bound ?? (await server.listen("0.0.0.0", port));
 }

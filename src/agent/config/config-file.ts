@@ -4,7 +4,7 @@ import { parseDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
-import { firstOf } from "../../base/phrases.js";
+import { formatTruncatedList } from "../../base/phrases.js";
 import { suggest } from "../../base/suggest.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../files/read-text.js";
@@ -94,7 +94,7 @@ function invalidKeys(path: string, keys: readonly string[]): string {
   const unknown = keys.slice(0, shownKeys).filter((key) => findFolded(known, key) === undefined);
   const near = unknown.flatMap((key) => suggest(key, known) ?? []);
   const hint = near.map((key) => `"${key}"`).join(", ");
-  const text = `'${path}' has invalid keys: ${firstOf(keys, shownKeys)}`;
+  const text = `'${path}' has invalid keys: ${formatTruncatedList(keys, shownKeys)}`;
   return hint === "" ? text : `${text}, did you mean ${hint}?`;
 }
 

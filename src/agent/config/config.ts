@@ -1,7 +1,7 @@
 import { hostname } from "node:os";
 import { formatDuration, parseDuration } from "../../base/duration.js";
 import { OperatorError, withPrefix } from "../../base/errors.js";
-import { unquoted } from "../../base/shell-words.js";
+import { stripQuotes } from "../../base/shell-words.js";
 import type { Warn } from "../../base/trailing-data.js";
 import { type AnyHandlerSpec, parseHandler } from "../../handlers/dispatch/handler-spec.js";
 import type { Environment } from "../../system/process-group.js";
@@ -125,7 +125,7 @@ function quoteWarnings({ settings, origins }: Merged): string[] {
     if (takesCommands(option)) return [];
     const value = settings[option.field];
     const texts = value instanceof Map ? [...value.values()] : [value].flat();
-    if (!texts.some((text) => typeof text === "string" && unquoted(text) !== text)) return [];
+    if (!texts.some((text) => typeof text === "string" && stripQuotes(text) !== text)) return [];
     const sources = sourcesOf(origins[option.field]).map(describeSource).join(", ");
     return `Warning: ${spelled(option)} has quotes that belong to its value (${sources})`;
   });

@@ -1,5 +1,5 @@
 import { OperatorError, withPrefix } from "../../base/errors.js";
-import { lateModule } from "../../base/late-module.js";
+import { lazyImport } from "../../base/late-module.js";
 import type { Naming } from "../../dns/directory.js";
 import type { Selector } from "../../lb/selector.js";
 import { parsePortAddress } from "../net/addresses.js";
@@ -67,7 +67,7 @@ export async function namingOf({ dnsDomain, dnsServices = {} }: Settings): Promi
       );
     }
     if (typeof text !== "string") throw new OperatorError(`${where}: expected a selector`);
-    const { parseSelector } = await lateModule(() => import("../../lb/selector.js"));
+    const { parseSelector } = await lazyImport(() => import("../../lb/selector.js"));
     const selector = withPrefix(where, () => parseSelector(text));
     services.set(key, selector);
   }

@@ -1,8 +1,8 @@
 import { parseDuration } from "../../base/duration.js";
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { errorMessage, OperatorError } from "../../base/errors.js";
 import { parseBoolean, parseInteger } from "../../base/go-values.js";
-import { isTexts, parseJson, parseObject } from "../../base/json-object.js";
-import { unquoted } from "../../base/shell-words.js";
+import { isStringArray, parseJson, parseObject } from "../../base/json-object.js";
+import { stripQuotes } from "../../base/shell-words.js";
 import { suggest } from "../../base/suggest.js";
 import type { Environment } from "../../system/process-group.js";
 import { orRefuse, type Refuse } from "./faults.js";
@@ -32,7 +32,7 @@ export function environmentLayer(environment: Environment, refuse: Refuse): Laye
   const values: Partial<Record<keyof Settings, unknown>> = {};
   for (const option of options) {
     const given = environment[option.variable] ?? "";
-    const text = isLiteral(option, given) ? given : unquoted(given);
+    const text = isLiteral(option, given) ? given : stripQuotes(given);
     if (text === "") continue;
     const value = orRefuse(refuse, () => readVariable(option, text));
     if (value !== undefined) values[option.field] = value;
@@ -93,7 +93,7 @@ function readVariable(option: Option, text: string): unknown {
       try {
         return parseDuration(text);
       } catch (error) {
-        return fail(`${reasonOf(error)}, expected a duration like 30s or 1m30s`);
+        return fail(`${errorMessage(error)}, expected a duration like 30s or 1m30s`);
       }
     case "list":
       return readList(option, text, fail);
@@ -108,7 +108,7 @@ function readList(option: Option, text: string, fail: Fail): string[] {
   const isAddresses = option.value === "address";
   if (isAddresses ? /^\s*\[\s*["\]]/.test(text) : /^\s*\[/.test(text)) {
     const value = parseJson(text);
-    return isTexts(value)
+    return isStringArray(value)
       ? value
       : fail("expected a JSON array of strings, since it begins with [");
   }
@@ -127,7 +127,7 @@ function splitAddresses(line: string): string[] {
 function readTags(text: string, fail: Fail): Map<string, unknown> {
   if (/^\s*\{/.test(text)) {
     const object = parseObject(text);
-    if (object && isTexts(Object.values(object))) return new Map(Object.entries(object));
+    if (object && isStringArray(Object.values(object))) return new Map(Object.entries(object));
     return fail("expected a JSON object of strings, since it begins with {");
   }
   const tags = new Map<string, string>();

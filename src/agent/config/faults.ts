@@ -1,4 +1,4 @@
-import { asFault, type OperatorError } from "../../base/errors.js";
+import { asOperatorError, type OperatorError } from "../../base/errors.js";
 import type { Source } from "./merge.js";
 
 /**
@@ -23,7 +23,7 @@ export function orRefuse<T>(
   try {
     return step();
   } catch (error) {
-    refuse(asFault(error), from);
+    refuse(asOperatorError(error), from);
     return undefined;
   }
 }

@@ -1,6 +1,6 @@
 import { dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
-import { lateModule } from "../../base/late-module.js";
+import { lazyImport } from "../../base/late-module.js";
 import type { Warn } from "../../base/trailing-data.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { Config } from "./config.js";
@@ -23,7 +23,7 @@ export async function lbConfigOf(
       `-lb (lb_file) and load_balancer say the same thing, only one may be given (${one}, ${other})`,
     );
   }
-  const { decodeLbConfig, readLbConfig } = await lateModule(
+  const { decodeLbConfig, readLbConfig } = await lazyImport(
     () => import("../../lb/config/config-file.js"),
   );
   if (lbFile !== "") return readLbConfig(lbFile, warn);

@@ -1,4 +1,4 @@
-import { asFault, attempt, OperatorError } from "../../base/errors.js";
+import { asOperatorError, catchOperatorError, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import { sameTags } from "../../serf/tags.js";
@@ -42,7 +42,7 @@ export class LiveSettings {
     const before = this.#settings;
     const { hub, log, logs } = this.#parts;
     refuseTagsBesideFile({ ...given, tagsFile: before.tagsFile });
-    const level = attempt(() => parseLevel(given.logLevel));
+    const level = catchOperatorError(() => parseLevel(given.logLevel));
     const fault = level instanceof OperatorError ? level.message : undefined;
     const settings = fault === undefined ? given : { ...given, logLevel: before.logLevel };
     hub.setHandlers(handlers);
@@ -61,7 +61,7 @@ export class LiveSettings {
       await tags.reconfigure(after.tags);
       logTags(log, before, after);
     } catch (error) {
-      log.error({ reason: asFault(error).message }, "tags could not be changed");
+      log.error({ reason: asOperatorError(error).message }, "tags could not be changed");
       // Restore the old tags so that the next reload reports the change again, unless a newer
       // reload has already run.
       if (this.#settings.tags === after.tags) {

@@ -1,6 +1,6 @@
 import { encodeBase64 } from "../../base/base64.js";
 import { OperatorError, withPrefix } from "../../base/errors.js";
-import { isTexts } from "../../base/json-object.js";
+import { isStringArray } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import type { Bytes } from "../../base/units.js";
@@ -54,7 +54,7 @@ function readKeyringFile(path: string, warn?: Warn): readonly string[] {
   const text = askingSystem(`open ${path}`, () => readTextFile(path));
   warnOfTrailingData({ path, text }, warn);
   const value = withPrefix("Failed to decode keyring file", () => parseFirstJson(text));
-  if (isTexts(value)) return value;
+  if (isStringArray(value)) return value;
   throw new OperatorError("Failed to decode keyring file: expected a list of strings");
 }
 

@@ -1,4 +1,4 @@
-import { unlessFault } from "../../base/errors.js";
+import { tryOrUndefined } from "../../base/errors.js";
 import { findTrailingData } from "../../base/json-value.js";
 import { readTextFile } from "../../files/read-text.js";
 import { type Permissions, replaceFile } from "../../files/replace-file.js";
@@ -17,7 +17,7 @@ export function replaceJsonValue(path: string, value: unknown, permissions: Perm
 function readTrailingData(path: string): string {
   // Reading a named pipe would block.
   if (kindOfPath(path) !== "file") return "";
-  const text = unlessFault(() => readTextFile(path)) ?? "";
+  const text = tryOrUndefined(() => readTextFile(path)) ?? "";
   const trailing = findTrailingData(text);
   return trailing === undefined ? "" : text.slice(trailing.valueEnd);
 }

@@ -18,7 +18,7 @@ import {
 } from "node:fs";
 import { promisify } from "node:util";
 import { OperatorError } from "../../base/errors.js";
-import { systemCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
 import { rewriteFile } from "../../files/in-place.js";
 
@@ -74,7 +74,7 @@ export const systemDisk = {
     try {
       linkSync(from, to);
     } catch (error) {
-      if (systemCode(error) === "EEXIST" || lstatSync(to, { throwIfNoEntry: false })) throw error;
+      if (errnoCode(error) === "EEXIST" || lstatSync(to, { throwIfNoEntry: false })) throw error;
       copyFileSync(from, to, constants.COPYFILE_EXCL);
     }
   },

@@ -1,6 +1,6 @@
 import type { Log } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
-import { systemCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-texts.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { isOnlyInPlace } from "../../files/in-place.js";
 import {
@@ -255,7 +255,7 @@ export class SnapshotFile {
       try {
         step();
       } catch (error) {
-        if (!isOnlyInPlace(systemCode(error))) throw error;
+        if (!isOnlyInPlace(errnoCode(error))) throw error;
         this.#compactInPlace();
       }
     });

@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
-import { systemCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
 import { asideName } from "../../files/aside.js";
 import { withoutMark } from "../../files/file-text.js";
@@ -166,7 +166,7 @@ function replaceDamaged({ disk, log, path: given }: SnapshotSite, replay: Replay
     disk.rename(compactPath(path), path);
   } catch (error) {
     disk.remove(compactPath(path));
-    if (!isOnlyInPlace(systemCode(error))) throw error;
+    if (!isOnlyInPlace(errnoCode(error))) throw error;
     // The backup may be a hard link to the file that is about to be overwritten, so replace it with
     // a copy.
     writeSafely(disk, kept, mode, disk.read(path, maxSnapshotBytes));

@@ -5,7 +5,7 @@ import { localTime } from "../../system/timers.js";
 
 import { pino } from "pino/browser.js";
 import { OperatorError } from "../../base/errors.js";
-import type { Fields, Log } from "../../base/log.js";
+import type { Log, LogFields } from "../../base/log.js";
 import { findLevel, type Level, levelName, levels, parseLevel, severityOf } from "./log-levels.js";
 
 /** Number of recent records, of any level, that are replayed to a new `monitor` client. */
@@ -27,7 +27,7 @@ interface LogRecord {
   readonly level: Level;
   /** The logging component, such as `agent`, `agent.ipc`, `serf` or `memberlist`. */
   readonly component: string;
-  readonly fields: Fields;
+  readonly fields: LogFields;
   readonly message: string;
 }
 

@@ -1,9 +1,9 @@
 import { spawn, spawnSync } from "node:child_process";
 import { statSync } from "node:fs";
 import { connect, type Socket } from "node:net";
-import { OperatorError, prefixed } from "../../base/errors.js";
-import { RecordOutlet } from "../../base/record-outlet.js";
-import { systemCode } from "../../base/system-texts.js";
+import { OperatorError, wrapOperatorError } from "../../base/errors.js";
+import { NonBlockingWriter } from "../../base/record-outlet.js";
+import { errnoCode } from "../../base/system-texts.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { tryConnecting } from "../../system/listeners.js";
 import { facilityCode, type Level, priorityName, priorityOf } from "./log-levels.js";
@@ -40,7 +40,7 @@ export class Syslog {
   readonly #wait: Millis;
   /** Streams by priority. A shared transport uses the single key 0. */
   readonly #streams = new Map<number, { socket?: Socket | undefined; retryAt: number }>();
-  readonly #outlet = new RecordOutlet(
+  readonly #outlet = new NonBlockingWriter(
     (lost) => `${this.#head}agent: lines for syslog were dropped count=${lost}\n`,
   );
   /** The header of the most recent line, reused for the notice about dropped lines. */
@@ -54,7 +54,7 @@ export class Syslog {
     try {
       return new Syslog(facilityCode(facility), await findTransport(paths));
     } catch (error) {
-      throw prefixed("Syslog setup failed", error);
+      throw wrapOperatorError("Syslog setup failed", error);
     }
   }
 
@@ -66,7 +66,7 @@ export class Syslog {
 
   /** The number of lines dropped since the last successful write. */
   get dropped(): number {
-    return this.#outlet.lost;
+    return this.#outlet.dropped;
   }
 
   /** Writes one line. `text` must not contain a newline. */
@@ -108,7 +108,7 @@ async function findTransport(paths: readonly string[]): Promise<Transport> {
     if (fault === undefined) return daemonStream(path, tag);
     // EPROTOTYPE means that this is a datagram socket. Any other error means that no daemon is
     // listening.
-    if (systemCode(fault) === "EPROTOTYPE") return loggerProgram(path, tag);
+    if (errnoCode(fault) === "EPROTOTYPE") return loggerProgram(path, tag);
   }
   throw new OperatorError(`Unix syslog delivery error: nobody listens at ${paths.join(", ")}`);
 }

@@ -1,6 +1,6 @@
 import { formatIp } from "../../base/address.js";
-import { oncePer } from "../../base/collections.js";
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { weakMemoize } from "../../base/collections.js";
+import { errorMessage, OperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import type { LbMember } from "../../lb/model.js";
 import type { MemberFilter } from "../../rpc/api.js";
@@ -39,7 +39,7 @@ export function lbMembers(serf: Pick<Serf, "members" | "suspects">): readonly Lb
  * Duplicates the conversion in lb/model.ts, so that an agent without a balancer does not load that
  * module.
  */
-const lbMember = oncePer(({ address, name, status, tags }: Member): LbMember => {
+const lbMember = weakMemoize(({ address, name, status, tags }: Member): LbMember => {
   const { ip, port: gossipPort } = address;
   return { name, ip: formatIp(ip), gossipPort, tags, status, suspected: false };
 });
@@ -78,7 +78,7 @@ function anchored(what: string, text: string): (value: string) => boolean {
     return (value) => pattern.test(value);
   } catch (error) {
     // `compilePattern` only throws for invalid patterns.
-    const reason = reasonOf(error);
+    const reason = errorMessage(error);
     throw new OperatorError(`Failed to compile regex for ${what}: ${reason}`, {
       cause: error,
       code: "GOSSIPD_ERR_INVALID_FILTER",

@@ -1,4 +1,4 @@
-import { isTakenOut, stateTag } from "../../base/member.js";
+import { isOutOfService, stateTag } from "../../base/member.js";
 import type { Serf } from "../../serf/serf.js";
 import { encodeOwnTags, sameTags } from "../../serf/tags.js";
 import { writeTagsFile } from "../disk/agent-files.js";
@@ -124,6 +124,6 @@ export function toldTags({ beneath, kept, passing }: TagLayers): Tags {
  * derived state.
  */
 function withoutFindings(kept: Tags, beneath: Tags): Tags {
-  if (!beneath.has(stateTag) || isTakenOut(kept)) return kept;
+  if (!beneath.has(stateTag) || isOutOfService(kept)) return kept;
   return new Map([...kept].filter(([name]) => name !== stateTag));
 }

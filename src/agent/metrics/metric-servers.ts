@@ -3,7 +3,7 @@ import { connect } from "node:net";
 import { formatHostPort, formatIp, parseIp } from "../../base/address.js";
 import { OperatorError, withPrefix } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
-import { RecordOutlet } from "../../base/record-outlet.js";
+import { NonBlockingWriter } from "../../base/record-outlet.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
 import { systemReason } from "../../system/system-errors.js";
 import { orRefuse, type Refuse, refuseAtOnce } from "../config/faults.js";
@@ -188,7 +188,7 @@ export function openStatsite(address: MetricServer, log: Log, wait = firstRetry)
   const { host, ip, port } = address;
   const server = formatHostPort(host, port);
   const sink = new ServerSink(chunkBytes);
-  const outlet = new RecordOutlet((packets) => {
+  const outlet = new NonBlockingWriter((packets) => {
     log.warn({ server, packets }, "statsite server was too slow, metrics lost");
     return "";
   }, maxWaitingBytes);

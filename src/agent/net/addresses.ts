@@ -3,11 +3,11 @@ import {
   formatAddress,
   formatHostPort,
   formatIp,
-  mapped,
   parseIp,
   sameIp,
+  toMappedIp,
 } from "../../base/address.js";
-import { introduce, OperatorError, withPrefix } from "../../base/errors.js";
+import { OperatorError, withPrefix, withPrefixAsync } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import { portNumber } from "../../files/port-number.js";
 import type { HttpAddress } from "../../http/server.js";
@@ -119,11 +119,11 @@ export function advertisedAddress(choice: AdvertiseChoice, bound: Address): Addr
   }
   // Serf advertises an automatically chosen IPv4 address in its 16-byte form, and treats the two
   // forms as different addresses.
-  return { ip: mapped(ip), port };
+  return { ip: toMappedIp(ip), port };
 }
 
 function resolveOne(option: string, text: string): Promise<AdvertiseChoice & { ip: Bytes }> {
-  return introduce(`Invalid ${option} address`, async () => {
+  return withPrefixAsync(`Invalid ${option} address`, async () => {
     const { host, port } = splitHostPort(text);
     const ip = host === "" ? new Uint8Array(4) : parseIp(host);
     return { ip: ip ?? (await holdFor(lookupOne(host))), port };

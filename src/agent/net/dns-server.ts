@@ -4,8 +4,8 @@ import { type AddressInfo, createServer, type Server, type Socket } from "node:n
 import { formatHostPort } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
-import { Places } from "../../base/places.js";
-import { listenErrorCode, systemCode } from "../../base/system-texts.js";
+import { ConnectionLimiter } from "../../base/places.js";
+import { errnoCode, listenErrorCode } from "../../base/system-texts.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { type Asker, answer, type DnsAnswer, type Zone } from "../../dns/answer.js";
 import { systemReason } from "../../system/system-errors.js";
@@ -64,7 +64,7 @@ export class DnsServer {
   };
   readonly #host: DnsHost;
   readonly #listeners: (UdpSocket | Server)[] = [];
-  readonly #connections: Places<Socket>;
+  readonly #connections: ConnectionLimiter<Socket>;
   readonly #texts = new IpTexts(false);
   readonly #clients = new Set<Socket>();
   /**
@@ -78,11 +78,11 @@ export class DnsServer {
 
   constructor(host: DnsHost) {
     this.#host = host;
-    this.#connections = new Places({
+    this.#connections = new ConnectionLimiter({
       limit: maxConnections,
-      mayGo: () => true,
-      end: (socket) => socket.destroy(),
-      full: () => host.log.warn({}, "too many dns connections, silent ones are closed"),
+      canEvict: () => true,
+      evict: (socket) => socket.destroy(),
+      onFull: () => host.log.warn({}, "too many dns connections, silent ones are closed"),
     });
   }
 
@@ -110,7 +110,7 @@ export class DnsServer {
       udp.on("error", note);
       return formatHostPort(address, bound);
     } catch (error) {
-      const hint = systemCode(error) === "EACCES" ? "; ports below 1024 are root's, take 8600" : "";
+      const hint = errnoCode(error) === "EACCES" ? "; ports below 1024 are root's, take 8600" : "";
       const where = formatHostPort(host, port);
       const message = `Error starting DNS listener: listen ${where}: ${systemReason(error)}${hint}`;
       throw new OperatorError(message, { cause: error, code: listenErrorCode(error) });
@@ -201,11 +201,11 @@ export class DnsServer {
       return;
     }
     this.#clients.add(socket);
-    this.#connections.take(socket);
+    this.#connections.admit(socket);
     socket.setTimeout(idleLimit, () => socket.destroy());
     socket.on("close", () => {
       this.#clients.delete(socket);
-      this.#connections.leave(socket);
+      this.#connections.release(socket);
     });
     const reply = (bytes: Buffer): void => {
       const length = Buffer.from([bytes.length >> 8, bytes.length & 255]);
@@ -227,7 +227,7 @@ export class DnsServer {
       }
     };
     socket.on("data", (chunk: Buffer) => {
-      this.#connections.hear(socket);
+      this.#connections.touch(socket);
       rest = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
       read();
     });

@@ -1,7 +1,7 @@
 import { performance } from "node:perf_hooks";
 import { type Address, sameAddress } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
-import { type Bytes, type Instant, longestTimer } from "../../base/units.js";
+import { type Bytes, type Instant, maxTimerDelay } from "../../base/units.js";
 import type { SerfEvent, SerfOutput } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import type { SnapshotRecord } from "../../serf/snapshot.js";
@@ -191,7 +191,7 @@ export class Driver {
     if (deadline === undefined || deadline >= this.#armedFor) return;
     clearTimeout(this.#timer);
     this.#armedFor = deadline;
-    const wait = Math.min(Math.max(Math.ceil(deadline - now()), 0), longestTimer);
+    const wait = Math.min(Math.max(Math.ceil(deadline - now()), 0), maxTimerDelay);
     this.#timer = setTimeout(() => this.#fire(maxReadTurns), wait);
   }
 

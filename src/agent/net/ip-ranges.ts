@@ -1,4 +1,4 @@
-import { parseIp, unmapped } from "../../base/address.js";
+import { parseIp, toUnmappedIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 
@@ -26,7 +26,7 @@ export function isPublic(ip: Bytes): boolean {
 
 /** Whether the address is the wildcard `0.0.0.0` or `::`. */
 export function isUnspecified(ip: Bytes): boolean {
-  return unmapped(ip).every((byte) => byte === 0);
+  return toUnmappedIp(ip).every((byte) => byte === 0);
 }
 
 /** Creates a predicate that matches a space-separated list of CIDR ranges. */
@@ -45,7 +45,7 @@ export function parseRange(text: string): IpRange {
 }
 
 export function isIn(list: readonly IpRange[], address: Bytes): boolean {
-  const ip = unmapped(address);
+  const ip = toUnmappedIp(address);
   return list.some((range) => range.ip.length === ip.length && sharesPrefix(range, ip));
 }
 

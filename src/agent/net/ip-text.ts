@@ -1,4 +1,4 @@
-import { type Address, formatIp, parseIp, unmapped } from "../../base/address.js";
+import { type Address, formatIp, parseIp, toUnmappedIp } from "../../base/address.js";
 import type { Bytes } from "../../base/units.js";
 
 /** Maximum number of cached parse results. The cache is cleared when it is full. */
@@ -32,7 +32,7 @@ export class IpTexts {
       const found = parseIp(text.replace(/%.*$/, ""));
       if (found === undefined) return undefined;
       if (this.#parsed.size >= maxRemembered) this.#parsed.clear();
-      ip = unmapped(found);
+      ip = toUnmappedIp(found);
       this.#parsed.set(text, ip);
     }
     return { ip, port };

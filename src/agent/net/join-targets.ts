@@ -7,7 +7,7 @@ import {
   parseIp,
   sameIp,
 } from "../../base/address.js";
-import { asFault, introduce, OperatorError } from "../../base/errors.js";
+import { asOperatorError, OperatorError, withPrefixAsync } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { JoinResult } from "../../swim/join.js";
 import { splitHostPort, usualPort } from "./addresses.js";
@@ -81,7 +81,7 @@ export async function resolveTargets(addresses: readonly string[], defaultPort: 
   const failures: string[] = [];
   const found = addresses.map((text) =>
     resolveTarget(text, defaultPort).catch((error: unknown) => {
-      failures.push(asFault(error).message);
+      failures.push(asOperatorError(error).message);
       return [];
     }),
   );
@@ -95,7 +95,7 @@ export async function resolveTargets(addresses: readonly string[], defaultPort: 
  * SRV records. Throws {@link OperatorError} if resolution fails.
  */
 export function resolveTarget(text: string, defaultPort: number): Promise<Address[]> {
-  return introduce(`Failed to resolve ${text}`, async () => {
+  return withPrefixAsync(`Failed to resolve ${text}`, async () => {
     const service = serviceIn(text);
     if (service !== undefined) return await resolveService(service);
     const { host, port } = parseTarget(text, defaultPort);

@@ -1,6 +1,6 @@
 import { hostname } from "node:os";
 import type { Address } from "../../base/address.js";
-import { reasonOf } from "../../base/errors.js";
+import { errorMessage } from "../../base/errors.js";
 import type { Logs } from "../log/logs.js";
 import type { AgentPart } from "../part.js";
 import type { FindMembers } from "./join-targets.js";
@@ -73,7 +73,7 @@ export class LocalNetwork implements AgentPart {
     this.#discovery.close();
     this.#discovery = undefined;
     this.serve().catch((thrown: unknown) => {
-      this.#parts.logs.of("agent").error({}, reasonOf(thrown));
+      this.#parts.logs.of("agent").error({}, errorMessage(thrown));
     });
   }
 

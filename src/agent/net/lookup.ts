@@ -5,9 +5,9 @@ import type { LookupFunction } from "node:net";
 import { basename } from "node:path";
 import { formatIp, parseIp } from "../../base/address.js";
 import { deferred } from "../../base/deferred.js";
-import { OperatorError, reasonOf } from "../../base/errors.js";
-import { systemCode } from "../../base/system-texts.js";
-import { type Bytes, longestTimer, type Millis } from "../../base/units.js";
+import { errorMessage, OperatorError } from "../../base/errors.js";
+import { errnoCode } from "../../base/system-texts.js";
+import { type Bytes, type Millis, maxTimerDelay } from "../../base/units.js";
 
 /**
  * A name server that does not respond within this time may block the system resolver for much
@@ -51,7 +51,7 @@ export async function lookupService(service: string): Promise<readonly SrvRecord
     const records = await resolver.resolveSrv(service);
     return records.toSorted((one, other) => one.priority - other.priority);
   } catch (error) {
-    const reason = lookupReason(systemCode(error) ?? reasonOf(error));
+    const reason = lookupReason(errnoCode(error) ?? errorMessage(error));
     throw new OperatorError(`lookup ${service}: ${reason}`, { cause: error });
   }
 }
@@ -61,7 +61,7 @@ export async function lookupService(service: string): Promise<readonly SrvRecord
  * other active handle.
  */
 export async function holdFor<Result>(work: Promise<Result>): Promise<Result> {
-  const hold = setInterval(() => {}, longestTimer);
+  const hold = setInterval(() => {}, maxTimerDelay);
   return await work.finally(() => clearInterval(hold));
 }
 
@@ -73,7 +73,7 @@ async function isAnswered(host: string): Promise<boolean> {
     await resolver.resolve4(host);
     return true;
   } catch (error) {
-    const code = systemCode(error);
+    const code = errnoCode(error);
     return code !== "ECANCELLED" && code !== "ETIMEOUT";
   } finally {
     clearTimeout(timer);
@@ -84,7 +84,7 @@ async function lookUp(host: string): Promise<FoundHost> {
   try {
     return { code: undefined, addresses: await lookup(host, { all: true, verbatim: true }) };
   } catch (error) {
-    return { code: systemCode(error) ?? reasonOf(error), addresses: [] };
+    return { code: errnoCode(error) ?? errorMessage(error), addresses: [] };
   }
 }
 

@@ -1,4 +1,4 @@
-import { type Address, unmapped } from "../../base/address.js";
+import { type Address, toUnmappedIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
 import type { DnsQuestion } from "../../dns/read-message.js";
@@ -49,7 +49,7 @@ export interface Announcement {
 export function answersOf({ advertised, cluster, hostName, nodeName }: Announcement) {
   const service = serviceName(cluster);
   const name = `${instanceLabels(nodeName)}.${service}`;
-  const data = unmapped(advertised.ip);
+  const data = toUnmappedIp(advertised.ip);
   const place = { priority: 10, weight: 1, port: advertised.port, target: hostName };
   const listed: DnsRecord = { name: catalogue, type: "PTR", ttl, data: service };
   const pointer: DnsRecord = { name: service, type: "PTR", ttl, data: name };

@@ -1,5 +1,5 @@
-import { type Address, formatAddress, formatIp, mapped, sameIp } from "../../base/address.js";
-import { asFault, OperatorError } from "../../base/errors.js";
+import { type Address, formatAddress, formatIp, sameIp, toMappedIp } from "../../base/address.js";
+import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
@@ -110,7 +110,7 @@ export class OwnAddress {
       else await this.#tellOfLoss();
     } catch (thrown) {
       // This is expected between losing the old address and getting a new one.
-      log.debug({ reason: asFault(thrown).message }, "this host has no other address yet");
+      log.debug({ reason: asOperatorError(thrown).message }, "this host has no other address yet");
     }
     if (this.#cancel !== undefined) this.#wait();
   }
@@ -132,7 +132,7 @@ export class OwnAddress {
     if (this.#has(ip) && !isDue) return;
     const chosen = await this.#choose();
     // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
-    if (chosen !== undefined && !sameIp(chosen, ip)) this.#move(mapped(chosen));
+    if (chosen !== undefined && !sameIp(chosen, ip)) this.#move(toMappedIp(chosen));
   }
 
   async #tellOfLoss(): Promise<void> {

@@ -1,7 +1,7 @@
 import { type Address, formatAddress, formatIp, sameIp } from "../../base/address.js";
-import { reasonOf } from "../../base/errors.js";
-import { lateModule } from "../../base/late-module.js";
-import type { Fields, Log } from "../../base/log.js";
+import { errorMessage } from "../../base/errors.js";
+import { lazyImport } from "../../base/late-module.js";
+import type { Log, LogFields } from "../../base/log.js";
 import type { Bytes } from "../../base/units.js";
 import type { Chronicle, Entry, WallTime } from "../../observe/chronicle.js";
 import type { Serf } from "../../serf/serf.js";
@@ -92,7 +92,7 @@ export function pathCheck(context: PathContext, probe = probeLate): AgentPart {
       log.warn(fault.fields, fault.message);
     } catch (thrown) {
       // The lazy import can fail if an upgrade has replaced the program's files.
-      log.debug({ reason: reasonOf(thrown) }, "the way to a member was not looked at");
+      log.debug({ reason: errorMessage(thrown) }, "the way to a member was not looked at");
     } finally {
       isLooking = false;
     }
@@ -101,7 +101,7 @@ export function pathCheck(context: PathContext, probe = probeLate): AgentPart {
 
 /** Probes the network path to `address`, loading the probe module on first use. */
 export async function probeLate(address: Address, keyring: Keyring | undefined) {
-  const { probePath, probeTimeout } = await lateModule(() => import("./reach-probe.js"));
+  const { probePath, probeTimeout } = await lazyImport(() => import("./reach-probe.js"));
   return await probePath({ address, keyring, timeout: probeTimeout });
 }
 
@@ -120,7 +120,9 @@ export interface PathFindings extends ProbedPath {
  * Returns a log record with the likely cause and its fix, or undefined if the findings show no
  * problem.
  */
-export function pathFault(findings: PathFindings): { message: string; fields: Fields } | undefined {
+export function pathFault(
+  findings: PathFindings,
+): { message: string; fields: LogFields } | undefined {
   const { heard, member, reach } = findings;
   const advertised = formatAddress(findings.advertised);
   if (reach.tcp !== "answers") return undefined;

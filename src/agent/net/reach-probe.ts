@@ -1,6 +1,6 @@
 import { createSocket } from "node:dgram";
 import { connect } from "node:net";
-import { type Address, formatAddress, formatIp, unmapped } from "../../base/address.js";
+import { type Address, formatAddress, formatIp, toUnmappedIp } from "../../base/address.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import { type Reach, type Reached, reachedBy } from "../../observe/reach.js";
 import { openPacket, sealPacket } from "../../wire/envelope.js";
@@ -87,13 +87,13 @@ function pingOverTcp({ address, keyring, timeout }: ReachProbe): Promise<TcpAnsw
 /** Parses the IP address in an ack payload. The payload is untrusted, so its length is checked. */
 function addressIn(payload: Bytes | undefined): Bytes | undefined {
   if (payload?.length !== 4 && payload?.length !== 16) return undefined;
-  return unmapped(Uint8Array.from(payload));
+  return toUnmappedIp(Uint8Array.from(payload));
 }
 
 /** Pings over a connected UDP socket, so that the OS reports ICMP port unreachable as an error. */
 function pingOverUdp({ address, keyring, timeout }: ReachProbe): Promise<Reached> {
   return new Promise((resolve) => {
-    const ip = unmapped(address.ip);
+    const ip = toUnmappedIp(address.ip);
     const socket = createSocket(ip.length === 4 ? "udp4" : "udp6");
     let ended = false;
     let refusal: Reached | undefined;

@@ -1,5 +1,5 @@
 import { createSocket } from "node:dgram";
-import { type Address, formatIp, parseIp, sameIp, unmapped } from "../../base/address.js";
+import { type Address, formatIp, parseIp, sameIp, toUnmappedIp } from "../../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { tryConnecting } from "../../system/listeners.js";
 import { inTime } from "../../system/timers.js";
@@ -75,7 +75,7 @@ function hasTwoOfAKind(ips: readonly Bytes[]): boolean {
 }
 
 function isIpv4(ip: Bytes): boolean {
-  return unmapped(ip).length === 4;
+  return toUnmappedIp(ip).length === 4;
 }
 
 /**

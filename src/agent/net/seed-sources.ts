@@ -1,5 +1,5 @@
 import type { Address } from "../../base/address.js";
-import { asFault, OperatorError } from "../../base/errors.js";
+import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { OutputTail } from "../../base/output-tail.js";
 import { type Millis, seconds } from "../../base/units.js";
@@ -55,7 +55,7 @@ export function seekSeeds(context: SeedDeps): void {
   const source = (text: string, find: FindMembers): SeedSource => ({
     text,
     find: async (_now, done) => {
-      const found = await find().catch((error: unknown) => asFault(error).message);
+      const found = await find().catch((error: unknown) => asOperatorError(error).message);
       driver.feed((now) => done(now, found));
     },
   });

@@ -2,7 +2,7 @@ import { createSocket, type Socket, type SocketOptions } from "node:dgram";
 import { once } from "node:events";
 import type { Address } from "../../base/address.js";
 import type { Log } from "../../base/log.js";
-import { systemCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
 import { systemReason } from "../../system/system-errors.js";
 import { IpTexts } from "./ip-text.js";
@@ -27,7 +27,7 @@ export async function openSockets(bind: Address, limits: TcpLimits, log: Log): P
       return { tcp, udp: await UdpSocket.bind(tcp.bound, log) };
     } catch (error) {
       await tcp.stop();
-      const another = bind.port === 0 && systemCode(error) === "EADDRINUSE" && tries < maxTries;
+      const another = bind.port === 0 && errnoCode(error) === "EADDRINUSE" && tries < maxTries;
       if (!another) throw listenFailure("UDP", { ip: bind.ip, port: tcp.bound.port }, error);
     }
   }

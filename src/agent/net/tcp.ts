@@ -3,8 +3,8 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import { type Address, formatAddress, formatIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
-import { Places } from "../../base/places.js";
-import { listenErrorCode, systemCode } from "../../base/system-texts.js";
+import { ConnectionLimiter } from "../../base/places.js";
+import { errnoCode, listenErrorCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
 import type { StreamId } from "../../swim/host.js";
 import { systemReason } from "../../system/system-errors.js";
@@ -56,7 +56,7 @@ export class TcpStreams {
    * Limits inbound connections. Any connection without pending writes can be evicted, because it
    * may be an unauthenticated client.
    */
-  readonly #places: Places<Socket>;
+  readonly #places: ConnectionLimiter<Socket>;
   readonly bound: BoundTo;
   #handler: StreamHandler | undefined;
   #outbound = 0;
@@ -64,11 +64,11 @@ export class TcpStreams {
   private constructor(server: Server, bound: BoundTo, limits: TcpLimits, log: Log) {
     this.#server = server;
     this.#limits = limits;
-    this.#places = new Places({
+    this.#places = new ConnectionLimiter({
       limit: limits.gossip,
-      mayGo: (socket) => socket.writableLength === 0,
-      end: (socket) => socket.destroy(),
-      full: () => {
+      canEvict: (socket) => socket.writableLength === 0,
+      evict: (socket) => socket.destroy(),
+      onFull: () => {
         const facts = { connections: limits.gossip };
         log.warn(facts, "too many connections to the gossip port, silent ones are closed");
       },
@@ -99,7 +99,7 @@ export class TcpStreams {
         return new TcpStreams(server, { host, port, dual }, limits, log);
       } catch (error) {
         failure = error;
-        if (!["EAFNOSUPPORT", "EADDRNOTAVAIL"].includes(systemCode(error) ?? "")) break;
+        if (!["EAFNOSUPPORT", "EADDRNOTAVAIL"].includes(errnoCode(error) ?? "")) break;
       }
     }
     throw listenFailure("TCP", address, failure);
@@ -162,15 +162,15 @@ export class TcpStreams {
   #accept(socket: Socket): void {
     const from = this.#texts.parse(socket.remoteAddress ?? "", socket.remotePort ?? 0);
     const stream =
-      from !== undefined && this.#places.take(socket) ? this.#handler?.accept(from) : undefined;
+      from !== undefined && this.#places.admit(socket) ? this.#handler?.accept(from) : undefined;
     if (from === undefined || stream === undefined) {
-      this.#places.leave(socket);
+      this.#places.release(socket);
       socket.on("error", () => {});
       socket.destroy();
       return;
     }
-    socket.on("data", () => this.#places.hear(socket));
-    socket.on("close", () => this.#places.leave(socket));
+    socket.on("data", () => this.#places.touch(socket));
+    socket.on("close", () => this.#places.release(socket));
     this.#attach(stream, socket, from);
   }
 
@@ -186,7 +186,7 @@ export class TcpStreams {
     socket.on("error", (error) => {
       const reason = failureText(socket, peer, error);
       if (!this.#open.delete(stream)) return;
-      this.#handler?.closed(stream, reason, systemCode(error) === "ECONNREFUSED");
+      this.#handler?.closed(stream, reason, errnoCode(error) === "ECONNREFUSED");
     });
     socket.on("close", () => {
       this.#sockets.delete(socket);
@@ -199,9 +199,7 @@ export function listenFailure(kind: "TCP" | "UDP", at: Address, cause: unknown):
   const where = `"${formatIp(at.ip)}" port ${at.port}`;
   const reason = `listen ${kind.toLowerCase()} ${formatAddress(at)}: bind: ${systemReason(cause)}`;
   const code =
-    systemCode(cause) === "EADDRINUSE"
-      ? "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE"
-      : listenErrorCode(cause);
+    errnoCode(cause) === "EADDRINUSE" ? "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE" : listenErrorCode(cause);
   return new OperatorError(`Failed to start ${kind} listener on ${where}: ${reason}`, {
     cause,
     code,

@@ -1,6 +1,6 @@
 import { accessSync, constants, existsSync } from "node:fs";
 import { dirname } from "node:path";
-import { asFault, type OperatorError, withPrefix } from "../../base/errors.js";
+import { asOperatorError, type OperatorError, withPrefix } from "../../base/errors.js";
 import type { Warn } from "../../base/trailing-data.js";
 import { encodeOwnTags } from "../../serf/tags.js";
 import { checkUserEventLimit } from "../../serf/user-events.js";
@@ -102,14 +102,14 @@ export async function checkConfig(given: Given) {
       await run(config.settings, warn);
     } catch (error) {
       const from = fields.flatMap((field) => sourcesOf(config.origins[field]));
-      refuse(asFault(error), from, run === loadKeyring);
+      refuse(asOperatorError(error), from, run === loadKeyring);
     }
   }
   try {
     await lbConfigOf(config, warn);
   } catch (error) {
     // These messages already name their source.
-    for (const line of asFault(error).message.split("\n")) {
+    for (const line of asOperatorError(error).message.split("\n")) {
       faults.set(line, { line, file: lbConfigFile(config), isKeyError: false });
     }
   }

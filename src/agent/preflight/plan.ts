@@ -1,4 +1,4 @@
-import { type Address, formatIp, mapped } from "../../base/address.js";
+import { type Address, formatIp, toMappedIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Warn } from "../../base/trailing-data.js";
 import type { HttpAddress } from "../../http/server.js";
@@ -81,7 +81,7 @@ export async function planAgent(config: Config, warn?: Warn): Promise<AgentPlan>
     config,
     bind,
     // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
-    advertise: source === undefined ? advertise : { ...advertise, ip: mapped(source) },
+    advertise: source === undefined ? advertise : { ...advertise, ip: toMappedIp(source) },
     boundTo,
     choosesAddress: isOpen || (advertise.ip === undefined && boundTo !== undefined),
     timing,

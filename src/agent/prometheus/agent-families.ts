@@ -1,4 +1,4 @@
-import { programOf } from "../../base/shell-words.js";
+import { getProgramName } from "../../base/shell-words.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import { openFiles } from "../../system/processes.js";
 import { packageVersion } from "../status/package-version.js";
@@ -112,7 +112,7 @@ function perScript(
   return ({ handlerStates }) => {
     const byLabel = new Map<string, number>();
     for (const handler of handlerStates().slice(0, maxScripts)) {
-      const label = scriptLabel(programOf(handler.script));
+      const label = scriptLabel(getProgramName(handler.script));
       byLabel.set(label, together(byLabel.get(label) ?? 0, numberOf(handler)));
     }
     return [...byLabel];

@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
-import { numberIn, parseObject } from "../../base/json-object.js";
-import { lateModule } from "../../base/late-module.js";
+import { asNumberInRange, parseObject } from "../../base/json-object.js";
+import { lazyImport } from "../../base/late-module.js";
 import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { Found } from "../../doctor/finding.js";
@@ -74,7 +74,7 @@ export function answerDoctor({ peers, topics }: Insight, parts: DoctorParts): vo
   async function withApplication(answer: ReachAnswer, skip: number, room: number): Promise<Bytes> {
     const state = application();
     if (state === undefined) return encodeText(JSON.stringify({ ...answer, application: null }));
-    const { findingsAbout, packReport } = await lateModule(() => import("./application-report.js"));
+    const { findingsAbout, packReport } = await lazyImport(() => import("./application-report.js"));
     if (faults === undefined || performance.now() - faults.at > reportAge) {
       const own = members().find(({ name }) => name === self);
       faults = { at: performance.now(), found: findingsAbout(state, own?.tags.get("port")) };
@@ -85,7 +85,7 @@ export function answerDoctor({ peers, topics }: Insight, parts: DoctorParts): vo
 }
 
 async function portState(port: number): Promise<PortState> {
-  const { portStateOf, readListeners } = await lateModule(
+  const { portStateOf, readListeners } = await lazyImport(
     () => import("../../system/listeners.js"),
   );
   return portStateOf(await readListeners(), port);
@@ -107,5 +107,5 @@ function readQuestion(payload: Bytes) {
 }
 
 function isIntegerIn(value: unknown, least: number, most: number): value is number {
-  return Number.isInteger(numberIn(value, least, most));
+  return Number.isInteger(asNumberInRange(value, least, most));
 }

@@ -1,4 +1,4 @@
-import { asFault, OperatorError, reasonOf } from "../../base/errors.js";
+import { asOperatorError, errorMessage, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { stateTag } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
@@ -57,7 +57,7 @@ export function ownAnswers(parts: OwnAnswersParts): (query: QueryEvent) => boole
     } catch (thrown) {
       if (thrown instanceof OperatorError) respond(query, `error: ${thrown.message}\n`);
       // Any cluster member can send a query, so an error must not crash the agent.
-      else log.error({ ...fields, reason: reasonOf(thrown) }, "query could not be answered");
+      else log.error({ ...fields, reason: errorMessage(thrown) }, "query could not be answered");
     }
   }
 
@@ -84,7 +84,7 @@ export function ownAnswers(parts: OwnAnswersParts): (query: QueryEvent) => boole
       else await tags.change(new Map([[stateTag, state]]), []);
       respond(query, `${state}\n`);
     } catch (thrown) {
-      respond(query, `error: ${asFault(thrown).message}\n`);
+      respond(query, `error: ${asOperatorError(thrown).message}\n`);
     }
   }
 
@@ -92,7 +92,7 @@ export function ownAnswers(parts: OwnAnswersParts): (query: QueryEvent) => boole
     try {
       parts.respond(id, typeof answer === "string" ? encodeText(answer) : answer);
     } catch (thrown) {
-      log.debug({ query: name, reason: asFault(thrown).message }, "query was not answered");
+      log.debug({ query: name, reason: asOperatorError(thrown).message }, "query was not answered");
     }
   }
 }

@@ -1,5 +1,5 @@
 import { formatAddress } from "../../base/address.js";
-import { oncePer } from "../../base/collections.js";
+import { weakMemoize } from "../../base/collections.js";
 import type { Member } from "../../base/member.js";
 import { ViewDigest, type ViewEntry } from "../../observe/view/view-digest.js";
 import { answerView, shortAnswer, viewQuery } from "../../observe/view/view-exchange.js";
@@ -21,7 +21,7 @@ export function answerViews(
   serf: Pick<Serf, "local" | "members">,
   responseSizeLimit: number,
 ): void {
-  const entryOf = oncePer(({ name, address, status, tags }: Member): ViewEntry => {
+  const entryOf = weakMemoize(({ name, address, status, tags }: Member): ViewEntry => {
     return { name, address: formatAddress(address), status, tags };
   });
   const view = (): ViewDigest => new ViewDigest(serf.members().map(entryOf));

@@ -1,4 +1,4 @@
-import { firstIndex } from "../../base/collections.js";
+import { binarySearch } from "../../base/collections.js";
 import { parseJson } from "../../base/json-object.js";
 import type { Bytes } from "../../base/units.js";
 import type { Chronicle, WallTime } from "../../observe/chronicle.js";
@@ -50,6 +50,6 @@ export function answerWhy(parts: WhyAnswersParts, payload: Bytes, from: string):
  */
 function takenOf(items: readonly Item[], fits: (some: readonly Item[]) => boolean): number {
   const most = Math.min(items.length, maxItems);
-  const leftOut = firstIndex(0, most, (count) => fits(items.slice(0, most - count)));
+  const leftOut = binarySearch(0, most, (count) => fits(items.slice(0, most - count)));
   return Math.max(most - leftOut, Math.min(1, items.length));
 }

@@ -1,6 +1,6 @@
 import { join } from "node:path";
-import { asFault, OperatorError, reasonOf } from "../../base/errors.js";
-import { lateModule } from "../../base/late-module.js";
+import { asOperatorError, errorMessage, OperatorError } from "../../base/errors.js";
+import { lazyImport } from "../../base/late-module.js";
 import { balancerTag } from "../../base/member.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { LbConfig } from "../../lb/config/config.js";
@@ -177,8 +177,8 @@ export class Balancing {
   }
 
   async #opened(config: LbConfig): Promise<Open> {
-    const { LoadBalancer } = await lateModule(() => import("../../lb/load-balancer.js"));
-    const questions = await lateModule(() => import("../../lb/questions.js"));
+    const { LoadBalancer } = await lazyImport(() => import("../../lb/load-balancer.js"));
+    const questions = await lazyImport(() => import("../../lb/questions.js"));
     const host: LbHost = {
       ...this.#parts,
       wallClock: () => new Date().toISOString(),
@@ -224,7 +224,7 @@ export class Balancing {
     try {
       return await this.#opened(config);
     } catch (thrown) {
-      const fields = { reason: asFault(thrown).message };
+      const fields = { reason: asOperatorError(thrown).message };
       this.#parts.log.error(fields, "load balancer cannot go on, the proxies stay as they are");
       return undefined;
     }
@@ -235,7 +235,7 @@ export class Balancing {
     if (!this.#isRunning || this.#stopped !== undefined) return;
     // Dry-run balancers are not advertised, so that draining members do not wait for them.
     tags.cover(new Map([[balancerTag, this.names.join(",")]])).catch((thrown: unknown) => {
-      const reason = reasonOf(thrown);
+      const reason = errorMessage(thrown);
       log.warn({ reason }, "tag balancer cannot be set, drains do not wait for us");
     });
   }
@@ -243,7 +243,10 @@ export class Balancing {
   #claim(text: string): void {
     const { log, tags } = this.#parts;
     tags.cover(new Map([["vip", text]])).catch((thrown: unknown) => {
-      log.error({ reason: reasonOf(thrown) }, "tag vip cannot be set, others may take the address");
+      log.error(
+        { reason: errorMessage(thrown) },
+        "tag vip cannot be set, others may take the address",
+      );
     });
   }
 

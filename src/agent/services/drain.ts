@@ -1,7 +1,7 @@
-import { asFault } from "../../base/errors.js";
-import { lateModule } from "../../base/late-module.js";
+import { asOperatorError } from "../../base/errors.js";
+import { lazyImport } from "../../base/late-module.js";
 import type { Log } from "../../base/log.js";
-import { balancerTag, isTakenOut, stateTag } from "../../base/member.js";
+import { balancerTag, isOutOfService, stateTag } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
 import type { Acknowledgement } from "../../lb/acknowledgement.js";
 import type { RpcApi } from "../../rpc/api.js";
@@ -39,7 +39,7 @@ export class Drain {
    * Imported eagerly, because an upgrade replaces the program's files before it asks the old agent
    * to leave.
    */
-  readonly #acknowledgement = lateModule(() => import("../../lb/acknowledgement.js"));
+  readonly #acknowledgement = lazyImport(() => import("../../lb/acknowledgement.js"));
   #cancelWait: () => void = () => {};
 
   constructor(context: DrainDeps, api: RpcApi) {
@@ -72,7 +72,7 @@ export class Drain {
     } catch (thrown) {
       // Continue the leave even if the query cannot be sent, for example because query_size_limit
       // is too small.
-      log.warn({ reason: asFault(thrown).message }, "load balancers cannot be asked");
+      log.warn({ reason: asOperatorError(thrown).message }, "load balancers cannot be asked");
     }
   }
 
@@ -83,7 +83,7 @@ export class Drain {
 
   #sayDraining(): void {
     const { log, serf, tags } = this.#context;
-    if (isTakenOut(serf.local.tags)) return;
+    if (isOutOfService(serf.local.tags)) return;
     tags.cover(new Map([[stateTag, "draining"]])).catch((thrown: unknown) => {
       log.warn({ reason: String(thrown) }, "tag state could not be set");
     });

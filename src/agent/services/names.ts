@@ -1,6 +1,6 @@
 import { parseIp } from "../../base/address.js";
-import { asFault } from "../../base/errors.js";
-import { lateModule } from "../../base/late-module.js";
+import { asOperatorError } from "../../base/errors.js";
+import { lazyImport } from "../../base/late-module.js";
 import type { Log } from "../../base/log.js";
 import type { Bytes, Instant } from "../../base/units.js";
 import type { Zone } from "../../dns/answer.js";
@@ -55,8 +55,8 @@ export class Names implements AgentPart {
   async serve(): Promise<void> {
     const { log, now, plan, schedule } = this.#parts;
     if (plan === undefined) return;
-    const { DnsServer } = await lateModule(() => import("../net/dns-server.js"));
-    const { Directory } = await lateModule(() => import("../../dns/directory.js"));
+    const { DnsServer } = await lazyImport(() => import("../net/dns-server.js"));
+    const { Directory } = await lazyImport(() => import("../../dns/directory.js"));
     const zone = (): Zone => this.#zone(open.plan, Directory);
     const allows = (ip: Bytes): boolean => mayAsk(open.plan, ip);
     const open = { server: new DnsServer({ log, now, schedule, zone, allows }), plan };
@@ -92,7 +92,7 @@ export class Names implements AgentPart {
       if (plan !== undefined) this.#open.plan = plan;
       this.changed();
     } catch (error) {
-      const reason = asFault(error).message;
+      const reason = asOperatorError(error).message;
       this.#parts.log.error({ reason }, "dns configuration refused, the old one stays");
     }
   }
@@ -102,7 +102,7 @@ export class Names implements AgentPart {
    * OperatorError}.
    */
   async resolve(name: string, settings: Settings): Promise<Resolution> {
-    const { resolutionOf } = await lateModule(() => import("../../dns/explain.js"));
+    const { resolutionOf } = await lazyImport(() => import("../../dns/explain.js"));
     const naming = this.#open?.plan ?? (await namingOf(settings));
     return { ...resolutionOf(naming, this.#view(), name), servers: this.addresses };
   }

@@ -1,5 +1,5 @@
 import { formatAddress, formatIp } from "../../base/address.js";
-import { occurrences } from "../../base/collections.js";
+import { countOccurrences } from "../../base/collections.js";
 import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import type { Member } from "../../base/member.js";
@@ -48,7 +48,9 @@ export function memberInfos({ chronicle, coordinates, now, serf, wallClock }: Me
     const self = serf.local.name;
     const suspicions = new Map(Array.from(serf.suspicions(), (one) => [one.node, one]));
     const probes = chronicle.since(0).flatMap(({ deed }) => (deed.kind === "probe" ? deed : []));
-    const lost = occurrences(probes.flatMap((one) => (one.outcome === "lost" ? one.node : [])));
+    const lost = countOccurrences(
+      probes.flatMap((one) => (one.outcome === "lost" ? one.node : [])),
+    );
     return members.map((given) => {
       const { name } = given;
       const member = serf.member(name);

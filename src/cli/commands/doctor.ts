@@ -9,9 +9,14 @@ import { probeReach } from "../../agent/net/reach-probe.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { formatIp } from "../../base/address.js";
 import { groupBy } from "../../base/collections.js";
-import { attempt, ignoreFault, OperatorError, unlessFault } from "../../base/errors.js";
-import { counted } from "../../base/phrases.js";
-import { shellWord, unquoted } from "../../base/shell-words.js";
+import {
+  catchOperatorError,
+  ignoreOperatorError,
+  OperatorError,
+  tryOrUndefined,
+} from "../../base/errors.js";
+import { pluralize } from "../../base/phrases.js";
+import { shellQuoteIfNeeded, stripQuotes } from "../../base/shell-words.js";
 import { seconds } from "../../base/units.js";
 import { type Diagnosis, defaultRpc, type PlannedAgent } from "../../doctor/examination.js";
 import { examine } from "../../doctor/examine.js";
@@ -67,7 +72,7 @@ export const doctorCommand: Command = {
     const { env } = terminal;
     const plan = await planOf(args, terminal);
     const authKey = args.text("rpc-auth") ?? plan.rpcAuth ?? env.SERF_RPC_AUTH ?? "";
-    const rpc = plan.rpc ?? attempt(() => rpcOfClients(env));
+    const rpc = plan.rpc ?? catchOperatorError(() => rpcOfClients(env));
     const isWrong = rpc instanceof OperatorError;
     const diagnosis = await examine({
       plan,
@@ -95,10 +100,10 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
   const { config, problems } = await checkConfig(given);
   const { origins, settings } = config;
   // Errors are ignored here because `checkConfig` has already reported them.
-  const bind = await resolveBind(settings).catch(ignoreFault);
-  const keyring = unlessFault(() => loadKeyring(settings));
+  const bind = await resolveBind(settings).catch(ignoreOperatorError);
+  const keyring = tryOrUndefined(() => loadKeyring(settings));
   const isDefault = origins.rpcAddr.kind === "default";
-  const rpc = isDefault ? undefined : unlessFault(() => splitRpcAddress(settings.rpcAddr));
+  const rpc = isDefault ? undefined : tryOrUndefined(() => splitRpcAddress(settings.rpcAddr));
   const isGiven = isAboutAgent(given.flags, terminal.env);
   return {
     isGiven,
@@ -112,7 +117,7 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
     // Skip seed commands, which only the agent should execute.
     seeds: [...settings.startJoin, ...settings.retryJoin].filter((one) => !seedCommand(one)),
     encrypted: keyring !== undefined,
-    lb: await lbConfigOf(config).catch(ignoreFault),
+    lb: await lbConfigOf(config).catch(ignoreOperatorError),
     parseHandlers: setupsOf,
     resolveSeed: async (seed) => {
       const found = resolveTargets([seed], bind?.address.port ?? usualPort);
@@ -127,7 +132,9 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
 function withFlags(command: string, given: readonly GivenFlag[]): string {
   const secrets = options.filter((one) => one.secret).flatMap((one) => [one.flag, one.alias?.flag]);
   if (given.some(({ flag }) => secrets.includes(flag))) return `${command}, with the same flags`;
-  return [command, ...given.map(({ flag, value }) => shellWord(`-${flag}=${value}`))].join(" ");
+  return [command, ...given.map(({ flag, value }) => shellQuoteIfNeeded(`-${flag}=${value}`))].join(
+    " ",
+  );
 }
 
 /** Whether the flags or environment configure anything other than the RPC address and token. */
@@ -142,7 +149,7 @@ function isAboutAgent(given: readonly GivenFlag[], env: Terminal["env"]): boolea
  * SERF_RPC_ADDR is invalid.
  */
 function rpcOfClients(env: Terminal["env"]): typeof defaultRpc {
-  const address = unquoted(env.SERF_RPC_ADDR ?? "");
+  const address = stripQuotes(env.SERF_RPC_ADDR ?? "");
   const { host, port } = address === "" ? defaultRpc : splitRpcAddress(address);
   return { host: host || defaultRpc.host, port };
 }
@@ -154,7 +161,7 @@ function clientHost(host: string): string {
 
 /** Parses handler specifications and merges the filters of those that run the same script. */
 function setupsOf(texts: readonly string[]): readonly HandlerSetup[] {
-  const specs = texts.flatMap((text) => unlessFault(() => parseHandler(text)) ?? []);
+  const specs = texts.flatMap((text) => tryOrUndefined(() => parseHandler(text)) ?? []);
   return [...groupBy(specs, ({ script }) => script)].map(([script, group]) => ({
     filters: group.map((spec) => handlerKey(spec).replace(/:$/, "")),
     script,
@@ -204,7 +211,7 @@ export function diagnosisText(diagnosis: Diagnosis, verbose: boolean): string {
   if (symptoms.length > 0) lines.push("");
   if (causes.length > 0) {
     const first = causes.length === 1 ? "" : ", the likeliest cause of the others first";
-    lines.push(`${counted(causes.length, "fault")}${first}:`, "");
+    lines.push(`${pluralize(causes.length, "fault")}${first}:`, "");
     for (const [index, finding] of causes.entries()) lines.push(...block(finding, `${index + 1}.`));
   }
   const warnings = of("warn");
@@ -224,7 +231,7 @@ export function diagnosisText(diagnosis: Diagnosis, verbose: boolean): string {
     unable: "Unable to tell: ",
     faults: "",
   };
-  const counts = `${counted(well, "check")} well, ${skipped} skipped`;
+  const counts = `${pluralize(well, "check")} well, ${skipped} skipped`;
   lines.push(`${openings[verdictOf(diagnosis)]}${counts}${more}.`);
   return `${lines.map(escapeControls).join("\n")}\n`;
 }

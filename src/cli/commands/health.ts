@@ -1,5 +1,5 @@
 import { formatDuration } from "../../base/duration.js";
-import { introduce } from "../../base/errors.js";
+import { withPrefixAsync } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { type HealthFacts, verdictOn } from "../../observe/health.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -23,7 +23,7 @@ export const healthCommand: Command = {
   run: async (args, terminal) => {
     if (args.positionals.length > 0) throw new UsageError("Only the local agent can be asked.");
     const patience = args.duration("timeout") ?? defaultTimeout;
-    const look = (agent: RpcClient) => introduce("Error querying agent", () => lookAt(agent));
+    const look = (agent: RpcClient) => withPrefixAsync("Error querying agent", () => lookAt(agent));
     const facts = await withAgent(args, terminal, look, { connect: patience, answer: patience });
     const { code, text } = verdictOn(facts, args.isOn("ready"));
     terminal.out(`${text}\n`);

@@ -1,5 +1,5 @@
 import { sortedByKey } from "../../base/compare-texts.js";
-import { introduce } from "../../base/errors.js";
+import { withPrefixAsync } from "../../base/errors.js";
 import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { Command, Terminal } from "../command.js";
@@ -56,10 +56,10 @@ export const monitorCommand: Command = {
 
 async function follow(agent: RpcClient, level: string, terminal: Terminal): Promise<number> {
   const stopped = interrupted(terminal).then(() => 0);
-  await introduce("Error starting stream", () =>
+  await withPrefixAsync("Error starting stream", () =>
     agent.stream("*", (event) => terminal.out(eventInfo(event))),
   );
-  await introduce("Error starting monitor", () =>
+  await withPrefixAsync("Error starting monitor", () =>
     agent.monitor(level, (line) => terminal.out(`${line}\n`)),
   );
   const code = await Promise.race([stopped, agent.closed.then(() => 1)]);

@@ -1,10 +1,10 @@
 import { sortedByKey } from "../../base/compare-texts.js";
-import { asFault, OperatorError } from "../../base/errors.js";
+import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
 import { refusedKeys } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, Command } from "../command.js";
-import { escapeControls, escapeWord, layOut } from "../output.js";
+import { escapeControls, escapeField, layOut } from "../output.js";
 import { clientFlags, withAgent } from "../rpc-options.js";
 
 /** Progress, success and failure messages for each keyring operation. */
@@ -51,7 +51,7 @@ export const keysCommand: Command = {
       terminal.out(`==> ${begins}\n`);
       const { error, keys, messages, numNodes } = await agent
         .keys(operation, key)
-        .catch((thrown: unknown) => refusedKeys(asFault(thrown).message));
+        .catch((thrown: unknown) => refusedKeys(asOperatorError(thrown).message));
       if (error !== undefined) {
         terminal.out(failureText(messages));
         throw new OperatorError(`${fails}: ${error}`);
@@ -82,7 +82,7 @@ function chosen(args: Arguments): KeyOperation {
 function failureText(messages: ReadonlyMap<string, string>): string {
   const rows = sortedByKey(messages).map(([node, message]) => [
     "failed:",
-    escapeWord(node),
+    escapeField(node),
     escapeControls(message),
   ]);
   return rows.length === 0 ? "\n" : `${layOut(rows)}\n\n`;

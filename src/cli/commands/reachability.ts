@@ -1,5 +1,5 @@
-import { compareTexts } from "../../base/compare-texts.js";
-import { introduce } from "../../base/errors.js";
+import { compareStrings } from "../../base/compare-texts.js";
+import { withPrefixAsync } from "../../base/errors.js";
 import type { QueryAnswer } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, sendQuery } from "../asking.js";
@@ -37,7 +37,7 @@ export const reachabilityCommand: Command = {
 };
 
 async function pingAll(agent: RpcClient, args: Arguments, terminal: Terminal): Promise<number> {
-  const members = await introduce("Error getting members", () => agent.members());
+  const members = await withPrefixAsync("Error getting members", () => agent.members());
   const live = aliveNames(members);
   terminal.out(`Total members: ${members.length}, live members: ${live.length}\n`);
   const acked = new Set<string>();
@@ -84,7 +84,7 @@ ${missing}It seems that packets of the cluster are lost on their way.\n${advice}
 
 function nameLines(names: readonly string[]): string {
   return names
-    .toSorted(compareTexts)
+    .toSorted(compareStrings)
     .map((name) => `\t${escapeControls(name)}\n`)
     .join("");
 }

@@ -2,7 +2,7 @@ import { formatHostPort } from "../../base/address.js";
 import type { Resolution, ResolvedPlace } from "../../observe/resolution.js";
 import { UsageError } from "../argv.js";
 import type { Command } from "../command.js";
-import { escapeControls, escapeWord, formatOption, layOut, printer } from "../output.js";
+import { escapeControls, escapeField, formatOption, layOut, printer } from "../output.js";
 import { askAgent, rpcOptions } from "../rpc-options.js";
 
 export const resolveCommand: Command = {
@@ -27,10 +27,10 @@ function resolutionText({ members, name, places, result, servers, some }: Resolu
   const rows = members.length === 0 ? places.map((place) => cellsOf(place, place.target)) : [];
   const leftOut: string[][] = [];
   for (const { name: node, place, reason } of members) {
-    if (place === null) leftOut.push(["-", escapeWord(node), "-", escapeControls(reason)]);
+    if (place === null) leftOut.push(["-", escapeField(node), "-", escapeControls(reason)]);
     else rows.push([...cellsOf(place, node), ...(reason === "" ? [] : [escapeControls(reason)])]);
   }
-  const lines = [`${escapeWord(name)}: ${words[result]}`];
+  const lines = [`${escapeField(name)}: ${words[result]}`];
   if (rows.length + leftOut.length > 0) lines.push(layOut([...rows, ...leftOut]));
   if (some !== null && places.length > some) {
     lines.push(`Of these ${some} by chance in each answer.`);
@@ -49,5 +49,5 @@ const words: Readonly<Record<Resolution["result"], string>> = {
 };
 
 function cellsOf({ ip, port, weight }: ResolvedPlace, name: string): string[] {
-  return [port === null ? ip : formatHostPort(ip, port), escapeWord(name), `weight ${weight}`];
+  return [port === null ? ip : formatHostPort(ip, port), escapeField(name), `weight ${weight}`];
 }

@@ -1,5 +1,5 @@
 import { distanceNanos } from "../../base/coordinate-distance.js";
-import { introduce, OperatorError } from "../../base/errors.js";
+import { OperatorError, withPrefixAsync } from "../../base/errors.js";
 import { nanosPerMilli } from "../../base/units.js";
 import type { RpcCoordinate } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -37,7 +37,9 @@ export const rttCommand: Command = {
 };
 
 async function coordinateOf(agent: RpcClient, node: string): Promise<RpcCoordinate> {
-  const coordinate = await introduce("Error getting coordinates", () => agent.coordinate(node));
+  const coordinate = await withPrefixAsync("Error getting coordinates", () =>
+    agent.coordinate(node),
+  );
   if (coordinate !== undefined) return coordinate;
   throw new OperatorError(`Could not find a coordinate for node ${goQuoted(node)}`);
 }

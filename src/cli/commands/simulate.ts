@@ -1,4 +1,4 @@
-import { shellWord } from "../../base/shell-words.js";
+import { shellQuoteIfNeeded } from "../../base/shell-words.js";
 import type { Job, JobProgress } from "../../sim/report/job.js";
 import { simulate } from "../../sim/report/simulation.js";
 import { tablesOf, toText } from "../../sim/report/tables.js";
@@ -78,7 +78,7 @@ function describeJob({ common, seeds, sizes }: Job): string {
 
 /** Returns a command line that reproduces the run, including its seed. */
 function givenCommand(args: Arguments, { seeds }: Job): string {
-  const flags = args.given.map(({ flag, value }) => `-${flag}=${shellWord(value)}`);
+  const flags = args.given.map(({ flag, value }) => `-${flag}=${shellQuoteIfNeeded(value)}`);
   if (args.integer("seed") === undefined) flags.push(`-seed=${seeds[0]}`);
   return ["gossipd simulate", ...flags].join(" ");
 }

@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-texts.js";
 import { formatDuration } from "../../base/duration.js";
-import { introduce, OperatorError } from "../../base/errors.js";
+import { OperatorError, withPrefixAsync } from "../../base/errors.js";
 import { balancerTag, stateTag } from "../../base/member.js";
-import { counted } from "../../base/phrases.js";
+import { pluralize } from "../../base/phrases.js";
 import { type Millis, seconds } from "../../base/units.js";
 import {
   type Acknowledgement,
@@ -76,14 +76,14 @@ async function carryOut(
 ): Promise<number> {
   const self = await ownName(agent, "Error");
   const node = args.positionals[0] ?? self;
-  if (node === self) await introduce("Error setting tags", () => setOwnState(agent, state));
+  if (node === self) await withPrefixAsync("Error setting tags", () => setOwnState(agent, state));
   else await setStateOf(agent, node, state);
   terminal.out(`${escapeControls(node)} is ${state}\n`);
   if (args.isOn("no-wait")) return 0;
   const wanted = state === "ready" ? "serving" : "out";
   const limit = args.duration("timeout") ?? defaultTimeout;
   const progress = new StatusLine(terminal);
-  const answers = await introduce("Error", () =>
+  const answers = await withPrefixAsync("Error", () =>
     untilAcknowledged(node, wanted, limit, groupOf(agent), (news) => {
       const waiting = news.filter(({ done }) => !done);
       const texts = waiting.map((one) => `${nameOf(one)} (${describeAcknowledgement(one, "out")})`);
@@ -95,7 +95,7 @@ async function carryOut(
     terminal.out("No member has a tag balancer: there is nobody to wait for.\n");
     return 0;
   }
-  const sorted = answers.toSorted((one, other) => compareTexts(nameOf(one), nameOf(other)));
+  const sorted = answers.toSorted((one, other) => compareStrings(nameOf(one), nameOf(other)));
   for (const answer of sorted)
     terminal.out(`${nameOf(answer)}: ${describeAcknowledgement(answer, wanted)}\n`);
   const missing = sorted.filter(({ done }) => !done);
@@ -116,7 +116,7 @@ async function setOwnState(agent: RpcClient, state: State): Promise<void> {
 
 /** Asks another member to set its state tag, because a member can change only its own tags. */
 async function setStateOf(agent: RpcClient, node: string, state: string): Promise<void> {
-  const found = await introduce("Error getting members", () => agent.members());
+  const found = await withPrefixAsync("Error getting members", () => agent.members());
   const member = found.find(({ name }) => name === node);
   const quoted = escapeControls(node);
   if (member === undefined) throw new OperatorError(`There is no member ${quoted}`);
@@ -125,7 +125,7 @@ async function setStateOf(agent: RpcClient, node: string, state: string): Promis
       `${quoted} is ${member.status}, only a member that is alive can be asked`,
     );
   }
-  const answers = await introduce("Error sending query", () =>
+  const answers = await withPrefixAsync("Error sending query", () =>
     collectAnswers(agent, {
       name: "lb-state",
       payload: `${node} ${state}`,
@@ -166,5 +166,5 @@ function describeAcknowledgement({ done, inUse, state }: Acknowledgement, wanted
   if (state === "unknown") return "unknown, its proxy cannot be asked";
   if (state === "out" && wanted === "serving" && done) return "out, as it is not in its pools";
   if (state === "out" || inUse === 0) return state;
-  return `${state}, ${counted(inUse, "request")} under way`;
+  return `${state}, ${pluralize(inUse, "request")} under way`;
 }

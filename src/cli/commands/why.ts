@@ -1,12 +1,12 @@
 import { formatAddress } from "../../base/address.js";
-import { introduce, OperatorError } from "../../base/errors.js";
+import { OperatorError, withPrefixAsync } from "../../base/errors.js";
 import { hours, type Millis } from "../../base/units.js";
 import type { Account } from "../../observe/why/account.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { nearestName } from "../argv.js";
 import { aliveNames, membersOf } from "../asking.js";
 import { type Command, flags } from "../command.js";
-import { escapeWord, formatOption, outputFormat } from "../output.js";
+import { escapeField, formatOption, outputFormat } from "../output.js";
 import { rpcOptions, unlessInterrupted, withAgent } from "../rpc-options.js";
 import { hearMembers } from "../why/inquiry.js";
 import { type WhyReport, writeReport } from "../why/report.js";
@@ -50,15 +50,15 @@ export const whyCommand: Command = {
 
 async function askWhy(agent: RpcClient, node: string, since: Millis): Promise<WhyReport> {
   const members = await membersOf(agent);
-  const hearing = await introduce("Error sending query", () =>
+  const hearing = await withPrefixAsync("Error sending query", () =>
     hearMembers(agent, aliveNames(members), node, since),
   );
   const known = members.find(({ name }) => name === node);
   if (known === undefined && !hearing.accounts.some((account) => tellsOf(account, node))) {
     const near = await nearestName(node, members);
-    const hint = near === undefined ? "" : ` Did you mean ${escapeWord(near)}?`;
+    const hint = near === undefined ? "" : ` Did you mean ${escapeField(near)}?`;
     throw new OperatorError(
-      `No member ${escapeWord(node)} is known, and nobody has records of one.${hint}`,
+      `No member ${escapeField(node)} is known, and nobody has records of one.${hint}`,
     );
   }
   const address = known && formatAddress(known.address);

@@ -1,4 +1,4 @@
-import { shellQuoted } from "../../base/shell-words.js";
+import { shellQuote } from "../../base/shell-words.js";
 import type { Command, OptionSpec } from "../command.js";
 import { flattened, type Outline } from "./outline.js";
 
@@ -14,7 +14,7 @@ export function bashScript(program: string, outline: Outline): string {
   const commands = flattened(outline).map(({ command }) => command);
   const tailed = commands.filter(({ tail }) => tail !== undefined).map((one) => ` ${one.name} `);
   const echoes = (words: (options: readonly OptionSpec[]) => string): string =>
-    commands.map((one) => caseLine(one.name, `echo ${shellQuoted(words(one.options))}`)).join("\n");
+    commands.map((one) => caseLine(one.name, `echo ${shellQuote(words(one.options))}`)).join("\n");
   return `# Completion of ${program} for bash: source <(${program} completion bash)
 
 # Members that the agent knows, but those whose names would have to be quoted.
@@ -124,7 +124,7 @@ complete -F ${name} ${program}
 }
 
 function caseLine(pattern: string, action: string): string {
-  return `    ${shellQuoted(pattern)}) ${action} ;;`;
+  return `    ${shellQuote(pattern)}) ${action} ;;`;
 }
 
 function flagsOf(options: readonly OptionSpec[]): string {

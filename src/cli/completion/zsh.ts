@@ -1,4 +1,4 @@
-import { shellQuoted } from "../../base/shell-words.js";
+import { shellQuote } from "../../base/shell-words.js";
 import type { ValueHint } from "../../base/value-hint.js";
 import type { Command, OptionSpec } from "../command.js";
 import { firstSentence, flattened, type Outline } from "./outline.js";
@@ -51,7 +51,7 @@ function commandFunction(name: string, command: Command): string {
   const specs = ["'(- *)-h[show the help]'", ...options.map((option) => optionSpec(name, option))];
   if (positionals !== undefined) {
     const message = positionals === "member" ? "member" : "argument";
-    specs.push(shellQuoted(`*:${message}:${actionOf(name, positionals)}`));
+    specs.push(shellQuote(`*:${message}:${actionOf(name, positionals)}`));
   }
   return `${own}() {
   _arguments ${command.tail !== undefined ? "-A '-*' " : ""}\\
@@ -78,7 +78,7 @@ function dispatch(own: string, commands: Outline): string {
   return `  case $state in
     command)
       commands=(
-${commands.map(({ name, summary }) => `        ${shellQuoted(`${name}:${summary}`)}`).join("\n")}
+${commands.map(({ name, summary }) => `        ${shellQuote(`${name}:${summary}`)}`).join("\n")}
       )
       _describe -t commands command commands
       ;;
@@ -93,9 +93,9 @@ function optionSpec(name: string, option: OptionSpec): string {
   const { flag, help, kind, placeholder = "VALUE", repeatable, value } = option;
   const star = repeatable === true ? "*" : "";
   const text = firstSentence(help).replace(/[[\]\\]/g, "\\$&");
-  if (kind === "switch") return shellQuoted(`${star}-${flag}[${text}]`);
+  if (kind === "switch") return shellQuote(`${star}-${flag}[${text}]`);
   const message = placeholder.replaceAll(":", "\\:");
-  return shellQuoted(`${star}-${flag}=[${text}]:${message}:${actionOf(name, value)}`);
+  return shellQuote(`${star}-${flag}=[${text}]:${message}:${actionOf(name, value)}`);
 }
 
 function actionOf(name: string, hint: ValueHint | undefined): string {

@@ -10,7 +10,7 @@ import {
 import { tmpdir } from "node:os";
 import { delimiter, join, relative, resolve } from "node:path";
 import type { Member } from "../../base/member.js";
-import { shellQuoted } from "../../base/shell-words.js";
+import { shellQuote } from "../../base/shell-words.js";
 import type { Millis } from "../../base/units.js";
 import {
   type HandlerNews,
@@ -184,8 +184,8 @@ function makeStandIns(folder: string, texts: readonly string[], path: string): v
     return real === undefined ? [] : [{ word, real }];
   });
   for (const { real, word } of found.slice(0, maxCommands)) {
-    const note = `printf '%s\\0' ${shellQuoted(word)} "$@" '' >>${shellQuoted(`${folder}.record`)}`;
-    const script = `#!/bin/sh\n${note}\nexec ${shellQuoted(real)} "$@"\n`;
+    const note = `printf '%s\\0' ${shellQuote(word)} "$@" '' >>${shellQuote(`${folder}.record`)}`;
+    const script = `#!/bin/sh\n${note}\nexec ${shellQuote(real)} "$@"\n`;
     writeFileSync(join(folder, word), script, { mode: 0o755 });
   }
 }

@@ -2,7 +2,7 @@ import { isUtf8 } from "node:buffer";
 import { lstatSync, readdirSync, readFileSync, type Stats } from "node:fs";
 import { join } from "node:path";
 import { OperatorError } from "../../base/errors.js";
-import { systemCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-texts.js";
 import { unlessRefused } from "../../system/paths.js";
 
 /** Maximum number of files in a watched directory. */
@@ -82,7 +82,7 @@ function* filesIn(folder: string, isGiven: boolean, excluded?: string): Generato
     // A subdirectory may be removed concurrently or be inaccessible. Only the root must be
     // readable.
     if (!isGiven) return;
-    throw new OperatorError(`${folder}: cannot be read (${systemCode(cause) ?? ""})`, { cause });
+    throw new OperatorError(`${folder}: cannot be read (${errnoCode(cause) ?? ""})`, { cause });
   }
 }
 

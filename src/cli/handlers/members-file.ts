@@ -1,6 +1,6 @@
 import { parseIp } from "../../base/address.js";
 import { OperatorError, withPrefix } from "../../base/errors.js";
-import { isObject, isTexts } from "../../base/json-object.js";
+import { isObject, isStringArray } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import type { Member } from "../../base/member.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
@@ -53,7 +53,7 @@ function readListedMember(value: unknown): Member {
   if (status === undefined) {
     throw new OperatorError("status is none of alive, leaving, left and failed");
   }
-  if (!isObject(tags) || !isTexts(Object.values(tags))) {
+  if (!isObject(tags) || !isStringArray(Object.values(tags))) {
     throw new OperatorError("tags is no object of texts");
   }
   const pairs = Object.entries(tags as Record<string, string>);

@@ -1,6 +1,6 @@
 import { hostname } from "node:os";
 import { resolve } from "node:path";
-import { byName } from "../../base/compare-texts.js";
+import { compareByName } from "../../base/compare-texts.js";
 import { OperatorError } from "../../base/errors.js";
 import { type Member, memberEvents } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
@@ -82,7 +82,7 @@ function taskOf(args: Arguments, terminal: Terminal): BenchTask {
 }
 
 function newsOf(event: string, payload: string, members: readonly Member[]): HandlerNews {
-  const sorted = members.toSorted(byName);
+  const sorted = members.toSorted(compareByName);
   if (event === "state" || event === "state+json") {
     const alive = sorted.filter(({ status }) => status === "alive");
     return { kind: "state", members: alive, json: event === "state+json" };

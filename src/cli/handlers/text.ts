@@ -2,7 +2,7 @@ import { formatDuration } from "../../base/duration.js";
 import { ageOf } from "../../lb/report/read-status.js";
 import type { HandlerRun, HandlerState, Rerun } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
-import { clockText, escapeControls, escapeWord, layOut, troubleFirst } from "../output.js";
+import { clockText, escapeControls, escapeField, layOut, troubleFirst } from "../output.js";
 
 export function lastRunWasWell({ lastRun }: HandlerState): boolean {
   return (lastRun?.result ?? "ok") === "ok";
@@ -45,7 +45,7 @@ export function rerunText(rerun: Rerun): string {
   const { leftOut, run, script } = rerun;
   let text = `Ran '${escapeControls(script)}' again for ${whatText(rerun)}\n`;
   if (leftOut.length > 0) {
-    text += `Left out, because that holds no more of them: ${leftOut.map(escapeWord).join(", ")}\n`;
+    text += `Left out, because that holds no more of them: ${leftOut.map(escapeField).join(", ")}\n`;
   }
   if (run === null) return `${text}It has not ended yet; see handlers log.\n`;
   return `${text}Run ${run.id}: ${timedResult(run)}\n${outputText(run.output)}`;
@@ -117,7 +117,7 @@ function timedResult(run: HandlerRun): string {
 /** Formats the event with the first few of its members. */
 function whatText({ count, event, nodes }: HandlerRun | Rerun): string {
   if (count === 0) return escapeControls(event);
-  const named = nodes.slice(0, 3).map(escapeWord);
+  const named = nodes.slice(0, 3).map(escapeField);
   const others = count - named.length;
   return `${escapeControls(event)} ${named.join(",")}${others > 0 ? ` and ${others} more` : ""}`;
 }

@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import { escapeControls } from "../../base/escape-controls.js";
-import type { Fields, Log } from "../../base/log.js";
+import type { Log, LogFields } from "../../base/log.js";
 import type { Millis } from "../../base/units.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { LbHost } from "../../lb/host.js";
@@ -59,7 +59,7 @@ export type LogLevel = (typeof logLevels)[number];
  * lb: message key=value`.
  */
 export function lineLog(least: LogLevel, write: (line: string) => void): Log {
-  const at = (level: LogLevel) => (fields: Fields, message: string) => {
+  const at = (level: LogLevel) => (fields: LogFields, message: string) => {
     if (logLevels.indexOf(level) < logLevels.indexOf(least)) return;
     let line = `${localTime(new Date(), "/")} [${level.toUpperCase()}] lb: ${message}`;
     for (const [key, value] of Object.entries(fields)) {

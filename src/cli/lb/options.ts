@@ -1,4 +1,4 @@
-import { asFault, OperatorError } from "../../base/errors.js";
+import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
@@ -50,7 +50,7 @@ export function orTrouble(code: number, run: Command["run"]): Command["run"] {
     try {
       return await run(args, terminal);
     } catch (thrown) {
-      terminal.err(`${asFault(thrown).message}\n${adviceFor(thrown)}`);
+      terminal.err(`${asOperatorError(thrown).message}\n${adviceFor(thrown)}`);
       return code;
     }
   };

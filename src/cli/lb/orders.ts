@@ -1,6 +1,6 @@
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
-import { escapeControls, escapeWord } from "../../base/escape-controls.js";
+import { escapeControls, escapeField } from "../../base/escape-controls.js";
 import { isOverride, orderFailure, type SentOrder } from "../../lb/questions.js";
 import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Subcommand, type Terminal } from "../command.js";
@@ -117,12 +117,12 @@ async function send(args: Arguments, terminal: Terminal, order: SentOrder): Prom
   for (const [from, payload] of answers) {
     const text = new TextDecoder().decode(payload);
     if (text.startsWith(orderFailure)) code = 1;
-    terminal.out(`${escapeWord(from)}: ${escapeControls(text.trimEnd())}\n`);
+    terminal.out(`${escapeField(from)}: ${escapeControls(text.trimEnd())}\n`);
   }
   if (answers.length === 0) throw nobodyAnswers;
   // With `-balancer`, members that do not run that balancer are not expected to respond.
   if (order.balancer === undefined) {
-    for (const member of silent) terminal.out(`${escapeWord(member)} did not answer\n`);
+    for (const member of silent) terminal.out(`${escapeField(member)} did not answer\n`);
     if (silent.length > 0) code = 1;
   }
   return code;

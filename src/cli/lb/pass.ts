@@ -1,6 +1,6 @@
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
-import { escapeControls, escapeWord } from "../../base/escape-controls.js";
+import { escapeControls, escapeField } from "../../base/escape-controls.js";
 import { seconds } from "../../base/units.js";
 import type { Preview } from "../../lb/host.js";
 import type { Hold } from "../../lb/model.js";
@@ -174,5 +174,5 @@ function withLeftovers(name: string, first: readonly string[], left: Leftovers):
   lines.push(
     ...left.refused.map(({ pool, node, reason }) => `refused: ${pool}: ${node}: ${reason}`),
   );
-  return lines.map((line) => `${escapeWord(name)}: ${escapeControls(line)}\n`).join("");
+  return lines.map((line) => `${escapeField(name)}: ${escapeControls(line)}\n`).join("");
 }

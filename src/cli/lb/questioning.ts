@@ -1,5 +1,5 @@
-import { compareTexts, sortedByKey } from "../../base/compare-texts.js";
-import { introduce, OperatorError } from "../../base/errors.js";
+import { compareStrings, sortedByKey } from "../../base/compare-texts.js";
+import { OperatorError, withPrefixAsync } from "../../base/errors.js";
 import { balancerTag } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { lbQuestions } from "../../lb/questions.js";
@@ -35,7 +35,7 @@ export async function askBalancers(
   const nodes = args.texts("node");
   const balancers = (await membersOf(agent)).filter(({ tags }) => tags.has(balancerTag));
   const known = aliveNames(balancers).filter((node) => nodes.length === 0 || nodes.includes(node));
-  const answers = await introduce("Error sending query", () =>
+  const answers = await withPrefixAsync("Error sending query", () =>
     collectAnswers(agent, {
       name,
       payload,
@@ -46,7 +46,7 @@ export async function askBalancers(
       awaited: known.length === 0 ? undefined : known,
     }),
   );
-  const silent = known.filter((one) => !answers.has(one)).sort(compareTexts);
+  const silent = known.filter((one) => !answers.has(one)).sort(compareStrings);
   return { answers: sortedByKey(answers), silent };
 }
 

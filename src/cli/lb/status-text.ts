@@ -1,7 +1,7 @@
 import { formatHostPort } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
 import { escapeControls } from "../../base/escape-controls.js";
-import { firstOf } from "../../base/phrases.js";
+import { formatTruncatedList } from "../../base/phrases.js";
 import { isWell } from "../../lb/report/read-status.js";
 import type {
   BalancerStatus,
@@ -165,7 +165,7 @@ function isServedAsUsual({ desired, inFile, served }: ServerStatus): boolean {
 }
 
 function nodesText(nodes: readonly string[]): string {
-  return firstOf(nodes.map(nodeText), 10);
+  return formatTruncatedList(nodes.map(nodeText), 10);
 }
 
 function nodeText(name: string): string {

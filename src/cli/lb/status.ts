@@ -1,6 +1,6 @@
-import { groupBy, occurrences } from "../../base/collections.js";
+import { countOccurrences, groupBy } from "../../base/collections.js";
 import { sortedByKey } from "../../base/compare-texts.js";
-import { escapeControls, escapeWord } from "../../base/escape-controls.js";
+import { escapeControls, escapeField } from "../../base/escape-controls.js";
 import { parseAddressAnswer, parseStatusAnswers, type StatusAnswer } from "../../lb/questions.js";
 import {
   ageOf,
@@ -108,7 +108,7 @@ interface Namesakes {
 
 function namesakesIn(rows: readonly BalancerRow[]): Namesakes[] {
   return sortedByKey(groupBy(rows, ({ balancer }) => balancer)).map(([balancer, own]) => {
-    const counts = occurrences(own.map(({ applied }) => applied ?? "none"));
+    const counts = countOccurrences(own.map(({ applied }) => applied ?? "none"));
     const agrees = own.every(
       ({ form, version }) =>
         version !== null &&
@@ -141,9 +141,11 @@ function addressesOf(answers: Answers["answers"]): SharedAddress[] {
 }
 
 function addressText({ address, holders, others }: SharedAddress): string {
-  const by = holders.length === 0 ? "nobody" : holders.map(escapeWord).join(" and ");
-  const rest = others.map(({ member, state }) => `, ${escapeWord(member)} is ${escapeWord(state)}`);
-  return `${escapeWord(address)}: held by ${by}${rest.join("")}\n`;
+  const by = holders.length === 0 ? "nobody" : holders.map(escapeField).join(" and ");
+  const rest = others.map(
+    ({ member, state }) => `, ${escapeField(member)} is ${escapeField(state)}`,
+  );
+  return `${escapeField(address)}: held by ${by}${rest.join("")}\n`;
 }
 
 function textOfAll(
@@ -152,15 +154,15 @@ function textOfAll(
   silent: readonly string[],
 ): string {
   const table = rows.map(({ member, balancer, version, applied, ok, holds, reason }) => [
-    escapeWord(member),
-    escapeWord(balancer),
-    `wants ${escapeWord(version ?? "nothing")}`,
-    `serves ${escapeWord(applied ?? "nothing")}`,
+    escapeField(member),
+    escapeField(balancer),
+    `wants ${escapeField(version ?? "nothing")}`,
+    `serves ${escapeField(applied ?? "nothing")}`,
     ok ? "ok" : "failed",
     holds === 0 ? "" : `${holds} held`,
     escapeControls(reason ?? ""),
   ]);
-  const missing = silent.map((member) => `${escapeWord(member)} did not answer\n`).join("");
+  const missing = silent.map((member) => `${escapeField(member)} did not answer\n`).join("");
   const sums = groups.map(({ balancer, members, serving, agrees }) => {
     const counts = Object.entries(serving).map(
       ([version, count]) => `${count} of ${members} on ${version}`,

@@ -1,4 +1,4 @@
-import { asFault, ignoreFault, OperatorError } from "../../base/errors.js";
+import { asOperatorError, ignoreOperatorError, OperatorError } from "../../base/errors.js";
 import { balancerTag, memberEvents } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { LbHost } from "../../lb/host.js";
@@ -233,7 +233,7 @@ export class Sidecar {
         if (agent !== this.#agent) return;
         this.#take(members.map(lbMember));
       } catch (thrown) {
-        ignoreFault(thrown);
+        ignoreOperatorError(thrown);
         agent.close();
         return;
       }
@@ -278,5 +278,5 @@ export class Sidecar {
 
 /** Returns the message of an `OperatorError`, and rethrows any other error. */
 function troubleOf(thrown: unknown): string {
-  return asFault(thrown).message;
+  return asOperatorError(thrown).message;
 }

@@ -1,5 +1,5 @@
 import { deferred } from "../../base/deferred.js";
-import { asFault, OperatorError, type OperatorErrorCode } from "../../base/errors.js";
+import { asOperatorError, OperatorError, type OperatorErrorCode } from "../../base/errors.js";
 import { memberEvents } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -58,7 +58,7 @@ export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End
       try {
         await visit();
       } catch (thrown) {
-        const { code, message } = asFault(thrown);
+        const { code, message } = asOperatorError(thrown);
         if (isOver) return;
         const isFinal = finalErrors.includes(code);
         if (isFinal || (value === undefined && !feed.isPatient)) throw thrown;

@@ -1,6 +1,6 @@
-import { occurrences } from "../../base/collections.js";
+import { countOccurrences } from "../../base/collections.js";
 import { deferred } from "../../base/deferred.js";
-import { counted } from "../../base/phrases.js";
+import { pluralize } from "../../base/phrases.js";
 import type { Screen, Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
 import { type AgentFeed, type FeedState, followAgent } from "./agent-feed.js";
@@ -105,7 +105,7 @@ export function statusCell(status: string): Cell {
 
 /** Formats member counts, such as `5 members: 4 alive, 1 failed`. */
 export function statusSummary(statuses: readonly string[]): string {
-  const counts = occurrences(statuses);
+  const counts = countOccurrences(statuses);
   const parts = [...counts].sort().map(([status, count]) => `${count} ${status}`);
-  return counted(statuses.length, "member") + (parts.length === 0 ? "" : `: ${parts.join(", ")}`);
+  return pluralize(statuses.length, "member") + (parts.length === 0 ? "" : `: ${parts.join(", ")}`);
 }

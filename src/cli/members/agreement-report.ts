@@ -1,8 +1,8 @@
-import { asFault } from "../../base/errors.js";
-import { counted } from "../../base/phrases.js";
+import { asOperatorError } from "../../base/errors.js";
+import { pluralize } from "../../base/phrases.js";
 import type { ViewDifference } from "../../observe/view/view-exchange.js";
 import type { Arguments, Terminal } from "../command.js";
-import { escapeControls, escapeWord, layOut, toJson } from "../output.js";
+import { escapeControls, escapeField, layOut, toJson } from "../output.js";
 import { adviceFor, withAgent } from "../rpc-options.js";
 import { type Agreement, findAgreement, type OtherView } from "./agreement.js";
 
@@ -25,7 +25,7 @@ export async function showAgreement(
     if (isAlone && found.silent.length > 0) return 2;
     return found.agree ? 0 : 1;
   } catch (thrown) {
-    terminal.out(`${asFault(thrown).message}\n`);
+    terminal.out(`${asOperatorError(thrown).message}\n`);
     terminal.err(adviceFor(thrown));
     return 2;
   }
@@ -35,10 +35,10 @@ export async function showAgreement(
 function agreementText(agreement: Agreement): string {
   const { agree, digest, members, node, others, same, silent } = agreement;
   const answered = same.length + others.reduce((sum, { nodes }) => sum + nodes.length, 0);
-  const known = `${escapeWord(node)} knows ${counted(members, "member")}, view ${digest}`;
+  const known = `${escapeField(node)} knows ${pluralize(members, "member")}, view ${digest}`;
   const verdict = agree ? "agree" : "do not agree";
   const isMost = others.every(({ nodes }) => nodes.length <= same.length);
-  const most = agree || isMost ? "" : `; most see it otherwise than ${escapeWord(node)}`;
+  const most = agree || isMost ? "" : `; most see it otherwise than ${escapeField(node)}`;
   return [
     `${known}\n${answered} of ${answered + silent.length} answered and ${verdict}${most}\n`,
     `same here:  ${escapedNames(same)}\n`,
@@ -58,10 +58,10 @@ function otherText({ nodes, differences, partial }: OtherView): string {
     !partial && differences.every(({ remembered }) => remembered) ? "remembers:" : "differs:  ";
   const rows = differences
     .slice(0, maxShown)
-    .map((one) => ["", escapeWord(one.member), escapeControls(describeDifference(one))]);
+    .map((one) => ["", escapeField(one.member), escapeControls(describeDifference(one))]);
   const more = differences.length - rows.length;
   const least = partial ? "at least " : "";
-  const rest = more > 0 || partial ? `  and ${least}${counted(more, "difference")} more\n` : "";
+  const rest = more > 0 || partial ? `  and ${least}${pluralize(more, "difference")} more\n` : "";
   return `${label}  ${names}\n${layOut(rows)}\n${rest}`;
 }
 
@@ -72,5 +72,5 @@ function describeDifference({ what, here, there }: ViewDifference): string {
 }
 
 function escapedNames(names: readonly string[]): string {
-  return names.map(escapeWord).join(", ");
+  return names.map(escapeField).join(", ");
 }

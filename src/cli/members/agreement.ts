@@ -1,6 +1,6 @@
 import { formatAddress } from "../../base/address.js";
 import { groupBy } from "../../base/collections.js";
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-texts.js";
 import type { Member } from "../../base/member.js";
 import { ViewDigest } from "../../observe/view/view-digest.js";
 import {
@@ -112,7 +112,7 @@ async function compare(agent: RpcClient, node: string) {
     members: view.members,
     same: groups.get(view.digest) ?? [],
     others,
-    silent: alive.filter((name) => !digests.has(name)).sort(compareTexts),
+    silent: alive.filter((name) => !digests.has(name)).sort(compareStrings),
     agree: others.every(
       ({ differences, partial }) => !partial && differences?.every((one) => one.remembered),
     ),
@@ -167,6 +167,9 @@ async function askOne(agent: RpcClient, node: string, question: ViewQuestion): P
 
 /** Groups member names by view digest, largest group first. */
 function namesByDigest(digests: ReadonlyMap<string, string>): Map<string, string[]> {
-  const groups = groupBy([...digests.keys()].sort(compareTexts), (name) => digests.get(name) ?? "");
+  const groups = groupBy(
+    [...digests.keys()].sort(compareStrings),
+    (name) => digests.get(name) ?? "",
+  );
   return new Map([...groups].sort(([, one], [, other]) => other.length - one.length));
 }

@@ -1,10 +1,10 @@
 import type { LiquidError } from "liquidjs";
 import { formatAddress, formatIp } from "../../base/address.js";
-import { occurrences } from "../../base/collections.js";
+import { countOccurrences } from "../../base/collections.js";
 import { sortedByKey } from "../../base/compare-texts.js";
-import { OperatorError, reasonOf, withPrefix } from "../../base/errors.js";
+import { errorMessage, OperatorError, withPrefix } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
-import { shellQuoted } from "../../base/shell-words.js";
+import { shellQuote } from "../../base/shell-words.js";
 import { readTextFile } from "../../files/read-text.js";
 import type { Arguments } from "../command.js";
 import { escapeControls, jsonEscape, toObject } from "../output.js";
@@ -69,7 +69,7 @@ const hostName =
  */
 export function membersHosts(members: readonly Member[], domain?: string): Formatted {
   const suffix = domain === undefined ? undefined : domainSuffix(domain);
-  const counts = occurrences(members.map(({ name }) => name.toLowerCase()));
+  const counts = countOccurrences(members.map(({ name }) => name.toLowerCase()));
   const warnings: string[] = [];
   const lines: string[] = [];
   for (const { name, address } of members) {
@@ -143,7 +143,7 @@ export function membersEnv(members: readonly Member[]): Formatted {
 }
 
 function assignment(variable: string, value: string): string {
-  return `${variable}=${shellQuoted(value)}\n`;
+  return `${variable}=${shellQuote(value)}\n`;
 }
 
 /**
@@ -188,7 +188,7 @@ export async function renderMembers(
   });
   engine.registerFilter("shell", {
     raw: true,
-    handler: (value: unknown) => shellQuoted(printed(value)),
+    handler: (value: unknown) => shellQuote(printed(value)),
   });
   try {
     const output = String(engine.renderSync(engine.parse(text), { members: members.map(modelOf) }));
@@ -210,7 +210,8 @@ function printed(value: unknown): string {
 
 /** Returns the line number and message of a template error, without Liquid's source excerpt. */
 function faultIn(thrown: unknown): string {
-  if (!(thrown instanceof Error) || !("token" in thrown)) return escapeControls(reasonOf(thrown));
+  if (!(thrown instanceof Error) || !("token" in thrown))
+    return escapeControls(errorMessage(thrown));
   const { token, originalError, message } = thrown as LiquidError;
   const [line] = token.getPosition();
   const words = (originalError?.message ?? message).replace(/, (file:.*, )?line:.*$/s, "");

@@ -1,12 +1,12 @@
 import { formatAddress } from "../../base/address.js";
-import { byName, sortedByKey } from "../../base/compare-texts.js";
-import { ignoreFault } from "../../base/errors.js";
+import { compareByName, sortedByKey } from "../../base/compare-texts.js";
+import { ignoreOperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { statusOf } from "../../lb/report/read-status.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { membersOf } from "../asking.js";
-import { clockText, escapeControls, escapeWord, layOut, toJson, toObject } from "../output.js";
+import { clockText, escapeControls, escapeField, layOut, toJson, toObject } from "../output.js";
 
 /**
  * A balancer that keeps a member out of rotation because of flap damping. The field names are part
@@ -32,7 +32,7 @@ export async function readListing(
   filter: MemberFilter,
   withHolds = true,
 ): Promise<MemberListing> {
-  const members = (await membersOf(agent, filter)).toSorted(byName);
+  const members = (await membersOf(agent, filter)).toSorted(compareByName);
   return { members, held: withHolds ? await heldOut(agent) : new Map() };
 }
 
@@ -57,7 +57,7 @@ export function membersText({ members, held }: MemberListing, detailed: boolean)
 export function memberRow(member: Member): string[] {
   const tags = sortedByKey(member.tags).map(([key, value]) => `${key}=${value}`);
   return [
-    escapeWord(member.name),
+    escapeField(member.name),
     formatAddress(member.address),
     member.status,
     escapeControls(tags.join(",")),
@@ -88,7 +88,7 @@ export function memberObject(member: Member, { held }: Pick<MemberListing, "held
  * the agent has no balancer or its status file cannot be read from this machine.
  */
 async function heldOut(agent: RpcClient): Promise<Map<string, HeldOut[]>> {
-  const status = await agent.stats().then(statusOf).catch(ignoreFault);
+  const status = await agent.stats().then(statusOf).catch(ignoreOperatorError);
   const held = new Map<string, HeldOut[]>();
   for (const { name, damped } of status?.balancers ?? []) {
     for (const { node, penalty, until } of damped) {

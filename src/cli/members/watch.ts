@@ -11,7 +11,7 @@ import {
   statusSummary,
 } from "../live/live-view.js";
 import { type Cell, cut, painter, tableLines } from "../live/table.js";
-import { clockText, escapeControls, escapeWord } from "../output.js";
+import { clockText, escapeControls, escapeField } from "../output.js";
 import { connectAgent, interrupted } from "../rpc-options.js";
 import { memberChanges } from "./changes.js";
 import { type MemberListing, memberObject, memberRow, membersText, readListing } from "./list.js";
@@ -74,7 +74,7 @@ function changeLines(format: string, before: MemberListing | undefined, after: M
   const now = Date.now();
   return memberChanges(before?.members ?? [], after.members).map(({ member, what, words }) => {
     if (format === "text") {
-      return `${clockText(now, now)}  ${escapeWord(member.name)}  ${escapeControls(words)}`;
+      return `${clockText(now, now)}  ${escapeField(member.name)}  ${escapeControls(words)}`;
     }
     const change: typeof what | "known" = before === undefined ? "known" : what;
     return JSON.stringify({ at: new Date(now), change, member: memberObject(member, after) });

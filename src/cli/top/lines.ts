@@ -5,7 +5,7 @@ import type { HandlerRun, HandlerState } from "../../observe/handler-run.js";
 import { lastRunWasWell } from "../handlers/text.js";
 import { compareTrouble, type Picture, statusCell, statusSummary } from "../live/live-view.js";
 import { type Cell, type Column, cut, type Paint, tableLines } from "../live/table.js";
-import { escapeControls, escapeWord, troubleFirst } from "../output.js";
+import { escapeControls, escapeField, troubleFirst } from "../output.js";
 import type { MemberReading, TopReading } from "./reading.js";
 
 /** Sort orders of the member table. Ties are broken by name. */
@@ -59,7 +59,7 @@ export function memberLines(
   const rows = members.toSorted(comparisons[order]).map((member): Cell[] => {
     const tags = Object.entries(member.tags).map(([key, value]) => `${key}=${value}`);
     return [
-      { text: escapeWord(member.name) },
+      { text: escapeField(member.name) },
       { text: member.address },
       statusCell(shownStatus(member)),
       { text: millis(member.rttMillis) },
@@ -89,7 +89,7 @@ const columns: readonly Column[] = [
 
 function suspicionCell({ suspectedBy, suspectedSince }: MemberReading, now: Date): Cell {
   if (suspectedBy.length === 0) return { text: "" };
-  const [first = "", ...others] = suspectedBy.map(escapeWord);
+  const [first = "", ...others] = suspectedBy.map(escapeField);
   const more = others.length === 0 ? "" : ` +${others.length}`;
   const age = suspectedSince === null ? "" : ` ${ageOf(suspectedSince, now)}`;
   return { text: `${first}${more}${age}`, styles: ["yellow"] };
@@ -97,10 +97,11 @@ function suspicionCell({ suspectedBy, suspectedSince }: MemberReading, now: Date
 
 function agentLine({ encrypted, node, self }: TopReading, now: Date): string {
   const secret = encrypted ? "encrypted" : "not encrypted";
-  if (self === null) return [escapeWord(node), secret, "an agent of Serf tells no more"].join("  ");
+  if (self === null)
+    return [escapeField(node), secret, "an agent of Serf tells no more"].join("  ");
   const state = self.joined ? (self.settled ? "settled" : "not settled") : "not joined";
   return [
-    escapeWord(node),
+    escapeField(node),
     self.address,
     `gossipd ${escapeControls(self.version)}`,
     `up ${ageOf(self.startedAt, now)}`,
@@ -131,7 +132,7 @@ function balancerCells({ condition, name, ok, pools, reason }: BalancerStatus): 
   const isWhole = condition === "in step" && wanted.every(({ served }) => served === null);
   const up = wanted.filter(({ served }) => served?.state === "ready" && served.up).length;
   return [
-    { text: `balancer ${escapeWord(name)}` },
+    { text: `balancer ${escapeField(name)}` },
     { text: condition, styles: ok ? ["green"] : ["red"] },
     { text: isWhole ? `${wanted.length} served` : `${up} of ${wanted.length} up` },
     { text: escapeControls(reason ?? ""), styles: ["red"] },

@@ -1,7 +1,7 @@
 import { formatAddress } from "../../base/address.js";
-import { byName } from "../../base/compare-texts.js";
+import { compareByName } from "../../base/compare-texts.js";
 import { distanceNanos } from "../../base/coordinate-distance.js";
-import { ignoreFault, introduce, unlessFault } from "../../base/errors.js";
+import { ignoreOperatorError, tryOrUndefined, withPrefixAsync } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
 import { processRuns, staleness, statusOf } from "../../lb/report/read-status.js";
@@ -53,7 +53,7 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<T
   let rtts = new Map<string, Millis>();
   let estimatedAt = Number.NEGATIVE_INFINITY;
   return async (agent) => {
-    const stats = await introduce("Error querying agent", () => agent.stats());
+    const stats = await withPrefixAsync("Error querying agent", () => agent.stats());
     const node = stats.get("agent")?.get("name") ?? "";
     const self = await agent.askIfKnown("self", {});
     const health = Number(stats.get("serf")?.get("health_score"));
@@ -76,7 +76,7 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<T
       estimatedAt = performance.now();
       rtts = await estimateRtts(agent, node, members);
     }
-    return members.toSorted(byName).map(({ name, address, status, tags }) => ({
+    return members.toSorted(compareByName).map(({ name, address, status, tags }) => ({
       name,
       address: formatAddress(address),
       status,
@@ -96,7 +96,8 @@ async function ourMembers(agent: RpcClient, { name, status, tags }: MemberFilter
     ...(status === "" ? {} : { status }),
     tags: Object.fromEntries(tags),
   };
-  return (await introduce("Error retrieving members", () => agent.ask("members", wanted))).members;
+  return (await withPrefixAsync("Error retrieving members", () => agent.ask("members", wanted)))
+    .members;
 }
 
 /**
@@ -106,10 +107,10 @@ async function ourMembers(agent: RpcClient, { name, status, tags }: MemberFilter
 async function estimateRtts(agent: RpcClient, node: string, members: readonly Member[]) {
   const rtts = new Map<string, Millis>();
   if (members.length > maxCoordinates) return rtts;
-  const own = await agent.coordinate(node).catch(ignoreFault);
+  const own = await agent.coordinate(node).catch(ignoreOperatorError);
   if (own === undefined) return rtts;
   for (const name of aliveNames(members).filter((one) => one !== node)) {
-    const other = await agent.coordinate(name).catch(ignoreFault);
+    const other = await agent.coordinate(name).catch(ignoreOperatorError);
     if (other === undefined || other.vec.length !== own.vec.length) continue;
     rtts.set(name, distanceNanos(own, other) / nanosPerMilli);
   }
@@ -117,7 +118,7 @@ async function estimateRtts(agent: RpcClient, node: string, members: readonly Me
 }
 
 function balancersIn(stats: Stats): readonly BalancerStatus[] | null {
-  const status = unlessFault(() => statusOf(stats));
+  const status = tryOrUndefined(() => statusOf(stats));
   const isFresh = status !== undefined && staleness(status, new Date(), processRuns) === undefined;
   return isFresh ? status.balancers : null;
 }

@@ -5,7 +5,7 @@ import { isoTime } from "../../observe/chronicle.js";
 import { type Explained, type Explanation, tellWhy } from "../../observe/why/explain.js";
 import { sayRow } from "../../observe/why/timeline.js";
 import { Words } from "../../observe/why/verdict.js";
-import { clockText, escapeControls, escapeWord, layOut, toJson } from "../output.js";
+import { clockText, escapeControls, escapeField, layOut, toJson } from "../output.js";
 import type { Hearing } from "./inquiry.js";
 
 export interface WhyReport {
@@ -36,7 +36,7 @@ export function writeReport(report: WhyReport, format: "text" | "json", all: boo
   const words =
     format === "json"
       ? new Words({ name: (name) => name, clock: isoTime })
-      : new Words({ name: escapeWord, clock: (at) => clockText(at, now) });
+      : new Words({ name: escapeField, clock: (at) => clockText(at, now) });
   const explanation = tellWhy(node, hearing.accounts, words);
   const [newest] = explanation.episodes;
   const write = format === "json" ? jsonReport : textReport;

@@ -1,4 +1,4 @@
-import { asFault, OperatorError } from "../../base/errors.js";
+import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { type EventTold, maxNamed } from "../../observe/deed.js";
 import type { MemberEvent, SerfEvent } from "../../serf/events.js";
@@ -201,7 +201,10 @@ export class EventHub {
     try {
       await this.repeat(spec.script, { event, cause: "recovery", of: id });
     } catch (error) {
-      log.warn({ run: id, script: name, reason: asFault(error).message }, "run is not made up for");
+      log.warn(
+        { run: id, script: name, reason: asOperatorError(error).message },
+        "run is not made up for",
+      );
     }
   }
 }

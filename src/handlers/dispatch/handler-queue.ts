@@ -1,4 +1,4 @@
-import { byName } from "../../base/compare-texts.js";
+import { compareByName } from "../../base/compare-texts.js";
 import type { Member } from "../../base/member.js";
 import type { Instant } from "../../base/units.js";
 import type { MemberEvent, QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
@@ -188,7 +188,7 @@ export class HandlerQueue {
       if (later.length === 0) this.#changes.delete(name);
       else this.#changes.set(name, { place, item: later });
     }
-    members.sort(byName);
+    members.sort(compareByName);
     return before.size === 0 ? { kind, members } : { kind, members, before };
   }
 }

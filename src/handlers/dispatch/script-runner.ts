@@ -1,4 +1,4 @@
-import { attempt } from "../../base/errors.js";
+import { catchOperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import type { Meter } from "../../base/meter.js";
@@ -143,7 +143,7 @@ export class ScriptRunner {
     log.debug({}, `Event '${news.kind}' script output: ${journal.textOf(ended)}`);
     if (failure !== undefined) log.error({}, `Error invoking script '${script}': ${failure}`);
     if (failure !== undefined || news.kind !== "query" || output.length === 0) return;
-    const fault = attempt(() => respond(news.id, Buffer.from(output)));
+    const fault = catchOperatorError(() => respond(news.id, Buffer.from(output)));
     if (!(fault instanceof Error)) return;
     log.warn({}, `Failed to respond to query '${news.name}': ${fault.message}`);
   }

@@ -1,7 +1,7 @@
 import { groupBy } from "../../base/collections.js";
 import type { Log } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
-import { programOf } from "../../base/shell-words.js";
+import { getProgramName } from "../../base/shell-words.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
 import { type HandlerRan, maxNamed } from "../../observe/deed.js";
@@ -207,7 +207,7 @@ export class HandlerJournal {
     this.#putEnd(record, end);
     this.#file?.append(endedLine(id, end));
     this.tallyOf(handlerOf(record)).add(record, outcome, this.#parts.wallClock());
-    const told = { script: programOf(script), event, nodes: names.slice(0, maxNamed), count };
+    const told = { script: getProgramName(script), event, nodes: names.slice(0, maxNamed), count };
     this.#parts.note?.({ kind: "handler", run: id, ...told, took, failure });
   }
 

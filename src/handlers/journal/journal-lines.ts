@@ -1,6 +1,11 @@
 import { formatIp, parseIp } from "../../base/address.js";
-import { isCount, isObject, isTexts, parseObject } from "../../base/json-object.js";
-import type { Fields } from "../../base/log.js";
+import {
+  isNonNegativeInteger,
+  isObject,
+  isStringArray,
+  parseObject,
+} from "../../base/json-object.js";
+import type { LogFields } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import type { RunCause } from "../../observe/handler-run.js";
 import { maxLost, type RunEnd, type RunRecord } from "./run-record.js";
@@ -54,14 +59,14 @@ export function endedLine(id: number, end: RunEnd): string {
  * Formats one JSON line. Other programs read the file, so it uses camelCase keys and ISO 8601
  * times.
  */
-function jsonLine(fields: Fields): string {
+function jsonLine(fields: LogFields): string {
   return `${JSON.stringify(fields)}\n`;
 }
 
 /** Whether the header line declares a newer format version than this release can read. */
 export function isOfLaterRelease(head: string): boolean {
   const form = parseObject(head)?.gossipdHandlerJournal;
-  return isCount(form) && form > version;
+  return isNonNegativeInteger(form) && form > version;
 }
 
 /** Parses a journal line, or returns undefined if it is invalid. */
@@ -69,30 +74,36 @@ export function parseJournalLine(text: string): JournalLine | undefined {
   const fields = parseObject(text);
   if (fields === undefined) return undefined;
   const { gossipdHandlerJournal: form, nextId, present, script } = fields;
-  if (form === version && isCount(nextId)) return { kind: "head", nextId };
+  if (form === version && isNonNegativeInteger(nextId)) return { kind: "head", nextId };
   if (form !== undefined) return undefined;
   if ("run" in fields) return readBegun(fields);
   if ("ended" in fields) return readEnded(fields);
-  if (typeof script !== "string" || !isTexts(present)) return undefined;
+  if (typeof script !== "string" || !isStringArray(present)) return undefined;
   return { kind: "seen", script, present };
 }
 
-function readBegun(fields: Fields): JournalLine | undefined {
+function readBegun(fields: LogFields): JournalLine | undefined {
   const { again, attempt, count, event, filters, lost = [], names, run, script } = fields;
   const cause = causes.find((one) => one === fields.cause);
   const startedAt = Date.parse(String(fields.startedAt));
-  if (!isCount(run) || !isCount(attempt) || !isCount(count) || Number.isNaN(startedAt)) return;
+  if (
+    !isNonNegativeInteger(run) ||
+    !isNonNegativeInteger(attempt) ||
+    !isNonNegativeInteger(count) ||
+    Number.isNaN(startedAt)
+  )
+    return;
   if (typeof script !== "string" || typeof event !== "string" || cause === undefined) return;
-  if (!isTexts(names) || !isTexts(filters) || !Array.isArray(lost)) return;
+  if (!isStringArray(names) || !isStringArray(filters) || !Array.isArray(lost)) return;
   const members = lost.slice(0, maxLost).flatMap((one) => readLostMember(one) ?? []);
   const told = { id: run, script, filters, event, names, count, startedAt };
   return { kind: "begun", run: { ...told, attempt, cause, again: again === true, lost: members } };
 }
 
-function readEnded(fields: Fields): JournalLine | undefined {
+function readEnded(fields: LogFields): JournalLine | undefined {
   const { ended, exitStatus, failure, output, tookMillis } = fields;
   const result = ends.find((one) => one === fields.result);
-  if (!isCount(ended) || result === undefined || typeof output !== "string") return;
+  if (!isNonNegativeInteger(ended) || result === undefined || typeof output !== "string") return;
   const end = {
     tookMillis: typeof tookMillis === "number" ? tookMillis : null,
     result,
@@ -111,7 +122,8 @@ function plainMember({ address, name, status, tags }: Member) {
 function readLostMember(value: unknown): Member | undefined {
   if (!isObject(value)) return undefined;
   const { ip, name, port, status, tags } = value;
-  if (typeof name !== "string" || typeof ip !== "string" || !isCount(port)) return undefined;
+  if (typeof name !== "string" || typeof ip !== "string" || !isNonNegativeInteger(port))
+    return undefined;
   if (status !== "left" && status !== "failed") return undefined;
   const bytes = parseIp(ip);
   if (bytes === undefined || typeof tags !== "object" || tags === null) return undefined;

@@ -1,5 +1,5 @@
 import { constants } from "node:os";
-import { reasonOf } from "../../base/errors.js";
+import { errorMessage } from "../../base/errors.js";
 import { OutputTail } from "../../base/output-tail.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import { Child } from "../../system/child.js";
@@ -118,7 +118,7 @@ export class ScriptRun {
     return {
       output: this.#tail.bytes(),
       writtenBytes: this.#tail.total,
-      failure: fault === undefined ? (failureOf(status, signal) ?? told) : reasonOf(fault),
+      failure: fault === undefined ? (failureOf(status, signal) ?? told) : errorMessage(fault),
       exitStatus: status,
     };
   }

@@ -1,7 +1,7 @@
 import { readFileSync, statSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError, withPrefix } from "../../base/errors.js";
-import { isObject, present } from "../../base/json-object.js";
+import { getJsonField, isObject } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { decodeAnyText } from "../../files/file-text.js";
@@ -47,8 +47,8 @@ export function readLbConfig(path: string, warn?: Warn): LbConfig {
   warnOfTrailingData({ path, text, knownKeys }, warn);
   const value = withPrefix(path, () => parseFirstJson(text));
   const folder = dirname(resolve(path));
-  const isOfAgent = isObject(value) && present(value, "balancers") === undefined;
-  const inside = isOfAgent ? present(value, section) : undefined;
+  const isOfAgent = isObject(value) && getJsonField(value, "balancers") === undefined;
+  const inside = isOfAgent ? getJsonField(value, section) : undefined;
   if (inside !== undefined) return decodeLbConfig(inside, `${path}: ${section}`, folder);
   return decodeLbConfig(value, path, folder);
 }
@@ -74,7 +74,7 @@ function readConfig(value: unknown, place: ConfigPlace): Decoded<LbConfig> {
     return place.refuse(`${brief(value)} is no object, {"balancers": [...]} is one`);
   refuseUnknown(value, [...keyNames(topKeys), "balancers"], place);
   const top = readShape(topKeys, value, place);
-  const given = present(value, "balancers");
+  const given = getJsonField(value, "balancers");
   const balancersPlace = place.key("balancers");
   if (given === undefined)
     return balancersPlace.refuse("is missing; a list of one or more would be right");
@@ -128,10 +128,10 @@ const balancerKind: ValueKind<BalancerConfig> = {
  * Returns the explicit `kind`, or infers it from the presence of `reload` or from the config file.
  */
 function kindOf(value: JsonObject, place: ConfigPlace): Decoded<ProxyKind> {
-  const given = present(value, "kind");
+  const given = getJsonField(value, "kind");
   if (given !== undefined) return oneOf(...kinds).read(given, place.key("kind"));
-  if (present(value, "reload") !== undefined) return "command";
-  const file = present(value, "config");
+  if (getJsonField(value, "reload") !== undefined) return "command";
+  const file = getJsonField(value, "config");
   if (typeof file !== "string") return wrong;
   const choice = kinds.map((kind) => `"${kind}"`).join(", ");
   const fault = `is missing, and ${brief(file)} does not tell by name or content; one of ${choice} would be right`;

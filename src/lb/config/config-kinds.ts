@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import { formatDuration, parseDuration } from "../../base/duration.js";
-import { attempt, unlessFault } from "../../base/errors.js";
-import { longestTimer, type Millis } from "../../base/units.js";
+import { catchOperatorError, tryOrUndefined } from "../../base/errors.js";
+import { type Millis, maxTimerDelay } from "../../base/units.js";
 import { parseNetwork } from "../ipv4-network.js";
 import { parseSelector } from "../selector.js";
 import { brief, list, refined, type ValueKind, wrong } from "./decode.js";
@@ -71,8 +71,8 @@ export function oneOf<T extends string>(...words: readonly T[]): ValueKind<T> {
 }
 
 /** Decodes a duration in Go syntax, such as "1.5s". */
-export function duration(min: Millis, max: Millis = longestTimer): ValueKind<Millis> {
-  const upTo = max === longestTimer ? "or more" : `to ${formatDuration(max)}`;
+export function duration(min: Millis, max: Millis = maxTimerDelay): ValueKind<Millis> {
+  const upTo = max === maxTimerDelay ? "or more" : `to ${formatDuration(max)}`;
   const range = `${formatDuration(min)} ${upTo}`;
   return {
     expects: `a duration, ${range}`,
@@ -81,7 +81,7 @@ export function duration(min: Millis, max: Millis = longestTimer): ValueKind<Mil
         return place.refuse(`${brief(value)} has no unit; "${brief(value)}s" are seconds`);
       }
       const millis =
-        typeof value === "string" ? unlessFault(() => parseDuration(value)) : undefined;
+        typeof value === "string" ? tryOrUndefined(() => parseDuration(value)) : undefined;
       if (millis === undefined)
         return place.refuse(`${brief(value)} is no duration, "1.5s" is one`);
       return millis >= min && millis <= max
@@ -175,7 +175,7 @@ export function bounds(kind: ValueKind<Millis>): ValueKind<readonly [Millis, Mil
 }
 
 export const selector = refined(text('a selector such as "role=web"'), (value, place) => {
-  const parsed = attempt(() => parseSelector(value));
+  const parsed = catchOperatorError(() => parseSelector(value));
   return parsed instanceof Error ? place.refuse(parsed.message) : parsed;
 });
 

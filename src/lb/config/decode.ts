@@ -1,4 +1,4 @@
-import { isObject, present } from "../../base/json-object.js";
+import { getJsonField, isObject } from "../../base/json-object.js";
 import { suggest } from "../../base/suggest.js";
 
 /** Sentinel that a decoder returns for an invalid value, after it has recorded the error. */
@@ -115,7 +115,7 @@ export function readShape<T>(shape: Shape<T>, object: JsonObject, place: ConfigP
   const fields: Record<string, unknown> = {};
   for (const [field, key] of Object.entries<ConfigKey<unknown>>(shape)) {
     const name = keyName(field, key);
-    const value = present(object, name);
+    const value = getJsonField(object, name);
     if (value !== undefined) fields[field] = key.kind.read(value, place.key(name));
     else if (key.fallback !== undefined) fields[field] = key.fallback();
     else fields[field] = place.key(name).refuse(`is missing; ${key.kind.expects} would be right`);

@@ -1,7 +1,7 @@
 import type { FileHandle } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { assert, OperatorError } from "../../base/errors.js";
-import { systemCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-texts.js";
 import { decodeAnyText, type Encoding, encodeFileText } from "../../files/file-text.js";
 import { isOnlyInPlace, writesInPlace } from "../../files/in-place.js";
 import { BackupRing } from "./backup-ring.js";
@@ -129,7 +129,7 @@ export class ConfigStore {
         this.#staged = { path, bytes, inPlace: !owned };
       } catch (error) {
         await this.#disk.rm(path, { force: true }).catch(() => {});
-        if (!folderIsNotOurs.has(systemCode(error) ?? "") || owner === undefined) throw error;
+        if (!folderIsNotOurs.has(errnoCode(error) ?? "") || owner === undefined) throw error;
         await writeNew(this.#disk, this.#stagedAway, bytes, 0o600, undefined);
         this.#staged = { path: this.#stagedAway, bytes, inPlace: true };
       }
@@ -245,7 +245,7 @@ export class ConfigStore {
         await syncFolder(this.#disk, dirname(target));
         return;
       } catch (error) {
-        if (!isOnlyInPlace(systemCode(error)) || before === undefined) throw error;
+        if (!isOnlyInPlace(errnoCode(error)) || before === undefined) throw error;
       }
     }
     await replaceOwn(this.#disk, this.#journal, staged.bytes);

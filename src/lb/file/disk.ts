@@ -2,7 +2,7 @@ import type { Stats } from "node:fs";
 import { mkdir, open, readdir, readlink, realpath, rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
-import { systemCode, systemFault } from "../../base/system-texts.js";
+import { errnoCode, formatSystemError } from "../../base/system-texts.js";
 import { decodeAnyText } from "../../files/file-text.js";
 
 /**
@@ -22,7 +22,7 @@ const maxFileBytes = 16 * 1024 * 1024;
  */
 export function ignoreCode(code: string): (thrown: unknown) => undefined {
   return (thrown) => {
-    if (systemCode(thrown) !== code) throw thrown;
+    if (errnoCode(thrown) !== code) throw thrown;
   };
 }
 
@@ -33,8 +33,8 @@ export const ignoreMissing = ignoreCode("ENOENT");
  */
 export function diskError(what: string, thrown: unknown, more = ""): OperatorError {
   if (thrown instanceof OperatorError) return thrown;
-  if (systemCode(thrown) === undefined) throw thrown;
-  return new OperatorError(`${what}: ${systemFault(thrown)}${more}`, { cause: thrown });
+  if (errnoCode(thrown) === undefined) throw thrown;
+  return new OperatorError(`${what}: ${formatSystemError(thrown)}${more}`, { cause: thrown });
 }
 
 /**
@@ -132,7 +132,7 @@ export async function syncFolder(disk: Disk, path: string): Promise<void> {
     const folder = await disk.open(path, "r");
     await folder.sync().finally(() => folder.close());
   } catch (error) {
-    if (systemCode(error) === undefined) throw error;
+    if (errnoCode(error) === undefined) throw error;
   }
 }
 
@@ -167,7 +167,7 @@ export class KnownText {
       return this.#seen;
     } catch (error) {
       this.#stamp = undefined;
-      if (systemCode(error) === "ENOENT") return undefined;
+      if (errnoCode(error) === "ENOENT") return undefined;
       throw diskError(`cannot read ${this.path}`, error);
     }
   }

@@ -1,9 +1,9 @@
 import { link, mkdir, readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { OperatorError, reasonOf } from "../../base/errors.js";
-import { isCount, isObject, parseObject } from "../../base/json-object.js";
+import { errorMessage, OperatorError } from "../../base/errors.js";
+import { isNonNegativeInteger, isObject, parseObject } from "../../base/json-object.js";
 import type { Log } from "../../base/log.js";
-import { systemFault } from "../../base/system-texts.js";
+import { formatSystemError } from "../../base/system-texts.js";
 import { birthOf } from "../../system/processes.js";
 import type { Notes } from "../proxy.js";
 import { processRuns } from "../report/read-status.js";
@@ -80,7 +80,7 @@ export class StateDir {
       if (isObject(kept) && kept.format === format) return kept.value;
       this.#log.warn({ path }, "kept in another form, made anew");
     } catch (error) {
-      this.#log.warn({ path, error: reasonOf(error) }, "cannot be read, made anew");
+      this.#log.warn({ path, error: errorMessage(error) }, "cannot be read, made anew");
     }
     return undefined;
   }
@@ -89,7 +89,7 @@ export class StateDir {
   async #remember(path: string, value: unknown): Promise<void> {
     const bytes = Buffer.from(`${JSON.stringify({ format, value })}\n`);
     await replaceOwn(realDisk, path, bytes).catch((thrown: unknown) => {
-      const error = `cannot write ${path}: ${systemFault(thrown)}`;
+      const error = `cannot write ${path}: ${formatSystemError(thrown)}`;
       this.#log.warn({ error }, "notes are not kept");
     });
   }
@@ -189,7 +189,7 @@ async function freeNumber(folder: string): Promise<number> {
   const newest = Math.max(0, ...(await numbersIn(folder)));
   const text = await readFile(join(folder, `lock-${newest}`), "utf8").catch(ignoreMissing);
   const { pid, started } = parseObject(text ?? "") ?? {};
-  if (!isCount(pid) || pid === 0 || !(await runs(pid, started))) return newest + 1;
+  if (!isNonNegativeInteger(pid) || pid === 0 || !(await runs(pid, started))) return newest + 1;
   const fault = `${folder} is in use by process ${pid}: give each process a state_dir of its own`;
   throw new StateInUseError(fault);
 }

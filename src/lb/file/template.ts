@@ -3,10 +3,10 @@ import { hostname } from "node:os";
 import { basename, dirname, resolve, sep } from "node:path";
 import type { LiquidError, TagToken } from "liquidjs";
 import { formatHostPort } from "../../base/address.js";
-import { InvariantError, OperatorError, reasonOf } from "../../base/errors.js";
+import { errorMessage, InvariantError, OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
-import { lateModule } from "../../base/late-module.js";
-import { firstOf } from "../../base/phrases.js";
+import { lazyImport } from "../../base/late-module.js";
+import { formatTruncatedList } from "../../base/phrases.js";
 import { decodeAnyText } from "../../files/file-text.js";
 import type { Desired, Pool, Server } from "../model.js";
 import { nothing, oneLine, readIp, readPort, templateTags } from "../values.js";
@@ -98,7 +98,7 @@ function readTemplate(path: string): string {
  * to path.
  */
 async function makeEngine({ template, lines }: TemplateQuestion, files: Map<string, string>) {
-  const { Liquid, Value } = await lateModule(() => import("liquidjs"));
+  const { Liquid, Value } = await lazyImport(() => import("liquidjs"));
   const folder = dirname(resolve(template));
   const engine = new Liquid({
     root: [folder],
@@ -230,19 +230,19 @@ function lackOf({ pools }: Desired, fault: string): string {
     servers.filter(({ tags }) => !templateTags(tags).has(tag)).map(({ node }) => node),
   );
   if (nodes.length === 0) return "";
-  return `: ${firstOf(nodes, 1)} has no tag ${tag} that can be printed; "required_tags": ["${tag}"] in the pool refuses such members, and {{ ... | default: "" }} does without`;
+  return `: ${formatTruncatedList(nodes, 1)} has no tag ${tag} that can be printed; "required_tags": ["${tag}"] in the pool refuses such members, and {{ ... | default: "" }} does without`;
 }
 
 /** Returns Liquid's own error message without the position that Liquid appends. */
 function liquidMessage(thrown: unknown): string {
   const original = thrown instanceof Error ? (thrown as LiquidError).originalError : undefined;
-  return oneLine(reasonOf(original ?? thrown)).replace(/, (file:.*, )?line:.*$/, "");
+  return oneLine(errorMessage(original ?? thrown)).replace(/, (file:.*, )?line:.*$/, "");
 }
 
 /** Formats a template error with its file and line, without Liquid's source excerpt. */
 function faultIn(template: string, files: ReadonlyMap<string, string>, thrown: unknown): string {
   if (!(thrown instanceof Error) || !("token" in thrown)) {
-    return `the template ${template}: ${oneLine(reasonOf(thrown))}`;
+    return `the template ${template}: ${oneLine(errorMessage(thrown))}`;
   }
   const { token } = thrown as LiquidError;
   const [line] = token.getPosition();

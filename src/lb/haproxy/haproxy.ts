@@ -1,7 +1,7 @@
-import { oncePer, setNewest } from "../../base/collections.js";
-import { asFault, OperatorError, reasonOf, unlessFault } from "../../base/errors.js";
+import { lruSet, weakMemoize } from "../../base/collections.js";
+import { asOperatorError, errorMessage, OperatorError, tryOrUndefined } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
-import { lateModule } from "../../base/late-module.js";
+import { lazyImport } from "../../base/late-module.js";
 import type { Instant } from "../../base/units.js";
 import { listenersOf } from "../../system/listeners.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
@@ -71,7 +71,7 @@ export class Haproxy implements Proxy {
   /** The last known locations of the pools. */
   #seen: readonly PoolPlace[] = [];
   /** Memoised, because every health check of every member needs the transport. */
-  readonly #mannerAt = oncePer((place: PoolPlace) => {
+  readonly #mannerAt = weakMemoize((place: PoolPlace) => {
     const options = optionsIn(this.#config, place.pool, place, this.#deps.notes);
     return mannerWith(`${serverDefaultsOf(place)} ${options}`);
   });
@@ -105,7 +105,7 @@ export class Haproxy implements Proxy {
       if (observed.trouble !== undefined || config === undefined) return observed;
       return { ...observed, isOutdated: this.#isNewer(config, seen?.modified ?? 0, observed) };
     } catch (error) {
-      return unobserved(asFault(error).message);
+      return unobserved(asOperatorError(error).message);
     }
   }
 
@@ -139,7 +139,7 @@ export class Haproxy implements Proxy {
       texts.set(pool.name, lines.map(renderServerLine));
     }
     if (template !== undefined) {
-      const { renderTemplate } = await lateModule(() => import("../file/template.js"));
+      const { renderTemplate } = await lazyImport(() => import("../file/template.js"));
       return await renderTemplate({ template, desired, lines: texts });
     }
     if (config === undefined) {
@@ -229,7 +229,7 @@ export class Haproxy implements Proxy {
       });
     } finally {
       const complain = (error: unknown) =>
-        this.#deps.log.error({ error: reasonOf(error) }, "states of servers left behind");
+        this.#deps.log.error({ error: errorMessage(error) }, "states of servers left behind");
       if (states !== undefined) await discardStates(states).catch(complain);
     }
     const { process } = await this.#running.observe(next, []);
@@ -241,13 +241,13 @@ export class Haproxy implements Proxy {
     const known = this.#parsed.get(text);
     const config =
       known?.surroundings === surroundings ? known : new ConfigText(text, surroundings);
-    setNewest(this.#parsed, text, config, keptTexts);
+    lruSet(this.#parsed, text, config, keptTexts);
     return config;
   }
 
   /** Returns the locations of all pools, or an empty array if any pool is missing from the file. */
   #placesIn(config: ConfigText | undefined): readonly PoolPlace[] {
-    return unlessFault(() => config?.places(this.#pools, this.#config.file)) ?? [];
+    return tryOrUndefined(() => config?.places(this.#pools, this.#config.file)) ?? [];
   }
 
   /** Returns how servers are updated: in slots, dynamically, or ("named") only by a reload. */
@@ -350,7 +350,10 @@ export class Haproxy implements Proxy {
       const targets = stateTargets(next, this.#planned(next, this.#placesIn(next), desired));
       await writeStates(path, filterStates(answers?.[0] ?? "", targets));
     } catch (error) {
-      this.#deps.log.warn({ error: asFault(error).message }, "states of servers not handed over");
+      this.#deps.log.warn(
+        { error: asOperatorError(error).message },
+        "states of servers not handed over",
+      );
       await discardStates(path);
     }
   }

@@ -1,5 +1,5 @@
 import { canonicalIp } from "../../base/address.js";
-import { asFault, ignoreFault } from "../../base/errors.js";
+import { asOperatorError, ignoreOperatorError } from "../../base/errors.js";
 import { byPoolAndName, type ProxyObservation, type ServedServer, unobserved } from "../model.js";
 import {
   drainBits,
@@ -34,7 +34,7 @@ export async function observeHaproxy(
   try {
     return readObservation(pools, await socket.ask(questionsAbout(pools)));
   } catch (error) {
-    return unobserved(asFault(error).message);
+    return unobserved(asOperatorError(error).message);
   }
 }
 
@@ -164,7 +164,7 @@ export async function withOldWorkers(
   const counts = new Map<string, number>();
   for (const pid of pids.slice(-mostAsked)) {
     // The worker may have exited since the master listed it.
-    const keys = (await sessionsOf(master, pid).catch(ignoreFault)) ?? [];
+    const keys = (await sessionsOf(master, pid).catch(ignoreOperatorError)) ?? [];
     for (const key of keys) counts.set(key, (counts.get(key) ?? 0) + 1);
   }
   if (counts.size === 0) return seen;

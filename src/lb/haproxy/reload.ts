@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { errorMessage, OperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { isListening } from "../../system/listeners.js";
 import { ignores } from "../../system/process-group.js";
@@ -80,7 +80,7 @@ async function byMaster(paths: ReloadPaths, master: MasterSocket, end: Instant):
   let seen: MasterState | undefined;
   let trouble = "";
   do {
-    const state = await master.state(Math.min(questionTimeout, paths.timeout)).catch(reasonOf);
+    const state = await master.state(Math.min(questionTimeout, paths.timeout)).catch(errorMessage);
     if (typeof state === "string") trouble = state;
     else {
       seen = state;
@@ -125,7 +125,7 @@ async function bySignal(paths: ReloadPaths, master: number, end: Instant): Promi
     process.kill(master, "SIGUSR2");
   } catch (error) {
     throw new OperatorError(
-      `cannot tell HAProxy (process ${master}) to load its file: ${reasonOf(error)}`,
+      `cannot tell HAProxy (process ${master}) to load its file: ${errorMessage(error)}`,
       { cause: error },
     );
   }

@@ -1,4 +1,4 @@
-import { asFault, OperatorError } from "../../base/errors.js";
+import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { HaproxyConfig } from "../config/config.js";
 import { type ProxyObservation, unobserved } from "../model.js";
@@ -76,7 +76,7 @@ export class RunningHaproxy {
       const whole = await withOldWorkers(seen, this.master, master.lingering, backends);
       return { ...whole, lingering };
     } catch (error) {
-      return unobserved(asFault(error).message);
+      return unobserved(asOperatorError(error).message);
     }
   }
 
@@ -123,7 +123,7 @@ export class RunningHaproxy {
       this.#silences = 0;
       return state;
     } catch (error) {
-      const { message: reason } = asFault(error);
+      const { message: reason } = asOperatorError(error);
       this.#silences += 1;
       if (this.#silences === 1) return this.#masterState;
       if (this.#silences === 2) this.#log.warn({ reason }, "master of haproxy does not answer");

@@ -1,4 +1,4 @@
-import { counted } from "../../base/phrases.js";
+import { pluralize } from "../../base/phrases.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { getsRequests, type ProxyPlan, type ServedServer } from "../model.js";
 import {
@@ -146,7 +146,7 @@ function deadlockOf({ pool }: PlannedPool, slots: readonly Slot[]): string | und
 function lackOf({ pool, lines }: PlannedPool, missing: readonly ServerLine[]): string | undefined {
   const homeless = missing.filter((line) => line.node !== undefined && !line.disabled).length;
   if (homeless > 0) {
-    return `${pool}: no slot in the running process for ${counted(homeless, "server")}`;
+    return `${pool}: no slot in the running process for ${pluralize(homeless, "server")}`;
   }
   if (missing.length === 0) return undefined;
   return `${pool}: ${missing.length} of ${lines.length} slots of the file are not in the running process`;

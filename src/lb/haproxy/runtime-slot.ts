@@ -1,5 +1,5 @@
 import { formatHostPort } from "../../base/address.js";
-import { counted } from "../../base/phrases.js";
+import { pluralize } from "../../base/phrases.js";
 import type { Millis } from "../../base/units.js";
 import { type Pool, type ServedServer, type Server, serverKey } from "../model.js";
 import type { RuntimePool } from "./observe.js";
@@ -220,7 +220,7 @@ export function nextFor(pool: PlannedPool, slot: Slot, age: Millis, known: boole
     return act(kind, `weight ${weight} (${who})`, weigh, cause === "suspected");
   }
   const over = age >= patienceWith(pool, slot);
-  const under = `${counted(served.inUse, "request")} under way`;
+  const under = `${pluralize(served.inUse, "request")} under way`;
   const why = wish.kind === "ready" ? `to be ${slot.ip}:${slot.port}` : wish.why;
   const urgent = wish.kind !== "ready" && wish.urgent;
   const end = `shutdown sessions server ${name}`;

@@ -1,7 +1,7 @@
 import { createConnection } from "node:net";
 import { deferred } from "../../base/deferred.js";
 import { assert, OperatorError } from "../../base/errors.js";
-import { systemCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-texts.js";
 import type { Millis } from "../../base/units.js";
 import { schedule } from "../../system/timers.js";
 
@@ -20,7 +20,7 @@ const hints = {
 type SocketKind = keyof typeof hints;
 
 function isAccessDenied(error: unknown): boolean {
-  const code = systemCode(error);
+  const code = errnoCode(error);
   return code === "EACCES" || code === "EPERM";
 }
 

@@ -1,5 +1,5 @@
 import { type TimerCallback, TimerQueue, type Timers } from "../../base/timers.js";
-import { type Instant, longestTimer } from "../../base/units.js";
+import { type Instant, maxTimerDelay } from "../../base/units.js";
 import type { LbHost } from "../host.js";
 
 /** A deadline that never arrives. */
@@ -60,7 +60,7 @@ export class Agenda implements Timers {
     const now = this.#host.now();
     const due = this.#duties.map((duty) => duty.due(now));
     const delay = Math.min(...due, this.#timers.deadline() ?? never) - now;
-    this.#takeOff = this.#host.after(Math.min(Math.max(0, delay), longestTimer), () =>
+    this.#takeOff = this.#host.after(Math.min(Math.max(0, delay), maxTimerDelay), () =>
       this.#wake(),
     );
   }

@@ -1,4 +1,4 @@
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-texts.js";
 import { type Instant, type Millis, minutes } from "../../base/units.js";
 import { type Applied, maxNamed } from "../../observe/deed.js";
 import type { MemberRefusal, ProxyObservation } from "../model.js";
@@ -197,7 +197,7 @@ export class BalancerReport {
     }
     this.#shares = now;
     const nodes = new Set([...before.keys(), ...now.keys()]);
-    return [...nodes].filter((node) => before.get(node) !== now.get(node)).sort(compareTexts);
+    return [...nodes].filter((node) => before.get(node) !== now.get(node)).sort(compareStrings);
   }
 
   #next(situation: Situation): NextAction | null {

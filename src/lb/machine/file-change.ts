@@ -1,5 +1,5 @@
-import { setNewest } from "../../base/collections.js";
-import { OperatorError, reasonOf, unlessFault } from "../../base/errors.js";
+import { lruSet } from "../../base/collections.js";
+import { errorMessage, OperatorError, tryOrUndefined } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { Desired, Hold, ProxyObservation } from "../model.js";
 import type { Notes, Proxy } from "../proxy.js";
@@ -99,7 +99,7 @@ export class FileChange {
       yield* ask("check", staged, text, this.text);
     } catch (error) {
       counters.refusals += 1;
-      this.#reject(text, reasonOf(error), retryPause(config.governor.retry, this.#refusals));
+      this.#reject(text, errorMessage(error), retryPause(config.governor.retry, this.#refusals));
       this.#refusals += 1;
       yield* ask("discard");
       throw error;
@@ -107,7 +107,7 @@ export class FileChange {
       this.isChecking = false;
     }
     this.#refusals = 0;
-    setNewest(this.#shapes, shape, true, maxShapes);
+    lruSet(this.#shapes, shape, true, maxShapes);
   }
 
   #shapeOf(text: string): string {
@@ -135,7 +135,7 @@ export class FileChange {
       const copy = yield* ask("keep", text);
       host.log.warn({ file: config.file, copy }, "file was edited by hand, a copy is kept");
     } catch (error) {
-      const fields = { file: config.file, error: reasonOf(error) };
+      const fields = { file: config.file, error: errorMessage(error) };
       host.log.warn(fields, "file was edited by hand, the copy failed");
     }
   }
@@ -168,7 +168,7 @@ export class FileChange {
       yield* ask("confirm");
       this.#confirmed = hash;
     } catch (error) {
-      const fields = { balancer: this.#parts.config.name, error: reasonOf(error) };
+      const fields = { balancer: this.#parts.config.name, error: errorMessage(error) };
       this.#parts.host.log.warn(fields, "last good file not kept");
     }
   }
@@ -251,7 +251,7 @@ export function takingOver(
   if (awaited.length === 0 || text === undefined || desired.frozen) return desired;
   const taken = takenIn(notes);
   // If a pool has no block, the write reports that error later.
-  const populated = unlessFault(() => proxy.populated(text)) ?? new Set();
+  const populated = tryOrUndefined(() => proxy.populated(text)) ?? new Set();
   const kept = awaited.filter(({ name }) => populated.has(name) && !taken.includes(name));
   if (kept.length === 0) return desired;
   const holds = kept.map(({ name, servers }): Hold => {

@@ -1,4 +1,4 @@
-import { reasonOf } from "../../base/errors.js";
+import { errorMessage } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { Desired, ProxyObservation } from "../model.js";
 import { FileRefused, ProxyBusy } from "../proxy.js";
@@ -52,7 +52,8 @@ export class Reloader {
       counters.reloadFailures += 1;
       // Roll back only on an explicit rejection. After an unreachable proxy or an unverified
       // reload, the file may still be valid.
-      if (error instanceof FileRefused) yield* this.#rollBack(round, goal, text, reasonOf(error));
+      if (error instanceof FileRefused)
+        yield* this.#rollBack(round, goal, text, errorMessage(error));
       throw error;
     }
   }

@@ -1,4 +1,4 @@
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { errorMessage, OperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
   type Desired,
@@ -92,7 +92,7 @@ export class Steering {
       this.lookAfter({ ...plan, steps });
       this.#rescued = goal.version;
     } catch (error) {
-      const fields = { balancer: config.name, error: reasonOf(error) };
+      const fields = { balancer: config.name, error: errorMessage(error) };
       // A failed reconciliation or an unreachable proxy has already been logged.
       const isTold = this.hasFailed || this.observed?.trouble !== undefined;
       host.log[isTold ? "debug" : "warn"](fields, "server not taken out at once");

@@ -1,6 +1,6 @@
 import { stat } from "node:fs/promises";
-import { bareUrl } from "../../base/address.js";
-import { asFault, OperatorError, unlessFault } from "../../base/errors.js";
+import { redactUrl } from "../../base/address.js";
+import { asOperatorError, OperatorError, tryOrUndefined } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
 import { startedAt } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
@@ -90,7 +90,7 @@ export class Nginx implements Proxy {
       this.#found.set(observation, loaded);
       return observation;
     } catch (error) {
-      return unobserved(asFault(error).message);
+      return unobserved(asOperatorError(error).message);
     }
   }
 
@@ -135,7 +135,9 @@ export class Nginx implements Proxy {
     if (this.#config.template !== undefined) return text;
     const blocks = new Map([...this.#pools, generationBlock].map((name) => [name, []] as const));
     // A text without valid markers is its own shape.
-    return unlessFault(() => replaceBlocks(text, blocks, { optional: [generationBlock] })) ?? text;
+    return (
+      tryOrUndefined(() => replaceBlocks(text, blocks, { optional: [generationBlock] })) ?? text
+    );
   }
 
   async check(staged: string, text: string): Promise<void> {
@@ -184,7 +186,7 @@ export class Nginx implements Proxy {
     if (blocks.some(({ name }) => name === generationBlock)) return;
     const [begin, end] = markersOf(generationBlock);
     throw new OperatorError(
-      `${file} has no place for the generation that ${bareUrl(url)} should answer: add the lines "${begin}" and "${end}" in its location`,
+      `${file} has no place for the generation that ${redactUrl(url)} should answer: add the lines "${begin}" and "${end}" in its location`,
     );
   }
 

@@ -1,7 +1,7 @@
 import { open, stat } from "node:fs/promises";
 import { get } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
-import { bareUrl } from "../../base/address.js";
+import { redactUrl } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { diskError } from "../file/disk.js";
@@ -113,7 +113,7 @@ export async function confirmGeneration(url: string, text: string, limit: Millis
     const last = answer instanceof Error ? oneLine(answer.message) : quoted(String(answer));
     if (performance.now() > end) {
       throw new OperatorError(
-        `nginx loaded the file, but ${bareUrl(url)} answers ${last}, which is not the generation of the file`,
+        `nginx loaded the file, but ${redactUrl(url)} answers ${last}, which is not the generation of the file`,
       );
     }
     await sleep(pause);

@@ -1,5 +1,5 @@
-import { compareTexts } from "../../base/compare-texts.js";
-import { stateOf } from "../../base/member.js";
+import { compareStrings } from "../../base/compare-texts.js";
+import { getMemberState } from "../../base/member.js";
 import type { PoolConfig } from "../config/config.js";
 import { type LbMember, type MemberRefusal, type Server, serverKey, type View } from "../model.js";
 import { selects } from "../selector.js";
@@ -75,9 +75,9 @@ type MembersByName = ReadonlyMap<string, RosterMember>;
 export function rosterOf({ members, self }: View, evicted?: ReadonlySet<string>): MembersByName {
   const sorted = [...members].sort(
     (one, other) =>
-      compareTexts(one.name, other.name) ||
-      compareTexts(one.status, other.status) ||
-      compareTexts(one.ip, other.ip),
+      compareStrings(one.name, other.name) ||
+      compareStrings(one.status, other.status) ||
+      compareStrings(one.ip, other.ip),
   );
   const byName = new Map<string, RosterMember>();
   for (const member of sorted) {
@@ -112,7 +112,7 @@ export class Candidates {
     this.#pool = pool;
     this.#roster = roster;
     this.#fill(this.#dedupe(this.#matching()));
-    this.refused.sort((one, other) => compareTexts(one.node, other.node));
+    this.refused.sort((one, other) => compareStrings(one.node, other.node));
     const more = this.refused.length - maxRefusals;
     if (more <= 0) return;
     const reason = `${more} more members are refused; the first ${maxRefusals} are told one by one`;
@@ -279,6 +279,6 @@ function readEpoch(text: string): Checked<number> {
 export function wishOf({ status, tags }: LbMember, weight: number): Wish {
   if (status === "failed") return "failed";
   if (status !== "alive") return "left";
-  const state = stateOf(tags);
+  const state = getMemberState(tags);
   return state === "ready" && weight === 0 ? "draining" : state;
 }

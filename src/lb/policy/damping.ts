@@ -1,6 +1,6 @@
-import { setNewest } from "../../base/collections.js";
+import { lruSet } from "../../base/collections.js";
 import { sortedByKey } from "../../base/compare-texts.js";
-import { numberIn } from "../../base/json-object.js";
+import { asNumberInRange } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { DampingConfig } from "../config/config.js";
 import type { DampedMember } from "./decision.js";
@@ -41,7 +41,7 @@ export class Damping {
     const held = this.until(now, node) !== undefined;
     const until =
       held || value >= config.suppress ? now + this.#fallTime(value, config.reuse) : undefined;
-    setNewest(this.#penalties, node, { value, at: now, until }, maxMembers);
+    lruSet(this.#penalties, node, { value, at: now, until }, maxMembers);
   }
 
   /** Returns the time until which `node` is suppressed, or undefined if it is not. */
@@ -81,8 +81,8 @@ export class Damping {
     if (config === undefined) return;
     for (const item of objectsIn(remembered, maxMembers)) {
       if (typeof item.node !== "string") continue;
-      const value = numberIn(item.penalty, 0, config.ceiling);
-      const left = numberIn(item.left, 0, this.#fallTime(config.ceiling, config.reuse));
+      const value = asNumberInRange(item.penalty, 0, config.ceiling);
+      const left = asNumberInRange(item.left, 0, this.#fallTime(config.ceiling, config.reuse));
       if (value === undefined || left === undefined) continue;
       const until = left > elapsed ? now + left - elapsed : undefined;
       this.#penalties.set(item.node, { value, at: now - elapsed, until });

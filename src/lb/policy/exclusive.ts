@@ -1,4 +1,4 @@
-import { setNewest } from "../../base/collections.js";
+import { lruSet } from "../../base/collections.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
@@ -140,7 +140,7 @@ export class ExclusivePool implements PoolPolicy {
 
   #retire(now: Instant, endpoint: Endpoint): void {
     const until = now + lingerFor(this.#pool);
-    setNewest(this.#retired, endpoint.key, { endpoint, until }, maxRetired);
+    lruSet(this.#retired, endpoint.key, { endpoint, until }, maxRetired);
   }
 
   /**

@@ -1,4 +1,4 @@
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-texts.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { GuardConfig, PoolConfig, ProbeConfig } from "../config/config.js";
 import type { Admission, Cause, Hold, Server } from "../model.js";
@@ -75,7 +75,7 @@ export function hold(
   reason: string,
   until?: Instant,
 ): void {
-  const nodes = [...new Set(servers.map(({ node }) => node))].sort(compareTexts);
+  const nodes = [...new Set(servers.map(({ node }) => node))].sort(compareStrings);
   look.holds.push({ pool: look.pool.name, kind, nodes, reason, until });
 }
 

@@ -1,4 +1,4 @@
-import { isObject, numberIn } from "../../base/json-object.js";
+import { asNumberInRange, isObject } from "../../base/json-object.js";
 import type { Millis } from "../../base/units.js";
 import { serverKey } from "../model.js";
 import { readNodeName, readServerValues, templateTags } from "../values.js";
@@ -15,7 +15,7 @@ export function objectsIn(remembered: unknown, most: number) {
 }
 
 export function readSpan(remembered: unknown): Millis | undefined {
-  return numberIn(remembered, 0, Number.MAX_SAFE_INTEGER);
+  return asNumberInRange(remembered, 0, Number.MAX_SAFE_INTEGER);
 }
 
 export function endpointMemory({ node, ip, port, weight, tags }: Endpoint) {

@@ -1,4 +1,4 @@
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-texts.js";
 import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
@@ -115,7 +115,7 @@ export class Policy {
       refused.push(...look.candidates.refused);
       holds.push(...look.holds);
     }
-    for (const node of [...flapped].sort(compareTexts)) this.#damping.lose(now, node);
+    for (const node of [...flapped].sort(compareStrings)) this.#damping.lose(now, node);
     const ahead = deadlines.filter((at) => at !== undefined).filter((at) => at > now);
     const deadline = Math.min(...ahead);
     return {
@@ -228,7 +228,9 @@ function onePerAddress(servers: Iterable<Server>): readonly Server[] {
 
 function compareServers(one: Server, other: Server): number {
   return (
-    compareTexts(one.node, other.node) || compareTexts(one.ip, other.ip) || one.port - other.port
+    compareStrings(one.node, other.node) ||
+    compareStrings(one.ip, other.ip) ||
+    one.port - other.port
   );
 }
 

@@ -1,4 +1,4 @@
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-texts.js";
 import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { GuardConfig, PoolConfig } from "../config/config.js";
@@ -249,7 +249,7 @@ export const isLost = (entry: PoolEntry): entry is Lost => entry.loss !== undefi
 export const endpointOf = ({ endpoint }: PoolEntry): Endpoint => endpoint;
 
 export function inKeyOrder(one: PoolEntry, other: PoolEntry): number {
-  return compareTexts(one.endpoint.key, other.endpoint.key);
+  return compareStrings(one.endpoint.key, other.endpoint.key);
 }
 
 export function release(loss: ServerLoss, now: Instant, final: boolean): void {

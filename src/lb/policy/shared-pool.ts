@@ -1,4 +1,4 @@
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-texts.js";
 import type { Instant } from "../../base/units.js";
 import { admit, type Census } from "./admissions.js";
 import { isDisputed, isDoubtful, stillAnswers } from "./death.js";
@@ -66,7 +66,7 @@ export class SharedPool implements PoolPolicy {
       else this.#entries.depart(now, entry);
     }
     this.#entries.floor.forget(this.#entries.all().filter((entry) => !isLost(entry)).length);
-    return held.map(({ endpoint }) => endpoint.node).sort(compareTexts);
+    return held.map(({ endpoint }) => endpoint.node).sort(compareStrings);
   }
 
   memory(now: Instant): unknown {

@@ -1,4 +1,4 @@
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-texts.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { LbMember, View } from "../model.js";
 
@@ -81,7 +81,7 @@ export class Tenancy {
       if (this.#evicted.has(name)) return 2;
       return this.#tenants.get(address) === name ? 1 : 0;
     };
-    return (seniority(one) - seniority(other) || compareTexts(one, other)) < 0;
+    return (seniority(one) - seniority(other) || compareStrings(one, other)) < 0;
   }
 }
 

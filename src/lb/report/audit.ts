@@ -1,5 +1,5 @@
 import { appendFile, rename, stat } from "node:fs/promises";
-import { reasonOf } from "../../base/errors.js";
+import { errorMessage } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { Millis } from "../../base/units.js";
 import type { LastRound } from "./status.js";
@@ -62,7 +62,7 @@ export class Audit {
         await appendFile(this.#path, lines, { mode: 0o600 });
         this.#isComplaining = false;
       } catch (error) {
-        const fields = { file: this.#path, error: reasonOf(error) };
+        const fields = { file: this.#path, error: errorMessage(error) };
         if (!this.#isComplaining) this.#log.warn(fields, "audit lines not written");
         this.#isComplaining = true;
       }

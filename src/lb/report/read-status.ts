@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import { parseJson } from "../../base/json-object.js";
-import { systemCode, systemFault } from "../../base/system-texts.js";
+import { errnoCode, formatSystemError } from "../../base/system-texts.js";
 import type { BalancerStatus, LbStatus } from "./status.js";
 
 /** Returns the path of the status file in a state directory. */
@@ -42,7 +42,7 @@ export function readStatus(path: string): LbStatus {
     text = readFileSync(path, "utf8");
   } catch (thrown) {
     if (thrown instanceof OperatorError) throw thrown;
-    throw wrong(systemFault(thrown), thrown);
+    throw wrong(formatSystemError(thrown), thrown);
   }
   const value = parseJson(text);
   if (value === undefined) throw wrong("it is no JSON");
@@ -81,7 +81,7 @@ export function processRuns(pid: number): boolean {
     process.kill(pid, 0);
     return true;
   } catch (thrown) {
-    return systemCode(thrown) === "EPERM";
+    return errnoCode(thrown) === "EPERM";
   }
 }
 

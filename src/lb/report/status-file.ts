@@ -1,5 +1,5 @@
 import { rename, rm, writeFile } from "node:fs/promises";
-import { reasonOf } from "../../base/errors.js";
+import { errorMessage } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { LbHost } from "../host.js";
 import type { LbStatus } from "./status.js";
@@ -81,7 +81,7 @@ export class StatusFile {
       this.#isComplaining = false;
     } catch (error) {
       await rm(temporary, { force: true }).catch(() => {});
-      const fields = { file: path, error: reasonOf(error) };
+      const fields = { file: path, error: errorMessage(error) };
       if (!this.#isComplaining) this.#host.log.warn(fields, "status not written");
       this.#isComplaining = true;
     }

@@ -1,4 +1,4 @@
-import { reasonOf } from "../../base/errors.js";
+import { errorMessage } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { rewriteFile } from "../../files/in-place.js";
 import type { BalancerStatus } from "./status.js";
@@ -53,7 +53,7 @@ export class TrackFile {
       // Write in place, because keepalived briefly sees a replaced file as missing.
       rewriteFile(this.#path, Buffer.from(`${value}\n`));
     } catch (error) {
-      const fields = { file: this.#path, reason: reasonOf(error) };
+      const fields = { file: this.#path, reason: errorMessage(error) };
       if (!this.#isComplaining) this.#log.error(fields, "track file cannot be written");
       this.#isComplaining = true;
       return;

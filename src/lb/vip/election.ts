@@ -1,4 +1,4 @@
-import { stateOf, stateTag } from "../../base/member.js";
+import { getMemberState, stateTag } from "../../base/member.js";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import { ipOf, type LbConfig, type VirtualIpConfig } from "../config/config.js";
 import type { LbMember, View } from "../model.js";
@@ -302,6 +302,6 @@ function mayTake(claimant: Claimant): boolean {
 function reasonToYield({ isFit, view }: ElectionInput): string | undefined {
   if (!isFit) return "the proxy here cannot be asked";
   const own = view.members.find(({ name }) => name === view.self);
-  if (own === undefined || stateOf(own.tags) === "ready") return undefined;
+  if (own === undefined || getMemberState(own.tags) === "ready") return undefined;
   return `is ${own.tags.get(stateTag)}`;
 }

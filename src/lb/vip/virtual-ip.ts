@@ -1,4 +1,4 @@
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { errorMessage, OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import { ipOf } from "../config/config.js";
 import type { LbHost } from "../host.js";
@@ -221,7 +221,7 @@ export class VirtualIp {
   }
 
   #fail(thrown: unknown): void {
-    const reason = reasonOf(thrown);
+    const reason = errorMessage(thrown);
     if (reason === this.#trouble) return;
     this.#trouble = reason;
     this.#note("failed", reason);

@@ -1,6 +1,6 @@
-import { oncePer } from "../../base/collections.js";
-import { byName, sortedByKey } from "../../base/compare-texts.js";
-import { mixed } from "../../base/random.js";
+import { weakMemoize } from "../../base/collections.js";
+import { compareByName, sortedByKey } from "../../base/compare-texts.js";
+import { fmix32 } from "../../base/random.js";
 
 /** The fields of a member on which all agents should agree. */
 export interface ViewEntry {
@@ -53,7 +53,7 @@ export class ViewDigest {
       const fingerprint = fingerprintOf(entry);
       sorted[fingerprint.bucket]?.push(fingerprint);
     }
-    for (const bucket of sorted) bucket.sort((one, other) => byName(one.entry, other.entry));
+    for (const bucket of sorted) bucket.sort((one, other) => compareByName(one.entry, other.entry));
     const digests = sorted.map((bucket) => textDigest(bucket.map(({ digest }) => digest)));
     const present = sorted.flat().filter(({ entry }) => isPresent(entry.status));
     this.#entries = sorted.map((bucket) => bucket.map(({ entry }) => entry));
@@ -65,7 +65,9 @@ export class ViewDigest {
 
   /** Returns the members in the given buckets, sorted by name. */
   entriesIn(buckets: Iterable<number>): ViewEntry[] {
-    return [...new Set(buckets)].flatMap((bucket) => this.#entries[bucket] ?? []).sort(byName);
+    return [...new Set(buckets)]
+      .flatMap((bucket) => this.#entries[bucket] ?? [])
+      .sort(compareByName);
   }
 }
 
@@ -82,7 +84,7 @@ interface Fingerprint {
   readonly digest: string;
 }
 
-const fingerprintOf = oncePer((given: ViewEntry): Fingerprint => {
+const fingerprintOf = weakMemoize((given: ViewEntry): Fingerprint => {
   const entry = comparable(given);
   const { name, address, status, tags } = entry;
   const bucket = Number.parseInt(textDigest([name]).slice(0, 8), 16) % bucketCount;
@@ -133,5 +135,5 @@ function textDigest(texts: readonly string[]): string {
 }
 
 function finish(lane: number): string {
-  return mixed(lane).toString(16).padStart(8, "0");
+  return fmix32(lane).toString(16).padStart(8, "0");
 }

@@ -1,4 +1,4 @@
-import { compareTexts, sortedByKey } from "../../base/compare-texts.js";
+import { compareStrings, sortedByKey } from "../../base/compare-texts.js";
 import { parseObject } from "../../base/json-object.js";
 import {
   bucketCount,
@@ -162,7 +162,7 @@ export function viewDifferences(
 ): ViewDifference[] {
   const own = new Map(here.map((entry) => [entry.name, entry]));
   const theirs = new Map(there.map((entry) => [entry.name, entry]));
-  const names = [...new Set([...own.keys(), ...theirs.keys()])].sort(compareTexts);
+  const names = [...new Set([...own.keys(), ...theirs.keys()])].sort(compareStrings);
   return names.flatMap((name) => differencesOf(name, own.get(name), theirs.get(name)));
 }
 

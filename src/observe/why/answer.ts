@@ -1,4 +1,4 @@
-import { isCount, isObject } from "../../base/json-object.js";
+import { isNonNegativeInteger, isObject } from "../../base/json-object.js";
 import type { Millis } from "../../base/units.js";
 import type { RoundTrip, WallTime } from "../chronicle.js";
 import { type Account, type Fact, isAge, type Loss, maxPages } from "./account.js";
@@ -84,11 +84,11 @@ function readItem(item: readonly unknown[], node: string, now: WallTime): Item |
     const loss: Loss = { node: first, at: now - second, how: third, unheard: fourth === 1 };
     return { kind: "loss", loss };
   }
-  if (!isCount(first) || !isAge(second) || !isObject(third)) return undefined;
+  if (!isNonNegativeInteger(first) || !isAge(second) || !isObject(third)) return undefined;
   const deed = readDeed({ node, ...third, kind });
   if (deed === undefined) return undefined;
   const at = now - second;
-  const isRepeated = isCount(fourth) && fourth > 1 && isAge(fifth);
+  const isRepeated = isNonNegativeInteger(fourth) && fourth > 1 && isAge(fifth);
   const [times, until] = isRepeated ? [fourth, Math.max(at, now - fifth)] : [1, at];
   return { kind: "fact", fact: { seq: first, at, deed, times, until } };
 }
@@ -101,7 +101,7 @@ function readItem(item: readonly unknown[], node: string, now: WallTime): Item |
 export function readWhyQuestion(value: unknown) {
   if (!isObject(value)) return undefined;
   const { node, page, within } = value;
-  if (!isName(node) || !isCount(page) || page >= maxPages) return undefined;
+  if (!isName(node) || !isNonNegativeInteger(page) || page >= maxPages) return undefined;
   if (!isAge(within) || within > longestWithin) return undefined;
   return { node, within, page };
 }

@@ -1,6 +1,6 @@
-import { isCount as count } from "../../base/json-object.js";
+import { isNonNegativeInteger as count } from "../../base/json-object.js";
 import { memberEvents } from "../../base/member.js";
-import { counted } from "../../base/phrases.js";
+import { pluralize } from "../../base/phrases.js";
 import { type Deed, type DeedOf, maxNamed } from "../deed.js";
 import { isAge as time } from "./account.js";
 import type { Words } from "./verdict.js";
@@ -286,7 +286,7 @@ const tcp = {
 function sayGone({ by, confirmations, node, state, why }: DeedOf<"gone">, words: Words): string {
   const name = words.name(node);
   if (state === "left") return `${name} left${by === node ? " on purpose" : ""}`;
-  const agreed = confirmations === 0 ? "" : ` (${counted(confirmations, "other")} agreed)`;
+  const agreed = confirmations === 0 ? "" : ` (${pluralize(confirmations, "other")} agreed)`;
   if (why === "told") return `${name} failed, says ${words.name(by)}`;
   const reason = why === "refused" ? "its host refuses connections" : "it did not refute in time";
   return `${name} failed: ${reason}${agreed}`;

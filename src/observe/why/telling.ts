@@ -1,5 +1,5 @@
-import { firstIndex } from "../../base/collections.js";
-import { compareTexts } from "../../base/compare-texts.js";
+import { binarySearch } from "../../base/collections.js";
+import { compareStrings } from "../../base/compare-texts.js";
 import {
   type Chronicle,
   type Entry,
@@ -113,7 +113,7 @@ function lossesOf(
     losses.set(loss.node, { ...loss, how, unheard });
   }
   return [...losses.values()]
-    .sort((one, other) => other.at - one.at || compareTexts(one.node, other.node))
+    .sort((one, other) => other.at - one.at || compareStrings(one.node, other.node))
     .slice(0, maxLosses);
 }
 
@@ -126,7 +126,7 @@ function nearTo(moments: readonly WallTime[]): (at: WallTime) => boolean {
   return (at) => {
     // Find the first time that is not too early, then check that it is not too late.
     const moment =
-      sorted[firstIndex(0, sorted.length, (index) => (sorted[index] ?? 0) >= at - nearBy)];
+      sorted[binarySearch(0, sorted.length, (index) => (sorted[index] ?? 0) >= at - nearBy)];
     return moment !== undefined && moment <= at + nearBy;
   };
 }

@@ -1,4 +1,4 @@
-import { compareTexts } from "../../base/compare-texts.js";
+import { compareStrings } from "../../base/compare-texts.js";
 import type { WallTime } from "../chronicle.js";
 import type { Deed } from "../deed.js";
 import { type Account, type Testimony, tellers, testimoniesOf } from "./account.js";
@@ -32,7 +32,8 @@ const sameWithin = 40_000;
 export function timelineOf(accounts: readonly Account[]): TimelineRow[] {
   const told = accounts.flatMap(testimoniesOf);
   told.sort(
-    (one, other) => one.at - other.at || compareTexts(one.from, other.from) || one.seq - other.seq,
+    (one, other) =>
+      one.at - other.at || compareStrings(one.from, other.from) || one.seq - other.seq,
   );
   const groups: Group[] = [];
   const latest = new Map<string, Group>();

@@ -1,4 +1,4 @@
-import { intBelow, type Random } from "../../base/random.js";
+import { type Random, randomIntBelow } from "../../base/random.js";
 import type { Instant, Millis } from "../../base/units.js";
 import {
   compactionBytes,
@@ -61,7 +61,7 @@ export class VirtualDisk {
     const written = this.#text.length - this.#lastWrite;
     if (fate === "lost") this.#text = "";
     if (fate === "torn") {
-      this.#text = this.#text.slice(0, this.#lastWrite + intBelow(random, written + 1));
+      this.#text = this.#text.slice(0, this.#lastWrite + randomIntBelow(random, written + 1));
     }
     this.#lastWrite = this.#text.length;
   }

@@ -1,4 +1,4 @@
-import { firstIndex } from "../../base/collections.js";
+import { binarySearch } from "../../base/collections.js";
 import type { Bytes } from "../../base/units.js";
 import { concat, sameContents } from "../../wire/plain-bytes.js";
 
@@ -115,6 +115,6 @@ export class ListFinder {
     const high = Math.min(this.#changed[this.#nextChange] ?? list.length, list.length);
     const limit = list.startOf(low) + room;
     if (list.startOf(high) <= limit) return high;
-    return firstIndex(low, high, (place) => list.startOf(place + 1) > limit);
+    return binarySearch(low, high, (place) => list.startOf(place + 1) > limit);
   }
 }

@@ -1,4 +1,4 @@
-import { intBelow, type Random } from "../../base/random.js";
+import { type Random, randomIntBelow } from "../../base/random.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
 
 /** Baseline network behaviour when no fault is injected. */
@@ -121,11 +121,11 @@ export class Network {
   /** Returns `payload`, or a corrupted copy if a corruption fault triggers. */
   spoiled(from: number, to: number, payload: Bytes): Bytes {
     if (!this.#happens(this.#rate("corruption", from, to))) return payload;
-    if (this.#happens(0.3)) return payload.slice(0, intBelow(this.#random, payload.length));
+    if (this.#happens(0.3)) return payload.slice(0, randomIntBelow(this.#random, payload.length));
     const spoiled = payload.slice();
-    for (let left = 1 + intBelow(this.#random, 8); left > 0; left -= 1) {
-      const index = intBelow(this.#random, spoiled.length);
-      spoiled[index] = (spoiled[index] as number) ^ (1 << intBelow(this.#random, 8));
+    for (let left = 1 + randomIntBelow(this.#random, 8); left > 0; left -= 1) {
+      const index = randomIntBelow(this.#random, spoiled.length);
+      spoiled[index] = (spoiled[index] as number) ^ (1 << randomIntBelow(this.#random, 8));
     }
     return spoiled;
   }

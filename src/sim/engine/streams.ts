@@ -1,6 +1,6 @@
 import { type Address, formatAddress } from "../../base/address.js";
 import { assert } from "../../base/errors.js";
-import { intBelow, type Random } from "../../base/random.js";
+import { type Random, randomIntBelow } from "../../base/random.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
 import type { StreamId } from "../../swim/host.js";
 import type { Hosts } from "./hosts.js";
@@ -78,7 +78,7 @@ export class SimulatedTcp {
     if (end === undefined) return;
     for (let from = 0; from < bytes.length; ) {
       // Vary the chunk size, because a reader may receive one segment or many at once.
-      const size = segmentBytes * (1 + intBelow(this.#random, 16));
+      const size = segmentBytes * (1 + randomIntBelow(this.#random, 16));
       end.unsent.push(bytes.slice(from, from + size));
       from += size;
     }

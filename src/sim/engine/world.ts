@@ -211,7 +211,7 @@ export class World {
   runUntil(end: Instant): void {
     for (let at = this.#events.nextAt; at <= end; at = this.#events.nextAt) {
       this.now = at;
-      const item = this.#events.take();
+      const item = this.#events.pop();
       if (typeof item === "function") item();
       else if (item instanceof Process) item.handleTimer();
       else if (item !== undefined)

@@ -8,7 +8,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { dirname } from "node:path";
-import { OperatorError, reasonOf } from "../../base/errors.js";
+import { errorMessage, OperatorError } from "../../base/errors.js";
 import type { DetectionSummary } from "../engine/scenario/summary.js";
 import type { SizeResult } from "./job.js";
 import { type Plot, plotsOf } from "./plots.js";
@@ -33,7 +33,7 @@ interface Report {
  */
 export function reportWriter(path: string, assets: URL): (report: Report) => void {
   const unwritable = (cause: unknown): OperatorError =>
-    new OperatorError(`-html=${path}: cannot be written: ${reasonOf(cause)}`, { cause });
+    new OperatorError(`-html=${path}: cannot be written: ${errorMessage(cause)}`, { cause });
   try {
     if (statSync(path, { throwIfNoEntry: false })?.isDirectory() === true) {
       throw new Error("it is a directory");

@@ -1,6 +1,6 @@
 import { Worker } from "node:worker_threads";
 import { OperatorError } from "../../base/errors.js";
-import { systemCode } from "../../base/system-texts.js";
+import { errnoCode } from "../../base/system-texts.js";
 import type { Job, JobProgress, SizeResult, WorkerMessage } from "./job.js";
 import { memory } from "./units.js";
 
@@ -61,7 +61,7 @@ export async function simulate(
 
 /** Returns true if either the heap or an off-heap allocation ran out of memory. */
 function isOutOfMemory(error: unknown): boolean {
-  if (systemCode(error) === "ERR_WORKER_OUT_OF_MEMORY") return true;
+  if (errnoCode(error) === "ERR_WORKER_OUT_OF_MEMORY") return true;
   return error instanceof RangeError && /allocation failed|maximum size/.test(error.message);
 }
 

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { type PathFindings, pathCheck, pathFault } from "../../../src/agent/net/path-check.js";
 import type { ProbedPath } from "../../../src/agent/net/reach-probe.js";
 import { parseIp } from "../../../src/base/address.js";
-import type { Fields, Log } from "../../../src/base/log.js";
+import type { Log, LogFields } from "../../../src/base/log.js";
 import type { Bytes } from "../../../src/base/units.js";
 import { Chronicle } from "../../../src/observe/chronicle.js";
 import type { Reached } from "../../../src/observe/reach.js";
@@ -66,7 +66,7 @@ describe("diagnosePath", () => {
 function check(probed: ProbedPath) {
   let now = 0;
   const chronicle = new Chronicle(() => ++now);
-  const warnings: { fields: Fields; message: string }[] = [];
+  const warnings: { fields: LogFields; message: string }[] = [];
   const probes: number[] = [];
   const quiet = (): void => {};
   const log: Log = {

@@ -1,5 +1,5 @@
 import { expect } from "vitest";
-import { intBelow, SeededRandom } from "../../../src/base/random.js";
+import { randomIntBelow, SeededRandom } from "../../../src/base/random.js";
 import { type Instant, type Millis, seconds } from "../../../src/base/units.js";
 import { isValid } from "./fake-proxy.js";
 import type { VirtualBalancer } from "./virtual-balancer.js";
@@ -104,7 +104,7 @@ export class History {
 
   #join(node: string): void {
     const member = this.#world.members.get(node);
-    const moves = intBelow(this.#random, 3) === 0;
+    const moves = randomIntBelow(this.#random, 3) === 0;
     this.#addresses += 1;
     const ip =
       moves || member === undefined
@@ -139,7 +139,7 @@ export class History {
 
   #weight(node: string): void {
     if (this.#world.members.get(node)?.status !== "alive") return;
-    this.#world.set(node, { tag: ["weight", String(1 + intBelow(this.#random, 256))] });
+    this.#world.set(node, { tag: ["weight", String(1 + randomIntBelow(this.#random, 256))] });
   }
 
   #goes(ip: string): void {
@@ -162,7 +162,7 @@ export class History {
   #edit(): void {
     const { file } = this.#world;
     const lines = (file.text ?? "").split("\n");
-    const drop = intBelow(this.#random, lines.length);
+    const drop = randomIntBelow(this.#random, lines.length);
     const comment = `# by hand ${this.#addresses++}`;
     file.text = [comment, ...lines.filter((line, at) => at !== drop && !line.startsWith("#"))].join(
       "\n",
@@ -183,7 +183,7 @@ export class History {
     const { proxy, file, host } = this.#world;
     this.#endTrouble();
     this.#hasTrouble = true;
-    this.#troubleUntil = host.now() + intBelow(this.#random, longestTrouble);
+    this.#troubleUntil = host.now() + randomIntBelow(this.#random, longestTrouble);
     const verb = this.#pick(["render", "check", "perform", "reload", "observe"] as const);
     const kind = this.#pick(["fails", "slow", "away", "disk"] as const);
     if (kind === "fails") proxy.failing.set(verb, `${verb} failed`);
@@ -207,13 +207,13 @@ export class History {
     const { proxy, host } = this.#world;
     const server = this.#pick(proxy.servers);
     if (server === undefined) return;
-    server.inUse = 1 + intBelow(this.#random, 3);
+    server.inUse = 1 + randomIntBelow(this.#random, 3);
     host.after(700, () => {
       server.inUse = 0;
     });
   }
 
   #pick<T>(from: readonly T[]): T {
-    return from[intBelow(this.#random, from.length)] as T;
+    return from[randomIntBelow(this.#random, from.length)] as T;
   }
 }

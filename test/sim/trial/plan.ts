@@ -1,4 +1,4 @@
-import { intBelow, type Random, SeededRandom } from "#base/random.js";
+import { type Random, randomIntBelow, SeededRandom } from "#base/random.js";
 import { hours, type Instant, type Millis, seconds } from "#base/units.js";
 import type { DiskFate } from "#sim/disk.js";
 import type { Conditions, Links } from "#sim/network.js";
@@ -72,15 +72,15 @@ const longTroubles = 12;
  */
 export function drawPlan(seed: number): TrialPlan {
   const random = new SeededRandom(seed, 0xa1b);
-  const large = intBelow(random, largeGroups) === 0;
-  const long = intBelow(random, longTroubles) === 0 && !large;
+  const large = randomIntBelow(random, largeGroups) === 0;
+  const long = randomIntBelow(random, longTroubles) === 0 && !large;
   const size = large ? 30 : 2 + Math.floor(random.next() * random.next() * (long ? 7 : 11));
-  const trouble = seconds((long ? 400 : 20) + intBelow(random, large ? 20 : long ? 300 : 60));
+  const trouble = seconds((long ? 400 : 20) + randomIntBelow(random, large ? 20 : long ? 300 : 60));
   const encrypted = chance(random, 0.25);
   const kinds = (Object.keys(odds) as Kind[])
     .filter((kind) => random.next() < odds[kind])
     .filter((kind) => encrypted || !onlyEncrypted.has(kind));
-  const count = kinds.length === 0 ? 0 : 1 + intBelow(random, long ? 20 : 12);
+  const count = kinds.length === 0 ? 0 : 1 + randomIntBelow(random, long ? 20 : 12);
   const drift = chance(random, 0.3) ? pick(random, [0.01, 0.01, 0.1]) : 0;
   return {
     seed,
@@ -95,7 +95,7 @@ export function drawPlan(seed: number): TrialPlan {
       // others.
       const own = new SeededRandom(seed, 0xb000 + index);
       const kind = pick(own, kinds);
-      const begin = intBelow(own, trouble);
+      const begin = randomIntBelow(own, trouble);
       const lasting = isAction(kind) ? 0 : 100 + Math.floor(trouble * own.next() * own.next());
       const end = Math.min(begin + lasting, trouble);
       return { ...drawFault(own, kind, index, size), begin, end };
@@ -124,20 +124,20 @@ function drawSettings(random: Random) {
     eventBuffer: pick<number>(random, [2, 16, 512, 512]),
     coalescePeriod: pick<Millis>(random, [0, 3_000]),
     userCoalescePeriod: pick<Millis>(random, [0, 3_000]),
-    reconnectTimeout: forgets ? seconds(40 + intBelow(random, 60)) : hours(24),
-    tombstoneTimeout: forgets ? seconds(40 + intBelow(random, 60)) : hours(24),
+    reconnectTimeout: forgets ? seconds(40 + randomIntBelow(random, 60)) : hours(24),
+    tombstoneTimeout: forgets ? seconds(40 + randomIntBelow(random, 60)) : hours(24),
   };
 }
 
 /** Generates a node whose clock rate deviates by at most `drift`. */
 function drawNode(random: Random, drift: number): NodePlan {
   return {
-    startAt: intBelow(random, 2_000),
+    startAt: randomIntBelow(random, 2_000),
     snapshot: chance(random, 0.5),
     rejoins: chance(random, 0.5),
     introduced: chance(random, 0.7),
     rate: drift > 0 ? 1 - drift + 2 * drift * random.next() : 1,
-    offset: drift > 0 ? intBelow(random, 1_000_000) : 0,
+    offset: drift > 0 ? randomIntBelow(random, 1_000_000) : 0,
   };
 }
 
@@ -148,28 +148,28 @@ function isAction(kind: Kind): boolean {
 const comebacks = ["never", "same", "same", "elsewhere"] as const;
 
 function drawFault(random: Random, kind: Kind, index: number, size: number): Fault {
-  const node = intBelow(random, size);
+  const node = randomIntBelow(random, size);
   switch (kind) {
     case "event": {
       const coalesce = chance(random, 0.3);
-      const name = coalesce ? `wave-${intBelow(random, 2)}` : `event-${index}`;
-      return { kind, node, name, bytes: intBelow(random, 300), coalesce };
+      const name = coalesce ? `wave-${randomIntBelow(random, 2)}` : `event-${index}`;
+      return { kind, node, name, bytes: randomIntBelow(random, 300), coalesce };
     }
     case "burst":
       return { kind, node, name: `burst-${index}`, count: pick(random, [20, 100, 700]) };
     case "rotation":
-      return { kind, node, key: 1 + intBelow(random, 3) };
+      return { kind, node, key: 1 + randomIntBelow(random, 3) };
     case "twin":
     case "pause":
     case "block":
     case "full-disk":
       return { kind, node };
     case "query":
-      return { kind, node, name: `query-${index}`, relayFactor: intBelow(random, 3) };
+      return { kind, node, name: `query-${index}`, relayFactor: randomIntBelow(random, 3) };
     case "tags":
       return { kind, node, value: `v${index}` };
     case "force-leave":
-      return { kind, node, target: intBelow(random, size), prune: chance(random, 0.3) };
+      return { kind, node, target: randomIntBelow(random, size), prune: chance(random, 0.3) };
     case "leave":
       return { kind, node, comeback: pick(random, comebacks) };
     case "crash": {
@@ -178,7 +178,7 @@ function drawFault(random: Random, kind: Kind, index: number, size: number): Fau
       return { kind, node, comeback, disk, hostEnds: chance(random, 0.3) };
     }
     case "partition": {
-      const period = chance(random, 0.3) ? 200 + intBelow(random, 10_000) : 0;
+      const period = chance(random, 0.3) ? 200 + randomIntBelow(random, 10_000) : 0;
       return { kind, period, ...drawLinks(random, size) };
     }
     case "filter":
@@ -187,19 +187,19 @@ function drawFault(random: Random, kind: Kind, index: number, size: number): Fau
       return { kind, rate: 0.05 + 0.6 * random.next(), ...drawLinks(random, size) };
     case "delay": {
       const most = chance(random, 0.2) ? 5_000 : 600;
-      return { kind, extra: 10 + intBelow(random, most), ...drawLinks(random, size) };
+      return { kind, extra: 10 + randomIntBelow(random, most), ...drawLinks(random, size) };
     }
     case "corruption":
     case "duplication":
       return { kind, rate: random.next(), ...drawLinks(random, size) };
     case "reordering": {
-      const time = 1 + intBelow(random, 300);
+      const time = 1 + randomIntBelow(random, 300);
       return { kind, rate: random.next(), time, ...drawLinks(random, size) };
     }
     case "bandwidth":
       return {
         kind,
-        perSecond: 1_000 + intBelow(random, 20_000),
+        perSecond: 1_000 + randomIntBelow(random, 20_000),
         nodes: drawGroup(random, size)[0],
       };
     case "refusal":
@@ -215,7 +215,7 @@ function drawLinks(random: Random, size: number): Links {
   const [some, rest] = drawGroup(random, size);
   // Sometimes affect only one other node, because the invariants are stricter for nodes without
   // faults.
-  const one = rest[intBelow(random, Math.max(1, rest.length))];
+  const one = rest[randomIntBelow(random, Math.max(1, rest.length))];
   const others = one !== undefined && chance(random, 0.3) ? [one] : rest;
   const both = chance(random, 0.6);
   const all = [...some, ...others];
@@ -250,5 +250,5 @@ function chance(random: Random, share: number): boolean {
 }
 
 export function pick<T>(random: Random, choices: readonly T[]): T {
-  return choices[intBelow(random, choices.length)] as T;
+  return choices[randomIntBelow(random, choices.length)] as T;
 }

@@ -1,4 +1,4 @@
-import { assert, reasonOf } from "#base/errors.js";
+import { assert, errorMessage } from "#base/errors.js";
 import { SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { Process } from "#sim/process.js";
@@ -83,7 +83,7 @@ class Trial {
     } catch (thrown) {
       const rule = thrown instanceof Violation ? thrown.rule : "nothing throws";
       const stack = thrown instanceof Violation ? "" : `\n${(thrown as Error).stack ?? ""}`;
-      failure = { rule, message: `${reasonOf(thrown)}${stack}` };
+      failure = { rule, message: `${errorMessage(thrown)}${stack}` };
     }
     const { digest, lines } = this.#history;
     const { falseAlarms } = this.#watch;

@@ -1,5 +1,5 @@
-import { occurrences } from "../../../base/collections.js";
-import { compareTexts } from "../../../base/compare-texts.js";
+import { countOccurrences } from "../../../base/collections.js";
+import { compareStrings } from "../../../base/compare-texts.js";
 import { type Account, sum, tellers } from "../account.js";
 import type { Evidence } from "../evidence.js";
 import type { Rule } from "../verdict.js";
@@ -129,7 +129,9 @@ export const hostGone: Rule = (evidence, words, name) => {
 
 /** Returns the members that at least half of the detectors also lost at about the same time. */
 function matesOf(evidence: Evidence, losers: readonly Account[]): string[] {
-  const counts = occurrences(losers.flatMap((one) => evidence.alsoMissed(one, "lost", "told")));
+  const counts = countOccurrences(
+    losers.flatMap((one) => evidence.alsoMissed(one, "lost", "told")),
+  );
   const others = new Set(tellers(losers));
   // A member that the subject also lost was not on its side; each may have been isolated
   // separately.
@@ -137,5 +139,5 @@ function matesOf(evidence: Evidence, losers: readonly Account[]): string[] {
   return [...counts]
     .filter(([name, count]) => !others.has(name) && count * 2 >= losers.length)
     .map(([name]) => name)
-    .sort(compareTexts);
+    .sort(compareStrings);
 }

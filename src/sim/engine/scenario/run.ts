@@ -1,5 +1,5 @@
 import { assert } from "../../../base/errors.js";
-import { intBelow, type Random, SeededRandom, shuffle } from "../../../base/random.js";
+import { type Random, randomIntBelow, SeededRandom, shuffle } from "../../../base/random.js";
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
 import type { Serf } from "../../../serf/serf.js";
 import type { Timing } from "../../../swim/config.js";
@@ -175,7 +175,9 @@ class ScenarioRun {
   #spread(kind: "event" | "tags", say: (serf: Serf, now: Instant) => void): Spread {
     this.#begin(kind);
     const { staying } = this.#roles;
-    const { process } = this.#world.node(staying[intBelow(this.#random, staying.length)] ?? 0);
+    const { process } = this.#world.node(
+      staying[randomIntBelow(this.#random, staying.length)] ?? 0,
+    );
     assert(process !== undefined, "a member that stays runs");
     const spread = this.#onlooker.expect(kind, process.node);
     process.feed((now) => say(process.serf, now));
