@@ -1,7 +1,7 @@
 import { formatHostPort } from "../base/address.js";
 import { OperatorError, withPrefixAsync, wrapOperatorError } from "../base/errors.js";
 import { stripQuotes } from "../base/shell-words.js";
-import { portNumber } from "../files/port-number.js";
+import { parsePortOrService } from "../files/port-number.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
 import { type Arguments, flags, type OptionSpec, type Terminal } from "./command.js";
@@ -131,7 +131,7 @@ function parseHostPort(address: string): { host: string; port: number } {
       `address ${address}: ${colons ? "too many colons in address" : "missing port in address"}`,
     );
   }
-  const number = portNumber(port) ?? Number.POSITIVE_INFINITY;
+  const number = parsePortOrService(port) ?? Number.POSITIVE_INFINITY;
   if (number > 65_535) throw wrong(`address ${port}: invalid port`);
   return { host: bracketed || plain || "localhost", port: number };
 }

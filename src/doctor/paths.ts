@@ -2,7 +2,7 @@ import { constants, type Dirent, openSync, readdirSync, readSync } from "node:fs
 import { basename, dirname, isAbsolute, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { suggest } from "../base/suggest.js";
-import { withFile } from "../files/read-text.js";
+import { withFileDescriptor } from "../files/read-text.js";
 import { isAllowed, kindOfPath, unlessRefused } from "../system/paths.js";
 import { type Findings, pathWord } from "./finding.js";
 
@@ -50,7 +50,10 @@ export function nearTo(path: string, hints: readonly string[] = []): string | un
 export function beginningOf(path: string, bytes = 256 * 1024): Buffer {
   const buffer = Buffer.alloc(bytes);
   const read = (file: number): number => readSync(file, buffer, 0, bytes, 0);
-  return buffer.subarray(0, unlessRefused(() => withFile(openSync(path, "r"), read)) ?? 0);
+  return buffer.subarray(
+    0,
+    unlessRefused(() => withFileDescriptor(openSync(path, "r"), read)) ?? 0,
+  );
 }
 
 /** Reads the first 64 KiB of a config file or script, to be searched for ports and paths. */

@@ -4,7 +4,7 @@ import { countOccurrences } from "../base/collections.js";
 import { catchOperatorError, tryOrUndefined } from "../base/errors.js";
 import { balancerTag, getMemberState, type Member } from "../base/member.js";
 import { parseFirstCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
-import { readAnyText } from "../files/read-text.js";
+import { readTextAnyEncoding } from "../files/read-text.js";
 import type { LbConfig } from "../lb/config/config.js";
 import { guessKind, readLbConfig } from "../lb/config/config-file.js";
 import { serversOf } from "../lb/haproxy/config-servers.js";
@@ -154,7 +154,7 @@ async function examineListed(file: string, scene: Scene, handler?: string): Prom
   const { contact, variables } = scene;
   const findings = new Findings("pool-members", `members in ${file}`);
   if (contact === undefined) return [];
-  const text = await readAnyText(file).catch(() => undefined);
+  const text = await readTextAnyEncoding(file).catch(() => undefined);
   if (text === undefined) return [];
   const listed = new Set(serversOf(new ConfigText(text)).map(({ ip }) => ip));
   const isListed = ({ address }: Member): boolean => listed.has(formatIp(address.ip));

@@ -1,5 +1,5 @@
 import { asOperatorError, catchOperatorError, type OperatorError } from "../base/errors.js";
-import { readAnyText } from "../files/read-text.js";
+import { readTextAnyEncoding } from "../files/read-text.js";
 import { Findings, type Found } from "./finding.js";
 import { inspectHaproxy } from "./haproxy.js";
 import type { Inspection, ProxyQuestion } from "./inspection.js";
@@ -41,7 +41,7 @@ export async function examineProxy(question: ProxyQuestion, deps: ServerDeps): P
   const { inspect, sample, title } = kinds[proxy.kind];
   const config = new Findings("proxy-config", file);
   const isThere = isReadableFile(file, config, sample);
-  const text = isThere ? await readAnyText(file) : "";
+  const text = isThere ? await readTextAnyEncoding(file) : "";
   const inspection = await inspect(question, text);
   const program = new Findings("proxy-program", title);
   const named = proxy.binary ?? inspection.program ?? proxy.kind;

@@ -1,6 +1,6 @@
 import { networkInterfaces } from "node:os";
 import { parseFirstCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
-import { readAnyText } from "../files/read-text.js";
+import { readTextAnyEncoding } from "../files/read-text.js";
 import { ipOf, type LbConfig } from "../lb/config/config.js";
 import type { View } from "../lb/model.js";
 import type { LbStatus } from "../lb/report/status.js";
@@ -88,7 +88,7 @@ const checkTimeout = 10_000;
 export async function examineKeepalived(file: string, path: string): Promise<Found> {
   const findings = new Findings("keepalived", file);
   if (!isReadableFile(file, findings, "handlers/lb/keepalived.conf")) return findings.all;
-  const text = await readAnyText(file);
+  const text = await readTextAnyEncoding(file);
   await checkWords(file, path, findings);
   for (const block of blocksOf(text)) {
     if (/^vrrp_script\b/.test(block.title)) examineScript(block, file, path, findings);

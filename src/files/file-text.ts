@@ -13,24 +13,24 @@ export interface FileText {
   readonly encoding: Encoding;
 }
 
-const utf8Mark = Buffer.of(0xef, 0xbb, 0xbf);
-const utf16leMark = Buffer.of(0xff, 0xfe);
-const utf16beMark = Buffer.of(0xfe, 0xff);
+const utf8Bom = Buffer.of(0xef, 0xbb, 0xbf);
+const utf16leBom = Buffer.of(0xff, 0xfe);
+const utf16beBom = Buffer.of(0xfe, 0xff);
 
 /**
  * Decodes a file in any encoding without loss, so that {@link encodeFileText} reproduces every
  * unedited byte.
  */
-export function decodeAnyText(bytes: Buffer): FileText {
-  if (startsWith(bytes, utf8Mark) && isUtf8(bytes)) {
-    return { text: bytes.toString("utf8", utf8Mark.length), encoding: "utf8 bom" };
+export function decodeLossless(bytes: Buffer): FileText {
+  if (startsWith(bytes, utf8Bom) && isUtf8(bytes)) {
+    return { text: bytes.toString("utf8", utf8Bom.length), encoding: "utf8 bom" };
   }
-  const isWhole = bytes.length % 2 === 0;
-  if (startsWith(bytes, utf16leMark) && isWhole) {
-    return { text: bytes.toString("utf16le", utf16leMark.length), encoding: "utf16le bom" };
+  const hasEvenLength = bytes.length % 2 === 0;
+  if (startsWith(bytes, utf16leBom) && hasEvenLength) {
+    return { text: bytes.toString("utf16le", utf16leBom.length), encoding: "utf16le bom" };
   }
-  if (startsWith(bytes, utf16beMark) && isWhole) {
-    return { text: swapped(bytes).toString("utf16le", 2), encoding: "utf16be bom" };
+  if (startsWith(bytes, utf16beBom) && hasEvenLength) {
+    return { text: swapByteOrder(bytes).toString("utf16le", 2), encoding: "utf16be bom" };
   }
   if (isUtf8(bytes)) return { text: bytes.toString("utf8"), encoding: "utf8" };
   return { text: bytes.toString("latin1"), encoding: "bytes" };
@@ -45,11 +45,11 @@ export function encodeFileText({ text, encoding }: FileText): Buffer {
     case "utf8":
       return Buffer.from(text);
     case "utf8 bom":
-      return Buffer.concat([utf8Mark, Buffer.from(text)]);
+      return Buffer.concat([utf8Bom, Buffer.from(text)]);
     case "utf16le bom":
-      return Buffer.concat([utf16leMark, Buffer.from(text, "utf16le")]);
+      return Buffer.concat([utf16leBom, Buffer.from(text, "utf16le")]);
     case "utf16be bom":
-      return swapped(Buffer.concat([utf16leMark, Buffer.from(text, "utf16le")]));
+      return swapByteOrder(Buffer.concat([utf16leBom, Buffer.from(text, "utf16le")]));
     case "bytes":
       return Buffer.from(text, /[^\0-\xff]/.test(text) ? "utf8" : "latin1");
   }
@@ -61,11 +61,11 @@ export function encodeFileText({ text, encoding }: FileText): Buffer {
  * content.
  */
 export function decodeFileText(bytes: Buffer): string {
-  const { text, encoding } = decodeAnyText(bytes);
-  if (text.includes("\0")) throw new OperatorError(`${nulFault(bytes)}; save it as UTF-8`);
+  const { text, encoding } = decodeLossless(bytes);
+  if (text.includes("\0")) throw new OperatorError(`${describeNulBytes(bytes)}; save it as UTF-8`);
   if (encoding !== "bytes") return text;
   throw new OperatorError(
-    `line ${firstForeignLine(bytes)} is not UTF-8, it may be Windows-1252 or Latin-1; save the file as UTF-8`,
+    `line ${findFirstInvalidLine(bytes)} is not UTF-8, it may be Windows-1252 or Latin-1; save the file as UTF-8`,
   );
 }
 
@@ -73,23 +73,23 @@ export function decodeFileText(bytes: Buffer): string {
  * Converts a file that gossipd wrote back to plain UTF-8, in case an editor has saved it with a
  * byte-order mark. Invalid UTF-8, for example from a truncated write, is returned unchanged.
  */
-export function withoutMark(bytes: Buffer): Buffer {
+export function stripBom(bytes: Buffer): Buffer {
   // Fast path for large snapshots: every BOM starts with a byte of at least 0xef.
   if ((bytes[0] ?? 0) < 0xef) return bytes;
-  const { text, encoding } = decodeAnyText(bytes);
+  const { text, encoding } = decodeLossless(bytes);
   return encoding.endsWith("bom") ? Buffer.from(text) : bytes;
 }
 
-function startsWith(bytes: Buffer, mark: Buffer): boolean {
-  return bytes.subarray(0, mark.length).equals(mark);
+function startsWith(bytes: Buffer, prefix: Buffer): boolean {
+  return bytes.subarray(0, prefix.length).equals(prefix);
 }
 
-function swapped(bytes: Buffer): Buffer {
+function swapByteOrder(bytes: Buffer): Buffer {
   return Buffer.from(bytes).swap16();
 }
 
 /** Explains why a file contains NUL bytes. In UTF-16, every ASCII character is paired with one. */
-function nulFault([first, second]: Buffer): string {
+function describeNulBytes([first, second]: Buffer): string {
   const isUtf16 = (first === 0) !== (second === 0);
   return isUtf16
     ? "it is UTF-16 without a byte-order mark"
@@ -100,8 +100,8 @@ function nulFault([first, second]: Buffer): string {
  * Returns the number of the first line with invalid UTF-8. Decoding replaces invalid bytes with
  * U+FFFD, so the first byte that changes in a round trip locates the error.
  */
-function firstForeignLine(bytes: Buffer): number {
-  const repaired = Buffer.from(bytes.toString("utf8"));
-  const at = bytes.findIndex((byte, index) => byte !== repaired[index]);
-  return bytes.toString("latin1", 0, at).split("\n").length;
+function findFirstInvalidLine(bytes: Buffer): number {
+  const roundTripped = Buffer.from(bytes.toString("utf8"));
+  const offset = bytes.findIndex((byte, index) => byte !== roundTripped[index]);
+  return bytes.toString("latin1", 0, offset).split("\n").length;
 }

@@ -1,19 +1,25 @@
 import { constants, fsyncSync, ftruncateSync, openSync, readFileSync, writeSync } from "node:fs";
 import type { Bytes } from "../base/units.js";
-import { withFile } from "./read-text.js";
+import { withFileDescriptor } from "./read-text.js";
 
 /**
  * Error codes that mean a file cannot be replaced by a rename: the directory is read-only or not
  * writable by this user, or the file is a bind mount, as is common in containers.
  */
-const onlyInPlace: ReadonlySet<string> = new Set(["EACCES", "EBUSY", "EPERM", "EROFS", "EXDEV"]);
+const inPlaceErrorCodes: ReadonlySet<string> = new Set([
+  "EACCES",
+  "EBUSY",
+  "EPERM",
+  "EROFS",
+  "EXDEV",
+]);
 
 /**
  * Whether the error code rules out an atomic replace, so that the file must be overwritten in
  * place.
  */
-export function isOnlyInPlace(code: string | undefined): boolean {
-  return code !== undefined && onlyInPlace.has(code);
+export function requiresInPlaceWrite(code: string | undefined): boolean {
+  return code !== undefined && inPlaceErrorCodes.has(code);
 }
 
 /**
@@ -24,7 +30,7 @@ export function isOnlyInPlace(code: string | undefined): boolean {
  * file, so a full disk fails before any content is lost. After each write the file holds either the
  * complete old text or the complete new text.
  */
-export function writesInPlace(
+export function planInPlaceWrites(
   bytes: Bytes,
   oldLength: number,
 ): readonly { readonly bytes: Bytes; readonly position: number }[] {
@@ -38,27 +44,27 @@ export function writesInPlace(
  * Overwrites or creates a file in place; see {@link planInPlaceWrites}. Throws the underlying
  * system error.
  */
-export function rewriteFile(path: string, bytes: Bytes): void {
-  withFile(openSync(path, constants.O_RDWR | constants.O_CREAT), (file) => {
-    const before = readFileSync(file);
+export function writeFileInPlace(path: string, bytes: Bytes): void {
+  withFileDescriptor(openSync(path, constants.O_RDWR | constants.O_CREAT), (fd) => {
+    const original = readFileSync(fd);
     try {
-      overwrite(file, bytes, before.length);
+      overwrite(fd, bytes, original.length);
     } catch (error) {
-      overwrite(file, before, before.length);
+      overwrite(fd, original, original.length);
       throw error;
     }
   });
 }
 
-function overwrite(file: number, bytes: Bytes, oldLength: number): void {
-  for (const one of writesInPlace(bytes, oldLength)) {
-    for (let done = 0; done < one.bytes.length; ) {
-      done += writeSync(file, one.bytes, done, undefined, one.position + done);
+function overwrite(fd: number, bytes: Bytes, oldLength: number): void {
+  for (const write of planInPlaceWrites(bytes, oldLength)) {
+    for (let written = 0; written < write.bytes.length; ) {
+      written += writeSync(fd, write.bytes, written, undefined, write.position + written);
     }
-    fsyncSync(file);
+    fsyncSync(fd);
   }
-  ftruncateSync(file, bytes.length);
-  fsyncSync(file);
+  ftruncateSync(fd, bytes.length);
+  fsyncSync(fd);
 }
 
 function newlines(count: number): Buffer {

@@ -1,10 +1,10 @@
-import { readTextIfThere } from "./read-text.js";
+import { readTextFileIfExists } from "./read-text.js";
 
 /**
  * Go's built-in service names, which also work without /etc/services, as in minimal container
  * images.
  */
-const wellKnown: Readonly<Record<string, number>> = {
+const wellKnownPorts: Readonly<Record<string, number>> = {
   ftp: 21,
   ssh: 22,
   telnet: 23,
@@ -26,14 +26,14 @@ const wellKnown: Readonly<Record<string, number>> = {
  * name from /etc/services, or an empty string for port 0. Returns undefined for an unknown service
  * name.
  */
-export function portNumber(text: string): number | undefined {
+export function parsePortOrService(text: string): number | undefined {
   if (/^\+?\d*$/.test(text)) return Number(text.replace("+", ""));
   const name = text.toLowerCase();
-  if (Object.hasOwn(wellKnown, name)) return wellKnown[name];
-  for (const line of (readTextIfThere("/etc/services") ?? "").split("\n")) {
+  if (Object.hasOwn(wellKnownPorts, name)) return wellKnownPorts[name];
+  for (const line of (readTextFileIfExists("/etc/services") ?? "").split("\n")) {
     const [service = "", port = "", ...aliases] = line.replace(/#.*/, "").split(/\s+/);
-    const isMeant = [service, ...aliases].some((one) => one.toLowerCase() === name);
-    if (isMeant && port.endsWith("/tcp")) return Number.parseInt(port, 10);
+    const matches = [service, ...aliases].some((alias) => alias.toLowerCase() === name);
+    if (matches && port.endsWith("/tcp")) return Number.parseInt(port, 10);
   }
   return undefined;
 }

@@ -16,8 +16,8 @@ import {
 import { dirname, resolve } from "node:path";
 import { errnoCode } from "../base/system-texts.js";
 import { unlessRefused } from "../system/paths.js";
-import { isOnlyInPlace, rewriteFile } from "./in-place.js";
-import { withFile } from "./read-text.js";
+import { requiresInPlaceWrite, writeFileInPlace } from "./in-place.js";
+import { withFileDescriptor } from "./read-text.js";
 
 /**
  * The mode of a replaced file: always 0600 (`owner`), or that of the existing file if there is one
@@ -30,29 +30,31 @@ export type Permissions = "owner" | "as before";
  * disk, the file has either the old or the new content. Throws system errors unchanged.
  */
 export function replaceFile(path: string, text: string, permissions: Permissions): void {
-  const target = realPath(path);
-  const before = statSync(target, { throwIfNoEntry: false });
-  const mode = permissions === "owner" || before === undefined ? 0o600 : before.mode & 0o777;
-  const temporary = `${target}.${process.pid}.tmp`;
+  const target = resolveTarget(path);
+  const existing = statSync(target, { throwIfNoEntry: false });
+  const mode = permissions === "owner" || existing === undefined ? 0o600 : existing.mode & 0o777;
+  const tempPath = `${target}.${process.pid}.tmp`;
   try {
-    rmSync(temporary, { force: true });
-    withFile(openSync(temporary, "wx", 0o600), (file) => fill(file, text, mode, before));
-    renameSync(temporary, target);
+    rmSync(tempPath, { force: true });
+    withFileDescriptor(openSync(tempPath, "wx", 0o600), (fd) =>
+      writeAndSync(fd, text, mode, existing),
+    );
+    renameSync(tempPath, target);
   } catch (error) {
-    rmSync(temporary, { force: true });
-    if (before === undefined || !isOnlyInPlace(errnoCode(error))) throw error;
-    rewriteFile(target, Buffer.from(text));
+    rmSync(tempPath, { force: true });
+    if (existing === undefined || !requiresInPlaceWrite(errnoCode(error))) throw error;
+    writeFileInPlace(target, Buffer.from(text));
     return;
   }
   // Sync the directory to make the rename durable. This is best effort, because not all file
   // systems support it.
-  unlessRefused(() => withFile(openSync(dirname(target), "r"), fsyncSync));
+  unlessRefused(() => withFileDescriptor(openSync(dirname(target), "r"), fsyncSync));
 }
 
 /**
  * Resolves symlinks, including a dangling one, so that the target is replaced instead of the link.
  */
-function realPath(path: string): string {
+function resolveTarget(path: string): string {
   try {
     return realpathSync(path);
   } catch (error) {
@@ -62,12 +64,12 @@ function realPath(path: string): string {
   }
 }
 
-function fill(file: number, text: string, mode: number, owner: Stats | undefined): void {
-  writeFileSync(file, text);
-  const own = fstatSync(file);
-  if (owner !== undefined && (owner.uid !== own.uid || owner.gid !== own.gid)) {
-    fchownSync(file, owner.uid, owner.gid);
+function writeAndSync(fd: number, text: string, mode: number, owner: Stats | undefined): void {
+  writeFileSync(fd, text);
+  const current = fstatSync(fd);
+  if (owner !== undefined && (owner.uid !== current.uid || owner.gid !== current.gid)) {
+    fchownSync(fd, owner.uid, owner.gid);
   }
-  fchmodSync(file, mode);
-  fsyncSync(file);
+  fchmodSync(fd, mode);
+  fsyncSync(fd);
 }

@@ -2,10 +2,10 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import {
-  decodeAnyText,
   decodeFileText,
+  decodeLossless,
   encodeFileText,
-  withoutMark,
+  stripBom,
 } from "../../src/files/file-text.js";
 
 const text = '{"node_name": "Zürich 日本 🚦"}\r\n';
@@ -70,25 +70,25 @@ describe("decodeLossless and encodeFileText", () => {
     fc.assert(
       fc.property(marks, fc.uint8Array({ maxLength: 60 }), (mark, rest) => {
         const bytes = Buffer.from([...mark, ...rest]);
-        expect(encodeFileText(decodeAnyText(bytes))).toEqual(bytes);
+        expect(encodeFileText(decodeLossless(bytes))).toEqual(bytes);
       }),
     );
   });
 
   test("keeps the original encoding when the text is edited", () => {
-    const file = decodeAnyText(Buffer.from("\ufeffold", "utf16le"));
+    const file = decodeLossless(Buffer.from("\ufeffold", "utf16le"));
     const changed = encodeFileText({ ...file, text: `${file.text} and new` });
     expect(changed).toEqual(Buffer.from("\ufeffold and new", "utf16le"));
   });
 
   test("switches to UTF-8 when the new text does not fit in Latin-1", () => {
-    const { encoding } = decodeAnyText(Buffer.from("Zürich", "latin1"));
+    const { encoding } = decodeLossless(Buffer.from("Zürich", "latin1"));
     expect(encodeFileText({ text: "日本", encoding })).toEqual(Buffer.from("日本"));
   });
 });
 
 test("stripBom converts a file with a BOM to UTF-8 and leaves truncated UTF-8 unchanged", () => {
-  expect(withoutMark(Buffer.from("\ufeffleave\n", "utf16le"))).toEqual(Buffer.from("leave\n"));
+  expect(stripBom(Buffer.from("\ufeffleave\n", "utf16le"))).toEqual(Buffer.from("leave\n"));
   const cutOff = Buffer.from([0xf0, 0x9f, 0x9a]);
-  expect(withoutMark(cutOff)).toBe(cutOff);
+  expect(stripBom(cutOff)).toBe(cutOff);
 });

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { rewriteFile, writesInPlace } from "../../src/files/in-place.js";
+import { planInPlaceWrites, writeFileInPlace } from "../../src/files/in-place.js";
 
 test("planInPlaceWrites reserves space first and leaves the complete old or new text after each write", () => {
   fc.assert(
@@ -13,7 +13,7 @@ test("planInPlaceWrites reserves space first and leaves the complete old or new 
       (old, text) => {
         let file = Buffer.from(old);
         const bytes = Buffer.from(text);
-        const [room, all] = writesInPlace(bytes, file.length);
+        const [room, all] = planInPlaceWrites(bytes, file.length);
         for (const one of [room, all]) {
           if (one === undefined) throw new Error("two writes");
           file = Buffer.concat([
@@ -38,7 +38,7 @@ test.for(["", "short", "a text that is longer than the one that was there"])(
     const folder = mkdtempSync(join(tmpdir(), "gossipd-"));
     const path = join(folder, "file");
     writeFileSync(path, "what was there before");
-    rewriteFile(path, Buffer.from(text));
+    writeFileInPlace(path, Buffer.from(text));
     expect(readFileSync(path, "utf8")).toBe(text);
     rmSync(folder, { recursive: true });
   },

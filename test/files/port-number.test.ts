@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { portNumber } from "../../src/files/port-number.js";
+import { parsePortOrService } from "../../src/files/port-number.js";
 
 test.for([
   ["", 0],
@@ -10,5 +10,5 @@ test.for([
   ["-1", undefined],
   ["no-such-service", undefined],
 ] as const)("parses the port %j as %j, like Go", ([text, port]) => {
-  expect(portNumber(text)).toBe(port);
+  expect(parsePortOrService(text)).toBe(port);
 });

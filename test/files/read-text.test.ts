@@ -2,7 +2,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { readTextFile, readTextIfThere } from "../../src/files/read-text.js";
+import { readTextFile, readTextFileIfExists } from "../../src/files/read-text.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 test("readTextFile reads a file that spans several chunks", () => {
@@ -14,9 +14,9 @@ test("readTextFile reads a file that spans several chunks", () => {
 test("readTextFileIfExists returns undefined for a missing file but throws for a directory", () => {
   const missing = join(tempDir(), "missing");
   expect(() => readTextFile(missing)).toThrow(new OperatorError("no such file or directory"));
-  expect(readTextIfThere(missing)).toBeUndefined();
+  expect(readTextFileIfExists(missing)).toBeUndefined();
   mkdirSync(missing);
-  expect(() => readTextIfThere(missing)).toThrow(new OperatorError("is a directory"));
+  expect(() => readTextFileIfExists(missing)).toThrow(new OperatorError("is a directory"));
 });
 
 test("readTextFile rejects an oversized file and an endless device", () => {

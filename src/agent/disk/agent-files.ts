@@ -2,7 +2,7 @@ import { sortedByKey } from "../../base/compare-texts.js";
 import { OperatorError, withPrefix } from "../../base/errors.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
-import { readTextIfThere } from "../../files/read-text.js";
+import { readTextFileIfExists } from "../../files/read-text.js";
 import { askingSystem } from "../../system/system-errors.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
@@ -34,7 +34,9 @@ export function readAgentFiles(settings: Settings, warn?: Warn): AgentFiles {
  */
 export function readTagsFile(path: string, warn?: Warn): ReadonlyMap<string, string> | undefined {
   if (path === "") return undefined;
-  const text = askingSystem(`Failed to read tags file: open ${path}`, () => readTextIfThere(path));
+  const text = askingSystem(`Failed to read tags file: open ${path}`, () =>
+    readTextFileIfExists(path),
+  );
   if (text === undefined) return undefined;
   warnOfTrailingData({ path, text }, warn);
   return withPrefix("Failed to decode tags file", () => decodeTags(parseFirstJson(text)));

@@ -20,7 +20,7 @@ import { promisify } from "node:util";
 import { OperatorError } from "../../base/errors.js";
 import { errnoCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
-import { rewriteFile } from "../../files/in-place.js";
+import { writeFileInPlace } from "../../files/in-place.js";
 
 /** A file descriptor. */
 export type Handle = number;
@@ -68,7 +68,7 @@ export const systemDisk = {
   close: (file: Handle): void => closeSync(file),
   rename: (from: string, to: string): void => renameSync(from, to),
   /** Overwrites a file in place, for cases where it cannot be replaced by a rename. */
-  rewrite: (path: string, bytes: Bytes): void => rewriteFile(path, bytes),
+  rewrite: (path: string, bytes: Bytes): void => writeFileInPlace(path, bytes),
   /** Hard-links `from` to `to`, falling back to a copy. `to` must not exist. */
   duplicate(from: string, to: string): void {
     try {

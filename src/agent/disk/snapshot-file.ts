@@ -2,7 +2,7 @@ import type { Log } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
 import { errnoCode } from "../../base/system-texts.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
-import { isOnlyInPlace } from "../../files/in-place.js";
+import { requiresInPlaceWrite } from "../../files/in-place.js";
 import {
   compactionBytes,
   compactSnapshot,
@@ -255,7 +255,7 @@ export class SnapshotFile {
       try {
         step();
       } catch (error) {
-        if (!isOnlyInPlace(errnoCode(error))) throw error;
+        if (!requiresInPlaceWrite(errnoCode(error))) throw error;
         this.#compactInPlace();
       }
     });

@@ -3,9 +3,9 @@ import type { Log } from "../../base/log.js";
 import type { Meter } from "../../base/meter.js";
 import { errnoCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
-import { asideName } from "../../files/aside.js";
-import { withoutMark } from "../../files/file-text.js";
-import { isOnlyInPlace } from "../../files/in-place.js";
+import { quarantinePath } from "../../files/aside.js";
+import { stripBom } from "../../files/file-text.js";
+import { requiresInPlaceWrite } from "../../files/in-place.js";
 import {
   compactSnapshot,
   type Replay,
@@ -166,7 +166,7 @@ function replaceDamaged({ disk, log, path: given }: SnapshotSite, replay: Replay
     disk.rename(compactPath(path), path);
   } catch (error) {
     disk.remove(compactPath(path));
-    if (!isOnlyInPlace(errnoCode(error))) throw error;
+    if (!requiresInPlaceWrite(errnoCode(error))) throw error;
     // The backup may be a hard link to the file that is about to be overwritten, so replace it with
     // a copy.
     writeSafely(disk, kept, mode, disk.read(path, maxSnapshotBytes));
@@ -187,7 +187,7 @@ function writeSafely(disk: SnapshotDisk, path: string, mode: number, bytes: Byte
 }
 
 function freeName(disk: SnapshotDisk, path: string): string {
-  return asideName(path, (name) => disk.kindOf(name) === "nothing");
+  return quarantinePath(path, (name) => disk.kindOf(name) === "nothing");
 }
 
 function setupFailure(path: string, error: unknown): OperatorError {
@@ -202,7 +202,7 @@ function setupFailure(path: string, error: unknown): OperatorError {
  */
 function unedited(bytes: Bytes): Bytes {
   const own = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-  const unmarked = withoutMark(own);
+  const unmarked = stripBom(own);
   const end = unmarked.indexOf(lineFeed);
   if (unmarked[end - 1] !== carriageReturn) return unmarked === own ? bytes : unmarked;
   return Buffer.from(unmarked.toString("latin1").replaceAll("\r\n", "\n"), "latin1");

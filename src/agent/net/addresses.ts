@@ -9,7 +9,7 @@ import {
 } from "../../base/address.js";
 import { OperatorError, withPrefix, withPrefixAsync } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
-import { portNumber } from "../../files/port-number.js";
+import { parsePortOrService } from "../../files/port-number.js";
 import type { HttpAddress } from "../../http/server.js";
 import { addressToAdvertise, interfaceAddresses, usableAddress } from "./interfaces.js";
 import { isUnspecified } from "./ip-ranges.js";
@@ -36,7 +36,7 @@ export function splitHostPort(text: string): { host: string; port: number | unde
 
 function parsePort(text: string | undefined): number | undefined {
   if (text === undefined) return undefined;
-  const port = portNumber(text);
+  const port = parsePortOrService(text);
   if (port === undefined)
     throw new OperatorError(`address tcp/${text}: unknown port`, {
       code: "GOSSIPD_ERR_INVALID_CONFIG",

@@ -11,8 +11,8 @@ import {
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
-import { asideName } from "../../files/aside.js";
-import { withoutMark } from "../../files/file-text.js";
+import { quarantinePath } from "../../files/aside.js";
+import { stripBom } from "../../files/file-text.js";
 import { replaceFile } from "../../files/replace-file.js";
 import { askingSystem, DiskTrouble, reasonOfRefusal } from "../../system/system-errors.js";
 import { isOfLaterRelease, type JournalLine, parseJournalLine } from "./journal-lines.js";
@@ -109,7 +109,7 @@ export class JournalFile {
 export function readJournal(path: string, log: Log): readonly JournalLine[] | undefined {
   const text = askingSystem(`-handler-journal ${path}`, () => {
     const isThere = statSync(path, { throwIfNoEntry: false }) !== undefined;
-    return isThere ? withoutMark(readFileSync(path)).toString("utf8") : "";
+    return isThere ? stripBom(readFileSync(path)).toString("utf8") : "";
   });
   const lines = text.split("\n").filter((line) => line !== "");
   if (isOfLaterRelease(lines[0] ?? "")) return keepAside(path, log) ? [] : undefined;
@@ -128,7 +128,7 @@ export function readJournal(path: string, log: Log): readonly JournalLine[] | un
  */
 function keepAside(path: string, log: Log): boolean {
   try {
-    const kept = asideName(path, (name) => !existsSync(name));
+    const kept = quarantinePath(path, (name) => !existsSync(name));
     copyFileSync(path, kept, constants.COPYFILE_EXCL);
     log.warn({ path, kept }, "handler journal of a later release kept aside, a new one is begun");
     return true;

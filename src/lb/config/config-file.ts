@@ -4,7 +4,7 @@ import { OperatorError, withPrefix } from "../../base/errors.js";
 import { getJsonField, isObject } from "../../base/json-object.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
-import { decodeAnyText } from "../../files/file-text.js";
+import { decodeLossless } from "../../files/file-text.js";
 import { readTextFile } from "../../files/read-text.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
 import { balancerKeys, maxBalancers, type poolKeys, proxyKeys, topKeys } from "./config-keys.js";
@@ -228,7 +228,7 @@ function textIfReadable(path: string): string {
   try {
     const stats = statSync(path);
     // Reading a FIFO would block.
-    return stats.isFile() && stats.size <= mostBytes ? decodeAnyText(readFileSync(path)).text : "";
+    return stats.isFile() && stats.size <= mostBytes ? decodeLossless(readFileSync(path)).text : "";
   } catch {
     return "";
   }

@@ -2,8 +2,8 @@ import type { FileHandle } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { assert, OperatorError } from "../../base/errors.js";
 import { errnoCode } from "../../base/system-texts.js";
-import { decodeAnyText, type Encoding, encodeFileText } from "../../files/file-text.js";
-import { isOnlyInPlace, writesInPlace } from "../../files/in-place.js";
+import { decodeLossless, type Encoding, encodeFileText } from "../../files/file-text.js";
+import { planInPlaceWrites, requiresInPlaceWrite } from "../../files/in-place.js";
 import { BackupRing } from "./backup-ring.js";
 import {
   behindLinks,
@@ -103,7 +103,7 @@ export class ConfigStore {
       }
       this.#read = await readBytes(this.#disk, target);
       if (this.#read === undefined) return undefined;
-      const { text, encoding } = decodeAnyText(this.#read);
+      const { text, encoding } = decodeLossless(this.#read);
       this.#encoding = encoding;
       this.#known = { stamp, bytes: this.#read, text };
       return text;
@@ -186,7 +186,7 @@ export class ConfigStore {
   /** Returns the last known good contents, which may come from an earlier run. */
   lastGood(): string | undefined {
     const good = this.#ring.lastGood;
-    return good === undefined ? undefined : decodeAnyText(good).text;
+    return good === undefined ? undefined : decodeLossless(good).text;
   }
 
   /**
@@ -204,8 +204,8 @@ export class ConfigStore {
     try {
       const target = await this.#target();
       const before = await readBytes(this.#disk, target);
-      const good = decodeAnyText(bytes);
-      const found = before === undefined ? undefined : decodeAnyText(before);
+      const good = decodeLossless(bytes);
+      const found = before === undefined ? undefined : decodeLossless(before);
       this.#read = before;
       const text = found === undefined ? good.text : merge(found.text, good.text);
       this.#encoding = (text === good.text ? good : (found ?? good)).encoding;
@@ -245,7 +245,7 @@ export class ConfigStore {
         await syncFolder(this.#disk, dirname(target));
         return;
       } catch (error) {
-        if (!isOnlyInPlace(errnoCode(error)) || before === undefined) throw error;
+        if (!requiresInPlaceWrite(errnoCode(error)) || before === undefined) throw error;
       }
     }
     await replaceOwn(this.#disk, this.#journal, staged.bytes);
@@ -311,7 +311,7 @@ function stagedBeside(target: string): string {
 const folderIsNotOurs: ReadonlySet<string> = new Set(["EACCES", "EPERM", "EROFS"]);
 
 async function overwrite(file: FileHandle, content: Buffer, oldLength: number): Promise<void> {
-  for (const { bytes, position } of writesInPlace(content, oldLength)) {
+  for (const { bytes, position } of planInPlaceWrites(content, oldLength)) {
     for (let done = 0; done < bytes.length; ) {
       done += (await file.write(bytes, done, bytes.length - done, position + done)).bytesWritten;
     }

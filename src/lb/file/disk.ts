@@ -3,7 +3,7 @@ import { mkdir, open, readdir, readlink, realpath, rename, rm, stat } from "node
 import { basename, dirname, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { errnoCode, formatSystemError } from "../../base/system-texts.js";
-import { decodeAnyText } from "../../files/file-text.js";
+import { decodeLossless } from "../../files/file-text.js";
 
 /**
  * The file system operations in use, injectable so that tests can make each one fail. All are
@@ -163,7 +163,7 @@ export class KnownText {
       this.#stamp = stamp;
       // A copy can preserve the source's mtime, but not its ctime.
       const modified = Math.max(stats.mtimeMs, stats.ctimeMs);
-      this.#seen = bytes && { text: decodeAnyText(bytes).text, modified };
+      this.#seen = bytes && { text: decodeLossless(bytes).text, modified };
       return this.#seen;
     } catch (error) {
       this.#stamp = undefined;

@@ -7,7 +7,7 @@ import { errorMessage, InvariantError, OperatorError } from "../../base/errors.j
 import { isObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/late-module.js";
 import { formatTruncatedList } from "../../base/phrases.js";
-import { decodeAnyText } from "../../files/file-text.js";
+import { decodeLossless } from "../../files/file-text.js";
 import type { Desired, Pool, Server } from "../model.js";
 import { nothing, oneLine, readIp, readPort, templateTags } from "../values.js";
 import { diskError } from "./disk.js";
@@ -85,7 +85,7 @@ function readTemplate(path: string): string {
       throw new OperatorError(`everybody may write to the template ${path}: chmod o-w it`);
     }
     if (stats.size > parseLimit) throw new OperatorError(`the template ${path} exceeds 1 MiB`);
-    const { text } = decodeAnyText(readFileSync(path));
+    const { text } = decodeLossless(readFileSync(path));
     if ((text.match(/\{[{%]/g)?.length ?? 0) <= maxTags) return text;
     throw new OperatorError(`the template ${path} has more than ${maxTags} tags and outputs`);
   } catch (error) {

@@ -1,6 +1,6 @@
 import { errorMessage } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
-import { rewriteFile } from "../../files/in-place.js";
+import { writeFileInPlace } from "../../files/in-place.js";
 import type { BalancerStatus } from "./status.js";
 
 /**
@@ -51,7 +51,7 @@ export class TrackFile {
     if (value === this.#written) return;
     try {
       // Write in place, because keepalived briefly sees a replaced file as missing.
-      rewriteFile(this.#path, Buffer.from(`${value}\n`));
+      writeFileInPlace(this.#path, Buffer.from(`${value}\n`));
     } catch (error) {
       const fields = { file: this.#path, reason: errorMessage(error) };
       if (!this.#isComplaining) this.#log.error(fields, "track file cannot be written");
