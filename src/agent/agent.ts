@@ -3,7 +3,7 @@ import { stateTag } from "../base/member.js";
 import type { Warn } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi } from "../rpc/api.js";
-import { within } from "../system/timers.js";
+import { resolvesWithin } from "../system/timers.js";
 import { agentApi } from "./api/rpc-api.js";
 import type { Config } from "./config/config.js";
 import { lbConfigOf } from "./config/lb-config.js";
@@ -134,7 +134,7 @@ export class Agent {
       if (!this.#stays) return;
       // Skip the drain, but wait for the join. A peer that learns of this member only after its
       // leave would mark it as failed.
-      this.#readyToLeave = within(joinGrace, this.#joining).then(() => this.#withdraw());
+      this.#readyToLeave = resolvesWithin(joinGrace, this.#joining).then(() => this.#withdraw());
       onLeave();
     };
     companion?.begin({ log, environment: environment(), tell, ended });
@@ -165,7 +165,7 @@ export class Agent {
     this.#readyToLeave ??= this.#drainAndEndCompanion();
     await this.#readyToLeave;
     this.#othersTold ??= this.#tellOthers();
-    if (limit !== undefined) return await within(limit, this.#othersTold);
+    if (limit !== undefined) return await resolvesWithin(limit, this.#othersTold);
     await this.#othersTold;
     return true;
   }

@@ -1,6 +1,6 @@
 import { sortedByKey } from "../base/compare-texts.js";
 import { OperatorError } from "../base/errors.js";
-import { localTime } from "../system/timers.js";
+import { formatLocalTime } from "../system/timers.js";
 import type { Arguments, OptionSpec, Terminal } from "./command.js";
 
 export { escapeControls, escapeField } from "../base/escape-controls.js";
@@ -84,7 +84,7 @@ export function toObject<Value>(pairs: ReadonlyMap<string, Value>): Record<strin
  */
 export function clockText(at: number | string, now: number): string {
   const date = new Date(at);
-  const text = `${localTime(date, "-")}.${String(date.getMilliseconds()).padStart(3, "0")}`;
+  const text = `${formatLocalTime(date, "-")}.${String(date.getMilliseconds()).padStart(3, "0")}`;
   const isToday = date.toDateString() === new Date(now).toDateString();
   return isToday ? text.slice(text.indexOf(" ") + 1) : text;
 }

@@ -2,7 +2,7 @@ import type { ReadStream } from "node:tty";
 import { deferred } from "../base/deferred.js";
 import { errorMessage } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
-import { within } from "../system/timers.js";
+import { resolvesWithin } from "../system/timers.js";
 import type { Cluster } from "./cluster.js";
 import type { DemoStep } from "./expectation.js";
 import { formatSeconds } from "./report.js";
@@ -64,7 +64,7 @@ export class Interactive {
       }
     });
     await quit.promise;
-    await within(quitBound, this.#steps);
+    await resolvesWithin(quitBound, this.#steps);
   }
 
   /** Handles one key press, or prints why its action is not possible. Unknown keys are ignored. */

@@ -2,7 +2,7 @@ import { basename } from "node:path";
 import { classifyExit } from "../base/application-exit.js";
 import { parseFirstCommand } from "../base/shell-words.js";
 import type { ApplicationCheck, ApplicationState } from "../observe/setup.js";
-import { listenersOf, portStateOf } from "../system/listeners.js";
+import { getPortState, listProcessTreeListeners } from "../system/listeners.js";
 import { asWarning, type Details, Findings, type Found, pathWord } from "./finding.js";
 import { firstTextOf } from "./paths.js";
 import { configsOf, examineCommand } from "./service.js";
@@ -64,7 +64,7 @@ async function examineListening(
   tag: number | undefined,
   findings: Findings,
 ) {
-  const open = state.pid === null ? undefined : await listenersOf(state.pid);
+  const open = state.pid === null ? undefined : await listProcessTreeListeners(state.pid);
   if (open === undefined) return;
   const wanted = new Map<number, string[]>();
   const want = (port: number, by: string) => wanted.set(port, [...(wanted.get(port) ?? []), by]);
@@ -76,7 +76,7 @@ async function examineListening(
   const others = [...new Set(open.map(({ port }) => port))].sort((one, other) => one - other);
   const [other] = others;
   for (const [port, by] of wanted) {
-    const { listens } = portStateOf(open, port);
+    const { listens } = getPortState(open, port);
     const asks = `${by.join(" and ")} ${by.length === 1 ? "wants" : "want"} ${port}`;
     if (other === undefined) {
       const cause = "it is still starting, hangs, or failed to take its port and went on";

@@ -9,7 +9,7 @@ import { processRuns, staleness } from "../lb/report/read-status.js";
 import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
 import { unservedIn } from "../lb/report/unserved.js";
 import { selects } from "../lb/selector.js";
-import { kindOfPath } from "../system/paths.js";
+import { getPathKind } from "../system/paths.js";
 import {
   type CheckName,
   type Details,
@@ -98,10 +98,10 @@ function examineKeeper({ config, file, status, told }: BalancersQuestion): Found
 function examineFiles({ file, name, template }: BalancerConfig, stateDir: string): Found {
   const findings = new Findings("proxy-files", `files of balancer ${name}`);
   if (template !== undefined) isReadableFile(template, findings.about(`template ${template}`));
-  if (kindOfPath(dirname(file)) !== "missing" || template !== undefined) {
+  if (getPathKind(dirname(file)) !== "missing" || template !== undefined) {
     examineFolder(dirname(file), `where ${file} is to be written`, findings);
   }
-  const parent = kindOfPath(stateDir) === "missing" ? dirname(stateDir) : stateDir;
+  const parent = getPathKind(stateDir) === "missing" ? dirname(stateDir) : stateDir;
   examineFolder(parent, `for the state of the load balancer (state_dir ${stateDir})`, findings);
   return findings.orOk("are there, and may be written");
 }

@@ -1,6 +1,6 @@
 import { formatHostPort } from "../base/address.js";
 import { asOperatorError, OperatorError } from "../base/errors.js";
-import { within } from "../system/timers.js";
+import { resolvesWithin } from "../system/timers.js";
 import { type Contact, examineAgent, reachAgent } from "./agent-contact.js";
 import { examineApplication } from "./application.js";
 import { examineCluster } from "./cluster.js";
@@ -70,7 +70,7 @@ async function gather(parts: readonly ExaminedPart[], timeout: number): Promise<
     findings.push(...(await Promise.resolve(found).catch(failed)));
     open.delete(part);
   });
-  await within(timeout, Promise.all(all));
+  await resolvesWithin(timeout, Promise.all(all));
   return { findings: [...findings], cutOff: [...open].map(([title]) => title) };
 }
 

@@ -9,8 +9,8 @@ import { ConfigText, type Section } from "../lb/haproxy/config-text.js";
 import { isHaproxy } from "../lb/haproxy/process-table.js";
 import { MasterSocket, RuntimeSocket } from "../lb/haproxy/sockets.js";
 import { AroundHaproxy, readCommandLine } from "../lb/haproxy/start.js";
-import { type Owner, ownerOf, readListeners } from "../system/listeners.js";
-import { argumentsOf, startedAt } from "../system/processes.js";
+import { findSocketOwner, readListeningSockets, type SocketOwner } from "../system/listeners.js";
+import { readProcessArgs, readProcessStartTime } from "../system/processes.js";
 import { Findings, type Found } from "./finding.js";
 import type { Inspection, ProxyQuestion, ServerGroup } from "./inspection.js";
 
@@ -159,7 +159,7 @@ async function lookFromOutside(look: ProcessLook): Promise<void> {
   } else if (proxies[0] !== undefined) {
     running.ok(`it runs, as process ${proxies[0].pid}`);
     const { mtimeMs: written } = await stat(file);
-    const started = await Promise.all(proxies.map(({ pid }) => startedAt(pid)));
+    const started = await Promise.all(proxies.map(({ pid }) => readProcessStartTime(pid)));
     const newest = Math.max(...started.map((one) => one ?? 0));
     if (newest === 0 || written - newest <= loadTolerance) return;
     loaded.warn(`${file} was changed after HAProxy had started`, {
@@ -209,7 +209,7 @@ function isAt({ disabled, ip, port }: ConfigServer, address: string): boolean {
   return canonicalIp(host) === ip && Number(at) === port;
 }
 
-interface Holder extends Owner {
+interface Holder extends SocketOwner {
   readonly port: number;
 }
 
@@ -222,10 +222,10 @@ function heldBy({ name, pid, port }: Holder): string {
  */
 async function holdersOf({ binds }: ConfigText): Promise<readonly Holder[] | undefined> {
   const ports = new Set(binds.flatMap(bindAddresses).map(({ port }) => port));
-  const listeners = await readListeners();
+  const listeners = await readListeningSockets();
   if (listeners === undefined || ports.size === 0) return undefined;
   const own = listeners.filter(({ port }) => ports.has(port));
-  const owners = await Promise.all(own.map(ownerOf));
+  const owners = await Promise.all(own.map(findSocketOwner));
   const seen = own.flatMap(({ port }, index) => (owners[index] ? { ...owners[index], port } : []));
   // Processes of other users may be hidden.
   return own.length > 0 && seen.length === 0 ? undefined : seen;
@@ -236,7 +236,7 @@ async function whoServes(parsed: ConfigText): Promise<string> {
   if (holders[0] === undefined) return "nobody listens at its bind lines: it is not running";
   const proxy = holders.find(isHaproxy);
   if (proxy === undefined) return heldBy(holders[0]);
-  const [, ...words] = (await argumentsOf(proxy.pid)) ?? [];
+  const [, ...words] = (await readProcessArgs(proxy.pid)) ?? [];
   const [file] = readCommandLine(words).configurations;
   const started = file === undefined ? "" : `, with ${file}`;
   return `HAProxy runs as process ${proxy.pid}${started}, but not with this socket`;

@@ -3,7 +3,7 @@ import { basename, dirname, isAbsolute, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { suggest } from "../base/suggest.js";
 import { withFileDescriptor } from "../files/read-text.js";
-import { isAllowed, kindOfPath, unlessRefused } from "../system/paths.js";
+import { canAccess, getPathKind, trySyscall } from "../system/paths.js";
 import { type Findings, pathWord } from "./finding.js";
 
 export function pathIn(folder: string, path: string): string {
@@ -12,7 +12,7 @@ export function pathIn(folder: string, path: string): string {
 
 /** Returns an empty list if the directory cannot be read. */
 function entriesOf(folder: string): readonly Dirent[] {
-  return unlessRefused(() => readdirSync(folder, { withFileTypes: true })) ?? [];
+  return trySyscall(() => readdirSync(folder, { withFileTypes: true })) ?? [];
 }
 
 /**
@@ -22,12 +22,12 @@ function entriesOf(folder: string): readonly Dirent[] {
 export function whyMissing(path: string, hints: readonly string[] = []): string {
   let folder = dirname(path);
   let missing: string | undefined;
-  while (folder !== dirname(folder) && kindOfPath(folder) === "missing") {
+  while (folder !== dirname(folder) && getPathKind(folder) === "missing") {
     missing = folder;
     folder = dirname(folder);
   }
   if (missing !== undefined) return `there is no folder ${missing} either`;
-  if (kindOfPath(folder) !== "folder") return `${folder} is no folder`;
+  if (getPathKind(folder) !== "folder") return `${folder} is no folder`;
   const near = nearTo(path, hints);
   return near === undefined ? `the folder ${folder} is there` : `there is ${near} instead`;
 }
@@ -50,10 +50,7 @@ export function nearTo(path: string, hints: readonly string[] = []): string | un
 export function beginningOf(path: string, bytes = 256 * 1024): Buffer {
   const buffer = Buffer.alloc(bytes);
   const read = (file: number): number => readSync(file, buffer, 0, bytes, 0);
-  return buffer.subarray(
-    0,
-    unlessRefused(() => withFileDescriptor(openSync(path, "r"), read)) ?? 0,
-  );
+  return buffer.subarray(0, trySyscall(() => withFileDescriptor(openSync(path, "r"), read)) ?? 0);
 }
 
 /** Reads the first 64 KiB of a config file or script, to be searched for ports and paths. */
@@ -71,7 +68,7 @@ const deepest = 4;
  */
 export function findNearby(path: string): string | undefined {
   let top = dirname(path);
-  while (kindOfPath(top) === "missing" && top !== dirname(top)) top = dirname(top);
+  while (getPathKind(top) === "missing" && top !== dirname(top)) top = dirname(top);
   const above = dirname(top);
   // Avoid searching from the root or from a top-level directory above the path.
   const start = above === "/" || dirname(above) === "/" ? top : above;
@@ -100,7 +97,7 @@ export function shipped(file: string): string {
   const places = ["../../", "../../../"].map((up) =>
     fileURLToPath(new URL(up + file, import.meta.url)),
   );
-  return pathWord(places.find((path) => kindOfPath(path) === "file") ?? file);
+  return pathWord(places.find((path) => getPathKind(path) === "file") ?? file);
 }
 
 /**
@@ -108,9 +105,9 @@ export function shipped(file: string): string {
  * a bundled example file to suggest.
  */
 export function isReadableFile(file: string, findings: Findings, sample?: string): boolean {
-  const kind = kindOfPath(file);
+  const kind = getPathKind(file);
   if (kind === "file") {
-    if (isAllowed(file, constants.R_OK)) return true;
+    if (canAccess(file, constants.R_OK)) return true;
     findings.fail("this user may not read it", {
       remedy: [`ls -l ${pathWord(file)}`, "run this as the agent's user, or as root"],
     });
@@ -137,13 +134,13 @@ export function isReadableFile(file: string, findings: Findings, sample?: string
 
 /** Checks that a directory is writable, which replacing a file in it atomically requires. */
 export function examineFolder(folder: string, what: string, findings: Findings): void {
-  const kind = kindOfPath(folder);
+  const kind = getPathKind(folder);
   if (kind === "missing") {
     findings.fail(`there is no folder ${folder}, ${what}`, {
       remedy: `mkdir -p ${pathWord(folder)}`,
     });
   } else if (kind !== "folder") findings.fail(`${folder} is no folder, ${what}`);
-  else if (!isAllowed(folder, constants.W_OK)) {
+  else if (!canAccess(folder, constants.W_OK)) {
     findings.fail(`this user may not write into ${folder}, ${what}`, {
       cause: "a file is replaced as a whole, by a new one in the same folder",
       remedy: `chown $(id -un) ${pathWord(folder)}, or run the agent as the folder's owner`,

@@ -1,7 +1,12 @@
 import { createSocket } from "node:dgram";
 import { networkInterfaces } from "node:os";
 import { formatHostPort } from "../base/address.js";
-import { listenersAt, ownerOf, readListeners, tryListening } from "../system/listeners.js";
+import {
+  filterListenersByIp,
+  findSocketOwner,
+  readListeningSockets,
+  tryListen,
+} from "../system/listeners.js";
 import { Findings, type Found } from "./finding.js";
 
 export interface HostPort {
@@ -20,7 +25,7 @@ export async function examinePorts(
   if (port === 0) return [];
   const findings = new Findings("ports", `${what} at ${formatHostPort(host, port)}`);
   const wanted = { host, port, flag: flags[what], findings };
-  const tcp = await tryListening({ host, port });
+  const tcp = await tryListen({ host, port });
   if (tcp !== undefined) await explainListenFault(wanted, "TCP", tcp);
   if (what === "RPC") return findings.orOk("TCP is free");
   const udp = tcp === "EADDRNOTAVAIL" ? undefined : await tryBindingUdp(host, port);
@@ -62,10 +67,11 @@ async function explainListenFault(
 }
 
 async function holderOf(host: string, port: number): Promise<string | undefined> {
-  const listeners = (await readListeners()) ?? [];
-  const all = host === "0.0.0.0" || host === "::" ? listeners : listenersAt(listeners, host);
+  const listeners = (await readListeningSockets()) ?? [];
+  const all =
+    host === "0.0.0.0" || host === "::" ? listeners : filterListenersByIp(listeners, host);
   const found = all.find((one) => one.port === port);
-  const owner = found === undefined ? undefined : await ownerOf(found);
+  const owner = found === undefined ? undefined : await findSocketOwner(found);
   return owner === undefined ? undefined : `${owner.name}, process ${owner.pid}`;
 }
 

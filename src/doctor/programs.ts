@@ -1,5 +1,5 @@
 import { dirname } from "node:path";
-import { findInPath, kindOfPath } from "../system/paths.js";
+import { findInPath, getPathKind } from "../system/paths.js";
 import { type Findings, pathWord } from "./finding.js";
 import { whyMissing } from "./paths.js";
 
@@ -54,7 +54,7 @@ export function findProxyProgram(
   const found = findInPath(binary, path);
   if (found !== undefined) return found;
   if (binary.includes("/")) {
-    const cause = kindOfPath(binary) === "missing" ? whyMissing(binary) : "it is not executable";
+    const cause = getPathKind(binary) === "missing" ? whyMissing(binary) : "it is not executable";
     findings.fail(`there is no program ${binary}`, {
       cause,
       remedy: [

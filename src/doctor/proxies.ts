@@ -12,10 +12,10 @@ import { ConfigText } from "../lb/haproxy/config-text.js";
 import { lbMember } from "../lb/model.js";
 import { readStatus, statusFileIn } from "../lb/report/read-status.js";
 import type { Setup } from "../observe/setup.js";
-import { listenersOf } from "../system/listeners.js";
-import { kindOfPath } from "../system/paths.js";
+import { listProcessTreeListeners } from "../system/listeners.js";
+import { getPathKind } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
-import { sharesPaths } from "../system/processes.js";
+import { sharesRootDirectory } from "../system/processes.js";
 import type { Contact } from "./agent-contact.js";
 import { examineBalancers, examineTold } from "./balancers.js";
 import type { Examination, ExaminedPart } from "./examination.js";
@@ -81,7 +81,10 @@ async function examineLb(config: LbConfig | Error, scene: Scene, deps: ServerDep
  * listen on the agent's RPC port.
  */
 async function isSeenHere({ pid, rpc }: Setup): Promise<boolean> {
-  const [listeners, hasSameFiles] = await Promise.all([listenersOf(pid), sharesPaths(pid)]);
+  const [listeners, hasSameFiles] = await Promise.all([
+    listProcessTreeListeners(pid),
+    sharesRootDirectory(pid),
+  ]);
   const isThere = listeners?.some(({ port }) => rpc.endsWith(`:${port}`));
   return isThere === true && hasSameFiles === true;
 }
@@ -104,7 +107,7 @@ function filesOfHandlers({ variables, folder, handlers }: Scene): readonly strin
     const names = files.map((file) => basename(file));
     if (names.includes("haproxy.sh")) return [variables.HAPROXY_CFG || "/etc/haproxy/haproxy.cfg"];
     if (names.includes("nginx.sh")) return [variables.NGINX_CFG || "/etc/nginx/nginx.conf"];
-    const isFile = (path: string): boolean => kindOfPath(path) === "file";
+    const isFile = (path: string): boolean => getPathKind(path) === "file";
     const texts = [script, ...files.filter(isFile).map(firstTextOf)];
     return texts.flatMap((text) => text.match(namedConfig) ?? []).filter(isFile);
   });

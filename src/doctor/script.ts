@@ -2,7 +2,7 @@ import { realpathSync } from "node:fs";
 import { basename, dirname, isAbsolute } from "node:path";
 import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
-import { findInPath, isExecutable, kindOfPath, unlessRefused } from "../system/paths.js";
+import { findInPath, getPathKind, isExecutable, trySyscall } from "../system/paths.js";
 import { type Findings, type Found, notFlag, pathWord } from "./finding.js";
 import { beginningOf, findNearby, nearTo, whyMissing } from "./paths.js";
 import { elfLoader } from "./programs.js";
@@ -29,7 +29,7 @@ const syntaxLimit = 3_000;
  */
 export async function examineProgram(runnable: Runnable): Promise<Found> {
   const { file, findings, interpreter } = runnable;
-  const kind = kindOfPath(file);
+  const kind = getPathKind(file);
   if (kind === "missing") {
     const remedy = remedyOfMissing(file);
     return findings.fail("there is no such file", { cause: whyMissing(file), remedy });
@@ -42,7 +42,7 @@ export async function examineProgram(runnable: Runnable): Promise<Found> {
   }
   const bytes = beginningOf(file);
   const loader = elfLoader(bytes);
-  if (loader !== undefined && kindOfPath(loader) === "missing") {
+  if (loader !== undefined && getPathKind(loader) === "missing") {
     findings.fail(`cannot be started here: it needs ${loader}`, {
       cause:
         "it was built for another C library (as glibc and musl, Debian and Alpine), which this system does not have",
@@ -80,7 +80,7 @@ function remedyOfMissing(file: string): readonly string[] {
   const word = pathWord(file);
   const elsewhere = findNearby(file);
   const make =
-    kindOfPath(dirname(file)) === "missing" ? `mkdir -p ${pathWord(dirname(file))} && ` : "";
+    getPathKind(dirname(file)) === "missing" ? `mkdir -p ${pathWord(dirname(file))} && ` : "";
   if (elsewhere !== undefined) {
     return [
       `${make}cp ${pathWord(elsewhere)} ${word}`,
@@ -125,7 +125,7 @@ const shells: ReadonlySet<string> = new Set(["sh", "dash", "ash", "bash", "busyb
 async function examineShellText(runnable: Runnable, text: string, shell: string): Promise<Found> {
   const { file, findings, interpreter, path } = runnable;
   // `/bin/sh` is usually a symlink to the real shell.
-  const plain = basename(unlessRefused(() => realpathSync(shell)) ?? shell);
+  const plain = basename(trySyscall(() => realpathSync(shell)) ?? shell);
   const wide = plain === "bash" || plain === "ksh" || plain === "zsh";
   const bash = wide ? undefined : bashOnly(text, plain);
   const how =
@@ -235,7 +235,7 @@ function examineFolders({ findings }: Runnable, text: string): void {
     for (const [, target = ""] of code.matchAll(/(?:>>?|\btee(?:\s+-a)?)\s*"?(\/[\w./$"{}-]+)/g)) {
       const literal = target.replace(/["$].*$/s, "");
       const folder = literal.endsWith("/") ? literal.replace(/\/+$/, "") : dirname(literal);
-      if (folder === "" || seen.has(folder) || kindOfPath(folder) !== "missing") continue;
+      if (folder === "" || seen.has(folder) || getPathKind(folder) !== "missing") continue;
       if (made.some((one) => folder.startsWith(one.replace(/\/+$/, "")))) continue;
       seen.add(folder);
       const remedy = `mkdir -p ${pathWord(folder)}`;

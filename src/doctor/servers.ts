@@ -3,8 +3,13 @@ import { connect } from "node:net";
 import { canonicalIp, formatHostPort, formatIp } from "../base/address.js";
 import type { Member } from "../base/member.js";
 import { reachedBy } from "../observe/reach.js";
-import { type ListeningSocket, listenersAt, ownerOf, readListeners } from "../system/listeners.js";
-import { inTime } from "../system/timers.js";
+import {
+  filterListenersByIp,
+  findSocketOwner,
+  type ListeningSocket,
+  readListeningSockets,
+} from "../system/listeners.js";
+import { raceTimeout } from "../system/timers.js";
 import { Findings, type Found, operand } from "./finding.js";
 import type { Applications, Peers } from "./peers.js";
 import { machineIps } from "./ports.js";
@@ -59,7 +64,7 @@ export async function examineServers(
   deps: ServerDeps,
 ): Promise<readonly Found[]> {
   const examined: Found[] = [];
-  const listeners = await readListeners();
+  const listeners = await readListeningSockets();
   const around = { ...deps, listeners, known: new Set(servers.map(({ port }) => port)) };
   const looked = servers.slice(0, mostServers);
   for (let at = 0; at < looked.length; at += atOnce) {
@@ -169,7 +174,7 @@ async function explainLocalRefusal(
   all: readonly ListeningSocket[],
 ): Promise<Found> {
   const { findings, ip, known, ownPorts } = look;
-  const here = listenersAt(all, ip);
+  const here = filterListenersByIp(all, ip);
   const narrow = all.find((one) => one.port === look.port && !here.includes(one));
   if (narrow !== undefined) {
     const found = `connection refused: the service listens on port ${look.port} of ${narrow.ip} alone`;
@@ -182,7 +187,9 @@ async function explainLocalRefusal(
   const exact = others.filter((one) => one.ip === ip);
   const ports = new Map((exact.length > 0 ? exact : others).map((one) => [one.port, one]));
   const some = [...ports.values()].sort((one, other) => one.port - other.port).slice(0, 8);
-  const owned = await Promise.all(some.map(async (one) => ({ ...one, by: await ownerOf(one) })));
+  const owned = await Promise.all(
+    some.map(async (one) => ({ ...one, by: await findSocketOwner(one) })),
+  );
   const open = owned.filter(({ by }) => !/^(haproxy|nginx|sshd|systemd)/.test(by?.name ?? ""));
   const shown = open.map(({ by, port }) =>
     by ? `${port} (${by.name}, process ${by.pid})` : String(port),
@@ -243,7 +250,7 @@ async function dial(host: string, port: number): Promise<DialResult> {
     socket.once("end", () => resolve("closed"));
     socket.once("error", (error) => resolve(stands ? "closed" : reachedBy(error)));
   });
-  return (await inTime(dialTimeout, result).finally(() => socket.destroy())) ?? "silent";
+  return (await raceTimeout(dialTimeout, result).finally(() => socket.destroy())) ?? "silent";
 }
 
 function isLocal(ip: string): boolean {

@@ -2,8 +2,8 @@ import { constants } from "node:fs";
 import { basename, dirname, extname } from "node:path";
 import { parseFirstCommand } from "../base/shell-words.js";
 import { runProgram } from "../lb/run-program.js";
-import { portStateOf, readListeners } from "../system/listeners.js";
-import { isAllowed, kindOfPath } from "../system/paths.js";
+import { getPortState, readListeningSockets } from "../system/listeners.js";
+import { canAccess, getPathKind } from "../system/paths.js";
 import { Findings, type Found, pathWord } from "./finding.js";
 import { firstTextOf, nearTo, pathIn, whyMissing } from "./paths.js";
 import { type CommandPlace, findProgram } from "./programs.js";
@@ -48,7 +48,7 @@ export async function examineCommand(
   const runsFile =
     interpreters.test(basename(program)) && !rest.some((word) => /^-[cem]$/.test(word));
   const script = rest.find((word) => !word.startsWith("-"));
-  if (runsFile && script !== undefined && kindOfPath(pathIn(folder, script)) === "missing") {
+  if (runsFile && script !== undefined && getPathKind(pathIn(folder, script)) === "missing") {
     const cause = whyMissing(pathIn(folder, script));
     own.fail(`there is no file ${script}, which ${program} is to run`, { cause });
   }
@@ -60,7 +60,7 @@ export async function examineCommand(
 export function configsOf(words: readonly string[], folder: string): readonly string[] {
   const named = namedPaths(words, folder).filter(({ what }) => what === "file");
   const paths = new Set(named.map(({ path }) => path));
-  return [...paths].filter((path) => kindOfPath(path) === "file");
+  return [...paths].filter((path) => getPathKind(path) === "file");
 }
 
 interface NamedPath {
@@ -103,10 +103,10 @@ function kindByName(option: string, path: string): NamedPath["what"] {
 function examinePath(named: NamedPath, hints: readonly string[], all: Findings): void {
   const { option, path, what } = named;
   const findings = all.about(option === "" ? path : `${option} ${path}`);
-  const kind = kindOfPath(path);
+  const kind = getPathKind(path);
   const word = pathWord(path);
   if (what === "new") {
-    if (kindOfPath(dirname(path)) !== "folder") {
+    if (getPathKind(dirname(path)) !== "folder") {
       findings.fail(`the folder ${dirname(path)} is missing, in which the service is to write`, {
         remedy: `mkdir -p ${pathWord(dirname(path))}`,
       });
@@ -126,9 +126,9 @@ function examinePath(named: NamedPath, hints: readonly string[], all: Findings):
     });
   } else if (kind === "file" && what === "folder") {
     findings.fail("is a file, not a folder");
-  } else if (what === "folder" && !isAllowed(path, constants.W_OK)) {
+  } else if (what === "folder" && !canAccess(path, constants.W_OK)) {
     findings.fail("may not be written by this user", { remedy: `chown $(id -u) ${word}` });
-  } else if (kind === "file" && !isAllowed(path, constants.R_OK)) {
+  } else if (kind === "file" && !canAccess(path, constants.R_OK)) {
     findings.fail("may not be read by this user", { remedy: `chmod a+r ${word}` });
   }
 }
@@ -146,7 +146,7 @@ function examinePathsIn(config: string, all: Findings): void {
   for (const [index, line] of text.split("\n").entries()) {
     if (/^\s*(#|;|\/\/)/.test(line)) continue;
     const [, key = "", path = ""] = /([\w.-]+)["']?\s*[:=]\s*["']?(\/[^\s"',#;]+)/.exec(line) ?? [];
-    if (path === "" || kindOfPath(path) !== "missing") continue;
+    if (path === "" || getPathKind(path) !== "missing") continue;
     const findings = all.about(`${config}, line ${index + 1}: ${key}`);
     if (fileKey.test(key)) {
       if (tlsIsOff) continue;
@@ -156,7 +156,7 @@ function examinePathsIn(config: string, all: Findings): void {
       });
     } else {
       const folder = folderKey.test(key) && extname(path) === "" ? path : dirname(path);
-      if (kindOfPath(folder) !== "missing") continue;
+      if (getPathKind(folder) !== "missing") continue;
       findings.fail(`there is no folder ${folder}`, { remedy: `mkdir -p ${pathWord(folder)}` });
     }
   }
@@ -179,8 +179,8 @@ function intendedPort(words: readonly string[], configs: readonly string[]): num
 /** Returns true if a process listens on `port`, even if only on loopback. */
 async function examinePort(port: number | undefined, findings: Findings): Promise<boolean> {
   if (port === undefined) return false;
-  const listeners = await readListeners();
-  const { listens, others } = portStateOf(listeners, port);
+  const listeners = await readListeningSockets();
+  const { listens, others } = getPortState(listeners, port);
   if (listens === "yes") findings.ok(`listens on port ${port}`);
   if (listens === "loopback") {
     findings.warn(`listens on port ${port} of 127.0.0.1 alone: no other machine reaches it`, {

@@ -6,7 +6,7 @@ import type { View } from "../lb/model.js";
 import type { LbStatus } from "../lb/report/status.js";
 import { runProgram } from "../lb/run-program.js";
 import { claimTag, parseClaim } from "../lb/vip-claim.js";
-import { kindOfPath } from "../system/paths.js";
+import { getPathKind } from "../system/paths.js";
 import { Findings, type Found } from "./finding.js";
 import { isReadableFile } from "./paths.js";
 import { findProgram, howToInstall } from "./programs.js";
@@ -159,7 +159,7 @@ function examineScript(
   const weight = Number(/^\s*weight\s+(-?\d+)/m.exec(body)?.[1] ?? 0);
   const [program = ""] = parseFirstCommand(command).words;
   const isThere = program.includes("/")
-    ? kindOfPath(program) === "file"
+    ? getPathKind(program) === "file"
     : findProgram(program, path) !== undefined;
   if (program !== "" && !isThere) {
     findings.fail(`${title} runs ${program}, which is not there`, {
@@ -203,7 +203,7 @@ function examineInstance({ body, title }: KeepalivedBlock, file: string, finding
 
 function examineTrackFile({ body, title }: KeepalivedBlock, findings: Findings): void {
   const path = /^\s*file\s+"?([^"\s]+)/m.exec(body)?.[1];
-  if (path === undefined || kindOfPath(path) === "file") return;
+  if (path === undefined || getPathKind(path) === "file") return;
   findings.warn(`${title} reads ${path}, which is not there`, {
     cause: "gossipd makes it when it is named as track_file of its load balancer",
     remedy: `set "track_file": "${path}" in the load balancer's configuration`,

@@ -15,7 +15,7 @@ import {
 } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { errnoCode } from "../base/system-texts.js";
-import { unlessRefused } from "../system/paths.js";
+import { trySyscall } from "../system/paths.js";
 import { requiresInPlaceWrite, writeFileInPlace } from "./in-place.js";
 import { withFileDescriptor } from "./read-text.js";
 
@@ -48,7 +48,7 @@ export function replaceFile(path: string, text: string, permissions: Permissions
   }
   // Sync the directory to make the rename durable. This is best effort, because not all file
   // systems support it.
-  unlessRefused(() => withFileDescriptor(openSync(dirname(target), "r"), fsyncSync));
+  trySyscall(() => withFileDescriptor(openSync(dirname(target), "r"), fsyncSync));
 }
 
 /**

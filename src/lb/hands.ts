@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { OperatorError } from "../base/errors.js";
 import { type Millis, seconds } from "../base/units.js";
-import { inTime } from "../system/timers.js";
+import { raceTimeout } from "../system/timers.js";
 import type { BalancerConfig } from "./config/config.js";
 import type { ConfigStore } from "./file/config-store.js";
 import { diskError, KnownText, realDisk, replaceOwn } from "./file/disk.js";
@@ -159,7 +159,7 @@ async function limited<T>(
   host: Pick<LbHost, "after">,
 ): Promise<T> {
   const ending = work.then((value) => ({ value }));
-  const ended = await inTime(limit, ending, (delay, run) => host.after(delay, run));
+  const ended = await raceTimeout(limit, ending, (delay, run) => host.after(delay, run));
   if (ended === undefined) throw new OperatorError(`${what} took longer than ${limit} ms`);
   return ended.value;
 }

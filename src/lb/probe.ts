@@ -3,7 +3,7 @@ import type { IncomingMessage } from "node:http";
 import { connect, type Socket } from "node:net";
 import { errnoCode } from "../base/system-texts.js";
 import type { Millis } from "../base/units.js";
-import { inTime } from "../system/timers.js";
+import { raceTimeout } from "../system/timers.js";
 import type { ProbeQuestion } from "./policy/decision.js";
 
 /** Delay between attempts of one health check. */
@@ -74,7 +74,7 @@ async function tryOnce({ ip, port, probe }: ProbeQuestion, manner: Manner): Prom
     const [response] = await once(asking.on("error", afterOutcome).end(), "response");
     return markOf(response);
   };
-  const outcome = (await inTime(timeout, converse().catch(outcomeOf))) ?? "silent";
+  const outcome = (await raceTimeout(timeout, converse().catch(outcomeOf))) ?? "silent";
   socket.destroy();
   return outcome;
 }

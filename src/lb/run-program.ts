@@ -2,10 +2,10 @@ import { basename } from "node:path";
 import { OutputTail } from "../base/output-tail.js";
 import { errnoCode, formatSystemError } from "../base/system-texts.js";
 import type { Bytes, Millis } from "../base/units.js";
-import { Child, type ChildEnd } from "../system/child.js";
-import { defaultPath } from "../system/paths.js";
+import { Child, type ChildExit } from "../system/child.js";
+import { defaultSearchPath } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
-import { inTime } from "../system/timers.js";
+import { raceTimeout } from "../system/timers.js";
 import { oneLine } from "./values.js";
 
 export interface ProgramLimits {
@@ -53,17 +53,17 @@ export async function runProgram(
   const child = new Child(argv, {
     cwd,
     env: { ...env, PATH: searchPath() },
-    output: (chunk) => output.write(chunk),
+    onOutput: (chunk) => output.write(chunk),
   });
   void child.exited.then(() => setTimeout(() => child.closeOutput(), pipeGrace).unref());
-  const end = await inTime(timeout, child.ended);
-  const { fault, signal, status } = end ?? (await kill(child));
+  const end = await raceTimeout(timeout, child.closed);
+  const { spawnError, signal, status } = end ?? (await kill(child));
   const result = {
     code: status ?? undefined,
     signal: signal ?? undefined,
     timedOut: end === undefined,
-    output: fault === undefined ? output.text() : formatSystemError(fault),
-    missing: errnoCode(fault) === "ENOENT",
+    output: spawnError === undefined ? output.text() : formatSystemError(spawnError),
+    missing: errnoCode(spawnError) === "ENOENT",
   };
   return { ...result, failure: runFailure(argv[0] ?? "", timeout, result) };
 }
@@ -71,9 +71,9 @@ export async function runProgram(
 /**
  * Sends SIGKILL and waits only briefly, because a process in uninterruptible sleep does not exit.
  */
-async function kill(child: Child): Promise<ChildEnd> {
+async function kill(child: Child): Promise<ChildExit> {
   child.signal("SIGKILL");
-  const end = await inTime(pipeGrace, child.ended);
+  const end = await raceTimeout(pipeGrace, child.closed);
   child.closeOutput();
   return end ?? { status: null, signal: null };
 }
@@ -83,7 +83,7 @@ async function kill(child: Child): Promise<ChildEnd> {
  * omits.
  */
 function searchPath(): string {
-  return [process.env.PATH ?? defaultPath, "/usr/local/sbin", "/usr/sbin"].join(":");
+  return [process.env.PATH ?? defaultSearchPath, "/usr/local/sbin", "/usr/sbin"].join(":");
 }
 
 /**

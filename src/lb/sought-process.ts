@@ -1,5 +1,5 @@
 import { type Instant, type Millis, minutes, seconds } from "../base/units.js";
-import { entryOf, type ProcessEntry } from "../system/processes.js";
+import { type ProcessEntry, readProcessEntry } from "../system/processes.js";
 
 /** Bounds of the exponential backoff between unsuccessful searches. */
 const [firstPause, lastPause]: readonly [Millis, Millis] = [seconds(1), minutes(1)];
@@ -23,7 +23,9 @@ export class SoughtProcess<Known extends { readonly process: ProcessEntry | unde
   async find(): Promise<Known> {
     const known = this.#known;
     const was = known?.process;
-    const holds = was ? (await entryOf(was.pid))?.id === was.id : this.#now() < this.#seekAt;
+    const holds = was
+      ? (await readProcessEntry(was.pid))?.id === was.id
+      : this.#now() < this.#seekAt;
     if (known !== undefined && holds) return known;
     this.#known = await this.#seek();
     this.#pause = this.#known.process ? firstPause : Math.min(2 * this.#pause, lastPause);

@@ -4,9 +4,14 @@ import { isatty } from "node:tty";
 import { deferred } from "../base/deferred.js";
 import { errnoCode, formatSystemError } from "../base/system-texts.js";
 import { type Millis, maxTimerDelay, seconds } from "../base/units.js";
-import { findInPath, kindOfPath, placesOf } from "../system/paths.js";
-import { type Environment, ignores, signalGroup, signalProcess } from "../system/process-group.js";
-import { ownEntry } from "../system/processes.js";
+import { findInPath, getPathKind, listExecutableCandidates } from "../system/paths.js";
+import {
+  type Environment,
+  ignoresSignal,
+  signalGroup,
+  signalProcess,
+} from "../system/process-group.js";
+import { readOwnProcessEntry } from "../system/processes.js";
 import type { Guard } from "./guard.js";
 
 /** The program to run and its arguments. They are not interpreted by a shell. */
@@ -117,7 +122,7 @@ export class ProcessApplication {
     this.#withGroup((group) => {
       // Interactive shells ignore the usual stop signals. They exit on SIGHUP and forward it to
       // their jobs.
-      const heeded = this.#isAtTerminal && ignores(group, signal) ? "SIGHUP" : signal;
+      const heeded = this.#isAtTerminal && ignoresSignal(group, signal) ? "SIGHUP" : signal;
       signalGroup(group, heeded);
       // A stopped process does not handle the signal until it is continued.
       signalGroup(group, "SIGCONT");
@@ -222,8 +227,8 @@ function isForTerminal({ environment, program }: Launch): boolean {
   if (["/bin/sh", program].some((one) => findInPath(one, environment.PATH) === undefined))
     return false;
   // Check that the agent's group is the terminal's foreground process group.
-  const own = ownEntry();
-  return own !== undefined && own.group === own.front;
+  const own = readOwnProcessEntry();
+  return own !== undefined && own.pgid === own.foregroundPgid;
 }
 
 /**
@@ -262,7 +267,9 @@ function hiddenVariables(environment: Environment): string[] {
  */
 function notStarted(program: string, environment: Environment, thrown: unknown): Ending {
   const code = errnoCode(thrown);
-  const found = placesOf(program, environment.PATH).find((path) => existsSync(path));
+  const found = listExecutableCandidates(program, environment.PATH).find((path) =>
+    existsSync(path),
+  );
   const because = (status: 126 | 127, reason: string): Ending => ({
     kind: "not started",
     status,
@@ -274,7 +281,7 @@ function notStarted(program: string, environment: Environment, thrown: unknown):
   // ENOENT is also returned when the program exists but its interpreter or dynamic loader is
   // missing.
   if (code === "ENOENT") return because(126, `the interpreter that ${found} needs is missing`);
-  if (code === "EACCES" && found !== undefined && kindOfPath(found) === "folder") {
+  if (code === "EACCES" && found !== undefined && getPathKind(found) === "folder") {
     return because(126, "is a directory");
   }
   if (code === "EACCES") return because(126, "permission denied: it is not executable for us");

@@ -2,10 +2,10 @@ import { redactUrl } from "../base/address.js";
 import { OutputTail } from "../base/output-tail.js";
 import { formatSystemError } from "../base/system-texts.js";
 import { type Millis, maxTimerDelay } from "../base/units.js";
-import { Child, type ChildEnd } from "../system/child.js";
-import { tryConnecting } from "../system/listeners.js";
+import { Child, type ChildExit } from "../system/child.js";
+import { tryConnect } from "../system/listeners.js";
 import type { Environment } from "../system/process-group.js";
-import { inTime } from "../system/timers.js";
+import { raceTimeout } from "../system/timers.js";
 import type { ReadyCheck } from "./checks.js";
 
 /** The reason why a check failed, or undefined if it passed. */
@@ -48,7 +48,7 @@ async function runCheck(
 }
 
 async function askTcp(host: string, port: number, limit: Millis): Promise<Complaint> {
-  const fault = await tryConnecting({ host, port }, limit);
+  const fault = await tryConnect({ host, port }, limit);
   return fault === undefined ? undefined : `TCP ${host}:${port}: ${formatSystemError(fault)}`;
 }
 
@@ -87,10 +87,10 @@ async function askCommand(
   const tail = new OutputTail(keptBytes);
   const child = new Child(["/bin/sh", "-c", command], {
     env: environment,
-    output: (chunk) => tail.write(chunk),
-    isBound: true,
+    onOutput: (chunk) => tail.write(chunk),
+    killOnExit: true,
   });
-  const end = await inTime(limit, child.exited);
+  const end = await raceTimeout(limit, child.exited);
   // Kill leftover processes, which would otherwise accumulate with every check.
   child.signal("SIGKILL");
   // Drain any output that is still in the pipe.
@@ -102,7 +102,7 @@ async function askCommand(
   return `${command.slice(0, 100)}: ${said ? `${fault}: ${said}` : fault}`;
 }
 
-function complaintAbout({ fault, signal, status }: ChildEnd): Complaint {
+function complaintAbout({ spawnError: fault, signal, status }: ChildExit): Complaint {
   if (fault !== undefined) return formatSystemError(fault);
   if (signal !== null) return `ended by ${signal}`;
   return status === 0 ? undefined : `exit status ${status}`;

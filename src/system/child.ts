@@ -11,28 +11,28 @@ export interface ChildOptions {
    */
   readonly stdin?: Bytes | number;
   /** Receives the child's stdout and stderr. */
-  readonly output: (chunk: Bytes) => void;
+  readonly onOutput: (chunk: Bytes) => void;
   /** Receives stderr. If set, {@link onOutput} receives only stdout. */
-  readonly errors?: (chunk: Bytes) => void;
+  readonly onStderr?: (chunk: Bytes) => void;
   /**
    * Whether to kill the child when gossipd exits. Set this if gossipd enforces the child's timeout,
    * because nothing else would terminate the child afterwards.
    */
-  readonly isBound?: boolean;
+  readonly killOnExit?: boolean;
 }
 
 /** Outcome of a child process: an exit status, a signal or a spawn error. */
-export interface ChildEnd {
+export interface ChildExit {
   readonly status: number | null;
   readonly signal: NodeJS.Signals | null;
   /** The error, if the process could not be spawned. */
-  readonly fault?: unknown;
+  readonly spawnError?: unknown;
 }
 
 /** Running children that were started with `killOnExit`. */
-const bound = new Set<Child>();
+const childrenToKillOnExit = new Set<Child>();
 process.on("exit", () => {
-  for (const child of bound) child.signal("SIGKILL");
+  for (const child of childrenToKillOnExit) child.signal("SIGKILL");
 });
 
 /**
@@ -41,13 +41,13 @@ process.on("exit", () => {
  */
 export class Child {
   /** Resolves when the process exits or fails to spawn. Never rejects. */
-  readonly exited: Promise<ChildEnd>;
+  readonly exited: Promise<ChildExit>;
   /** Like {@link exited}, but also waits until stdout and stderr are closed. */
-  readonly ended: Promise<ChildEnd>;
+  readonly closed: Promise<ChildExit>;
   readonly #process: ChildProcess | undefined;
 
   constructor([program = "", ...args]: readonly string[], options: ChildOptions) {
-    const { cwd, env, output, errors = output, isBound = false, stdin } = options;
+    const { cwd, env, onOutput, onStderr = onOutput, killOnExit = false, stdin } = options;
     const input = stdin === undefined ? "ignore" : typeof stdin === "number" ? stdin : "pipe";
     try {
       const child: ChildProcess = spawn(program, args, {
@@ -57,23 +57,23 @@ export class Child {
         detached: true,
       });
       this.#process = child;
-      this.exited = endOf(child, "exit");
-      this.ended = endOf(child, "close");
+      this.exited = waitForChild(child, "exit");
+      this.closed = waitForChild(child, "close");
       // The pipes are missing if the process has run out of file descriptors, even where the types
       // say otherwise.
-      child.stdout?.on("data", output);
-      child.stderr?.on("data", errors);
+      child.stdout?.on("data", onOutput);
+      child.stderr?.on("data", onStderr);
       // Ignore EPIPE: the child does not have to read its input.
       child.stdin?.on("error", () => {});
       child.stdin?.end(stdin);
-      if (!isBound) return;
-      bound.add(this);
-      void this.ended.then(() => bound.delete(this));
-    } catch (fault) {
+      if (!killOnExit) return;
+      childrenToKillOnExit.add(this);
+      void this.closed.then(() => childrenToKillOnExit.delete(this));
+    } catch (error) {
       // spawn() throws synchronously for some errors, such as a NUL in an argument or an oversized
       // environment.
-      this.exited = Promise.resolve({ status: null, signal: null, fault });
-      this.ended = this.exited;
+      this.exited = Promise.resolve({ status: null, signal: null, spawnError: error });
+      this.closed = this.exited;
     }
   }
 
@@ -99,9 +99,9 @@ export class Child {
   }
 }
 
-function endOf(child: ChildProcess, event: "close" | "exit"): Promise<ChildEnd> {
+function waitForChild(child: ChildProcess, event: "close" | "exit"): Promise<ChildExit> {
   return new Promise((resolve) => {
-    child.once("error", (fault) => resolve({ status: null, signal: null, fault }));
+    child.once("error", (error) => resolve({ status: null, signal: null, spawnError: error }));
     child.once(event, (status, signal) => resolve({ status, signal }));
   });
 }

@@ -2,7 +2,7 @@ import { readdir, readlink } from "node:fs/promises";
 import { connect, createServer, type ListenOptions, type NetConnectOpts } from "node:net";
 import { formatIp } from "../base/address.js";
 import { maxTimerDelay } from "../base/units.js";
-import { familyOf, procText } from "./processes.js";
+import { listProcessTree, readProcFile } from "./processes.js";
 import { schedule } from "./timers.js";
 
 /** A TCP socket in the LISTEN state. */
@@ -14,32 +14,32 @@ export interface ListeningSocket {
   readonly inode: string;
 }
 
-export type PortListening = "yes" | "loopback" | "no" | "unknown";
+export type ListenState = "yes" | "loopback" | "no" | "unknown";
 
 /** Maximum number of other listening ports to report. A longer list would not help the operator. */
-const maxOthers = 16;
+const maxOtherPorts = 16;
 
 /**
  * Returns the listening TCP sockets in the network namespace of `pid`, or undefined if /proc is
  * unavailable.
  */
-export async function readListeners(
+export async function readListeningSockets(
   pid: number | "self" = "self",
 ): Promise<readonly ListeningSocket[] | undefined> {
-  const tables = ["tcp", "tcp6"].map((name) => procText(`${pid}/net/${name}`));
-  const [four, six] = await Promise.all(tables);
-  if (four === undefined) return undefined;
-  return [...parseListeners(four), ...parseListeners(six ?? "")];
+  const tables = ["tcp", "tcp6"].map((name) => readProcFile(`${pid}/net/${name}`));
+  const [ipv4, ipv6] = await Promise.all(tables);
+  if (ipv4 === undefined) return undefined;
+  return [...parseListeningSockets(ipv4), ...parseListeningSockets(ipv6 ?? "")];
 }
 
 /**
  * Parses `/proc/net/tcp` or `/proc/net/tcp6` (see proc(5)) and returns the sockets in the LISTEN
  * state.
  */
-export function parseListeners(text: string): readonly ListeningSocket[] {
+export function parseListeningSockets(text: string): readonly ListeningSocket[] {
   return text.split("\n").flatMap((line) => {
-    const [, where = "", , state, , , , , , inode = ""] = line.trim().split(/\s+/);
-    const [hex = "", port = ""] = where.split(":");
+    const [, localAddress = "", , state, , , , , , inode = ""] = line.trim().split(/\s+/);
+    const [hex = "", port = ""] = localAddress.split(":");
     if (state !== "0A" || !/^([0-9A-F]{8}|[0-9A-F]{32})$/.test(hex)) return [];
     // The address consists of 32-bit words in host byte order, which is assumed to be
     // little-endian.
@@ -49,25 +49,29 @@ export function parseListeners(text: string): readonly ListeningSocket[] {
 }
 
 /** Returns whether `port` has a listener that other hosts can reach, and which other ports do. */
-export function portStateOf(
+export function getPortState(
   listeners: readonly ListeningSocket[] | undefined,
   port: number,
-): { port: number; listens: PortListening; others: readonly number[] } {
+): { port: number; listens: ListenState; others: readonly number[] } {
   if (listeners === undefined) return { port, listens: "unknown", others: [] };
-  const own = listeners.filter((one) => one.port === port);
-  const listens = own.length === 0 ? "no" : own.every(isOnLoopback) ? "loopback" : "yes";
-  const others = new Set(listeners.filter((one) => !isOnLoopback(one)).map((one) => one.port));
+  const onPort = listeners.filter((socket) => socket.port === port);
+  const listens = onPort.length === 0 ? "no" : onPort.every(isOnLoopback) ? "loopback" : "yes";
+  const others = new Set(
+    listeners.filter((socket) => !isOnLoopback(socket)).map((socket) => socket.port),
+  );
   others.delete(port);
-  const sorted = [...others].sort((one, other) => one - other);
-  return { port, listens, others: sorted.slice(0, maxOthers) };
+  const sorted = [...others].sort((a, b) => a - b);
+  return { port, listens, others: sorted.slice(0, maxOtherPorts) };
 }
 
 /** Returns the sockets that would accept a connection to `ip`. */
-export function listenersAt(
+export function filterListenersByIp(
   listeners: readonly ListeningSocket[],
   ip: string,
 ): readonly ListeningSocket[] {
-  return listeners.filter((one) => one.ip === ip || one.ip === "0.0.0.0" || one.ip === "::");
+  return listeners.filter(
+    (socket) => socket.ip === ip || socket.ip === "0.0.0.0" || socket.ip === "::",
+  );
 }
 
 function isOnLoopback({ ip }: ListeningSocket): boolean {
@@ -75,35 +79,42 @@ function isOnLoopback({ ip }: ListeningSocket): boolean {
   return ip === "127.0.0.1" || ip === "::1";
 }
 
-export interface Owner {
+export interface SocketOwner {
   readonly pid: number;
   /** Name of the executable. */
   readonly name: string;
 }
 
 /** Returns the process that owns the socket, or undefined if this user cannot see it. */
-export async function ownerOf({ inode }: ListeningSocket): Promise<Owner | undefined> {
+export async function findSocketOwner({
+  inode,
+}: ListeningSocket): Promise<SocketOwner | undefined> {
   const pids = await readdir("/proc").catch((): string[] => []);
   for (const pid of pids.map(Number).filter(Number.isSafeInteger)) {
-    if (!(await socketsOf(pid))?.has(inode)) continue;
-    const name = (await procText(`${pid}/comm`)) ?? "?";
+    if (!(await readSocketInodes(pid))?.has(inode)) continue;
+    const name = (await readProcFile(`${pid}/comm`)) ?? "?";
     return { pid, name: name.trim() };
   }
   return undefined;
 }
 
 /** Maximum number of processes to inspect in one process tree. */
-const mostProcesses = 256;
+const maxProcesses = 256;
 
 /**
  * Returns the listening sockets of a process and its descendants, or undefined if they cannot be
  * inspected, for example because they belong to another user.
  */
-export async function listenersOf(pid: number): Promise<readonly ListeningSocket[] | undefined> {
-  const family = await familyOf(pid, mostProcesses);
-  const [listeners, ...sockets] = await Promise.all([readListeners(), ...family.map(socketsOf)]);
+export async function listProcessTreeListeners(
+  pid: number,
+): Promise<readonly ListeningSocket[] | undefined> {
+  const pids = await listProcessTree(pid, maxProcesses);
+  const [listeners, ...sockets] = await Promise.all([
+    readListeningSockets(),
+    ...pids.map(readSocketInodes),
+  ]);
   if (sockets.includes(undefined)) return undefined;
-  return listeners?.filter(({ inode }) => sockets.some((own) => own?.has(inode)));
+  return listeners?.filter(({ inode }) => sockets.some((inodes) => inodes?.has(inode)));
 }
 
 /**
@@ -111,22 +122,25 @@ export async function listenersOf(pid: number): Promise<readonly ListeningSocket
  * process.
  */
 export async function isListening(pid: number): Promise<boolean | undefined> {
-  const [listeners, sockets] = await Promise.all([readListeners(pid), socketsOf(pid)]);
+  const [listeners, sockets] = await Promise.all([
+    readListeningSockets(pid),
+    readSocketInodes(pid),
+  ]);
   return sockets && listeners?.some(({ inode }) => sockets.has(inode));
 }
 
 /**
  * Returns the inodes of the process's open sockets, or undefined if this user cannot inspect them.
  */
-async function socketsOf(pid: number): Promise<ReadonlySet<string> | undefined> {
-  const folder = `/proc/${pid}/fd`;
-  const files = await readdir(folder).catch(() => undefined);
+async function readSocketInodes(pid: number): Promise<ReadonlySet<string> | undefined> {
+  const fdDirectory = `/proc/${pid}/fd`;
+  const files = await readdir(fdDirectory).catch(() => undefined);
   if (files === undefined) return undefined;
   // In a container, root may be able to list the descriptors of another user's process but not to
   // resolve them.
   const links = await Promise.all(
     files.map((file) =>
-      readlink(`${folder}/${file}`).catch((error: NodeJS.ErrnoException) =>
+      readlink(`${fdDirectory}/${file}`).catch((error: NodeJS.ErrnoException) =>
         error.code === "ENOENT" ? "" : undefined,
       ),
     ),
@@ -139,7 +153,7 @@ async function socketsOf(pid: number): Promise<ReadonlySet<string> | undefined> 
  * Tests whether the address can be bound. Returns the error code, such as `EADDRINUSE`, or
  * undefined on success.
  */
-export function tryListening(address: ListenOptions): Promise<string | undefined> {
+export function tryListen(address: ListenOptions): Promise<string | undefined> {
   return new Promise((resolve) => {
     const server = createServer((socket) => socket.destroy());
     server.once("error", ({ code }: NodeJS.ErrnoException) => resolve(code ?? "unknown"));
@@ -151,11 +165,14 @@ export function tryListening(address: ListenOptions): Promise<string | undefined
  * Opens a connection and closes it without sending data. Returns the error if the attempt fails or
  * times out.
  */
-export async function tryConnecting(to: NetConnectOpts, limit = maxTimerDelay): Promise<unknown> {
-  const socket = connect(to);
-  const cancel = schedule(limit, () => socket.destroy(new Error(`no answer in ${limit} ms`)));
-  const fault = await new Promise((resolve) => socket.on("connect", resolve).on("error", resolve));
+export async function tryConnect(
+  target: NetConnectOpts,
+  timeout = maxTimerDelay,
+): Promise<unknown> {
+  const socket = connect(target);
+  const cancel = schedule(timeout, () => socket.destroy(new Error(`no answer in ${timeout} ms`)));
+  const error = await new Promise((resolve) => socket.on("connect", resolve).on("error", resolve));
   cancel();
   socket.destroy();
-  return fault;
+  return error;
 }

@@ -9,23 +9,23 @@ export type PathKind = "missing" | "folder" | "file" | "other";
  * Runs a synchronous system call and returns undefined if it fails with any system error. Other
  * errors are rethrown.
  */
-export function unlessRefused<T>(call: () => T): T | undefined {
+export function trySyscall<T>(call: () => T): T | undefined {
   try {
     return call();
-  } catch (thrown) {
-    if (errnoCode(thrown) === undefined) throw thrown;
+  } catch (error) {
+    if (errnoCode(error) === undefined) throw error;
     return undefined;
   }
 }
 
-export function kindOfPath(path: string): PathKind {
-  const stats = unlessRefused(() => statSync(path));
+export function getPathKind(path: string): PathKind {
+  const stats = trySyscall(() => statSync(path));
   if (stats === undefined) return "missing";
   if (stats.isDirectory()) return "folder";
   return stats.isFile() ? "file" : "other";
 }
 
-export function isAllowed(path: string, mode: number): boolean {
+export function canAccess(path: string, mode: number): boolean {
   try {
     accessSync(path, mode);
     return true;
@@ -35,20 +35,22 @@ export function isAllowed(path: string, mode: number): boolean {
 }
 
 export function isExecutable(path: string): boolean {
-  if (kindOfPath(path) !== "file" || !isAllowed(path, constants.X_OK)) return false;
+  if (getPathKind(path) !== "file" || !canAccess(path, constants.X_OK)) return false;
   // Root bypasses permission checks but still cannot run a file that has no execute bit.
   return (statSync(path).mode & 0o111) !== 0;
 }
 
 /** The search path that a shell uses when PATH is not set. */
-export const defaultPath = "/usr/bin:/bin";
+export const defaultSearchPath = "/usr/bin:/bin";
 
 /** Returns the paths that a shell would try for `program`, in order. */
-export function placesOf(program: string, path = defaultPath): string[] {
-  return program.includes("/") ? [program] : path.split(":").map((folder) => join(folder, program));
+export function listExecutableCandidates(program: string, path = defaultSearchPath): string[] {
+  return program.includes("/")
+    ? [program]
+    : path.split(":").map((directory) => join(directory, program));
 }
 
 /** Returns the file that a shell would run for `program`, or undefined if there is none. */
 export function findInPath(program: string, path?: string): string | undefined {
-  return placesOf(program, path).find(isExecutable);
+  return listExecutableCandidates(program, path).find(isExecutable);
 }

@@ -1,12 +1,12 @@
 import { constants } from "node:os";
-import { maskOf } from "./processes.js";
+import { readStatusMask } from "./processes.js";
 
 /**
  * Signals every process in a process group. Returns false if none remains that the agent is
  * permitted to signal.
  */
-export function signalGroup(group: number, signal: NodeJS.Signals | 0): boolean {
-  return signalProcess(-group, signal);
+export function signalGroup(pgid: number, signal: NodeJS.Signals | 0): boolean {
+  return signalProcess(-pgid, signal);
 }
 
 /**
@@ -27,8 +27,8 @@ export function signalProcess(pid: number, signal: NodeJS.Signals | 0): boolean 
  * Whether the process ignores `signal`, according to its SigIgn mask. Returns false if the mask is
  * unavailable.
  */
-export function ignores(pid: number, signal: NodeJS.Signals): boolean {
-  const ignored = maskOf(pid, "SigIgn") ?? 0n;
+export function ignoresSignal(pid: number, signal: NodeJS.Signals): boolean {
+  const ignored = readStatusMask(pid, "SigIgn") ?? 0n;
   return ((ignored >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n;
 }
 

@@ -5,62 +5,63 @@ import { errnoCode, errnoMessage } from "../base/system-texts.js";
 /**
  * Describes a system error without the syscall and its arguments, using Go's wording where known.
  */
-export function systemReason(thrown: unknown): string {
-  const code = errnoCode(thrown);
-  return code === undefined ? errorMessage(thrown) : (errnoMessage(code) ?? code);
+export function describeSystemError(error: unknown): string {
+  const code = errnoCode(error);
+  return code === undefined ? errorMessage(error) : (errnoMessage(code) ?? code);
 }
 
 /** Runs `fn` and converts any error into an {@link OperatorError} of the form `prefix: reason`. */
-export function askingSystem<T>(what: string, step: () => T): T {
+export function wrapSystemError<T>(prefix: string, fn: () => T): T {
   try {
-    return step();
+    return fn();
   } catch (error) {
-    throw new OperatorError(`${what}: ${systemReason(error)}`, { cause: error });
+    throw new OperatorError(`${prefix}: ${describeSystemError(error)}`, { cause: error });
   }
 }
 
 /** Describes a system error or an `OperatorError`. Rethrows any other error. */
-export function reasonOfRefusal(error: unknown): string {
-  if (error instanceof OperatorError || errnoCode(error) !== undefined) return systemReason(error);
+export function describeOrRethrow(error: unknown): string {
+  if (error instanceof OperatorError || errnoCode(error) !== undefined)
+    return describeSystemError(error);
   throw error;
 }
 
 /** Log messages for the first failure, for repeated failures and for recovery. */
-type TroubleWords = Readonly<{ begins: string; lasts?: string; ends: string }>;
+type DiskErrorMessages = Readonly<{ failed: string; stillFailing?: string; recovered: string }>;
 
 /**
  * Tracks whether writes to a file are failing. It logs the transitions instead of every failed
  * attempt.
  */
-export class DiskTrouble {
+export class DiskErrorTracker {
   readonly #log: Log;
   readonly #path: string;
-  readonly #words: TroubleWords;
+  readonly #messages: DiskErrorMessages;
   /** Whether the most recent attempt failed. */
-  isOn = false;
+  isFailing = false;
 
-  constructor(log: Log, path: string, words: TroubleWords) {
+  constructor(log: Log, path: string, messages: DiskErrorMessages) {
     this.#log = log;
     this.#path = path;
-    this.#words = words;
+    this.#messages = messages;
   }
 
   /** Runs `operation` and returns false if it throws a system error. Rethrows any other error. */
-  attempt(step: () => void): boolean {
+  attempt(operation: () => void): boolean {
     const path = this.#path;
-    const { begins, ends, lasts } = this.#words;
+    const { failed, recovered, stillFailing } = this.#messages;
     try {
-      step();
+      operation();
     } catch (error) {
       if (errnoCode(error) === undefined) throw error;
-      const reason = systemReason(error);
-      if (!this.isOn) this.#log.error({ path, reason }, begins);
-      else if (lasts !== undefined) this.#log.debug({ path, reason }, lasts);
-      this.isOn = true;
+      const reason = describeSystemError(error);
+      if (!this.isFailing) this.#log.error({ path, reason }, failed);
+      else if (stillFailing !== undefined) this.#log.debug({ path, reason }, stillFailing);
+      this.isFailing = true;
       return false;
     }
-    if (this.isOn) this.#log.info({ path }, ends);
-    this.isOn = false;
+    if (this.isFailing) this.#log.info({ path }, recovered);
+    this.isFailing = false;
     return true;
   }
 }

@@ -1,8 +1,8 @@
 import { type Millis, maxTimerDelay } from "../base/units.js";
 
 /** Calls `callback` after `delay`. Returns a function that cancels the timer. */
-export function schedule(delay: Millis, run: () => void): () => void {
-  const timer = setTimeout(run, Math.min(Math.max(0, Math.ceil(delay)), maxTimerDelay));
+export function schedule(delay: Millis, callback: () => void): () => void {
+  const timer = setTimeout(callback, Math.min(Math.max(0, Math.ceil(delay)), maxTimerDelay));
   return () => clearTimeout(timer);
 }
 
@@ -12,30 +12,30 @@ export type Schedule = typeof schedule;
 /**
  * Resolves with the result of `promise`, or with undefined if it does not settle within `timeout`.
  */
-export function inTime<T>(
-  time: Millis,
-  work: Promise<T>,
+export function raceTimeout<T>(
+  timeout: Millis,
+  promise: Promise<T>,
   clock = schedule,
 ): Promise<T | undefined> {
   return new Promise((resolve, reject) => {
-    const cancel = clock(time, () => resolve(undefined));
-    work.finally(cancel).then(resolve, reject);
+    const cancel = clock(timeout, () => resolve(undefined));
+    promise.finally(cancel).then(resolve, reject);
   });
 }
 
 /** Returns true if `promise` resolves within `timeout`. */
-export async function within(time: Millis, work: Promise<unknown>): Promise<boolean> {
-  const ended = work.then(() => true);
-  return (await inTime(time, ended)) ?? false;
+export async function resolvesWithin(timeout: Millis, promise: Promise<unknown>): Promise<boolean> {
+  const resolved = promise.then(() => true);
+  return (await raceTimeout(timeout, resolved)) ?? false;
 }
 
 /**
  * Formats a date in local time as `2006/01/02 15:04:05`, with `separator` between year, month and
  * day.
  */
-export function localTime(date: Date, separator: string): string {
-  const two = (value: number): string => String(value).padStart(2, "0");
-  const day = [date.getFullYear(), date.getMonth() + 1, date.getDate()].map(two);
-  const clock = [date.getHours(), date.getMinutes(), date.getSeconds()].map(two);
-  return `${day.join(separator)} ${clock.join(":")}`;
+export function formatLocalTime(date: Date, separator: string): string {
+  const pad = (value: number): string => String(value).padStart(2, "0");
+  const day = [date.getFullYear(), date.getMonth() + 1, date.getDate()].map(pad);
+  const time = [date.getHours(), date.getMinutes(), date.getSeconds()].map(pad);
+  return `${day.join(separator)} ${time.join(":")}`;
 }

@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { Applications } from "../../src/doctor/peers.js";
 import { examineServers, type ServerDeps } from "../../src/doctor/servers.js";
 import { freshIp } from "../../src/kit/loopback.js";
-import { parseListeners, portStateOf } from "../../src/system/listeners.js";
+import { getPortState, parseListeningSockets } from "../../src/system/listeners.js";
 import { ipOf } from "../agent/loopback-member.js";
 import { closedPort } from "../support/ports.js";
 import { told, words } from "./files.js";
@@ -115,15 +115,19 @@ test("parses listening sockets from /proc/net/tcp", () => {
    1: 00000000:1F91 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 112 1
    2: 0100007F:1F92 0100007F:8000 01 00000000:00000000 00:00000000 00000000     0        0 113 1
 `;
-  const listeners = parseListeners(text);
+  const listeners = parseListeningSockets(text);
   expect(listeners).toEqual([
     { ip: "127.0.0.1", port: 8080, inode: "111" },
     { ip: "0.0.0.0", port: 8081, inode: "112" },
   ]);
-  expect(portStateOf(listeners, 8080)).toEqual({ port: 8080, listens: "loopback", others: [8081] });
-  expect(portStateOf(listeners, 8081)).toMatchObject({ listens: "yes" });
-  expect(portStateOf(listeners, 8082)).toMatchObject({ listens: "no" });
-  expect(portStateOf(undefined, 8080)).toMatchObject({ listens: "unknown" });
+  expect(getPortState(listeners, 8080)).toEqual({
+    port: 8080,
+    listens: "loopback",
+    others: [8081],
+  });
+  expect(getPortState(listeners, 8081)).toMatchObject({ listens: "yes" });
+  expect(getPortState(listeners, 8082)).toMatchObject({ listens: "no" });
+  expect(getPortState(undefined, 8080)).toMatchObject({ listens: "unknown" });
 });
 
 test("parses IPv6 and IPv4-mapped listening sockets", () => {
@@ -134,7 +138,7 @@ test("parses IPv6 and IPv4-mapped listening sockets", () => {
     "00000000000000000000000001000000",
     "0000000000000000FFFF00000100007F",
   ]
-    .flatMap((where) => parseListeners(line(where)))
+    .flatMap((where) => parseListeningSockets(line(where)))
     .map((one) => one.ip);
   expect(ips).toEqual(["::", "::1", "127.0.0.1"]);
 });

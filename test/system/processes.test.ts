@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { sharesPaths } from "../../src/system/processes.js";
+import { sharesRootDirectory } from "../../src/system/processes.js";
 
 const inOwnMounts = ["unshare", "-rm", "sh", "-c"] as const;
 const hasTools = "command -v mount && command -v pivot_root";
@@ -20,7 +20,7 @@ async function shell(...[program = "", ...args]: readonly string[]): Promise<Chi
 
 test("sharesRootDirectory returns true for a process with the same root", async () => {
   const { pid = 0 } = await shell("sh", "-c", "echo ready; read end");
-  expect(await sharesPaths(pid)).toBe(true);
+  expect(await sharesRootDirectory(pid)).toBe(true);
 });
 
 test.skipIf(!mayUnshare)(
@@ -35,6 +35,6 @@ test.skipIf(!mayUnshare)(
       "sh",
       root,
     );
-    expect(await sharesPaths(pid)).toBe(false);
+    expect(await sharesRootDirectory(pid)).toBe(false);
   },
 );

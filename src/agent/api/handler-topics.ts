@@ -10,7 +10,7 @@ import { isoTime } from "../../observe/chronicle.js";
 import { maxNamed } from "../../observe/deed.js";
 import type { HandlerState, Rerun, RunResult } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
-import { inTime } from "../../system/timers.js";
+import { raceTimeout } from "../../system/timers.js";
 import { now } from "../net/driver.js";
 import type { TopicAnswers } from "../queries/insight.js";
 
@@ -99,7 +99,7 @@ async function rerun({ hub, members }: Subject, ask: RerunAsk): Promise<Rerun> {
       : hub.repeat(handler.script, { event, cause: "rerun", of: record.id });
   // A rerun that cannot be queued rejects immediately. A slow one keeps running after the wait
   // expires.
-  const id = await inTime(Math.min(wait, longestWait), run);
+  const id = await raceTimeout(Math.min(wait, longestWait), run);
   const ended = id === undefined ? undefined : hub.journal.run(id);
   const told = new Set(event && "members" in event ? event.members.map(({ name }) => name) : []);
   return {

@@ -8,7 +8,7 @@ import { formatTruncatedList } from "../../base/phrases.js";
 import { suggest } from "../../base/suggest.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../files/read-text.js";
-import { askingSystem } from "../../system/system-errors.js";
+import { wrapSystemError } from "../../system/system-errors.js";
 import { orRefuse, type Refuse } from "./faults.js";
 import type { Layer } from "./merge.js";
 import { type Option, options, type Settings, type Values } from "./settings.js";
@@ -48,7 +48,7 @@ function readConfigFile(path: string, refuse: Refuse, warn?: Warn): Layer {
 }
 
 function reading<T>(path: string, read: () => T): T {
-  return askingSystem(`Error reading '${path}': open ${path}`, read);
+  return wrapSystemError(`Error reading '${path}': open ${path}`, read);
 }
 
 /**

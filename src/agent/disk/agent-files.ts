@@ -3,7 +3,7 @@ import { OperatorError, withPrefix } from "../../base/errors.js";
 import { parseFirstJson } from "../../base/json-value.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { readTextFileIfExists } from "../../files/read-text.js";
-import { askingSystem } from "../../system/system-errors.js";
+import { wrapSystemError } from "../../system/system-errors.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { refuseTagsBesideFile } from "../config/tag-sources.js";
@@ -34,7 +34,7 @@ export function readAgentFiles(settings: Settings, warn?: Warn): AgentFiles {
  */
 export function readTagsFile(path: string, warn?: Warn): ReadonlyMap<string, string> | undefined {
   if (path === "") return undefined;
-  const text = askingSystem(`Failed to read tags file: open ${path}`, () =>
+  const text = wrapSystemError(`Failed to read tags file: open ${path}`, () =>
     readTextFileIfExists(path),
   );
   if (text === undefined) return undefined;
@@ -59,7 +59,7 @@ function decodeTags(value: unknown): ReadonlyMap<string, string> {
  */
 export function writeTagsFile(path: string, tags: ReadonlyMap<string, string>): void {
   const value = Object.fromEntries(sortedByKey(tags));
-  askingSystem(`Failed to write tags file: open ${path}`, () =>
+  wrapSystemError(`Failed to write tags file: open ${path}`, () =>
     replaceJsonValue(path, value, "owner"),
   );
 }

@@ -5,7 +5,7 @@ import { parseFirstJson } from "../../base/json-value.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import type { Bytes } from "../../base/units.js";
 import { readTextFile } from "../../files/read-text.js";
-import { askingSystem } from "../../system/system-errors.js";
+import { wrapSystemError } from "../../system/system-errors.js";
 import { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
 import { replaceJsonValue } from "./replace-json.js";
@@ -38,7 +38,7 @@ export function loadKeyring(
  */
 export function saveKeyring(path: string, keys: readonly Bytes[]): void {
   const failure = `Failed to write keyring file: open ${path}`;
-  askingSystem(failure, () => replaceJsonValue(path, keys.map(encodeBase64), "as before"));
+  wrapSystemError(failure, () => replaceJsonValue(path, keys.map(encodeBase64), "as before"));
 }
 
 /**
@@ -51,7 +51,7 @@ export function keyringOfKey(text: string): Keyring | undefined {
 }
 
 function readKeyringFile(path: string, warn?: Warn): readonly string[] {
-  const text = askingSystem(`open ${path}`, () => readTextFile(path));
+  const text = wrapSystemError(`open ${path}`, () => readTextFile(path));
   warnOfTrailingData({ path, text }, warn);
   const value = withPrefix("Failed to decode keyring file", () => parseFirstJson(text));
   if (isStringArray(value)) return value;

@@ -2,7 +2,7 @@ import { tryOrUndefined } from "../../base/errors.js";
 import { findTrailingData } from "../../base/json-value.js";
 import { readTextFile } from "../../files/read-text.js";
 import { type Permissions, replaceFile } from "../../files/replace-file.js";
-import { kindOfPath } from "../../system/paths.js";
+import { getPathKind } from "../../system/paths.js";
 
 /**
  * Replaces the first JSON value of a file, indented by two spaces, and keeps any trailing data.
@@ -16,7 +16,7 @@ export function replaceJsonValue(path: string, value: unknown, permissions: Perm
 
 function readTrailingData(path: string): string {
   // Reading a named pipe would block.
-  if (kindOfPath(path) !== "file") return "";
+  if (getPathKind(path) !== "file") return "";
   const text = tryOrUndefined(() => readTextFile(path)) ?? "";
   const trailing = findTrailingData(text);
   return trailing === undefined ? "" : text.slice(trailing.valueEnd);

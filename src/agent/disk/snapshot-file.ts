@@ -10,8 +10,8 @@ import {
   type SnapshotRecord,
   type SnapshotTally,
 } from "../../serf/snapshot.js";
-import { unlessRefused } from "../../system/paths.js";
-import { DiskTrouble } from "../../system/system-errors.js";
+import { trySyscall } from "../../system/paths.js";
+import { DiskErrorTracker } from "../../system/system-errors.js";
 import type { Schedule } from "../../system/timers.js";
 import { encodeText } from "../../wire/text.js";
 import { type Handle, type SnapshotDisk, writeAll } from "./snapshot-disk.js";
@@ -78,8 +78,8 @@ interface Compaction {
 export class SnapshotFile {
   readonly #surroundings: SnapshotSurroundings;
   readonly #open: OpenSnapshot;
-  readonly #writing: DiskTrouble;
-  readonly #compacting: DiskTrouble;
+  readonly #writing: DiskErrorTracker;
+  readonly #compacting: DiskErrorTracker;
   /** Lines not yet written. Bounded by {@link maxPendingBytes} plus one line. */
   #waiting: Bytes[] = [];
   #waitingBytes = 0;
@@ -105,11 +105,11 @@ export class SnapshotFile {
   constructor(open: OpenSnapshot, surroundings: SnapshotSurroundings) {
     this.#surroundings = surroundings;
     this.#open = open;
-    const troubleIfNot = (done: string): DiskTrouble =>
-      new DiskTrouble(surroundings.log, open.path, {
-        begins: `snapshot could not be ${done}`,
-        lasts: `snapshot is still not ${done}`,
-        ends: `snapshot is ${done} again`,
+    const troubleIfNot = (done: string): DiskErrorTracker =>
+      new DiskErrorTracker(surroundings.log, open.path, {
+        failed: `snapshot could not be ${done}`,
+        stillFailing: `snapshot is still not ${done}`,
+        recovered: `snapshot is ${done} again`,
       });
     this.#writing = troubleIfNot("written");
     this.#compacting = troubleIfNot("compacted");
@@ -158,7 +158,7 @@ export class SnapshotFile {
   #flushSoon(): void {
     if (this.#cancelFlush !== undefined || this.#isClosed) return;
     const { now, schedule } = this.#surroundings;
-    const isFailing = this.#writing.isOn || (this.#isBehind && this.#compacting.isOn);
+    const isFailing = this.#writing.isFailing || (this.#isBehind && this.#compacting.isFailing);
     const wait = this.#lastWrite + (isFailing ? retryInterval : flushInterval) - now();
     if (wait <= 0) {
       this.#flush();
@@ -198,7 +198,7 @@ export class SnapshotFile {
     } catch (error) {
       this.#open.torn = true;
       // The truncate may also fail on a failing disk. It is then retried before the next write.
-      unlessRefused(() => this.#cutOff());
+      trySyscall(() => this.#cutOff());
       throw error;
     }
     this.#open.length += bytes.length;

@@ -13,7 +13,7 @@ import {
   type SnapshotState,
   SnapshotTally,
 } from "../../serf/snapshot.js";
-import { reasonOfRefusal } from "../../system/system-errors.js";
+import { describeOrRethrow } from "../../system/system-errors.js";
 import { schedule } from "../../system/timers.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
@@ -105,7 +105,7 @@ export function openSnapshot(
     return { state, file: new SnapshotFile(open, surroundings) };
   } catch (error) {
     if (isNew) throw setupFailure(path, error);
-    const facts = { path, reason: reasonOfRefusal(error) };
+    const facts = { path, reason: describeOrRethrow(error) };
     log.error(facts, "snapshot cannot be continued, nothing is recorded until the next start");
     return { state, file: undefined };
   }
@@ -132,7 +132,7 @@ function read({ disk, log, path }: SnapshotSite): Bytes | undefined {
   try {
     return disk.read(path, maxSnapshotBytes);
   } catch (error) {
-    log.error({ path, reason: reasonOfRefusal(error) }, "snapshot could not be read");
+    log.error({ path, reason: describeOrRethrow(error) }, "snapshot could not be read");
     return undefined;
   }
 }
@@ -145,7 +145,7 @@ function setAside({ disk, log, path }: SnapshotSite): boolean {
     log.warn({ path, kept }, "snapshot kept aside, a new one is begun");
     return true;
   } catch (error) {
-    const reason = reasonOfRefusal(error);
+    const reason = describeOrRethrow(error);
     log.error({ path, reason }, "snapshot could not be kept aside, nothing is recorded");
     return false;
   }
@@ -191,7 +191,7 @@ function freeName(disk: SnapshotDisk, path: string): string {
 }
 
 function setupFailure(path: string, error: unknown): OperatorError {
-  const reason = `open ${path}: ${reasonOfRefusal(error)}`;
+  const reason = `open ${path}: ${describeOrRethrow(error)}`;
   const message = `Error creating Serf: Failed to setup snapshot: failed to open snapshot: ${reason}`;
   return new OperatorError(message, { cause: error });
 }

@@ -1,4 +1,4 @@
-import { localTime } from "../../system/timers.js";
+import { formatLocalTime } from "../../system/timers.js";
 
 // Use pino's browser build, which passes records through as objects. The Node.js build serializes
 // them to JSON and loads worker threads, which costs a tenth of the startup time and 2 MB.
@@ -155,7 +155,7 @@ let lastText = "";
 function formatTime(time: number): string {
   const second = Math.floor(time / 1_000);
   if (second !== lastSecond) {
-    lastText = localTime(new Date(time), "/");
+    lastText = formatLocalTime(new Date(time), "/");
     lastSecond = second;
   }
   return lastText;

@@ -5,7 +5,7 @@ import { OperatorError, wrapOperatorError } from "../../base/errors.js";
 import { NonBlockingWriter } from "../../base/record-outlet.js";
 import { errnoCode } from "../../base/system-texts.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { tryConnecting } from "../../system/listeners.js";
+import { tryConnect } from "../../system/listeners.js";
 import { facilityCode, type Level, priorityName, priorityOf } from "./log-levels.js";
 
 /** Well-known syslog socket paths. As in Go, the first usable one wins. */
@@ -104,7 +104,7 @@ async function findTransport(paths: readonly string[]): Promise<Transport> {
   const tag = `${identity}[${process.pid}]`;
   for (const path of paths) {
     if (!statSync(path, { throwIfNoEntry: false })?.isSocket()) continue;
-    const fault = await tryConnecting({ path });
+    const fault = await tryConnect({ path });
     if (fault === undefined) return daemonStream(path, tag);
     // EPROTOTYPE means that this is a datagram socket. Any other error means that no daemon is
     // listening.

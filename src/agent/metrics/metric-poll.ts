@@ -2,7 +2,7 @@ import { PerformanceObserver } from "node:perf_hooks";
 import { seconds } from "../../base/units.js";
 import type { RpcCounters } from "../../rpc/host.js";
 import type { Serf } from "../../serf/serf.js";
-import { unlessRefused } from "../../system/paths.js";
+import { trySyscall } from "../../system/paths.js";
 import type { AgentPart } from "../part.js";
 import type { Metrics } from "./metrics.js";
 
@@ -107,7 +107,7 @@ export class MetricPoll implements AgentPart {
     const { metrics } = this.#parts;
     metrics.gauge("runtime.num_goroutines", process.getActiveResourcesInfo().length);
     // `memoryUsage` reads from /proc and throws if we ran out of file descriptors.
-    unlessRefused(() => {
+    trySyscall(() => {
       const { external, heapUsed, rss } = process.memoryUsage();
       metrics.gauge("runtime.alloc_bytes", heapUsed + external);
       metrics.gauge("runtime.sys_bytes", rss);

@@ -5,7 +5,7 @@ import { OperatorError, withPrefix } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { NonBlockingWriter } from "../../base/record-outlet.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
-import { systemReason } from "../../system/system-errors.js";
+import { describeSystemError } from "../../system/system-errors.js";
 import { orRefuse, type Refuse, refuseAtOnce } from "../config/faults.js";
 import type { Settings } from "../config/settings.js";
 import { splitRpcAddress } from "../net/addresses.js";
@@ -142,7 +142,7 @@ export function openStatsd({ host, ip, port }: MetricServer, log: Log): ServerSi
   let lastTrouble = Number.NEGATIVE_INFINITY;
   const complain = (error: Error | null): void => {
     if (error === null || sink.isClosed) return;
-    const facts = { server: formatHostPort(host, port), reason: systemReason(error) };
+    const facts = { server: formatHostPort(host, port), reason: describeSystemError(error) };
     const now = performance.now();
     if (now - lastTrouble > outage) log.warn(facts, "statsd server cannot be reached");
     else log.debug(facts, "statsd server still cannot be reached");
@@ -208,7 +208,7 @@ export function openStatsite(address: MetricServer, log: Log, wait = firstRetry)
     socket.on("error", () => {});
     socket.on("close", () => {
       if (sink.isClosed) return;
-      const reason = socket.errored ? systemReason(socket.errored) : "connection closed";
+      const reason = socket.errored ? describeSystemError(socket.errored) : "connection closed";
       if (failures === 0) log.warn({ server, reason }, "statsite server cannot be reached");
       sink.redial(dial, Math.min(wait * 2 ** failures, longestRetry));
       failures += 1;

@@ -1,7 +1,7 @@
 import { sortedByKey } from "../../base/compare-texts.js";
 import type { Meter } from "../../base/meter.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { localTime } from "../../system/timers.js";
+import { formatLocalTime } from "../../system/timers.js";
 
 /** Length of an aggregation interval. The last `retainedIntervals` intervals are kept. */
 const interval: Millis = seconds(10);
@@ -207,7 +207,7 @@ function goTime(time: number): string {
   const date = new Date(time);
   const micros = Math.floor(time * 1_000) % 1_000_000;
   const fraction = micros === 0 ? "" : `.${String(micros).padStart(6, "0")}`.replace(/0+$/, "");
-  return `${localTime(date, "-")}${fraction} ${zone(date)}`;
+  return `${formatLocalTime(date, "-")}${fraction} ${zone(date)}`;
 }
 
 /**

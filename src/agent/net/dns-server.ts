@@ -8,7 +8,7 @@ import { ConnectionLimiter } from "../../base/places.js";
 import { errnoCode, listenErrorCode } from "../../base/system-texts.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { type Asker, answer, type DnsAnswer, type Zone } from "../../dns/answer.js";
-import { systemReason } from "../../system/system-errors.js";
+import { describeSystemError } from "../../system/system-errors.js";
 import type { Schedule } from "../../system/timers.js";
 import { isLoopback } from "./ip-ranges.js";
 import { IpTexts } from "./ip-text.js";
@@ -104,7 +104,7 @@ export class DnsServer {
         });
       });
       const note = (error: Error): void => {
-        this.#host.log.debug({ reason: systemReason(error) }, "dns socket has trouble");
+        this.#host.log.debug({ reason: describeSystemError(error) }, "dns socket has trouble");
       };
       server.on("error", note);
       udp.on("error", note);
@@ -112,7 +112,7 @@ export class DnsServer {
     } catch (error) {
       const hint = errnoCode(error) === "EACCES" ? "; ports below 1024 are root's, take 8600" : "";
       const where = formatHostPort(host, port);
-      const message = `Error starting DNS listener: listen ${where}: ${systemReason(error)}${hint}`;
+      const message = `Error starting DNS listener: listen ${where}: ${describeSystemError(error)}${hint}`;
       throw new OperatorError(message, { cause: error, code: listenErrorCode(error) });
     }
   }

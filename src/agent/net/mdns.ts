@@ -11,7 +11,7 @@ import { type Millis, seconds } from "../../base/units.js";
 import { readHeader, readMessage } from "../../dns/read-message.js";
 import type { DnsRecord } from "../../dns/records.js";
 import { nothingAsked, question, writeMessage } from "../../dns/write-message.js";
-import { systemReason } from "../../system/system-errors.js";
+import { describeSystemError } from "../../system/system-errors.js";
 import type { FindMembers } from "./join-targets.js";
 import { type Announcement, answersOf, peersIn, serviceName } from "./mdns-records.js";
 
@@ -90,7 +90,7 @@ export async function discover(options: DiscoveryOptions) {
     const results = await Promise.allSettled(asked);
     const failures = results.filter((result) => result.status === "rejected");
     for (const { reason } of failures) {
-      log.debug({ reason: systemReason(reason) }, "nobody could be asked");
+      log.debug({ reason: describeSystemError(reason) }, "nobody could be asked");
     }
     if (failures.length === results.length) throw failures[0]?.reason ?? new Error("no interface");
   };
@@ -116,7 +116,7 @@ export function finder({ advertised, cluster }: Announcement, ask: Ask): FindMem
   };
   return async () => {
     await ask(service, take).catch((error: unknown) => {
-      throw new OperatorError(`Failed to poll for new hosts: ${systemReason(error)}`);
+      throw new OperatorError(`Failed to poll for new hosts: ${describeSystemError(error)}`);
     });
     await sleep(answerTime);
     const targets = [...found.values()];
@@ -149,7 +149,7 @@ async function openResponders(options: DiscoveryOptions): Promise<Socket[]> {
     try {
       responders.push(await respond(way, answers, options.log));
     } catch (error) {
-      const reason = systemReason(error);
+      const reason = describeSystemError(error);
       options.log.debug({ group: way.group, reason }, "multicast group cannot be listened to");
       failures.push(`listen ${way.type} ${way.group}:${port}: ${reason}`);
     }
@@ -209,7 +209,7 @@ function prepareToSend(socket: Socket, way: Way, log: Log): void {
 }
 
 function noteTrouble(log: Log, error: unknown): void {
-  log.debug({ reason: systemReason(error) }, "mdns socket has trouble");
+  log.debug({ reason: describeSystemError(error) }, "mdns socket has trouble");
 }
 
 /**

@@ -1,8 +1,8 @@
 import { createSocket } from "node:dgram";
 import { type Address, formatIp, parseIp, sameIp, toUnmappedIp } from "../../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
-import { tryConnecting } from "../../system/listeners.js";
-import { inTime } from "../../system/timers.js";
+import { tryConnect } from "../../system/listeners.js";
+import { raceTimeout } from "../../system/timers.js";
 import { usualPort } from "./addresses.js";
 import { ownAddresses } from "./interfaces.js";
 import { isRouted } from "./ip-ranges.js";
@@ -103,7 +103,7 @@ export const systemRoutes = {
   own: ownAddresses,
   /** Resolves the seeds once. Returns an empty list on timeout. */
   lookUp: async (seeds: readonly string[], time: Millis): Promise<readonly Address[]> => {
-    const found = await inTime(time, resolveTargets(seeds, usualPort));
+    const found = await raceTimeout(time, resolveTargets(seeds, usualPort));
     return found?.targets ?? [];
   },
   /** Returns the local source address of the route to `to`, or undefined if there is no route. */
@@ -122,5 +122,5 @@ export const systemRoutes = {
     }),
   /** Whether the address accepts a TCP connection. */
   answers: async ({ ip, port }: Address, time: Millis): Promise<boolean> =>
-    (await tryConnecting({ host: formatIp(ip), port }, time)) === undefined,
+    (await tryConnect({ host: formatIp(ip), port }, time)) === undefined,
 };

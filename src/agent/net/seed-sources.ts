@@ -7,8 +7,8 @@ import { inheritedEnvironment } from "../../handlers/script/handler-input.js";
 import type { SeedSource } from "../../serf/seeds.js";
 import type { Serf } from "../../serf/serf.js";
 import { Child } from "../../system/child.js";
-import { systemReason } from "../../system/system-errors.js";
-import { inTime } from "../../system/timers.js";
+import { describeSystemError } from "../../system/system-errors.js";
+import { raceTimeout } from "../../system/timers.js";
 import type { Driver } from "./driver.js";
 import { type FindMembers, resolveTarget, resolveTargets, seedCommand } from "./join-targets.js";
 import type { LocalNetwork } from "./local-network.js";
@@ -90,19 +90,19 @@ async function runSeedCommand(command: string): Promise<string[]> {
   const [output, errors] = [new OutputTail(outputBytes), new OutputTail(errorBytes)];
   const child = new Child(["/bin/sh", "-c", command], {
     env: inheritedEnvironment(process.env, ""),
-    output: (chunk) => output.write(chunk),
-    errors: (chunk) => errors.write(chunk),
-    isBound: true,
+    onOutput: (chunk) => output.write(chunk),
+    onStderr: (chunk) => errors.write(chunk),
+    killOnExit: true,
   });
-  const end = await inTime(commandTimeout, child.ended);
+  const end = await raceTimeout(commandTimeout, child.closed);
   if (end?.status === 0) return tailText(output).split(/\s+/).filter(Boolean);
   if (end === undefined) {
     child.signal("SIGKILL");
     child.closeOutput();
   }
-  const { fault, signal, status } = await child.ended;
+  const { spawnError, signal, status } = await child.closed;
   const said = tailText(errors).trim().split("\n").at(-1);
-  const exit = signal ?? (fault ? systemReason(fault) : `exit status ${status}`);
+  const exit = signal ?? (spawnError ? describeSystemError(spawnError) : `exit status ${status}`);
   const parts = [`exec=${command}`, end === undefined ? "it took too long" : exit, said];
   throw new OperatorError(parts.filter(Boolean).join(": "));
 }

@@ -4,7 +4,7 @@ import type { Address } from "../../base/address.js";
 import type { Log } from "../../base/log.js";
 import { errnoCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
-import { systemReason } from "../../system/system-errors.js";
+import { describeSystemError } from "../../system/system-errors.js";
 import { IpTexts } from "./ip-text.js";
 import { type BoundTo, listenFailure, type TcpLimits, TcpStreams } from "./tcp.js";
 
@@ -114,6 +114,6 @@ export class UdpSocket {
 
   #note(error: unknown, message: string): void {
     this.sendErrors += 1;
-    this.#log.debug({ reason: systemReason(error) }, message);
+    this.#log.debug({ reason: describeSystemError(error) }, message);
   }
 }

@@ -7,7 +7,7 @@ import { ConnectionLimiter } from "../../base/places.js";
 import { errnoCode, listenErrorCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
 import type { StreamId } from "../../swim/host.js";
-import { systemReason } from "../../system/system-errors.js";
+import { describeSystemError } from "../../system/system-errors.js";
 import type { ConnectionLimits } from "./connection-limits.js";
 import { isUnspecified } from "./ip-ranges.js";
 import { IpTexts } from "./ip-text.js";
@@ -77,7 +77,7 @@ export class TcpStreams {
     this.#texts = new IpTexts(bound.dual);
     server.on("connection", (socket) => this.#accept(socket));
     server.on("error", (error) => {
-      log.error({ reason: systemReason(error) }, "stream could not be accepted");
+      log.error({ reason: describeSystemError(error) }, "stream could not be accepted");
     });
   }
 
@@ -118,7 +118,7 @@ export class TcpStreams {
       socket = connect({ host, port: to.port, allowHalfOpen: true, noDelay: true });
     } catch (error) {
       // `connect` also throws synchronously if a peer advertised an invalid port or address.
-      const reason = `dial tcp ${formatAddress(to)}: ${systemReason(error)}`;
+      const reason = `dial tcp ${formatAddress(to)}: ${describeSystemError(error)}`;
       queueMicrotask(() => this.#handler?.closed(stream, reason));
       return;
     }
@@ -197,7 +197,7 @@ export class TcpStreams {
 
 export function listenFailure(kind: "TCP" | "UDP", at: Address, cause: unknown): OperatorError {
   const where = `"${formatIp(at.ip)}" port ${at.port}`;
-  const reason = `listen ${kind.toLowerCase()} ${formatAddress(at)}: bind: ${systemReason(cause)}`;
+  const reason = `listen ${kind.toLowerCase()} ${formatAddress(at)}: bind: ${describeSystemError(cause)}`;
   const code =
     errnoCode(cause) === "EADDRINUSE" ? "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE" : listenErrorCode(cause);
   return new OperatorError(`Failed to start ${kind} listener on ${where}: ${reason}`, {
@@ -210,8 +210,8 @@ export function listenFailure(kind: "TCP" | "UDP", at: Address, cause: unknown):
 function failureText(socket: Socket, peer: Address, error: Error): string {
   const { syscall } = error as NodeJS.ErrnoException;
   if (syscall === "connect" || syscall === undefined) {
-    return `dial tcp ${formatAddress(peer)}: connect: ${systemReason(error)}`;
+    return `dial tcp ${formatAddress(peer)}: connect: ${describeSystemError(error)}`;
   }
   const ends = `${socket.localAddress ?? ""}:${socket.localPort ?? ""}->${formatAddress(peer)}`;
-  return `${syscall} tcp ${ends}: ${syscall}: ${systemReason(error)}`;
+  return `${syscall} tcp ${ends}: ${syscall}: ${describeSystemError(error)}`;
 }

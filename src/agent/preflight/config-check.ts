@@ -6,7 +6,7 @@ import { encodeOwnTags } from "../../serf/tags.js";
 import { checkUserEventLimit } from "../../serf/user-events.js";
 import { parseChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
-import { askingSystem } from "../../system/system-errors.js";
+import { wrapSystemError } from "../../system/system-errors.js";
 import { type Config, type Given, loadConfig } from "../config/config.js";
 import { dnsPlanOf } from "../config/dns-plan.js";
 import { orRefuse } from "../config/faults.js";
@@ -162,7 +162,7 @@ function checkFacility({ enableSyslog, syslogFacility }: Settings): void {
  */
 function checkSnapshotPath(path: string): void {
   if (path === "") return;
-  askingSystem(`failed to open snapshot: open ${path}`, () => {
+  wrapSystemError(`failed to open snapshot: open ${path}`, () => {
     const isThere = hasSnapshot(systemDisk, path);
     accessSync(dirname(path), constants.W_OK | constants.X_OK);
     if (isThere) accessSync(path, constants.R_OK | constants.W_OK);

@@ -6,7 +6,7 @@ import type { LbConfig } from "../../lb/config/config.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import { profiles, type Timing } from "../../swim/config.js";
 import { nodeNameFault } from "../../swim/member.js";
-import { openFilesLimit } from "../../system/processes.js";
+import { readOpenFilesLimit } from "../../system/processes.js";
 import type { Config } from "../config/config.js";
 import { type DnsPlan, dnsPlanOf } from "../config/dns-plan.js";
 import { lbConfigOf } from "../config/lb-config.js";
@@ -76,7 +76,7 @@ export async function planAgent(config: Config, warn?: Warn): Promise<AgentPlan>
   const dns = await dnsPlanOf(settings);
   const lb = await lbConfigOf(config, warn);
   const notices = [notice, route, ...ownSeeds(seeds, bind), ...faults];
-  const descriptors = openFilesLimit("self")?.soft ?? Number.POSITIVE_INFINITY;
+  const descriptors = readOpenFilesLimit("self")?.soft ?? Number.POSITIVE_INFINITY;
   return {
     config,
     bind,

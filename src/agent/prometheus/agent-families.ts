@@ -1,6 +1,6 @@
 import { getProgramName } from "../../base/shell-words.js";
 import type { HandlerState } from "../../observe/handler-run.js";
-import { openFiles } from "../../system/processes.js";
+import { countOpenFiles } from "../../system/processes.js";
 import { packageVersion } from "../status/package-version.js";
 import { type Families, type Family, fieldFamilies } from "./family.js";
 
@@ -41,7 +41,7 @@ export const processFamilies: Families = {
   },
   process_open_fds: {
     help: "Files and connections that the process has open",
-    read: openFiles,
+    read: countOpenFiles,
   },
 };
 

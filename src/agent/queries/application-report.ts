@@ -3,7 +3,7 @@ import { examineApplication } from "../../doctor/application.js";
 import type { Finding, Found } from "../../doctor/finding.js";
 import type { ReachAnswer } from "../../observe/reach.js";
 import type { ApplicationFault, ApplicationState } from "../../observe/setup.js";
-import { defaultPath } from "../../system/paths.js";
+import { defaultSearchPath } from "../../system/paths.js";
 import { encodeText } from "../../wire/text.js";
 
 /** Longer strings are truncated. The limit fits a typical path. */
@@ -17,7 +17,7 @@ const maxRemedies = 4;
  * `port` tag.
  */
 export function findingsAbout(state: ApplicationState, portTag: string | undefined) {
-  return examineApplication(state, process.env.PATH ?? defaultPath, portTag);
+  return examineApplication(state, process.env.PATH ?? defaultSearchPath, portTag);
 }
 
 /**

@@ -85,10 +85,10 @@ export function answerDoctor({ peers, topics }: Insight, parts: DoctorParts): vo
 }
 
 async function portState(port: number): Promise<PortState> {
-  const { portStateOf, readListeners } = await lazyImport(
+  const { getPortState, readListeningSockets } = await lazyImport(
     () => import("../../system/listeners.js"),
   );
-  return portStateOf(await readListeners(), port);
+  return getPortState(await readListeningSockets(), port);
 }
 
 /**

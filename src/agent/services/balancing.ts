@@ -8,7 +8,7 @@ import type { LbHost } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { Serf } from "../../serf/serf.js";
-import { type schedule, within } from "../../system/timers.js";
+import { resolvesWithin, type schedule } from "../../system/timers.js";
 import { lbMembers } from "../member/member-list.js";
 import type { TagKeeper } from "../member/tag-keeper.js";
 
@@ -171,7 +171,7 @@ export class Balancing {
     this.#cancelTick();
     // Wait for a pending reload, which may open a new load balancer.
     const ended = this.#changing.then(() => this.#open?.loadBalancer.stop());
-    if (!(await within(stopLimit, ended))) {
+    if (!(await resolvesWithin(stopLimit, ended))) {
       this.#parts.log.warn({}, "load balancer is cut off in the middle of a round");
     }
   }

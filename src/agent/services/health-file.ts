@@ -2,7 +2,7 @@ import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { uptime } from "node:os";
 import { type Millis, seconds } from "../../base/units.js";
 import { type HealthFacts, verdictOn } from "../../observe/health.js";
-import { unlessRefused } from "../../system/paths.js";
+import { trySyscall } from "../../system/paths.js";
 import { schedule } from "../../system/timers.js";
 import { healthFileVariable } from "../config/environment-layer.js";
 import type { AgentPart } from "../part.js";
@@ -59,7 +59,7 @@ export function healthFile(env: NodeJS.ProcessEnv, served: Served, standing: () 
     const lines = [head, ...verdicts.map(({ code, text }) => `${code} ${text}`)];
     // Ignore write errors, such as a file owned by another user. Health checks then fall back to
     // querying the agent.
-    unlessRefused(() => {
+    trySyscall(() => {
       rmSync(temporary, { force: true });
       writeFileSync(temporary, `${lines.join("\n")}\n`, { flag: "wx", mode: 0o600 });
       renameSync(temporary, path);
@@ -80,7 +80,7 @@ export function healthFile(env: NodeJS.ProcessEnv, served: Served, standing: () 
       if (cancel === undefined) return;
       cancel();
       cancel = undefined;
-      unlessRefused(() => {
+      trySyscall(() => {
         rmSync(temporary, { force: true });
         rmSync(path, { force: true });
       });

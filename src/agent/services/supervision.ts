@@ -6,7 +6,7 @@ import { parseChecks } from "../../supervise/checks.js";
 import { Guard } from "../../supervise/guard.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
 import { notBegun, Supervisor } from "../../supervise/supervisor.js";
-import { schedule, within } from "../../system/timers.js";
+import { resolvesWithin, schedule } from "../../system/timers.js";
 import type { Settings } from "../config/settings.js";
 import { now } from "../net/driver.js";
 import type { Companion } from "../part.js";
@@ -80,7 +80,7 @@ function supervised(settings: Settings, program: string, args: readonly string[]
     async end(spent) {
       if (supervisor === undefined) return;
       const rest = spent === undefined ? 0 : Math.max(0, settings.stopDelay - spent);
-      if (rest > 0) await within(rest, over.promise);
+      if (rest > 0) await resolvesWithin(rest, over.promise);
       supervisor.stop(stopSignal, stopTime(settings, (spent ?? 0) + rest));
       await over.promise;
     },

@@ -3,7 +3,7 @@ import { defaultSource, describeSource, type Source } from "../../agent/config/m
 import { type Option, options, writtenValue } from "../../agent/config/settings.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { configuredScripts } from "../../handlers/dispatch/handler-spec.js";
-import { defaultPath } from "../../system/paths.js";
+import { defaultSearchPath } from "../../system/paths.js";
 import { UsageError, unknownSubcommand } from "../argv.js";
 import type { Command, OptionSpec, Terminal } from "../command.js";
 import { escapeControls, formatOption, layOut, printer } from "../output.js";
@@ -45,7 +45,7 @@ async function handlerWarnings({ handlers }: Config, { env }: Terminal): Promise
   const scripts = configuredScripts(handlers).filter(({ script }) => script.includes("/"));
   if (scripts.length === 0) return [];
   const { examineHandler } = await import("../../doctor/handlers.js");
-  const place = { folder: process.cwd(), path: env.PATH ?? defaultPath };
+  const place = { folder: process.cwd(), path: env.PATH ?? defaultSearchPath };
   const findings = await Promise.all(scripts.map((script) => examineHandler(script, place)));
   const faults = findings.flat().filter(({ result }) => result === "fail");
   return faults.map(({ about, found }) => `Warning: ${about}: ${found}`);

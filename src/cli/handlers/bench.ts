@@ -18,7 +18,7 @@ import {
   handlerInput,
   inheritedEnvironment,
 } from "../../handlers/script/handler-input.js";
-import { isExecutable, kindOfPath, placesOf } from "../../system/paths.js";
+import { getPathKind, isExecutable, listExecutableCandidates } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
 import { copyDirectory } from "./directory-copy.js";
 import { type ChangedFile, changesBetween, checkWatchable, folderState } from "./folder-state.js";
@@ -180,7 +180,9 @@ function makeStandIns(folder: string, texts: readonly string[], path: string): v
   mkdirSync(folder);
   const words = new Set(texts.flatMap((text) => text.match(/[A-Za-z][\w.+-]*/g) ?? []));
   const found = [...words].flatMap((word) => {
-    const real = placesOf(word, path).find((file) => file.startsWith("/") && isExecutable(file));
+    const real = listExecutableCandidates(word, path).find(
+      (file) => file.startsWith("/") && isExecutable(file),
+    );
     return real === undefined ? [] : [{ word, real }];
   });
   for (const { real, word } of found.slice(0, maxCommands)) {
@@ -195,7 +197,7 @@ function makeStandIns(folder: string, texts: readonly string[], path: string): v
  * argument.
  */
 function recordedCalls(folder: string): HostileRun["commands"] {
-  if (kindOfPath(`${folder}.record`) === "missing") return [];
+  if (getPathKind(`${folder}.record`) === "missing") return [];
   const text = readFileSync(`${folder}.record`).toString("utf8", 0, maxRecordBytes);
   const calls = text.split("\0\0").map((call) => call.split("\0").filter((word) => word !== ""));
   return calls.filter((call) => call.length > 0);

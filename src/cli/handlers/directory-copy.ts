@@ -10,7 +10,7 @@ import {
   utimesSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
-import { isExecutable, unlessRefused } from "../../system/paths.js";
+import { isExecutable, trySyscall } from "../../system/paths.js";
 import { maxFileBytes, maxFiles, skippedDirectories } from "./folder-state.js";
 
 /**
@@ -35,7 +35,7 @@ function copyEntries(source: string, copy: string, excluded: string): void {
   for (const name of readdirSync(source)) {
     const [from, to] = [join(source, name), join(copy, name)];
     if (from === excluded) continue;
-    if (unlessRefused(() => copyEntry(from, to, name, excluded)) === true) continue;
+    if (trySyscall(() => copyEntry(from, to, name, excluded)) === true) continue;
     rmSync(to, { recursive: true, force: true });
     symlinkSync(from, to);
   }
@@ -67,9 +67,9 @@ function copyFile(from: string, to: string, { atime, mtime }: Stats): boolean {
 
 function linkSiblings(path: string, root: string): void {
   const parent = dirname(path);
-  const names = unlessRefused(() => readdirSync(parent)) ?? [];
+  const names = trySyscall(() => readdirSync(parent)) ?? [];
   for (const name of names.slice(0, maxFiles)) {
     const sibling = join(parent, name);
-    if (sibling !== path) unlessRefused(() => symlinkSync(sibling, join(root, sibling)));
+    if (sibling !== path) trySyscall(() => symlinkSync(sibling, join(root, sibling)));
   }
 }

@@ -3,7 +3,7 @@ import { lstatSync, readdirSync, readFileSync, type Stats } from "node:fs";
 import { join } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import { errnoCode } from "../../base/system-texts.js";
-import { unlessRefused } from "../../system/paths.js";
+import { trySyscall } from "../../system/paths.js";
 
 /** Maximum number of files in a watched directory. */
 export const maxFiles = 5_000;
@@ -88,11 +88,11 @@ function* filesIn(folder: string, isGiven: boolean, excluded?: string): Generato
 
 /** Returns undefined if the file has been removed since it was listed. */
 function fileState(path: string, withContent: boolean): FileState | undefined {
-  const stats = unlessRefused(() => lstatSync(path));
+  const stats = trySyscall(() => lstatSync(path));
   if (stats === undefined) return undefined;
   const { mode, mtimeMs, size } = stats;
   const isRead = withContent && size <= maxFileBytes;
-  const content = isRead ? unlessRefused(() => readFileSync(path)) : undefined;
+  const content = isRead ? trySyscall(() => readFileSync(path)) : undefined;
   return { mode, mtimeMs, size, content };
 }
 

@@ -2,7 +2,7 @@ import { randomBytes } from "node:crypto";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Member } from "../../base/member.js";
-import { kindOfPath } from "../../system/paths.js";
+import { getPathKind } from "../../system/paths.js";
 import { sampleMember } from "./members-file.js";
 
 /** The ways in which a script can mishandle a tag value. */
@@ -51,7 +51,7 @@ export class HostileMembers {
     // A script that removes or encodes the spaces leaves some other character after the first word.
     const splitWord = new RegExp(`${this.#firstWord}(?=[\\s"',]|$)`, "m");
     return {
-      executed: kindOfPath(this.#executedPath) !== "missing",
+      executed: getPathKind(this.#executedPath) !== "missing",
       globbed: remainders.some((text) => text.includes(this.#globbedName)),
       split: remainders.some((text) => splitWord.test(text)),
     };

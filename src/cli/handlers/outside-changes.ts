@@ -1,6 +1,6 @@
 import { readFileSync, statSync } from "node:fs";
 import { relative } from "node:path";
-import { unlessRefused } from "../../system/paths.js";
+import { trySyscall } from "../../system/paths.js";
 import { maxFileBytes } from "./folder-state.js";
 
 /** Files outside the watched directories that the script names and that changed while it ran. */
@@ -50,12 +50,12 @@ function isOutside(path: string, watched: readonly string[]): boolean {
 }
 
 function isModifiedSince(path: string, since: number): boolean {
-  const stats = unlessRefused(() => statSync(path));
+  const stats = trySyscall(() => statSync(path));
   return stats?.isFile() === true && stats.mtimeMs >= since;
 }
 
 function contains(path: string, marker: string): boolean {
-  const found = unlessRefused(
+  const found = trySyscall(
     () => statSync(path).size <= maxFileBytes && readFileSync(path).includes(marker),
   );
   return found === true;

@@ -1,7 +1,7 @@
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { unlessRefused } from "../../system/paths.js";
+import { trySyscall } from "../../system/paths.js";
 import type { ChangedFile, FolderState } from "./folder-state.js";
 
 /** A file in a watched directory that changed during the hostile run. */
@@ -28,7 +28,7 @@ export function describeSharedChanges(
 ): readonly SharedChange[] {
   let backupDirectory: string | undefined;
   return changes.map(({ after = "", change, path }, index) => {
-    const backup = unlessRefused(() => {
+    const backup = trySyscall(() => {
       const content = before.get(path)?.content;
       if (content === undefined) return undefined;
       backupDirectory ??= mkdtempSync(join(tmpdir(), "gossipd-backup-"));

@@ -6,7 +6,7 @@ import { errnoCode } from "../../base/system-texts.js";
 import type { Bytes, Millis } from "../../base/units.js";
 import { type RunOptions, ScriptRun } from "../../handlers/script/handler-runner.js";
 import { signalProcess } from "../../system/process-group.js";
-import { allProcesses } from "../../system/processes.js";
+import { listProcesses } from "../../system/processes.js";
 
 /**
  * Amount of input that fits into a Linux pipe buffer. Larger input is streamed as the agent does
@@ -92,7 +92,7 @@ function leftIn(file: number): number {
  */
 async function endSession(leader: number | undefined): Promise<ScriptTrial["leftBehind"]> {
   if (leader === undefined) return [];
-  const left = (await allProcesses()).filter(({ session }) => session === leader);
+  const left = (await listProcesses()).filter(({ session }) => session === leader);
   for (const { pid } of left) signalProcess(pid, "SIGTERM");
   return left.map(({ name, pid }) => ({ pid, name }));
 }

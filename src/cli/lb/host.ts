@@ -8,7 +8,7 @@ import type { LoadBalancer } from "../../lb/load-balancer.js";
 import { lbMember, type View } from "../../lb/model.js";
 import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { localTime, schedule } from "../../system/timers.js";
+import { formatLocalTime, schedule } from "../../system/timers.js";
 
 // Host services for a balancer that runs in a CLI command: clocks, logging, and membership over the
 // agent's RPC.
@@ -61,7 +61,7 @@ export type LogLevel = (typeof logLevels)[number];
 export function lineLog(least: LogLevel, write: (line: string) => void): Log {
   const at = (level: LogLevel) => (fields: LogFields, message: string) => {
     if (logLevels.indexOf(level) < logLevels.indexOf(least)) return;
-    let line = `${localTime(new Date(), "/")} [${level.toUpperCase()}] lb: ${message}`;
+    let line = `${formatLocalTime(new Date(), "/")} [${level.toUpperCase()}] lb: ${message}`;
     for (const [key, value] of Object.entries(fields)) {
       if (value !== undefined) line += ` ${key}=${fieldText(value)}`;
     }

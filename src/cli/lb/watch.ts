@@ -9,7 +9,7 @@ import { answerQuestion, lbQuestions } from "../../lb/questions.js";
 import { claimTag } from "../../lb/vip-claim.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { inTime } from "../../system/timers.js";
+import { raceTimeout } from "../../system/timers.js";
 import type { Arguments, Command, Terminal } from "../command.js";
 import { clientFlags, connectAgent } from "../rpc-options.js";
 import { type LogLevel, lineLog, logLevels, openBalancer, processClock, selfOf } from "./host.js";
@@ -136,7 +136,7 @@ export class Sidecar {
       this.#parts.log.warn({ reason, retryMillis: wait }, "agent out of reach, the pools stay");
       this.#agent = undefined;
       if (this.#believed) this.#update(this.#believed, { isolated: true, joined: true });
-      await inTime(wait, end, this.#parts.after);
+      await raceTimeout(wait, end, this.#parts.after);
     }
     await this.#leave();
   }
@@ -271,7 +271,7 @@ export class Sidecar {
     if (agent === undefined) return;
     if (this.#parts.balancer.names.length === 0) return agent.close();
     const own = this.#claim === "" ? [balancerTag] : [balancerTag, claimTag];
-    await inTime(farewell, agent.setTags(new Map(), own).catch(troubleOf), this.#parts.after);
+    await raceTimeout(farewell, agent.setTags(new Map(), own).catch(troubleOf), this.#parts.after);
     agent.close();
   }
 }

@@ -3,7 +3,7 @@ import { asOperatorError, OperatorError, type OperatorErrorCode } from "../../ba
 import { memberEvents } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { within } from "../../system/timers.js";
+import { resolvesWithin } from "../../system/timers.js";
 
 /** The connection state of a feed and its latest value. */
 export type FeedState<T> =
@@ -98,7 +98,7 @@ export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End
 
   function pause(time: Millis): Promise<unknown> {
     pauseEnd = deferred();
-    return within(time, pauseEnd.promise);
+    return resolvesWithin(time, pauseEnd.promise);
   }
 
   function wake(): void {

@@ -2,7 +2,7 @@ import { groupBy } from "../../base/collections.js";
 import { formatDuration } from "../../base/duration.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
-import { inTime } from "../../system/timers.js";
+import { raceTimeout } from "../../system/timers.js";
 import type { RunOrigin } from "../journal/run-record.js";
 import { HandlerQueue, type QueueCounts } from "./handler-queue.js";
 import { type HandlerSpec, hearsAll, passes } from "./handler-spec.js";
@@ -201,7 +201,7 @@ export class HandlerLane {
     const cutShort = new Promise<void>((end) => {
       this.#rest = { script, run, attempt: tries + 1, until, end };
     });
-    await inTime(rest, cutShort, schedule);
+    await raceTimeout(rest, cutShort, schedule);
     this.#rest = undefined;
     await this.#runErrands();
     return true;

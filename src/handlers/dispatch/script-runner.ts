@@ -5,7 +5,7 @@ import type { Meter } from "../../base/meter.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { Environment } from "../../system/process-group.js";
-import { inTime, type Schedule } from "../../system/timers.js";
+import { raceTimeout, type Schedule } from "../../system/timers.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
 import type { RunOrigin } from "../journal/run-record.js";
 import { type HandlerNews, handlerEnvironment, handlerInput } from "../script/handler-input.js";
@@ -131,7 +131,7 @@ export class ScriptRunner {
 
   async #allEndWithin(time: Millis): Promise<boolean> {
     const results = Promise.all([...this.#running].map((run) => run.result));
-    return (await inTime(time, results, this.#host.schedule)) !== undefined;
+    return (await raceTimeout(time, results, this.#host.schedule)) !== undefined;
   }
 
   #conclude(script: string, news: HandlerNews, ended: ScriptResult): void {

@@ -14,7 +14,11 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { quarantinePath } from "../../files/aside.js";
 import { stripBom } from "../../files/file-text.js";
 import { replaceFile } from "../../files/replace-file.js";
-import { askingSystem, DiskTrouble, reasonOfRefusal } from "../../system/system-errors.js";
+import {
+  DiskErrorTracker,
+  describeOrRethrow,
+  wrapSystemError,
+} from "../../system/system-errors.js";
 import { isOfLaterRelease, type JournalLine, parseJournalLine } from "./journal-lines.js";
 
 /**
@@ -41,7 +45,7 @@ export interface JournalFileParts {
 export class JournalFile {
   readonly #parts: JournalFileParts;
   /** Tracks write errors. While writes are failing, the file is missing lines. */
-  readonly #trouble: DiskTrouble;
+  readonly #trouble: DiskErrorTracker;
   #file: number | undefined;
   /**
    * Size of the data appended since the last rewrite. `#baseBytes` is the file size right after
@@ -54,11 +58,11 @@ export class JournalFile {
   /** Rewrites the file. Throws {@link OperatorError} on failure. */
   constructor(parts: JournalFileParts) {
     this.#parts = parts;
-    this.#trouble = new DiskTrouble(parts.log, parts.path, {
-      begins: "handler journal is not written",
-      ends: "handler journal is written again",
+    this.#trouble = new DiskErrorTracker(parts.log, parts.path, {
+      failed: "handler journal is not written",
+      recovered: "handler journal is written again",
     });
-    askingSystem(`-handler-journal ${parts.path}`, () => this.#rewrite());
+    wrapSystemError(`-handler-journal ${parts.path}`, () => this.#rewrite());
   }
 
   /**
@@ -67,7 +71,7 @@ export class JournalFile {
    */
   append(line: string): void {
     const { now } = this.#parts;
-    const lacksLines = this.#trouble.isOn;
+    const lacksLines = this.#trouble.isFailing;
     if (lacksLines && now() < this.#retryAt) return;
     const isWritten = this.#trouble.attempt(() => {
       this.#appended += line.length;
@@ -78,7 +82,7 @@ export class JournalFile {
   }
 
   close(): void {
-    if (this.#trouble.isOn) this.#trouble.attempt(() => this.#rewrite());
+    if (this.#trouble.isFailing) this.#trouble.attempt(() => this.#rewrite());
     this.#closeFile();
   }
 
@@ -107,7 +111,7 @@ export class JournalFile {
  * journal.
  */
 export function readJournal(path: string, log: Log): readonly JournalLine[] | undefined {
-  const text = askingSystem(`-handler-journal ${path}`, () => {
+  const text = wrapSystemError(`-handler-journal ${path}`, () => {
     const isThere = statSync(path, { throwIfNoEntry: false }) !== undefined;
     return isThere ? stripBom(readFileSync(path)).toString("utf8") : "";
   });
@@ -133,7 +137,7 @@ function keepAside(path: string, log: Log): boolean {
     log.warn({ path, kept }, "handler journal of a later release kept aside, a new one is begun");
     return true;
   } catch (error) {
-    const reason = reasonOfRefusal(error);
+    const reason = describeOrRethrow(error);
     log.error({ path, reason }, "handler journal of a later release left alone, runs are not kept");
     return false;
   }

@@ -81,7 +81,7 @@ export class ScriptRun {
       cwd,
       env: environment,
       stdin,
-      output: (chunk) => this.#tail.write(chunk),
+      onOutput: (chunk) => this.#tail.write(chunk),
     });
     this.result = this.#toTheEnd();
     if (timeout === 0) return;
@@ -110,7 +110,7 @@ export class ScriptRun {
   }
 
   async #toTheEnd(): Promise<ScriptResult> {
-    const { fault, signal, status } = await this.child.ended;
+    const { spawnError, signal, status } = await this.child.closed;
     if (this.#killed !== undefined && this.child.signal(0)) await this.#killed;
     this.#isOver = true;
     for (const cancel of this.#cancels) cancel();
@@ -118,7 +118,8 @@ export class ScriptRun {
     return {
       output: this.#tail.bytes(),
       writtenBytes: this.#tail.total,
-      failure: fault === undefined ? (failureOf(status, signal) ?? told) : errorMessage(fault),
+      failure:
+        spawnError === undefined ? (failureOf(status, signal) ?? told) : errorMessage(spawnError),
       exitStatus: status,
     };
   }

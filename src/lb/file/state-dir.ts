@@ -4,7 +4,7 @@ import { errorMessage, OperatorError } from "../../base/errors.js";
 import { isNonNegativeInteger, isObject, parseObject } from "../../base/json-object.js";
 import type { Log } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-texts.js";
-import { birthOf } from "../../system/processes.js";
+import { readProcessStartId } from "../../system/processes.js";
 import type { Notes } from "../proxy.js";
 import { processRuns } from "../report/read-status.js";
 import { shortHash } from "../text-hash.js";
@@ -153,7 +153,7 @@ async function lockFolder(folder: string): Promise<() => Promise<void>> {
   // Write the contents first and hard-link the file into place, because an empty lock file would
   // look released.
   const draft = join(folder, `.lock-${process.pid}-${drafts}`);
-  const started = (await birthOf(process.pid)) ?? "";
+  const started = (await readProcessStartId(process.pid)) ?? "";
   await writeFile(draft, JSON.stringify({ pid: process.pid, started }), { mode: 0o600 });
   try {
     for (let tries = 0; tries < maxTries; tries += 1) {
@@ -204,7 +204,7 @@ async function numbersIn(folder: string): Promise<number[]> {
  * on systems that do not report start times.
  */
 async function runs(pid: number, started: unknown): Promise<boolean> {
-  const start = await birthOf(pid);
+  const start = await readProcessStartId(pid);
   if (start !== undefined) return start === started;
   return started === "" && processRuns(pid);
 }

@@ -1,6 +1,6 @@
 import { canonicalIp, formatHostPort } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
-import { tryListening } from "../../system/listeners.js";
+import { tryListen } from "../../system/listeners.js";
 import type { Directive } from "./config-text.js";
 
 /** A list of `bind` directives in file order. */
@@ -114,7 +114,7 @@ export async function tryBinds(next: Binds, live: Binds, file: string): Promise<
   const held = live.flatMap(bindAddresses);
   for (const address of notAmong(next, live).flatMap(bindAddresses)) {
     if (held.some((other) => overlaps(address, other))) continue;
-    const code = await tryListening(address);
+    const code = await tryListen(address);
     const what = faultTexts[code ?? ""];
     if (what === undefined) continue;
     throw new OperatorError(

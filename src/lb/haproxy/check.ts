@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { maskOf, openFilesLimit, procText } from "../../system/processes.js";
+import { readOpenFilesLimit, readProcFile, readStatusMask } from "../../system/processes.js";
 import { runProgram } from "../run-program.js";
 import { oneLine } from "../values.js";
 import { fieldOf } from "./answers.js";
@@ -96,9 +96,10 @@ const raiseLimits = 1n << 24n;
 
 /** Returns the maximum number of files that the master may open, or undefined if unknown. */
 export async function descriptorsAllowed(master: number): Promise<number | undefined> {
-  if (((maskOf(master, "CapEff") ?? 0n) & raiseLimits) === 0n) return openFilesLimit(master)?.hard;
+  if (((readStatusMask(master, "CapEff") ?? 0n) & raiseLimits) === 0n)
+    return readOpenFilesLimit(master)?.hard;
   // If the kernel limit is unknown, HAProxy detects a shortage itself on reload.
-  const most = await procText("sys/fs/nr_open");
+  const most = await readProcFile("sys/fs/nr_open");
   return most === undefined ? undefined : Number(most);
 }
 

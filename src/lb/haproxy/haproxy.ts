@@ -3,7 +3,7 @@ import { asOperatorError, errorMessage, OperatorError, tryOrUndefined } from "..
 import { isObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/late-module.js";
 import type { Instant } from "../../base/units.js";
-import { listenersOf } from "../../system/listeners.js";
+import { listProcessTreeListeners } from "../../system/listeners.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
 import { KnownText } from "../file/disk.js";
 import { replaceBlocks } from "../file/marker.js";
@@ -183,7 +183,7 @@ export class Haproxy implements Proxy {
     next.places(this.#pools, file);
     if (live === undefined) return await this.#checkWords(staged, next);
     const before = this.#parse(live);
-    const listeners = await listenersOf(Number.parseInt(this.#process, 10));
+    const listeners = await listProcessTreeListeners(Number.parseInt(this.#process, 10));
     const ports = listeners && new Set(listeners.map(({ port }) => port));
     const binds = bindsInForce(before.binds, next.binds, ports);
     if (!this.#settings.allowBindChanges) refuseBindChanges(next.binds, binds, file);

@@ -1,6 +1,6 @@
 import { readFile } from "node:fs/promises";
 import { OperatorError } from "../../base/errors.js";
-import { childrenOf, entryOf, type ProcessEntry } from "../../system/processes.js";
+import { listChildProcesses, type ProcessEntry, readProcessEntry } from "../../system/processes.js";
 
 /**
  * An HAProxy master and its workers according to the process table. Used when there is no master
@@ -20,10 +20,10 @@ export interface ProcessFamily {
  * without a master.
  */
 export async function haproxyFamilyOf(pid: number): Promise<ProcessFamily | undefined> {
-  const own = await entryOf(pid);
+  const own = await readProcessEntry(pid);
   if (own === undefined || !isHaproxy(own)) return undefined;
-  const parent = await entryOf(own.parent);
-  const master = parent !== undefined && isHaproxy(parent) ? own.parent : pid;
+  const parent = await readProcessEntry(own.ppid);
+  const master = parent !== undefined && isHaproxy(parent) ? own.ppid : pid;
   const workers = await workersOf(master);
   return workers.length === 0 ? undefined : { master, workers };
 }
@@ -50,7 +50,7 @@ export async function masterOf(pidFile: string): Promise<number> {
 
 /** Returns `pid` if it is an HAProxy master, and throws OperatorError otherwise. */
 export async function masterAt(pid: number, source = "HAProxy runs as"): Promise<number> {
-  const own = await entryOf(pid);
+  const own = await readProcessEntry(pid);
   if (own !== undefined && !isHaproxy(own)) {
     throw new OperatorError(
       `${source} process ${pid}, which is no HAProxy but ${JSON.stringify(own.name)}: it is an old file, start HAProxy with -W -p and this path`,
@@ -66,7 +66,7 @@ export async function masterAt(pid: number, source = "HAProxy runs as"): Promise
 
 /** Returns the PIDs of a master's workers, newest first. */
 async function workersOf(master: number): Promise<readonly number[]> {
-  const workers = (await childrenOf(master)).filter(isHaproxy);
+  const workers = (await listChildProcesses(master)).filter(isHaproxy);
   return workers.map(({ pid }) => pid).reverse();
 }
 

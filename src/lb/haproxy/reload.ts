@@ -2,8 +2,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { errorMessage, OperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { isListening } from "../../system/listeners.js";
-import { ignores } from "../../system/process-group.js";
-import { startedAt, variablesOf } from "../../system/processes.js";
+import { ignoresSignal } from "../../system/process-group.js";
+import { readProcessEnvironment, readProcessStartTime } from "../../system/processes.js";
 import type { ProxyObservation, ProxyPlan, ServedServer } from "../model.js";
 import { FileRefused, ProxyBusy } from "../proxy.js";
 import { alertsIn } from "./check.js";
@@ -118,7 +118,7 @@ async function awaitMasterState(paths: ReloadPaths, master: MasterSocket, end: I
 async function bySignal(paths: ReloadPaths, master: number, end: Instant): Promise<number> {
   // The master ignores the signal while it re-executes, for example when a rollback follows a
   // failed reload.
-  while (ignores(master, "SIGUSR2") && paths.now() < end) await sleep(pollInterval);
+  while (ignoresSignal(master, "SIGUSR2") && paths.now() < end) await sleep(pollInterval);
   const before = (await haproxyFamilyOf(master))?.workers ?? [];
   const past = await waitingWith(master);
   try {
@@ -155,7 +155,7 @@ async function haveStopped(old: readonly number[], fresh: number): Promise<boole
   if (!listening.includes(undefined)) return true;
   // Their sockets are not visible to us. A new worker that cannot load the file exits within a
   // second, so use its age instead.
-  const started = await startedAt(fresh);
+  const started = await readProcessStartTime(fresh);
   return started !== undefined && Date.now() - started > seconds(1);
 }
 
@@ -166,7 +166,7 @@ async function haveStopped(old: readonly number[], fresh: number): Promise<boole
  */
 async function waitingWith(master: number): Promise<string | undefined> {
   const { HAPROXY_MWORKER_WAIT_ONLY: waits, HAPROXY_PROCESSES: processes = "" } =
-    (await variablesOf(master)) ?? {};
+    (await readProcessEnvironment(master)) ?? {};
   return waits === "1" ? processes : undefined;
 }
 

@@ -4,12 +4,12 @@ import { isDeepStrictEqual } from "node:util";
 import type { Instant } from "../../base/units.js";
 import type { Environment } from "../../system/process-group.js";
 import {
-  allProcesses,
-  argumentsOf,
-  linkOf,
+  listProcesses,
   type ProcessEntry,
-  sharesPaths,
-  variablesOf,
+  readProcessArgs,
+  readProcessEnvironment,
+  readProcessLink,
+  sharesRootDirectory,
 } from "../../system/processes.js";
 import { KnownText } from "../file/disk.js";
 import { SoughtProcess } from "../sought-process.js";
@@ -51,9 +51,9 @@ const handedOver = /^HAPROXY_(MWORKER|PROCESSES$|LOAD_SUCCESS$)/;
  */
 export async function findStart(file: string): Promise<HaproxyStart> {
   const loads = async (start: HaproxyStart) => (await filesOf(start, file)).own >= 0;
-  const all = (await allProcesses()).filter(isHaproxy);
+  const all = (await listProcesses()).filter(isHaproxy);
   const pids = new Set(all.map(({ pid }) => pid));
-  for (const process of all.filter(({ parent }) => !pids.has(parent))) {
+  for (const process of all.filter(({ ppid }) => !pids.has(ppid))) {
     const start = await startOfHaproxy(process);
     if (start !== undefined && (await loads(start))) return start;
   }
@@ -80,11 +80,11 @@ async function filesOf({ configurations }: HaproxyStart, file: string) {
 async function startOfHaproxy(entry: ProcessEntry): Promise<HaproxyStart | undefined> {
   const { pid } = entry;
   const [words, cwd = "/", program, isHere = true, variables = process.env] = await Promise.all([
-    argumentsOf(pid),
-    linkOf(pid, "cwd"),
-    linkOf(pid, "exe"),
-    sharesPaths(pid),
-    variablesOf(pid),
+    readProcessArgs(pid),
+    readProcessLink(pid, "cwd"),
+    readProcessLink(pid, "exe"),
+    sharesRootDirectory(pid),
+    readProcessEnvironment(pid),
   ]);
   // Ignore short-lived `haproxy -c` processes.
   if (words === undefined || words.includes("-c")) return undefined;

@@ -2,13 +2,13 @@ import { dirname, isAbsolute, resolve } from "node:path";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
 import {
-  allProcesses,
-  argumentsOf,
-  childrenOf,
-  entryOf,
-  linkOf,
+  listChildProcesses,
+  listProcesses,
   type ProcessEntry,
-  sharesPaths,
+  readProcessArgs,
+  readProcessEntry,
+  readProcessLink,
+  sharesRootDirectory,
 } from "../../system/processes.js";
 import type { NginxConfig } from "../config/config.js";
 import { behindLinks, KnownText, realDisk } from "../file/disk.js";
@@ -134,7 +134,7 @@ export interface NginxStart {
 /** Finds the running nginx whose main file is `file` or includes it. */
 export async function findNginx(file: string, timeout: Millis): Promise<NginxStart> {
   const wanted = await behindLinks(realDisk, file);
-  for (const entry of await allProcesses()) {
+  for (const entry of await listProcesses()) {
     const start = await startOfMaster(entry, timeout);
     if (start?.mainFile && (await loadsFile(start.mainFile, wanted).catch(() => false)))
       return start;
@@ -153,7 +153,10 @@ async function startOfMaster(process: ProcessEntry, timeout: Millis) {
   // The process title contains the command line: `nginx: master process /usr/sbin/nginx -c
   // /srv/nginx.conf`.
   const [, words] = /^nginx: master process \S+(.*)/.exec(title) ?? [];
-  const [program, isHere] = await Promise.all([linkOf(pid, "exe"), sharesPaths(pid)]);
+  const [program, isHere] = await Promise.all([
+    readProcessLink(pid, "exe"),
+    sharesRootDirectory(pid),
+  ]);
   if (words === undefined || isHere !== true) return undefined;
   const option = (letter: string): string | undefined =>
     new RegExp(` -${letter} ?(\\S+)`).exec(words)?.[1];
@@ -170,11 +173,11 @@ export function serving(workers: readonly Worker[]): readonly Worker[] {
 
 /** Returns the master and its workers, or undefined if `master` does not exist or is not nginx. */
 export async function nginxProcesses(master: number): Promise<NginxProcesses | undefined> {
-  const [title, entry] = await Promise.all([processTitle(master), entryOf(master)]);
+  const [title, entry] = await Promise.all([processTitle(master), readProcessEntry(master)]);
   // The PID may have been reused.
   if (entry === undefined || !title?.includes("nginx")) return undefined;
   const workers: Worker[] = [];
-  for (const { pid, id } of await childrenOf(master)) {
+  for (const { pid, id } of await listChildProcesses(master)) {
     const childTitle = await processTitle(pid);
     // Skip cache processes, a new master, and children that have not set their title yet.
     if (!childTitle?.startsWith("nginx: worker process")) continue;
@@ -184,5 +187,5 @@ export async function nginxProcesses(master: number): Promise<NginxProcesses | u
 }
 
 async function processTitle(pid: number): Promise<string | undefined> {
-  return (await argumentsOf(pid))?.join(" ");
+  return (await readProcessArgs(pid))?.join(" ");
 }

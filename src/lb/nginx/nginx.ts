@@ -2,7 +2,7 @@ import { stat } from "node:fs/promises";
 import { redactUrl } from "../../base/address.js";
 import { asOperatorError, OperatorError, tryOrUndefined } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { startedAt } from "../../system/processes.js";
+import { readProcessStartTime } from "../../system/processes.js";
 import type { BalancerConfig, NginxConfig } from "../config/config.js";
 import { KnownText } from "../file/disk.js";
 import { findBlocks, markersOf, replaceBlocks, withBlocksOf } from "../file/marker.js";
@@ -226,7 +226,9 @@ export class Nginx implements Proxy {
    * changed since they started.
    */
   async #lookedUp(processes: NginxProcesses, text: string): Promise<Loaded> {
-    const starts = await Promise.all(serving(processes.workers).map(({ pid }) => startedAt(pid)));
+    const starts = await Promise.all(
+      serving(processes.workers).map(({ pid }) => readProcessStartTime(pid)),
+    );
     const first = Math.min(...starts.map((start) => start ?? 0));
     // Use ctime, because a file that was renamed into place keeps its older mtime.
     const { ctimeMs } = await stat(this.#config.file).catch(() => ({ ctimeMs: Number.NaN }));
