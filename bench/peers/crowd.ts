@@ -5,17 +5,17 @@ import { gossipPort } from "#kit/agent-program.js";
 import { openPacket } from "#wire/envelope.js";
 import { decodePacket, encodePacketMessage } from "#wire/packet.js";
 import { encodeSerfMessage, encodeTags } from "#wire/serf-codec.js";
-import { StreamReader, type StreamSealing, sealStream } from "#wire/stream.js";
-import type { PushedMember } from "#wire/swim-messages.js";
+import { StreamReader, type StreamSealOptions, sealStream } from "#wire/stream.js";
+import type { PushNodeState } from "#wire/swim-messages.js";
 
 /** The memberlist and Serf protocol versions that both implementations advertise. */
 const versions = Uint8Array.of(1, 5, 2, 2, 5, 5);
 
-const sealing: StreamSealing = {
+const sealing: StreamSealOptions = {
   compression: true,
   keyring: undefined,
   label: "",
-  dialled: true,
+  isInitiator: true,
   nonce: () => new Uint8Array(12),
 };
 
@@ -63,7 +63,7 @@ export class Crowd {
     const members = Array.from({ length: this.#size }, (_, index) => this.#member(index));
     const message = { kind: "push-pull", join: false, members, userState } as const;
     const socket = connect(gossipPort, ip);
-    const reader = new StreamReader({ keyring: undefined, label: "", dialled: true });
+    const reader = new StreamReader({ keyring: undefined, label: "", isInitiator: true });
     socket.write(sealStream(message, sealing));
     try {
       // The reply shows that the agent has received our state.
@@ -78,7 +78,7 @@ export class Crowd {
     for (const socket of this.#sockets) socket.close();
   }
 
-  #member(index: number): PushedMember {
+  #member(index: number): PushNodeState {
     const tags = new Map([
       ["role", "web"],
       ["port", "8080"],

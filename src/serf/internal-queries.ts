@@ -3,7 +3,7 @@ import { OperatorError } from "../base/errors.js";
 import { type Member, memberStatuses } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { askAtEach } from "../swim/asking.js";
-import { noBytes } from "../wire/plain-bytes.js";
+import { emptyBytes } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { ConflictMember, QueryMessage } from "../wire/serf-messages.js";
 import { decodeText } from "../wire/text.js";
@@ -70,7 +70,7 @@ export class InternalQueries {
    */
   look(now: Instant, query: QueryMessage, answer: (claimedAt: Address | undefined) => void): void {
     const { config, membership, swim } = this.#ctx;
-    const name = decodeText(query.payload ?? noBytes);
+    const name = decodeText(query.payload ?? emptyBytes);
     const claimedAt = { ip: query.ip, port: query.port };
     const held = membership.get(name);
     const isClaimant = query.sourceNode === name && name !== config.name;
@@ -96,7 +96,7 @@ export class InternalQueries {
    */
   #placeOf(query: QueryMessage, claimedAt: Address | undefined): Bytes | undefined {
     const { config, log, membership } = this.#ctx;
-    const name = decodeText(query.payload ?? noBytes);
+    const name = decodeText(query.payload ?? emptyBytes);
     if (name === config.name) return undefined;
     log.debug({}, `Got conflict resolution query for '${name}'`);
     const held = membership.get(name);

@@ -3,7 +3,7 @@ import { asOperatorError } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
-import { noBytes } from "../wire/plain-bytes.js";
+import { emptyBytes } from "../wire/plain-bytes.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
@@ -44,7 +44,7 @@ export function changeKeys(
 ): Bytes {
   const { config, log } = ctx;
   const { keyring } = config;
-  const asked = tryDecode(decodeSerfMessage, request ?? noBytes);
+  const asked = tryDecode(decodeSerfMessage, request ?? emptyBytes);
   if (asked instanceof DecodeError || asked.kind !== "key-request") {
     return refuseRequest(log, "Failed to decode key request");
   }
@@ -53,7 +53,7 @@ export function changeKeys(
   log.info({}, `Received ${change}-key query`);
   const before = keyring.keys();
   try {
-    keyring[change](asked.key ?? noBytes);
+    keyring[change](asked.key ?? emptyBytes);
     ctx.saveKeyring(keyring.keys());
   } catch (thrown) {
     const { message } = asOperatorError(thrown);

@@ -2,7 +2,7 @@ import { asOperatorError, OperatorError } from "../base/errors.js";
 import type { KeyOperation, KeyReport } from "../base/key-report.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
-import { noBytes } from "../wire/plain-bytes.js";
+import { emptyBytes } from "../wire/plain-bytes.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
@@ -59,7 +59,7 @@ export class Keys {
 function askGroup(
   { log, queries, swim }: SerfContext,
   now: Instant,
-  { key = noBytes, operation }: KeyJob,
+  { key = emptyBytes, operation }: KeyJob,
   done: (now: Instant, report: KeyReport) => void,
 ): void {
   /** Holds at most one entry per response, and the number of responses is bounded. */

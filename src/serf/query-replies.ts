@@ -2,7 +2,7 @@ import type { Address } from "../base/address.js";
 import type { Member } from "../base/member.js";
 import { randomIntBelow } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
-import { isIp } from "../wire/plain-bytes.js";
+import { hasIpLength } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import { flagAck, type QueryMessage, type RelayMessage } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
@@ -94,7 +94,7 @@ function pickHelpers({ config, membership, random }: ReplyParts, count: number):
 
 /** Sends `message` to `to`. Returns false without sending if the address is invalid. */
 function sendIfReachable({ log, swim }: SerfBaseContext, to: Address, message: Bytes): boolean {
-  const valid = isIp(to.ip) && to.port > 0;
+  const valid = hasIpLength(to.ip) && to.port > 0;
   if (valid) swim.sendUser(to, message);
   else log.debug({ ip: to.ip.length, port: to.port }, "reply without a usable address dropped");
   return valid;

@@ -5,7 +5,7 @@ import type { Delegate, Rival } from "../swim/host.js";
 import type { SwimMember } from "../swim/member.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { maxSerfMessageBytes } from "../wire/limits.js";
-import { recentBytes } from "../wire/recent-values.js";
+import { internBytes } from "../wire/recent-values.js";
 import { decodeAckPayload, decodeSerfMessage, encodeAckPayload } from "../wire/serf-codec.js";
 import type { SerfMessage } from "../wire/serf-messages.js";
 import { handleLeaveIntent } from "./announcements.js";
@@ -71,7 +71,7 @@ export class SwimDelegate implements Delegate {
     const kind = this.#dispatch(now, message);
     // Rebroadcast the original bytes, so that fields unknown to this version still reach newer
     // members.
-    if (kind !== undefined) broadcasts.add(kind, recentBytes(payload, 0, payload.length));
+    if (kind !== undefined) broadcasts.add(kind, internBytes(payload, 0, payload.length));
   }
 
   localState(): Bytes {

@@ -1,7 +1,7 @@
 import { OperatorError } from "../base/errors.js";
 import type { Timers } from "../base/timers.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { noBytes } from "../wire/plain-bytes.js";
+import { emptyBytes } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { EventSlot, UserEventMessage } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
@@ -81,7 +81,7 @@ export class UserEvents {
     const payload = message.payload === undefined ? undefined : Uint8Array.from(message.payload);
     const encodedName = encodeText(name);
     const weight = entryBytes + encodedName.length + (payload?.length ?? 0);
-    const identity = `${name.length}:${name}${decodeText(payload ?? noBytes)}`;
+    const identity = `${name.length}:${name}${decodeText(payload ?? emptyBytes)}`;
     const novelty = this.recent.add(ltime, identity, weight, { name, payload });
     if (novelty !== "new") {
       noteDropped(this.#ctx, "event", message, novelty);
@@ -90,7 +90,13 @@ export class UserEvents {
     counters.userEvents += 1;
     recorder?.witness("event-clock", ltime);
     meter.count(`serf.events.${name}`);
-    const event: UserEvent = { kind: "user", ltime, name, payload: payload ?? noBytes, coalesce };
+    const event: UserEvent = {
+      kind: "user",
+      ltime,
+      name,
+      payload: payload ?? emptyBytes,
+      coalesce,
+    };
     this.coalescer.handle(now, event);
     return true;
   }

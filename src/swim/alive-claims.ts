@@ -1,6 +1,6 @@
 import { formatAddress, sameAddress, sameBytes } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { isIp, noBytes } from "../wire/plain-bytes.js";
+import { emptyBytes, hasIpLength } from "../wire/plain-bytes.js";
 import type { Alive } from "../wire/swim-messages.js";
 import type { SwimContext } from "./context.js";
 import type { Host } from "./host.js";
@@ -64,7 +64,7 @@ export function handleAlive(ctx: SwimContext, now: Instant, received: Alive): vo
  */
 export function isSound({ node, ip, meta, versions }: Alive): boolean {
   const [min = 0, max = 0] = versions;
-  if (versions.length !== 6 || min < 1 || max < min || !isIp(ip)) return false;
+  if (versions.length !== 6 || min < 1 || max < min || !hasIpLength(ip)) return false;
   return node.length > 0 && node.length + (meta?.length ?? 0) <= maxDescription;
 }
 
@@ -99,7 +99,7 @@ function judgeAliveAboutUs(claim: Alive, known: SwimMember): AliveVerdict {
     return claim.incarnation < known.incarnation ? "ignore" : "refute";
   }
   const same =
-    sameBytes(claim.meta ?? noBytes, known.meta) && sameBytes(claim.versions, known.versions);
+    sameBytes(claim.meta ?? emptyBytes, known.meta) && sameBytes(claim.versions, known.versions);
   return same ? "ignore" : "refute";
 }
 
@@ -149,7 +149,7 @@ function refuseClaim(ctx: SwimContext, claim: Alive, why: string): void {
 
 function addNewcomer(ctx: SwimContext, now: Instant, claim: Alive): void {
   const { local, members, surge } = ctx;
-  const { ip, meta = noBytes, node: name, port } = claim;
+  const { ip, meta = emptyBytes, node: name, port } = claim;
   surge?.noteArrival(now);
   const versions = keepVersions(ctx, claim.versions, local.versions);
   const record = newRecord(now, { name, address: { ip, port }, meta, versions });
@@ -166,7 +166,7 @@ function believe(
 ): void {
   const { counters, delegate, host, members, neighbours, sender } = ctx;
   const known = members.own(held);
-  const { incarnation, meta = noBytes } = claim;
+  const { incarnation, meta = emptyBytes } = claim;
   counters.aliveClaims += 1;
   const joined = isGone(known);
   const refuted = known.state === "suspect";

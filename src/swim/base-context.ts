@@ -2,7 +2,7 @@ import { type Address, formatAddress } from "../base/address.js";
 import type { Meter } from "../base/meter.js";
 import { DecodeError } from "../wire/errors.js";
 import { maxPushPullMembers } from "../wire/limits.js";
-import { noBytes } from "../wire/plain-bytes.js";
+import { emptyBytes } from "../wire/plain-bytes.js";
 import { PendingAcks } from "./acks.js";
 import { BroadcastQueue } from "./broadcast-queue.js";
 import {
@@ -78,7 +78,7 @@ export function createSwimBaseContext(
   const known = members.get(name);
   const local = known
     ? members.own(known)
-    : newRecord(0, { name, address, meta: noBytes, versions });
+    : newRecord(0, { name, address, meta: emptyBytes, versions });
   const population = (): number => copiedTo(members, config);
   return {
     config,

@@ -2,8 +2,8 @@ import { type Address, formatAddress, formatIp, sameAddress, sameBytes } from ".
 import { assert } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { maxMetaBytes } from "../wire/limits.js";
-import { noBytes } from "../wire/plain-bytes.js";
-import type { Alive, PushedMember } from "../wire/swim-messages.js";
+import { emptyBytes } from "../wire/plain-bytes.js";
+import type { Alive, PushNodeState } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
 import type { ClaimSource } from "./host.js";
 import type { KnownMember, SwimMember } from "./member.js";
@@ -85,9 +85,9 @@ export class LocalMember {
   }
 
   /** Notifies the delegate that a member has the local name on record at another address. */
-  meetRival(now: Instant, held: PushedMember, source: ClaimSource): void {
+  meetRival(now: Instant, held: PushNodeState, source: ClaimSource): void {
     const { delegate } = this.#ctx;
-    const { incarnation, ip, meta = noBytes, port, state, versions } = held;
+    const { incarnation, ip, meta = emptyBytes, port, state, versions } = held;
     const address = { ip, port };
     this.#contested = true;
     delegate.handleRival(now, { address, incarnation, meta, versions, state, source });

@@ -1,6 +1,6 @@
 import type { Address } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import type { Alive, PushedMember, RemoteState } from "../wire/swim-messages.js";
+import type { Alive, PushNodeState, RemoteState } from "../wire/swim-messages.js";
 import type { Suspicion } from "./suspicion.js";
 
 /**
@@ -37,7 +37,7 @@ export function understands(member: SwimMember, version: number): boolean {
 }
 
 /** Converts a member to its push/pull entry. */
-export function asPushed(member: SwimMember): PushedMember {
+export function asPushed(member: SwimMember): PushNodeState {
   const { address, incarnation, meta, name, state, versions } = member;
   return { node: name, incarnation, ip: address.ip, port: address.port, meta, state, versions };
 }

@@ -1,6 +1,6 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
-import { isIp } from "../wire/plain-bytes.js";
+import { hasIpLength } from "../wire/plain-bytes.js";
 import type { IndirectPing, Ping } from "../wire/swim-messages.js";
 import { deadClaim } from "./accusations.js";
 import type { SwimContext } from "./context.js";
@@ -48,7 +48,7 @@ export class Pings {
   /** Handles a ping-req by pinging the target on behalf of the requester (SWIM section 3.1). */
   relay(now: Instant, request: IndirectPing, from: Address): void {
     const { acks, config, counters, host, sender } = this.#ctx;
-    if (this.#relays >= maxRelays || !isIp(request.targetIp)) {
+    if (this.#relays >= maxRelays || !hasIpLength(request.targetIp)) {
       counters.relaysRefused += 1;
       return;
     }
@@ -135,7 +135,7 @@ export class Pings {
  * origin.
  */
 function returnAddress({ sourceIp, sourcePort }: Ping | IndirectPing, from: Address): Address {
-  return isIp(sourceIp) && sourcePort > 0 ? { ip: sourceIp, port: sourcePort } : from;
+  return hasIpLength(sourceIp) && sourcePort > 0 ? { ip: sourceIp, port: sourcePort } : from;
 }
 
 /**

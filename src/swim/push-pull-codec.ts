@@ -2,10 +2,10 @@ import type { Bytes } from "../base/units.js";
 import {
   type MemberListReader,
   readPushedMembers,
-  type StreamSealing,
+  type StreamSealOptions,
   sealStream,
 } from "../wire/stream.js";
-import type { PushedMember } from "../wire/swim-messages.js";
+import type { PushNodeState } from "../wire/swim-messages.js";
 import { asPushed, type KnownMember } from "./member.js";
 
 /** A push/pull that has not been encoded yet. It is valid only until the member table changes. */
@@ -22,14 +22,14 @@ export interface OutgoingPushPull {
 /** Converts between the member table and the bytes of a push/pull. */
 export interface PushPullCodec {
   /** Returns the bytes to write to the stream. */
-  seal(message: OutgoingPushPull, sealing: StreamSealing): Bytes;
+  seal(message: OutgoingPushPull, sealing: StreamSealOptions): Bytes;
   readonly readMembers: MemberListReader;
 }
 
 /** The codec that agents use. */
 export const defaultPushPullCodec: PushPullCodec = {
   seal({ include, join, kind, members, userState }, sealing) {
-    const pushed: PushedMember[] = [];
+    const pushed: PushNodeState[] = [];
     for (const member of members) {
       if (include === undefined || include(member)) pushed.push(asPushed(member));
     }

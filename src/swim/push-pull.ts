@@ -1,6 +1,6 @@
 import { type Address, formatAddress, sameAddress, sameBytes } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { PushedMember, PushPullMessage } from "../wire/swim-messages.js";
+import type { PushNodeState, PushPullMessage } from "../wire/swim-messages.js";
 import { handleDead, handleSuspect, suspectClaim } from "./accusations.js";
 import { handleAlive, isSound } from "./alive-claims.js";
 import { noteFault, pickOthers } from "./base-context.js";
@@ -148,7 +148,7 @@ function merge(
 function mergeMember(
   ctx: SwimContext,
   now: Instant,
-  pushed: PushedMember,
+  pushed: PushNodeState,
   source: ClaimSource,
 ): void {
   const { local, self } = ctx;
@@ -198,7 +198,7 @@ function localState(
   };
 }
 
-function versioned({ node, state, versions }: PushedMember): Versioned {
+function versioned({ node, state, versions }: PushNodeState): Versioned {
   return { name: node, state, versions };
 }
 
@@ -234,7 +234,7 @@ export function findIncompatible(
  * undefined if those differ. This fast path avoids running {@link findVersionMismatch} over
  * thousands of identical entries.
  */
-function speakAlike(common: Bytes | undefined, remote: readonly PushedMember[]): boolean {
+function speakAlike(common: Bytes | undefined, remote: readonly PushNodeState[]): boolean {
   if (common === undefined) return false;
   const one: Versioned = { name: "", state: "alive", versions: common };
   if (findIncompatible([one], []) !== undefined) return false;

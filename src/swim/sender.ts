@@ -1,9 +1,9 @@
 import type { Address } from "../base/address.js";
 import type { Bytes } from "../base/units.js";
 import { compoundOverheadBytes, compoundPartBytes, packCompound } from "../wire/compound.js";
-import { envelopeOverheadBytes, type PacketSealing, sealPacket } from "../wire/envelope.js";
+import { envelopeOverheadBytes, type SealOptions, sealPacket } from "../wire/envelope.js";
 import { encodePacketMessage } from "../wire/packet.js";
-import type { Claim, IndirectPing, PacketMessage, Ping } from "../wire/swim-messages.js";
+import type { IndirectPing, MembershipUpdate, PacketMessage, Ping } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
 import { add, type PacketKind, packetKindOf } from "./counters.js";
@@ -29,8 +29,8 @@ export const userPartBytes = compoundPartBytes + 1;
  */
 export class Sender {
   readonly #ctx: SwimBaseContext;
-  readonly #sealing: PacketSealing;
-  readonly #sealingWithChecksum: PacketSealing;
+  readonly #sealing: SealOptions;
+  readonly #sealingWithChecksum: SealOptions;
 
   constructor(ctx: SwimBaseContext) {
     this.#ctx = ctx;
@@ -101,7 +101,7 @@ export class Sender {
    * the same `name`. `onFinished` is called once, when the update reaches its retransmit limit or
    * is invalidated.
    */
-  spread(claim: Claim, name: string, finished?: () => void): void {
+  spread(claim: MembershipUpdate, name: string, finished?: () => void): void {
     const message = encodePacketMessage(claim);
     if (message.length + compoundPartBytes > packetRoom(this.#ctx.config)) {
       // Only an update with a forged accuser name is this large. It would never fit in a packet and

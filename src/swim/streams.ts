@@ -125,8 +125,8 @@ export class Streams {
     try {
       message = open.reader.feed(chunk);
     } catch (thrown) {
-      const { answered, message: error } = noteFault(this.#ctx, open.peer, thrown);
-      if (open.done === undefined && answered) this.#write(open, { kind: "error", error });
+      const { notifyPeer, message: error } = noteFault(this.#ctx, open.peer, thrown);
+      if (open.done === undefined && notifyPeer) this.#write(open, { kind: "error", error });
       this.#fail(now, stream, error);
       return;
     }
@@ -152,7 +152,7 @@ export class Streams {
     const { config, host, pushPullCodec } = this.#ctx;
     const { keyring, label } = config;
     const stream = ++this.#lastStream;
-    const secrets = { keyring, label, dialled: done !== undefined };
+    const secrets = { keyring, label, isInitiator: done !== undefined };
     const reader = new StreamReader(secrets, pushPullCodec.readMembers);
     const open = { stream, peer, reader, done, stood: false, ended: false, receivedBytes: 0 };
     this.#open.set(stream, open);
@@ -221,7 +221,7 @@ export class Streams {
     const { compression, keyring, label } = config;
     const dialled = open.done !== undefined;
     const nonce = (): Bytes => host.nonce();
-    const sealing = { compression, keyring, label, dialled, nonce };
+    const sealing = { compression, keyring, label, isInitiator: dialled, nonce };
     const bytes =
       message.kind === "push-pull"
         ? pushPullCodec.seal(message, sealing)

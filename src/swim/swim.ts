@@ -157,7 +157,7 @@ export class Swim {
       if (first !== undefined) kind = packetKindOf(first);
       this.#handleContact(now);
       this.#prober.noteSound(from);
-      for (const fault of packet.faults) noteFault(this.#ctx, from, fault);
+      for (const fault of packet.errors) noteFault(this.#ctx, from, fault);
       for (const message of packet.messages) this.#handle(now, from, message);
     } catch (thrown) {
       noteFault(this.#ctx, from, thrown);

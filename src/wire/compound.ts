@@ -18,7 +18,7 @@ export const compoundPartBytes = 2;
 export function packCompound(frames: readonly Bytes[]): Bytes {
   assert(frames.length > 0, "a compound needs a part");
   if (frames.length === 1) return frames[0] as Bytes;
-  if (frames.length <= maxCompoundParts) return join(frames);
+  if (frames.length <= maxCompoundParts) return encodeCompound(frames);
   const groups: Bytes[] = [];
   for (let first = 0; first < frames.length; first += maxCompoundParts) {
     groups.push(packCompound(frames.slice(first, first + maxCompoundParts)));
@@ -26,21 +26,21 @@ export function packCompound(frames: readonly Bytes[]): Bytes {
   return packCompound(groups);
 }
 
-function join(frames: readonly Bytes[]): Bytes {
+function encodeCompound(frames: readonly Bytes[]): Bytes {
   let length = compoundOverheadBytes;
   for (const frame of frames) length += compoundPartBytes + frame.length;
   const compound = new Uint8Array(length);
   compound[0] = messageTypes.compound;
   compound[1] = frames.length;
-  let lengthAt = compoundOverheadBytes;
-  let partAt = lengthAt + compoundPartBytes * frames.length;
+  let lengthOffset = compoundOverheadBytes;
+  let partOffset = lengthOffset + compoundPartBytes * frames.length;
   for (const frame of frames) {
     assert(frame.length > 0 && frame.length <= 0xffff, "a compound part has 1 to 65535 bytes");
-    compound[lengthAt] = frame.length >> 8;
-    compound[lengthAt + 1] = frame.length & 0xff;
-    compound.set(frame, partAt);
-    lengthAt += compoundPartBytes;
-    partAt += frame.length;
+    compound[lengthOffset] = frame.length >> 8;
+    compound[lengthOffset + 1] = frame.length & 0xff;
+    compound.set(frame, partOffset);
+    lengthOffset += compoundPartBytes;
+    partOffset += frame.length;
   }
   return compound;
 }
@@ -56,18 +56,18 @@ export interface CompoundPart {
  * and bytes after the last part are ignored. If the frame ends inside a part, the complete parts
  * are returned and `truncated` is true.
  */
-export function unpackCompound(frame: Bytes): { parts: CompoundPart[]; cut: boolean } {
+export function unpackCompound(frame: Bytes): { parts: CompoundPart[]; truncated: boolean } {
   const count = frame[1];
   if (count === undefined) throw new DecodeError("truncated", "compound without a count");
   let start = compoundOverheadBytes + compoundPartBytes * count;
   if (frame.length < start) throw new DecodeError("truncated", "compound without its lengths");
   const parts: CompoundPart[] = [];
   for (let index = 0; index < count; index += 1) {
-    const at = compoundOverheadBytes + compoundPartBytes * index;
-    const end = start + (((frame[at] as number) << 8) | (frame[at + 1] as number));
-    if (end > frame.length) return { parts, cut: true };
+    const offset = compoundOverheadBytes + compoundPartBytes * index;
+    const end = start + (((frame[offset] as number) << 8) | (frame[offset + 1] as number));
+    if (end > frame.length) return { parts, truncated: true };
     parts.push({ start, end });
     start = end;
   }
-  return { parts, cut: false };
+  return { parts, truncated: false };
 }

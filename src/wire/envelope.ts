@@ -1,12 +1,12 @@
 import { crc32 } from "node:zlib";
 import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
-import { boxOverheadBytes, openBox, sealBox } from "./aead.js";
+import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "./aead.js";
 import { DecodeError } from "./errors.js";
 import type { Keyring } from "./keyring.js";
 import { maxLabelBytes, maxPacketBytes } from "./limits.js";
-import { deflateFrame } from "./lzw.js";
-import { concat, noBytes, plainBytes, readUnsigned, writeU32 } from "./plain-bytes.js";
+import { compressFrame } from "./lzw.js";
+import { concatBytes, emptyBytes, readUnsigned, toUint8Array, writeU32 } from "./plain-bytes.js";
 import { messageTypes } from "./swim-messages.js";
 import { decodeText, encodeText } from "./text.js";
 
@@ -18,7 +18,7 @@ export interface PacketSecrets {
   readonly label: string;
 }
 
-export interface PacketSealing extends PacketSecrets {
+export interface SealOptions extends PacketSecrets {
   /** Whether to compress frames when that makes them smaller. */
   readonly compression: boolean;
   /** Whether the receiver is known to support checksums (its PMax is at least 5). */
@@ -32,11 +32,11 @@ export interface PacketSealing extends PacketSecrets {
 
 const checksumBytes = 5;
 
-const headBytes = 2;
+const labelPrefixBytes = 2;
 
 /** Returns the number of bytes that the label and encryption add to each packet. */
 export function envelopeOverheadBytes({ keyring, label }: PacketSecrets): number {
-  return addLabel(label, noBytes).length + (keyring === undefined ? 0 : boxOverheadBytes);
+  return addLabel(label, emptyBytes).length + (keyring === undefined ? 0 : encryptionOverheadBytes);
 }
 
 /**
@@ -48,9 +48,9 @@ export function openPacket(datagram: Bytes, secrets: PacketSecrets): Bytes {
   if (datagram.length > maxPacketBytes) throw new DecodeError("limit", "datagram is too large");
   const start = labelHeaderBytes(datagram, secrets.label);
   if (start === undefined) throw new DecodeError("truncated", "datagram ends in its label");
-  let frame = plainBytes(datagram).subarray(start);
+  let frame = toUint8Array(datagram).subarray(start);
   if (secrets.keyring !== undefined) {
-    frame = openBox(secrets.keyring, frame, encodeText(secrets.label));
+    frame = decryptPayload(secrets.keyring, frame, encodeText(secrets.label));
   }
   if (frame[0] !== messageTypes.checksum || frame.length < checksumBytes) return frame;
   const inner = frame.subarray(checksumBytes);
@@ -64,17 +64,17 @@ export function openPacket(datagram: Bytes, secrets: PacketSecrets): Bytes {
  * Builds a datagram from a frame. Compresses it if that saves space, then adds the checksum,
  * encryption and label.
  */
-export function sealPacket(frame: Bytes, sealing: PacketSealing): Bytes {
+export function sealPacket(frame: Bytes, options: SealOptions): Bytes {
   let packet = frame;
-  if (sealing.compression) {
-    const deflated = deflateFrame(frame);
-    if (deflated.length < frame.length) packet = deflated;
+  if (options.compression) {
+    const compressed = compressFrame(frame);
+    if (compressed.length < frame.length) packet = compressed;
   }
-  if (sealing.checksum) packet = addChecksum(packet);
-  if (sealing.keyring !== undefined) {
-    packet = sealBox(sealing.keyring, sealing.nonce(), packet, encodeText(sealing.label));
+  if (options.checksum) packet = addChecksum(packet);
+  if (options.keyring !== undefined) {
+    packet = encryptPayload(options.keyring, options.nonce(), packet, encodeText(options.label));
   }
-  return addLabel(sealing.label, packet);
+  return addLabel(options.label, packet);
 }
 
 function addChecksum(frame: Bytes): Bytes {
@@ -92,7 +92,7 @@ export function addLabel(label: string, payload: Bytes): Bytes {
   if (label === "") return payload;
   const text = encodeText(label);
   assert(text.length <= maxLabelBytes, "a label has at most 255 bytes");
-  return concat([Uint8Array.of(messageTypes.label, text.length), text, payload]);
+  return concatBytes([Uint8Array.of(messageTypes.label, text.length), text, payload]);
 }
 
 /**
@@ -107,9 +107,9 @@ export function labelHeaderBytes(bytes: Bytes, expected: string): number | undef
   if (bytes[0] === messageTypes.label) {
     if (bytes[1] === undefined) return undefined;
     if (bytes[1] === 0) throw new DecodeError("label", "label header without a label");
-    length = headBytes + bytes[1];
+    length = labelPrefixBytes + bytes[1];
     if (bytes.length < length) return undefined;
-    label = decodeText(bytes.subarray(headBytes, length));
+    label = decodeText(bytes.subarray(labelPrefixBytes, length));
   }
   if (label !== expected) throw new DecodeError("label", "label is not the one of this cluster");
   return length;

@@ -3,7 +3,7 @@ import type { Bytes } from "../base/units.js";
 /**
  * Initial decode error counts. The reasons are a fixed set so that errors can be counted by reason.
  */
-export const noFaults = {
+export const zeroDecodeErrorCounts = {
   truncated: 0,
   malformed: 0,
   type: 0,
@@ -14,7 +14,7 @@ export const noFaults = {
   encryption: 0,
 };
 
-type DecodeReason = keyof typeof noFaults;
+type DecodeReason = keyof typeof zeroDecodeErrorCounts;
 
 /**
  * Thrown when a peer sends bytes that are not a valid message. Decoders throw no other error. It is
@@ -29,12 +29,12 @@ export class DecodeError extends Error {
    * Whether a stream peer should be sent an error frame containing `message`, which then uses
    * memberlist's wording.
    */
-  readonly answered: boolean;
+  readonly notifyPeer: boolean;
 
-  constructor(reason: DecodeReason, message: string, answered = false) {
+  constructor(reason: DecodeReason, message: string, notifyPeer = false) {
     super(message);
     this.reason = reason;
-    this.answered = answered;
+    this.notifyPeer = notifyPeer;
   }
 }
 
@@ -56,8 +56,8 @@ export function tryDecode<Value>(
 ): Value | DecodeError {
   try {
     return decode(bytes);
-  } catch (thrown) {
-    if (thrown instanceof DecodeError) return thrown;
-    throw thrown;
+  } catch (error) {
+    if (error instanceof DecodeError) return error;
+    throw error;
   }
 }

@@ -42,8 +42,8 @@ export class Keyring {
   /** Makes an installed key the primary. */
   use(key: Bytes): void {
     if (!this.#has(key)) throw new OperatorError("Requested key is not in the keyring");
-    const others = this.#keys.filter((one) => !sameBytes(one, key));
-    this.#keys = [Uint8Array.from(key), ...others];
+    const secondaries = this.#keys.filter((installed) => !sameBytes(installed, key));
+    this.#keys = [Uint8Array.from(key), ...secondaries];
   }
 
   /** Removes a key if it is installed. Throws if it is the primary. */
@@ -51,7 +51,7 @@ export class Keyring {
     if (sameBytes(key, this.primary)) {
       throw new OperatorError("Removing the primary key is not allowed");
     }
-    this.#keys = this.#keys.filter((one) => !sameBytes(one, key));
+    this.#keys = this.#keys.filter((installed) => !sameBytes(installed, key));
   }
 
   /** Rolls back to an earlier result of {@link keys}. */
@@ -60,6 +60,6 @@ export class Keyring {
   }
 
   #has(key: Bytes): boolean {
-    return this.#keys.some((one) => sameBytes(one, key));
+    return this.#keys.some((installed) => sameBytes(installed, key));
   }
 }

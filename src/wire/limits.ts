@@ -13,7 +13,7 @@ export const maxPacketBytes = 65_536;
  * frame uses up the remaining budget. Peers pack before they compress, so a legitimate packet never
  * expands beyond the size of a datagram.
  */
-export const maxPacketInflatedBytes = 65_536;
+export const maxPacketDecompressedBytes = 65_536;
 
 /**
  * Maximum nesting depth of compound and compressed frames in a packet. Real peers nest two levels.
@@ -27,7 +27,7 @@ export const maxPacketDepth = 16;
 export const maxPacketMessages = 1_024;
 
 /** Maximum number of invalid parts in a packet before the rest is discarded. */
-export const maxPacketFaults = 16;
+export const maxPacketErrors = 16;
 
 /**
  * Maximum number of parts in a compound that we send. memberlist 0.2.2 mishandles counts of 128 and
@@ -36,7 +36,7 @@ export const maxPacketFaults = 16;
 export const maxCompoundParts = 127;
 
 /** Maximum size of an encrypted payload on a stream (memberlist's maxPushStateBytes). */
-export const maxStreamBoxBytes = 20 * mebibyte;
+export const maxEncryptedStreamBytes = 20 * mebibyte;
 
 /**
  * Maximum size of a Serf message other than push/pull state. These messages travel in packets. A

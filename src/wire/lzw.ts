@@ -2,7 +2,7 @@ import { assert } from "../base/errors.js";
 import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { Reader } from "./msgpack-reader.js";
-import { noBytes } from "./plain-bytes.js";
+import { emptyBytes } from "./plain-bytes.js";
 import { encode, Struct } from "./struct.js";
 import { messageTypes } from "./swim-messages.js";
 import { payload, u8 } from "./values.js";
@@ -17,9 +17,9 @@ import { payload, u8 } from "./values.js";
 
 const clearCode = 256;
 const endCode = 257;
-const firstWidth = 9;
-const lastWidth = 12;
-const lastCode = 4_095;
+const minWidth = 9;
+const maxWidth = 12;
+const maxCode = 4_095;
 
 /** Four slots per possible code, to keep the probe sequences short. */
 const hashSlots = 16_384;
@@ -32,8 +32,8 @@ const hashMask = hashSlots - 1;
 const dictionary = new Uint32Array(hashSlots);
 
 /** For each code, the offset and length of the first occurrence of its expansion in the output. */
-const starts = new Uint32Array(lastCode + 1);
-const sizes = new Uint16Array(lastCode + 1);
+const starts = new Uint32Array(maxCode + 1);
+const sizes = new Uint16Array(maxCode + 1);
 
 const compressed = new Struct({ algorithm: ["Algo", u8], lzw: ["Buf", payload] });
 
@@ -41,29 +41,29 @@ const compressed = new Struct({ algorithm: ["Algo", u8], lzw: ["Buf", payload] }
  * Wraps `frame` in a compressed frame, even if the result is larger. `frame` must not be empty,
  * because memberlist 0.2.2 panics on that.
  */
-export function deflateFrame(frame: Bytes): Bytes {
+export function compressFrame(frame: Bytes): Bytes {
   assert(frame.length > 0, "a compressed frame holds something");
   return encode(compressed, { algorithm: 0, lzw: compress(frame) }, messageTypes.compressed);
 }
 
 /** Decompresses a compressed frame, including its type byte. The result has 1 to `limit` bytes. */
-export function inflateFrame(frame: Bytes, limit: number): Bytes {
+export function decompressFrame(frame: Bytes, limit: number): Bytes {
   const { algorithm, lzw } = compressed.read(new Reader(frame, 1));
   if (algorithm !== 0) {
     throw new DecodeError("compression", `Cannot decompress unknown algorithm ${algorithm}`);
   }
-  const inflated = decompress(lzw ?? noBytes, limit);
-  if (inflated.length === 0) throw new DecodeError("compression", "Compressed frame is empty");
-  return inflated;
+  const decompressed = decompress(lzw ?? emptyBytes, limit);
+  if (decompressed.length === 0) throw new DecodeError("compression", "Compressed frame is empty");
+  return decompressed;
 }
 
 /** Compresses `input` to the same bytes as Go would. Empty input yields `00 03 02`. */
-export function compress(plain: Bytes): Bytes {
-  const output = new CodeWriter(plain.length);
-  if (plain.length === 0) return output.finish();
-  let code = plain[0] as number;
-  for (let index = 1; index < plain.length; index += 1) {
-    const byte = plain[index] as number;
+export function compress(input: Bytes): Bytes {
+  const output = new CodeWriter(input.length);
+  if (input.length === 0) return output.finish();
+  let code = input[0] as number;
+  for (let index = 1; index < input.length; index += 1) {
+    const byte = input[index] as number;
     const key = (code << 8) | byte;
     let slot = (Math.imul(key, 0x9e3779b1) >>> 18) & hashMask;
     let entry = dictionary[slot] as number;
@@ -75,8 +75,8 @@ export function compress(plain: Bytes): Bytes {
       code = entry & 0xfff;
       continue;
     }
-    const made = output.write(code);
-    if (made !== endCode) dictionary[slot] = ((key << 12) | made) >>> 0;
+    const newCode = output.write(code);
+    if (newCode !== endCode) dictionary[slot] = ((key << 12) | newCode) >>> 0;
     code = byte;
   }
   // The last code also grows the table, so the end code is written at the resulting width.
@@ -88,11 +88,11 @@ export function compress(plain: Bytes): Bytes {
 class CodeWriter {
   readonly #bytes: Bytes;
   #length = 0;
-  #held = 0;
-  #heldBits = 0;
-  #width = firstWidth;
+  #bitBuffer = 0;
+  #bitCount = 0;
+  #width = minWidth;
   /** The most recently assigned code. */
-  #high = endCode;
+  #highestCode = endCode;
 
   /** Sizes the buffer for the worst case, in which every input byte becomes a 12-bit code. */
   constructor(inputBytes: number) {
@@ -106,16 +106,16 @@ class CodeWriter {
    */
   write(code: number): number {
     this.#pack(code);
-    this.#high += 1;
-    if (this.#high === 1 << this.#width) this.#width += 1;
-    if (this.#high === lastCode) this.#clear();
-    return this.#high;
+    this.#highestCode += 1;
+    if (this.#highestCode === 1 << this.#width) this.#width += 1;
+    if (this.#highestCode === maxCode) this.#clear();
+    return this.#highestCode;
   }
 
   finish(): Bytes {
     this.#pack(endCode);
-    if (this.#heldBits > 0) {
-      this.#bytes[this.#length] = this.#held;
+    if (this.#bitCount > 0) {
+      this.#bytes[this.#length] = this.#bitBuffer;
       this.#length += 1;
     }
     return this.#bytes.slice(0, this.#length);
@@ -123,19 +123,19 @@ class CodeWriter {
 
   #clear(): void {
     this.#pack(clearCode);
-    this.#width = firstWidth;
-    this.#high = endCode;
+    this.#width = minWidth;
+    this.#highestCode = endCode;
     dictionary.fill(0);
   }
 
   #pack(code: number): void {
-    this.#held |= code << this.#heldBits;
-    this.#heldBits += this.#width;
-    while (this.#heldBits >= 8) {
-      this.#bytes[this.#length] = this.#held;
+    this.#bitBuffer |= code << this.#bitCount;
+    this.#bitCount += this.#width;
+    while (this.#bitCount >= 8) {
+      this.#bytes[this.#length] = this.#bitBuffer;
       this.#length += 1;
-      this.#held >>>= 8;
-      this.#heldBits -= 8;
+      this.#bitBuffer >>>= 8;
+      this.#bitCount -= 8;
     }
   }
 }
@@ -151,33 +151,34 @@ class CodeWriter {
 export function decompress(lzw: Bytes, limit: number): Bytes {
   let output: Bytes = new Uint8Array(Math.min(limit, 4 * lzw.length + 16));
   let length = 0;
-  let width = firstWidth;
-  let high = endCode;
+  let width = minWidth;
+  let highestCode = endCode;
   let lastStart = -1;
-  let held = 0;
-  let heldBits = 0;
+  let bitBuffer = 0;
+  let bitCount = 0;
   let position = 0;
   for (;;) {
-    while (heldBits < width) {
+    while (bitCount < width) {
       if (position === lzw.length) throw new DecodeError("compression", "LZW ends without its end");
-      held |= (lzw[position] as number) << heldBits;
+      bitBuffer |= (lzw[position] as number) << bitCount;
       position += 1;
-      heldBits += 8;
+      bitCount += 8;
     }
-    const code = held & ((1 << width) - 1);
-    held >>>= width;
-    heldBits -= width;
+    const code = bitBuffer & ((1 << width) - 1);
+    bitBuffer >>>= width;
+    bitCount -= width;
     if (code === endCode) return output.slice(0, length);
     if (code === clearCode) {
-      width = firstWidth;
-      high = endCode;
+      width = minWidth;
+      highestCode = endCode;
       lastStart = -1;
       continue;
     }
-    if (code > high) throw new DecodeError("compression", "LZW has a code that was not made yet");
+    if (code > highestCode)
+      throw new DecodeError("compression", "LZW has a code that was not made yet");
     if (lastStart >= 0) {
-      starts[high] = lastStart;
-      sizes[high] = length - lastStart + 1;
+      starts[highestCode] = lastStart;
+      sizes[highestCode] = length - lastStart + 1;
     }
     const size = code < clearCode ? 1 : (sizes[code] as number);
     if (length + size > output.length) output = grow(output, length + size, limit);
@@ -185,11 +186,11 @@ export function decompress(lzw: Bytes, limit: number): Bytes {
     else copyWithin(output, starts[code] as number, length, size);
     lastStart = length;
     length += size;
-    high += 1;
-    if (high < 1 << width) continue;
-    if (width < lastWidth) width += 1;
+    highestCode += 1;
+    if (highestCode < 1 << width) continue;
+    if (width < maxWidth) width += 1;
     else {
-      high -= 1;
+      highestCode -= 1;
       lastStart = -1;
     }
   }

@@ -4,7 +4,7 @@ import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { Scanner } from "./msgpack-scanner.js";
 import { readUnsigned } from "./plain-bytes.js";
-import { matchesAt, recentBytes, recentText } from "./recent-values.js";
+import { bytesEqualAt, internBytes, internString } from "./recent-values.js";
 import { decodeText } from "./text.js";
 
 export const maxU8 = 0xff;
@@ -13,10 +13,10 @@ export const maxU32 = 0xffff_ffff;
 export const maxLtime = Number.MAX_SAFE_INTEGER;
 
 const two32 = 2 ** 32;
-const longestQuickText = 32;
+const maxInternedStringBytes = 32;
 
 /** A struct field, identified by its name on the wire. */
-export interface Named {
+export interface NamedField {
   /** ASCII, at most 31 characters. */
   readonly name: string;
 }
@@ -25,23 +25,23 @@ export interface Named {
  * The fields of a Go struct in declaration order, which determines their positions when a peer
  * encodes the struct as an array.
  */
-export class StructFields<Field extends Named> {
+export class StructFields<Field extends NamedField> {
   readonly declared: readonly Field[];
   /**
    * The fields in encoding order (sorted bytewise by name). `encodedKey` is `name` prefixed with
    * its MessagePack header.
    */
-  readonly written: readonly {
+  readonly sorted: readonly {
     readonly field: Field;
-    readonly head: Bytes;
+    readonly encodedKey: Bytes;
     readonly name: Bytes;
   }[];
 
   constructor(declared: readonly Field[]) {
     this.declared = declared;
-    this.written = declared.toSorted(compareByName).map((field) => {
+    this.sorted = declared.toSorted(compareByName).map((field) => {
       const name = Uint8Array.from(Buffer.from(field.name));
-      return { field, head: Uint8Array.of(0xa0 | name.length, ...name), name };
+      return { field, encodedKey: Uint8Array.of(0xa0 | name.length, ...name), name };
     });
   }
 
@@ -50,19 +50,19 @@ export class StructFields<Field extends Named> {
    * which usually matches.
    */
   find(bytes: Bytes, start: number, length: number, hint: number): Field | undefined {
-    const { written } = this;
-    let at = hint < written.length ? hint : 0;
-    for (let tried = 0; tried < written.length; tried += 1) {
-      const { field, name } = written[at] as (typeof written)[number];
-      if (matchesAt(name, bytes, start, start + length)) return field;
-      at = at + 1 === written.length ? 0 : at + 1;
+    const { sorted } = this;
+    let index = hint < sorted.length ? hint : 0;
+    for (let tried = 0; tried < sorted.length; tried += 1) {
+      const { field, name } = sorted[index] as (typeof sorted)[number];
+      if (bytesEqualAt(name, bytes, start, start + length)) return field;
+      index = index + 1 === sorted.length ? 0 : index + 1;
     }
     return undefined;
   }
 }
 
 /** Creates {@link StructFields} from a list of field names. */
-export function fieldsOf<Name extends string>(
+export function defineFields<Name extends string>(
   ...names: Name[]
 ): StructFields<{ readonly name: Name }> {
   return new StructFields(names.map((name) => ({ name })));
@@ -114,7 +114,7 @@ export class Reader {
    * Identifies the `index`-th encoded field of a struct, leaving the reader at its value. Returns
    * undefined for an unknown field, whose value the caller must {@link skip}.
    */
-  field<Field extends Named>(
+  field<Field extends NamedField>(
     fields: StructFields<Field>,
     struct: number,
     index: number,
@@ -189,8 +189,8 @@ export class Reader {
     const start = this.#advance(length);
     const end = start + length;
     const bytes = this.#bytes;
-    const isQuick = length <= longestQuickText && isAscii(bytes, start, end);
-    return isQuick ? recentText(bytes, start, end) : decodeText(bytes.subarray(start, end));
+    const canIntern = length <= maxInternedStringBytes && isAscii(bytes, start, end);
+    return canIntern ? internString(bytes, start, end) : decodeText(bytes.subarray(start, end));
   }
 
   /** Reads a byte string as a view into the input, or undefined for nil. */
@@ -208,14 +208,14 @@ export class Reader {
    * Like {@link bytes}, but the result is safe to retain after the packet is gone. It may be shared
    * ({@link internBytes}) and must not be mutated.
    */
-  ownBytes(): Bytes | undefined {
+  internedBytes(): Bytes | undefined {
     const tag = this.#byte();
     if (tag === 0xc0) return undefined;
     const items = this.#arrayLength(tag);
     if (items >= 0) return this.#bytesFromArray(items);
     const length = this.#textLength(tag);
     const start = this.#advance(length);
-    return recentBytes(this.#bytes, start, length);
+    return internBytes(this.#bytes, start, length);
   }
 
   /** Skips one value of any type. */
@@ -318,6 +318,6 @@ function truncated(): DecodeError {
   return new DecodeError("truncated", "value goes on after the end of the bytes");
 }
 
-function unexpected(wanted: string, tag: number): DecodeError {
-  return new DecodeError("malformed", `expected ${wanted}, found type byte ${tag.toString(16)}`);
+function unexpected(expected: string, tag: number): DecodeError {
+  return new DecodeError("malformed", `expected ${expected}, found type byte ${tag.toString(16)}`);
 }

@@ -9,7 +9,7 @@ import { encodeText } from "./text.js";
  */
 const slabBytes = 8_192;
 
-const quickBytes = 32;
+const maxLoopCopyBytes = 32;
 const fixRawMax = 31;
 const two32 = 2 ** 32;
 
@@ -34,12 +34,12 @@ export class Writer {
   }
 
   /** Returns the bytes written since {@link begin}. The caller owns them. */
-  take(): Bytes {
+  finish(): Bytes {
     const { buffer } = this.#slab;
     const written = new Uint8Array(buffer, this.#start, this.#end - this.#start);
     this.#start = this.#end;
     // Do not let later messages share, and so retain, an oversized slab.
-    if (this.#slab.length > slabBytes) this.#changeSlab(0);
+    if (this.#slab.length > slabBytes) this.#allocateSlab(0);
     return written;
   }
 
@@ -54,24 +54,24 @@ export class Writer {
   /** Writes an integer in [-2^63, 2^64). Values beyond the safe integer range are rounded. */
   int(value: number): void {
     assert(Number.isInteger(value), "an integer field takes whole numbers");
-    if (value < 0) this.#negative(value);
+    if (value < 0) this.#writeNegative(value);
     else if (value <= 0x7f) this.byte(value);
-    else if (value <= 0xff) this.#sized(0xcc, value, 1);
-    else if (value <= 0xffff) this.#sized(0xcd, value, 2);
-    else if (value < two32) this.#sized(0xce, value, 4);
-    else this.#wide(0xcf, value);
+    else if (value <= 0xff) this.#writeSized(0xcc, value, 1);
+    else if (value <= 0xffff) this.#writeSized(0xcd, value, 2);
+    else if (value < two32) this.#writeSized(0xce, value, 4);
+    else this.#writeInt64(0xcf, value);
   }
 
   float(value: number): void {
-    const at = this.#reserve(9);
-    this.#slab[at] = 0xcb;
-    this.#view.setFloat64(at + 1, value);
+    const offset = this.#reserve(9);
+    this.#slab[offset] = 0xcb;
+    this.#view.setFloat64(offset + 1, value);
   }
 
   text(value: string): void {
-    if (value.length > fixRawMax || !this.#ascii(value)) {
+    if (value.length > fixRawMax || !this.#tryWriteAscii(value)) {
       const bytes = encodeText(value);
-      this.#textHeader(bytes.length);
+      this.#writeRawHeader(bytes.length);
       this.raw(bytes);
     }
   }
@@ -89,100 +89,101 @@ export class Writer {
   bytes(value: Bytes | undefined): void {
     if (value === undefined) this.nil();
     else {
-      this.#textHeader(value.length);
+      this.#writeRawHeader(value.length);
       this.raw(value);
     }
   }
 
   map(entries: number): void {
     if (entries <= 15) this.byte(0x80 | entries);
-    else if (entries <= 0xffff) this.#sized(0xde, entries, 2);
-    else this.#sized(0xdf, entries, 4);
+    else if (entries <= 0xffff) this.#writeSized(0xde, entries, 2);
+    else this.#writeSized(0xdf, entries, 4);
   }
 
   array(items: number): void {
     if (items <= 15) this.byte(0x90 | items);
-    else if (items <= 0xffff) this.#sized(0xdc, items, 2);
-    else this.#sized(0xdd, items, 4);
+    else if (items <= 0xffff) this.#writeSized(0xdc, items, 2);
+    else this.#writeSized(0xdd, items, 4);
   }
 
   byte(value: number): void {
-    const at = this.#reserve(1);
-    this.#slab[at] = value;
+    const offset = this.#reserve(1);
+    this.#slab[offset] = value;
   }
 
   /** Writes bytes verbatim, without a header. */
   raw(bytes: Bytes): void {
     const { length } = bytes;
-    const at = this.#reserve(length);
+    const offset = this.#reserve(length);
     const slab = this.#slab;
     // A loop is faster than set() for short inputs.
-    if (length > quickBytes) slab.set(bytes, at);
-    else for (let index = 0; index < length; index += 1) slab[at + index] = bytes[index] as number;
+    if (length > maxLoopCopyBytes) slab.set(bytes, offset);
+    else
+      for (let index = 0; index < length; index += 1) slab[offset + index] = bytes[index] as number;
   }
 
   /**
    * Writes a string of at most 31 characters. Returns false and writes nothing if the string is not
    * ASCII.
    */
-  #ascii(value: string): boolean {
+  #tryWriteAscii(value: string): boolean {
     const length = value.length;
-    const at = this.#reserve(length + 1);
+    const offset = this.#reserve(length + 1);
     const slab = this.#slab;
     for (let index = 0; index < length; index += 1) {
       const code = value.charCodeAt(index);
       if (code > 0x7f) {
-        this.#end = at;
+        this.#end = offset;
         return false;
       }
-      slab[at + 1 + index] = code;
+      slab[offset + 1 + index] = code;
     }
-    slab[at] = 0xa0 | length;
+    slab[offset] = 0xa0 | length;
     return true;
   }
 
-  #textHeader(length: number): void {
+  #writeRawHeader(length: number): void {
     if (length <= fixRawMax) this.byte(0xa0 | length);
-    else if (length <= 0xffff) this.#sized(0xda, length, 2);
-    else this.#sized(0xdb, length, 4);
+    else if (length <= 0xffff) this.#writeSized(0xda, length, 2);
+    else this.#writeSized(0xdb, length, 4);
   }
 
-  #negative(value: number): void {
+  #writeNegative(value: number): void {
     if (value >= -0x20) this.byte(value & 0xff);
-    else if (value >= -0x80) this.#sized(0xd0, value, 1);
-    else if (value >= -0x8000) this.#sized(0xd1, value, 2);
-    else if (value >= -0x8000_0000) this.#sized(0xd2, value, 4);
-    else this.#wide(0xd3, value);
+    else if (value >= -0x80) this.#writeSized(0xd0, value, 1);
+    else if (value >= -0x8000) this.#writeSized(0xd1, value, 2);
+    else if (value >= -0x8000_0000) this.#writeSized(0xd2, value, 4);
+    else this.#writeInt64(0xd3, value);
   }
 
   /** Writes a header byte followed by the low `size` (1, 2 or 4) bytes of `value`. */
-  #sized(header: number, value: number, size: number): void {
-    let at = this.#reserve(size + 1);
-    this.#slab[at] = header;
+  #writeSized(header: number, value: number, size: number): void {
+    let offset = this.#reserve(size + 1);
+    this.#slab[offset] = header;
     for (let shift = (size - 1) * 8; shift >= 0; shift -= 8) {
-      at += 1;
-      this.#slab[at] = value >>> shift;
+      offset += 1;
+      this.#slab[offset] = value >>> shift;
     }
   }
 
-  #wide(header: number, value: number): void {
+  #writeInt64(header: number, value: number): void {
     assert(value < two32 * two32 && value >= -two32 * 0x8000_0000, "an integer has 64 bits");
     const high = Math.floor(value / two32);
-    this.#sized(header, high, 4);
-    const at = this.#reserve(4);
-    writeU32(this.#slab, at, value - high * two32);
+    this.#writeSized(header, high, 4);
+    const offset = this.#reserve(4);
+    writeU32(this.#slab, offset, value - high * two32);
   }
 
   /** Reserves `size` bytes and returns their start offset. */
   #reserve(size: number): number {
-    if (this.#end + size > this.#slab.length) this.#changeSlab(size);
-    const at = this.#end;
-    this.#end = at + size;
-    return at;
+    if (this.#end + size > this.#slab.length) this.#allocateSlab(size);
+    const offset = this.#end;
+    this.#end = offset + size;
+    return offset;
   }
 
   /** Moves the current message to a new slab with room for `size` more bytes. */
-  #changeSlab(size: number): void {
+  #allocateSlab(size: number): void {
     const message = this.#slab.subarray(this.#start, this.#end);
     const needed = message.length + size;
     this.#slab = new Uint8Array(needed <= slabBytes / 2 ? slabBytes : 2 * needed);

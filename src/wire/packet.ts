@@ -2,30 +2,30 @@ import type { Bytes } from "../base/units.js";
 import { unpackCompound } from "./compound.js";
 import { DecodeError } from "./errors.js";
 import {
+  maxPacketDecompressedBytes,
   maxPacketDepth,
-  maxPacketFaults,
-  maxPacketInflatedBytes,
+  maxPacketErrors,
   maxPacketMessages,
 } from "./limits.js";
-import { inflateFrame } from "./lzw.js";
+import { decompressFrame } from "./lzw.js";
 import { Reader } from "./msgpack-reader.js";
 import { writer } from "./msgpack-writer.js";
-import { hashBytes, matchesAt } from "./recent-values.js";
+import { bytesEqualAt, hashBytes } from "./recent-values.js";
 import { type Alive, messageTypes, type PacketMessage, packetMessages } from "./swim-messages.js";
 
 /** State for decoding one packet. All nested frames share the same limits. */
-interface PacketWalk {
+interface PacketDecodeState {
   /** Bounded by `maxPacketMessages`. */
   readonly messages: PacketMessage[];
   /** Bounded by `maxPacketErrors`, after which the rest of the packet is discarded. */
-  readonly faults: DecodeError[];
-  inflatableBytes: number;
+  readonly errors: DecodeError[];
+  decompressBudgetBytes: number;
 }
 
 /** An alive message together with its encoding. Both are shared and must not be mutated. */
-interface RecentClaim {
+interface CachedAlive {
   readonly frame: Bytes;
-  readonly claim: Alive;
+  readonly alive: Alive;
 }
 
 /**
@@ -33,13 +33,13 @@ interface RecentClaim {
  * message about a dozen times when a member joins, and needs to decode it only once. The cache is
  * process-wide, so the thousands of nodes in a simulation share it.
  */
-const recentClaims = new Map<number, RecentClaim>();
+const aliveCache = new Map<number, CachedAlive>();
 
 /** Cache capacity. When it is reached, the cache is cleared and refills from new traffic. */
-const maxEntries = 4_096;
+const maxCacheEntries = 4_096;
 
 /** Larger frames are not cached. A legitimate alive message fits in one packet. */
-const maxFrameBytes = 1_500;
+const maxCachedFrameBytes = 1_500;
 
 /**
  * Encodes one message as a frame, including the type byte. The result may be shared and must not be
@@ -48,11 +48,11 @@ const maxFrameBytes = 1_500;
 export function encodePacketMessage(message: PacketMessage): Bytes {
   if (message.kind === "user") {
     writer.begin(messageTypes.user).raw(message.payload);
-    return writer.take();
+    return writer.finish();
   }
   const frame = packetMessages.encode(message);
   // Reuse the cached frame, so that all nodes that rebroadcast an alive message share one copy.
-  return findClaim(frame, 0, frame.length)?.frame ?? frame;
+  return findCachedAlive(frame, 0, frame.length)?.frame ?? frame;
 }
 
 /**
@@ -62,49 +62,53 @@ export function encodePacketMessage(message: PacketMessage): Bytes {
  * Compound and compressed frames are unpacked at any depth, and an invalid part does not affect the
  * others. The packet limits in limits.ts apply to all nested frames combined.
  */
-export function decodePacket(frame: Bytes): { messages: PacketMessage[]; faults: DecodeError[] } {
-  const walk: PacketWalk = { messages: [], faults: [], inflatableBytes: maxPacketInflatedBytes };
-  enter(walk, frame, 0);
-  return { messages: walk.messages, faults: walk.faults };
+export function decodePacket(frame: Bytes): { messages: PacketMessage[]; errors: DecodeError[] } {
+  const state: PacketDecodeState = {
+    messages: [],
+    errors: [],
+    decompressBudgetBytes: maxPacketDecompressedBytes,
+  };
+  decodeFrame(state, frame, 0);
+  return { messages: state.messages, errors: state.errors };
 }
 
-function enter(walk: PacketWalk, frame: Bytes, depth: number): void {
+function decodeFrame(state: PacketDecodeState, frame: Bytes, depth: number): void {
   const type = frame[0];
   try {
     if (type !== messageTypes.compound && type !== messageTypes.compressed) {
-      walk.messages.push(readPacketMessage(frame));
+      state.messages.push(readPacketMessage(frame));
       return;
     }
     if (depth === maxPacketDepth) throw new DecodeError("limit", "frames are nested too deeply");
-    if (type === messageTypes.compound) enterParts(walk, frame, depth);
-    else enterCompressed(walk, frame, depth);
+    if (type === messageTypes.compound) decodeCompound(state, frame, depth);
+    else decodeCompressed(state, frame, depth);
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
-    walk.faults.push(error);
+    state.errors.push(error);
   }
 }
 
-function enterParts(walk: PacketWalk, frame: Bytes, depth: number): void {
-  const { parts, cut } = unpackCompound(frame);
+function decodeCompound(state: PacketDecodeState, frame: Bytes, depth: number): void {
+  const { parts, truncated } = unpackCompound(frame);
   for (const { end, start } of parts) {
-    if (walk.faults.length >= maxPacketFaults) return;
-    if (walk.messages.length >= maxPacketMessages) {
+    if (state.errors.length >= maxPacketErrors) return;
+    if (state.messages.length >= maxPacketMessages) {
       throw new DecodeError("limit", "packet has too many messages");
     }
-    const known = findClaim(frame, start, end);
-    if (known === undefined) enter(walk, frame.subarray(start, end), depth + 1);
-    else walk.messages.push(known.claim);
+    const cached = findCachedAlive(frame, start, end);
+    if (cached === undefined) decodeFrame(state, frame.subarray(start, end), depth + 1);
+    else state.messages.push(cached.alive);
   }
-  if (cut) throw new DecodeError("truncated", "compound ends within a part");
+  if (truncated) throw new DecodeError("truncated", "compound ends within a part");
 }
 
-function enterCompressed(walk: PacketWalk, frame: Bytes, depth: number): void {
-  const limit = walk.inflatableBytes;
+function decodeCompressed(state: PacketDecodeState, frame: Bytes, depth: number): void {
+  const limit = state.decompressBudgetBytes;
   // A failed decompression uses up the whole budget, because we cannot tell how much work it did.
-  walk.inflatableBytes = 0;
-  const inflated = inflateFrame(frame, limit);
-  walk.inflatableBytes = limit - inflated.length;
-  enter(walk, inflated, depth + 1);
+  state.decompressBudgetBytes = 0;
+  const decompressed = decompressFrame(frame, limit);
+  state.decompressBudgetBytes = limit - decompressed.length;
+  decodeFrame(state, decompressed, depth + 1);
 }
 
 function readPacketMessage(frame: Bytes): PacketMessage {
@@ -113,19 +117,19 @@ function readPacketMessage(frame: Bytes): PacketMessage {
   if (type === messageTypes.user) return { kind: "user", payload: frame.subarray(1) };
   const message = packetMessages.read(type, new Reader(frame, 1));
   if (message === undefined) throw new DecodeError("type", `UDP msg type (${type}) not supported`);
-  if (message.kind === "alive") rememberClaim(frame, message);
+  if (message.kind === "alive") cacheAlive(frame, message);
   return message;
 }
 
 /** Returns the cached alive message whose encoding equals the bytes in [`start`, `end`), if any. */
-function findClaim(bytes: Bytes, start: number, end: number): RecentClaim | undefined {
+function findCachedAlive(bytes: Bytes, start: number, end: number): CachedAlive | undefined {
   if (bytes[start] !== messageTypes.alive) return undefined;
-  const recent = recentClaims.get(hashBytes(bytes, start, end));
-  return recent !== undefined && matchesAt(recent.frame, bytes, start, end) ? recent : undefined;
+  const cached = aliveCache.get(hashBytes(bytes, start, end));
+  return cached !== undefined && bytesEqualAt(cached.frame, bytes, start, end) ? cached : undefined;
 }
 
-function rememberClaim(frame: Bytes, claim: Alive): void {
-  if (frame.length > maxFrameBytes) return;
-  if (recentClaims.size >= maxEntries) recentClaims.clear();
-  recentClaims.set(hashBytes(frame, 0, frame.length), { frame: Uint8Array.from(frame), claim });
+function cacheAlive(frame: Bytes, alive: Alive): void {
+  if (frame.length > maxCachedFrameBytes) return;
+  if (aliveCache.size >= maxCacheEntries) aliveCache.clear();
+  aliveCache.set(hashBytes(frame, 0, frame.length), { frame: Uint8Array.from(frame), alive });
 }

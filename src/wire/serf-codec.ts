@@ -1,6 +1,6 @@
 import type { Bytes } from "../base/units.js";
 import { DecodeError, tryDecode } from "./errors.js";
-import { fieldCount, fieldsOf, Reader } from "./msgpack-reader.js";
+import { defineFields, fieldCount, Reader } from "./msgpack-reader.js";
 import { type QueryFilter, queryFilters, type SerfMessage, serfMessages } from "./serf-messages.js";
 import { encode, type Layout, type MessageTable } from "./struct.js";
 import { decodeText, encodeText } from "./text.js";
@@ -28,15 +28,16 @@ export function decodeFilter(bytes: Bytes): QueryFilter {
   return decodeFrom(queryFilters, bytes, "filter");
 }
 
-function decodeFrom<One extends { readonly kind: string }>(
-  table: MessageTable<One>,
+function decodeFrom<Message extends { readonly kind: string }>(
+  table: MessageTable<Message>,
   bytes: Bytes,
-  what: string,
-): One {
+  description: string,
+): Message {
   const type = bytes[0];
-  if (type === undefined) throw new DecodeError("truncated", `${what} is empty`);
+  if (type === undefined) throw new DecodeError("truncated", `${description} is empty`);
   const message = table.read(type, new Reader(bytes, 1));
-  if (message === undefined) throw new DecodeError("type", `${what} type (${type}) is not known`);
+  if (message === undefined)
+    throw new DecodeError("type", `${description} type (${type}) is not known`);
   return message;
 }
 
@@ -79,7 +80,7 @@ export interface CoordinateMessage {
   readonly height: number;
 }
 
-const coordinateFields = fieldsOf("Vec", "Error", "Adjustment", "Height");
+const coordinateFields = defineFields("Vec", "Error", "Adjustment", "Height");
 
 /**
  * Hand-written for speed, because every ack carries a coordinate. It accepts any dimensionality and
@@ -104,7 +105,8 @@ const coordinateLayout: Layout<CoordinateMessage> = {
       const name = reader.field(coordinateFields, struct, index)?.name;
       if (name === "Vec") {
         vec.length = 0;
-        for (let left = reader.array() ?? 0; left > 0; left -= 1) vec.push(reader.float());
+        for (let remaining = reader.array() ?? 0; remaining > 0; remaining -= 1)
+          vec.push(reader.float());
       } else if (name === "Error") error = reader.float();
       else if (name === "Adjustment") adjustment = reader.float();
       else if (name === "Height") height = reader.float();

@@ -3,16 +3,16 @@ import type { Bytes } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { maxBufferedEvents, maxEventSlots, maxPushPullMembers } from "./limits.js";
 import { maxLtime } from "./msgpack-reader.js";
-import { noBytes } from "./plain-bytes.js";
+import { emptyBytes } from "./plain-bytes.js";
 import { type FieldLayout, type Layout, MessageTable, Struct, type ValueOf } from "./struct.js";
 import {
   arrayOf,
   bool,
-  bounded,
+  checkCount,
   ip,
   ltime,
   nanoseconds,
-  orNil,
+  nullable,
   payload,
   tagMap,
   text,
@@ -71,23 +71,23 @@ const filter: Layout<Bytes> = {
     writer.bytes(bytes);
   },
   read(reader) {
-    const bytes = reader.bytes() ?? noBytes;
+    const bytes = reader.bytes() ?? emptyBytes;
     if (bytes.length === 0) throw new DecodeError("malformed", "query has an empty filter");
     return bytes;
   },
 };
 
-const someFilters = arrayOf(filter);
+const filterArray = arrayOf(filter);
 
 /** A query without filters is encoded as nil. An empty list is treated the same way. */
 const filters: FieldLayout<readonly Bytes[] | undefined> = {
-  absent: undefined,
+  zeroValue: undefined,
   write(writer, list) {
     if (list === undefined || list.length === 0) writer.nil();
-    else someFilters.write(writer, list);
+    else filterArray.write(writer, list);
   },
   read(reader) {
-    const list = someFilters.read(reader);
+    const list = filterArray.read(reader);
     return list.length === 0 ? undefined : list;
   },
 };
@@ -144,24 +144,24 @@ interface ConflictResponse {
   readonly member: ConflictMember | undefined;
 }
 
-const maybeMember = orNil(conflictMember);
+const optionalMember = nullable(conflictMember);
 
 const conflictResponse: Layout<ConflictResponse> = {
-  write: (writer, { member }) => maybeMember.write(writer, member),
-  read: (reader) => ({ kind: "conflict-response", member: maybeMember.read(reader) }),
+  write: (writer, { member }) => optionalMember.write(writer, member),
+  read: (reader) => ({ kind: "conflict-response", member: optionalMember.read(reader) }),
 };
 
 type KeyRequest = ValueOf<typeof keyRequest>;
 const keyRequest = new Struct({ kind: "key-request", key: ["Key", payload] });
 
-const texts = arrayOf(text);
+const stringArray = arrayOf(text);
 
 export type KeyResponse = ValueOf<typeof keyResponse>;
 const keyResponse = new Struct({
   kind: "key-response",
   result: ["Result", bool],
   message: ["Message", text],
-  keys: ["Keys", orNil(texts)],
+  keys: ["Keys", nullable(stringArray)],
   primaryKey: ["PrimaryKey", text],
 });
 
@@ -186,10 +186,10 @@ export interface RelayMessage extends ValueOf<typeof udpAddress> {
 
 /** The wrapped message follows the relay header verbatim. */
 const relay: Layout<RelayMessage> = {
-  write(writer, one) {
-    assert(one.message.length > 0, "a relayed message has a type byte");
-    relayHeader.write(writer, { address: one, destNode: one.destNode });
-    writer.raw(one.message);
+  write(writer, relayed) {
+    assert(relayed.message.length > 0, "a relayed message has a type byte");
+    relayHeader.write(writer, { address: relayed, destNode: relayed.destNode });
+    writer.raw(relayed.message);
   },
   read(reader) {
     const { address, destNode } = relayHeader.read(reader);
@@ -201,13 +201,13 @@ const relay: Layout<RelayMessage> = {
 
 /** The Lamport time of each member's latest intent, keyed by member name. */
 const statusLtimes: FieldLayout<ReadonlyMap<string, LamportTime>> = {
-  absent: new Map(),
+  zeroValue: new Map(),
   write(writer, times) {
     writer.map(times.size);
     for (const [name, time] of times) writer.key(name).int(time);
   },
   read(reader) {
-    const count = bounded(reader.map(), maxPushPullMembers);
+    const count = checkCount(reader.map(), maxPushPullMembers);
     const times = new Map<string, LamportTime>();
     for (let index = 0; index < count; index += 1) {
       const name = reader.text();
@@ -226,22 +226,22 @@ const eventSlot = new Struct({
   events: ["Events", arrayOf(bufferedEvent, maxBufferedEvents)],
 });
 
-const slot = orNil(eventSlot);
+const slot = nullable(eventSlot);
 
 /** The event buffer. A stock agent sends 512 slots. */
 const slots: FieldLayout<readonly (EventSlot | undefined)[]> = {
   ...arrayOf(slot),
   /** Also limits the total number of events across all slots. */
   read(reader) {
-    const count = bounded(reader.array() ?? 0, maxEventSlots);
-    const read: (EventSlot | undefined)[] = [];
+    const count = checkCount(reader.array() ?? 0, maxEventSlots);
+    const result: (EventSlot | undefined)[] = [];
     let events = 0;
     for (let index = 0; index < count; index += 1) {
-      const one = slot.read(reader);
-      events = bounded(events + (one?.events.length ?? 0), maxBufferedEvents);
-      read.push(one);
+      const entry = slot.read(reader);
+      events = checkCount(events + (entry?.events.length ?? 0), maxBufferedEvents);
+      result.push(entry);
     }
-    return read;
+    return result;
   },
 };
 
@@ -294,8 +294,8 @@ export type QueryFilter =
   | { readonly kind: "tag"; readonly tag: string; readonly expr: string };
 
 const nodesFilter: Layout<Extract<QueryFilter, { kind: "nodes" }>> = {
-  write: (writer, { nodes }) => texts.write(writer, nodes),
-  read: (reader) => ({ kind: "nodes", nodes: texts.read(reader) }),
+  write: (writer, { nodes }) => stringArray.write(writer, nodes),
+  read: (reader) => ({ kind: "nodes", nodes: stringArray.read(reader) }),
 };
 
 export const queryFilters = new MessageTable<QueryFilter>({

@@ -3,12 +3,12 @@ import { DecodeError } from "./errors.js";
 import { maxStreamBytes, maxStreamValueBytes } from "./limits.js";
 import { Reader } from "./msgpack-reader.js";
 import { Scanner } from "./msgpack-scanner.js";
-import { plainBytes } from "./plain-bytes.js";
+import { toUint8Array } from "./plain-bytes.js";
 
 /**
  * A resumable stream parser. It yields when it needs more bytes and is resumed with the next chunk.
  */
-export type Reading<Value> = Generator<undefined, Value, Bytes>;
+export type StreamParser<Value> = Generator<undefined, Value, Bytes>;
 
 /**
  * Buffers the bytes received on a stream. Total work is linear in the number of bytes, regardless
@@ -22,51 +22,51 @@ export class StreamInput {
   bytes: Bytes;
   /** Offset of the next value. */
   position = 0;
-  #room: Bytes;
+  #buffer: Bytes;
   /** Finds the end of the value at {@link position}. */
   #scanner = new Scanner(0);
 
   constructor(bytes: Bytes) {
     this.bytes = bytes;
-    this.#room = bytes;
+    this.#buffer = bytes;
   }
 
   /** Waits for the next chunk. */
-  *more(): Reading<void> {
+  *readChunk(): StreamParser<void> {
     const chunk = yield;
     const { length } = this.bytes;
     const needed = length + chunk.length;
-    if (needed > maxStreamBytes) throw tooMany("bytes on a stream");
-    if (length === 0) this.#room = plainBytes(chunk);
+    if (needed > maxStreamBytes) throw tooManyError("bytes on a stream");
+    if (length === 0) this.#buffer = toUint8Array(chunk);
     else {
-      if (needed > this.#room.length) {
-        this.#room = new Uint8Array(Math.max(needed, 2 * this.#room.length));
-        this.#room.set(this.bytes);
+      if (needed > this.#buffer.length) {
+        this.#buffer = new Uint8Array(Math.max(needed, 2 * this.#buffer.length));
+        this.#buffer.set(this.bytes);
       }
-      this.#room.set(chunk, length);
+      this.#buffer.set(chunk, length);
     }
-    this.bytes = this.#room.subarray(0, needed);
+    this.bytes = this.#buffer.subarray(0, needed);
   }
 
   /** Waits for the next `size` bytes and returns a view of them. */
-  *take(size: number): Reading<Bytes> {
+  *readBytes(size: number): StreamParser<Bytes> {
     const start = this.position;
-    while (this.bytes.length < start + size) yield* this.more();
+    while (this.bytes.length < start + size) yield* this.readChunk();
     this.skip(size);
     return this.bytes.subarray(start, start + size);
   }
 
   /** Waits for the next complete MessagePack value and returns a reader positioned at it. */
-  *value(): Reading<Reader> {
-    while (!this.hasValue()) yield* this.more();
+  *readValue(): StreamParser<Reader> {
+    while (!this.hasValue()) yield* this.readChunk();
     return this.takeValue();
   }
 
   /** Returns true if the next value has arrived in full. */
   hasValue(): boolean {
     const complete = this.#scanner.scan(this.bytes);
-    const least = this.#scanner.position + this.#scanner.pending - this.position;
-    if (least > maxStreamValueBytes) throw tooMany("bytes in a value");
+    const minBytes = this.#scanner.position + this.#scanner.pending - this.position;
+    if (minBytes > maxStreamValueBytes) throw tooManyError("bytes in a value");
     return complete;
   }
 
@@ -86,6 +86,6 @@ export class StreamInput {
   }
 }
 
-export function tooMany(what: string): DecodeError {
-  return new DecodeError("limit", `too many ${what}`);
+export function tooManyError(description: string): DecodeError {
+  return new DecodeError("limit", `too many ${description}`);
 }

@@ -1,46 +1,46 @@
 import type { Bytes } from "../base/units.js";
-import { boxOverheadBytes, openBox, sealBox } from "./aead.js";
-import { addLabel, labelHeaderBytes, type PacketSealing, type PacketSecrets } from "./envelope.js";
+import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "./aead.js";
+import { addLabel, labelHeaderBytes, type PacketSecrets, type SealOptions } from "./envelope.js";
 import { AuthenticationError, DecodeError, tryDecode } from "./errors.js";
 import type { Keyring } from "./keyring.js";
 import {
+  maxEncryptedStreamBytes,
   maxPushPullMembers,
-  maxStreamBoxBytes,
   maxStreamBytes,
   maxUserMessageBytes,
   maxUserStateBytes,
 } from "./limits.js";
-import { deflateFrame, inflateFrame } from "./lzw.js";
+import { compressFrame, decompressFrame } from "./lzw.js";
 import { Scanner } from "./msgpack-scanner.js";
 import { writer } from "./msgpack-writer.js";
-import { concat, noBytes, readUnsigned, writeU32 } from "./plain-bytes.js";
-import { type Reading, StreamInput, tooMany } from "./stream-input.js";
+import { concatBytes, emptyBytes, readUnsigned, writeU32 } from "./plain-bytes.js";
+import { StreamInput, type StreamParser, tooManyError } from "./stream-input.js";
 import { encode, type FieldLayout, Struct } from "./struct.js";
 import {
   ack,
   messageTypes,
-  type PushedMember,
+  type PushNodeState,
   ping,
   type RemoteState,
   type StreamMessage,
 } from "./swim-messages.js";
 import { encodeText } from "./text.js";
-import { bool, ip, keptBytes, text, u16, u32, versions } from "./values.js";
+import { bool, ip, retainedBytes, text, u16, u32, versions } from "./values.js";
 
 /** The keyring and label that identify a stream as belonging to this cluster. */
 export interface StreamSecrets extends PacketSecrets {
   /** True on the side that opened the connection. Only that side sends the label header. */
-  readonly dialled: boolean;
+  readonly isInitiator: boolean;
 }
 
 /**
  * Options for encoding a stream message. Unlike a packet, it is compressed even if that makes it
  * larger.
  */
-export type StreamSealing = StreamSecrets & Omit<PacketSealing, "checksum">;
+export type StreamSealOptions = StreamSecrets & Omit<SealOptions, "checksum">;
 
 /** Reads the member list of a push/pull, which has `count` entries. */
-export type MemberListReader = (input: StreamInput, count: number) => Reading<PushedMember[]>;
+export type MemberListReader = (input: StreamInput, count: number) => StreamParser<PushNodeState[]>;
 
 const error = new Struct({ kind: "error", error: ["Error", text] });
 
@@ -61,7 +61,7 @@ const states: readonly RemoteState[] = ["alive", "suspect", "dead", "left"];
 
 /** An unknown state decodes to undefined, because memberlist skips members in such a state. */
 const state: FieldLayout<RemoteState | undefined> = {
-  absent: "alive",
+  zeroValue: "alive",
   write: (writer, value) => writer.int(states.indexOf(value as RemoteState)),
   read: (reader) => states[reader.int()],
 };
@@ -70,7 +70,7 @@ export const memberState = new Struct({
   node: ["Name", text],
   ip: ["Addr", ip],
   port: ["Port", u16],
-  meta: ["Meta", keptBytes],
+  meta: ["Meta", retainedBytes],
   incarnation: ["Incarnation", u32],
   state: ["State", state],
   versions: ["Vsn", versions],
@@ -78,12 +78,12 @@ export const memberState = new Struct({
 
 /** Incrementally decodes the single message that a peer sends on a stream. */
 export class StreamReader {
-  readonly #reading: Reading<StreamMessage>;
+  readonly #parser: StreamParser<StreamMessage>;
 
   constructor(secrets: StreamSecrets, readMembers: MemberListReader = readPushedMembers) {
-    this.#reading = readStream(secrets, readMembers);
+    this.#parser = readStream(secrets, readMembers);
     // Run the parser until it waits for the first chunk.
-    this.#reading.next();
+    this.#parser.next();
   }
 
   /**
@@ -95,7 +95,7 @@ export class StreamReader {
    * sent back in an error frame.
    */
   feed(chunk: Bytes): StreamMessage | undefined {
-    return this.#reading.next(chunk).value;
+    return this.#parser.next(chunk).value;
   }
 }
 
@@ -106,18 +106,18 @@ export class StreamReader {
 function* readStream(
   secrets: StreamSecrets,
   readMembers: MemberListReader,
-): Reading<StreamMessage> {
-  const { dialled, keyring, label } = secrets;
-  const input = new StreamInput(noBytes);
+): StreamParser<StreamMessage> {
+  const { isInitiator, keyring, label } = secrets;
+  const input = new StreamInput(emptyBytes);
   let start: number | undefined;
   while (start === undefined) {
-    yield* input.more();
-    start = labelHeaderBytes(input.bytes, dialled ? "" : label);
+    yield* input.readChunk();
+    start = labelHeaderBytes(input.bytes, isInitiator ? "" : label);
   }
   input.skip(start);
-  const type = (yield* input.take(1))[0] as number;
+  const type = (yield* input.readBytes(1))[0] as number;
   if (type === messageTypes.encrypted) {
-    if (keyring !== undefined) return yield* readBox(input, keyring, label, readMembers);
+    if (keyring !== undefined) return yield* readEncrypted(input, keyring, label, readMembers);
     throw new AuthenticationError("Remote state is encrypted and encryption is not configured");
   }
   if (keyring !== undefined) {
@@ -127,18 +127,21 @@ function* readStream(
   return yield* readStreamBody(input, type, readMembers);
 }
 
-function* readBox(
+function* readEncrypted(
   input: StreamInput,
   keyring: Keyring,
   label: string,
   readMembers: MemberListReader,
-): Reading<StreamMessage> {
-  const size = readUnsigned(yield* input.take(4), 0, 4);
-  if (size > maxStreamBoxBytes) {
+): StreamParser<StreamMessage> {
+  const size = readUnsigned(yield* input.readBytes(4), 0, 4);
+  if (size > maxEncryptedStreamBytes) {
     throw new DecodeError("limit", `Remote node state is larger than limit (${size})`, true);
   }
-  const plain = openBox(keyring, yield* input.take(size), boxData(size, label));
-  return readWhole(plain[0] === messageTypes.compressed ? inflate(plain) : plain, readMembers);
+  const plaintext = decryptPayload(keyring, yield* input.readBytes(size), streamAad(size, label));
+  return decodeCompleteFrame(
+    plaintext[0] === messageTypes.compressed ? decompressStreamFrame(plaintext) : plaintext,
+    readMembers,
+  );
 }
 
 /** Reads a compressed frame whose type byte is at offset `start`. */
@@ -146,7 +149,7 @@ function* readCompressed(
   input: StreamInput,
   start: number,
   readMembers: MemberListReader,
-): Reading<StreamMessage> {
+): StreamParser<StreamMessage> {
   const scanner = new Scanner(start + 1);
   for (;;) {
     const complete = scanner.scan(input.bytes);
@@ -154,20 +157,23 @@ function* readCompressed(
       throw new DecodeError("limit", "too many bytes on a stream", true);
     }
     if (complete)
-      return readWhole(inflate(input.bytes.subarray(start, scanner.position)), readMembers);
-    yield* input.more();
+      return decodeCompleteFrame(
+        decompressStreamFrame(input.bytes.subarray(start, scanner.position)),
+        readMembers,
+      );
+    yield* input.readChunk();
   }
 }
 
 /** Decompresses a frame. As in memberlist, errors are reported to the peer. */
-function inflate(frame: Bytes): Bytes {
-  const inflated = tryDecode((bytes) => inflateFrame(bytes, maxStreamBytes), frame);
-  if (!(inflated instanceof DecodeError)) return inflated;
-  throw new DecodeError(inflated.reason, inflated.message, true);
+function decompressStreamFrame(frame: Bytes): Bytes {
+  const decompressed = tryDecode((bytes) => decompressFrame(bytes, maxStreamBytes), frame);
+  if (!(decompressed instanceof DecodeError)) return decompressed;
+  throw new DecodeError(decompressed.reason, decompressed.message, true);
 }
 
 /** Decodes a frame that is fully buffered, so missing bytes are an error. */
-function readWhole(frame: Bytes, readMembers: MemberListReader): StreamMessage {
+function decodeCompleteFrame(frame: Bytes, readMembers: MemberListReader): StreamMessage {
   const type = frame[0];
   if (type === undefined) throw new DecodeError("truncated", "frame is empty");
   const message = readStreamBody(new StreamInput(frame.subarray(1)), type, readMembers).next()
@@ -181,46 +187,49 @@ function* readStreamBody(
   input: StreamInput,
   type: number,
   readMembers: MemberListReader,
-): Reading<StreamMessage> {
+): StreamParser<StreamMessage> {
   switch (type) {
     case messageTypes.pushPull: {
-      const header = pushPullHeader.read(yield* input.value());
-      if (header.members > maxPushPullMembers) throw tooMany("members in a push/pull");
-      if (header.userStateBytes > maxUserStateBytes) throw tooMany("bytes of user state");
+      const header = pushPullHeader.read(yield* input.readValue());
+      if (header.members > maxPushPullMembers) throw tooManyError("members in a push/pull");
+      if (header.userStateBytes > maxUserStateBytes) throw tooManyError("bytes of user state");
       const members = yield* readMembers(input, header.members);
-      const userState = yield* input.take(header.userStateBytes);
+      const userState = yield* input.readBytes(header.userStateBytes);
       return { kind: "push-pull", join: header.join, members, userState };
     }
     case messageTypes.user: {
-      const { payloadBytes } = userHeader.read(yield* input.value());
-      if (payloadBytes > maxUserMessageBytes) throw tooMany("bytes in a user message");
-      return { kind: "user", payload: yield* input.take(payloadBytes) };
+      const { payloadBytes } = userHeader.read(yield* input.readValue());
+      if (payloadBytes > maxUserMessageBytes) throw tooManyError("bytes in a user message");
+      return { kind: "user", payload: yield* input.readBytes(payloadBytes) };
     }
     case messageTypes.ping:
-      return ping.read(yield* input.value());
+      return ping.read(yield* input.readValue());
     case messageTypes.ack:
-      return ack.read(yield* input.value());
+      return ack.read(yield* input.readValue());
     case messageTypes.error:
-      return error.read(yield* input.value());
+      return error.read(yield* input.readValue());
     default:
       throw new DecodeError("type", `received invalid msgType (${type})`);
   }
 }
 
 /** Reads `count` entries and drops those whose state is unknown, as memberlist does. */
-export function* readPushedMembers(input: StreamInput, count: number): Reading<PushedMember[]> {
-  const members: PushedMember[] = [];
+export function* readPushedMembers(
+  input: StreamInput,
+  count: number,
+): StreamParser<PushNodeState[]> {
+  const members: PushNodeState[] = [];
   for (let index = 0; index < count; index += 1) {
     // This is `input.value()` inlined, which avoids one generator per member.
-    while (!input.hasValue()) yield* input.more();
+    while (!input.hasValue()) yield* input.readChunk();
     const member = memberState.read(input.takeValue());
-    if (member.state !== undefined) members.push(member as PushedMember);
+    if (member.state !== undefined) members.push(member as PushNodeState);
   }
   return members;
 }
 
 /** Returns the type byte and length that precede an encrypted payload. */
-function boxHeader(size: number): Bytes {
+function encryptionHeader(size: number): Bytes {
   const header = Uint8Array.of(messageTypes.encrypted, 0, 0, 0, 0);
   writeU32(header, 1, size);
   return header;
@@ -230,27 +239,30 @@ function boxHeader(size: number): Bytes {
  * Returns the additional authenticated data for an encrypted stream message. It is the same in both
  * directions.
  */
-function boxData(size: number, label: string): Bytes {
-  return concat([boxHeader(size), encodeText(label)]);
+function streamAad(size: number, label: string): Bytes {
+  return concatBytes([encryptionHeader(size), encodeText(label)]);
 }
 
 /**
  * Encodes a message for a stream, including compression, encryption and label. The caller owns the
  * result.
  */
-export function sealStream(message: StreamMessage, sealing: StreamSealing): Bytes {
-  return sealStreamFrame(encodeStreamBody(message), sealing);
+export function sealStream(message: StreamMessage, options: StreamSealOptions): Bytes {
+  return sealStreamFrame(encodeStreamBody(message), options);
 }
 
 /** Compresses, encrypts and labels an encoded message as `sealing` requires. */
-export function sealStreamFrame(body: Bytes, sealing: StreamSealing): Bytes {
-  const { compression, keyring, label, dialled, nonce } = sealing;
-  let frame = compression ? deflateFrame(body) : body;
+export function sealStreamFrame(body: Bytes, sealing: StreamSealOptions): Bytes {
+  const { compression, keyring, label, isInitiator, nonce } = sealing;
+  let frame = compression ? compressFrame(body) : body;
   if (keyring !== undefined) {
-    const size = boxOverheadBytes + frame.length;
-    frame = concat([boxHeader(size), sealBox(keyring, nonce(), frame, boxData(size, label))]);
+    const size = encryptionOverheadBytes + frame.length;
+    frame = concatBytes([
+      encryptionHeader(size),
+      encryptPayload(keyring, nonce(), frame, streamAad(size, label)),
+    ]);
   }
-  return addLabel(dialled ? label : "", frame);
+  return addLabel(isInitiator ? label : "", frame);
 }
 
 /** Encodes one message as a frame, including the type byte. */
@@ -262,12 +274,12 @@ function encodeStreamBody(message: StreamMessage): Bytes {
       pushPullHeader.write(writer.begin(messageTypes.pushPull), header);
       for (const member of members) memberState.write(writer, member);
       writer.raw(userState);
-      return writer.take();
+      return writer.finish();
     }
     case "user":
       userHeader.write(writer.begin(messageTypes.user), { payloadBytes: message.payload.length });
       writer.raw(message.payload);
-      return writer.take();
+      return writer.finish();
     case "ping":
       return encode(ping, message, messageTypes.ping);
     case "ack":

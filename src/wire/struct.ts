@@ -12,33 +12,35 @@ export interface Layout<Value> {
 /** A {@link Layout} for a struct field. */
 export interface FieldLayout<Value> extends Layout<Value> {
   /** The value used when a peer omits the field. */
-  readonly absent: Value;
+  readonly zeroValue: Value;
   /**
    * Returns true if the value should be omitted when encoding, like Go's omitempty. By default the
    * field is always written.
    */
-  omits?(value: Value): boolean;
+  shouldOmit?(value: Value): boolean;
 }
 
 /** Encodes `value`, prefixed with the type byte if one is given. The caller owns the result. */
 export function encode<Value>(layout: Layout<Value>, value: Value, type?: number): Bytes {
   layout.write(writer.begin(type), value);
-  return writer.take();
+  return writer.finish();
 }
 
-export type ValueOf<Given> = Given extends { read(reader: Reader): infer Value } ? Value : never;
+export type ValueOf<Codec> = Codec extends { read(reader: Reader): infer Value } ? Value : never;
 
 /**
  * A struct definition, in the order of the Go declaration. Each property maps to its wire name and
  * layout. A plain string is a constant, such as the message kind, that is not sent on the wire.
  */
-type StructRows = Record<string, string | readonly [name: string, layout: FieldLayout<unknown>]>;
+type StructSchema = Record<string, string | readonly [name: string, layout: FieldLayout<unknown>]>;
 
-type StructValue<Given extends StructRows> = {
-  readonly [Key in keyof Given]: Given[Key] extends string ? Given[Key] : ValueOf<Given[Key][1]>;
+type StructValue<Schema extends StructSchema> = {
+  readonly [Key in keyof Schema]: Schema[Key] extends string
+    ? Schema[Key]
+    : ValueOf<Schema[Key][1]>;
 };
 
-interface StructRow {
+interface StructField {
   readonly key: string;
   readonly name: string;
   readonly layout: FieldLayout<unknown>;
@@ -48,72 +50,74 @@ interface StructRow {
  * A Go struct as encoded by go-msgpack. It is written as a map with its keys sorted bytewise. It
  * can be read from a map in any order, or from an array in declaration order.
  */
-export class Struct<const Given extends StructRows> implements FieldLayout<StructValue<Given>> {
-  readonly absent: StructValue<Given>;
-  readonly #fields: StructFields<StructRow>;
-  readonly #omits: boolean;
+export class Struct<const Schema extends StructSchema> implements FieldLayout<StructValue<Schema>> {
+  readonly zeroValue: StructValue<Schema>;
+  readonly #fields: StructFields<StructField>;
+  readonly #hasOmitEmpty: boolean;
 
-  constructor(rows: Given) {
-    const absent: Record<string, unknown> = {};
-    const fields: StructRow[] = [];
-    for (const [key, row] of Object.entries(rows)) {
-      if (typeof row === "string") absent[key] = row;
+  constructor(schema: Schema) {
+    const zeroValue: Record<string, unknown> = {};
+    const fields: StructField[] = [];
+    for (const [key, row] of Object.entries(schema)) {
+      if (typeof row === "string") zeroValue[key] = row;
       else {
         const [name, layout] = row;
-        absent[key] = layout.absent;
+        zeroValue[key] = layout.zeroValue;
         fields.push({ key, name, layout });
       }
     }
-    this.absent = absent as StructValue<Given>;
+    this.zeroValue = zeroValue as StructValue<Schema>;
     this.#fields = new StructFields(fields);
-    this.#omits = fields.some(({ layout }) => layout.omits !== undefined);
+    this.#hasOmitEmpty = fields.some(({ layout }) => layout.shouldOmit !== undefined);
   }
 
-  write(writer: Writer, value: StructValue<Given>): void {
-    const given = value as Record<string, unknown>;
-    const { written } = this.#fields;
-    const sent = this.#omits
-      ? written.filter(({ field: { key, layout } }) => !layout.omits?.(given[key]))
-      : written;
-    writer.map(sent.length);
-    for (const { field, head } of sent) {
-      writer.raw(head);
-      field.layout.write(writer, given[field.key]);
+  write(writer: Writer, value: StructValue<Schema>): void {
+    const properties = value as Record<string, unknown>;
+    const { sorted } = this.#fields;
+    const included = this.#hasOmitEmpty
+      ? sorted.filter(({ field: { key, layout } }) => !layout.shouldOmit?.(properties[key]))
+      : sorted;
+    writer.map(included.length);
+    for (const { field, encodedKey } of included) {
+      writer.raw(encodedKey);
+      field.layout.write(writer, properties[field.key]);
     }
   }
 
-  read(reader: Reader): StructValue<Given> {
-    const value = { ...this.absent } as Record<string, unknown>;
+  read(reader: Reader): StructValue<Schema> {
+    const value = { ...this.zeroValue } as Record<string, unknown>;
     const struct = reader.struct();
     for (let index = 0; index < fieldCount(struct); index += 1) {
       const field = reader.field(this.#fields, struct, index);
       if (field === undefined) reader.skip();
       else value[field.key] = field.layout.read(reader);
     }
-    return value as StructValue<Given>;
+    return value as StructValue<Schema>;
   }
 }
 
-type MessageRow<One> = readonly [type: number, layout: Layout<One>];
+type MessageEntry<Message> = readonly [type: number, layout: Layout<Message>];
 
 /** Encodes and decodes a family of messages that are distinguished by their type byte. */
-export class MessageTable<Any extends { readonly kind: string }> {
-  readonly #byKind: ReadonlyMap<string, MessageRow<Any>>;
-  readonly #byType: (Layout<Any> | undefined)[] = [];
+export class MessageTable<Message extends { readonly kind: string }> {
+  readonly #byKind: ReadonlyMap<string, MessageEntry<Message>>;
+  readonly #byType: (Layout<Message> | undefined)[] = [];
 
-  constructor(rows: { readonly [Kind in Any["kind"]]: MessageRow<Extract<Any, { kind: Kind }>> }) {
-    this.#byKind = new Map(Object.entries<MessageRow<Any>>(rows));
+  constructor(
+    entries: { readonly [Kind in Message["kind"]]: MessageEntry<Extract<Message, { kind: Kind }>> },
+  ) {
+    this.#byKind = new Map(Object.entries<MessageEntry<Message>>(entries));
     for (const [type, layout] of this.#byKind.values()) this.#byType[type] = layout;
   }
 
   /** Encodes `message`, including its type byte. The caller owns the result. */
-  encode(message: Any): Bytes {
-    const [type, layout] = this.#byKind.get(message.kind) as MessageRow<Any>;
+  encode(message: Message): Bytes {
+    const [type, layout] = this.#byKind.get(message.kind) as MessageEntry<Message>;
     return encode(layout, message, type);
   }
 
   /** Decodes the message that follows the type byte. Returns undefined for an unknown type. */
-  read(type: number, reader: Reader): Any | undefined {
+  read(type: number, reader: Reader): Message | undefined {
     return this.#byType[type]?.read(reader);
   }
 }

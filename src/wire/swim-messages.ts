@@ -1,8 +1,8 @@
 import type { Bytes } from "../base/units.js";
-import { fieldCount, fieldsOf, maxU16, maxU32 } from "./msgpack-reader.js";
-import { noBytes } from "./plain-bytes.js";
+import { defineFields, fieldCount, maxU16, maxU32 } from "./msgpack-reader.js";
+import { emptyBytes } from "./plain-bytes.js";
 import { type Layout, MessageTable, Struct, type ValueOf } from "./struct.js";
-import { bool, ip, text, u16, u32, unlessEmpty, versions } from "./values.js";
+import { bool, ip, omitEmpty, text, u16, u32, versions } from "./values.js";
 
 /*
  * memberlist's messages and their MessagePack layouts. The definitions mirror the structs in
@@ -47,7 +47,7 @@ export interface Ping {
   readonly sourceNode: string;
 }
 
-const pingFields = fieldsOf("SeqNo", "Node", "SourceAddr", "SourcePort", "SourceNode");
+const pingFields = defineFields("SeqNo", "Node", "SourceAddr", "SourcePort", "SourceNode");
 
 export const ping: Layout<Ping> = {
   /** Empty source fields are omitted. */
@@ -64,7 +64,7 @@ export const ping: Layout<Ping> = {
   read(reader) {
     let seq = 0;
     let node = "";
-    let sourceIp = noBytes;
+    let sourceIp = emptyBytes;
     let sourcePort = 0;
     let sourceNode = "";
     const struct = reader.struct();
@@ -72,7 +72,7 @@ export const ping: Layout<Ping> = {
       const name = reader.field(pingFields, struct, index)?.name;
       if (name === "SeqNo") seq = reader.uint(maxU32);
       else if (name === "Node") node = reader.text();
-      else if (name === "SourceAddr") sourceIp = reader.ownBytes() ?? noBytes;
+      else if (name === "SourceAddr") sourceIp = reader.internedBytes() ?? emptyBytes;
       else if (name === "SourcePort") sourcePort = reader.uint(maxU16);
       else if (name === "SourceNode") sourceNode = reader.text();
       else reader.skip();
@@ -91,9 +91,9 @@ const indirectPing = new Struct({
   node: ["Node", text],
   /** Whether the sender wants a nack if the target does not respond. */
   nack: ["Nack", bool],
-  sourceIp: ["SourceAddr", unlessEmpty(ip)],
-  sourcePort: ["SourcePort", unlessEmpty(u16)],
-  sourceNode: ["SourceNode", unlessEmpty(text)],
+  sourceIp: ["SourceAddr", omitEmpty(ip)],
+  sourcePort: ["SourcePort", omitEmpty(u16)],
+  sourceNode: ["SourceNode", omitEmpty(text)],
 });
 
 export interface Ack {
@@ -103,7 +103,7 @@ export interface Ack {
   readonly payload: Bytes | undefined;
 }
 
-const ackFields = fieldsOf("SeqNo", "Payload");
+const ackFields = defineFields("SeqNo", "Payload");
 
 export const ack: Layout<Ack> = {
   write(writer, { payload, seq }) {
@@ -144,34 +144,34 @@ export interface Alive {
   readonly versions: Bytes;
 }
 
-const aliveFields = fieldsOf("Incarnation", "Node", "Addr", "Port", "Meta", "Vsn");
+const aliveFields = defineFields("Incarnation", "Node", "Addr", "Port", "Meta", "Vsn");
 
 const alive: Layout<Alive> = {
-  write(writer, claim) {
+  write(writer, message) {
     writer.map(6);
-    writer.key("Addr").bytes(claim.ip);
-    writer.key("Incarnation").int(claim.incarnation);
-    writer.key("Meta").bytes(claim.meta);
-    writer.key("Node").text(claim.node);
-    writer.key("Port").int(claim.port);
+    writer.key("Addr").bytes(message.ip);
+    writer.key("Incarnation").int(message.incarnation);
+    writer.key("Meta").bytes(message.meta);
+    writer.key("Node").text(message.node);
+    writer.key("Port").int(message.port);
     writer.text("Vsn");
-    versions.write(writer, claim.versions);
+    versions.write(writer, message.versions);
   },
   read(reader) {
     let node = "";
     let incarnation = 0;
-    let ip = noBytes;
+    let ip = emptyBytes;
     let port = 0;
     let meta: Bytes | undefined;
-    let vsn = noBytes;
+    let vsn = emptyBytes;
     const struct = reader.struct();
     for (let index = 0; index < fieldCount(struct); index += 1) {
       const name = reader.field(aliveFields, struct, index)?.name;
       if (name === "Incarnation") incarnation = reader.uint(maxU32);
       else if (name === "Node") node = reader.text();
-      else if (name === "Addr") ip = reader.ownBytes() ?? noBytes;
+      else if (name === "Addr") ip = reader.internedBytes() ?? emptyBytes;
       else if (name === "Port") port = reader.uint(maxU16);
-      else if (name === "Meta") meta = reader.ownBytes();
+      else if (name === "Meta") meta = reader.internedBytes();
       else if (name === "Vsn") vsn = versions.read(reader);
       else reader.skip();
     }
@@ -179,21 +179,21 @@ const alive: Layout<Alive> = {
   },
 };
 
-interface Accusation<Kind> {
+interface SuspectOrDead<Kind> {
   readonly kind: Kind;
   readonly node: string;
   readonly incarnation: number;
   readonly from: string;
 }
 
-export type Suspect = Accusation<"suspect">;
+export type Suspect = SuspectOrDead<"suspect">;
 
 /** A dead message. If `from` equals `node`, the node left gracefully. */
-export type Dead = Accusation<"dead">;
+export type Dead = SuspectOrDead<"dead">;
 
-const accusationFields = fieldsOf("Incarnation", "Node", "From");
+const suspectOrDeadFields = defineFields("Incarnation", "Node", "From");
 
-function accusation<const Kind>(kind: Kind): Layout<Accusation<Kind>> {
+function suspectOrDeadLayout<const Kind>(kind: Kind): Layout<SuspectOrDead<Kind>> {
   return {
     write(writer, { from, incarnation, node }) {
       writer.map(3);
@@ -207,7 +207,7 @@ function accusation<const Kind>(kind: Kind): Layout<Accusation<Kind>> {
       let from = "";
       const struct = reader.struct();
       for (let index = 0; index < fieldCount(struct); index += 1) {
-        const name = reader.field(accusationFields, struct, index)?.name;
+        const name = reader.field(suspectOrDeadFields, struct, index)?.name;
         if (name === "Incarnation") incarnation = reader.uint(maxU32);
         else if (name === "Node") node = reader.text();
         else if (name === "From") from = reader.text();
@@ -218,7 +218,7 @@ function accusation<const Kind>(kind: Kind): Layout<Accusation<Kind>> {
   };
 }
 
-export type Claim = Alive | Suspect | Dead;
+export type MembershipUpdate = Alive | Suspect | Dead;
 
 /** An opaque message for the delegate (Serf). In a packet, the payload has no length prefix. */
 interface UserMessage {
@@ -228,7 +228,7 @@ interface UserMessage {
 }
 
 /** Any message that can be sent in a UDP packet. */
-export type PacketMessage = Ping | IndirectPing | Ack | Nack | Claim | UserMessage;
+export type PacketMessage = Ping | IndirectPing | Ack | Nack | MembershipUpdate | UserMessage;
 
 /** Codecs for all packet messages except user messages, which are opaque. */
 export const packetMessages = new MessageTable<Exclude<PacketMessage, { kind: "user" }>>({
@@ -237,8 +237,8 @@ export const packetMessages = new MessageTable<Exclude<PacketMessage, { kind: "u
   ack: [messageTypes.ack, ack],
   nack: [messageTypes.nack, nack],
   alive: [messageTypes.alive, alive],
-  suspect: [messageTypes.suspect, accusation("suspect")],
-  dead: [messageTypes.dead, accusation("dead")],
+  suspect: [messageTypes.suspect, suspectOrDeadLayout("suspect")],
+  dead: [messageTypes.dead, suspectOrDeadLayout("dead")],
 });
 
 export interface ErrorMessage {
@@ -249,13 +249,13 @@ export interface ErrorMessage {
 export type RemoteState = "alive" | "suspect" | "dead" | "left";
 
 /** One member's entry in a push/pull. */
-export type PushedMember = Omit<Alive, "kind"> & { readonly state: RemoteState };
+export type PushNodeState = Omit<Alive, "kind"> & { readonly state: RemoteState };
 
 /** A node's full state, exchanged over TCP. */
 export interface PushPullMessage {
   readonly kind: "push-pull";
   readonly join: boolean;
-  readonly members: readonly PushedMember[];
+  readonly members: readonly PushNodeState[];
   /** A view into the receive buffer. Copy it to retain it. */
   readonly userState: Bytes;
 }

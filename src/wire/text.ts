@@ -1,16 +1,16 @@
 import type { Bytes } from "../base/units.js";
-import { plainBytes } from "./plain-bytes.js";
+import { toUint8Array } from "./plain-bytes.js";
 
 const replacement = "\ufffd";
 
 /** Matches an escaped byte. It also matches the low half of some valid surrogate pairs. */
-const maybeEscape = /[\udc80-\udcff]/;
+const escapedBytePattern = /[\udc80-\udcff]/;
 
 /**
  * Applied to bytes decoded as Latin-1. Matches a well-formed non-ASCII UTF-8 sequence (Unicode
  * table 3-7), or else a single invalid byte.
  */
-const beyondAscii = new RegExp(
+const nonAsciiPattern = new RegExp(
   [
     "[\xc2-\xdf][\x80-\xbf]",
     "\xe0[\xa0-\xbf][\x80-\xbf]",
@@ -29,7 +29,7 @@ const beyondAscii = new RegExp(
  * output of {@link decodeText} round-trips. Other lone surrogates become U+FFFD.
  */
 export function encodeText(text: string): Bytes {
-  if (!maybeEscape.test(text)) return plainBytes(Buffer.from(text, "utf8"));
+  if (!escapedBytePattern.test(text)) return toUint8Array(Buffer.from(text, "utf8"));
   const bytes: number[] = [];
   for (const character of text) {
     const code = character.codePointAt(0) as number;
@@ -48,8 +48,8 @@ export function decodeText(bytes: Bytes): string {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   const text = buffer.toString("utf8");
   if (!text.includes(replacement)) return text;
-  return buffer.toString("latin1").replace(beyondAscii, (found, at: number) => {
-    if (found.length > 1) return buffer.toString("utf8", at, at + found.length);
-    return String.fromCharCode(0xdc00 + found.charCodeAt(0));
+  return buffer.toString("latin1").replace(nonAsciiPattern, (match, offset: number) => {
+    if (match.length > 1) return buffer.toString("utf8", offset, offset + match.length);
+    return String.fromCharCode(0xdc00 + match.charCodeAt(0));
   });
 }

@@ -1,39 +1,39 @@
 import { type Bytes, type Millis, nanosPerMilli } from "../base/units.js";
 import { DecodeError } from "./errors.js";
 import { maxLtime, maxU8, maxU16, maxU32 } from "./msgpack-reader.js";
-import { noBytes } from "./plain-bytes.js";
+import { emptyBytes } from "./plain-bytes.js";
 import type { FieldLayout, Layout } from "./struct.js";
 
 /* Field layouts for {@link Struct} definitions. nil decodes to the zero value. */
 
-export const u8 = whole(maxU8);
-export const u16 = whole(maxU16);
-export const u32 = whole(maxU32);
-export const ltime = whole(maxLtime);
+export const u8 = unsigned(maxU8);
+export const u16 = unsigned(maxU16);
+export const u32 = unsigned(maxU32);
+export const ltime = unsigned(maxLtime);
 
-function whole(max: number): FieldLayout<number> {
+function unsigned(max: number): FieldLayout<number> {
   return {
-    absent: 0,
+    zeroValue: 0,
     write: (writer, value) => writer.int(value),
     read: (reader) => reader.uint(max),
   };
 }
 
 export const bool: FieldLayout<boolean> = {
-  absent: false,
+  zeroValue: false,
   write: (writer, value) => writer.bool(value),
   read: (reader) => reader.bool(),
 };
 
 export const text: FieldLayout<string> = {
-  absent: "",
+  zeroValue: "",
   write: (writer, value) => writer.text(value),
   read: (reader) => reader.text(),
 };
 
 /** Decodes to a view into the receive buffer. Copy it to retain it. */
 export const payload: FieldLayout<Bytes | undefined> = {
-  absent: undefined,
+  zeroValue: undefined,
   write: (writer, value) => writer.bytes(value),
   read: (reader) => reader.bytes(),
 };
@@ -42,9 +42,9 @@ export const payload: FieldLayout<Bytes | undefined> = {
  * A short byte string that outlives its packet. The decoded value may be shared and must not be
  * mutated.
  */
-export const keptBytes: FieldLayout<Bytes | undefined> = {
+export const retainedBytes: FieldLayout<Bytes | undefined> = {
   ...payload,
-  read: (reader) => reader.ownBytes(),
+  read: (reader) => reader.internedBytes(),
 };
 
 /**
@@ -52,20 +52,20 @@ export const keptBytes: FieldLayout<Bytes | undefined> = {
  * mutated.
  */
 export const ip: FieldLayout<Bytes> = {
-  absent: noBytes,
+  zeroValue: emptyBytes,
   write: (writer, value) => writer.bytes(value),
-  read: (reader) => reader.ownBytes() ?? noBytes,
+  read: (reader) => reader.internedBytes() ?? emptyBytes,
 };
 
 export const nanoseconds: FieldLayout<Millis> = {
-  absent: 0,
+  zeroValue: 0,
   write: (writer, time) => writer.int(Math.round(time * nanosPerMilli)),
   read: (reader) => reader.int() / nanosPerMilli,
 };
 
 /** Tags are written sorted by key so that the encoding is deterministic. Go's order is random. */
 export const tagMap = {
-  absent: new Map<string, string>(),
+  zeroValue: new Map<string, string>(),
   write(writer, tags) {
     writer.map(tags.size);
     for (const key of [...tags.keys()].sort()) writer.key(key).text(tags.get(key) as string);
@@ -85,15 +85,15 @@ const versionsBytes = 6;
 
 /** A member's protocol versions: PMin, PMax, PCur, DMin, DMax, DCur. */
 export const versions: FieldLayout<Bytes> = {
-  absent: noBytes,
+  zeroValue: emptyBytes,
   /** Always writes six bytes, padding with zeros, because memberlist 0.2.2 panics on fewer. */
   write(writer, value) {
-    let six = value;
+    let padded = value;
     if (value.length !== versionsBytes) {
-      six = new Uint8Array(versionsBytes);
-      six.set(value.subarray(0, versionsBytes));
+      padded = new Uint8Array(versionsBytes);
+      padded.set(value.subarray(0, versionsBytes));
     }
-    writer.bytes(six);
+    writer.bytes(padded);
   },
   /** Returns six bytes, or none if the peer sent no versions. */
   read(reader) {
@@ -105,19 +105,19 @@ export const versions: FieldLayout<Bytes> = {
 };
 
 /** Omits the field when it is empty or zero, like Go's omitempty. */
-export function unlessEmpty<Value extends Bytes | string | number>(
+export function omitEmpty<Value extends Bytes | string | number>(
   layout: FieldLayout<Value>,
 ): FieldLayout<Value> {
   return {
     ...layout,
-    omits: (value) => (typeof value === "number" ? value === 0 : value.length === 0),
+    shouldOmit: (value) => (typeof value === "number" ? value === 0 : value.length === 0),
   };
 }
 
 /** Makes a value optional. undefined is encoded as nil. */
-export function orNil<Value>(layout: Layout<Value>): FieldLayout<Value | undefined> {
+export function nullable<Value>(layout: Layout<Value>): FieldLayout<Value | undefined> {
   return {
-    absent: undefined,
+    zeroValue: undefined,
     write: (writer, value) => (value === undefined ? writer.nil() : layout.write(writer, value)),
     read: (reader) => (reader.nil() ? undefined : layout.read(reader)),
   };
@@ -126,16 +126,16 @@ export function orNil<Value>(layout: Layout<Value>): FieldLayout<Value | undefin
 /** An array of at most `maxCount` items. By default only the input size limits the count. */
 export function arrayOf<Item>(
   item: Layout<Item>,
-  most = Number.POSITIVE_INFINITY,
+  maxCount = Number.POSITIVE_INFINITY,
 ): FieldLayout<readonly Item[]> {
   return {
-    absent: [],
+    zeroValue: [],
     write(writer, items) {
       writer.array(items.length);
-      for (const one of items) item.write(writer, one);
+      for (const element of items) item.write(writer, element);
     },
     read(reader) {
-      const count = bounded(reader.array() ?? 0, most);
+      const count = checkCount(reader.array() ?? 0, maxCount);
       const items: Item[] = [];
       for (let index = 0; index < count; index += 1) items.push(item.read(reader));
       return items;
@@ -143,7 +143,7 @@ export function arrayOf<Item>(
   };
 }
 
-export function bounded(count: number, most: number): number {
-  if (count > most) throw new DecodeError("limit", `a message lists more than ${most}`);
+export function checkCount(count: number, maxCount: number): number {
+  if (count > maxCount) throw new DecodeError("limit", `a message lists more than ${maxCount}`);
   return count;
 }

@@ -6,8 +6,7 @@ import { defaultStateCodec } from "#serf/state-codec.js";
 import { SerfRoster } from "#sim/roster.js";
 import { type NodeConfig, World } from "#sim/world.js";
 import { defaultPushPullCodec } from "#swim/push-pull-codec.js";
-import { noBytes } from "#wire/plain-bytes.js";
-import type { SerfPushPull } from "#wire/serf-messages.js";
+import { emptyBytes } from "#wire/plain-bytes.js";
 import { StreamReader } from "#wire/stream.js";
 import { address } from "../support/swim-host.js";
 import { History } from "./trial/history.js";
@@ -106,16 +105,16 @@ describe("a node that receives a push/pull identical to its own state", () => {
 
   test("reads the first two members and skips the rest", () => {
     const { codec, records } = roster.stores().swim;
-    const secrets = { keyring: undefined, label: "", dialled: true };
+    const secrets = { keyring: undefined, label: "", isInitiator: true };
     const bytes = codec.seal(
       {
         kind: "push-pull",
         join: false,
         members: records.values(),
         include: undefined,
-        userState: noBytes,
+        userState: emptyBytes,
       },
-      { ...secrets, compression: false, nonce: () => noBytes },
+      { ...secrets, compression: false, nonce: () => emptyBytes },
     );
     const message = new StreamReader(secrets, codec.readMembers).feed(bytes);
     expect(message).toMatchObject({ members: [{ node: "a" }, { node: "b" }] });

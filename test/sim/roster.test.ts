@@ -123,7 +123,7 @@ test("the pre-encoded push/pull state equals the per-member encoding", () => {
         const there = tableAfter(theirs, theirStore);
         const said = Array.from(there.all(), asPushed);
 
-        const secrets = { keyring: undefined, label: "", dialled: true };
+        const secrets = { keyring: undefined, label: "", isInitiator: true };
         const sealing = { ...secrets, compression: false, nonce: () => noBytes };
         const message = { kind: "push-pull", join: false, userState: noBytes } as const;
         const bytes = theirStore.codec.seal(

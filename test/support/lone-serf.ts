@@ -6,7 +6,7 @@ import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { decodeSerfMessage, encodeSerfMessage, encodeTags } from "../../src/wire/serf-codec.js";
 import type { SerfMessage, SerfPushPull } from "../../src/wire/serf-messages.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
-import type { PacketMessage, PushedMember, StreamMessage } from "../../src/wire/swim-messages.js";
+import type { PacketMessage, PushNodeState, StreamMessage } from "../../src/wire/swim-messages.js";
 import { type ClusterNode, type NodeOptions, SerfCluster } from "./serf-cluster.js";
 
 /** The protocol versions that a stock Serf agent advertises. */
@@ -76,7 +76,7 @@ export class LoneSerf {
    * Performs an inbound push/pull with `state` as the Serf user state. Returns the Serf user state
    * of the reply.
    */
-  exchange(state: SerfMessage, join = false, members: readonly PushedMember[] = []): SerfPushPull {
+  exchange(state: SerfMessage, join = false, members: readonly PushNodeState[] = []): SerfPushPull {
     const userState = encodeSerfMessage(state);
     const reply = this.#request({ kind: "push-pull", join, members, userState });
     assert(reply?.kind === "push-pull", "a push/pull is answered with one");
@@ -87,7 +87,7 @@ export class LoneSerf {
 
   /** Sends `message` on an inbound stream and returns the reply. */
   #request(message: StreamMessage): StreamMessage | undefined {
-    const secrets = { keyring: undefined, label: "", dialled: true };
+    const secrets = { keyring: undefined, label: "", isInitiator: true };
     const nonce = (): Bytes => new Uint8Array(12);
     const stream = this.serf.acceptStream(this.cluster.now, peerAddress(99));
     assert(stream !== undefined, "the stream is accepted");

@@ -181,13 +181,13 @@ export class Observer {
   /** Sends `request` over a new TCP connection and returns the decoded reply. */
   async exchange(to: string, request: StreamMessage): Promise<StreamMessage> {
     const socket = connect(7946, to);
-    const reader = new StreamReader({ keyring: undefined, label: "", dialled: true });
+    const reader = new StreamReader({ keyring: undefined, label: "", isInitiator: true });
     socket.write(
       sealStream(request, {
         compression: true,
         keyring: undefined,
         label: "",
-        dialled: true,
+        isInitiator: true,
         nonce: () => Buffer.alloc(12),
       }),
     );

@@ -4,7 +4,7 @@ import { type SerfConfig, serfDefaults } from "../../src/serf/config.js";
 import type { SerfContext } from "../../src/serf/context.js";
 import { MemberEvents } from "../../src/serf/member-events.js";
 import { profiles } from "../../src/swim/config.js";
-import { noBytes } from "../../src/wire/plain-bytes.js";
+import { emptyBytes } from "../../src/wire/plain-bytes.js";
 import { peerAddress } from "./lone-serf.js";
 import { RecordedLog } from "./recorded-log.js";
 
@@ -36,7 +36,7 @@ export function serfParts(given: Given = {}): SerfContext {
   const host = {
     random: new SeededRandom(1),
     logs: { serf: log, swim: log },
-    nonce: () => noBytes,
+    nonce: () => emptyBytes,
   };
   const parts = {
     ...createSerfBaseContext(config, host),

@@ -15,7 +15,7 @@ import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import type {
   Alive,
   PacketMessage,
-  PushedMember,
+  PushNodeState,
   StreamMessage,
 } from "../../src/wire/swim-messages.js";
 import { RecordedMeter } from "./recorded-meter.js";
@@ -259,11 +259,11 @@ export class SwimBench {
     const { keyring, label } = this.config;
     const stream = this.swim.streams.accept(this.now, address("10.9.9.9:40000")) as StreamId;
     const nonce = (): Bytes => this.host.nonce();
-    const sealing = { compression: false, keyring, label, dialled: true, nonce };
+    const sealing = { compression: false, keyring, label, isInitiator: true, nonce };
     this.takeOutputs();
     this.swim.receiveStream(this.now, stream, sealStream(message, sealing));
     const outputs = this.takeOutputs();
-    const reader = new StreamReader({ keyring, label, dialled: true });
+    const reader = new StreamReader({ keyring, label, isInitiator: true });
     let reply: StreamMessage | undefined;
     for (const output of outputs) if (output.kind === "write") reply = reader.feed(output.bytes);
     return { reply, closed: outputs.some((output) => output.kind === "close") };
@@ -278,7 +278,7 @@ export class SwimBench {
     const dial = outputs.find((output) => output.kind === "dial");
     if (dial === undefined) return undefined;
     const { keyring, label } = this.config;
-    const reader = new StreamReader({ keyring, label, dialled: false });
+    const reader = new StreamReader({ keyring, label, isInitiator: false });
     let message: StreamMessage | undefined;
     for (const output of outputs) {
       if (output.kind === "write" && output.stream === dial.stream) {
@@ -292,7 +292,7 @@ export class SwimBench {
   answer(stream: StreamId, message: StreamMessage): void {
     const { keyring, label } = this.config;
     const nonce = (): Bytes => this.host.nonce();
-    const sealing = { compression: false, keyring, label, dialled: false, nonce };
+    const sealing = { compression: false, keyring, label, isInitiator: false, nonce };
     this.swim.receiveStream(this.now, stream, sealStream(message, sealing));
   }
 
@@ -321,7 +321,7 @@ export function aliveClaim(name: string, changes: Partial<Alive> = {}): Alive {
 }
 
 /** Builds the push/pull entry for the member that `makeAliveMessage` describes. */
-export function memberState(name: string, changes: Partial<PushedMember> = {}): PushedMember {
+export function memberState(name: string, changes: Partial<PushNodeState> = {}): PushNodeState {
   const { kind: _, ...claim } = aliveClaim(name);
   return { ...claim, state: "alive", ...changes };
 }

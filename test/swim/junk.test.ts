@@ -114,7 +114,7 @@ const plain = {
 };
 
 const streamBytes = streamMessage.map((message) =>
-  sealStream(message, { ...plain, dialled: true }),
+  sealStream(message, { ...plain, isInitiator: true }),
 );
 const stream = fc.oneof(streamBytes, damaged(streamBytes), fc.uint8Array({ maxLength: 300 }));
 

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { profiles, wholeThoroughness } from "../../src/swim/config.js";
 import type { JoinResult } from "../../src/swim/join.js";
 import { DecodeError } from "../../src/wire/errors.js";
-import type { PushedMember, PushPullMessage } from "../../src/wire/swim-messages.js";
+import type { PushNodeState, PushPullMessage } from "../../src/wire/swim-messages.js";
 import {
   address,
   aliveClaim,
@@ -14,7 +14,7 @@ import {
 } from "../support/swim-host.js";
 
 function pushPull(
-  members: PushedMember[],
+  members: PushNodeState[],
   changes: Partial<PushPullMessage> = {},
 ): PushPullMessage {
   return { kind: "push-pull", join: false, members, userState: noBytes, ...changes };
@@ -83,7 +83,7 @@ describe("responding to a push/pull", () => {
 });
 
 describe("merging remote state", () => {
-  test.for<{ state: PushedMember["state"]; becomes: string }>([
+  test.for<{ state: PushNodeState["state"]; becomes: string }>([
     { state: "alive", becomes: "alive 2" },
     { state: "suspect", becomes: "suspect 2" },
     { state: "dead", becomes: "suspect 2" },

@@ -14,7 +14,13 @@ const ping: Ping = { kind: "ping", seq: 5, node: "", ...anonymous };
 
 function plain(message: StreamMessage, compression = false): Uint8Array {
   const nonce = (): Uint8Array => noBytes;
-  return sealStream(message, { compression, keyring: undefined, label: "", dialled: true, nonce });
+  return sealStream(message, {
+    compression,
+    keyring: undefined,
+    label: "",
+    isInitiator: true,
+    nonce,
+  });
 }
 
 function accept(bench: SwimBench): StreamId {
@@ -84,7 +90,7 @@ describe("stream error replies", () => {
     expect(outputs.at(-1)).toEqual({ kind: "close", stream });
     const [write] = outputs.filter((output) => output.kind === "write");
     if (write === undefined) return undefined;
-    return new StreamReader({ keyring: keys, label: "", dialled: true }).feed(write.bytes);
+    return new StreamReader({ keyring: keys, label: "", isInitiator: true }).feed(write.bytes);
   }
 
   test("sends an encrypted error if plaintext arrives while encryption is enabled", () => {
@@ -100,7 +106,7 @@ describe("stream error replies", () => {
   test("sends a plaintext error if ciphertext arrives while encryption is disabled", () => {
     const nonce = (): Uint8Array => new Uint8Array(12);
     const keyring = new Keyring([key]);
-    const sealing = { compression: false, keyring, label: "", dialled: true, nonce };
+    const sealing = { compression: false, keyring, label: "", isInitiator: true, nonce };
     expect(told(SwimBench.started(), sealStream(ping, sealing))).toEqual({
       kind: "error",
       error: "Remote state is encrypted and encryption is not configured",

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { profiles, wholeThoroughness } from "../../src/swim/config.js";
-import type { PushedMember } from "../../src/wire/swim-messages.js";
+import type { PushNodeState } from "../../src/wire/swim-messages.js";
 import { aliveClaim, memberState, noBytes, SwimBench } from "../support/swim-host.js";
 
 const timing = { ...profiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };
@@ -24,7 +24,7 @@ function settled(count: number): SwimBench {
 /** Simulates a push/pull from a peer that knows the same members plus `extraNames`. */
 function exchange(bench: SwimBench, more: readonly string[] = []): void {
   const names = Object.keys(bench.view()).filter((name) => name !== "me");
-  const members: PushedMember[] = [...names, ...more].map((name) => memberState(name));
+  const members: PushNodeState[] = [...names, ...more].map((name) => memberState(name));
   const own = bench.swim.local;
   const { ip, port } = own.address;
   members.push({ ...memberState("me"), ip, port, incarnation: own.incarnation });

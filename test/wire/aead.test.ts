@@ -1,6 +1,6 @@
 import { createCipheriv } from "node:crypto";
 import { describe, expect, test } from "vitest";
-import { boxOverheadBytes, openBox, sealBox } from "../../src/wire/aead.js";
+import { decryptPayload, encryptionOverheadBytes, encryptPayload } from "../../src/wire/aead.js";
 import { addLabel, openPacket, sealPacket } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
@@ -40,13 +40,15 @@ function sealVersion0(key: Uint8Array, nonce: Uint8Array, padded: Uint8Array): U
 
 describe("payload encryption", () => {
   test.for(vectors)("decrypts vector $name", (vector) => {
-    expect(hex(openBox(keyringOf(vector), boxOf(vector), unhex(vector.aad)))).toBe(vector.plain);
+    expect(hex(decryptPayload(keyringOf(vector), boxOf(vector), unhex(vector.aad)))).toBe(
+      vector.plain,
+    );
   });
 
   test.for(vectors.filter(({ version }) => version === 1))(
     "reproduces vector $name when encrypting",
     (vector) => {
-      const box = sealBox(
+      const box = encryptPayload(
         keyringOf(vector),
         unhex(vector.nonce),
         unhex(vector.plain),
@@ -83,7 +85,7 @@ describe("payload encryption", () => {
       const reader = new StreamReader({
         keyring: keyringOf(vector),
         label: labelOf(vector),
-        dialled: false,
+        isInitiator: false,
       });
       expect(() => reader.feed(unhex(vector.out))).toThrow(
         expect.objectContaining({ reason: "type", message: "received invalid msgType (3)" }),
@@ -96,13 +98,15 @@ describe("payload encryption", () => {
   test("decrypts with any installed key and encrypts with the primary", () => {
     const others = [new Uint8Array(16).fill(1), new Uint8Array(32).fill(2)];
     const ring = new Keyring([...others, unhex(vector.key)]);
-    expect(hex(openBox(ring, boxOf(vector), new Uint8Array(0)))).toBe(vector.plain);
-    const box = sealBox(ring, unhex(vector.nonce), unhex(vector.plain), new Uint8Array(0));
-    expect(() => openBox(keyringOf(vector), box, new Uint8Array(0))).toThrow(AuthenticationError);
-    ring.use(unhex(vector.key));
-    expect(hex(sealBox(ring, unhex(vector.nonce), unhex(vector.plain), new Uint8Array(0)))).toBe(
-      vector.out,
+    expect(hex(decryptPayload(ring, boxOf(vector), new Uint8Array(0)))).toBe(vector.plain);
+    const box = encryptPayload(ring, unhex(vector.nonce), unhex(vector.plain), new Uint8Array(0));
+    expect(() => decryptPayload(keyringOf(vector), box, new Uint8Array(0))).toThrow(
+      AuthenticationError,
     );
+    ring.use(unhex(vector.key));
+    expect(
+      hex(encryptPayload(ring, unhex(vector.nonce), unhex(vector.plain), new Uint8Array(0))),
+    ).toBe(vector.out);
   });
 
   test("rejects a payload if any bit is flipped or the AAD differs", () => {
@@ -110,11 +114,13 @@ describe("payload encryption", () => {
     for (let bit = 8; bit < 8 * box.length; bit += 1) {
       const changed = Uint8Array.from(box);
       changed[bit >> 3] = (changed[bit >> 3] as number) ^ (1 << (bit & 7));
-      expect(() => openBox(keyringOf(vector), changed, new Uint8Array(0))).toThrow(
+      expect(() => decryptPayload(keyringOf(vector), changed, new Uint8Array(0))).toThrow(
         AuthenticationError,
       );
     }
-    expect(() => openBox(keyringOf(vector), box, Uint8Array.of(0))).toThrow(AuthenticationError);
+    expect(() => decryptPayload(keyringOf(vector), box, Uint8Array.of(0))).toThrow(
+      AuthenticationError,
+    );
   });
 
   test.for([
@@ -124,20 +130,20 @@ describe("payload encryption", () => {
     { box: `00${"01".repeat(43)}`, message: "Payload is too small to decrypt: 44" },
     { box: "01".repeat(29), message: "No installed keys could decrypt the message" },
   ])("rejects a payload of $box.length hex digits with: $message", ({ box, message }) => {
-    const attempt = (): unknown => openBox(keyringOf(vector), unhex(box), new Uint8Array(0));
+    const attempt = (): unknown => decryptPayload(keyringOf(vector), unhex(box), new Uint8Array(0));
     expect(attempt).toThrow(AuthenticationError);
     expect(attempt).toThrow(message);
   });
 
   test("round-trips an empty plaintext with version 1", () => {
-    const box = sealBox(
+    const box = encryptPayload(
       keyringOf(vector),
       unhex(vector.nonce),
       new Uint8Array(0),
       new Uint8Array(0),
     );
-    expect(box.length).toBe(boxOverheadBytes);
-    expect(openBox(keyringOf(vector), box, new Uint8Array(0)).length).toBe(0);
+    expect(box.length).toBe(encryptionOverheadBytes);
+    expect(decryptPayload(keyringOf(vector), box, new Uint8Array(0)).length).toBe(0);
   });
 
   test.for([
@@ -151,7 +157,7 @@ describe("payload encryption", () => {
     ({ padding, left }) => {
       const padded = new Uint8Array(32).fill(padding);
       const box = sealVersion0(unhex(vector.key), unhex(vector.nonce), padded);
-      const attempt = (): Uint8Array => openBox(keyringOf(vector), box, new Uint8Array(0));
+      const attempt = (): Uint8Array => decryptPayload(keyringOf(vector), box, new Uint8Array(0));
       if (left === undefined) expect(attempt).toThrow(DecodeError);
       else expect(attempt().length).toBe(left);
     },

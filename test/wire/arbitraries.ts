@@ -2,7 +2,7 @@ import fc from "fast-check";
 import type { Bytes } from "../../src/base/units.js";
 import { encodeFilter } from "../../src/wire/serf-codec.js";
 import type { QueryFilter, SerfMessage } from "../../src/wire/serf-messages.js";
-import type { PacketMessage, PushedMember, StreamMessage } from "../../src/wire/swim-messages.js";
+import type { PacketMessage, PushNodeState, StreamMessage } from "../../src/wire/swim-messages.js";
 import { decodeText } from "../../src/wire/text.js";
 import "../support/seed.js";
 
@@ -59,7 +59,7 @@ export const packetMessage: fc.Arbitrary<PacketMessage> = fc.oneof(
   userMessage,
 );
 
-const memberState: fc.Arbitrary<PushedMember> = record({
+const memberState: fc.Arbitrary<PushNodeState> = record({
   ...claim,
   state: fc.constantFrom("alive", "suspect", "dead", "left"),
 });

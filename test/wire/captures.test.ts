@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { openBox } from "../../src/wire/aead.js";
+import { decryptPayload } from "../../src/wire/aead.js";
 import { packCompound } from "../../src/wire/compound.js";
 import { openPacket, sealPacket } from "../../src/wire/envelope.js";
-import { deflateFrame, inflateFrame } from "../../src/wire/lzw.js";
+import { compressFrame, decompressFrame } from "../../src/wire/lzw.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import {
   decodeAckPayload,
@@ -38,7 +38,7 @@ function sealingOf(capture: Capture) {
     checksum: capture.layers.includes("crc"),
     keyring: keyringOf(capture),
     label: "",
-    dialled: capture.direction !== "response",
+    isInitiator: capture.direction !== "response",
     nonce: () => nonceOf(capture),
   };
 }
@@ -47,7 +47,7 @@ function readStream(capture: Capture): StreamMessage {
   const reader = new StreamReader({
     keyring: keyringOf(capture),
     label: "",
-    dialled: capture.direction === "response",
+    isInitiator: capture.direction === "response",
   });
   const message = reader.feed(unhex(capture.hex));
   if (message === undefined) throw new Error("the stream has no whole message");
@@ -59,8 +59,8 @@ describe("packets captured from Serf", () => {
     const inner = unhex(capture.inner);
     const frame = openPacket(unhex(capture.hex), sealingOf(capture));
     if (capture.layers.includes("compress")) {
-      expect(hex(inflateFrame(frame, inner.length))).toBe(capture.inner);
-      expect(hex(deflateFrame(inner))).toBe(hex(frame));
+      expect(hex(decompressFrame(frame, inner.length))).toBe(capture.inner);
+      expect(hex(compressFrame(inner))).toBe(hex(frame));
     } else expect(hex(frame)).toBe(capture.inner);
     expect(hex(sealPacket(inner, sealingOf(capture)))).toBe(capture.hex);
   });
@@ -68,8 +68,8 @@ describe("packets captured from Serf", () => {
   test.for(packets)(
     "decodes packet $name to the same messages with and without its envelope",
     (capture) => {
-      const { messages, faults } = decodePacket(openPacket(unhex(capture.hex), sealingOf(capture)));
-      expect(faults).toEqual([]);
+      const { messages, errors } = decodePacket(openPacket(unhex(capture.hex), sealingOf(capture)));
+      expect(errors).toEqual([]);
       expect(decodePacket(unhex(capture.inner)).messages).toEqual(messages);
       expect(kindOf(messages)).toBe(capture.kind);
     },
@@ -129,16 +129,18 @@ describe("streams captured from Serf", () => {
     const bytes = unhex(capture.hex);
     const keyring = keyringOf(capture);
     const frame =
-      keyring === undefined ? bytes : openBox(keyring, bytes.subarray(5), bytes.subarray(0, 5));
+      keyring === undefined
+        ? bytes
+        : decryptPayload(keyring, bytes.subarray(5), bytes.subarray(0, 5));
     const inner = unhex(capture.inner);
-    expect(hex(inflateFrame(frame, inner.length))).toBe(capture.inner);
-    expect(hex(deflateFrame(inner))).toBe(hex(frame));
+    expect(hex(decompressFrame(frame, inner.length))).toBe(capture.inner);
+    expect(hex(compressFrame(inner))).toBe(hex(frame));
   });
 
   test.for(streams)("decodes stream $name to a complete message", (capture) => {
     const message = readStream(capture);
     expect(message.kind).toBe(capture.kind === "pushPull" ? "push-pull" : capture.kind);
-    const plain = new StreamReader({ keyring: undefined, label: "", dialled: true });
+    const plain = new StreamReader({ keyring: undefined, label: "", isInitiator: true });
     expect(plain.feed(unhex(capture.inner))).toEqual(message);
   });
 

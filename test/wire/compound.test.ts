@@ -22,7 +22,7 @@ describe("compound messages", () => {
     expect(hex(packed.subarray(0, 8))).toBe("07020002012c0101");
     expect(packed.length).toBe(compoundOverheadBytes + 2 * compoundPartBytes + 302);
     expect(partsOf(packed)).toEqual([frame(1, 2), frame(2, 300)]);
-    expect(unpackCompound(packed).cut).toBe(false);
+    expect(unpackCompound(packed).truncated).toBe(false);
   });
 
   test("nests more than 127 frames and preserves their order", () => {
@@ -57,20 +57,20 @@ describe("compound messages", () => {
     const packed = packCompound([frame(1, 3), frame(2, 3), frame(3, 3)]);
     const cut = packed.subarray(0, -1);
     expect(partsOf(cut)).toEqual([frame(1, 3), frame(2, 3)]);
-    expect(unpackCompound(cut).cut).toBe(true);
+    expect(unpackCompound(cut).truncated).toBe(true);
   });
 
   test("reports an error for an empty part and decodes the others", () => {
-    const { messages, faults } = decodePacket(unhex("0703000200000002" + "08aa" + "08bb"));
+    const { messages, errors } = decodePacket(unhex("0703000200000002" + "08aa" + "08bb"));
     expect(messages).toEqual([
       { kind: "user", payload: unhex("aa") },
       { kind: "user", payload: unhex("bb") },
     ]);
-    expect(faults).toEqual([expect.objectContaining({ reason: "truncated" })]);
+    expect(errors).toEqual([expect.objectContaining({ reason: "truncated" })]);
   });
 
   test("accepts a compound with no parts and ignores trailing bytes", () => {
-    expect(decodePacket(unhex("0700"))).toEqual({ messages: [], faults: [] });
+    expect(decodePacket(unhex("0700"))).toEqual({ messages: [], errors: [] });
     expect(decodePacket(unhex("0701000208aaffff")).messages.length).toBe(1);
   });
 });

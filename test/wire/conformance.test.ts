@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { InvariantError } from "../../src/base/errors.js";
 import { packCompound } from "../../src/wire/compound.js";
-import { openPacket, type PacketSealing, sealPacket } from "../../src/wire/envelope.js";
+import { openPacket, type SealOptions, sealPacket } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { compress, decompress } from "../../src/wire/lzw.js";
@@ -15,7 +15,7 @@ import {
   encodeTags,
 } from "../../src/wire/serf-codec.js";
 import type { QueryMessage, SerfPushPull } from "../../src/wire/serf-messages.js";
-import { StreamReader, type StreamSealing, sealStream } from "../../src/wire/stream.js";
+import { StreamReader, type StreamSealOptions, sealStream } from "../../src/wire/stream.js";
 import type { Alive, PacketMessage, Ping, PushPullMessage } from "../../src/wire/swim-messages.js";
 import { capturedKey, concat, hex, loadCaptures, loadVectors, unhex } from "./vectors.js";
 
@@ -73,14 +73,14 @@ const state: SerfPushPull = {
   leftMembers: [],
   events: new Array<undefined>(512).fill(undefined),
 };
-const plain: PacketSealing = {
+const plain: SealOptions = {
   compression: false,
   checksum: false,
   keyring: undefined,
   label: "",
   nonce,
 };
-const stream: StreamSealing = { ...plain, dialled: false };
+const stream: StreamSealOptions = { ...plain, isInitiator: false };
 
 const wire = (message: PacketMessage): string => hex(encodePacketMessage(message));
 
@@ -119,7 +119,7 @@ describe("wire conformance", () => {
   test("writes byte fields as raw and reads them in any string or bin format", () => {
     const writer = new Writer();
     writer.bytes(loopback);
-    expect(hex(writer.take())).toBe("a47f000001");
+    expect(hex(writer.finish())).toBe("a47f000001");
     for (const form of ["a4", "d904", "da0004", "db00000004", "c404", "c50004", "c600000004"]) {
       const frame = wire(alive()).replace("a47f000001", `${form}7f000001`);
       expect(decodePacket(unhex(frame)).messages).toEqual([alive()]);
@@ -193,11 +193,11 @@ describe("wire conformance", () => {
     const nested = "82a15894c0d40501c702010203810192c2c3a159cb3ff0000000000000";
     const suspect = { kind: "suspect", node: "beta", from: "", incarnation: 0 };
     const withUnknown = unhex(`0382a3${ascii("New")}${nested}a4${ascii("Node")}a4${ascii("beta")}`);
-    expect(decodePacket(withUnknown)).toEqual({ messages: [suspect], faults: [] });
+    expect(decodePacket(withUnknown)).toEqual({ messages: [suspect], errors: [] });
     const wrongCase = unhex(
       `0382a4${ascii("node")}a1${ascii("x")}a4${ascii("Node")}a4${ascii("beta")}`,
     );
-    expect(decodePacket(wrongCase)).toEqual({ messages: [suspect], faults: [] });
+    expect(decodePacket(wrongCase)).toEqual({ messages: [suspect], errors: [] });
   });
 
   test("compresses packets only if smaller, and streams always", () => {
@@ -286,19 +286,19 @@ describe("wire conformance", () => {
       members: [],
       userState: none,
     };
-    const reader = new StreamReader({ keyring, label: "", dialled: false });
+    const reader = new StreamReader({ keyring, label: "", isInitiator: false });
     let answer: Uint8Array | undefined;
     try {
-      reader.feed(sealStream(pushPull, { ...stream, dialled: true }));
+      reader.feed(sealStream(pushPull, { ...stream, isInitiator: true }));
     } catch (error) {
-      if (!(error instanceof DecodeError) || !error.answered) throw error;
+      if (!(error instanceof DecodeError) || !error.notifyPeer) throw error;
       answer = sealStream(
         { kind: "error", error: error.message },
         { ...stream, compression: true, keyring },
       );
     }
     expect(answer?.[0]).toBe(0x0a);
-    const dialler = new StreamReader({ keyring, label: "", dialled: true });
+    const dialler = new StreamReader({ keyring, label: "", isInitiator: true });
     expect(dialler.feed(answer as Uint8Array)).toEqual({
       kind: "error",
       error: "Encryption is configured but remote state is not encrypted",

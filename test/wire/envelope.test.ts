@@ -3,18 +3,18 @@ import { InvariantError } from "../../src/base/errors.js";
 import {
   envelopeOverheadBytes,
   openPacket,
-  type PacketSealing,
+  type SealOptions,
   sealPacket,
 } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
-import { deflateFrame } from "../../src/wire/lzw.js";
+import { compressFrame } from "../../src/wire/lzw.js";
 import { capturedKey, hex, unhex } from "./vectors.js";
 
 const keyring = new Keyring([capturedKey]);
 const nonce = (): Uint8Array => unhex("000102030405060708090a0b");
 const frame = Uint8Array.from(Buffer.from(`\x08${"the same words again and ".repeat(8)}`));
-const plain: PacketSealing = {
+const plain: SealOptions = {
   compression: false,
   checksum: false,
   keyring: undefined,
@@ -43,7 +43,7 @@ describe("packet envelope", () => {
     "round-trips a packet (checksum $checksum, compression $compression, encrypted $encrypted, label length $letters)",
     (sealing) => {
       const datagram = sealPacket(frame, sealing);
-      const expected = sealing.compression ? deflateFrame(frame) : frame;
+      const expected = sealing.compression ? compressFrame(frame) : frame;
       expect(hex(openPacket(datagram, sealing))).toBe(hex(expected));
       const overhead = envelopeOverheadBytes(sealing) + (sealing.checksum ? 5 : 0);
       expect(datagram.length).toBe(expected.length + overhead);
@@ -53,7 +53,7 @@ describe("packet envelope", () => {
   test("compresses a packet only if that makes it smaller", () => {
     const short = unhex("0b81a55365714e6f01");
     expect(sealPacket(short, { ...plain, compression: true })).toEqual(short);
-    expect(sealPacket(frame, { ...plain, compression: true })).toEqual(deflateFrame(frame));
+    expect(sealPacket(frame, { ...plain, compression: true })).toEqual(compressFrame(frame));
   });
 
   test("does not request a nonce for an unencrypted packet", () => {

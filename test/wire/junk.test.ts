@@ -4,11 +4,11 @@ import { openPacket } from "../../src/wire/envelope.js";
 import { DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import {
-  maxPacketFaults,
-  maxPacketInflatedBytes,
+  maxPacketDecompressedBytes,
+  maxPacketErrors,
   maxPacketMessages,
 } from "../../src/wire/limits.js";
-import { compress, decompress, deflateFrame } from "../../src/wire/lzw.js";
+import { compress, compressFrame, decompress } from "../../src/wire/lzw.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import {
   decodeAckPayload,
@@ -35,14 +35,14 @@ const typed = fc
   .map(([type, struct, rest]) => concat(Uint8Array.of(type), unhex(struct), rest));
 const ours = fc.oneof(
   packetMessage.map(encodePacketMessage),
-  packetMessage.map((message) => deflateFrame(encodePacketMessage(message))),
+  packetMessage.map((message) => compressFrame(encodePacketMessage(message))),
   serfMessage.map(encodeSerfMessage),
   streamMessage.map((message) =>
     sealStream(message, {
       compression: false,
       keyring: undefined,
       label: "",
-      dialled: true,
+      isInitiator: true,
       nonce: () => new Uint8Array(12),
     }),
   ),
@@ -103,16 +103,16 @@ function holds(isSo: boolean, what: string): void {
 }
 
 function checkPacket(frame: Uint8Array): void {
-  const { messages, faults } = decodePacket(frame);
+  const { messages, errors } = decodePacket(frame);
   let held = 0;
   for (const message of messages) if (message.kind === "user") held += message.payload.length;
   holds(messages.length <= maxPacketMessages, "not too many messages");
-  holds(faults.length <= maxPacketFaults, "not too many faults");
+  holds(errors.length <= maxPacketErrors, "not too many faults");
   holds(
-    faults.every((fault) => fault instanceof DecodeError),
+    errors.every((fault) => fault instanceof DecodeError),
     "faults of the peer alone",
   );
-  holds(held <= frame.length + maxPacketInflatedBytes, "no more held than a packet expands to");
+  holds(held <= frame.length + maxPacketDecompressedBytes, "no more held than a packet expands to");
 }
 
 describe("decoder fuzzing", () => {
@@ -136,7 +136,7 @@ describe("decoder fuzzing", () => {
     fc.assert(
       fc.property(junk, size, (bytes, step) => {
         for (const keyring of keyrings) {
-          const secrets = { keyring, label: "", dialled: true };
+          const secrets = { keyring, label: "", isInitiator: true };
           const whole = attempt(() => new StreamReader(secrets).feed(bytes.slice()));
           const pieces = attempt(() => {
             const reader = new StreamReader(secrets);
@@ -191,7 +191,7 @@ describe("decoder fuzzing", () => {
           bytes[index] = value;
           checkPacket(bytes);
           attempt(() =>
-            new StreamReader({ keyring: undefined, label: "", dialled: true }).feed(bytes),
+            new StreamReader({ keyring: undefined, label: "", isInitiator: true }).feed(bytes),
           );
         }
       }
@@ -203,8 +203,8 @@ describe("decoder fuzzing", () => {
       const inner = unhex(capture.inner);
       const whole = decodePacket(inner).messages.length;
       for (let length = 0; length < inner.length; length += 1) {
-        const { messages, faults } = decodePacket(inner.subarray(0, length));
-        holds(faults.length > 0, "a fault");
+        const { messages, errors } = decodePacket(inner.subarray(0, length));
+        holds(errors.length > 0, "a fault");
         holds(messages.length < Math.max(1, whole), "fewer messages");
       }
     }

@@ -3,15 +3,15 @@ import { packCompound } from "../../src/wire/compound.js";
 import {
   maxBufferedEvents,
   maxEventSlots,
+  maxPacketDecompressedBytes,
   maxPacketDepth,
-  maxPacketFaults,
-  maxPacketInflatedBytes,
+  maxPacketErrors,
   maxPacketMessages,
   maxPushPullMembers,
   maxStreamBytes,
   maxStreamValueBytes,
 } from "../../src/wire/limits.js";
-import { compress, deflateFrame } from "../../src/wire/lzw.js";
+import { compress, compressFrame } from "../../src/wire/lzw.js";
 import { Writer } from "../../src/wire/msgpack-writer.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../../src/wire/serf-codec.js";
@@ -38,15 +38,15 @@ const compoundOfOne = (frame: Uint8Array): Uint8Array =>
 
 const wraps: [string, (frame: Uint8Array) => Uint8Array][] = [
   ["compounds", compoundOfOne],
-  ["compressed frames", deflateFrame],
-  ["both in turn", (frame) => compoundOfOne(deflateFrame(frame))],
+  ["compressed frames", compressFrame],
+  ["both in turn", (frame) => compoundOfOne(compressFrame(frame))],
 ];
 
 describe("packet limits", () => {
   test.for(wraps)("decodes up to maxPacketDepth levels of %s and rejects more", ([name, wrap]) => {
     const deepest = name === "both in turn" ? maxPacketDepth / 2 : maxPacketDepth;
-    expect(decodePacket(nest(deepest, wrap))).toMatchObject({ messages: [{ seq: 1 }], faults: [] });
-    expect(decodePacket(nest(deepest + 1, wrap))).toEqual({ messages: [], faults: [limit] });
+    expect(decodePacket(nest(deepest, wrap))).toMatchObject({ messages: [{ seq: 1 }], errors: [] });
+    expect(decodePacket(nest(deepest + 1, wrap))).toEqual({ messages: [], errors: [limit] });
   });
 
   test("rejects 15,000 nested compounds without overflowing the stack", () => {
@@ -55,65 +55,65 @@ describe("packet limits", () => {
       const inside = deep.length - at - 4;
       deep.set([7, 1, inside >> 8, inside & 0xff], at);
     }
-    expect(decodePacket(deep)).toEqual({ messages: [], faults: [limit] });
+    expect(decodePacket(deep)).toEqual({ messages: [], errors: [limit] });
   });
 
   test("decompresses up to maxPacketDecompressedBytes and rejects more", () => {
-    const full = deflateFrame(userFrame(maxPacketInflatedBytes - 1));
+    const full = compressFrame(userFrame(maxPacketDecompressedBytes - 1));
     expect(decodePacket(full).messages.length).toBe(1);
-    const over = deflateFrame(userFrame(maxPacketInflatedBytes));
-    expect(decodePacket(over)).toEqual({ messages: [], faults: [limit] });
+    const over = compressFrame(userFrame(maxPacketDecompressedBytes));
+    expect(decodePacket(over)).toEqual({ messages: [], errors: [limit] });
   });
 
   test("shares the decompression budget between sibling and nested frames", () => {
-    const third = deflateFrame(userFrame(maxPacketInflatedBytes / 3));
-    const { messages, faults } = decodePacket(packCompound([third, third, third, nack]));
+    const third = compressFrame(userFrame(maxPacketDecompressedBytes / 3));
+    const { messages, errors } = decodePacket(packCompound([third, third, third, nack]));
     expect(messages.map(({ kind }) => kind)).toEqual(["user", "user", "nack"]);
-    expect(faults).toEqual([limit]);
-    const nested = deflateFrame(packCompound([third, third, third, third]));
+    expect(errors).toEqual([limit]);
+    const nested = compressFrame(packCompound([third, third, third, third]));
     expect(decodePacket(nested).messages.length).toBe(2);
   });
 
   test("stops after maxPacketErrors decompression bombs", () => {
     const bomb = concat(unhex("0982a4416c676f00a3427566da"), bombBody(200));
-    const { messages, faults } = decodePacket(packCompound(new Array(100).fill(bomb)));
+    const { messages, errors } = decodePacket(packCompound(new Array(100).fill(bomb)));
     expect(messages).toEqual([]);
-    expect(faults.length).toBe(maxPacketFaults);
+    expect(errors.length).toBe(maxPacketErrors);
   });
 
   test("decodes at most maxPacketMessages messages", () => {
     const parts = new Array<Uint8Array>(100).fill(nack);
     const frame = packCompound(new Array(11).fill(packCompound(parts)));
-    const { messages, faults } = decodePacket(frame);
+    const { messages, errors } = decodePacket(frame);
     expect(messages.length).toBe(maxPacketMessages);
-    expect(faults).toEqual([limit]);
+    expect(errors).toEqual([limit]);
     const enough = packCompound([
       ...new Array(10).fill(packCompound(parts)),
       ...parts.slice(0, 24),
     ]);
-    expect(decodePacket(enough)).toMatchObject({ faults: [] });
+    expect(decodePacket(enough)).toMatchObject({ errors: [] });
   });
 
   test("decodes the valid parts of a compound and stops after maxPacketErrors errors", () => {
     const bad = Uint8Array.of(99);
     const some = packCompound([nack, bad, nack, bad, nack]);
-    expect(decodePacket(some)).toMatchObject({ messages: [{}, {}, {}], faults: [{}, {}] });
+    expect(decodePacket(some)).toMatchObject({ messages: [{}, {}, {}], errors: [{}, {}] });
     const many = decodePacket(packCompound(new Array(127).fill(bad)));
-    expect(many.faults.length).toBe(maxPacketFaults);
+    expect(many.errors.length).toBe(maxPacketErrors);
     const nested = decodePacket(packCompound(new Array(100).fill(packCompound([bad, bad]))));
-    expect(nested.faults.length).toBeLessThanOrEqual(maxPacketFaults);
+    expect(nested.errors.length).toBeLessThanOrEqual(maxPacketErrors);
   });
 
   test("skips an unknown field with 60,000 nested arrays", () => {
     const head = unhex("0382a158");
     const lists = new Uint8Array(60_000).fill(0x91);
     const frame = concat(head, lists, unhex("c0a44e6f6465a162"));
-    expect(decodePacket(frame)).toMatchObject({ messages: [{ node: "b" }], faults: [] });
+    expect(decodePacket(frame)).toMatchObject({ messages: [{ node: "b" }], errors: [] });
   });
 });
 
 describe("stream limits", () => {
-  const secrets = { keyring: undefined, label: "", dialled: false };
+  const secrets = { keyring: undefined, label: "", isInitiator: false };
   const sealing = { ...secrets, compression: false, nonce: () => none };
 
   test("decompresses a 20 MiB message and rejects one above maxStreamBytes", () => {
@@ -129,7 +129,7 @@ describe("stream limits", () => {
     writer.map(1);
     writer.text("Buf");
     writer.bytes(compress(new Uint8Array(maxStreamBytes + 1)));
-    const bomb = writer.take();
+    const bomb = writer.finish();
     expect(() => new StreamReader(secrets).feed(bomb)).toThrow(
       expect.objectContaining({ reason: "limit", answered: true }),
     );
@@ -148,7 +148,7 @@ describe("stream limits", () => {
       writer.map(1);
       writer.text("Node");
       writer.bytes(new Uint8Array(size).fill(0x61));
-      return writer.take();
+      return writer.finish();
     };
     const headers = 1 + 5 + 3;
     const largest = ping(maxStreamValueBytes - headers);
@@ -182,7 +182,7 @@ describe("stream limits", () => {
       writer.map(1);
       writer.text("Nodes");
       writer.int(members);
-      return writer.take();
+      return writer.finish();
     };
     const reader = new StreamReader(secrets);
     expect(reader.feed(header(maxPushPullMembers))).toBeUndefined();

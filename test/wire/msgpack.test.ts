@@ -168,7 +168,7 @@ const unused = ["f32 1.5", "u64max"];
 function written(write: Write): string {
   const writer = new Writer();
   write(writer);
-  const encoded = hex(writer.take());
+  const encoded = hex(writer.finish());
   return encoded.length > 160 ? `${encoded.slice(0, 60)}...${encoded.length / 2}` : encoded;
 }
 
@@ -196,7 +196,7 @@ describe("MessagePack Writer", () => {
     writer.text("left behind");
     writer.begin(2);
     writer.int(3);
-    expect(hex(writer.take())).toBe("0203");
+    expect(hex(writer.finish())).toBe("0203");
   });
 
   test("does not overwrite finished messages when later ones are written", () => {
@@ -204,7 +204,7 @@ describe("MessagePack Writer", () => {
     const taken = Array.from({ length: 400 }, (_, index) => {
       writer.begin(index % 0x80);
       writer.raw(new Uint8Array((index * 97) % 9_000).fill(index));
-      return writer.take();
+      return writer.finish();
     });
     for (const [index, message] of taken.entries()) {
       expect(message.length).toBe(1 + ((index * 97) % 9_000));
@@ -314,7 +314,7 @@ describe("MessagePack Reader", () => {
     ({ value, raw, head_raw }) => {
       const writer = new Writer();
       (values[value] as Write)(writer);
-      const expected = new Reader(writer.take()).int();
+      const expected = new Reader(writer.finish()).int();
       expect(readV(unhex(raw), (reader) => reader.int())).toBe(expected);
       expect(readV(unhex(head_raw ?? raw), (reader) => reader.int())).toBe(expected);
     },
@@ -374,7 +374,7 @@ describe("MessagePack Reader", () => {
     { form: "dbffffffff", read: (reader: Reader) => reader.text() },
     { form: "c6ffffffff", read: (reader: Reader) => reader.bytes() },
     { form: "ddffffffff", read: (reader: Reader) => reader.bytes() },
-    { form: "ddffffffff", read: (reader: Reader) => reader.ownBytes() },
+    { form: "ddffffffff", read: (reader: Reader) => reader.internedBytes() },
     { form: "dfffffffff", read: (reader: Reader) => reader.struct() },
     { form: "dbffffffff", read: (reader: Reader) => reader.skip() },
   ])("rejects header $form, whose length exceeds the input", ({ form, read }) => {
@@ -395,7 +395,7 @@ describe("MessagePack Reader", () => {
   test("returns a copy from internedBytes and a view from bytes", () => {
     const input = Buffer.from("a20102a20304", "hex");
     const reader = new Reader(input);
-    const kept = reader.ownBytes();
+    const kept = reader.internedBytes();
     const view = reader.bytes();
     input.fill(0xee);
     expect(kept).toEqual(unhex("0102"));

@@ -17,8 +17,8 @@ function claimOf(index: number): Alive {
 }
 
 function read(...frames: Uint8Array[]): unknown[] {
-  const { faults, messages } = decodePacket(packCompound(frames));
-  expect(faults).toEqual([]);
+  const { errors, messages } = decodePacket(packCompound(frames));
+  expect(errors).toEqual([]);
   return messages;
 }
 

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { packCompound } from "../../src/wire/compound.js";
 import { openPacket, sealPacket } from "../../src/wire/envelope.js";
 import { Keyring } from "../../src/wire/keyring.js";
-import { deflateFrame } from "../../src/wire/lzw.js";
+import { compressFrame } from "../../src/wire/lzw.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import {
   decodeAckPayload,
@@ -44,7 +44,7 @@ describe("codec round trips", () => {
       fc.property(messages, sealing, (given, how) => {
         const frame = packCompound(given.map(encodePacketMessage));
         const result = decodePacket(openPacket(sealPacket(frame, how), how));
-        expect(result.faults).toEqual([]);
+        expect(result.errors).toEqual([]);
         expect(result.messages).toStrictEqual(given);
       }),
       { numRuns: 300 },
@@ -56,8 +56,8 @@ describe("codec round trips", () => {
     fc.assert(
       fc.property(fc.array(messages, { minLength: 1, maxLength: 4 }), (groups) => {
         const compounds = groups.map((group) => packCompound(group.map(encodePacketMessage)));
-        const frame = deflateFrame(packCompound(compounds.map(deflateFrame)));
-        expect(decodePacket(frame)).toEqual({ messages: groups.flat(), faults: [] });
+        const frame = compressFrame(packCompound(compounds.map(compressFrame)));
+        expect(decodePacket(frame)).toEqual({ messages: groups.flat(), errors: [] });
       }),
     );
   });
@@ -67,12 +67,12 @@ describe("codec round trips", () => {
       compression: fc.boolean(),
       keyring,
       label,
-      dialled: fc.boolean(),
+      isInitiator: fc.boolean(),
       nonce: fc.constant(nonce),
     });
     fc.assert(
       fc.property(streamMessage, sealing, (given, how) => {
-        const reader = new StreamReader({ ...how, dialled: !how.dialled });
+        const reader = new StreamReader({ ...how, isInitiator: !how.isInitiator });
         expect(reader.feed(sealStream(given, how))).toStrictEqual(given);
       }),
       { numRuns: 300 },

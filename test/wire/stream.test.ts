@@ -1,10 +1,10 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { sealBox } from "../../src/wire/aead.js";
+import { encryptPayload } from "../../src/wire/aead.js";
 import { addLabel } from "../../src/wire/envelope.js";
 import { AuthenticationError, DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
-import { deflateFrame } from "../../src/wire/lzw.js";
+import { compressFrame } from "../../src/wire/lzw.js";
 import { StreamReader, type StreamSecrets, sealStream } from "../../src/wire/stream.js";
 import type { PushPullMessage, StreamMessage } from "../../src/wire/swim-messages.js";
 import { capturedKey, concat, hex, unhex } from "./vectors.js";
@@ -46,7 +46,13 @@ const messages: StreamMessage[] = [
 const options = [false, true].flatMap((compression) =>
   [undefined, keyring].flatMap((ring) =>
     ["", "blue"].flatMap((label) =>
-      [false, true].map((dialled) => ({ compression, keyring: ring, label, dialled, nonce })),
+      [false, true].map((dialled) => ({
+        compression,
+        keyring: ring,
+        label,
+        isInitiator: dialled,
+        nonce,
+      })),
     ),
   ),
 );
@@ -59,16 +65,16 @@ const cases = options.flatMap((sealing) =>
       sealing.compression ? "compressed" : "as it is",
       sealing.keyring ? "encrypted" : "in clear",
       sealing.label || "no label",
-      sealing.dialled ? "to the one who listens" : "to the one who dialled",
+      sealing.isInitiator ? "to the one who listens" : "to the one who dialled",
     ].join(", "),
   })),
 );
 
 /** Creates the reader for the opposite end of a stream written with `sealing`. */
 const readerOf = (sealing: StreamSecrets): StreamReader =>
-  new StreamReader({ ...sealing, dialled: !sealing.dialled });
+  new StreamReader({ ...sealing, isInitiator: !sealing.isInitiator });
 
-const clear: StreamSecrets = { keyring: undefined, label: "", dialled: false };
+const clear: StreamSecrets = { keyring: undefined, label: "", isInitiator: false };
 
 /** Feeds one byte at a time. Returns the decoded message and the number of bytes consumed. */
 function feedBytes(reader: StreamReader, bytes: Uint8Array): [StreamMessage | undefined, number] {
@@ -83,7 +89,7 @@ describe("StreamReader", () => {
   test.for(cases)("decodes a message fed in one chunk: $name", ({ sealing, message }) => {
     const bytes = sealStream(message, sealing);
     expect(readerOf(sealing).feed(bytes.slice())).toEqual(message);
-    expect(bytes[0] === 0xf4).toBe(sealing.dialled && sealing.label !== "");
+    expect(bytes[0] === 0xf4).toBe(sealing.isInitiator && sealing.label !== "");
   });
 
   test.for(cases)(
@@ -139,7 +145,7 @@ interface Refusal {
 
 const box = (plain: string): string => {
   const length = (29 + plain.length / 2).toString(16).padStart(8, "0");
-  return `0a${length}${hex(sealBox(keyring, nonce(), unhex(plain), unhex(`0a${length}`)))}`;
+  return `0a${length}${hex(encryptPayload(keyring, nonce(), unhex(plain), unhex(`0a${length}`)))}`;
 };
 
 const refusals: Refusal[] = [
@@ -205,12 +211,12 @@ const refusals: Refusal[] = [
   },
   {
     what: "compressed twice",
-    bytes: hex(deflateFrame(deflateFrame(unhex("0080")))),
+    bytes: hex(compressFrame(compressFrame(unhex("0080")))),
     reason: "type",
   },
   {
     what: "compressed half a ping",
-    bytes: hex(deflateFrame(unhex("0081a4"))),
+    bytes: hex(compressFrame(unhex("0081a4"))),
     reason: "truncated",
   },
   {
@@ -232,7 +238,7 @@ const refusals: Refusal[] = [
   })),
   {
     what: "a suspect in a compressed frame",
-    bytes: hex(deflateFrame(unhex("0380"))),
+    bytes: hex(compressFrame(unhex("0380"))),
     reason: "type",
   },
   { what: "4 G members", bytes: "0681a54e6f646573ceffffffff", reason: "limit" },
@@ -285,7 +291,7 @@ const refusals: Refusal[] = [
   {
     what: "labelled, but in answer to us",
     bytes: "f404626c7565",
-    secrets: { label: "blue", dialled: true },
+    secrets: { label: "blue", isInitiator: true },
     reason: "label",
   },
 ];
@@ -314,10 +320,10 @@ describe("invalid streams", () => {
   test("fails to decrypt a stream that was encrypted under another label", () => {
     const sealing = { ...clear, keyring, compression: true, nonce };
     const bytes = sealStream(pushPull, { ...sealing, label: "green" });
-    const reader = new StreamReader({ keyring, label: "blue", dialled: true });
+    const reader = new StreamReader({ keyring, label: "blue", isInitiator: true });
     expect(() => reader.feed(bytes)).toThrow("No installed keys could decrypt the message");
     const header = addLabel("blue", bytes);
-    const listener = new StreamReader({ keyring, label: "blue", dialled: false });
+    const listener = new StreamReader({ keyring, label: "blue", isInitiator: false });
     expect(() => listener.feed(header)).toThrow(AuthenticationError);
   });
 });

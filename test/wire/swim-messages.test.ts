@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { packCompound } from "../../src/wire/compound.js";
 import { openPacket, sealPacket } from "../../src/wire/envelope.js";
 import { DecodeError } from "../../src/wire/errors.js";
-import { deflateFrame, inflateFrame } from "../../src/wire/lzw.js";
+import { compressFrame, decompressFrame } from "../../src/wire/lzw.js";
 import { Reader } from "../../src/wire/msgpack-reader.js";
 import { Writer } from "../../src/wire/msgpack-writer.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
@@ -113,7 +113,7 @@ const plainStream = {
   compression: false,
   keyring: undefined,
   label: "",
-  dialled: true,
+  isInitiator: true,
   nonce: () => none,
 };
 
@@ -123,7 +123,7 @@ describe("memberlist messages", () => {
     ([name, message]) => {
       const frame = unhex(vectorOf(name).hex);
       expect(hex(encodePacketMessage(message))).toBe(hex(frame));
-      expect(decodePacket(frame)).toEqual({ messages: [message], faults: [] });
+      expect(decodePacket(frame)).toEqual({ messages: [message], errors: [] });
     },
   );
 
@@ -141,7 +141,7 @@ describe("memberlist messages", () => {
     const header = { join: false, members: 200, userStateBytes: 70_000 };
     const writer = new Writer();
     pushPullHeader.write(writer, header);
-    expect(hex(writer.take())).toBe(vector.hex);
+    expect(hex(writer.finish())).toBe(vector.hex);
     expect(pushPullHeader.read(new Reader(unhex(vector.hex)))).toEqual(header);
     expect(pushPullHeader.read(new Reader(unhex(vector.hex_head as string)))).toEqual(header);
   });
@@ -150,7 +150,7 @@ describe("memberlist messages", () => {
     const frame = unhex(vectorOf("compound_ping_suspect").hex);
     const parts = [packets.ping, packets.suspect] as PacketMessage[];
     expect(hex(packCompound(parts.map(encodePacketMessage)))).toBe(hex(frame));
-    expect(decodePacket(frame)).toEqual({ messages: parts, faults: [] });
+    expect(decodePacket(frame)).toEqual({ messages: parts, errors: [] });
   });
 
   test.for([
@@ -158,8 +158,8 @@ describe("memberlist messages", () => {
     ["compress_push_pull", "push_pull_stream"],
   ] as const)("compresses and decompresses %s like Serf", ([name, plain]) => {
     const frame = unhex(vectorOf(plain).hex);
-    expect(hex(deflateFrame(frame))).toBe(vectorOf(name).hex);
-    expect(hex(inflateFrame(unhex(vectorOf(name).hex), frame.length))).toBe(hex(frame));
+    expect(hex(compressFrame(frame))).toBe(vectorOf(name).hex);
+    expect(hex(decompressFrame(unhex(vectorOf(name).hex), frame.length))).toBe(hex(frame));
   });
 
   test("adds and verifies the checksum of crc_suspect", () => {
@@ -209,7 +209,7 @@ describe("packet frame decoding", () => {
     { name: "ack_nil_payload", frame: "02912a" },
     { name: "nack", frame: "0b91cd012c" },
   ])("decodes $name from an array in Go struct order", ({ name, frame }) => {
-    expect(decodePacket(unhex(frame))).toEqual({ messages: [packets[name]], faults: [] });
+    expect(decodePacket(unhex(frame))).toEqual({ messages: [packets[name]], errors: [] });
   });
 
   test("does not keep a reference to the frame in a decoded alive message", () => {
@@ -222,18 +222,18 @@ describe("packet frame decoding", () => {
   test.for([6, 9, 10, 12, 13, 14, 0x7f, 0xf4, 0xff])(
     "reports an error for a frame that is only the type byte %i",
     (type) => {
-      const { messages, faults } = decodePacket(Uint8Array.of(type));
+      const { messages, errors } = decodePacket(Uint8Array.of(type));
       expect(messages).toEqual([]);
-      expect(faults).toEqual([expect.any(DecodeError)]);
+      expect(errors).toEqual([expect.any(DecodeError)]);
     },
   );
 
   test("rejects an alive message with 1 to 5 version bytes, which would crash Serf", () => {
     for (let length = 0; length <= 8; length += 1) {
       const frame = encodeWithVersions(new Uint8Array(length).fill(2));
-      const { messages, faults } = decodePacket(frame);
+      const { messages, errors } = decodePacket(frame);
       if (length >= 1 && length <= 5) {
-        expect(faults).toEqual([expect.objectContaining({ reason: "malformed" })]);
+        expect(errors).toEqual([expect.objectContaining({ reason: "malformed" })]);
       } else {
         const versions = new Uint8Array(Math.min(length, 6)).fill(2);
         expect(messages).toEqual([{ ...alive, versions }]);
@@ -249,6 +249,6 @@ describe("packet frame decoding", () => {
     const writer = new Writer();
     writer.raw(frame.subarray(0, frame.length - 7));
     writer.bytes(versions);
-    return writer.take();
+    return writer.finish();
   }
 });

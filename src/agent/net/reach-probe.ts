@@ -55,7 +55,7 @@ type TcpAnswer = Pick<Reach, "tcp"> & Pick<ProbedPath, "seenAs">;
 
 function pingOverTcp({ address, keyring, timeout }: ReachProbe): Promise<TcpAnswer> {
   return new Promise((resolve) => {
-    const secrets = { keyring, label, dialled: true };
+    const secrets = { keyring, label, isInitiator: true };
     const reader = new StreamReader(secrets);
     const socket = connect({ host: formatIp(address.ip), port: address.port });
     let stands = false;

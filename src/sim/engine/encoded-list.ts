@@ -1,6 +1,6 @@
 import { binarySearch } from "../../base/collections.js";
 import type { Bytes } from "../../base/units.js";
-import { concat, sameContents } from "../../wire/plain-bytes.js";
+import { concatBytes, sameContents } from "../../wire/plain-bytes.js";
 
 /**
  * A list of pre-encoded values in one contiguous buffer, shared by many nodes. The values are
@@ -12,7 +12,7 @@ export class EncodedList {
   readonly #starts: Float64Array;
 
   constructor(values: readonly Bytes[]) {
-    this.#bytes = concat(values);
+    this.#bytes = concatBytes(values);
     this.#starts = new Float64Array(values.length + 1);
     for (const [place, { length }] of values.entries()) {
       this.#starts[place + 1] = this.startOf(place) + length;

@@ -6,7 +6,7 @@ import { defaultPushPullCodec, type PushPullCodec } from "../../swim/push-pull-c
 import { maxPushPullMembers } from "../../wire/limits.js";
 import { maxLtime, Reader } from "../../wire/msgpack-reader.js";
 import { writer } from "../../wire/msgpack-writer.js";
-import { concat, noBytes } from "../../wire/plain-bytes.js";
+import { concatBytes, emptyBytes } from "../../wire/plain-bytes.js";
 import { decodeSerfMessage } from "../../wire/serf-codec.js";
 import { type LamportTime, serfPushPullRows, serfPushPullType } from "../../wire/serf-messages.js";
 import {
@@ -16,8 +16,8 @@ import {
   sealStreamFrame,
 } from "../../wire/stream.js";
 import { encode, type FieldLayout, Struct } from "../../wire/struct.js";
-import { messageTypes, type PushedMember } from "../../wire/swim-messages.js";
-import { bounded } from "../../wire/values.js";
+import { messageTypes, type PushNodeState } from "../../wire/swim-messages.js";
+import { checkCount } from "../../wire/values.js";
 import { type EncodedList, type ListChange, ListFinder } from "./encoded-list.js";
 import type { Overlay } from "./overlay.js";
 
@@ -76,7 +76,7 @@ export function createRosterPushPullCodec(
       const { join, userState } = message;
       const counts = { join, members: states.length, userStateBytes: userState.length };
       const header = encode(pushPullHeader, counts, messageTypes.pushPull);
-      return sealStreamFrame(concat([header, ...states.encoded(), userState]), sealing);
+      return sealStreamFrame(concatBytes([header, ...states.encoded(), userState]), sealing);
     },
     *readMembers(input, count) {
       if (count <= minEntriesRead || hasAddedMembers())
@@ -115,7 +115,7 @@ export function createRosterStateCodec(
     decode(bytes) {
       if (bytes[0] !== serfPushPullType) return decodeSerfMessage(bytes);
       const layout = stateLayout<Map<string, LamportTime>>({
-        absent: new Map(),
+        zeroValue: new Map(),
         write: unsupported,
         read: (reader) => readChangedLtimes(reader, bytes, ltimes.known()),
       });
@@ -133,7 +133,7 @@ export function createRosterStateCodec(
 
 /** The layout for sending Serf's state with status times that are already encoded. */
 const preparedState = stateLayout<{ length: number; pieces: readonly Bytes[] }>({
-  absent: { length: 0, pieces: [] },
+  zeroValue: { length: 0, pieces: [] },
   write(output, ltimes) {
     output.map(ltimes.length);
     for (const piece of ltimes.pieces) output.raw(piece);
@@ -158,7 +158,7 @@ function readChangedLtimes(
   known: ListFinder,
 ): Map<string, LamportTime> {
   const times = new Map<string, LamportTime>();
-  let remaining = bounded(reader.map(), maxPushPullMembers);
+  let remaining = checkCount(reader.map(), maxPushPullMembers);
   while (remaining > 0) {
     const skipped = known.find(bytes, reader.position, remaining);
     reader.position += skipped.size;
@@ -190,7 +190,7 @@ export function sharedEntries<Held>(
       changes.push({ place, bytes: encode(record, name) });
     }
     for (const name of records.goneNames()) {
-      changes.push({ place: placeOf(name) ?? 0, bytes: noBytes });
+      changes.push({ place: placeOf(name) ?? 0, bytes: emptyBytes });
     }
     return changes.sort((one, other) => one.place - other.place);
   };
@@ -213,12 +213,12 @@ export function sharedEntries<Held>(
 }
 
 /** Encodes one member's entry in a push/pull. */
-export function encodeMemberState(member: PushedMember): Bytes {
+export function encodeMemberState(member: PushNodeState): Bytes {
   return encode(memberState, member);
 }
 
 /** Encodes one entry of {@link SerfPushPull.statusLtimes}. */
 export function encodeStatusLtime(name: string, ltime: LamportTime): Bytes {
   writer.begin().key(name).int(ltime);
-  return writer.take();
+  return writer.finish();
 }
