@@ -4,15 +4,15 @@ import type { SerfEvent } from "#serf/events.js";
 import type { Process } from "#sim/process.js";
 import { type NodeConfig, type Observer, World, type WorldNode } from "#sim/world.js";
 import {
-  type LifeguardParts,
-  memberlistThoroughness,
+  allGossipExtensions,
+  type LifeguardOptions,
+  noGossipExtensions,
   profiles,
-  wholeThoroughness,
 } from "#swim/config.js";
 
 /** The enabled Lifeguard components and the suspicion timeout parameters. */
 export interface LifeguardConfiguration {
-  readonly parts: LifeguardParts;
+  readonly parts: LifeguardOptions;
   /**
    * Enables `SwimConfig.isolation` and gossipd's gossip extensions, both of which go beyond
    * Lifeguard. If false, updates are disseminated as in memberlist, which is what the paper
@@ -106,7 +106,7 @@ class Experiment implements Observer {
       timing: { ...profiles.lan, suspicionMult: alpha, suspicionMaxTimeoutMult: beta },
       lifeguard: parts,
       isolation,
-      thoroughness: isolation ? wholeThoroughness : memberlistThoroughness,
+      gossipExtensions: isolation ? allGossipExtensions : noGossipExtensions,
       compression: false,
       coalescePeriod: 0,
     };

@@ -3,10 +3,10 @@ import { SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, minutes, seconds } from "#base/units.js";
 import { quietConditions } from "#sim/network.js";
 import { type NodeConfig, type Observer, World } from "#sim/world.js";
-import { memberlistThoroughness } from "#swim/config.js";
+import { noGossipExtensions } from "#swim/config.js";
 
 /** Config for a node that disseminates updates like memberlist, and therefore like Serf. */
-export const memberlistWays: NodeConfig = { thoroughness: memberlistThoroughness };
+export const memberlistWays: NodeConfig = { gossipExtensions: noGossipExtensions };
 
 /** Options for a join storm, in which all members start cold and join the first one. */
 export interface StormOptions {

@@ -1,6 +1,6 @@
 import { lruSet } from "../base/collections.js";
 import type { Millis } from "../base/units.js";
-import type { Acked, Observation } from "../swim/observation.js";
+import type { Observation, ProbeAcked } from "../swim/observation.js";
 import { type Deed, maxNamed } from "./deed.js";
 
 /** Wall-clock time in milliseconds since the Unix epoch. */
@@ -109,7 +109,7 @@ export class Chronicle {
     this.#rttSinks.add(sink);
   }
 
-  #time({ node, rtt }: Acked): void {
+  #time({ node, rtt }: ProbeAcked): void {
     for (const sink of this.#rttSinks) sink(rtt);
     const kept = this.#roundTrips.get(node) ?? [];
     kept.push({ at: this.#wallClock(), rtt });

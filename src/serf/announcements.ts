@@ -104,7 +104,7 @@ export function announceLeave(
     timers.at(Math.min(then + config.timing.gossipInterval, deadline), (later) => {
       if (over) return;
       if (later >= deadline) conclude(later, false);
-      else if (swim.members.here <= 1) conclude(later, true);
+      else if (swim.members.activeCount <= 1) conclude(later, true);
       else watchAfter(later);
     });
   };

@@ -1,7 +1,7 @@
 import type { Bytes } from "../base/units.js";
 import { BroadcastQueue } from "../swim/broadcast-queue.js";
-import { copiedTo } from "../swim/scaling.js";
-import { packetRoom, userPartBytes } from "../swim/sender.js";
+import { retransmitClusterSize } from "../swim/scaling.js";
+import { packetBudgetBytes, userMessageOverheadBytes } from "../swim/sender.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { Membership } from "./membership.js";
 
@@ -36,10 +36,17 @@ export class Broadcasts {
     const { config } = ctx;
     const { maxQueueDepth, timing } = config;
     const population = (): number =>
-      copiedTo({ known: ctx.membership.size, here: ctx.swim.members.here }, config);
+      retransmitClusterSize(
+        { totalCount: ctx.membership.size, activeCount: ctx.swim.members.activeCount },
+        config,
+      );
     const queue = (retransmitMult: number): BroadcastQueue => {
-      const made = new BroadcastQueue({ retransmitMult, population, capacity: 2 * maxQueueDepth });
-      made.onAdd = () => ctx.swim.noteBroadcast();
+      const made = new BroadcastQueue({
+        retransmitMult,
+        clusterSize: population,
+        capacity: 2 * maxQueueDepth,
+      });
+      made.onAdd = () => ctx.swim.notifyBroadcast();
       return made;
     };
     this.#queues = {
@@ -50,17 +57,17 @@ export class Broadcasts {
   }
 
   /** Number of packet bytes needed to transmit every queued message once. */
-  get waitingBytes(): number {
+  get pendingBytes(): number {
     let bytes = 0;
     for (const kind of broadcastKinds) {
       const queue = this.#queues[kind];
-      bytes += queue.bytes + queue.length * userPartBytes;
+      bytes += queue.bytes + queue.length * userMessageOverheadBytes;
     }
     return bytes;
   }
 
   /** Whether any queue is non-empty. */
-  get waiting(): boolean {
+  get hasPending(): boolean {
     const { event, intent, query } = this.#queues;
     return intent.length > 0 || query.length > 0 || event.length > 0;
   }
@@ -79,19 +86,19 @@ export class Broadcasts {
    */
   add(kind: BroadcastKind, message: Bytes, finished?: () => void): void {
     const { config, counters, log } = this.#ctx;
-    if (message.length > packetRoom(config) - userPartBytes) {
+    if (message.length > packetBudgetBytes(config) - userMessageOverheadBytes) {
       counters.unsendable += 1;
       log.warn({ kind, bytes: message.length }, "message too long for a packet not gossiped");
       finished?.();
       return;
     }
-    this.#queues[kind].add(message, { finished });
+    this.#queues[kind].add(message, { onFinished: finished });
   }
 
   /** Returns messages that fit in `budget` bytes, counting `overhead` bytes for each. */
   take(overhead: number, budget: number): Bytes[] {
     const taken: Bytes[] = [];
-    if (!this.waiting) return taken;
+    if (!this.hasPending) return taken;
     const { meter } = this.#ctx;
     let left = budget;
     for (const kind of broadcastKinds) {

@@ -76,7 +76,7 @@ function swimHostOf({ meter, own, random, timers }: SerfBaseContext, host: SerfH
     log: host.logs.swim,
     emit: (output) => own.outbox.push(output),
     nonce: () => host.nonce(),
-    noteSuspicion: () => host.noteChange?.(),
+    onSuspicionChange: () => host.noteChange?.(),
     meter,
     observe: host.observe,
   };

@@ -2,7 +2,7 @@ import { type Address, sameAddress } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import { type Member, memberStatuses } from "../base/member.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { askAtEach } from "../swim/asking.js";
+import { probeNameAtAll } from "../swim/asking.js";
 import { emptyBytes } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { ConflictMember, QueryMessage } from "../wire/serf-messages.js";
@@ -74,18 +74,18 @@ export class InternalQueries {
     const claimedAt = { ip: query.ip, port: query.port };
     const held = membership.get(name);
     const isClaimant = query.sourceNode === name && name !== config.name;
-    const isFree = config.inquires !== false && this.#looks < maxLooks;
+    const isFree = config.verifyAddressChanges !== false && this.#looks < maxLooks;
     if (!isClaimant || !isFree || held === undefined || sameAddress(held.address, claimedAt)) {
       answer(undefined);
       return;
     }
     this.#looks += 1;
     const places = [held.address, claimedAt];
-    askAtEach(swim.asking, now, name, places, (then, [isHeldThere, isClaimedThere]) => {
+    probeNameAtAll(swim.nameProbe, now, name, places, (then, [isHeldThere, isClaimedThere]) => {
       this.#looks -= 1;
       const isRight = isClaimedThere && !isHeldThere;
       // We may not have received its alive message yet.
-      if (isRight) swim.exchange(then, claimedAt);
+      if (isRight) swim.pushPull(then, claimedAt);
       answer(isRight ? claimedAt : undefined);
     });
   }

@@ -65,7 +65,13 @@ function askGroup(
   /** Holds at most one entry per response, and the number of responses is bounded. */
   const messages = new Map<string, string>();
   const keys = new Map<string, number>();
-  const tally = { messages, keys, numNodes: swim.members.here, numResponses: 0, numErrors: 0 };
+  const tally = {
+    messages,
+    keys,
+    numNodes: swim.members.activeCount,
+    numResponses: 0,
+    numErrors: 0,
+  };
   const count = (from: string, { keys: held, message, result }: KeyAnswer): void => {
     tally.numResponses += 1;
     if (!result) tally.numErrors += 1;

@@ -1,5 +1,5 @@
 import type { Bytes, Instant } from "../base/units.js";
-import { isGone } from "../swim/member.js";
+import { isDeadOrLeft } from "../swim/member.js";
 import type { LamportTime, SerfPushPull } from "../wire/serf-messages.js";
 import { handleLeaveIntent, handleOwnStatus } from "./announcements.js";
 import type { SerfContext } from "./context.js";
@@ -83,7 +83,7 @@ function applyIntents(ctx: SerfContext, now: Instant, remote: SerfPushPull): voi
 function meetAgain({ membership, swim }: SerfContext, now: Instant, node: string): void {
   if (membership.get(node) !== undefined) return;
   const peer = swim.members.get(node);
-  if (peer !== undefined && !isGone(peer)) membership.handleJoin(now, peer);
+  if (peer !== undefined && !isDeadOrLeft(peer)) membership.handleJoin(now, peer);
 }
 
 function cameBack({ config, membership, swim }: SerfContext, node: string): boolean {

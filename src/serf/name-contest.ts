@@ -117,7 +117,7 @@ export class NameContest {
         this.#contest = undefined;
         // The loser may not know about us, because members that have its address do not rebroadcast
         // our messages. Its votes show that it belongs to our cluster, so sync with it directly.
-        if (votes.theirs > 0 && staying()) swim.exchange(now, claimants.theirs);
+        if (votes.theirs > 0 && staying()) swim.pushPull(now, claimants.theirs);
         this.#watch(now, contest, maxWatches);
         return;
       case "tie":
@@ -149,7 +149,7 @@ export class NameContest {
   #later(now: Instant, wait: Millis, contest: Contest, run: (now: Instant) => void): void {
     const { swim, timers } = this.#ctx;
     timers.at(now + wait, (then) => {
-      swim.asking.ask(then, swim.local.name, contest.claimants.theirs, (end, answered) => {
+      swim.nameProbe.probe(then, swim.local.name, contest.claimants.theirs, (end, answered) => {
         if (answered) run(end);
         else {
           this.#contest = undefined;
@@ -168,7 +168,7 @@ export class NameContest {
     const { staying, swim, timers } = this.#ctx;
     timers.at(now + watchInterval, (then) => {
       if (!staying() || this.#contest !== undefined) return;
-      swim.asking.ask(then, swim.local.name, contest.claimants.theirs, (end, answered) => {
+      swim.nameProbe.probe(then, swim.local.name, contest.claimants.theirs, (end, answered) => {
         if (answered) this.#watch(end, contest, left - 1);
         else contest.won(end);
       });

@@ -142,7 +142,7 @@ export class Queries {
       listener,
       acks: new Set(),
       responses: new Set(),
-      capacity: swim.members.here + latecomers,
+      capacity: swim.members.activeCount + latecomers,
       end: (then) => {
         if (this.#running.get(id) !== collector) return;
         this.#running.delete(id);
@@ -201,7 +201,8 @@ export class Queries {
       filters: filtersOf(question),
       flags: question.requestAck ? flagAck : 0,
       relayFactor: question.relayFactor,
-      timeout: timeout > 0 ? timeout : queryTimeout(gossipInterval, timeoutMult, swim.members.here),
+      timeout:
+        timeout > 0 ? timeout : queryTimeout(gossipInterval, timeoutMult, swim.members.activeCount),
       name: question.name,
       payload: question.payload,
     };

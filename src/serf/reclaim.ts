@@ -1,8 +1,8 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { Rival } from "../swim/host.js";
-import type { FormerPlace } from "../swim/local-member.js";
-import { isGone } from "../swim/member.js";
+import type { LocalNameConflict } from "../swim/host.js";
+import type { PreviousAddress } from "../swim/local-member.js";
+import { isDeadOrLeft } from "../swim/member.js";
 import type { SerfContext } from "./context.js";
 import { NameContest, type Opinion, pollMembers } from "./name-contest.js";
 import { isWorthAsking, type KnownRival, Rivals } from "./rivals.js";
@@ -79,7 +79,7 @@ export class Reclaim {
   }
 
   /** Called when a peer has the local name on record at another address. */
-  handleRival(now: Instant, rival: Rival): void {
+  handleRival(now: Instant, rival: LocalNameConflict): void {
     const { staying, swim, timers } = this.#ctx;
     if (!staying()) return;
     // A member that considers us left accepts any address, so an announcement is enough. Skip it
@@ -122,7 +122,7 @@ export class Reclaim {
       swim.self.announce();
       timers.at(now + rounds(0.5), () => swim.self.announce());
     }
-    swim.asking.ask(now, swim.local.name, address, (then, answered) => {
+    swim.nameProbe.probe(now, swim.local.name, address, (then, answered) => {
       if (answered) this.#contest(then, attempt.rival);
       else this.#takeBack(then, attempt);
     });
@@ -174,11 +174,11 @@ export class Reclaim {
       now,
       (then, opinions) => this.#handleOpinions(then, attempt, opinions),
       (then, opinion, running, count) => {
-        if (count >= swim.members.here - 1) running.end(then);
+        if (count >= swim.members.activeCount - 1) running.end(then);
         if (found || opinion.address === undefined) return;
         if (sameAddress(opinion.address, swim.local.address)) return;
         found = true;
-        const wait = holdoutRounds * Math.ceil(Math.log10(swim.members.here + 1));
+        const wait = holdoutRounds * Math.ceil(Math.log10(swim.members.activeCount + 1));
         timers.at(then + rounds(wait), (later) => running.end(later));
       },
     );
@@ -196,10 +196,12 @@ export class Reclaim {
       // Members whose response was lost probably have the same stale address.
       const heard = new Set(opinions.map(({ from }) => from));
       const likely = [...swim.members.all()]
-        .filter((member) => member !== swim.local && !isGone(member) && !heard.has(member.name))
+        .filter(
+          (member) => member !== swim.local && !isDeadOrLeft(member) && !heard.has(member.name),
+        )
         .map(({ name }) => ({ from: name, address: first.address }));
       this.#askForHoldouts(now, attempt, [...holdouts, ...likely]);
-    } else if (strangers.length > 0 || opinions.length < swim.members.here - 1) {
+    } else if (strangers.length > 0 || opinions.length < swim.members.activeCount - 1) {
       this.#pollLater(now, attempt);
     } else {
       log.info({ members: opinions.length }, "all members hold us where we are");
@@ -218,12 +220,12 @@ export class Reclaim {
     if (attempt.polls > 1) {
       // A push/pull reveals the exact record that the member has for us.
       const names = holdouts.slice(0, maxExchanges).map(({ from }) => from);
-      for (const { address } of swim.self.othersNamed(names)) swim.exchange(now, address);
+      for (const { address } of swim.self.findPeers(names)) swim.pushPull(now, address);
     }
     let waiting = asked.length;
     let over = false;
     for (const address of asked) {
-      swim.asking.ask(now, swim.local.name, address, (then, answered) => {
+      swim.nameProbe.probe(now, swim.local.name, address, (then, answered) => {
         waiting -= 1;
         if (over) return;
         if (answered) {
@@ -260,7 +262,7 @@ export class Reclaim {
       this.#end(now, attempt);
       return;
     }
-    const placeOf = (address: Address): FormerPlace => {
+    const placeOf = (address: Address): PreviousAddress => {
       const { meta, versions } = (this.#rivals.at(address) ?? attempt.rival).latest;
       return { address, meta, versions };
     };
@@ -273,7 +275,7 @@ export class Reclaim {
     // Hide from push/pull so that no alive state reaches the peers in between.
     self.hiddenUntil = claimAt;
     const release = (): void => {
-      for (const [name, place] of former) self.release(name, place);
+      for (const [name, place] of former) self.releaseAddress(name, place);
     };
     timers.at(releaseAt, (then) => {
       log.info({ members: former.size }, "members that hold us elsewhere are told that we left");

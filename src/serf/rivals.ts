@@ -1,7 +1,7 @@
 import { type Address, formatAddress } from "../base/address.js";
 import { lruSet } from "../base/collections.js";
 import { type Instant, minutes, seconds } from "../base/units.js";
-import type { Rival } from "../swim/host.js";
+import type { LocalNameConflict } from "../swim/host.js";
 
 /** Maximum number of tracked addresses. The oldest is evicted first. */
 const maxRivals = 16;
@@ -20,7 +20,7 @@ const staleTime = minutes(1);
 /** Another address at which the local name has been reported. */
 export interface KnownRival {
   /** The most recent report for this address. */
-  latest: Rival;
+  latest: LocalNameConflict;
   /** Whether the local node discovered the conflict by joining the other node's cluster. */
   younger: boolean;
   /** The address is not probed again before this time. */
@@ -43,7 +43,12 @@ export class Rivals {
    * Records a report and returns the entry for its address. `releasedIncarnation` is the
    * incarnation of our own last address release.
    */
-  note(now: Instant, rival: Rival, released: number | undefined, metAt = now): KnownRival {
+  note(
+    now: Instant,
+    rival: LocalNameConflict,
+    released: number | undefined,
+    metAt = now,
+  ): KnownRival {
     const place = formatAddress(rival.address);
     if (rival.incarnation !== released) this.held = Math.max(this.held, rival.incarnation);
     const younger = rival.source === "join" && now - metAt < newcomerTime;

@@ -9,7 +9,7 @@ import type { SwimCounters } from "../swim/counters.js";
 import type { StreamId } from "../swim/host.js";
 import type { JoinResult } from "../swim/join.js";
 import type { SwimMember } from "../swim/member.js";
-import type { OpenSuspicion, Swim } from "../swim/swim.js";
+import type { ActiveSuspicion, Swim } from "../swim/swim.js";
 import type { RemoteState } from "../wire/swim-messages.js";
 import { announceLeave, joinGroups, leaveGroup } from "./announcements.js";
 import type { OwnState, SerfHost, SerfState } from "./base-context.js";
@@ -85,7 +85,7 @@ export class Serf {
     startRejoin(this.#ctx, now);
     repeat(timers, now, config.queueCheckInterval, () => {
       broadcasts.checkDepth();
-      meter.sample("memberlist.queue.broadcasts", swim.queuedClaims);
+      meter.sample("memberlist.queue.broadcasts", swim.queuedBroadcasts);
     });
   }
 
@@ -108,12 +108,12 @@ export class Serf {
 
   /** Called when an outbound connection has been established. */
   streamStands(stream: StreamId): void {
-    this.#swim.streams.stands(stream);
+    this.#swim.streams.handleConnect(stream);
   }
 
   /** Called when a stream ends. `reason` is undefined if the peer closed it normally. */
   streamClosed(now: Instant, stream: StreamId, reason: string | undefined, refused = false): void {
-    this.#at(now).swim.streams.closed(now, stream, reason, refused);
+    this.#at(now).swim.streams.handleClose(now, stream, reason, refused);
   }
 
   /** Runs the timers that are due. The driver calls this at {@link deadline}. */
@@ -260,14 +260,14 @@ export class Serf {
 
   /** Returns true if `node` is currently suspected of having failed. */
   suspects(node: string): boolean {
-    return this.#swim.suspects(node);
+    return this.#swim.isSuspected(node);
   }
 
   /**
    * Returns the suspicions for which {@link isSuspected} is true. Consume the result before the
    * next input.
    */
-  suspicions(): Iterable<OpenSuspicion> {
+  suspicions(): Iterable<ActiveSuspicion> {
     return this.#swim.suspicions();
   }
 
@@ -276,7 +276,7 @@ export class Serf {
    * trusted.
    */
   health(now: Instant): Health {
-    return { isolated: this.#swim.isIsolated(now), awareness: this.#swim.health };
+    return { isolated: this.#swim.isIsolated(now), awareness: this.#swim.healthScore };
   }
 
   /** Returns the latest network coordinate of `node`, or undefined if none has been received. */
@@ -310,12 +310,12 @@ export class Serf {
 
   /** Number of membership updates in SWIM's broadcast queue. */
   get queuedClaims(): number {
-    return this.#swim.queuedClaims;
+    return this.#swim.queuedBroadcasts;
   }
 
   /** Returns the number of members in each SWIM state. */
   instances(): Readonly<Record<RemoteState, number>> {
-    return this.#swim.instances();
+    return this.#swim.countByState();
   }
 
   holdings(): Holdings {

@@ -9,7 +9,7 @@ export function statsOf(ctx: SerfContext) {
     members: membership.size,
     failed: membership.failed.size,
     left: membership.left.size,
-    healthScore: swim.health,
+    healthScore: swim.healthScore,
     memberTime: clocks.member.time,
     eventTime: clocks.event.time,
     queryTime: clocks.query.time,
@@ -29,7 +29,7 @@ export type Holdings = Readonly<ReturnType<typeof holdingsOf>>;
 
 export function holdingsOf(ctx: SerfContext) {
   const { coordinates, inbox, memberEvents, membership, queries, swim, timers, userEvents } = ctx;
-  const { inquiries, openStreams, pendingAcks, questions } = swim.holdings();
+  const { inquiries, openStreams, pendingAcks, questions } = swim.resourceCounts();
   // List the fields explicitly. The simulator calls this after every step, and object spread is
   // slower.
   return {

@@ -1,7 +1,7 @@
 import { type Address, formatAddress } from "../base/address.js";
 import { distanceNanos } from "../base/coordinate-distance.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
-import type { Delegate, Rival } from "../swim/host.js";
+import type { Delegate, LocalNameConflict } from "../swim/host.js";
 import type { SwimMember } from "../swim/member.js";
 import { DecodeError, tryDecode } from "../wire/errors.js";
 import { maxSerfMessageBytes } from "../wire/limits.js";
@@ -100,7 +100,7 @@ export class SwimDelegate implements Delegate {
     log.warn({}, `Name conflict for '${name}' both ${held} and ${other} are claiming`);
   }
 
-  handleRival(now: Instant, rival: Rival): void {
+  handleLocalNameConflict(now: Instant, rival: LocalNameConflict): void {
     this.#reclaim.handleRival(now, rival);
   }
 

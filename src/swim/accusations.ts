@@ -3,14 +3,14 @@ import type { Dead, Suspect } from "../wire/swim-messages.js";
 import type { SwimContext } from "./context.js";
 import { silentProbeIntervals } from "./isolation.js";
 import {
-  type ClaimContext,
-  isGone,
-  type KnownMember,
+  isDeadOrLeft,
   type MemberRecord,
+  type ReadonlyMemberRecord,
   type SwimMember,
+  type UpdateContext,
 } from "./member.js";
-import type { Gone } from "./observation.js";
-import { minSuspicion } from "./scaling.js";
+import type { MemberGone } from "./observation.js";
+import { minSuspicionTimeout } from "./scaling.js";
 import { Suspicion, type SuspicionBounds } from "./suspicion.js";
 
 /* Handles suspect and dead messages, and declares a suspect dead when its suspicion times out. */
@@ -35,10 +35,10 @@ type SuspectVerdict = DeadVerdict | "confirm";
 type SuspicionSource = "claim" | "exchange" | "isolation";
 
 /** Decides how to handle a suspect message (memberlist state.go, suspectNode). */
-export function judgeSuspect(claim: Suspect, { known, local }: ClaimContext): SuspectVerdict {
-  if (known === undefined || claim.incarnation < known.incarnation) return "ignore";
-  if (known.state === "suspect") return "confirm";
-  if (isGone(known)) return "ignore";
+export function judgeSuspect(message: Suspect, { member, local }: UpdateContext): SuspectVerdict {
+  if (member === undefined || message.incarnation < member.incarnation) return "ignore";
+  if (member.state === "suspect") return "confirm";
+  if (isDeadOrLeft(member)) return "ignore";
   return local ? "refute" : "accept";
 }
 
@@ -46,9 +46,9 @@ export function judgeSuspect(claim: Suspect, { known, local }: ClaimContext): Su
  * Decides how to handle a dead message (memberlist state.go, deadNode). {@link deadMessageState}
  * distinguishes a failure from a graceful leave.
  */
-export function judgeDead(claim: Dead, { known, local, leaving }: ClaimContext): DeadVerdict {
-  if (known === undefined || claim.incarnation < known.incarnation) return "ignore";
-  if (isGone(known)) return "ignore";
+export function judgeDead(message: Dead, { member, local, leaving }: UpdateContext): DeadVerdict {
+  if (member === undefined || message.incarnation < member.incarnation) return "ignore";
+  if (isDeadOrLeft(member)) return "ignore";
   return local && !leaving ? "refute" : "accept";
 }
 
@@ -56,12 +56,16 @@ export function judgeDead(claim: Dead, { known, local, leaving }: ClaimContext):
  * Returns the state that a dead message implies. A node that declares itself dead has left
  * gracefully.
  */
-export function stateAfter(claim: Dead): "dead" | "left" {
-  return claim.from === claim.node ? "left" : "dead";
+export function deadMessageState(message: Dead): "dead" | "left" {
+  return message.from === message.node ? "left" : "dead";
 }
 
 /** Creates a suspect message about `node`, with the local node as the accuser. */
-export function suspectClaim({ local }: SwimContext, node: string, incarnation: number): Suspect {
+export function createSuspectMessage(
+  { local }: SwimContext,
+  node: string,
+  incarnation: number,
+): Suspect {
   return { kind: "suspect", node, incarnation, from: local.name };
 }
 
@@ -69,22 +73,23 @@ export function suspectClaim({ local }: SwimContext, node: string, incarnation: 
  * Creates a dead message from the local node. If it is about the local node, it announces a
  * graceful leave.
  */
-export function deadClaim({ local }: SwimContext, { incarnation, name }: SwimMember): Dead {
+export function createDeadMessage({ local }: SwimContext, { incarnation, name }: SwimMember): Dead {
   return { kind: "dead", node: name, incarnation, from: local.name };
 }
 
 export function handleSuspect(
   ctx: SwimContext,
   now: Instant,
-  claim: Suspect,
+  message: Suspect,
   source: SuspicionSource = "claim",
 ): void {
-  const known = ctx.members.get(claim.node);
-  if (known === undefined) return;
-  const verdict = judgeSuspect(claim, claimContext(ctx, known));
-  if (verdict === "accept") beginSuspicion(ctx, now, ctx.members.own(known), claim, source);
-  else if (verdict === "confirm") confirm(ctx, now, known, claim);
-  else if (verdict === "refute") refute(ctx, claim, source === "exchange");
+  const member = ctx.members.get(message.node);
+  if (member === undefined) return;
+  const verdict = judgeSuspect(message, createUpdateContext(ctx, member));
+  if (verdict === "accept")
+    startSuspicion(ctx, now, ctx.members.getMutable(member), message, source);
+  else if (verdict === "confirm") confirmSuspicion(ctx, now, member, message);
+  else if (verdict === "refute") refute(ctx, message, source === "exchange");
 }
 
 /**
@@ -94,49 +99,55 @@ export function handleSuspect(
 export function handleDead(
   ctx: SwimContext,
   now: Instant,
-  claim: Dead,
-  why: Gone["why"] = "told",
-  finished?: () => void,
+  message: Dead,
+  reason: MemberGone["why"] = "told",
+  onFinished?: () => void,
 ): void {
   const { counters, delegate, host, isolation, members, neighbours, sender } = ctx;
-  const { from, incarnation, node } = claim;
-  const held = members.get(node);
-  if (held === undefined) return;
-  const verdict = judgeDead(claim, claimContext(ctx, held));
-  if (verdict === "refute") refute(ctx, claim, false);
+  const { from, incarnation, node } = message;
+  const existing = members.get(node);
+  if (existing === undefined) return;
+  const verdict = judgeDead(message, createUpdateContext(ctx, existing));
+  if (verdict === "refute") refute(ctx, message, false);
   if (verdict !== "accept") return;
-  const known = members.own(held);
+  const member = members.getMutable(existing);
   counters.deadClaims += 1;
-  const isPrivate = why === "timeout" && isSilent(ctx, now);
-  if (isPrivate) isolation.noteVerdict(now, known);
-  else sender.spread(claim, claim.node, finished);
-  const confirmations = known.suspicion?.agreeing ?? 0;
-  const departure = stateAfter(claim);
-  known.incarnation = incarnation;
-  known.suspicion = undefined;
-  members.setState(known, departure, now);
-  neighbours.depart(known);
-  host.log.debug({ member: known.name, incarnation, from }, `member is ${known.state}`);
-  const state = departure === "dead" ? "failed" : departure;
-  host.observe?.({ kind: "gone", node, state, by: from, why, incarnation, confirmations });
-  delegate.membership.handleLeave(now, known);
+  const isPrivate = reason === "timeout" && isIsolated(ctx, now);
+  if (isPrivate) isolation.addPrivateVerdict(now, member);
+  else sender.broadcast(message, message.node, onFinished);
+  const confirmations = member.suspicion?.totalConfirmations ?? 0;
+  const newState = deadMessageState(message);
+  member.incarnation = incarnation;
+  member.suspicion = undefined;
+  members.setState(member, newState, now);
+  neighbours.remove(member);
+  host.log.debug({ member: member.name, incarnation, from }, `member is ${member.state}`);
+  const state = newState === "dead" ? "failed" : newState;
+  host.observe?.({ kind: "gone", node, state, by: from, why: reason, incarnation, confirmations });
+  delegate.membership.handleLeave(now, member);
 }
 
 /**
  * Called when a peer is heard from. Withdraws the suspicions that were raised only because the
  * local node was isolated.
  */
-export function handleSound({ host, isolation, members }: SwimContext, now: Instant): void {
-  for (const name of isolation.end(now)) {
-    const held = members.get(name);
-    if (held?.suspicion?.unheard !== true) continue;
-    const known = members.own(held);
-    const after = now - known.changedAt;
-    known.suspicion = undefined;
-    members.setState(known, "alive", now);
+export function handlePeerContact({ host, isolation, members }: SwimContext, now: Instant): void {
+  for (const name of isolation.recordContact(now)) {
+    const existing = members.get(name);
+    if (existing?.suspicion?.whileIsolated !== true) continue;
+    const member = members.getMutable(existing);
+    const duration = now - member.changedAt;
+    member.suspicion = undefined;
+    members.setState(member, "alive", now);
     host.log.debug({ member: name }, "member is suspected no longer, we heard nobody at all");
-    const { incarnation } = known;
-    host.observe?.({ kind: "cleared", node: name, why: "we were cut off", incarnation, after });
+    const { incarnation } = member;
+    host.observe?.({
+      kind: "cleared",
+      node: name,
+      why: "we were cut off",
+      incarnation,
+      after: duration,
+    });
   }
 }
 
@@ -147,81 +158,98 @@ export function handleSound({ host, isolation, members }: SwimContext, now: Inst
 export function declareDead(
   ctx: SwimContext,
   now: Instant,
-  known: KnownMember,
-  why: "timeout" | "refused",
+  member: ReadonlyMemberRecord,
+  reason: "timeout" | "refused",
 ): void {
-  const confirmations = known.suspicion?.confirmations;
-  const reason = why === "timeout" ? "suspect timeout reached" : "connection refused";
+  const confirmations = member.suspicion?.confirmations;
+  const description = reason === "timeout" ? "suspect timeout reached" : "connection refused";
   ctx.host.log.info(
-    { member: known.name, confirmations },
-    `Marking ${known.name} as failed, ${reason} (${confirmations} peer confirmations)`,
+    { member: member.name, confirmations },
+    `Marking ${member.name} as failed, ${description} (${confirmations} peer confirmations)`,
   );
-  handleDead(ctx, now, deadClaim(ctx, known), why);
+  handleDead(ctx, now, createDeadMessage(ctx, member), reason);
 }
 
 /**
  * Returns true if the isolation check is enabled and nothing has been received for
  * `silentProbeIntervals` probe intervals.
  */
-function isSilent({ config, isolation }: SwimContext, now: Instant): boolean {
+function isIsolated({ config, isolation }: SwimContext, now: Instant): boolean {
   const since = now - silentProbeIntervals * config.timing.probeInterval;
   return config.isolation === true && isolation.silentSince(since);
 }
 
-function claimContext({ local, self }: SwimContext, known: KnownMember): ClaimContext {
-  return { known, local: known.name === local.name, leaving: self.leaving };
+function createUpdateContext(
+  { local, self }: SwimContext,
+  member: ReadonlyMemberRecord,
+): UpdateContext {
+  return { member, local: member.name === local.name, leaving: self.leaving };
 }
 
-function refute({ host, self }: SwimContext, claim: Suspect | Dead, exchanged: boolean): void {
-  const { from, incarnation, kind, node } = claim;
+function refute({ host, self }: SwimContext, message: Suspect | Dead, viaPushPull: boolean): void {
+  const { from, incarnation, kind, node } = message;
   host.log.warn({ from, incarnation }, `Refuting a ${kind} message (from: ${from})`);
   const accusation = { node, by: from, of: kind, incarnation };
-  host.observe?.({ kind: "accused", ...accusation, ...(exchanged && { exchanged }) });
+  host.observe?.({
+    kind: "accused",
+    ...accusation,
+    ...(viaPushPull && { exchanged: viaPushPull }),
+  });
   self.refute(incarnation);
 }
 
-function beginSuspicion(
+function startSuspicion(
   ctx: SwimContext,
   now: Instant,
-  known: MemberRecord,
-  claim: Suspect,
+  member: MemberRecord,
+  message: Suspect,
   source: SuspicionSource,
 ): void {
   const { counters, host, isolation, members, sender } = ctx;
-  const unheard = source === "isolation";
-  const exchanged = source === "exchange";
-  const { from, incarnation } = claim;
+  const whileIsolated = source === "isolation";
+  const viaPushPull = source === "exchange";
+  const { from, incarnation } = message;
   counters.suspectClaims += 1;
-  if (unheard) isolation.noteSuspect(known.name);
-  else sender.spread(claim, claim.node);
-  known.incarnation = incarnation;
-  members.setState(known, "suspect", now);
-  host.log.debug({ member: known.name, incarnation, from }, "member is suspected");
-  const observed = { node: known.name, by: from, incarnation, unheard };
-  host.observe?.({ kind: "suspected", ...observed, ...(exchanged && { exchanged }) });
-  const suspicion = new Suspicion(now, from, suspicionBounds(ctx), unheard);
-  known.suspicion = suspicion;
-  host.timers.at(suspicion.deadline, (then) => expire(ctx, then, known, suspicion));
-  if (!unheard) host.noteSuspicion?.();
+  if (whileIsolated) isolation.addPrivateSuspect(member.name);
+  else sender.broadcast(message, message.node);
+  member.incarnation = incarnation;
+  members.setState(member, "suspect", now);
+  host.log.debug({ member: member.name, incarnation, from }, "member is suspected");
+  const observed = { node: member.name, by: from, incarnation, unheard: whileIsolated };
+  host.observe?.({
+    kind: "suspected",
+    ...observed,
+    ...(viaPushPull && { exchanged: viaPushPull }),
+  });
+  const suspicion = new Suspicion(now, from, suspicionBounds(ctx), whileIsolated);
+  member.suspicion = suspicion;
+  host.timers.at(suspicion.deadline, (time) => onSuspicionTimeout(ctx, time, member, suspicion));
+  if (!whileIsolated) host.onSuspicionChange?.();
 }
 
-function confirm(ctx: SwimContext, now: Instant, known: KnownMember, claim: Suspect): void {
-  const { suspicion } = known;
+function confirmSuspicion(
+  ctx: SwimContext,
+  now: Instant,
+  member: ReadonlyMemberRecord,
+  message: Suspect,
+): void {
+  const { suspicion } = member;
   if (suspicion === undefined) return;
   const { host, sender } = ctx;
-  const before = suspicion.agreeing;
-  const isNews = suspicion.confirm(claim.from);
-  const { agreeing: confirmations } = suspicion;
+  const before = suspicion.totalConfirmations;
+  const shouldRebroadcast = suspicion.confirm(message.from);
+  const { totalConfirmations: confirmations } = suspicion;
   if (confirmations > before) {
-    host.observe?.({ kind: "confirmed", node: known.name, by: claim.from, confirmations });
+    host.observe?.({ kind: "confirmed", node: member.name, by: message.from, confirmations });
   }
-  if (!isNews) return;
-  sender.spread(claim, claim.node);
-  host.log.debug({ member: known.name, from: claim.from }, "suspicion is confirmed");
+  if (!shouldRebroadcast) return;
+  sender.broadcast(message, message.node);
+  host.log.debug({ member: member.name, from: message.from }, "suspicion is confirmed");
   // Timers cannot be cancelled, so each confirmation adds one. The first timer to fire ends the
   // suspicion.
-  if (suspicion.deadline <= now) expire(ctx, now, known, suspicion);
-  else host.timers.at(suspicion.deadline, (then) => expire(ctx, then, known, suspicion));
+  if (suspicion.deadline <= now) onSuspicionTimeout(ctx, now, member, suspicion);
+  else
+    host.timers.at(suspicion.deadline, (time) => onSuspicionTimeout(ctx, time, member, suspicion));
 }
 
 /**
@@ -235,28 +263,33 @@ function confirm(ctx: SwimContext, now: Instant, known: KnownMember, claim: Susp
  */
 function suspicionBounds({ config, lifeguard, members }: SwimContext): SuspicionBounds {
   const { probeInterval, suspicionMaxTimeoutMult, suspicionMult } = config.timing;
-  const min = minSuspicion(suspicionMult, members.here, probeInterval);
+  const min = minSuspicionTimeout(suspicionMult, members.activeCount, probeInterval);
   if (!lifeguard.suspicion) return { min, max: min, expected: 0 };
-  const hoped = suspicionMult - 2;
-  const expected = members.here - 2 < hoped ? 0 : hoped;
+  const wanted = suspicionMult - 2;
+  const expected = members.activeCount - 2 < wanted ? 0 : wanted;
   return { min, max: min * suspicionMaxTimeoutMult, expected };
 }
 
-function expire(ctx: SwimContext, now: Instant, known: KnownMember, suspicion: Suspicion): void {
-  if (known.suspicion !== suspicion) return;
+function onSuspicionTimeout(
+  ctx: SwimContext,
+  now: Instant,
+  member: ReadonlyMemberRecord,
+  suspicion: Suspicion,
+): void {
+  if (member.suspicion !== suspicion) return;
   const { config, counters, host } = ctx;
   const { probeInterval } = config.timing;
   if (now < suspicion.deadline) {
     // The suspicion was postponed after this timer was set.
-    host.timers.at(suspicion.deadline, (then) => expire(ctx, then, known, suspicion));
+    host.timers.at(suspicion.deadline, (time) => onSuspicionTimeout(ctx, time, member, suspicion));
     return;
   }
   // While we are isolated, the suspect may have refuted without us receiving the message.
-  if (isSilent(ctx, now) && now < suspicion.latest) {
-    const next = Math.min(suspicion.latest, now + probeInterval);
-    host.timers.at(next, (then) => expire(ctx, then, known, suspicion));
+  if (isIsolated(ctx, now) && now < suspicion.maxDeadline) {
+    const next = Math.min(suspicion.maxDeadline, now + probeInterval);
+    host.timers.at(next, (time) => onSuspicionTimeout(ctx, time, member, suspicion));
     return;
   }
   if (suspicion.degraded) counters.suspicionsDegraded += 1;
-  declareDead(ctx, now, known, "timeout");
+  declareDead(ctx, now, member, "timeout");
 }

@@ -26,14 +26,14 @@ export class PendingAcks {
    * Registers a handler and returns the sequence number to ping with. Sequence numbers start at 1
    * and wrap at 32 bits.
    */
-  expect(handler: AckHandler): number {
+  register(handler: AckHandler): number {
     this.#lastSeq = (this.#lastSeq + 1) >>> 0;
     this.#handlers.set(this.#lastSeq, handler);
     return this.#lastSeq;
   }
 
   /** Removes the handler for `seq`, so that a later ack is ignored. */
-  forget(seq: number): void {
+  unregister(seq: number): void {
     this.#handlers.delete(seq);
   }
 

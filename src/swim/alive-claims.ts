@@ -5,12 +5,12 @@ import type { Alive } from "../wire/swim-messages.js";
 import type { SwimContext } from "./context.js";
 import type { Host } from "./host.js";
 import {
-  type ClaimContext,
-  isGone,
-  type KnownMember,
-  newRecord,
-  nodeNameFault,
+  createMemberRecord,
+  isDeadOrLeft,
+  type ReadonlyMemberRecord,
   type SwimMember,
+  type UpdateContext,
+  validateNodeName,
 } from "./member.js";
 
 /*
@@ -30,31 +30,31 @@ import {
  */
 type AliveVerdict = "ignore" | "introduce" | "accept" | "inquire" | "rival" | "refute";
 
-interface AliveContext extends ClaimContext {
+interface AliveContext extends UpdateContext {
   /**
    * Whether the member has been dead or left for longer than `gossipToTheDeadTime`. memberlist has
    * reaped it by then, so any alive message counts as new.
    */
-  readonly lapsed: boolean;
+  readonly expired: boolean;
 }
 
 /**
  * Maximum combined size of a member's name and metadata. A larger alive message would not fit in a
  * packet, so memberlist could not gossip it. Stock agents limit the metadata to 512 bytes.
  */
-const maxDescription = 1_280;
+const maxNameAndMetaBytes = 1_280;
 
 export function handleAlive(ctx: SwimContext, now: Instant, received: Alive): void {
   const { config, members } = ctx;
-  const held = members.get(received.node);
+  const existing = members.get(received.node);
   // Fast path: a duplicate of the last applied message cannot change an active member, whatever its
   // current incarnation.
-  if (held?.believed === received && !isGone(held)) return;
-  const claim = received.port === 0 ? { ...received, port: config.bindPort } : received;
-  if (!isSound(claim)) refuseClaim(ctx, claim, "alive claim is unsound");
-  else if (config.validateNames === true && nodeNameFault(claim.node) !== undefined) {
-    refuseClaim(ctx, claim, "member name is not valid");
-  } else weigh(ctx, now, claim);
+  if (existing?.lastAlive === received && !isDeadOrLeft(existing)) return;
+  const alive = received.port === 0 ? { ...received, port: config.bindPort } : received;
+  if (!isValidAlive(alive)) rejectAlive(ctx, alive, "alive claim is unsound");
+  else if (config.validateNames === true && validateNodeName(alive.node) !== undefined) {
+    rejectAlive(ctx, alive, "member name is not valid");
+  } else dispatchAlive(ctx, now, alive);
 }
 
 /**
@@ -62,31 +62,31 @@ export function handleAlive(ctx: SwimContext, now: Instant, received: Alive): vo
  * only the first three version bytes, but every node sends six and forwarding fewer would crash
  * memberlist 0.2.2. The address must also be IPv4 or IPv6 to be reachable.
  */
-export function isSound({ node, ip, meta, versions }: Alive): boolean {
+export function isValidAlive({ node, ip, meta, versions }: Alive): boolean {
   const [min = 0, max = 0] = versions;
   if (versions.length !== 6 || min < 1 || max < min || !hasIpLength(ip)) return false;
-  return node.length > 0 && node.length + (meta?.length ?? 0) <= maxDescription;
+  return node.length > 0 && node.length + (meta?.length ?? 0) <= maxNameAndMetaBytes;
 }
 
 /**
  * Decides how to handle an alive message (memberlist state.go, aliveNode). Where memberlist reports
  * an address conflict, we verify the address change instead.
  */
-export function judgeAlive(claim: Alive, knowledge: AliveContext): AliveVerdict {
-  const { known, local, leaving, lapsed } = knowledge;
+export function judgeAlive(alive: Alive, context: AliveContext): AliveVerdict {
+  const { member, local, leaving, expired } = context;
   if (local && leaving) return "ignore";
   // For incarnation 0, memberlist adds an entry that is already dead, which peers cannot
   // distinguish from no entry.
-  if (known === undefined) return claim.incarnation > 0 ? "introduce" : "ignore";
-  if (lapsed) return claim.incarnation > 0 ? "accept" : "ignore";
-  if (!sameAddress(known.address, claim)) {
+  if (member === undefined) return alive.incarnation > 0 ? "introduce" : "ignore";
+  if (expired) return alive.incarnation > 0 ? "accept" : "ignore";
+  if (!sameAddress(member.address, alive)) {
     // A name can be reused immediately after a graceful leave. After a failure, it is reserved
     // until the entry expires.
-    if (known.state === "left") return "accept";
+    if (member.state === "left") return "accept";
     return local ? "rival" : "inquire";
   }
-  if (local) return judgeAliveAboutUs(claim, known);
-  return claim.incarnation > known.incarnation ? "accept" : "ignore";
+  if (local) return judgeLocalAlive(alive, member);
+  return alive.incarnation > member.incarnation ? "accept" : "ignore";
 }
 
 /**
@@ -94,121 +94,127 @@ export function judgeAlive(claim: Alive, knowledge: AliveContext): AliveVerdict 
  * after a crash, so a message with our incarnation may carry stale data. Only a refutation with a
  * higher incarnation can correct that.
  */
-function judgeAliveAboutUs(claim: Alive, known: SwimMember): AliveVerdict {
-  if (claim.incarnation !== known.incarnation) {
-    return claim.incarnation < known.incarnation ? "ignore" : "refute";
+function judgeLocalAlive(alive: Alive, member: SwimMember): AliveVerdict {
+  if (alive.incarnation !== member.incarnation) {
+    return alive.incarnation < member.incarnation ? "ignore" : "refute";
   }
   const same =
-    sameBytes(claim.meta ?? emptyBytes, known.meta) && sameBytes(claim.versions, known.versions);
+    sameBytes(alive.meta ?? emptyBytes, member.meta) && sameBytes(alive.versions, member.versions);
   return same ? "ignore" : "refute";
 }
 
-function weigh(ctx: SwimContext, now: Instant, claim: Alive): void {
-  const { config, host, inquiries, members, self } = ctx;
-  self.heedForm(claim, "gossip");
-  const known = members.get(claim.node);
-  const lapsed =
-    known !== undefined &&
-    isGone(known) &&
-    now - known.changedAt > config.timing.gossipToTheDeadTime;
-  const local = claim.node === ctx.local.name;
-  switch (judgeAlive(claim, { known, local, leaving: self.leaving, lapsed })) {
+function dispatchAlive(ctx: SwimContext, now: Instant, alive: Alive): void {
+  const { config, host, addressVerifier, members, self } = ctx;
+  self.adoptIpEncoding(alive, "gossip");
+  const member = members.get(alive.node);
+  const expired =
+    member !== undefined &&
+    isDeadOrLeft(member) &&
+    now - member.changedAt > config.timing.gossipToTheDeadTime;
+  const local = alive.node === ctx.local.name;
+  switch (judgeAlive(alive, { member, local, leaving: self.leaving, expired })) {
     case "ignore":
       return;
     case "introduce":
-      if (members.full) refuseClaim(ctx, claim, "member table is full");
-      else addNewcomer(ctx, now, claim);
+      if (members.isFull) rejectAlive(ctx, alive, "member table is full");
+      else addNewMember(ctx, now, alive);
       return;
     case "accept":
-      if (known !== undefined) believe(ctx, now, known, claim);
+      if (member !== undefined) applyAlive(ctx, now, member, alive);
       return;
     case "inquire":
-      if (known === undefined || config.inquires === false) return;
-      inquiries.inquire(now, known, claim, {
-        handleMove: (then, held, newest) => believe(ctx, then, held, newest),
-        reconsider: (then, newest) => weigh(ctx, then, newest),
+      if (member === undefined || config.verifyAddressChanges === false) return;
+      addressVerifier.verify(now, member, alive, {
+        handleMove: (time, existing, latest) => applyAlive(ctx, time, existing, latest),
+        reevaluate: (time, latest) => dispatchAlive(ctx, time, latest),
       });
       return;
     case "rival":
-      self.meetRival(now, { ...claim, state: "alive" }, "gossip");
+      self.reportNameConflict(now, { ...alive, state: "alive" }, "gossip");
       return;
     case "refute":
       host.log.warn(
-        { incarnation: claim.incarnation },
-        `Refuting an alive message for '${claim.node}' (${formatAddress(claim)})`,
+        { incarnation: alive.incarnation },
+        `Refuting an alive message for '${alive.node}' (${formatAddress(alive)})`,
       );
-      self.refute(claim.incarnation);
+      self.refute(alive.incarnation);
       return;
   }
 }
 
-function refuseClaim(ctx: SwimContext, claim: Alive, why: string): void {
+function rejectAlive(ctx: SwimContext, alive: Alive, reason: string): void {
   ctx.counters.claimsRefused += 1;
-  ctx.host.log.debug({ member: claim.node }, why);
+  ctx.host.log.debug({ member: alive.node }, reason);
 }
 
-function addNewcomer(ctx: SwimContext, now: Instant, claim: Alive): void {
-  const { local, members, surge } = ctx;
-  const { ip, meta = emptyBytes, node: name, port } = claim;
-  surge?.noteArrival(now);
-  const versions = keepVersions(ctx, claim.versions, local.versions);
-  const record = newRecord(now, { name, address: { ip, port }, meta, versions });
+function addNewMember(ctx: SwimContext, now: Instant, alive: Alive): void {
+  const { local, members, joinStormSync } = ctx;
+  const { ip, meta = emptyBytes, node: name, port } = alive;
+  joinStormSync?.recordJoin(now);
+  const versions = internVersions(ctx, alive.versions, local.versions);
+  const record = createMemberRecord(now, { name, address: { ip, port }, meta, versions });
   members.add(record);
-  believe(ctx, now, record, claim, true);
+  applyAlive(ctx, now, record, alive, true);
 }
 
-function believe(
+function applyAlive(
   ctx: SwimContext,
   now: Instant,
-  held: KnownMember,
-  claim: Alive,
+  existing: ReadonlyMemberRecord,
+  alive: Alive,
   isNew = false,
 ): void {
   const { counters, delegate, host, members, neighbours, sender } = ctx;
-  const known = members.own(held);
-  const { incarnation, meta = emptyBytes } = claim;
+  const member = members.getMutable(existing);
+  const { incarnation, meta = emptyBytes } = alive;
   counters.aliveClaims += 1;
-  const joined = isGone(known);
-  const refuted = known.state === "suspect";
-  const updated = !sameBytes(known.meta, meta);
-  const moved = !sameAddress(known.address, claim);
-  sender.spread(claim, claim.node);
-  if (host.observe !== undefined) observe(host, now, known, claim, isNew);
+  const joined = isDeadOrLeft(member);
+  const refuted = member.state === "suspect";
+  const updated = !sameBytes(member.meta, meta);
+  const moved = !sameAddress(member.address, alive);
+  sender.broadcast(alive, alive.node);
+  if (host.observe !== undefined) observeAlive(host, now, member, alive, isNew);
   if (moved) {
-    const [before, after] = [known.address, claim].map(formatAddress);
-    host.log.info({ incarnation }, `Member ${known.name} moved from ${before} to ${after}`);
+    const [before, after] = [member.address, alive].map(formatAddress);
+    host.log.info({ incarnation }, `Member ${member.name} moved from ${before} to ${after}`);
   }
   // Adopt the IP encoding that the member now advertises (see `Address`).
-  if (moved || !sameBytes(known.address.ip, claim.ip)) {
-    known.address = { ip: claim.ip, port: claim.port };
+  if (moved || !sameBytes(member.address.ip, alive.ip)) {
+    member.address = { ip: alive.ip, port: alive.port };
   }
-  if (updated) known.meta = meta;
-  members.setVersions(known, keepVersions(ctx, claim.versions, known.versions));
-  known.incarnation = incarnation;
-  known.suspicion = undefined;
-  known.believed = claim;
-  members.setState(known, "alive", now);
-  host.log.debug({ member: known.name, incarnation }, "member is alive");
-  if (joined || moved) neighbours.arrive(known);
-  if (joined) delegate.membership.handleJoin(now, known);
-  else if (updated || moved) delegate.membership.handleUpdate(now, known);
-  if (refuted) host.noteSuspicion?.();
+  if (updated) member.meta = meta;
+  members.setVersions(member, internVersions(ctx, alive.versions, member.versions));
+  member.incarnation = incarnation;
+  member.suspicion = undefined;
+  member.lastAlive = alive;
+  members.setState(member, "alive", now);
+  host.log.debug({ member: member.name, incarnation }, "member is alive");
+  if (joined || moved) neighbours.add(member);
+  if (joined) delegate.membership.handleJoin(now, member);
+  else if (updated || moved) delegate.membership.handleUpdate(now, member);
+  if (refuted) host.onSuspicionChange?.();
 }
 
 /**
  * Reports the effect of an alive message to the observer. Must be called before the message is
  * applied.
  */
-function observe(host: Host, now: Instant, known: SwimMember, claim: Alive, isNew: boolean): void {
-  const { address, changedAt, name: node, state } = known;
-  const { incarnation } = claim;
+function observeAlive(
+  host: Host,
+  now: Instant,
+  member: SwimMember,
+  alive: Alive,
+  isNew: boolean,
+): void {
+  const { address, changedAt, name: node, state } = member;
+  const { incarnation } = alive;
   if (state === "suspect") {
-    const after = now - changedAt;
-    host.observe?.({ kind: "cleared", node, why: "refuted", incarnation, after });
+    const duration = now - changedAt;
+    host.observe?.({ kind: "cleared", node, why: "refuted", incarnation, after: duration });
   }
-  const to = formatAddress(claim);
-  const from = sameAddress(address, claim) ? undefined : formatAddress(address);
-  if (!isGone(known)) {
+  const to = formatAddress(alive);
+  const from = sameAddress(address, alive) ? undefined : formatAddress(address);
+  if (!isDeadOrLeft(member)) {
     if (from !== undefined) host.observe?.({ kind: "moved", node, from, to, incarnation });
     return;
   }
@@ -227,7 +233,7 @@ function observe(host: Host, now: Instant, known: SwimMember, claim: Alive, isNe
  * Reuses an existing equal array, because nearly all members have the same six version bytes as the
  * local node.
  */
-function keepVersions({ local }: SwimContext, versions: Bytes, known: Bytes): Bytes {
-  if (sameBytes(versions, known)) return known;
+function internVersions({ local }: SwimContext, versions: Bytes, current: Bytes): Bytes {
+  if (sameBytes(versions, current)) return current;
   return sameBytes(versions, local.versions) ? local.versions : versions;
 }

@@ -1,7 +1,7 @@
 import { type Address, sameAddress } from "../base/address.js";
 import type { Instant } from "../base/units.js";
 import type { Ping } from "../wire/swim-messages.js";
-import { pickOthers, type SwimBaseContext } from "./base-context.js";
+import { randomAlivePeers, type SwimBaseContext } from "./base-context.js";
 import type { Sender } from "./sender.js";
 import type { Streams } from "./streams.js";
 
@@ -9,9 +9,9 @@ import type { Streams } from "./streams.js";
  * Called exactly once: with true on the first ack, or with false if none arrives within one gossip
  * interval.
  */
-type Answered = (now: Instant, answered: boolean) => void;
+type NameProbeCallback = (now: Instant, answered: boolean) => void;
 
-type AskingNeeds = SwimBaseContext & { readonly sender: Sender; readonly streams: Streams };
+type NameProbeDeps = SwimBaseContext & { readonly sender: Sender; readonly streams: Streams };
 
 /**
  * Checks whether a node with a given name is running at an address. In every memberlist version, a
@@ -21,49 +21,49 @@ type AskingNeeds = SwimBaseContext & { readonly sender: Sender; readonly streams
  * The ping is sent over UDP and TCP at the same time. Halfway to the timeout it is repeated over
  * UDP and through `indirectChecks` relays, in case only our own route to the address is broken.
  */
-export class Asking {
-  readonly #ctx: AskingNeeds;
+export class NameProbe {
+  readonly #ctx: NameProbeDeps;
   /**
    * Completion callbacks of the probes in flight, keyed by sequence number. There are two per
    * address verification, plus a few for the local name.
    */
-  readonly #open = new Map<number, Answered>();
+  readonly #pending = new Map<number, NameProbeCallback>();
 
-  constructor(ctx: AskingNeeds) {
+  constructor(ctx: NameProbeDeps) {
     this.#ctx = ctx;
   }
 
   /** Number of probes in flight. */
   get size(): number {
-    return this.#open.size;
+    return this.#pending.size;
   }
 
   /** Checks whether `name` responds at `address`. A response from the local node does not count. */
-  ask(now: Instant, name: string, address: Address, done: Answered): void {
+  probe(now: Instant, name: string, address: Address, done: NameProbeCallback): void {
     const { acks, config, host, sender, streams } = this.#ctx;
-    const { gossipInterval: time, indirectChecks } = config.timing;
-    const end: Answered = (then, answered) => {
-      if (!this.#open.delete(seq)) return;
-      acks.forget(seq);
-      done(then, answered);
+    const { gossipInterval: timeout, indirectChecks } = config.timing;
+    const finish: NameProbeCallback = (time, answered) => {
+      if (!this.#pending.delete(seq)) return;
+      acks.unregister(seq);
+      done(time, answered);
     };
-    const seq = acks.expect({ handleAck: (then) => end(then, true) });
-    this.#open.set(seq, end);
+    const seq = acks.register({ handleAck: (time) => finish(time, true) });
+    this.#pending.set(seq, finish);
     const ping = sender.ping(seq, name);
     // Do not piggyback broadcasts, because the process at that address may belong to another
     // cluster.
-    sender.sendAlone(address, ping);
-    streams.dial(address, ping, now + time, (then, outcome) => {
-      if (outcome.kind === "ack" && outcome.seq === seq) end(then, true);
+    sender.sendBare(address, ping);
+    streams.dial(address, ping, now + timeout, (time, outcome) => {
+      if (outcome.kind === "ack" && outcome.seq === seq) finish(time, true);
     });
-    host.timers.at(now + time / 2, () => {
-      if (!this.#open.has(seq)) return;
-      sender.sendAlone(address, ping);
-      for (const helper of pickOthers(this.#ctx, indirectChecks, name)) {
-        sender.sendAlone(helper.address, sender.indirectPing(seq, name, address, false));
+    host.timers.at(now + timeout / 2, () => {
+      if (!this.#pending.has(seq)) return;
+      sender.sendBare(address, ping);
+      for (const relay of randomAlivePeers(this.#ctx, indirectChecks, name)) {
+        sender.sendBare(relay.address, sender.indirectPing(seq, name, address, false));
       }
     });
-    host.timers.at(now + time, (then) => end(then, false));
+    host.timers.at(now + timeout, (time) => finish(time, false));
   }
 
   /**
@@ -73,7 +73,7 @@ export class Asking {
   handlePing(now: Instant, { seq, sourceIp, sourceNode, sourcePort }: Ping): void {
     const { address, name } = this.#ctx.local;
     if (sourceNode !== name || !sameAddress(address, { ip: sourceIp, port: sourcePort })) return;
-    this.#open.get(seq)?.(now, false);
+    this.#pending.get(seq)?.(now, false);
   }
 }
 
@@ -81,20 +81,20 @@ export class Asking {
  * Probes `name` at all `addresses` in parallel. `done` receives one result per address, in the same
  * order.
  */
-export function askAtEach(
-  asking: Pick<Asking, "ask">,
+export function probeNameAtAll(
+  nameProbe: Pick<NameProbe, "probe">,
   now: Instant,
   name: string,
   addresses: readonly Address[],
   done: (now: Instant, answered: readonly boolean[]) => void,
 ): void {
-  const answers = addresses.map(() => false);
-  let waiting = addresses.length;
+  const results = addresses.map(() => false);
+  let remaining = addresses.length;
   for (const [index, address] of addresses.entries()) {
-    asking.ask(now, name, address, (then, answered) => {
-      answers[index] = answered;
-      waiting -= 1;
-      if (waiting === 0) done(then, answers);
+    nameProbe.probe(now, name, address, (time, answered) => {
+      results[index] = answered;
+      remaining -= 1;
+      if (remaining === 0) done(time, results);
     });
   }
 }

@@ -6,22 +6,22 @@ import { emptyBytes } from "../wire/plain-bytes.js";
 import { PendingAcks } from "./acks.js";
 import { BroadcastQueue } from "./broadcast-queue.js";
 import {
-  type LifeguardParts,
+  allGossipExtensions,
+  fullLifeguard,
+  type GossipExtensions,
+  type LifeguardOptions,
   type SwimConfig,
-  type Thoroughness,
-  wholeLifeguard,
-  wholeThoroughness,
 } from "./config.js";
 import { SwimCounters } from "./counters.js";
 import type { Delegate, Host } from "./host.js";
 import { Isolation } from "./isolation.js";
 import { Awareness } from "./local-health.js";
-import { type MemberRecord, newRecord } from "./member.js";
-import { emptyStore } from "./member-store.js";
+import { createMemberRecord, type MemberRecord } from "./member.js";
+import { createMemberStore } from "./member-store.js";
 import { Members } from "./members.js";
 import { Neighbours } from "./neighbours.js";
 import type { PushPullCodec } from "./push-pull-codec.js";
-import { copiedTo } from "./scaling.js";
+import { retransmitClusterSize } from "./scaling.js";
 
 /**
  * Capacity of the broadcast queue, which holds one update per member plus a refutation. Push/pull
@@ -38,9 +38,9 @@ const maxBroadcasts = 65_536;
 export interface SwimBaseContext {
   readonly config: SwimConfig;
   /** The Lifeguard mechanisms that are enabled, with the default applied. */
-  readonly lifeguard: LifeguardParts;
+  readonly lifeguard: LifeguardOptions;
   /** The gossip extensions that are enabled, with the default applied. */
-  readonly thoroughness: Thoroughness;
+  readonly gossipExtensions: GossipExtensions;
   /** Timers, randomness, log and output queue, provided by the agent or the simulator. */
   readonly host: Host;
   /** The sink for memberlist's telemetry. */
@@ -70,20 +70,20 @@ export function createSwimBaseContext(
   host: Host,
   delegate: Delegate,
 ): SwimBaseContext {
-  const { advertise: address, name, store = emptyStore(), versions } = config;
-  const { lifeguard = wholeLifeguard, thoroughness = wholeThoroughness } = config;
+  const { advertise: address, name, store = createMemberStore(), versions } = config;
+  const { lifeguard = fullLifeguard, gossipExtensions = allGossipExtensions } = config;
   const { awarenessMaxMultiplier, retransmitMult } = config.timing;
   // The table is limited to what a push/pull can carry.
   const members = new Members(host.random, maxPushPullMembers, store);
-  const known = members.get(name);
-  const local = known
-    ? members.own(known)
-    : newRecord(0, { name, address, meta: emptyBytes, versions });
-  const population = (): number => copiedTo(members, config);
+  const existing = members.get(name);
+  const local = existing
+    ? members.getMutable(existing)
+    : createMemberRecord(0, { name, address, meta: emptyBytes, versions });
+  const clusterSize = (): number => retransmitClusterSize(members, config);
   return {
     config,
     lifeguard,
-    thoroughness,
+    gossipExtensions,
     host,
     meter: host.meter,
     delegate,
@@ -91,7 +91,7 @@ export function createSwimBaseContext(
     members,
     pushPullCodec: store.codec,
     neighbours: new Neighbours(members, local),
-    queue: new BroadcastQueue({ retransmitMult, population, capacity: maxBroadcasts }),
+    queue: new BroadcastQueue({ retransmitMult, clusterSize, capacity: maxBroadcasts }),
     acks: new PendingAcks(),
     isolation: new Isolation(),
     awareness: new Awareness(awarenessMaxMultiplier, (score) =>
@@ -105,22 +105,26 @@ export function createSwimBaseContext(
  * Returns up to `count` random alive members, excluding the local node and the member named
  * `except`.
  */
-export function pickOthers({ local, members }: SwimBaseContext, count: number, except?: string) {
-  return members.pick(
+export function randomAlivePeers(
+  { local, members }: SwimBaseContext,
+  count: number,
+  except?: string,
+) {
+  return members.sample(
     count,
-    (one) => one.state === "alive" && one !== local && one.name !== except,
+    (member) => member.state === "alive" && member !== local && member.name !== except,
   );
 }
 
 /** Counts and logs a {@link DecodeError} caused by `peer`. Rethrows any other error. */
-export function noteFault(
+export function countDecodeError(
   { counters, host }: SwimBaseContext,
   peer: Address,
-  thrown: unknown,
+  error: unknown,
 ): DecodeError {
-  if (!(thrown instanceof DecodeError)) throw thrown;
-  counters.faults[thrown.reason] += 1;
-  const fields = { from: formatAddress(peer), reason: thrown.reason, fault: thrown.message };
+  if (!(error instanceof DecodeError)) throw error;
+  counters.faults[error.reason] += 1;
+  const fields = { from: formatAddress(peer), reason: error.reason, fault: error.message };
   host.log.debug(fields, "not a message");
-  return thrown;
+  return error;
 }

@@ -9,7 +9,7 @@ interface BroadcastOptions {
    */
   readonly name?: string | undefined;
   /** Called once, after the last transmission or when the broadcast is invalidated or dropped. */
-  readonly finished?: (() => void) | undefined;
+  readonly onFinished?: (() => void) | undefined;
 }
 
 export interface BroadcastQueueConfig {
@@ -18,7 +18,7 @@ export interface BroadcastQueueConfig {
    * Returns the cluster size used for the retransmit limit. Called on every {@link
    * BroadcastQueue.take}.
    */
-  readonly population: () => number;
+  readonly clusterSize: () => number;
   /** Maximum queue length. Beyond it, the lowest-priority broadcast is dropped. */
   readonly capacity: number;
 }
@@ -43,7 +43,7 @@ interface Broadcast extends BroadcastOptions {
 export class BroadcastQueue {
   /** Indexed by transmit count. */
   readonly #tiers: Tier[] = [];
-  readonly #named = new Map<string, Broadcast>();
+  readonly #byName = new Map<string, Broadcast>();
   readonly #config: BroadcastQueueConfig;
   /** Called for every added message, before the queue is pruned. */
   onAdd: () => void = () => {};
@@ -65,15 +65,15 @@ export class BroadcastQueue {
   }
 
   /** Queues `message` without copying it. It must not be empty or be mutated afterwards. */
-  add(message: Bytes, { finished, name }: BroadcastOptions = {}): void {
+  add(message: Bytes, { onFinished, name }: BroadcastOptions = {}): void {
     const { length } = message;
-    const broadcast = { message, length, name, finished, id: ++this.#lastId, transmits: 0 };
-    const replaced = name === undefined ? undefined : this.#named.get(name);
+    const broadcast = { message, length, name, onFinished, id: ++this.#lastId, transmits: 0 };
+    const replaced = name === undefined ? undefined : this.#byName.get(name);
     if (replaced !== undefined) this.#remove(replaced);
-    if (name !== undefined) this.#named.set(name, broadcast);
+    if (name !== undefined) this.#byName.set(name, broadcast);
     this.#insert(broadcast);
     this.onAdd();
-    replaced?.finished?.();
+    replaced?.onFinished?.();
     this.prune(this.#config.capacity);
   }
 
@@ -84,31 +84,31 @@ export class BroadcastQueue {
    */
   take(overhead: number, budget: number): Bytes[] {
     if (this.#length === 0) return [];
-    const taken = this.#select(overhead, budget);
-    const limit = retransmitLimit(this.#config.retransmitMult, this.#config.population());
-    for (const broadcast of taken) {
+    const selected = this.#select(overhead, budget);
+    const limit = retransmitLimit(this.#config.retransmitMult, this.#config.clusterSize());
+    for (const broadcast of selected) {
       broadcast.transmits += 1;
       if (broadcast.transmits < limit) this.#insert(broadcast);
-      else this.#forget(broadcast);
+      else this.#unindex(broadcast);
     }
     // Run the callbacks last, because `onFinished` may add to this queue.
-    for (const broadcast of taken) if (broadcast.transmits >= limit) broadcast.finished?.();
-    return taken.map((broadcast) => broadcast.message);
+    for (const broadcast of selected) if (broadcast.transmits >= limit) broadcast.onFinished?.();
+    return selected.map((broadcast) => broadcast.message);
   }
 
   /**
    * Drops broadcasts until at most `maxLength` remain, and returns how many were dropped. The most
    * transmitted go first, then the shortest, then the oldest.
    */
-  prune(keep: number): number {
+  prune(maxLength: number): number {
     const dropped: Broadcast[] = [];
-    while (this.#length > keep) {
+    while (this.#length > maxLength) {
       const broadcast = this.#tiers.findLast((tier) => tier.first)?.first as Broadcast;
       this.#remove(broadcast);
-      this.#forget(broadcast);
+      this.#unindex(broadcast);
       dropped.push(broadcast);
     }
-    for (const broadcast of dropped) broadcast.finished?.();
+    for (const broadcast of dropped) broadcast.onFinished?.();
     return dropped.length;
   }
 
@@ -118,14 +118,14 @@ export class BroadcastQueue {
    */
   #select(overhead: number, budget: number): Broadcast[] {
     const selected: Broadcast[] = [];
-    let free = budget - overhead;
+    let freeBytes = budget - overhead;
     for (const tier of this.#tiers) {
-      while (free > 0) {
-        const broadcast = tier.takeLongest(free);
+      while (freeBytes > 0) {
+        const broadcast = tier.takeLongest(freeBytes);
         if (broadcast === undefined) break;
         selected.push(broadcast);
         this.#bytes -= broadcast.length;
-        free -= broadcast.length + overhead;
+        freeBytes -= broadcast.length + overhead;
       }
     }
     this.#length -= selected.length;
@@ -145,8 +145,8 @@ export class BroadcastQueue {
     this.#bytes -= broadcast.length;
   }
 
-  #forget(broadcast: Broadcast): void {
-    if (broadcast.name !== undefined) this.#named.delete(broadcast.name);
+  #unindex(broadcast: Broadcast): void {
+    if (broadcast.name !== undefined) this.#byName.delete(broadcast.name);
   }
 }
 
@@ -155,26 +155,26 @@ class Tier {
   /**
    * One bucket per message length, shortest first. Membership updates have few distinct lengths.
    */
-  readonly #shelves: Shelf[] = [];
+  readonly #buckets: SizeBucket[] = [];
 
   /** The shortest broadcast, and the oldest among equals. Undefined if the tier is empty. */
   get first(): Broadcast | undefined {
-    return this.#shelves[0]?.oldest;
+    return this.#buckets[0]?.oldest;
   }
 
   add(broadcast: Broadcast): void {
     const { length } = broadcast;
-    const position = this.#position(length);
-    const shelf = this.#shelves[position];
-    if (shelf?.length === length) shelf.add(broadcast);
-    else this.#shelves.splice(position, 0, new Shelf(length, broadcast));
+    const index = this.#findIndex(length);
+    const bucket = this.#buckets[index];
+    if (bucket?.length === length) bucket.add(broadcast);
+    else this.#buckets.splice(index, 0, new SizeBucket(length, broadcast));
   }
 
   remove(broadcast: Broadcast): void {
-    const position = this.#position(broadcast.length);
-    const shelf = this.#shelves[position] as Shelf;
-    shelf.remove(broadcast);
-    this.#dropIfEmpty(position, shelf);
+    const index = this.#findIndex(broadcast.length);
+    const bucket = this.#buckets[index] as SizeBucket;
+    bucket.remove(broadcast);
+    this.#dropIfEmpty(index, bucket);
   }
 
   /**
@@ -182,34 +182,34 @@ class Tier {
    * equals.
    */
   takeLongest(length: number): Broadcast | undefined {
-    const shelves = this.#shelves;
-    let position = shelves.length - 1;
+    const buckets = this.#buckets;
+    let index = buckets.length - 1;
     // The longest message usually fits, so search only when the packet is nearly full.
-    if (position >= 0 && (shelves[position] as Shelf).length > length) {
-      position = this.#position(length + 1) - 1;
+    if (index >= 0 && (buckets[index] as SizeBucket).length > length) {
+      index = this.#findIndex(length + 1) - 1;
     }
-    const shelf = shelves[position];
-    if (shelf === undefined) return undefined;
-    const newest = shelf.takeNewest();
-    this.#dropIfEmpty(position, shelf);
+    const bucket = buckets[index];
+    if (bucket === undefined) return undefined;
+    const newest = bucket.takeNewest();
+    this.#dropIfEmpty(index, bucket);
     return newest;
   }
 
-  #dropIfEmpty(position: number, shelf: Shelf): void {
-    if (shelf.size === 0) this.#shelves.splice(position, 1);
+  #dropIfEmpty(index: number, bucket: SizeBucket): void {
+    if (bucket.size === 0) this.#buckets.splice(index, 1);
   }
 
   /**
    * Returns the index of the bucket for `length`, or its insertion point. The search is inlined
    * because it runs for every packet and `binarySearch` is slower.
    */
-  #position(length: number): number {
-    const shelves = this.#shelves;
+  #findIndex(length: number): number {
+    const buckets = this.#buckets;
     let low = 0;
-    let high = shelves.length;
+    let high = buckets.length;
     while (low < high) {
       const middle = (low + high) >> 1;
-      if ((shelves[middle] as Shelf).length < length) low = middle + 1;
+      if ((buckets[middle] as SizeBucket).length < length) low = middle + 1;
       else high = middle;
     }
     return low;
@@ -222,7 +222,7 @@ class Tier {
  * New broadcasts are appended. Requeued ones arrive newest first and are prepended. Almost every
  * insertion is therefore at one end and needs no search or shifting.
  */
-class Shelf {
+class SizeBucket {
   /** Message length in bytes. */
   readonly length: number;
   /** Entries start at {@link #first}. The slots before it are spare capacity for prepending. */
@@ -247,11 +247,11 @@ class Shelf {
     const { id } = broadcast;
     if (id > this.#idAt(this.#broadcasts.length - 1)) this.#broadcasts.push(broadcast);
     else if (id < this.#idAt(this.#first)) this.#addFirst(broadcast);
-    else this.#broadcasts.splice(this.#position(id), 0, broadcast);
+    else this.#broadcasts.splice(this.#findIndex(id), 0, broadcast);
   }
 
   remove({ id }: Broadcast): void {
-    this.#broadcasts.splice(this.#position(id), 1);
+    this.#broadcasts.splice(this.#findIndex(id), 1);
   }
 
   takeNewest(): Broadcast | undefined {
@@ -267,12 +267,12 @@ class Shelf {
     this.#broadcasts[this.#first] = broadcast;
   }
 
-  #idAt(position: number): number {
-    return (this.#broadcasts[position] as Broadcast).id;
+  #idAt(index: number): number {
+    return (this.#broadcasts[index] as Broadcast).id;
   }
 
   /** Returns the index of `id`, or its insertion point. */
-  #position(id: number): number {
+  #findIndex(id: number): number {
     let low = this.#first;
     let high = this.#broadcasts.length;
     while (low < high) {

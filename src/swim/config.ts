@@ -54,9 +54,9 @@ export const profiles = {
  * Selects the enabled Lifeguard components. The simulator disables them individually, as in the
  * paper's evaluation.
  */
-export type LifeguardParts = Readonly<typeof wholeLifeguard>;
+export type LifeguardOptions = Readonly<typeof fullLifeguard>;
 
-export const wholeLifeguard = {
+export const fullLifeguard = {
   /**
    * LHA-Probe: a degraded node probes more slowly, and uses missing nacks to detect that it is
    * degraded.
@@ -75,28 +75,28 @@ export const wholeLifeguard = {
  * Extensions to memberlist that make dissemination more reliable. None of them changes the wire
  * protocol.
  */
-export type Thoroughness = Readonly<typeof wholeThoroughness>;
+export type GossipExtensions = Readonly<typeof allGossipExtensions>;
 
-export const wholeThoroughness = {
+export const allGossipExtensions = {
   /**
    * Sends some transmissions to the ring {@link Neighbours}, and gives small clusters the
    * retransmit limit of a ten-node cluster.
    */
   neighbours: true,
   /** Sends the first transmissions of a new broadcast immediately. See {@link Gossiper}. */
-  promptness: true,
+  eagerGossip: true,
   /** Runs extra push/pulls after many members join at once. See {@link JoinStormSync}. */
-  surge: true,
+  joinStormSync: true,
   /** Runs the first push/pull within one interval of startup. See `startAntiEntropy`. */
-  earlyExchange: true,
+  earlyPushPull: true,
 };
 
 /** Disables all extensions, which matches the behaviour of memberlist and Serf. */
-export const memberlistThoroughness: Thoroughness = {
+export const noGossipExtensions: GossipExtensions = {
   neighbours: false,
-  promptness: false,
-  surge: false,
-  earlyExchange: false,
+  eagerGossip: false,
+  joinStormSync: false,
+  earlyPushPull: false,
 };
 
 export interface SwimConfig {
@@ -127,7 +127,7 @@ export interface SwimConfig {
    * Whether to verify alive messages that change a member's address. If false, they are ignored, as
    * in memberlist. Defaults to true; tests mix both kinds of node.
    */
-  readonly inquires?: boolean;
+  readonly verifyAddressChanges?: boolean;
   /**
    * Whether to declare a member dead as soon as other members confirm that its host refuses
    * connections. See {@link RefusalDetector}. memberlist has no equivalent. Defaults to false.
@@ -139,9 +139,9 @@ export interface SwimConfig {
    */
   readonly isolation?: boolean;
   /** Defaults to {@link fullLifeguard}. Disabling every component gives plain SWIM. */
-  readonly lifeguard?: LifeguardParts;
+  readonly lifeguard?: LifeguardOptions;
   /** Defaults to {@link allGossipExtensions}. Simulations disable individual extensions. */
-  readonly thoroughness?: Thoroughness;
+  readonly gossipExtensions?: GossipExtensions;
   /** The initial member store. Defaults to an empty one. */
   readonly store?: MemberStore | undefined;
 }

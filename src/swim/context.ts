@@ -1,13 +1,13 @@
 import type { Instant } from "../base/units.js";
-import { Asking } from "./asking.js";
+import { NameProbe } from "./asking.js";
 import { createSwimBaseContext, type SwimBaseContext } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
 import type { Delegate, Host } from "./host.js";
-import { Inquiries } from "./inquiries.js";
+import { AddressChangeVerifier } from "./inquiries.js";
 import { LocalMember } from "./local-member.js";
 import { Sender } from "./sender.js";
 import { Streams } from "./streams.js";
-import { Surge } from "./surge.js";
+import { JoinStormSync } from "./surge.js";
 
 /** The state and components that the protocol code of one SWIM node shares. */
 export interface SwimContext extends SwimBaseContext {
@@ -16,13 +16,13 @@ export interface SwimContext extends SwimBaseContext {
   /** The open TCP connections. */
   readonly streams: Streams;
   /** Checks whether a node responds to a given name at a given address. */
-  readonly asking: Asking;
+  readonly nameProbe: NameProbe;
   /** Announces this node and refutes suspicions about it. */
   readonly self: LocalMember;
   /** Verifies a member's new address before it is accepted. */
-  readonly inquiries: Inquiries;
+  readonly addressVerifier: AddressChangeVerifier;
   /** Runs extra push/pulls after a join storm. Undefined if that extension is disabled. */
-  readonly surge: Surge | undefined;
+  readonly joinStormSync: JoinStormSync | undefined;
 }
 
 /**
@@ -39,11 +39,13 @@ export function createSwimContext(
   // The base object is extended in place, so all components of a node share one context object.
   const base = createSwimBaseContext(config, host, delegate);
   const ctx = Object.assign(base, { sender: new Sender(base), streams: new Streams(base) });
-  const asking = new Asking(ctx);
+  const nameProbe = new NameProbe(ctx);
   return Object.assign(ctx, {
-    asking,
+    nameProbe,
     self: new LocalMember(ctx),
-    inquiries: new Inquiries(ctx, asking),
-    surge: ctx.thoroughness.surge ? new Surge(ctx, pushPullWithRandomPeer) : undefined,
+    addressVerifier: new AddressChangeVerifier(ctx, nameProbe),
+    joinStormSync: ctx.gossipExtensions.joinStormSync
+      ? new JoinStormSync(ctx, pushPullWithRandomPeer)
+      : undefined,
   });
 }

@@ -8,7 +8,7 @@ export class SwimCounters {
   packetsReceived = 0;
   packetBytesReceived = 0;
   /** Packets and complete stream messages, broken down by message kind. */
-  readonly traffic = new Traffic();
+  readonly traffic = new TrafficStats();
 
   streamsDialled = 0;
   streamsAccepted = 0;
@@ -53,7 +53,7 @@ export class SwimCounters {
 }
 
 /** A number of packets or messages and their total size. */
-export interface Tally {
+export interface TrafficCounter {
   count: number;
   bytes: number;
 }
@@ -65,34 +65,46 @@ export type PacketKind = "ping" | "indirect-ping" | "ack" | "nack" | "gossip";
 export type ReceivedPacketKind = PacketKind | "unreadable";
 
 /** Cumulative network traffic by message kind. */
-export class Traffic {
-  readonly sent = newPacketTallies();
-  readonly received = { ...newPacketTallies(), unreadable: none() } as const;
+export class TrafficStats {
+  readonly sent = newPacketCounters();
+  readonly received = { ...newPacketCounters(), unreadable: newTrafficCounter() } as const;
   /** Messages over TCP. Partially received messages are not counted. */
-  readonly streamed = { sent: newStreamTallies(), received: newStreamTallies() } as const;
+  readonly streamed = { sent: newStreamCounters(), received: newStreamCounters() } as const;
 }
 
 /**
  * Classifies a packet by its first message. Membership updates and user messages count as gossip.
  */
-export function packetKindOf({ kind }: PacketMessage): PacketKind {
-  const isClaim = kind === "alive" || kind === "suspect" || kind === "dead";
-  return isClaim || kind === "user" ? "gossip" : kind;
+export function classifyPacket({ kind }: PacketMessage): PacketKind {
+  const isMembershipUpdate = kind === "alive" || kind === "suspect" || kind === "dead";
+  return isMembershipUpdate || kind === "user" ? "gossip" : kind;
 }
 
-export function add(tally: Tally, bytes: number): void {
-  tally.count += 1;
-  tally.bytes += bytes;
+export function recordTraffic(counter: TrafficCounter, bytes: number): void {
+  counter.count += 1;
+  counter.bytes += bytes;
 }
 
-function none(): Tally {
+function newTrafficCounter(): TrafficCounter {
   return { count: 0, bytes: 0 };
 }
 
-function newPacketTallies(): Readonly<Record<PacketKind, Tally>> {
-  return { ping: none(), "indirect-ping": none(), ack: none(), nack: none(), gossip: none() };
+function newPacketCounters(): Readonly<Record<PacketKind, TrafficCounter>> {
+  return {
+    ping: newTrafficCounter(),
+    "indirect-ping": newTrafficCounter(),
+    ack: newTrafficCounter(),
+    nack: newTrafficCounter(),
+    gossip: newTrafficCounter(),
+  };
 }
 
-function newStreamTallies(): Readonly<Record<StreamMessage["kind"], Tally>> {
-  return { "push-pull": none(), ping: none(), ack: none(), user: none(), error: none() };
+function newStreamCounters(): Readonly<Record<StreamMessage["kind"], TrafficCounter>> {
+  return {
+    "push-pull": newTrafficCounter(),
+    ping: newTrafficCounter(),
+    ack: newTrafficCounter(),
+    user: newTrafficCounter(),
+    error: newTrafficCounter(),
+  };
 }

@@ -1,23 +1,23 @@
 import type { Instant, Millis } from "../base/units.js";
 import type { SwimContext } from "./context.js";
-import type { KnownMember, SwimMember } from "./member.js";
-import { packetRoom } from "./sender.js";
+import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
+import { packetBudgetBytes } from "./sender.js";
 
 /**
  * Maximum factor by which the fanout grows when the backlog of user broadcasts exceeds what one
  * tick can send. memberlist's fanout is fixed, so above a few hundred events per second its
  * messages are queued until they are too old to be accepted.
  */
-const haste = 4;
+const maxFanoutMult = 4;
 
 /** Burst size of the token bucket, in ticks' worth of packets. */
-const savedTurns = 3;
+const burstTicks = 3;
 
 /**
  * Length of the target cycle. The first tick includes the nearest ring neighbours, the second the
  * next nearest, and the third only random members.
  */
-const turnsInRound = 3;
+const ticksPerCycle = 3;
 
 /**
  * Disseminates broadcasts to a few members per tick (SWIM section 4.1): the ring {@link Neighbours}
@@ -35,100 +35,101 @@ const turnsInRound = 3;
 export class Gossiper {
   readonly #ctx: SwimContext;
   /** Time of the next tick or, while idle, of the first skipped tick. Undefined before `start`. */
-  #due: Instant | undefined;
-  #asleep = true;
-  readonly #allowance: Allowance;
+  #nextTickAt: Instant | undefined;
+  #idle = true;
+  readonly #tokens: TokenBucket;
   /** Position of the next tick within the cycle of {@link ticksPerCycle}. */
-  #turn = 0;
+  #cycleIndex = 0;
   /** Whether an eager send is scheduled for after the current input. */
-  #hurrying = false;
+  #eagerScheduled = false;
   /**
    * Time of the last tick, or of startup. It is in the past, so a timer set for it fires
    * immediately.
    */
-  #latest: Instant = 0;
+  #lastTickAt: Instant = 0;
 
   constructor(ctx: SwimContext) {
     this.#ctx = ctx;
     const { gossipInterval, gossipNodes } = ctx.config.timing;
-    this.#allowance = new Allowance(gossipNodes, gossipInterval, savedTurns * gossipNodes);
+    this.#tokens = new TokenBucket(gossipNodes, gossipInterval, burstTicks * gossipNodes);
     ctx.queue.onAdd = () => this.wake();
   }
 
   start(now: Instant): void {
     const { config, host } = this.#ctx;
-    this.#latest = now;
-    this.#due = now + host.random.next() * config.timing.gossipInterval;
-    if (this.#isNeeded()) this.wake();
+    this.#lastTickAt = now;
+    this.#nextTickAt = now + host.random.next() * config.timing.gossipInterval;
+    if (this.#hasBroadcasts()) this.wake();
   }
 
   /** Called when a new broadcast has been queued. */
   wake(): void {
-    const { config, host, thoroughness } = this.#ctx;
-    const due = this.#due;
+    const { config, host, gossipExtensions } = this.#ctx;
+    const due = this.#nextTickAt;
     if (due === undefined) return;
-    if (thoroughness.promptness && !this.#hurrying) {
-      this.#hurrying = true;
-      host.sendTimers.at(this.#latest, (now) => this.#hurry(now));
+    if (gossipExtensions.eagerGossip && !this.#eagerScheduled) {
+      this.#eagerScheduled = true;
+      host.sendTimers.at(this.#lastTickAt, (now) => this.#gossipEagerly(now));
     }
-    if (!this.#asleep) return;
-    this.#asleep = false;
+    if (!this.#idle) return;
+    this.#idle = false;
     // `due` may be in the past. The timer then supplies the current time, from which we compute the
     // next tick.
     host.sendTimers.at(due, (now) => {
       const { gossipInterval } = config.timing;
       const next = due + Math.ceil((now - due) / gossipInterval) * gossipInterval;
-      if (next <= now) this.#take(next, now);
-      else host.sendTimers.at(next, (then) => this.#take(next, then));
+      if (next <= now) this.#onTick(next, now);
+      else host.sendTimers.at(next, (time) => this.#onTick(next, time));
     });
   }
 
-  #hurry(now: Instant): void {
-    this.#hurrying = false;
-    if (!this.#isNeeded()) return;
-    const targets = this.#targets(now, 0, this.#ctx.config.timing.gossipNodes);
-    if (targets.length === 0 || !this.#allowance.take(now, targets.length)) return;
-    this.#turn = 1;
+  #gossipEagerly(now: Instant): void {
+    this.#eagerScheduled = false;
+    if (!this.#hasBroadcasts()) return;
+    const targets = this.#selectTargets(now, 0, this.#ctx.config.timing.gossipNodes);
+    if (targets.length === 0 || !this.#tokens.tryConsume(now, targets.length)) return;
+    this.#cycleIndex = 1;
     for (const target of targets) if (!this.#ctx.sender.gossip(target)) return;
   }
 
   /** Runs one gossip tick. Ticks that were missed because the driver ran late are skipped. */
-  #take(due: Instant, now: Instant): void {
+  #onTick(due: Instant, now: Instant): void {
     const { gossipInterval } = this.#ctx.config.timing;
     const next = due + gossipInterval * (Math.floor((now - due) / gossipInterval) + 1);
-    this.#due = next;
+    this.#nextTickAt = next;
     this.#gossip(now);
-    if (this.#isNeeded()) this.#ctx.host.sendTimers.at(next, (then) => this.#take(next, then));
-    else this.#asleep = true;
+    if (this.#hasBroadcasts())
+      this.#ctx.host.sendTimers.at(next, (time) => this.#onTick(next, time));
+    else this.#idle = true;
   }
 
-  #isNeeded(): boolean {
+  #hasBroadcasts(): boolean {
     const { delegate, queue } = this.#ctx;
-    return queue.length > 0 || delegate.broadcasts.waiting;
+    return queue.length > 0 || delegate.broadcasts.hasPending;
   }
 
   #gossip(now: Instant): void {
-    this.#latest = now;
+    this.#lastTickAt = now;
     const { config, delegate, sender } = this.#ctx;
-    if (!this.#isNeeded()) return;
+    if (!this.#hasBroadcasts()) return;
     const { gossipNodes } = config.timing;
-    const waiting = Math.ceil(delegate.broadcasts.waitingBytes / packetRoom(config));
-    const packets = Math.max(gossipNodes, Math.min(waiting, haste * gossipNodes));
-    const targets = this.#targets(now, this.#turn, packets);
-    this.#turn = (this.#turn + 1) % turnsInRound;
-    this.#allowance.spend(now, targets.length);
+    const backlogPackets = Math.ceil(delegate.broadcasts.pendingBytes / packetBudgetBytes(config));
+    const packets = Math.max(gossipNodes, Math.min(backlogPackets, maxFanoutMult * gossipNodes));
+    const targets = this.#selectTargets(now, this.#cycleIndex, packets);
+    this.#cycleIndex = (this.#cycleIndex + 1) % ticksPerCycle;
+    this.#tokens.consume(now, targets.length);
     for (const target of targets) if (!sender.gossip(target)) return;
   }
 
-  #targets(now: Instant, turn: number, count: number): readonly KnownMember[] {
-    const { config, local, members, neighbours, thoroughness } = this.#ctx;
-    const theirs = thoroughness.neighbours && turn < turnsInRound - 1;
-    const near = theirs ? neighbours.at(turn).slice(0, count) : [];
-    const others = members.pick(count - near.length, (member) => {
-      if (member === local || near.includes(member)) return false;
-      return hears(member, now, config.timing.gossipToTheDeadTime);
+  #selectTargets(now: Instant, cycleIndex: number, count: number): readonly ReadonlyMemberRecord[] {
+    const { config, local, members, neighbours, gossipExtensions } = this.#ctx;
+    const useNeighbours = gossipExtensions.neighbours && cycleIndex < ticksPerCycle - 1;
+    const neighbourTargets = useNeighbours ? neighbours.at(cycleIndex).slice(0, count) : [];
+    const randomTargets = members.sample(count - neighbourTargets.length, (member) => {
+      if (member === local || neighbourTargets.includes(member)) return false;
+      return isGossipTarget(member, now, config.timing.gossipToTheDeadTime);
     });
-    return [...near, ...others];
+    return [...neighbourTargets, ...randomTargets];
   }
 }
 
@@ -136,42 +137,45 @@ export class Gossiper {
  * Returns true if `member` should receive gossip. A dead member still does for
  * `gossipToTheDeadTime`, so that it can refute. A member that left does not.
  */
-function hears(member: SwimMember, now: Instant, graceTime: number): boolean {
-  if (member.state === "dead") return now - member.changedAt <= graceTime;
+function isGossipTarget(member: SwimMember, now: Instant, gossipToTheDeadTime: number): boolean {
+  if (member.state === "dead") return now - member.changedAt <= gossipToTheDeadTime;
   return member.state !== "left";
 }
 
 /** A token bucket that permits bursts of packets without exceeding a long-term rate. */
-export class Allowance {
+export class TokenBucket {
   readonly #burst: number;
-  readonly #perMilli: number;
-  #left: number;
-  #at: Instant = Number.NEGATIVE_INFINITY;
+  readonly #ratePerMilli: number;
+  #available: number;
+  #refilledAt: Instant = Number.NEGATIVE_INFINITY;
 
   /** Refills `count` tokens per `interval`, up to a capacity of `burst`. */
   constructor(count: number, interval: Millis, burst: number) {
     this.#burst = burst;
-    this.#perMilli = count / interval;
-    this.#left = burst;
+    this.#ratePerMilli = count / interval;
+    this.#available = burst;
   }
 
   /** Consumes `count` tokens. Returns false and consumes nothing if too few are available. */
-  take(now: Instant, count: number): boolean {
-    this.#fill(now);
-    if (this.#left < count) return false;
-    this.#left -= count;
+  tryConsume(now: Instant, count: number): boolean {
+    this.#refill(now);
+    if (this.#available < count) return false;
+    this.#available -= count;
     return true;
   }
 
   /** Consumes `count` tokens unconditionally. The balance never drops below zero. */
-  spend(now: Instant, count: number): void {
-    this.#fill(now);
-    this.#left = Math.max(0, this.#left - count);
+  consume(now: Instant, count: number): void {
+    this.#refill(now);
+    this.#available = Math.max(0, this.#available - count);
   }
 
-  #fill(now: Instant): void {
-    if (now <= this.#at) return;
-    this.#left = Math.min(this.#burst, this.#left + (now - this.#at) * this.#perMilli);
-    this.#at = now;
+  #refill(now: Instant): void {
+    if (now <= this.#refilledAt) return;
+    this.#available = Math.min(
+      this.#burst,
+      this.#available + (now - this.#refilledAt) * this.#ratePerMilli,
+    );
+    this.#refilledAt = now;
   }
 }

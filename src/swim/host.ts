@@ -43,21 +43,21 @@ export interface Host {
    * Called when a suspicion starts or is refuted. This happens while an input is being handled, so
    * the driver must defer any queries to the core.
    */
-  readonly noteSuspicion?: () => void;
+  readonly onSuspicionChange?: () => void;
   readonly meter: Meter;
   /** Receives failure detector events. Called synchronously while an input is being handled. */
   readonly observe?: ((observation: Observation) => void) | undefined;
 }
 
-export type ClaimSource = "gossip" | "exchange" | "join";
+export type UpdateSource = "gossip" | "exchange" | "join";
 
 /** A peer's record that associates the local node's name with a different address. */
-export interface Rival extends Omit<SwimMember, "changedAt" | "name"> {
+export interface LocalNameConflict extends Omit<SwimMember, "changedAt" | "name"> {
   /**
    * How the record arrived: by gossip, in a periodic push/pull, or in the push/pull of our own
    * join.
    */
-  readonly source: ClaimSource;
+  readonly source: UpdateSource;
 }
 
 /** Receives membership changes, like memberlist's EventDelegate. */
@@ -82,9 +82,9 @@ interface MemberListener {
  */
 interface UserBroadcasts {
   /** Whether {@link take} has anything to return. */
-  readonly waiting: boolean;
+  readonly hasPending: boolean;
   /** Number of packet bytes needed to transmit every pending message once. */
-  readonly waitingBytes: number;
+  readonly pendingBytes: number;
   /** Returns messages that fit in `budget` bytes, counting `overhead` bytes for each. */
   take(overhead: number, budget: number): readonly Bytes[];
 }
@@ -110,7 +110,7 @@ export interface Delegate {
    * Merges a peer's user state from a push/pull. `isLocalJoin` is true if {@link Swim.join}
    * initiated it.
    */
-  mergeRemoteState(now: Instant, state: Bytes, join: boolean, ours: boolean): void;
+  mergeRemoteState(now: Instant, state: Bytes, join: boolean, isLocalJoin: boolean): void;
   /**
    * Called when an alive message places `existing` at the address `claimed` and both addresses
    * respond to that name. The message is not applied. Repeats at most once a minute while such
@@ -121,5 +121,5 @@ export interface Delegate {
    * Called for each record that places the local name at another address, before that address has
    * been probed. During a push/pull, it may be called before all members have been merged.
    */
-  handleRival(now: Instant, rival: Rival): void;
+  handleLocalNameConflict(now: Instant, conflict: LocalNameConflict): void;
 }

@@ -2,53 +2,53 @@ import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import { lruSet } from "../base/collections.js";
 import { type Instant, minutes } from "../base/units.js";
 import type { Alive } from "../wire/swim-messages.js";
-import { type Asking, askAtEach } from "./asking.js";
+import { type NameProbe, probeNameAtAll } from "./asking.js";
 import type { SwimBaseContext } from "./base-context.js";
-import type { KnownMember, SwimMember } from "./member.js";
+import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
 
 /**
  * Maximum number of concurrent verifications. Further alive messages are dropped, and gossip
  * redelivers them.
  */
-const maxInquiries = 64;
+const maxVerifications = 64;
 
 /** Maximum number of cached probe results. The oldest is evicted first. */
-const maxFindings = 256;
+const maxCachedResults = 256;
 
 /** Number of gossip intervals for which a "no response" result stays valid. */
-const silentRounds = 10;
+const noResponseTtlIntervals = 10;
 
 /**
  * Minimum time between reports of the same conflict, whose alive message is retransmitted many
  * times.
  */
-const quietPeriod = minutes(1);
+const conflictReportInterval = minutes(1);
 
 /**
  * Maximum number of conflicts reported per {@link conflictReportInterval}. An attacker could use a
  * new address in every packet.
  */
-const maxPairs = 256;
+const maxReportedConflicts = 256;
 
 /** Receives the outcome of an address verification. */
-interface InquiryListener {
+interface VerificationListener {
   /**
    * Called when `member` no longer responds at its old address, so the alive message should be
    * applied.
    */
-  handleMove(now: Instant, known: KnownMember, claim: Alive): void;
+  handleMove(now: Instant, member: ReadonlyMemberRecord, alive: Alive): void;
   /**
    * Called when the member moved, left or was reaped during the verification, so the message must
    * be evaluated again.
    */
-  reconsider(now: Instant, claim: Alive): void;
+  reevaluate(now: Instant, alive: Alive): void;
 }
 
 /** The cached result of probing a member's recorded address. */
-interface InquiryResult {
+interface VerificationResult {
   readonly address: Address;
   readonly answered: boolean;
-  readonly until: Instant;
+  readonly expiresAt: Instant;
 }
 
 /**
@@ -65,129 +65,147 @@ interface InquiryResult {
  * A live node that is unreachable for the duration of the probe can lose its name to a duplicate.
  * Setting `SwimConfig.verifyAddressChanges` to false disables the extension.
  */
-export class Inquiries {
+export class AddressChangeVerifier {
   readonly #ctx: SwimBaseContext;
-  readonly #asking: Asking;
-  readonly #conflicts = new Conflicts();
+  readonly #nameProbe: NameProbe;
+  readonly #conflictLimiter = new ConflictRateLimiter();
   /**
    * The alive message with the highest incarnation for each name being verified. Bounded by {@link
    * maxVerifications}.
    */
-  readonly #open = new Map<string, Alive>();
+  readonly #pending = new Map<string, Alive>();
   /** Cached probe results by name, oldest first. Bounded by {@link maxCachedResults}. */
-  readonly #findings = new Map<string, InquiryResult>();
+  readonly #results = new Map<string, VerificationResult>();
 
-  constructor(ctx: SwimBaseContext, asking: Asking) {
+  constructor(ctx: SwimBaseContext, nameProbe: NameProbe) {
     this.#ctx = ctx;
-    this.#asking = asking;
+    this.#nameProbe = nameProbe;
   }
 
   /** Number of verifications in progress. */
   get size(): number {
-    return this.#open.size;
+    return this.#pending.size;
   }
 
   /**
    * Verifies an alive message that gives `member` a new address. `member` must be a remote member
    * that has not left.
    */
-  inquire(now: Instant, known: KnownMember, claim: Alive, listener: InquiryListener): void {
+  verify(
+    now: Instant,
+    member: ReadonlyMemberRecord,
+    alive: Alive,
+    listener: VerificationListener,
+  ): void {
     const { counters, host, members } = this.#ctx;
-    const finding = this.#findingAbout(now, known);
-    if (finding?.answered === true) return;
-    if (finding !== undefined && claim.incarnation > known.incarnation) {
-      listener.handleMove(now, known, claim);
+    const cached = this.#getCachedResult(now, member);
+    if (cached?.answered === true) return;
+    if (cached !== undefined && alive.incarnation > member.incarnation) {
+      listener.handleMove(now, member, alive);
       return;
     }
-    const open = this.#open.get(known.name);
-    if (open !== undefined) {
-      if (claim.incarnation > open.incarnation) this.#open.set(known.name, claim);
+    const pending = this.#pending.get(member.name);
+    if (pending !== undefined) {
+      if (alive.incarnation > pending.incarnation) this.#pending.set(member.name, alive);
       return;
     }
-    if (this.#open.size >= maxInquiries) {
-      host.log.debug({ member: known.name }, "too many members are inquired for");
+    if (this.#pending.size >= maxVerifications) {
+      host.log.debug({ member: member.name }, "too many members are inquired for");
       return;
     }
     counters.inquiries += 1;
     // Use the mutable record, whose identity is stable, so that it can be compared with the table
     // entry afterwards.
-    this.#begin(now, members.own(known), claim, listener);
+    this.#startVerification(now, members.getMutable(member), alive, listener);
   }
 
-  #begin(now: Instant, known: KnownMember, first: Alive, listener: InquiryListener): void {
+  #startVerification(
+    now: Instant,
+    member: ReadonlyMemberRecord,
+    first: Alive,
+    listener: VerificationListener,
+  ): void {
     const { host, members } = this.#ctx;
-    const { address: heldAt, name } = known;
-    const claimedAt = { ip: first.ip, port: first.port };
-    this.#open.set(name, first);
-    const addresses = { held: formatAddress(heldAt), claimed: formatAddress(claimedAt) };
+    const { address: oldAddress, name } = member;
+    const newAddress = { ip: first.ip, port: first.port };
+    this.#pending.set(name, first);
+    const addresses = { held: formatAddress(oldAddress), claimed: formatAddress(newAddress) };
     host.log.debug({ member: name, ...addresses }, "member is claimed to be elsewhere");
-    askAtEach(this.#asking, now, name, [heldAt, claimedAt], (then, answers) => {
-      const [heldAnswers = false, claimedAnswers] = answers;
-      const claim = this.#open.get(name) ?? first;
-      this.#open.delete(name);
-      this.#remember(then, known, heldAt, heldAnswers);
-      const isHeldThere = members.get(name) === known && sameAddress(known.address, heldAt);
-      const isThere = claimedAnswers && sameAddress(claim, claimedAt);
-      if (!isHeldThere || known.state === "left") {
-        listener.reconsider(then, claim);
-      } else if (heldAnswers) {
-        if (isThere) this.#reportConflict(then, known, claim);
+    probeNameAtAll(this.#nameProbe, now, name, [oldAddress, newAddress], (time, results) => {
+      const [oldResponded = false, newResponded] = results;
+      const alive = this.#pending.get(name) ?? first;
+      this.#pending.delete(name);
+      this.#cacheResult(time, member, oldAddress, oldResponded);
+      const isUnchanged = members.get(name) === member && sameAddress(member.address, oldAddress);
+      const isAtNewAddress = newResponded && sameAddress(alive, newAddress);
+      if (!isUnchanged || member.state === "left") {
+        listener.reevaluate(time, alive);
+      } else if (oldResponded) {
+        if (isAtNewAddress) this.#reportConflict(time, member, alive);
         else host.log.debug({ member: name }, "member answers where it is held, and nowhere else");
-      } else if (isThere || claim.incarnation > known.incarnation) {
-        listener.handleMove(then, known, claim);
+      } else if (isAtNewAddress || alive.incarnation > member.incarnation) {
+        listener.handleMove(time, member, alive);
       } else {
         host.log.debug({ member: name }, "member answers nowhere, and the claim is not newer");
       }
     });
   }
 
-  #reportConflict(now: Instant, known: KnownMember, claim: Alive): void {
+  #reportConflict(now: Instant, member: ReadonlyMemberRecord, alive: Alive): void {
     const { counters, delegate, host } = this.#ctx;
     counters.conflicts += 1;
-    if (!this.#conflicts.isNews(now, known, claim)) return;
-    const mine = formatAddress(known.address);
-    const theirs = formatAddress(claim);
-    host.observe?.({ kind: "contested", node: known.name, held: mine, claimed: theirs });
+    if (!this.#conflictLimiter.shouldReport(now, member, alive)) return;
+    const mine = formatAddress(member.address);
+    const theirs = formatAddress(alive);
+    host.observe?.({ kind: "contested", node: member.name, held: mine, claimed: theirs });
     host.log.error(
-      { member: known.name, mine, theirs },
-      `Conflicting address for ${known.name}. Mine: ${mine} Theirs: ${theirs} Old state: ${known.state}`,
+      { member: member.name, mine, theirs },
+      `Conflicting address for ${member.name}. Mine: ${mine} Theirs: ${theirs} Old state: ${member.state}`,
     );
-    delegate.handleConflict(known, { ip: claim.ip, port: claim.port });
+    delegate.handleConflict(member, { ip: alive.ip, port: alive.port });
   }
 
-  #remember(now: Instant, { name }: KnownMember, address: Address, answered: boolean): void {
+  #cacheResult(
+    now: Instant,
+    { name }: ReadonlyMemberRecord,
+    address: Address,
+    answered: boolean,
+  ): void {
     const { gossipInterval, probeInterval } = this.#ctx.config.timing;
     // Cache the result so that forged alive messages cannot trigger a probe each.
-    const until = now + (answered ? probeInterval : silentRounds * gossipInterval);
-    lruSet(this.#findings, name, { address, answered, until }, maxFindings);
+    const expiresAt = now + (answered ? probeInterval : noResponseTtlIntervals * gossipInterval);
+    lruSet(this.#results, name, { address, answered, expiresAt }, maxCachedResults);
   }
 
-  #findingAbout(now: Instant, { address, name }: KnownMember): InquiryResult | undefined {
-    const finding = this.#findings.get(name);
-    if (finding === undefined) return undefined;
-    if (now < finding.until && sameAddress(finding.address, address)) return finding;
-    this.#findings.delete(name);
+  #getCachedResult(
+    now: Instant,
+    { address, name }: ReadonlyMemberRecord,
+  ): VerificationResult | undefined {
+    const cached = this.#results.get(name);
+    if (cached === undefined) return undefined;
+    if (now < cached.expiresAt && sameAddress(cached.address, address)) return cached;
+    this.#results.delete(name);
     return undefined;
   }
 }
 
 /** Rate-limits reports of name conflicts, in which two addresses use the same name. */
-export class Conflicts {
+export class ConflictRateLimiter {
   /**
    * Time at which each conflict was last reported, oldest first. Bounded by {@link
    * maxReportedConflicts}.
    */
-  readonly #told = new Map<string, Instant>();
+  readonly #reportedAt = new Map<string, Instant>();
 
   /** Returns true if this conflict has not been reported recently, and records it as reported. */
-  isNews(now: Instant, existing: SwimMember, claimed: Address): boolean {
-    for (const [pair, since] of this.#told) {
-      if (now - since < quietPeriod) break;
-      this.#told.delete(pair);
+  shouldReport(now: Instant, existing: SwimMember, claimed: Address): boolean {
+    for (const [pair, reportedAt] of this.#reportedAt) {
+      if (now - reportedAt < conflictReportInterval) break;
+      this.#reportedAt.delete(pair);
     }
     const pair = `${formatAddress(existing.address)} ${formatAddress(claimed)} ${existing.name}`;
-    if (this.#told.has(pair) || this.#told.size >= maxPairs) return false;
-    this.#told.set(pair, now);
+    if (this.#reportedAt.has(pair) || this.#reportedAt.size >= maxReportedConflicts) return false;
+    this.#reportedAt.set(pair, now);
     return true;
   }
 }

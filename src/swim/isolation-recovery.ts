@@ -1,8 +1,8 @@
 import type { Instant } from "../base/units.js";
-import { deadClaim } from "./accusations.js";
+import { createDeadMessage } from "./accusations.js";
 import type { SwimContext } from "./context.js";
 import { type PrivateVerdict, silentProbeIntervals } from "./isolation.js";
-import { exchangeWithAnyMember } from "./push-pull.js";
+import { pushPullWithRandomPeer } from "./push-pull.js";
 
 /**
  * Number of pings that a privately dead member may miss, once we are reconnected, before it is
@@ -37,11 +37,11 @@ export class IsolationRecovery {
     if (!Number.isFinite(isolation.lastContact) && !isolation.hasPrivateState) return;
     // A member that was suspected before the silence may have refuted during it.
     for (const { suspicion } of members.all()) suspicion?.postponeOnce(now + silence);
-    for (const verdict of this.#verdicts()) verdict.attempts = 0;
+    for (const verdict of this.#getVerdicts()) verdict.attempts = 0;
     this.#generation += 1;
     const generation = this.#generation;
     // Defer the first round until the packet that ended the isolation has been handled.
-    host.sendTimers.at(now, (then) => this.#runRound(then, generation, 0));
+    host.sendTimers.at(now, (time) => this.#runRound(time, generation, 0));
   }
 
   #runRound(now: Instant, generation: number, round: number): void {
@@ -51,7 +51,7 @@ export class IsolationRecovery {
     // We are isolated again. The verdicts stay private until the next recovery.
     if (isolation.silentSince(now - silentProbeIntervals * probeInterval)) return;
     const pending: PrivateVerdict[] = [];
-    for (const verdict of this.#verdicts()) {
+    for (const verdict of this.#getVerdicts()) {
       if (verdict.attempts < maxAttempts) pending.push(verdict);
       else isolation.confirmVerdict(verdict);
     }
@@ -60,9 +60,9 @@ export class IsolationRecovery {
     if (round < maxAttempts) {
       // After the probe timeout, the members that responded are alive again, so there is a peer to
       // pick.
-      host.sendTimers.at(now + probeTimeout, (then) => exchangeWithAnyMember(this.#ctx, then));
+      host.sendTimers.at(now + probeTimeout, (time) => pushPullWithRandomPeer(this.#ctx, time));
     }
-    host.sendTimers.at(now + probeInterval, (then) => this.#runRound(then, generation, round + 1));
+    host.sendTimers.at(now + probeInterval, (time) => this.#runRound(time, generation, round + 1));
   }
 
   /**
@@ -74,19 +74,23 @@ export class IsolationRecovery {
     const { acks, config, host, isolation, sender } = this.#ctx;
     const { member } = verdict;
     verdict.attempts += 1;
-    const seq = acks.expect({
+    const seq = acks.register({
       handleAck: () => {
-        acks.forget(seq);
+        acks.unregister(seq);
         if (member.state !== "dead" || !isolation.isPrivate(member)) return;
         // The member may not gossip to us, so the ack to this ping has to piggyback its refutation.
-        sender.tell([member], deadClaim(this.#ctx, member), sender.ping(seq, member.name));
+        sender.sendToEach(
+          [member],
+          createDeadMessage(this.#ctx, member),
+          sender.ping(seq, member.name),
+        );
       },
     });
-    sender.sendAlone(member.address, sender.ping(seq, member.name));
-    host.timers.at(now + config.timing.probeInterval, () => acks.forget(seq));
+    sender.sendBare(member.address, sender.ping(seq, member.name));
+    host.timers.at(now + config.timing.probeInterval, () => acks.unregister(seq));
   }
 
-  #verdicts(): PrivateVerdict[] {
+  #getVerdicts(): PrivateVerdict[] {
     const { isolation, members } = this.#ctx;
     return isolation.privateVerdicts((name) => members.get(name));
   }

@@ -1,5 +1,5 @@
 import type { Instant } from "../base/units.js";
-import type { KnownMember, MemberRecord } from "./member.js";
+import type { MemberRecord, ReadonlyMemberRecord } from "./member.js";
 
 /*
  * Isolation check: an extension of SWIM that Serf does not have. It adds nothing to the wire
@@ -77,24 +77,24 @@ export class Isolation {
   }
 
   /** Returns true if the member is suspect or dead only on evidence gathered in isolation. */
-  isPrivate(member: KnownMember): boolean {
-    if (member.suspicion?.unheard === true) return true;
+  isPrivate(member: ReadonlyMemberRecord): boolean {
+    if (member.suspicion?.whileIsolated === true) return true;
     const verdict = this.#verdicts.get(member.name);
     return verdict !== undefined && isCurrent(verdict, member);
   }
 
-  noteSuspect(name: string): void {
+  addPrivateSuspect(name: string): void {
     this.#suspects.push(name);
   }
 
-  noteVerdict(now: Instant, member: MemberRecord): void {
+  addPrivateVerdict(now: Instant, member: MemberRecord): void {
     this.#verdicts.set(member.name, { member, declaredAt: now, attempts: 0 });
   }
 
   /** Returns the private verdicts, after dropping those whose member has returned or been purged. */
-  privateVerdicts(lookUp: (name: string) => KnownMember | undefined): PrivateVerdict[] {
+  privateVerdicts(lookup: (name: string) => ReadonlyMemberRecord | undefined): PrivateVerdict[] {
     for (const [name, verdict] of this.#verdicts) {
-      if (!isCurrent(verdict, lookUp(name))) this.#verdicts.delete(name);
+      if (!isCurrent(verdict, lookup(name))) this.#verdicts.delete(name);
     }
     return [...this.#verdicts.values()];
   }
@@ -105,7 +105,7 @@ export class Isolation {
   }
 
   /** Records a contact, and returns the members whose suspicions it withdraws. */
-  end(now: Instant): readonly string[] {
+  recordContact(now: Instant): readonly string[] {
     this.#lastContact = now;
     const suspects = this.#suspects;
     if (suspects.length > 0) this.#suspects = [];
@@ -113,7 +113,7 @@ export class Isolation {
   }
 }
 
-function isCurrent(verdict: PrivateVerdict, member: KnownMember | undefined): boolean {
+function isCurrent(verdict: PrivateVerdict, member: ReadonlyMemberRecord | undefined): boolean {
   if (member !== verdict.member) return false;
   return member.state === "dead" && member.changedAt === verdict.declaredAt;
 }

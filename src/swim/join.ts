@@ -1,7 +1,7 @@
 import type { Address } from "../base/address.js";
 import type { Instant } from "../base/units.js";
 import type { SwimContext } from "./context.js";
-import { exchange } from "./push-pull.js";
+import { pushPull } from "./push-pull.js";
 
 /** The outcome of a join. It succeeded if at least one member was contacted. */
 export interface JoinResult {
@@ -25,16 +25,16 @@ export function joinAll(
   done: (result: JoinResult) => void,
 ): void {
   const failures: JoinFailure[] = [];
-  const next = (then: Instant, index: number): void => {
+  const joinNext = (time: Instant, index: number): void => {
     const address = targets[index];
     if (address === undefined) {
       done({ contacted: targets.length - failures.length, failures });
       return;
     }
-    exchange(ctx, then, address, true, (later, reason) => {
+    pushPull(ctx, time, address, true, (finishedAt, reason) => {
       if (reason !== undefined) failures.push({ address, reason });
-      next(later, index + 1);
+      joinNext(finishedAt, index + 1);
     });
   };
-  next(now, 0);
+  joinNext(now, 0);
 }

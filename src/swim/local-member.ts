@@ -5,22 +5,22 @@ import { maxMetaBytes } from "../wire/limits.js";
 import { emptyBytes } from "../wire/plain-bytes.js";
 import type { Alive, PushNodeState } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
-import type { ClaimSource } from "./host.js";
-import type { KnownMember, SwimMember } from "./member.js";
+import type { UpdateSource } from "./host.js";
+import type { ReadonlyMemberRecord, SwimMember } from "./member.js";
 import type { Sender } from "./sender.js";
 
-type LocalMemberNeeds = SwimBaseContext & { readonly sender: Sender };
+type LocalMemberDeps = SwimBaseContext & { readonly sender: Sender };
 
 /** A previous address of the local node that some member still has on record. */
-export type FormerPlace = Pick<SwimMember, "address" | "meta" | "versions">;
+export type PreviousAddress = Pick<SwimMember, "address" | "meta" | "versions">;
 
 /**
  * Maximum number of members that are sent a message directly in one batch. The rest receive it by
  * gossip.
  */
-const maxTold = 256;
+const maxDirectRecipients = 256;
 
-const highestIncarnation = 0xffff_ffff;
+const maxIncarnation = 0xffff_ffff;
 
 /** Broadcasts the local node's own state. Only the local node may increment its incarnation. */
 export class LocalMember {
@@ -30,16 +30,16 @@ export class LocalMember {
    * Whether any member has had our name at another address. Once set, each refutation skips an
    * incarnation, which leaves one free for {@link releaseAddress}.
    */
-  #contested = false;
+  #hadNameConflict = false;
   /**
    * Until this time the local node is hidden from push/pull: it starts no periodic ones and omits
    * itself from its responses.
    */
   hiddenUntil: Instant = Number.NEGATIVE_INFINITY;
 
-  readonly #ctx: LocalMemberNeeds;
+  readonly #ctx: LocalMemberDeps;
 
-  constructor(ctx: LocalMemberNeeds) {
+  constructor(ctx: LocalMemberDeps) {
     this.#ctx = ctx;
   }
 
@@ -47,12 +47,12 @@ export class LocalMember {
    * Adds the local node to the member table at incarnation 1 and broadcasts it. Does nothing if the
    * table was prepopulated, because all members then know the node already.
    */
-  introduce(now: Instant, meta: Bytes): void {
+  setAlive(now: Instant, meta: Bytes): void {
     const { delegate, local, members } = this.#ctx;
     if (members.get(local.name) === local) return;
     members.add(local);
     members.setState(local, "alive", now);
-    this.#spreadAnew(meta);
+    this.#broadcastAlive(meta);
     delegate.membership.handleJoin(now, local);
   }
 
@@ -60,11 +60,14 @@ export class LocalMember {
    * Adopts the 4- or 16-byte encoding under which the cluster knows our IPv4 address from before a
    * restart. Serf agents would treat the other encoding as a different address.
    */
-  heedForm({ incarnation, ip, node, port }: Omit<Alive, "kind">, source: ClaimSource): void {
+  adoptIpEncoding(
+    { incarnation, ip, node, port }: Omit<Alive, "kind">,
+    source: UpdateSource,
+  ): void {
     const { local } = this.#ctx;
     if (node !== local.name || sameBytes(local.address.ip, ip)) return;
-    const isNews = source === "join" || incarnation >= local.incarnation;
-    if (isNews && sameAddress(local.address, { ip, port })) local.address = { ip, port };
+    const isCurrent = source === "join" || incarnation >= local.incarnation;
+    if (isCurrent && sameAddress(local.address, { ip, port })) local.address = { ip, port };
   }
 
   /**
@@ -74,32 +77,32 @@ export class LocalMember {
   move(now: Instant, address: Address): void {
     const { delegate, host, local, neighbours } = this.#ctx;
     if (this.leaving || sameAddress(local.address, address)) return;
-    const before = this.#claim();
+    const before = this.#aliveMessage();
     local.address = address;
-    neighbours.move();
-    this.#spreadAnew(local.meta);
+    neighbours.invalidate();
+    this.#broadcastAlive(local.meta);
     const [from, to] = [formatAddress(before), formatAddress(address)];
     host.observe?.({ kind: "moved", node: local.name, from, to, incarnation: local.incarnation });
     delegate.membership.handleUpdate(now, local);
-    this.meetRival(now, { ...before, state: "alive" }, "exchange");
+    this.reportNameConflict(now, { ...before, state: "alive" }, "exchange");
   }
 
   /** Notifies the delegate that a member has the local name on record at another address. */
-  meetRival(now: Instant, held: PushNodeState, source: ClaimSource): void {
+  reportNameConflict(now: Instant, record: PushNodeState, source: UpdateSource): void {
     const { delegate } = this.#ctx;
-    const { incarnation, ip, meta = emptyBytes, port, state, versions } = held;
+    const { incarnation, ip, meta = emptyBytes, port, state, versions } = record;
     const address = { ip, port };
-    this.#contested = true;
-    delegate.handleRival(now, { address, incarnation, meta, versions, state, source });
+    this.#hadNameConflict = true;
+    delegate.handleLocalNameConflict(now, { address, incarnation, meta, versions, state, source });
   }
 
   /**
    * Broadcasts `meta` with a new incarnation. `onFinished` is passed to {@link Sender.broadcast}.
    */
-  update(now: Instant, meta: Bytes, finished: () => void): void {
+  update(now: Instant, meta: Bytes, onFinished: () => void): void {
     const { delegate, local } = this.#ctx;
     const changed = !sameBytes(local.meta, meta);
-    this.#spreadAnew(meta, finished);
+    this.#broadcastAlive(meta, onFinished);
     if (changed) delegate.membership.handleUpdate(now, local);
   }
 
@@ -110,35 +113,41 @@ export class LocalMember {
    * As in memberlist, the broadcast is keyed by our address instead of our name, so that it does
    * not invalidate a broadcast queued under the name.
    */
-  refute(accused: number): void {
+  refute(accusedIncarnation: number): void {
     const { awareness, counters, local, sender } = this.#ctx;
     counters.refutations += 1;
     awareness.apply(1);
-    local.incarnation = refutingIncarnation(local.incarnation, accused + (this.#contested ? 1 : 0));
-    sender.spread(this.#claim(), formatIp(local.address.ip));
+    local.incarnation = refutingIncarnation(
+      local.incarnation,
+      accusedIncarnation + (this.#hadNameConflict ? 1 : 0),
+    );
+    sender.broadcast(this.#aliveMessage(), formatIp(local.address.ip));
   }
 
   /**
    * Broadcasts an alive message at least two incarnations above `remoteIncarnation`, leaving one
    * free for {@link releaseAddress}.
    */
-  reassert(held: number): void {
+  reassert(remoteIncarnation: number): void {
     const { local, sender } = this.#ctx;
     if (this.leaving) return;
-    local.incarnation = refutingIncarnation(local.incarnation, held + 1);
-    sender.spread(this.#claim(), local.name);
+    local.incarnation = refutingIncarnation(local.incarnation, remoteIncarnation + 1);
+    sender.broadcast(this.#aliveMessage(), local.name);
   }
 
   /** Sends our alive message directly to up to {@link maxDirectRecipients} members. */
   announce(): void {
     const { local, members, sender } = this.#ctx;
     if (this.leaving) return;
-    const told = members.pick(maxTold, (one) => one !== local && one.state !== "left");
-    sender.tell(told, this.#claim());
+    const recipients = members.sample(
+      maxDirectRecipients,
+      (member) => member !== local && member.state !== "left",
+    );
+    sender.sendToEach(recipients, this.#aliveMessage());
   }
 
   announceTo(names: Iterable<string>): void {
-    this.#ctx.sender.tell(this.othersNamed(names), this.#claim());
+    this.#ctx.sender.sendToEach(this.findPeers(names), this.#aliveMessage());
   }
 
   /**
@@ -147,47 +156,47 @@ export class LocalMember {
    * message precedes it. Both use our incarnation minus one, so members that know our current
    * address ignore them.
    */
-  release(name: string, place: FormerPlace): void {
+  releaseAddress(name: string, previous: PreviousAddress): void {
     const { local, sender } = this.#ctx;
     const incarnation = local.incarnation - 1;
-    const { address, meta, versions } = place;
+    const { address, meta, versions } = previous;
     const { ip, port } = address;
-    const back = { ...this.#claim(), incarnation, ip, port, meta, versions };
+    const alive = { ...this.#aliveMessage(), incarnation, ip, port, meta, versions };
     const left = { kind: "dead", node: local.name, incarnation, from: local.name } as const;
-    sender.tell(this.othersNamed([name]), back, left);
+    sender.sendToEach(this.findPeers([name]), alive, left);
   }
 
   /**
    * Yields the remote members with the given names, up to {@link maxDirectRecipients}. Yields
    * nothing once the node is leaving.
    */
-  *othersNamed(names: Iterable<string>): Iterable<KnownMember> {
+  *findPeers(names: Iterable<string>): Iterable<ReadonlyMemberRecord> {
     const { local, members } = this.#ctx;
     if (this.leaving) return;
-    let told = 0;
+    let count = 0;
     for (const name of names) {
       const member = members.get(name);
       if (member === undefined || member === local) continue;
       if (sameAddress(member.address, local.address)) continue;
-      if (told >= maxTold) return;
-      told += 1;
+      if (count >= maxDirectRecipients) return;
+      count += 1;
       yield member;
     }
   }
 
   /** Builds an alive message from the local node's current state. */
-  #claim(): Alive {
+  #aliveMessage(): Alive {
     const { address, incarnation, meta, name, versions } = this.#ctx.local;
     const { ip, port } = address;
     return { kind: "alive", node: name, incarnation, ip, port, meta, versions };
   }
 
-  #spreadAnew(meta: Bytes, finished?: () => void): void {
+  #broadcastAlive(meta: Bytes, onFinished?: () => void): void {
     const { local, sender } = this.#ctx;
     assert(meta.length <= maxMetaBytes, "the layer above keeps the meta within its limit");
     local.incarnation = refutingIncarnation(local.incarnation, 0);
     local.meta = meta;
-    sender.spread(this.#claim(), local.name, finished);
+    sender.broadcast(this.#aliveMessage(), local.name, onFinished);
   }
 }
 
@@ -195,6 +204,6 @@ export class LocalMember {
  * Returns an incarnation that overrides an accusation at `accused`. Incarnations are uint32, so an
  * accusation at the maximum value, which can only be forged, cannot be refuted.
  */
-export function refutingIncarnation(own: number, accused: number): number {
-  return Math.min(Math.max(own, accused) + 1, highestIncarnation);
+export function refutingIncarnation(current: number, accused: number): number {
+  return Math.min(Math.max(current, accused) + 1, maxIncarnation);
 }

@@ -9,15 +9,15 @@ import { defaultPushPullCodec, type PushPullCodec } from "./push-pull-codec.js";
 export interface MemberStore {
   readonly records: RecordMap<MemberRecord>;
   /** The same members as in `records`, in probe order. */
-  readonly ring: Ring;
+  readonly ring: ProbeRing;
   readonly codec: PushPullCodec;
 }
 
 /** An indexable list of members that can be shuffled in place to produce the probe order. */
-export interface Ring {
+export interface ProbeRing {
   readonly length: number;
-  at(place: number): MemberRecord;
-  swap(one: number, other: number): void;
+  at(index: number): MemberRecord;
+  swap(a: number, b: number): void;
   /** Appends a member. */
   push(record: MemberRecord): void;
   /** Removes the members for which `keep` returns false. The remaining members may be reordered. */
@@ -25,21 +25,21 @@ export interface Ring {
 }
 
 /** A {@link ProbeRing} backed by a plain array. */
-class ArrayRing implements Ring {
+class ArrayRing implements ProbeRing {
   #records: MemberRecord[] = [];
 
   get length(): number {
     return this.#records.length;
   }
 
-  at(place: number): MemberRecord {
-    return this.#records[place] as MemberRecord;
+  at(index: number): MemberRecord {
+    return this.#records[index] as MemberRecord;
   }
 
-  swap(one: number, other: number): void {
-    const held = this.at(one);
-    this.#records[one] = this.at(other);
-    this.#records[other] = held;
+  swap(a: number, b: number): void {
+    const swapped = this.at(a);
+    this.#records[a] = this.at(b);
+    this.#records[b] = swapped;
   }
 
   push(record: MemberRecord): void {
@@ -52,6 +52,6 @@ class ArrayRing implements Ring {
 }
 
 /** Creates an empty, unshared store. */
-export function emptyStore(): MemberStore {
+export function createMemberStore(): MemberStore {
   return { records: new OwnedRecordMap(), ring: new ArrayRing(), codec: defaultPushPullCodec };
 }

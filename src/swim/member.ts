@@ -25,19 +25,19 @@ export interface SwimMember {
   readonly changedAt: Instant;
 }
 
-const maxLength = 128;
+const maxNodeNameLength = 128;
 
-export function isGone(member: Pick<SwimMember, "state">): boolean {
+export function isDeadOrLeft(member: Pick<SwimMember, "state">): boolean {
   return member.state === "dead" || member.state === "left";
 }
 
 /** Returns true if the member supports the given memberlist protocol version. */
-export function understands(member: SwimMember, version: number): boolean {
+export function supportsProtocol(member: SwimMember, version: number): boolean {
   return (member.versions[1] ?? 0) >= version;
 }
 
 /** Converts a member to its push/pull entry. */
-export function asPushed(member: SwimMember): PushNodeState {
+export function toPushNodeState(member: SwimMember): PushNodeState {
   const { address, incarnation, meta, name, state, versions } = member;
   return { node: name, incarnation, ip: address.ip, port: address.port, meta, state, versions };
 }
@@ -52,16 +52,16 @@ export interface MemberRecord extends Mutable<SwimMember> {
    * The last alive message applied to this member. Most incoming alive messages are duplicates of
    * it.
    */
-  believed?: Alive | undefined;
+  lastAlive?: Alive | undefined;
 }
 
 /** A member record that may be shared with other nodes in the same process. */
-export type KnownMember = Readonly<MemberRecord>;
+export type ReadonlyMemberRecord = Readonly<MemberRecord>;
 
 /** The local state against which a membership update is evaluated. */
-export interface ClaimContext {
+export interface UpdateContext {
   /** The current record of the member that the update is about, if any. */
-  readonly known: SwimMember | undefined;
+  readonly member: SwimMember | undefined;
   /** Whether the update is about the local node. */
   readonly local: boolean;
   /** Whether the local node has started to leave. */
@@ -74,7 +74,7 @@ type Mutable<T> = { -readonly [Field in keyof T]: T[Field] };
  * Creates a record for a new member. It starts out dead, so that applying its first alive message
  * counts as a join.
  */
-export function newRecord(
+export function createMemberRecord(
   now: Instant,
   { address, meta, name, versions }: Pick<SwimMember, "address" | "meta" | "name" | "versions">,
 ): MemberRecord {
@@ -87,7 +87,7 @@ export function newRecord(
     state: "dead",
     changedAt: now,
     suspicion: undefined,
-    believed: undefined,
+    lastAlive: undefined,
   };
 }
 
@@ -95,13 +95,13 @@ export function newRecord(
  * Checks a name against the rules of Serf's `ValidateNodeNames` option. Returns an error message,
  * or undefined if the name is valid. Without that option, any name is allowed.
  */
-export function nodeNameFault(name: string): string | undefined {
+export function validateNodeName(name: string): string | undefined {
   if (/[^A-Za-z0-9.-]/.test(name)) {
-    const shown = JSON.stringify(name);
-    return `Node name contains invalid characters ${shown}, valid are letters, digits, dashes and dots`;
+    const quoted = JSON.stringify(name);
+    return `Node name contains invalid characters ${quoted}, valid are letters, digits, dashes and dots`;
   }
-  if (name.length > maxLength) {
-    return `Node name is ${name.length} characters. Valid length is between 1 and ${maxLength} characters`;
+  if (name.length > maxNodeNameLength) {
+    return `Node name is ${name.length} characters. Valid length is between 1 and ${maxNodeNameLength} characters`;
   }
   return undefined;
 }

@@ -2,14 +2,19 @@ import { type Random, randomIntBelow } from "../base/random.js";
 import type { RecordMap } from "../base/record-map.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { RemoteState } from "../wire/swim-messages.js";
-import { isGone, type KnownMember, type MemberRecord, type SwimMember } from "./member.js";
-import { emptyStore, type Ring } from "./member-store.js";
+import {
+  isDeadOrLeft,
+  type MemberRecord,
+  type ReadonlyMemberRecord,
+  type SwimMember,
+} from "./member.js";
+import { createMemberStore, type ProbeRing } from "./member-store.js";
 
 /**
  * How long dead and left members stay in the table, as a multiple of `gossipToTheDeadTime`. This
  * outlasts a restart of the cluster.
  */
-const graceTimesRemembered = 10;
+const retentionMult = 10;
 
 /**
  * The member table, including the local node, and its probe order.
@@ -22,7 +27,7 @@ const graceTimesRemembered = 10;
 export class Members {
   /** Bounded by `capacity`. Dead and left members are kept until they are reaped. */
   readonly #records: RecordMap<MemberRecord>;
-  readonly #ring: Ring;
+  readonly #ring: ProbeRing;
   /**
    * The protocol versions of the first member. They are common to all members unless
    * `#versionsDiffer` is set.
@@ -31,30 +36,30 @@ export class Members {
   #versionsDiffer = false;
   /** Index of the next member to probe. Those before it have been probed in this round. */
   #cursor = 0;
-  #here: number;
+  #activeCount: number;
   readonly #random: Random;
   readonly #capacity: number;
 
-  constructor(random: Random, capacity: number, { records, ring } = emptyStore()) {
+  constructor(random: Random, capacity: number, { records, ring } = createMemberStore()) {
     this.#random = random;
     this.#capacity = capacity;
     this.#records = records;
     this.#ring = ring;
-    this.#here = ring.length;
+    this.#activeCount = ring.length;
     this.#commonVersions = ring.length > 0 ? ring.at(0).versions : undefined;
   }
 
   /** Number of members in any state. */
-  get known(): number {
+  get totalCount(): number {
     return this.#ring.length;
   }
 
   /** Number of alive or suspect members, including the local node. */
-  get here(): number {
-    return this.#here;
+  get activeCount(): number {
+    return this.#activeCount;
   }
 
-  get full(): boolean {
+  get isFull(): boolean {
     return this.#ring.length >= this.#capacity;
   }
 
@@ -66,16 +71,16 @@ export class Members {
    * Returns a read-only record, which may be shared. Its identity may change when it is first
    * modified.
    */
-  get(name: string): KnownMember | undefined {
+  get(name: string): ReadonlyMemberRecord | undefined {
     return this.#records.get(name);
   }
 
   /** Returns a mutable record for a known member. Its identity is stable from then on. */
-  own(known: KnownMember): MemberRecord {
-    return this.#records.writable(known.name, known);
+  getMutable(member: ReadonlyMemberRecord): MemberRecord {
+    return this.#records.writable(member.name, member);
   }
 
-  all(): Iterable<KnownMember> {
+  all(): Iterable<ReadonlyMemberRecord> {
     return this.#records.values();
   }
 
@@ -84,7 +89,7 @@ export class Members {
     this.#records.set(record.name, record);
     this.#ring.push(record);
     this.setVersions(record, record.versions);
-    if (!isGone(record)) this.#here += 1;
+    if (!isDeadOrLeft(record)) this.#activeCount += 1;
   }
 
   /**
@@ -100,10 +105,10 @@ export class Members {
   /** Sets a member's state and, if it changed, updates `changedAt`. */
   setState(record: MemberRecord, state: RemoteState, now: Instant): void {
     if (record.state === state) return;
-    if (!isGone(record)) this.#here -= 1;
+    if (!isDeadOrLeft(record)) this.#activeCount -= 1;
     record.state = state;
     record.changedAt = now;
-    if (!isGone(record)) this.#here += 1;
+    if (!isDeadOrLeft(record)) this.#activeCount += 1;
   }
 
   /**
@@ -118,15 +123,19 @@ export class Members {
    * incarnation after `gossipToTheDeadTime` ({@link judgeAlive}) but keep reporting the record for
    * much longer.
    */
-  nextToProbe(now: Instant, local: SwimMember, graceTime: Millis): KnownMember | undefined {
+  nextToProbe(
+    now: Instant,
+    local: SwimMember,
+    gossipToTheDeadTime: Millis,
+  ): ReadonlyMemberRecord | undefined {
     const ring = this.#ring;
-    for (let looked = 0; looked < ring.length; looked += 1) {
-      if (this.#cursor >= ring.length) this.#beginRound(now, local, graceTime);
-      const left = ring.length - this.#cursor;
-      ring.swap(this.#cursor, this.#cursor + randomIntBelow(this.#random, left));
+    for (let checked = 0; checked < ring.length; checked += 1) {
+      if (this.#cursor >= ring.length) this.#startRound(now, local, gossipToTheDeadTime);
+      const remaining = ring.length - this.#cursor;
+      ring.swap(this.#cursor, this.#cursor + randomIntBelow(this.#random, remaining));
       const member = ring.at(this.#cursor);
       this.#cursor += 1;
-      if (member !== local && !isGone(member)) return member;
+      if (member !== local && !isDeadOrLeft(member)) return member;
     }
     return undefined;
   }
@@ -138,27 +147,31 @@ export class Members {
    * may miss eligible members and so lose transmissions. The list is not copied, and only as many
    * members as needed are examined.
    */
-  pick(count: number, accept: (member: KnownMember) => boolean): KnownMember[] {
-    const picked: KnownMember[] = [];
+  sample(count: number, filter: (member: ReadonlyMemberRecord) => boolean): ReadonlyMemberRecord[] {
+    const picked: ReadonlyMemberRecord[] = [];
     /** A sparse Fisher-Yates shuffle that records only the indexes it has swapped. */
     const moved = new Map<number, number>();
-    for (let left = this.#ring.length; left > 0 && picked.length < count; left -= 1) {
-      const draw = randomIntBelow(this.#random, left);
-      const member = this.#ring.at(moved.get(draw) ?? draw);
-      moved.set(draw, moved.get(left - 1) ?? left - 1);
-      if (accept(member)) picked.push(member);
+    for (
+      let remaining = this.#ring.length;
+      remaining > 0 && picked.length < count;
+      remaining -= 1
+    ) {
+      const index = randomIntBelow(this.#random, remaining);
+      const member = this.#ring.at(moved.get(index) ?? index);
+      moved.set(index, moved.get(remaining - 1) ?? remaining - 1);
+      if (filter(member)) picked.push(member);
     }
     return picked;
   }
 
-  #beginRound(now: Instant, local: SwimMember, graceTime: Millis): void {
+  #startRound(now: Instant, local: SwimMember, gossipToTheDeadTime: Millis): void {
     this.#cursor = 0;
-    const rememberedTime = graceTimesRemembered * graceTime;
-    const isKept = (member: MemberRecord): boolean =>
-      member === local || !isGone(member) || now - member.changedAt <= rememberedTime;
-    if (this.#here < this.known) {
-      for (const member of this.all()) if (!isKept(member)) this.#records.delete(member.name);
+    const retention = retentionMult * gossipToTheDeadTime;
+    const shouldRetain = (member: MemberRecord): boolean =>
+      member === local || !isDeadOrLeft(member) || now - member.changedAt <= retention;
+    if (this.#activeCount < this.totalCount) {
+      for (const member of this.all()) if (!shouldRetain(member)) this.#records.delete(member.name);
     }
-    this.#ring.retain(isKept);
+    this.#ring.retain(shouldRetain);
   }
 }

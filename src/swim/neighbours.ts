@@ -1,10 +1,10 @@
 import { type Address, toUnmappedIp } from "../base/address.js";
 import { hash32 } from "../base/random.js";
-import { isGone, type KnownMember, type SwimMember } from "./member.js";
+import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./member.js";
 import type { Members } from "./members.js";
 
 /** Number of neighbours tracked in each direction. The second is a fallback for the first. */
-const perSide = 2;
+const neighboursPerSide = 2;
 
 interface Neighbour {
   readonly name: string;
@@ -16,8 +16,8 @@ interface Neighbour {
  * each list.
  */
 interface Sides {
-  readonly after: Neighbour[];
-  readonly before: Neighbour[];
+  readonly successors: Neighbour[];
+  readonly predecessors: Neighbour[];
 }
 
 /**
@@ -45,61 +45,62 @@ export class Neighbours {
    * Returns up to one neighbour per direction: the nearest for `rank` 0, and the next nearest for
    * `rank` 1. Members that appear at a lower rank are excluded.
    */
-  at(rank: number): KnownMember[] {
-    this.#sides ??= this.#find();
-    const { after, before } = this.#sides;
+  at(rank: number): ReadonlyMemberRecord[] {
+    this.#sides ??= this.#computeSides();
+    const { successors, predecessors } = this.#sides;
     const names = new Set<string>();
-    let nearer = 0;
-    for (let each = 0; each <= rank; each += 1) {
-      nearer = names.size;
-      for (const place of [after[each], before[each]])
-        if (place !== undefined) names.add(place.name);
+    let nearerCount = 0;
+    for (let level = 0; level <= rank; level += 1) {
+      nearerCount = names.size;
+      for (const neighbour of [successors[level], predecessors[level]])
+        if (neighbour !== undefined) names.add(neighbour.name);
     }
-    return [...names].slice(nearer).flatMap((name) => this.#members.get(name) ?? []);
+    return [...names].slice(nearerCount).flatMap((name) => this.#members.get(name) ?? []);
   }
 
   /** Called when the local address, and with it our ring position, changes. */
-  move(): void {
+  invalidate(): void {
     this.#sides = undefined;
   }
 
   /** Called when a member joins or changes its address. */
-  arrive(member: SwimMember): void {
+  add(member: SwimMember): void {
     if (this.#sides === undefined) return;
-    this.depart(member);
-    if (this.#sides !== undefined) this.#weigh(this.#sides, member);
+    this.remove(member);
+    if (this.#sides !== undefined) this.#consider(this.#sides, member);
   }
 
   /**
    * Called when a member dies or leaves. If it was a neighbour, the next call to {@link at} rescans
    * all members.
    */
-  depart({ name }: SwimMember): void {
-    const { after = [], before = [] } = this.#sides ?? {};
-    const isIt = (place: Neighbour): boolean => place.name === name;
-    if (after.some(isIt) || before.some(isIt)) this.#sides = undefined;
+  remove({ name }: SwimMember): void {
+    const { successors = [], predecessors = [] } = this.#sides ?? {};
+    const isSameMember = (neighbour: Neighbour): boolean => neighbour.name === name;
+    if (successors.some(isSameMember) || predecessors.some(isSameMember)) this.#sides = undefined;
   }
 
-  #find(): Sides {
-    const sides: Sides = { after: [], before: [] };
-    for (const member of this.#members.all()) if (!isGone(member)) this.#weigh(sides, member);
+  #computeSides(): Sides {
+    const sides: Sides = { successors: [], predecessors: [] };
+    for (const member of this.#members.all())
+      if (!isDeadOrLeft(member)) this.#consider(sides, member);
     return sides;
   }
 
-  #weigh({ after, before }: Sides, { address, name }: SwimMember): void {
+  #consider({ successors, predecessors }: Sides, { address, name }: SwimMember): void {
     if (name === this.#local.name) return;
-    const distance = (placeOf(address) - placeOf(this.#local.address)) >>> 0;
-    insert(after, { name, distance });
-    insert(before, { name, distance: ringSize - distance });
+    const distance = (ringPosition(address) - ringPosition(this.#local.address)) >>> 0;
+    insertByDistance(successors, { name, distance });
+    insertByDistance(predecessors, { name, distance: ringSize - distance });
   }
 }
 
-function insert(side: Neighbour[], place: Neighbour): void {
-  const last = side[perSide - 1];
-  if (last !== undefined && last.distance <= place.distance) return;
-  const index = side.findIndex(({ distance }) => distance > place.distance);
-  side.splice(index < 0 ? side.length : index, 0, place);
-  if (side.length > perSide) side.pop();
+function insertByDistance(side: Neighbour[], neighbour: Neighbour): void {
+  const last = side[neighboursPerSide - 1];
+  if (last !== undefined && last.distance <= neighbour.distance) return;
+  const index = side.findIndex(({ distance }) => distance > neighbour.distance);
+  side.splice(index < 0 ? side.length : index, 0, neighbour);
+  if (side.length > neighboursPerSide) side.pop();
 }
 
 const ringSize = 2 ** 32;
@@ -108,6 +109,6 @@ const ringSize = 2 ** 32;
  * Hashes an address to a ring position, so that members in the same failure domain are unlikely to
  * be adjacent.
  */
-function placeOf({ ip, port }: Address): number {
+function ringPosition({ ip, port }: Address): number {
   return hash32(toUnmappedIp(ip), port);
 }

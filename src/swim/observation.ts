@@ -5,20 +5,20 @@ import type { Millis } from "../base/units.js";
  * diagnose membership changes. Observations are JSON-serializable and never influence the protocol.
  */
 export type Observation =
-  | Acked
-  | TroubledProbe
-  | Suspected
-  | Confirmed
-  | Cleared
-  | Gone
-  | Appeared
-  | Moved
-  | Strayed
-  | Contested
-  | Accused
+  | ProbeAcked
+  | ProbeReport
+  | MemberSuspected
+  | SuspicionConfirmed
+  | SuspicionCleared
+  | MemberGone
+  | MemberAppeared
+  | MemberMoved
+  | AddressMismatch
+  | NameConflictDetected
+  | AccusationRefuted
   | HealthChanged;
 
-interface AboutMember {
+interface ObservationBase {
   /**
    * Name of the member concerned. Observations about the local node use its own name, so all
    * records can be looked up by name.
@@ -27,7 +27,7 @@ interface AboutMember {
 }
 
 /** A direct ping to `node` was acked in time. */
-export interface Acked extends AboutMember {
+export interface ProbeAcked extends ObservationBase {
   readonly kind: "acked";
   readonly rtt: Millis;
 }
@@ -41,7 +41,7 @@ export interface Acked extends AboutMember {
  * - `tcp`: only the TCP fallback was acked, which suggests that UDP is blocked.
  * - `lost`: nothing was acked, and the member is now suspected.
  */
-export interface TroubledProbe extends AboutMember {
+export interface ProbeReport extends ObservationBase {
   readonly kind: "probe";
   readonly outcome: "late" | "helped" | "tcp" | "lost";
   /** Time from the first ping to the outcome. */
@@ -76,7 +76,7 @@ export interface TroubledProbe extends AboutMember {
 }
 
 /** The local node started to suspect `node`. */
-interface Suspected extends AboutMember {
+interface MemberSuspected extends ObservationBase {
   readonly kind: "suspected";
   /** Name of the accuser, which is the local node if its own probe failed. */
   readonly by: string;
@@ -91,7 +91,7 @@ interface Suspected extends AboutMember {
 }
 
 /** Another member also suspects `node`. Emitted at most 15 times per suspicion. */
-interface Confirmed extends AboutMember {
+interface SuspicionConfirmed extends ObservationBase {
   readonly kind: "confirmed";
   readonly by: string;
   /** Number of accusers so far, excluding the first. */
@@ -102,7 +102,7 @@ interface Confirmed extends AboutMember {
  * A suspicion ended with the member alive, because it refuted or because the local node is no
  * longer isolated.
  */
-interface Cleared extends AboutMember {
+interface SuspicionCleared extends ObservationBase {
   readonly kind: "cleared";
   readonly why: "refuted" | "we were cut off";
   readonly incarnation: number;
@@ -111,7 +111,7 @@ interface Cleared extends AboutMember {
 }
 
 /** `node` was marked as failed or left. */
-export interface Gone extends AboutMember {
+export interface MemberGone extends ObservationBase {
   readonly kind: "gone";
   readonly state: "failed" | "left";
   /**
@@ -130,7 +130,7 @@ export interface Gone extends AboutMember {
 }
 
 /** `node` joined, or rejoined after it had failed or left. */
-interface Appeared extends AboutMember {
+interface MemberAppeared extends ObservationBase {
   readonly kind: "appeared";
   /** The member's address as `ip:port`. */
   readonly address: string;
@@ -145,7 +145,7 @@ interface Appeared extends AboutMember {
  * `node` is alive at a new address, because it was replaced before it was declared dead or its host
  * was readdressed.
  */
-interface Moved extends AboutMember {
+interface MemberMoved extends ObservationBase {
   readonly kind: "moved";
   readonly from: string;
   readonly to: string;
@@ -153,7 +153,7 @@ interface Moved extends AboutMember {
 }
 
 /** `node` is suspect or dead at its advertised address, but it has been seen at a different one. */
-interface Strayed extends AboutMember {
+interface AddressMismatch extends ObservationBase {
   readonly kind: "strayed";
   /** `held` is the advertised `ip:port`, and `seen` is the observed one. */
   readonly held: string;
@@ -164,7 +164,7 @@ interface Strayed extends AboutMember {
  * Two agents use the name `node`, and both responded to a ping for it. Emitted at most once a
  * minute per pair of addresses.
  */
-interface Contested extends AboutMember {
+interface NameConflictDetected extends ObservationBase {
   readonly kind: "contested";
   /** `held` is the `ip:port` that stays on record, and `claimed` is that of the other agent. */
   readonly held: string;
@@ -172,7 +172,7 @@ interface Contested extends AboutMember {
 }
 
 /** The local node refuted a suspect or dead message about itself. */
-interface Accused extends AboutMember {
+interface AccusationRefuted extends ObservationBase {
   readonly kind: "accused";
   readonly by: string;
   /** Set if the accusation came from a push/pull. See {@link MemberSuspected}. */
@@ -182,7 +182,7 @@ interface Accused extends AboutMember {
 }
 
 /** The local Lifeguard health score changed. 0 is healthy. */
-interface HealthChanged extends AboutMember {
+interface HealthChanged extends ObservationBase {
   readonly kind: "health";
   readonly score: number;
 }

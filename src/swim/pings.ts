@@ -2,100 +2,108 @@ import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../base/units.js";
 import { hasIpLength } from "../wire/plain-bytes.js";
 import type { IndirectPing, Ping } from "../wire/swim-messages.js";
-import { deadClaim } from "./accusations.js";
+import { createDeadMessage } from "./accusations.js";
 import type { SwimContext } from "./context.js";
-import { Conflicts } from "./inquiries.js";
-import { isGone } from "./member.js";
-import { exchange } from "./push-pull.js";
+import { ConflictRateLimiter } from "./inquiries.js";
+import { isDeadOrLeft } from "./member.js";
+import { pushPull } from "./push-pull.js";
 import type { SendReply } from "./streams.js";
 
 /**
  * How long to wait for gossip to announce an unknown sender before starting a push/pull with it.
  */
-const patience: Millis = seconds(1);
+const unknownSenderDelay: Millis = seconds(1);
 
 /** Maximum number of relayed pings in flight. Each one ends after the probe timeout. */
 const maxRelays = 1_024;
 
 /** Acks pings, relays indirect pings, and uses incoming pings to detect stale membership state. */
-export class Pings {
+export class PingHandler {
   readonly #ctx: SwimContext;
-  readonly #strays = new Conflicts();
-  #relays = 0;
+  readonly #mismatchLimiter = new ConflictRateLimiter();
+  #activeRelays = 0;
   /**
    * Whether a sync with an unknown sender is pending. One at a time is enough, because its state
    * includes the other unknown members.
    */
-  #isAsking = false;
+  #isSyncing = false;
 
   constructor(ctx: SwimContext) {
     this.#ctx = ctx;
   }
 
-  answerPacket(now: Instant, ping: Ping, from: Address): void {
-    if (!this.#isMeant(now, ping, from)) return;
+  handleUdpPing(now: Instant, ping: Ping, from: Address): void {
+    if (!this.#acceptPing(now, ping, from)) return;
     const { delegate, sender } = this.#ctx;
-    const caller = returnAddress(ping, from);
-    sender.send(caller, { kind: "ack", seq: ping.seq, payload: delegate.ackPayload() });
-    this.#compareViews(now, ping.sourceNode, caller);
+    const replyTo = replyAddress(ping, from);
+    sender.sendWithPiggyback(replyTo, {
+      kind: "ack",
+      seq: ping.seq,
+      payload: delegate.ackPayload(),
+    });
+    this.#reconcileSender(now, ping.sourceNode, replyTo);
   }
 
-  answerStream(now: Instant, ping: Ping, from: Address, reply: SendReply): void {
-    if (!this.#isMeant(now, ping, from)) return;
-    reply({ kind: "ack", seq: ping.seq, payload: seenAs(ping, from) });
+  handleTcpPing(now: Instant, ping: Ping, from: Address, reply: SendReply): void {
+    if (!this.#acceptPing(now, ping, from)) return;
+    reply({ kind: "ack", seq: ping.seq, payload: observedIpPayload(ping, from) });
   }
 
   /** Handles a ping-req by pinging the target on behalf of the requester (SWIM section 3.1). */
-  relay(now: Instant, request: IndirectPing, from: Address): void {
+  handleIndirectPing(now: Instant, request: IndirectPing, from: Address): void {
     const { acks, config, counters, host, sender } = this.#ctx;
-    if (this.#relays >= maxRelays || !hasIpLength(request.targetIp)) {
+    if (this.#activeRelays >= maxRelays || !hasIpLength(request.targetIp)) {
       counters.relaysRefused += 1;
       return;
     }
-    this.#relays += 1;
+    this.#activeRelays += 1;
     counters.pingsRelayed += 1;
-    const asker = returnAddress(request, from);
-    let open = true;
-    const end = (): void => {
-      open = false;
-      this.#relays -= 1;
-      acks.forget(seq);
+    const requester = replyAddress(request, from);
+    let pending = true;
+    const finish = (): void => {
+      pending = false;
+      this.#activeRelays -= 1;
+      acks.unregister(seq);
     };
     // Use a fresh sequence number, because the requester's may collide with one of ours.
-    const seq = acks.expect({
+    const seq = acks.register({
       handleAck: () => {
-        end();
-        sender.send(asker, { kind: "ack", seq: request.seq, payload: undefined });
+        finish();
+        sender.sendWithPiggyback(requester, { kind: "ack", seq: request.seq, payload: undefined });
       },
     });
     const port = request.targetPort === 0 ? config.bindPort : request.targetPort;
-    sender.send({ ip: request.targetIp, port }, sender.ping(seq, request.node));
+    sender.sendWithPiggyback({ ip: request.targetIp, port }, sender.ping(seq, request.node));
     host.sendTimers.at(now + config.timing.probeTimeout, () => {
-      if (!open) return;
-      end();
-      if (request.nack) sender.send(asker, { kind: "nack", seq: request.seq });
+      if (!pending) return;
+      finish();
+      if (request.nack) sender.sendWithPiggyback(requester, { kind: "nack", seq: request.seq });
     });
   }
 
-  #isMeant(now: Instant, ping: Ping, from: Address): boolean {
+  #acceptPing(now: Instant, ping: Ping, from: Address): boolean {
     if (ping.node === "" || ping.node === this.#ctx.local.name) {
-      this.#ctx.asking.handlePing(now, ping);
-      this.#noteOrigin(now, ping.sourceNode, from);
+      this.#ctx.nameProbe.handlePing(now, ping);
+      this.#checkSourceAddress(now, ping.sourceNode, from);
       return true;
     }
-    const text = `Got ping for unexpected node '${ping.node}' from=${formatAddress(from)}`;
-    this.#ctx.host.log.warn({ node: ping.node }, text);
+    const message = `Got ping for unexpected node '${ping.node}' from=${formatAddress(from)}`;
+    this.#ctx.host.log.warn({ node: ping.node }, message);
     return false;
   }
 
   /** Reports a suspect or dead member whose ping comes from an IP other than its advertised one. */
-  #noteOrigin(now: Instant, node: string, { ip }: Address): void {
+  #checkSourceAddress(now: Instant, node: string, { ip }: Address): void {
     const { host, members } = this.#ctx;
-    const known = members.get(node);
-    if (known === undefined || known.state === "alive" || known.state === "left") return;
-    const place = { ip, port: known.address.port };
-    if (sameAddress(known.address, place) || !this.#strays.isNews(now, known, place)) return;
-    const [held, seen] = [formatAddress(known.address), formatAddress(place)];
+    const member = members.get(node);
+    if (member === undefined || member.state === "alive" || member.state === "left") return;
+    const observed = { ip, port: member.address.port };
+    if (
+      sameAddress(member.address, observed) ||
+      !this.#mismatchLimiter.shouldReport(now, member, observed)
+    )
+      return;
+    const [held, seen] = [formatAddress(member.address), formatAddress(observed)];
     host.observe?.({ kind: "strayed", node, held, seen });
   }
 
@@ -107,23 +115,23 @@ export class Pings {
    * - If we do not know the sender, it remembers us from before our restart. We run a push/pull
    *   with it to learn the cluster.
    */
-  #compareViews(now: Instant, node: string, address: Address): void {
+  #reconcileSender(now: Instant, node: string, address: Address): void {
     const { local, members, sender } = this.#ctx;
     if (node === "" || node === local.name) return;
-    const caller = members.get(node);
-    if (caller === undefined) this.#meet(now, node, address);
-    else if (isGone(caller)) sender.sendAlone(address, deadClaim(this.#ctx, caller));
+    const member = members.get(node);
+    if (member === undefined) this.#syncWithUnknownSender(now, node, address);
+    else if (isDeadOrLeft(member)) sender.sendBare(address, createDeadMessage(this.#ctx, member));
   }
 
-  #meet(now: Instant, node: string, address: Address): void {
-    if (this.#isAsking) return;
-    this.#isAsking = true;
+  #syncWithUnknownSender(now: Instant, node: string, address: Address): void {
+    if (this.#isSyncing) return;
+    this.#isSyncing = true;
     const { host, members } = this.#ctx;
-    host.timers.at(now + patience, (then) => {
-      if (members.get(node) !== undefined) this.#isAsking = false;
+    host.timers.at(now + unknownSenderDelay, (time) => {
+      if (members.get(node) !== undefined) this.#isSyncing = false;
       else {
-        exchange(this.#ctx, then, address, false, () => {
-          this.#isAsking = false;
+        pushPull(this.#ctx, time, address, false, () => {
+          this.#isSyncing = false;
         });
       }
     });
@@ -134,7 +142,7 @@ export class Pings {
  * Returns the address to reply to: the source in the ping if it has one, and otherwise the packet's
  * origin.
  */
-function returnAddress({ sourceIp, sourcePort }: Ping | IndirectPing, from: Address): Address {
+function replyAddress({ sourceIp, sourcePort }: Ping | IndirectPing, from: Address): Address {
   return hasIpLength(sourceIp) && sourcePort > 0 ? { ip: sourceIp, port: sourcePort } : from;
 }
 
@@ -143,6 +151,9 @@ function returnAddress({ sourceIp, sourcePort }: Ping | IndirectPing, from: Addr
  * send such pings to discover their own address. memberlist always names both in a TCP ping and
  * ignores the ack's payload.
  */
-function seenAs({ node, sourceNode, sourcePort }: Ping, from: Address): Bytes | undefined {
+function observedIpPayload(
+  { node, sourceNode, sourcePort }: Ping,
+  from: Address,
+): Bytes | undefined {
   return node === "" && sourceNode === "" && sourcePort === 0 ? from.ip : undefined;
 }

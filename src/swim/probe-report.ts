@@ -1,6 +1,6 @@
 import type { Instant, Millis } from "../base/units.js";
 import type { SwimBaseContext } from "./base-context.js";
-import type { TroubledProbe } from "./observation.js";
+import type { ProbeReport } from "./observation.js";
 import type { Probe } from "./probe.js";
 
 /*
@@ -9,7 +9,7 @@ import type { Probe } from "./probe.js";
  */
 
 /** Timer lag that indicates an overloaded process and is included in probe reports. */
-const muchDelay: Millis = 20;
+const timerLagThreshold: Millis = 20;
 
 /**
  * Reports the probe to the observer, at most once. Call it before acting on the result, so that the
@@ -19,7 +19,7 @@ export function reportProbe(
   { host, isolation }: SwimBaseContext,
   now: Instant,
   probe: Probe,
-  outcome: TroubledProbe["outcome"],
+  outcome: ProbeReport["outcome"],
 ): void {
   const { diagnostics } = probe;
   if (host.observe === undefined || diagnostics.observed) return;
@@ -29,29 +29,33 @@ export function reportProbe(
     node: probe.target.name,
     outcome,
     took: now - probe.sentAt,
-    helpers: probe.helpers.map(({ name }) => name),
+    helpers: probe.relays.map(({ name }) => name),
     nacks: probe.nacks,
-    tcp: foundOverTcp(probe, now >= probe.deadline),
+    tcp: classifyTcpResult(probe, now >= probe.deadline),
     unheard: isolation.silentSince(probe.sentAt),
     ...(diagnostics.heard && outcome !== "late" && { heard: true }),
-    ...(diagnostics.delay >= muchDelay && { delay: Math.round(diagnostics.delay) }),
+    ...(diagnostics.delay >= timerLagThreshold && { delay: Math.round(diagnostics.delay) }),
   });
 }
 
 /** Records how late a timer fired that was due `after` the probe started. */
-export function noteDelay({ diagnostics, sentAt }: Probe, now: Instant, after: Millis): void {
-  diagnostics.delay = Math.max(diagnostics.delay, now - sentAt - after);
+export function recordTimerLag(
+  { diagnostics, sentAt }: Probe,
+  now: Instant,
+  scheduledDelay: Millis,
+): void {
+  diagnostics.delay = Math.max(diagnostics.delay, now - sentAt - scheduledDelay);
 }
 
 /**
  * Classifies the result of the TCP fallback. Past the deadline, a connection that is still pending
  * counts as unreachable.
  */
-function foundOverTcp(probe: Probe, over: boolean): TroubledProbe["tcp"] {
-  const { contacted, diagnostics, dialled, refusalState } = probe;
-  if (contacted) return "acked";
+function classifyTcpResult(probe: Probe, isPastDeadline: boolean): ProbeReport["tcp"] {
+  const { tcpAcked, diagnostics, tcpStream, refusalState } = probe;
+  if (tcpAcked) return "acked";
   if (refusalState.refusals > 0) return "refused";
-  if (dialled === undefined) return "untried";
-  if (dialled.stood) return dialled.ended ? "closed" : "silent";
-  return diagnostics.dialFailed || over ? "unreachable" : "untried";
+  if (tcpStream === undefined) return "untried";
+  if (tcpStream.connected) return tcpStream.ended ? "closed" : "silent";
+  return diagnostics.dialFailed || isPastDeadline ? "unreachable" : "untried";
 }

@@ -1,11 +1,11 @@
 import type { Instant, Millis } from "../base/units.js";
-import type { KnownMember } from "./member.js";
-import type { Dialled } from "./streams.js";
+import type { ReadonlyMemberRecord } from "./member.js";
+import type { OutboundStream } from "./streams.js";
 
 /** The state of one probe in flight: direct ping, indirect pings and TCP fallback (SWIM section 3.1). */
 export class Probe {
   readonly seq: number;
-  readonly target: KnownMember;
+  readonly target: ReadonlyMemberRecord;
   /**
    * The target's incarnation when the probe started. A refutation that arrives during the probe
    * takes precedence over our suspicion.
@@ -19,19 +19,19 @@ export class Probe {
    */
   indirect = false;
   /** The members that were sent a ping-req. */
-  helpers: readonly KnownMember[] = [];
+  relays: readonly ReadonlyMemberRecord[] = [];
   expectedNacks = 0;
   nacks = 0;
   /** Whether the target acked the TCP ping. */
-  contacted = false;
+  tcpAcked = false;
   /** The most recent TCP connection to the target. */
-  dialled: Dialled | undefined;
+  tcpStream: OutboundStream | undefined;
   /** Deadline of the retry, if the probe was retried (see {@link Prober.handleContact}). */
   retryDeadline: Instant | undefined;
   readonly refusalState = new ProbeRefusalState();
   readonly diagnostics = new ProbeDiagnostics();
 
-  constructor(now: Instant, seq: number, target: KnownMember, interval: Millis) {
+  constructor(now: Instant, seq: number, target: ReadonlyMemberRecord, interval: Millis) {
     this.seq = seq;
     this.target = target;
     this.incarnation = target.incarnation;

@@ -1,12 +1,12 @@
 import { type Address, formatAddress, sameAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
-import { handleSuspect, suspectClaim } from "./accusations.js";
-import { pickOthers } from "./base-context.js";
+import { createSuspectMessage, handleSuspect } from "./accusations.js";
+import { randomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
-import { understands } from "./member.js";
+import { supportsProtocol } from "./member.js";
 import { Probe } from "./probe.js";
-import { noteDelay, reportProbe } from "./probe-report.js";
-import type { Refusals } from "./refusals.js";
+import { recordTimerLag, reportProbe } from "./probe-report.js";
+import type { RefusalDetector } from "./refusals.js";
 
 /**
  * The failure detector. It sends a direct ping, then indirect pings, and suspects the target if
@@ -14,17 +14,17 @@ import type { Refusals } from "./refusals.js";
  */
 export class Prober {
   readonly #ctx: SwimContext;
-  readonly #refusals: Refusals;
+  readonly #refusalDetector: RefusalDetector;
   #current: Probe | undefined;
   /**
    * Whether a tick fired while a probe was in flight. The next probe then starts as soon as that
    * one ends.
    */
-  #behind = false;
+  #tickMissed = false;
 
-  constructor(ctx: SwimContext, refusals: Refusals) {
+  constructor(ctx: SwimContext, refusalDetector: RefusalDetector) {
     this.#ctx = ctx;
-    this.#refusals = refusals;
+    this.#refusalDetector = refusalDetector;
   }
 
   /**
@@ -35,17 +35,17 @@ export class Prober {
     const { config, host } = this.#ctx;
     const { probeInterval } = config.timing;
     let due = now + host.random.next() * probeInterval;
-    const takeTurn = (then: Instant): void => {
-      due += probeInterval * (Math.floor((then - due) / probeInterval) + 1);
-      host.timers.at(due, takeTurn);
-      if (this.#current === undefined) this.#begin(then);
-      else this.#behind = true;
+    const onTick = (time: Instant): void => {
+      due += probeInterval * (Math.floor((time - due) / probeInterval) + 1);
+      host.timers.at(due, onTick);
+      if (this.#current === undefined) this.#startProbe(time);
+      else this.#tickMissed = true;
     };
-    host.timers.at(due, takeTurn);
+    host.timers.at(due, onTick);
   }
 
   /** Called for each packet that decodes successfully. */
-  noteSound(from: Address): void {
+  notePacketFrom(from: Address): void {
     const probe = this.#current;
     if (probe === undefined || probe.diagnostics.heard) return;
     if (sameAddress(probe.target.address, from)) probe.diagnostics.heard = true;
@@ -72,14 +72,14 @@ export class Prober {
     host.sendTimers.at(now, () => {
       if (needsRetry()) this.#ping(probe);
     });
-    host.sendTimers.at(now + probeTimeout, (then) => {
+    host.sendTimers.at(now + probeTimeout, (time) => {
       if (!needsRetry()) return;
       this.#sendIndirectPings(probe);
-      if (!probe.contacted) this.#pingOverTcp(then, probe);
+      if (!probe.tcpAcked) this.#pingOverTcp(time, probe);
     });
   }
 
-  #begin(now: Instant): void {
+  #startProbe(now: Instant): void {
     const { acks, awareness, config, counters, host, lifeguard, local, members } = this.#ctx;
     const { gossipToTheDeadTime, probeInterval, probeTimeout } = config.timing;
     const target = members.nextToProbe(now, local, gossipToTheDeadTime);
@@ -87,19 +87,19 @@ export class Prober {
     const interval = lifeguard.probe ? awareness.scale(probeInterval) : probeInterval;
     counters.probes += 1;
     if (interval > probeInterval) counters.probesDegraded += 1;
-    const seq = acks.expect({
-      handleAck: (then, payload, from) => this.#handleAck(then, probe, payload, from),
-      handleNack: (then) => {
+    const seq = acks.register({
+      handleAck: (time, payload, from) => this.#handleAck(time, probe, payload, from),
+      handleNack: (time) => {
         probe.nacks += 1;
-        if (probe.retryDeadline !== undefined && then >= probe.deadline)
-          this.#conclude(then, probe);
+        if (probe.retryDeadline !== undefined && time >= probe.deadline)
+          this.#onProbeDeadline(time, probe);
       },
     });
     const probe = new Probe(now, seq, target, interval);
     this.#current = probe;
     this.#ping(probe);
     // Almost all probes are acked by half the timeout, so they need only this one timer.
-    host.timers.at(now + probeTimeout / 2, (then) => this.#awaitLonger(then, probe));
+    host.timers.at(now + probeTimeout / 2, (time) => this.#onHalfTimeout(time, probe));
   }
 
   /**
@@ -107,16 +107,16 @@ export class Prober {
    * now, so that two refusals can be seen by the time the ping times out. Probes that are acked
    * promptly are not affected.
    */
-  #awaitLonger(now: Instant, probe: Probe): void {
+  #onHalfTimeout(now: Instant, probe: Probe): void {
     if (this.#current !== probe) return;
     const { config, host } = this.#ctx;
-    noteDelay(probe, now, config.timing.probeTimeout / 2);
+    recordTimerLag(probe, now, config.timing.probeTimeout / 2);
     if (config.refusals === true) this.#pingOverTcp(now, probe);
     // The timeout is not scaled by local health, because waiting longer does not help a lost packet
     // (Lifeguard).
     const timeout = probe.sentAt + config.timing.probeTimeout;
-    host.sendTimers.at(timeout, (then) => this.#askOthers(then, probe));
-    host.sendTimers.at(probe.deadline, (then) => this.#conclude(then, probe));
+    host.sendTimers.at(timeout, (time) => this.#onProbeTimeout(time, probe));
+    host.sendTimers.at(probe.deadline, (time) => this.#onProbeDeadline(time, probe));
   }
 
   /**
@@ -127,49 +127,50 @@ export class Prober {
     const { lifeguard, sender } = this.#ctx;
     const { address, incarnation, name, state } = target;
     const ping = sender.ping(seq, name);
-    if (state === "alive" || !lifeguard.buddy) sender.send(address, ping);
-    else sender.tell([target], ping, suspectClaim(this.#ctx, name, incarnation));
+    if (state === "alive" || !lifeguard.buddy) sender.sendWithPiggyback(address, ping);
+    else sender.sendToEach([target], ping, createSuspectMessage(this.#ctx, name, incarnation));
   }
 
   #handleAck(now: Instant, probe: Probe, payload: Bytes | undefined, from: Address): void {
     const { config, delegate, host } = this.#ctx;
     const rtt = now - probe.sentAt;
-    if (probe.refusalState.refusals > 0) this.#refusals.handleAnswer(now, probe.target);
+    if (probe.refusalState.refusals > 0)
+      this.#refusalDetector.handleAckAfterRefusal(now, probe.target);
     if (!probe.indirect && rtt <= config.timing.probeTimeout) {
       host.observe?.({ kind: "acked", node: probe.target.name, rtt });
       delegate.handleRoundTrip(probe.target, rtt, payload);
     } else {
-      const helped = probe.helpers.some(({ address }) => sameAddress(address, from));
-      reportProbe(this.#ctx, now, probe, helped ? "helped" : "late");
+      const viaRelay = probe.relays.some(({ address }) => sameAddress(address, from));
+      reportProbe(this.#ctx, now, probe, viaRelay ? "helped" : "late");
     }
-    this.#end(now, probe, -1);
+    this.#finishProbe(now, probe, -1);
   }
 
   /**
    * Called when the direct ping times out. Sends ping-req to random relays (SWIM section 3.1) and
    * starts the TCP fallback.
    */
-  #askOthers(now: Instant, probe: Probe): void {
+  #onProbeTimeout(now: Instant, probe: Probe): void {
     if (this.#current !== probe) return;
     const { config, host } = this.#ctx;
     const { target } = probe;
-    noteDelay(probe, now, config.timing.probeTimeout);
+    recordTimerLag(probe, now, config.timing.probeTimeout);
     probe.indirect = true;
     host.log.debug({}, `Failed UDP ping: ${target.name} (timeout reached)`);
     this.#sendIndirectPings(probe);
-    if (probe.dialled === undefined) this.#pingOverTcp(now, probe);
+    if (probe.tcpStream === undefined) this.#pingOverTcp(now, probe);
   }
 
   #sendIndirectPings(probe: Probe): void {
     const { config, lifeguard, sender } = this.#ctx;
     const { target } = probe;
     probe.expectedNacks = 0;
-    probe.helpers = pickOthers(this.#ctx, config.timing.indirectChecks, target.name);
-    for (const helper of probe.helpers) {
-      const nack = lifeguard.probe && understands(helper, 4);
-      if (nack) probe.expectedNacks += 1;
-      const request = sender.indirectPing(probe.seq, target.name, target.address, nack);
-      sender.send(helper.address, request);
+    probe.relays = randomAlivePeers(this.#ctx, config.timing.indirectChecks, target.name);
+    for (const relay of probe.relays) {
+      const wantNack = lifeguard.probe && supportsProtocol(relay, 4);
+      if (wantNack) probe.expectedNacks += 1;
+      const request = sender.indirectPing(probe.seq, target.name, target.address, wantNack);
+      sender.sendWithPiggyback(relay.address, request);
     }
   }
 
@@ -178,21 +179,21 @@ export class Prober {
    * UDP.
    */
   #pingOverTcp(now: Instant, probe: Probe): void {
-    if (this.#current !== probe || !understands(probe.target, 3)) return;
+    if (this.#current !== probe || !supportsProtocol(probe.target, 3)) return;
     const { host, sender, streams } = this.#ctx;
     const { address, name } = probe.target;
     const ping = sender.ping(probe.seq, name);
     probe.diagnostics.dialFailed = false;
     const deadline = Math.max(now, probe.deadline, probe.retryDeadline ?? now);
-    probe.dialled = streams.dial(address, ping, deadline, (then, outcome) => {
+    probe.tcpStream = streams.dial(address, ping, deadline, (time, outcome) => {
       if (outcome.kind !== "failure") {
-        probe.contacted ||= outcome.kind === "ack" && outcome.seq === probe.seq;
-        if (probe.contacted) this.#refusals.handleContact(probe.target);
+        probe.tcpAcked ||= outcome.kind === "ack" && outcome.seq === probe.seq;
+        if (probe.tcpAcked) this.#refusalDetector.handleTcpAck(probe.target);
       } else {
         probe.diagnostics.dialFailed = true;
         const fields = { to: formatAddress(address), reason: outcome.reason };
         host.log.debug(fields, `Failed fallback TCP ping: ${name}`);
-        if (outcome.refused === true) this.#handleRefusal(then, probe);
+        if (outcome.refused === true) this.#handleRefusal(time, probe);
       }
     });
   }
@@ -206,29 +207,29 @@ export class Prober {
     const { refusalState, target } = probe;
     refusalState.refusals += 1;
     counters.refusalsSeen += 1;
-    if (this.#current !== probe || !this.#refusals.isMeaningful(target)) return;
+    if (this.#current !== probe || !this.#refusalDetector.trustsRefusals(target)) return;
     if (refusalState.refusals === 1) {
       // If a firewall rejects TCP, the member may be healthy and only the UDP ping was lost, so
       // repeat it.
       const { probeTimeout } = config.timing;
-      this.#pingAgain(probe);
-      host.timers.at(now + probeTimeout / 4, () => this.#pingAgain(probe));
-      const again = Math.max(now, probe.sentAt + probeTimeout);
-      host.timers.at(again, (then) => this.#pingOverTcp(then, probe));
+      this.#repeatPing(probe);
+      host.timers.at(now + probeTimeout / 4, () => this.#repeatPing(probe));
+      const retryAt = Math.max(now, probe.sentAt + probeTimeout);
+      host.timers.at(retryAt, (time) => this.#pingOverTcp(time, probe));
       return;
     }
     refusalState.accused = true;
     reportProbe(this.#ctx, now, probe, "lost");
-    this.#refusals.accuse(now, target, probe.incarnation);
+    this.#refusalDetector.accuse(now, target, probe.incarnation);
   }
 
-  #pingAgain(probe: Probe): void {
+  #repeatPing(probe: Probe): void {
     if (this.#current !== probe) return;
     probe.indirect = true;
     this.#ping(probe);
   }
 
-  #conclude(now: Instant, probe: Probe): void {
+  #onProbeDeadline(now: Instant, probe: Probe): void {
     if (this.#current !== probe) return;
     const { config, counters, host, isolation } = this.#ctx;
     const { target } = probe;
@@ -236,41 +237,41 @@ export class Prober {
     const { accused } = probe.refusalState;
     const { retryDeadline = probe.deadline } = probe;
     // A nack shows that a relay received our request, so there is no need to wait for the retry.
-    if (now < retryDeadline && probe.nacks === 0 && !probe.contacted && !accused) {
-      host.sendTimers.at(retryDeadline, (then) => this.#conclude(then, probe));
+    if (now < retryDeadline && probe.nacks === 0 && !probe.tcpAcked && !accused) {
+      host.sendTimers.at(retryDeadline, (time) => this.#onProbeDeadline(time, probe));
       return;
     }
-    noteDelay(probe, now, Math.max(probe.deadline, retryDeadline) - probe.sentAt);
-    if (probe.contacted) {
-      const text = `Was able to connect to ${name} but other probes failed, network may be misconfigured`;
-      host.log.warn({ member: name }, text);
+    recordTimerLag(probe, now, Math.max(probe.deadline, retryDeadline) - probe.sentAt);
+    if (probe.tcpAcked) {
+      const message = `Was able to connect to ${name} but other probes failed, network may be misconfigured`;
+      host.log.warn({ member: name }, message);
       reportProbe(this.#ctx, now, probe, "tcp");
-      this.#end(now, probe, -1);
+      this.#finishProbe(now, probe, -1);
       return;
     }
     counters.probesFailed += 1;
     if (!accused) {
       host.log.info({ member: name }, `Suspect ${name} has failed, no acks received`);
     }
-    const isCutOff = config.isolation === true && isolation.silentSince(probe.sentAt);
-    const source = isCutOff ? "isolation" : "claim";
+    const isIsolated = config.isolation === true && isolation.silentSince(probe.sentAt);
+    const source = isIsolated ? "isolation" : "claim";
     reportProbe(this.#ctx, now, probe, "lost");
-    handleSuspect(this.#ctx, now, suspectClaim(this.#ctx, name, probe.incarnation), source);
+    handleSuspect(this.#ctx, now, createSuspectMessage(this.#ctx, name, probe.incarnation), source);
     // Missing nacks suggest that our own network or host is at fault (Lifeguard, LHA-Probe).
     const missingNacks = Math.max(0, probe.expectedNacks - probe.nacks);
-    const blame = probe.expectedNacks > 0 ? missingNacks : 1;
+    const healthPenalty = probe.expectedNacks > 0 ? missingNacks : 1;
     // A refused connection proves that our network and host work, so there is no penalty.
-    this.#end(now, probe, accused ? 0 : blame);
+    this.#finishProbe(now, probe, accused ? 0 : healthPenalty);
   }
 
-  #end(now: Instant, probe: Probe, awarenessDelta: number): void {
+  #finishProbe(now: Instant, probe: Probe, awarenessDelta: number): void {
     const { acks, awareness, meter } = this.#ctx;
     meter.sample("memberlist.probeNode", now - probe.sentAt);
-    acks.forget(probe.seq);
+    acks.unregister(probe.seq);
     awareness.apply(awarenessDelta);
     this.#current = undefined;
-    if (!this.#behind) return;
-    this.#behind = false;
-    this.#begin(now);
+    if (!this.#tickMissed) return;
+    this.#tickMissed = false;
+    this.#startProbe(now);
   }
 }

@@ -6,16 +6,16 @@ import {
   sealStream,
 } from "../wire/stream.js";
 import type { PushNodeState } from "../wire/swim-messages.js";
-import { asPushed, type KnownMember } from "./member.js";
+import { type ReadonlyMemberRecord, toPushNodeState } from "./member.js";
 
 /** A push/pull that has not been encoded yet. It is valid only until the member table changes. */
 export interface OutgoingPushPull {
   readonly kind: "push-pull";
   readonly join: boolean;
   /** The whole member table. It can be iterated once. */
-  readonly members: Iterable<KnownMember>;
+  readonly members: Iterable<ReadonlyMemberRecord>;
   /** Selects the members to send. Undefined sends all of them. */
-  readonly include: ((member: KnownMember) => boolean) | undefined;
+  readonly include: ((member: ReadonlyMemberRecord) => boolean) | undefined;
   readonly userState: Bytes;
 }
 
@@ -31,7 +31,7 @@ export const defaultPushPullCodec: PushPullCodec = {
   seal({ include, join, kind, members, userState }, sealing) {
     const pushed: PushNodeState[] = [];
     for (const member of members) {
-      if (include === undefined || include(member)) pushed.push(asPushed(member));
+      if (include === undefined || include(member)) pushed.push(toPushNodeState(member));
     }
     return sealStream({ kind, join, members: pushed, userState }, sealing);
   },

@@ -1,12 +1,12 @@
 import { type Address, formatAddress, sameAddress, sameBytes } from "../base/address.js";
 import type { Bytes, Instant, Millis } from "../base/units.js";
 import type { PushNodeState, PushPullMessage } from "../wire/swim-messages.js";
-import { handleDead, handleSuspect, suspectClaim } from "./accusations.js";
-import { handleAlive, isSound } from "./alive-claims.js";
-import { noteFault, pickOthers } from "./base-context.js";
+import { createSuspectMessage, handleDead, handleSuspect } from "./accusations.js";
+import { handleAlive, isValidAlive } from "./alive-claims.js";
+import { countDecodeError, randomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
-import type { ClaimSource } from "./host.js";
-import { isGone, type KnownMember, type SwimMember } from "./member.js";
+import type { UpdateSource } from "./host.js";
+import { isDeadOrLeft, type ReadonlyMemberRecord, type SwimMember } from "./member.js";
 import type { OutgoingPushPull } from "./push-pull-codec.js";
 import { pushPullInterval } from "./scaling.js";
 import type { SendReply, StreamOutcome } from "./streams.js";
@@ -17,12 +17,12 @@ import type { SendReply, StreamOutcome } from "./streams.js";
  */
 
 /** Called when a push/pull ends. `failure` is undefined on success. */
-type ExchangeDone = (now: Instant, failure: string | undefined) => void;
+type PushPullCallback = (now: Instant, failure: string | undefined) => void;
 
 /**
  * The protocol versions of a local or remote member. Missing or truncated versions count as zeros.
  */
-export type Versioned = Pick<SwimMember, "name" | "state" | "versions">;
+export type NodeVersions = Pick<SwimMember, "name" | "state" | "versions">;
 
 /**
  * The offset of each protocol's min, max and current values in the version vector, and its name in
@@ -38,62 +38,63 @@ const protocols = [
  * node starts alone. memberlist waits a further, scaled interval, but an early push/pull lets a
  * restarted node refute stale state about itself sooner.
  */
-export function startExchanges(ctx: SwimContext, start: Instant): void {
-  const { config, host, members, self, thoroughness } = ctx;
-  const interval = (): Millis => pushPullInterval(config.timing.pushPullInterval, members.known);
-  const waitForTurn = (now: Instant): void => host.sendTimers.at(now + interval(), takeTurn);
-  const takeTurn = (now: Instant): void => {
+export function startAntiEntropy(ctx: SwimContext, start: Instant): void {
+  const { config, host, members, self, gossipExtensions } = ctx;
+  const interval = (): Millis =>
+    pushPullInterval(config.timing.pushPullInterval, members.totalCount);
+  const scheduleNext = (now: Instant): void => host.sendTimers.at(now + interval(), onTick);
+  const onTick = (now: Instant): void => {
     if (now < self.hiddenUntil) {
-      host.sendTimers.at(self.hiddenUntil, takeTurn);
+      host.sendTimers.at(self.hiddenUntil, onTick);
       return;
     }
-    waitForTurn(now);
-    exchangeWithAnyMember(ctx, now);
+    scheduleNext(now);
+    pushPullWithRandomPeer(ctx, now);
   };
-  const first = thoroughness.earlyExchange ? takeTurn : waitForTurn;
+  const first = gossipExtensions.earlyPushPull ? onTick : scheduleNext;
   host.sendTimers.at(start + host.random.next() * interval(), first);
 }
 
 /** Starts a push/pull with `to`. `join` marks it as a request to join the peer's cluster. */
-export function exchange(
+export function pushPull(
   ctx: SwimContext,
   now: Instant,
   to: Address,
   join: boolean,
-  done: ExchangeDone,
+  done: PushPullCallback,
 ): void {
   const { config, counters, host, meter, streams } = ctx;
   host.log.debug({ join }, `Initiating push/pull sync with: ${formatAddress(to)}`);
   counters.pushPulls += 1;
-  const conclude = (then: Instant, outcome: StreamOutcome): string | undefined => {
+  const handleResponse = (time: Instant, outcome: StreamOutcome): string | undefined => {
     if (outcome.kind === "failure") return outcome.reason;
-    if (outcome.kind === "push-pull") return merge(ctx, then, to, { ...outcome, join }, join);
+    if (outcome.kind === "push-pull") return mergeState(ctx, time, to, { ...outcome, join }, join);
     return `received a message of kind ${outcome.kind}, expected push-pull`;
   };
   const deadline = now + config.timing.streamTimeout;
   const isPeer = (member: SwimMember): boolean => sameAddress(member.address, to);
-  streams.dial(to, localState(ctx, now, join, isPeer), deadline, (then, outcome) => {
-    const failure = conclude(then, outcome);
+  streams.dial(to, localState(ctx, now, join, isPeer), deadline, (time, outcome) => {
+    const failure = handleResponse(time, outcome);
     if (failure !== undefined) counters.pushPullsFailed += 1;
-    if (!join) meter.sample("memberlist.pushPullNode", then - now);
-    done(then, failure);
+    if (!join) meter.sample("memberlist.pushPullNode", time - now);
+    done(time, failure);
   });
 }
 
 /** Starts a push/pull with a random alive member. */
-export function exchangeWithAnyMember(ctx: SwimContext, now: Instant): void {
+export function pushPullWithRandomPeer(ctx: SwimContext, now: Instant): void {
   const { host, self } = ctx;
   if (now < self.hiddenUntil) return;
-  const [peer] = pickOthers(ctx, 1);
+  const [peer] = randomAlivePeers(ctx, 1);
   if (peer === undefined) return;
-  exchange(ctx, now, peer.address, false, (_then, failure) => {
+  pushPull(ctx, now, peer.address, false, (_time, failure) => {
     if (failure === undefined) return;
     host.log.warn({ member: peer.name }, `Push/Pull with ${peer.name} failed: ${failure}`);
   });
 }
 
 /** Responds to a push/pull initiated by `from`. */
-export function answerExchange(
+export function handlePushPull(
   ctx: SwimContext,
   now: Instant,
   from: Address,
@@ -109,38 +110,42 @@ export function answerExchange(
   // Reply before merging, so that a joining node is not sent its own entry as if we already knew
   // it.
   reply(localState(ctx, now, request.join, isPeer));
-  const failure = merge(ctx, now, from, request, false);
+  const failure = mergeState(ctx, now, from, request, false);
   if (failure === undefined) return;
   counters.pushPullsFailed += 1;
   host.log.warn({ from: formatAddress(from) }, `Failed push/pull merge: ${failure}`);
 }
 
 /** Merges a peer's state. Returns an error message if the protocol versions are incompatible. */
-function merge(
+function mergeState(
   ctx: SwimContext,
   now: Instant,
   peer: Address,
   remote: PushPullMessage,
-  ours: boolean,
+  isLocalJoin: boolean,
 ): string | undefined {
-  const { counters, delegate, members, surge } = ctx;
-  const failure = speakAlike(members.commonVersions, remote.members)
+  const { counters, delegate, members, joinStormSync } = ctx;
+  const failure = haveSameVersions(members.commonVersions, remote.members)
     ? undefined
-    : findIncompatible([...members.all()], remote.members.map(versioned));
+    : findVersionMismatch([...members.all()], remote.members.map(toNodeVersions));
   if (failure !== undefined) return failure;
-  const source = ours ? "join" : "exchange";
-  const believed = counters.aliveClaims;
+  const source = isLocalJoin ? "join" : "exchange";
+  const appliedBefore = counters.aliveClaims;
   for (const state of remote.members) mergeMember(ctx, now, state, source);
-  const theirs = remote.members.reduce((count, state) => count + (isGone(state) ? 0 : 1), 0);
-  const differed = counters.aliveClaims !== believed || theirs !== members.here;
+  const remoteActiveCount = remote.members.reduce(
+    (count, state) => count + (isDeadOrLeft(state) ? 0 : 1),
+    0,
+  );
+  const differed =
+    counters.aliveClaims !== appliedBefore || remoteActiveCount !== members.activeCount;
   // A joining node knows no members, so a difference does not mean that gossip missed any.
-  surge?.noteExchange(differed && !remote.join);
+  joinStormSync?.recordPushPull(differed && !remote.join);
   if (remote.userState.length === 0) return undefined;
   try {
-    delegate.mergeRemoteState(now, remote.userState, remote.join, ours);
-  } catch (thrown) {
+    delegate.mergeRemoteState(now, remote.userState, remote.join, isLocalJoin);
+  } catch (error) {
     // The member lists are already merged, and Serf counts such a push/pull as a success.
-    noteFault(ctx, peer, thrown);
+    countDecodeError(ctx, peer, error);
   }
   return undefined;
 }
@@ -148,27 +153,27 @@ function merge(
 function mergeMember(
   ctx: SwimContext,
   now: Instant,
-  pushed: PushNodeState,
-  source: ClaimSource,
+  entry: PushNodeState,
+  source: UpdateSource,
 ): void {
   const { local, self } = ctx;
-  const { incarnation, node, state } = pushed;
-  self.heedForm(pushed, source);
+  const { incarnation, node, state } = entry;
+  self.adoptIpEncoding(entry, source);
   // Unlike gossiped suspect and dead messages, a push/pull entry includes the address, so we can
   // tell that it is not about us.
-  const isElsewhere = node === local.name && !sameAddress(local.address, pushed);
-  if (isElsewhere && !self.leaving && isSound({ ...pushed, kind: "alive" })) {
-    self.meetRival(now, pushed, source);
+  const isNameConflict = node === local.name && !sameAddress(local.address, entry);
+  if (isNameConflict && !self.leaving && isValidAlive({ ...entry, kind: "alive" })) {
+    self.reportNameConflict(now, entry, source);
     if (state !== "left") return;
   }
   if (state === "alive") {
-    handleAlive(ctx, now, { ...pushed, kind: "alive" });
+    handleAlive(ctx, now, { ...entry, kind: "alive" });
   } else if (state === "left") {
     handleDead(ctx, now, { kind: "dead", node, incarnation, from: node });
   } else {
     // Treat a remote "dead" as a suspicion, so that the member has the same chance to refute as it
     // would with gossip.
-    handleSuspect(ctx, now, suspectClaim(ctx, node, incarnation), "exchange");
+    handleSuspect(ctx, now, createSuspectMessage(ctx, node, incarnation), "exchange");
   }
 }
 
@@ -187,7 +192,7 @@ function localState(
 ): OutgoingPushPull {
   const { delegate, isolation, local, members, self } = ctx;
   const isHidden = now < self.hiddenUntil;
-  const isShown = (member: KnownMember): boolean =>
+  const isShown = (member: ReadonlyMemberRecord): boolean =>
     member === local ? !isHidden : !isolation.isPrivate(member) || isPeer(member);
   return {
     kind: "push-pull",
@@ -198,7 +203,7 @@ function localState(
   };
 }
 
-function versioned({ node, state, versions }: PushNodeState): Versioned {
+function toNodeVersions({ node, state, versions }: PushNodeState): NodeVersions {
   return { name: node, state, versions };
 }
 
@@ -207,21 +212,21 @@ function versioned({ node, state, versions }: PushNodeState): Versioned {
  * (memberlist, verifyProtocol). Returns an error message, or undefined if the clusters are
  * compatible.
  */
-export function findIncompatible(
-  local: readonly Versioned[],
-  remote: readonly Versioned[],
+export function findVersionMismatch(
+  local: readonly NodeVersions[],
+  remote: readonly NodeVersions[],
 ): string | undefined {
   const all = [...remote, ...local];
   const alive = all.filter(({ state, versions }) => state === "alive" && versions.length >= 6);
-  const understood = protocols.map(({ first, title }) => ({
+  const ranges = protocols.map(({ first, title }) => ({
     first,
     title,
-    min: alive.reduce((min, member) => Math.max(min, numberAt(member, first)), 0),
-    max: alive.reduce((max, member) => Math.min(max, numberAt(member, first + 1)), 255),
+    min: alive.reduce((min, member) => Math.max(min, versionAt(member, first)), 0),
+    max: alive.reduce((max, member) => Math.min(max, versionAt(member, first + 1)), 255),
   }));
   for (const member of all) {
-    for (const { first, max, min, title } of understood) {
-      const current = numberAt(member, first + 2);
+    for (const { first, max, min, title } of ranges) {
+      const current = versionAt(member, first + 2);
       if (current >= min && current <= max) continue;
       return `Node '${member.name}' ${title} version (${current}) is incompatible: [${min}, ${max}]`;
     }
@@ -234,13 +239,13 @@ export function findIncompatible(
  * undefined if those differ. This fast path avoids running {@link findVersionMismatch} over
  * thousands of identical entries.
  */
-function speakAlike(common: Bytes | undefined, remote: readonly PushNodeState[]): boolean {
+function haveSameVersions(common: Bytes | undefined, remote: readonly PushNodeState[]): boolean {
   if (common === undefined) return false;
-  const one: Versioned = { name: "", state: "alive", versions: common };
-  if (findIncompatible([one], []) !== undefined) return false;
+  const sample: NodeVersions = { name: "", state: "alive", versions: common };
+  if (findVersionMismatch([sample], []) !== undefined) return false;
   return remote.every(({ versions }) => sameBytes(versions, common));
 }
 
-function numberAt({ versions }: Versioned, index: number): number {
+function versionAt({ versions }: NodeVersions, index: number): number {
   return versions.length < 6 ? 0 : (versions[index] as number);
 }

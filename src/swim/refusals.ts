@@ -1,28 +1,33 @@
 import { type Address, sameAddress } from "../base/address.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { Suspect } from "../wire/swim-messages.js";
-import { deadClaim, declareDead, handleSuspect, suspectClaim } from "./accusations.js";
-import { pickOthers } from "./base-context.js";
+import {
+  createDeadMessage,
+  createSuspectMessage,
+  declareDead,
+  handleSuspect,
+} from "./accusations.js";
+import { randomAlivePeers } from "./base-context.js";
 import type { SwimContext } from "./context.js";
 import type { MemberRecord } from "./member.js";
-import { isConclusive, type Suspicion } from "./suspicion.js";
+import { isCrashConfirmed, type Suspicion } from "./suspicion.js";
 
 /**
  * Maximum number of suspects that are tracked. Any others are left to the normal Lifeguard timeout.
  */
-const maxCases = 64;
+const maxChecks = 64;
 
 /** Maximum number of suspects probed concurrently. Each probe opens a TCP connection. */
-const maxLooks = 16;
+const maxConcurrentProbes = 16;
 
 /** Maximum number of rounds for which a suspect is probed without a new accusation. */
 const maxRounds = 10;
 
 /** Number of members that are sent our dead message directly, in addition to gossip. */
-const maxAnnounced = 8;
+const maxDirectNotifications = 8;
 
 /** The state of refusal detection for one suspect. */
-interface Case {
+interface SuspectCheck {
   readonly suspect: MemberRecord;
   readonly address: Address;
   /** The check ends when this suspicion does. */
@@ -32,12 +37,12 @@ interface Case {
   /** See {@link CrashEvidence.rounds}. */
   rounds: number;
   /** Number of rounds since the last accusation by another member. */
-  roundsInVain: number;
-  looking: boolean;
+  roundsSinceAccusation: number;
+  probing: boolean;
 }
 
 /** The result of a TCP ping. */
-type DialAnswer = "refusal" | "ack" | "none";
+type TcpPingResult = "refusal" | "ack" | "none";
 
 /**
  * Refusal detection: an extension of SWIM that uses "connection refused" as evidence of a crash.
@@ -64,88 +69,88 @@ type DialAnswer = "refusal" | "ack" | "none";
  *
  * `-disable-refusal-detection` turns it off.
  */
-export class Refusals {
+export class RefusalDetector {
   readonly #ctx: SwimContext;
   /** Checks by member name. Bounded by {@link maxChecks}. */
-  readonly #cases = new Map<string, Case>();
+  readonly #checks = new Map<string, SuspectCheck>();
   /** Suspicions for which the random sampling decision has already been made. */
   readonly #considered = new WeakSet<Suspicion>();
   /**
    * Members that ack pings but refuse TCP connections, and the address at which they did. Cleared
    * when a TCP ping succeeds.
    */
-  readonly #deaf = new WeakMap<MemberRecord, Address>();
-  readonly #hoped: number;
+  readonly #rejectsTcp = new WeakMap<MemberRecord, Address>();
+  readonly #expectedConfirmations: number;
   /** Approximate number of members that check a suspect, independent of the cluster size. */
-  readonly #handful: number;
-  readonly #roundTime: Millis;
-  #looks = 0;
+  readonly #sampleSize: number;
+  readonly #roundDuration: Millis;
+  #activeProbes = 0;
 
   constructor(ctx: SwimContext) {
     this.#ctx = ctx;
-    this.#hoped = Math.max(1, ctx.config.timing.suspicionMult - 2);
-    this.#handful = 2 * this.#hoped + 1;
-    this.#roundTime = ctx.config.timing.probeTimeout / 2;
+    this.#expectedConfirmations = Math.max(1, ctx.config.timing.suspicionMult - 2);
+    this.#sampleSize = 2 * this.#expectedConfirmations + 1;
+    this.#roundDuration = ctx.config.timing.probeTimeout / 2;
   }
 
   /** Returns true if a refused connection to this member counts as evidence of a crash. */
-  isMeaningful(member: MemberRecord): boolean {
-    return this.#ctx.config.refusals === true && this.#deaf.get(member) !== member.address;
+  trustsRefusals(member: MemberRecord): boolean {
+    return this.#ctx.config.refusals === true && this.#rejectsTcp.get(member) !== member.address;
   }
 
   /** Suspects a member after a local probe's ping timed out and two connections were refused. */
   accuse(now: Instant, suspect: MemberRecord, incarnation: number): void {
     const { host, sender } = this.#ctx;
     const { name } = suspect;
-    const known = this.#caseOf(suspect);
-    if (known?.accused === true) {
-      this.#look(now, known);
+    const existing = this.#getCheck(suspect);
+    if (existing?.accused === true) {
+      this.#reprobe(now, existing);
       return;
     }
     host.log.info({ member: name }, `Suspect ${name} has failed, connection refused`);
-    const claim = suspectClaim(this.#ctx, name, incarnation);
-    handleSuspect(this.#ctx, now, claim);
+    const message = createSuspectMessage(this.#ctx, name, incarnation);
+    handleSuspect(this.#ctx, now, message);
     const { suspicion } = suspect;
     if (suspicion === undefined) return;
-    const opened = known ?? this.#open(suspect, suspicion);
-    if (opened === undefined) return;
-    opened.accused = true;
+    const check = existing ?? this.#createCheck(suspect, suspicion);
+    if (check === undefined) return;
+    check.accused = true;
     // Notify some peers directly, because gossip alone would take a few hundred milliseconds.
-    sender.tell(pickOthers(this.#ctx, this.#handful, name), claim);
-    this.#look(now, opened);
+    sender.sendToEach(randomAlivePeers(this.#ctx, this.#sampleSize, name), message);
+    this.#reprobe(now, check);
   }
 
   /** Called for each suspect message received from `from`, after it has been applied or ignored. */
-  handleSuspicion(now: Instant, claim: Suspect, from: Address): void {
+  handleSuspicion(now: Instant, message: Suspect, from: Address): void {
     if (this.#ctx.config.refusals !== true) return;
     const { host, local, members } = this.#ctx;
-    const suspect = members.get(claim.node);
+    const suspect = members.get(message.node);
     if (suspect?.suspicion === undefined || suspect === local) return;
     const { suspicion } = suspect;
-    const known = this.#caseOf(suspect);
-    if (known !== undefined) {
+    const existing = this.#getCheck(suspect);
+    if (existing !== undefined) {
       // This may be the last confirmation that we need. Probe again so that our own evidence is
       // fresh.
-      known.roundsInVain = 0;
-      if (known.accused && !known.looking) this.#look(now, known);
+      existing.roundsSinceAccusation = 0;
+      if (existing.accused && !existing.probing) this.#reprobe(now, existing);
       return;
     }
-    if (!this.isMeaningful(suspect)) return;
-    const accuser = members.get(claim.from);
-    const firstHand = accuser !== undefined && sameAddress(accuser.address, from);
-    if (!firstHand) {
+    if (!this.trustsRefusals(suspect)) return;
+    const accuser = members.get(message.from);
+    const isFromAccuser = accuser !== undefined && sameAddress(accuser.address, from);
+    if (!isFromAccuser) {
       if (this.#considered.has(suspicion)) return;
       this.#considered.add(suspicion);
-      if (host.random.next() * members.here >= this.#handful) return;
+      if (host.random.next() * members.activeCount >= this.#sampleSize) return;
     }
-    const opened = this.#open(suspect, suspicion);
-    if (opened === undefined) return;
-    opened.looking = true;
+    const check = this.#createCheck(suspect, suspicion);
+    if (check === undefined) return;
+    check.probing = true;
     // Add jitter so that the suspect's host is not probed by all members at once.
-    const wait = (host.random.next() * this.#roundTime) / 2;
-    host.timers.at(now + wait, (then) => {
-      opened.looking = false;
-      this.#look(then, opened);
+    const jitter = (host.random.next() * this.#roundDuration) / 2;
+    host.timers.at(now + jitter, (time) => {
+      check.probing = false;
+      this.#reprobe(time, check);
     });
   }
 
@@ -153,47 +158,47 @@ export class Refusals {
    * Called when a member acks a ping after refusing a connection. Another TCP ping tells whether it
    * was restarting or always rejects TCP.
    */
-  handleAnswer(now: Instant, member: MemberRecord): void {
-    if (!this.isMeaningful(member)) return;
-    const known = this.#caseOf(member);
-    if (known !== undefined) acquit(known);
+  handleAckAfterRefusal(now: Instant, member: MemberRecord): void {
+    if (!this.trustsRefusals(member)) return;
+    const existing = this.#getCheck(member);
+    if (existing !== undefined) resetCheck(existing);
     const { address } = member;
-    this.#dial(now, member, (_then, answer) => {
-      if (answer === "refusal" && member.address === address) this.#deaf.set(member, address);
+    this.#pingOverTcp(now, member, (_time, result) => {
+      if (result === "refusal" && member.address === address) this.#rejectsTcp.set(member, address);
     });
   }
 
   /** Called when the member acks a TCP ping. */
-  handleContact(member: MemberRecord): void {
-    this.#deaf.delete(member);
+  handleTcpAck(member: MemberRecord): void {
+    this.#rejectsTcp.delete(member);
   }
 
   /** Returns the active check for `suspect`. A check for an earlier suspicion is discarded. */
-  #caseOf(suspect: MemberRecord): Case | undefined {
-    const known = this.#cases.get(suspect.name);
-    if (known === undefined || isOpen(known)) return known;
-    this.#cases.delete(suspect.name);
+  #getCheck(suspect: MemberRecord): SuspectCheck | undefined {
+    const existing = this.#checks.get(suspect.name);
+    if (existing === undefined || isActive(existing)) return existing;
+    this.#checks.delete(suspect.name);
     return undefined;
   }
 
-  #open(suspect: MemberRecord, suspicion: Suspicion): Case | undefined {
-    if (this.#cases.size >= maxCases) {
-      for (const [name, one] of this.#cases) {
-        if (!isOpen(one) || !(one.accused || one.looking)) this.#cases.delete(name);
+  #createCheck(suspect: MemberRecord, suspicion: Suspicion): SuspectCheck | undefined {
+    if (this.#checks.size >= maxChecks) {
+      for (const [name, check] of this.#checks) {
+        if (!isActive(check) || !(check.accused || check.probing)) this.#checks.delete(name);
       }
-      if (this.#cases.size >= maxCases) return undefined;
+      if (this.#checks.size >= maxChecks) return undefined;
     }
-    const opened: Case = {
+    const check: SuspectCheck = {
       suspect,
       address: suspect.address,
       suspicion,
       accused: false,
       rounds: 0,
-      roundsInVain: 0,
-      looking: false,
+      roundsSinceAccusation: 0,
+      probing: false,
     };
-    this.#cases.set(suspect.name, opened);
-    return opened;
+    this.#checks.set(suspect.name, check);
+    return check;
   }
 
   /**
@@ -201,103 +206,106 @@ export class Refusals {
    * had time to be acked. The TCP ping comes last so that a verdict always rests on a fresh
    * refusal.
    */
-  #look(now: Instant, open: Case): void {
-    if (!isOpen(open) || open.looking || this.#looks >= maxLooks) return;
+  #reprobe(now: Instant, check: SuspectCheck): void {
+    if (!isActive(check) || check.probing || this.#activeProbes >= maxConcurrentProbes) return;
     const { acks, host, sender } = this.#ctx;
-    const { suspect } = open;
-    open.looking = true;
-    this.#looks += 1;
+    const { suspect } = check;
+    check.probing = true;
+    this.#activeProbes += 1;
     let acked = false;
-    const seq = acks.expect({
+    const seq = acks.register({
       handleAck: () => {
         acked = true;
       },
     });
     const ping = (): void => {
-      if (acked || !isOpen(open)) return;
-      const claim = suspectClaim(this.#ctx, suspect.name, suspect.incarnation);
-      sender.tell([suspect], sender.ping(seq, suspect.name), claim);
+      if (acked || !isActive(check)) return;
+      const message = createSuspectMessage(this.#ctx, suspect.name, suspect.incarnation);
+      sender.sendToEach([suspect], sender.ping(seq, suspect.name), message);
     };
-    const end = (then: Instant, answer: DialAnswer): void => {
-      acks.forget(seq);
-      open.looking = false;
-      this.#looks -= 1;
-      this.#conclude(then, open, acked, answer);
+    const finish = (time: Instant, result: TcpPingResult): void => {
+      acks.unregister(seq);
+      check.probing = false;
+      this.#activeProbes -= 1;
+      this.#finishRound(time, check, acked, result);
     };
-    const round = this.#roundTime;
+    const roundDuration = this.#roundDuration;
     ping();
-    host.timers.at(now + round / 4, ping);
-    host.timers.at(now + round / 2, (then) => {
-      if (isOpen(open)) this.#dial(then, suspect, end);
-      else end(then, "none");
+    host.timers.at(now + roundDuration / 4, ping);
+    host.timers.at(now + roundDuration / 2, (time) => {
+      if (isActive(check)) this.#pingOverTcp(time, suspect, finish);
+      else finish(time, "none");
     });
   }
 
   /** Sends a TCP ping by name, with a timeout of half a round. */
-  #dial(
+  #pingOverTcp(
     now: Instant,
     { address, name }: MemberRecord,
-    done: (now: Instant, answer: DialAnswer) => void,
+    done: (now: Instant, result: TcpPingResult) => void,
   ): void {
     const ping = this.#ctx.sender.ping(0, name);
-    this.#ctx.streams.dial(address, ping, now + this.#roundTime / 2, (then, outcome) => {
+    this.#ctx.streams.dial(address, ping, now + this.#roundDuration / 2, (time, outcome) => {
       if (outcome.kind === "failure" && outcome.refused === true) {
         this.#ctx.counters.refusalsSeen += 1;
-        done(then, "refusal");
-      } else done(then, outcome.kind === "ack" ? "ack" : "none");
+        done(time, "refusal");
+      } else done(time, outcome.kind === "ack" ? "ack" : "none");
     });
   }
 
-  #conclude(now: Instant, open: Case, acked: boolean, answer: DialAnswer): void {
-    if (!isOpen(open)) return;
-    const { suspect } = open;
-    if (answer === "ack") this.#deaf.delete(suspect);
-    if (acked && answer === "refusal") this.#deaf.set(suspect, suspect.address);
-    if (acked || answer === "ack") {
-      acquit(open);
+  #finishRound(now: Instant, check: SuspectCheck, acked: boolean, result: TcpPingResult): void {
+    if (!isActive(check)) return;
+    const { suspect } = check;
+    if (result === "ack") this.#rejectsTcp.delete(suspect);
+    if (acked && result === "refusal") this.#rejectsTcp.set(suspect, suspect.address);
+    if (acked || result === "ack") {
+      resetCheck(check);
       return;
     }
-    if (answer === "none") {
+    if (result === "none") {
       // Without an earlier refusal, a timeout tells us nothing new, so stop probing.
-      if (open.accused) this.#again(now, open);
+      if (check.accused) this.#scheduleNextRound(now, check);
       return;
     }
-    if (!open.accused) {
-      open.accused = true;
-      this.#confirm(now, open);
+    if (!check.accused) {
+      check.accused = true;
+      this.#confirm(now, check);
     } else {
-      open.rounds += 1;
+      check.rounds += 1;
       const { members } = this.#ctx;
-      const accusers = open.suspicion.accusersBesides(this.#ctx.local.name);
-      const witnesses = { hoped: this.#hoped, available: members.here - 2 };
-      if (isConclusive({ rounds: open.rounds, accusers }, witnesses)) {
-        this.#convict(now, suspect);
+      const accusers = check.suspicion.countAccusersExcept(this.#ctx.local.name);
+      const quorum = { expected: this.#expectedConfirmations, available: members.activeCount - 2 };
+      if (isCrashConfirmed({ rounds: check.rounds, accusers }, quorum)) {
+        this.#declareDead(now, suspect);
         return;
       }
     }
-    this.#again(now, open);
+    this.#scheduleNextRound(now, check);
   }
 
-  #again(now: Instant, open: Case): void {
-    open.roundsInVain += 1;
-    if (open.roundsInVain >= maxRounds) return;
-    this.#ctx.host.timers.at(now + this.#roundTime / 2, (then) => this.#look(then, open));
+  #scheduleNextRound(now: Instant, check: SuspectCheck): void {
+    check.roundsSinceAccusation += 1;
+    if (check.roundsSinceAccusation >= maxRounds) return;
+    this.#ctx.host.timers.at(now + this.#roundDuration / 2, (time) => this.#reprobe(time, check));
   }
 
   /**
    * Confirms the suspicion and notifies the other accusers directly, because they may be waiting
    * for this confirmation.
    */
-  #confirm(now: Instant, { suspect, suspicion }: Case): void {
+  #confirm(now: Instant, { suspect, suspicion }: SuspectCheck): void {
     const { host, local, members, sender } = this.#ctx;
     const { incarnation, name } = suspect;
     host.log.debug({ member: name }, "suspect refuses connections");
-    const claim = suspectClaim(this.#ctx, name, incarnation);
-    handleSuspect(this.#ctx, now, claim);
+    const message = createSuspectMessage(this.#ctx, name, incarnation);
+    handleSuspect(this.#ctx, now, message);
     const accusers = [...suspicion.accusers]
       .flatMap((accuser) => members.get(accuser) ?? [])
       .filter((member) => member !== local && member !== suspect);
-    sender.tell(new Set([...accusers, ...pickOthers(this.#ctx, this.#hoped, name)]), claim);
+    sender.sendToEach(
+      new Set([...accusers, ...randomAlivePeers(this.#ctx, this.#expectedConfirmations, name)]),
+      message,
+    );
   }
 
   /**
@@ -305,23 +313,26 @@ export class Refusals {
    * nodes at about the same time, but this verdict comes from only one. In a cluster of fewer than
    * ten, the retransmit limit is so low that gossip alone could miss a member.
    */
-  #convict(now: Instant, suspect: MemberRecord): void {
+  #declareDead(now: Instant, suspect: MemberRecord): void {
     const ctx = this.#ctx;
     ctx.counters.suspicionsShortened += 1;
     declareDead(ctx, now, suspect, "refused");
-    ctx.sender.tell(pickOthers(ctx, maxAnnounced, suspect.name), deadClaim(ctx, suspect));
+    ctx.sender.sendToEach(
+      randomAlivePeers(ctx, maxDirectNotifications, suspect.name),
+      createDeadMessage(ctx, suspect),
+    );
   }
 }
 
 /**
  * Returns false once the suspicion has ended for any reason or the member has changed its address.
  */
-function isOpen({ address, suspect, suspicion }: Case): boolean {
+function isActive({ address, suspect, suspicion }: SuspectCheck): boolean {
   return suspect.suspicion === suspicion && suspect.address === address;
 }
 
 /** Discards the evidence collected so far, because the suspect has responded. */
-function acquit(open: Case): void {
-  open.accused = false;
-  open.rounds = 0;
+function resetCheck(check: SuspectCheck): void {
+  check.accused = false;
+  check.rounds = 0;
 }

@@ -1,12 +1,12 @@
 import type { Millis } from "../base/units.js";
-import { type SwimConfig, wholeThoroughness } from "./config.js";
+import { allGossipExtensions, type SwimConfig } from "./config.js";
 import type { Members } from "./members.js";
 
 /**
  * Minimum cluster size used for the retransmit limit. Smaller clusters would transmit only 4 times,
  * and 1 to 5% of broadcasts would miss a member until the next push/pull.
  */
-const leastCopiedTo = 10;
+const minRetransmitClusterSize = 10;
 
 /** Cluster size above which the push/pull interval is scaled. */
 const pushPullThreshold = 32;
@@ -16,8 +16,8 @@ const pushPullThreshold = 32;
  * Epidemic dissemination needs a logarithmic number of transmissions to reach everyone (SWIM
  * section 4.1).
  */
-export function retransmitLimit(mult: number, known: number): number {
-  return mult * Math.ceil(Math.log10(known + 1));
+export function retransmitLimit(mult: number, memberCount: number): number {
+  return mult * Math.ceil(Math.log10(memberCount + 1));
 }
 
 /**
@@ -25,19 +25,21 @@ export function retransmitLimit(mult: number, known: number): number {
  * We apply a minimum, except when a single tick reaches all peers, where extra transmissions would
  * only slow down a leave.
  */
-export function copiedTo(
-  { here, known }: Pick<Members, "here" | "known">,
-  { thoroughness, timing }: Pick<SwimConfig, "thoroughness" | "timing">,
+export function retransmitClusterSize(
+  { activeCount, totalCount: memberCount }: Pick<Members, "activeCount" | "totalCount">,
+  { gossipExtensions, timing }: Pick<SwimConfig, "gossipExtensions" | "timing">,
 ): number {
-  const { neighbours } = thoroughness ?? wholeThoroughness;
-  return neighbours && here > timing.gossipNodes + 1 ? Math.max(known, leastCopiedTo) : known;
+  const { neighbours } = gossipExtensions ?? allGossipExtensions;
+  return neighbours && activeCount > timing.gossipNodes + 1
+    ? Math.max(memberCount, minRetransmitClusterSize)
+    : memberCount;
 }
 
 /**
  * Returns the minimum suspicion timeout for a cluster of `count` members (Lifeguard,
  * LHA-Suspicion). As in memberlist, the logarithm is truncated to three decimals.
  */
-export function minSuspicion(mult: number, count: number, probeInterval: Millis): Millis {
+export function minSuspicionTimeout(mult: number, count: number, probeInterval: Millis): Millis {
   const scale = Math.max(1, Math.log10(Math.max(1, count)));
   return (mult * Math.floor(scale * 1_000) * probeInterval) / 1_000;
 }
@@ -46,9 +48,9 @@ export function minSuspicion(mult: number, count: number, probeInterval: Millis)
  * Scales the push/pull interval with the cluster size, because the cost of each push/pull grows
  * with it.
  */
-export function pushPullInterval(interval: Millis, known: number): Millis {
-  if (known <= pushPullThreshold) return interval;
-  return interval * (Math.ceil(Math.log2(known) - Math.log2(pushPullThreshold)) + 1);
+export function pushPullInterval(interval: Millis, memberCount: number): Millis {
+  if (memberCount <= pushPullThreshold) return interval;
+  return interval * (Math.ceil(Math.log2(memberCount) - Math.log2(pushPullThreshold)) + 1);
 }
 
 /** Returns the default query timeout. `alive` is the number of members that can respond. */

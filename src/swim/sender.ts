@@ -6,19 +6,19 @@ import { encodePacketMessage } from "../wire/packet.js";
 import type { IndirectPing, MembershipUpdate, PacketMessage, Ping } from "../wire/swim-messages.js";
 import type { SwimBaseContext } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
-import { add, type PacketKind, packetKindOf } from "./counters.js";
-import { type SwimMember, understands } from "./member.js";
+import { classifyPacket, type PacketKind, recordTraffic } from "./counters.js";
+import { type SwimMember, supportsProtocol } from "./member.js";
 
-const none: readonly Bytes[] = [];
+const noBroadcasts: readonly Bytes[] = [];
 
 /** The memberlist protocol version that introduced checksums. */
-const checksumProtocol = 5;
+const checksumProtocolVersion = 5;
 
 /** memberlist's UDP buffer size, which does not include the checksum. */
-const packetBytes = 1_400;
+const udpBufferBytes = 1_400;
 
 /** Overhead of a user message in a compound: the length prefix and the type byte. */
-export const userPartBytes = compoundPartBytes + 1;
+export const userMessageOverheadBytes = compoundPartBytes + 1;
 
 /**
  * Packs messages into datagrams.
@@ -29,16 +29,16 @@ export const userPartBytes = compoundPartBytes + 1;
  */
 export class Sender {
   readonly #ctx: SwimBaseContext;
-  readonly #sealing: SealOptions;
-  readonly #sealingWithChecksum: SealOptions;
+  readonly #sealOptions: SealOptions;
+  readonly #sealOptionsWithChecksum: SealOptions;
 
   constructor(ctx: SwimBaseContext) {
     this.#ctx = ctx;
     const { config, host } = ctx;
     const { compression, keyring, label } = config;
     const nonce = (): Bytes => host.nonce();
-    this.#sealing = { compression, checksum: false, keyring, label, nonce };
-    this.#sealingWithChecksum = { ...this.#sealing, checksum: true };
+    this.#sealOptions = { compression, checksum: false, keyring, label, nonce };
+    this.#sealOptionsWithChecksum = { ...this.#sealOptions, checksum: true };
   }
 
   /**
@@ -58,41 +58,54 @@ export class Sender {
   }
 
   /** Sends `message` and piggybacks as many broadcasts as fit. */
-  send(to: Address, message: PacketMessage): void {
+  sendWithPiggyback(to: Address, message: PacketMessage): void {
     const frame = encodePacketMessage(message);
-    const room = packetRoom(this.#ctx.config) - frame.length;
+    const budget = packetBudgetBytes(this.#ctx.config) - frame.length;
     // Only a forged ping-req with a huge name produces such a large message. Drop it to avoid
     // amplification.
-    if (room < 0) return;
-    const others = this.#takeBroadcasts(room);
-    const whole = others.length === 0 ? frame : packCompound([frame, ...others]);
-    this.#seal(to, whole, false, packetKindOf(message));
+    if (budget < 0) return;
+    const piggybacked = this.#takeBroadcasts(budget);
+    const packet = piggybacked.length === 0 ? frame : packCompound([frame, ...piggybacked]);
+    this.#sendFrame(to, packet, false, classifyPacket(message));
   }
 
   /**
    * Sends `message` without piggybacked broadcasts. This is safe even if the recipient is not a
    * member.
    */
-  sendAlone(to: Address, message: PacketMessage): void {
-    this.#seal(to, encodePacketMessage(message), false, packetKindOf(message));
+  sendBare(to: Address, message: PacketMessage): void {
+    this.#sendFrame(to, encodePacketMessage(message), false, classifyPacket(message));
   }
 
   /**
    * Sends `messages` in one packet to each of `members`, without piggybacking. The first message
    * determines the packet kind in the traffic counters.
    */
-  tell(members: Iterable<SwimMember>, ...messages: [PacketMessage, ...PacketMessage[]]): void {
+  sendToEach(
+    members: Iterable<SwimMember>,
+    ...messages: [PacketMessage, ...PacketMessage[]]
+  ): void {
     const frame = packCompound(messages.map(encodePacketMessage));
     for (const to of members) {
-      this.#seal(to.address, frame, understands(to, checksumProtocol), packetKindOf(messages[0]));
+      this.#sendFrame(
+        to.address,
+        frame,
+        supportsProtocol(to, checksumProtocolVersion),
+        classifyPacket(messages[0]),
+      );
     }
   }
 
   /** Sends a packet of queued broadcasts. Returns false if there were none. */
   gossip(to: SwimMember): boolean {
-    const frames = this.#takeBroadcasts(packetRoom(this.#ctx.config));
+    const frames = this.#takeBroadcasts(packetBudgetBytes(this.#ctx.config));
     if (frames.length === 0) return false;
-    this.#seal(to.address, packCompound(frames), understands(to, checksumProtocol), "gossip");
+    this.#sendFrame(
+      to.address,
+      packCompound(frames),
+      supportsProtocol(to, checksumProtocolVersion),
+      "gossip",
+    );
     return true;
   }
 
@@ -101,37 +114,37 @@ export class Sender {
    * the same `name`. `onFinished` is called once, when the update reaches its retransmit limit or
    * is invalidated.
    */
-  spread(claim: MembershipUpdate, name: string, finished?: () => void): void {
-    const message = encodePacketMessage(claim);
-    if (message.length + compoundPartBytes > packetRoom(this.#ctx.config)) {
+  broadcast(update: MembershipUpdate, name: string, onFinished?: () => void): void {
+    const message = encodePacketMessage(update);
+    if (message.length + compoundPartBytes > packetBudgetBytes(this.#ctx.config)) {
       // Only an update with a forged accuser name is this large. It would never fit in a packet and
       // would stay queued forever.
-      finished?.();
+      onFinished?.();
       return;
     }
-    this.#ctx.queue.add(message, { name, finished });
+    this.#ctx.queue.add(message, { name, onFinished });
   }
 
   /** Fills `budget` with membership updates first, then with the delegate's broadcasts. */
-  #takeBroadcasts(room: number): readonly Bytes[] {
+  #takeBroadcasts(budget: number): readonly Bytes[] {
     const { delegate, queue } = this.#ctx;
-    if (queue.length === 0 && !delegate.broadcasts.waiting) return none;
-    const frames = queue.take(compoundPartBytes, room);
-    let left = room;
-    for (const frame of frames) left -= frame.length + compoundPartBytes;
-    if (left <= userPartBytes) return frames;
-    for (const payload of delegate.broadcasts.take(userPartBytes, left)) {
+    if (queue.length === 0 && !delegate.broadcasts.hasPending) return noBroadcasts;
+    const frames = queue.take(compoundPartBytes, budget);
+    let remaining = budget;
+    for (const frame of frames) remaining -= frame.length + compoundPartBytes;
+    if (remaining <= userMessageOverheadBytes) return frames;
+    for (const payload of delegate.broadcasts.take(userMessageOverheadBytes, remaining)) {
       frames.push(encodePacketMessage({ kind: "user", payload }));
     }
     return frames;
   }
 
-  #seal(to: Address, frame: Bytes, checksum: boolean, kind: PacketKind): void {
+  #sendFrame(to: Address, frame: Bytes, checksum: boolean, kind: PacketKind): void {
     const { counters, host, meter } = this.#ctx;
-    const payload = sealPacket(frame, checksum ? this.#sealingWithChecksum : this.#sealing);
+    const payload = sealPacket(frame, checksum ? this.#sealOptionsWithChecksum : this.#sealOptions);
     counters.packetsSent += 1;
     counters.packetBytesSent += payload.length;
-    add(counters.traffic.sent[kind], payload.length);
+    recordTraffic(counters.traffic.sent[kind], payload.length);
     meter.count("memberlist.udp.sent", payload.length);
     host.emit({ kind: "packet", to, payload });
   }
@@ -141,6 +154,6 @@ export class Sender {
  * Returns the number of bytes available for messages in a packet, after the envelope and compound
  * overhead.
  */
-export function packetRoom(secrets: Pick<SwimConfig, "keyring" | "label">): number {
-  return packetBytes - compoundOverheadBytes - envelopeOverheadBytes(secrets);
+export function packetBudgetBytes(secrets: Pick<SwimConfig, "keyring" | "label">): number {
+  return udpBufferBytes - compoundOverheadBytes - envelopeOverheadBytes(secrets);
 }

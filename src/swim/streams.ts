@@ -2,8 +2,8 @@ import { type Address, formatAddress } from "../base/address.js";
 import type { Bytes, Instant } from "../base/units.js";
 import { StreamReader, sealStream } from "../wire/stream.js";
 import type { ErrorMessage, PushPullMessage, StreamMessage } from "../wire/swim-messages.js";
-import { noteFault, type SwimBaseContext } from "./base-context.js";
-import { add } from "./counters.js";
+import { countDecodeError, type SwimBaseContext } from "./base-context.js";
+import { recordTraffic } from "./counters.js";
 import type { StreamId } from "./host.js";
 import type { OutgoingPushPull } from "./push-pull-codec.js";
 
@@ -26,15 +26,15 @@ export type StreamOutcome =
   | { readonly kind: "failure"; readonly reason: string; readonly refused?: boolean };
 
 /** Handles a request on an inbound stream. `reply` sends a response before the stream is closed. */
-type Serve = (from: Address, message: StreamMessage, reply: SendReply) => void;
+type StreamHandler = (from: Address, message: StreamMessage, reply: SendReply) => void;
 
 /** A message that can be written to a stream. */
-type SentStreamMessage = Exclude<StreamMessage, PushPullMessage> | OutgoingPushPull;
+type OutgoingStreamMessage = Exclude<StreamMessage, PushPullMessage> | OutgoingPushPull;
 
-export type SendReply = (message: SentStreamMessage) => void;
+export type SendReply = (message: OutgoingStreamMessage) => void;
 
 /** The status of an outbound connection. */
-export type Dialled = Readonly<Pick<OpenStream, "stood" | "ended">>;
+export type OutboundStream = Readonly<Pick<OpenStream, "connected" | "ended">>;
 
 interface OpenStream {
   readonly stream: StreamId;
@@ -45,7 +45,7 @@ interface OpenStream {
   /**
    * Whether the connection was established, as reported by the driver or implied by received data.
    */
-  stood: boolean;
+  connected: boolean;
   /** Whether the peer closed the connection or it failed. */
   ended: boolean;
   receivedBytes: number;
@@ -60,12 +60,12 @@ export class Streams {
    * All open streams. Inbound streams are bounded by `maxInboundStreams`; outbound ones belong to
    * probes, push/pulls and joins.
    */
-  readonly #open = new Map<StreamId, OpenStream>();
+  readonly #connections = new Map<StreamId, OpenStream>();
   readonly #ctx: SwimBaseContext;
   #lastStream: StreamId = 0;
-  #inbound = 0;
+  #inboundCount = 0;
   /** Inbound streams with a partially received message, from least to most recently active. */
-  readonly #halfRead = new Set<OpenStream>();
+  readonly #partiallyRead = new Set<OpenStream>();
 
   constructor(ctx: SwimBaseContext) {
     this.#ctx = ctx;
@@ -73,65 +73,70 @@ export class Streams {
 
   /** Number of open or connecting streams. */
   get size(): number {
-    return this.#open.size;
+    return this.#connections.size;
   }
 
   /** Connects and sends `message`. `done` is called exactly once, no later than `deadline`. */
   dial(
     to: Address,
-    message: SentStreamMessage,
+    message: OutgoingStreamMessage,
     deadline: Instant,
     done: (now: Instant, outcome: StreamOutcome) => void,
-  ): Dialled {
-    const open = this.#begin(to, deadline, done);
+  ): OutboundStream {
+    const connection = this.#register(to, deadline, done);
     this.#ctx.counters.streamsDialled += 1;
-    this.#ctx.host.emit({ kind: "dial", stream: open.stream, to });
-    this.#write(open, message);
-    return open;
+    this.#ctx.host.emit({ kind: "dial", stream: connection.stream, to });
+    this.#write(connection, message);
+    return connection;
   }
 
   /**
    * Called when an outbound connection is established. This is used only to classify a later
    * failure.
    */
-  stands(stream: StreamId): void {
-    const open = this.#open.get(stream);
-    if (open !== undefined) open.stood = true;
+  handleConnect(stream: StreamId): void {
+    const connection = this.#connections.get(stream);
+    if (connection !== undefined) connection.connected = true;
   }
 
   /** Registers an inbound connection. Returns undefined if the connection limit is reached. */
   accept(now: Instant, from: Address): StreamId | undefined {
     const { config, counters, host } = this.#ctx;
-    if (this.#inbound >= maxInboundStreams) {
+    if (this.#inboundCount >= maxInboundStreams) {
       counters.streamsRefused += 1;
       host.log.debug({ from: formatAddress(from) }, "too many streams are open");
       return undefined;
     }
     host.log.debug({}, `Stream connection from=${formatAddress(from)}`);
     counters.streamsAccepted += 1;
-    this.#inbound += 1;
-    return this.#begin(from, now + config.timing.streamTimeout, undefined).stream;
+    this.#inboundCount += 1;
+    return this.#register(from, now + config.timing.streamTimeout, undefined).stream;
   }
 
   /** Handles received data and takes ownership of `chunk`. */
-  receive(now: Instant, stream: StreamId, chunk: Bytes, serve: Serve): void {
-    const open = this.#open.get(stream);
-    if (open === undefined) return;
+  receive(now: Instant, stream: StreamId, chunk: Bytes, handler: StreamHandler): void {
+    const connection = this.#connections.get(stream);
+    if (connection === undefined) return;
     const { counters } = this.#ctx;
     counters.streamBytesReceived += chunk.length;
-    open.stood = true;
-    open.receivedBytes += chunk.length;
+    connection.connected = true;
+    connection.receivedBytes += chunk.length;
     let message: StreamMessage | undefined;
     try {
-      message = open.reader.feed(chunk);
-    } catch (thrown) {
-      const { notifyPeer, message: error } = noteFault(this.#ctx, open.peer, thrown);
-      if (open.done === undefined && notifyPeer) this.#write(open, { kind: "error", error });
-      this.#fail(now, stream, error);
+      message = connection.reader.feed(chunk);
+    } catch (error) {
+      const { notifyPeer, message: errorText } = countDecodeError(
+        this.#ctx,
+        connection.peer,
+        error,
+      );
+      if (connection.done === undefined && notifyPeer)
+        this.#write(connection, { kind: "error", error: errorText });
+      this.#fail(now, stream, errorText);
       return;
     }
-    if (message === undefined) this.#hold(open, chunk.length);
-    else this.#finish(now, open, message, serve);
+    if (message === undefined) this.#enforceBufferLimits(connection, chunk.length);
+    else this.#handleMessage(now, connection, message, handler);
   }
 
   /**
@@ -139,53 +144,67 @@ export class Streams {
    * established. `refused` must be true only for ECONNREFUSED, not for timeouts, resets or ICMP
    * errors such as "unreachable" or "prohibited".
    */
-  closed(now: Instant, stream: StreamId, reason: string | undefined, refused = false): void {
-    const open = this.#open.get(stream);
-    if (open === undefined) return;
-    open.ended = true;
-    if (reason === undefined) this.#close(open);
-    else this.#forget(open);
-    open.done?.(now, { kind: "failure", reason: reason ?? "EOF", refused });
+  handleClose(now: Instant, stream: StreamId, reason: string | undefined, refused = false): void {
+    const connection = this.#connections.get(stream);
+    if (connection === undefined) return;
+    connection.ended = true;
+    if (reason === undefined) this.#close(connection);
+    else this.#unregister(connection);
+    connection.done?.(now, { kind: "failure", reason: reason ?? "EOF", refused });
   }
 
-  #begin(peer: Address, deadline: Instant, done: OpenStream["done"]): OpenStream {
+  #register(peer: Address, deadline: Instant, done: OpenStream["done"]): OpenStream {
     const { config, host, pushPullCodec } = this.#ctx;
     const { keyring, label } = config;
     const stream = ++this.#lastStream;
     const secrets = { keyring, label, isInitiator: done !== undefined };
     const reader = new StreamReader(secrets, pushPullCodec.readMembers);
-    const open = { stream, peer, reader, done, stood: false, ended: false, receivedBytes: 0 };
-    this.#open.set(stream, open);
+    const connection = {
+      stream,
+      peer,
+      reader,
+      done,
+      connected: false,
+      ended: false,
+      receivedBytes: 0,
+    };
+    this.#connections.set(stream, connection);
     // Capture only the ID, so that the stream's buffers are freed when it closes and not at the
     // deadline.
     host.timers.at(deadline, (now) => this.#fail(now, stream, "i/o timeout"));
-    return open;
+    return connection;
   }
 
   /** Closes a stream that did not deliver a message. Does nothing if it is already closed. */
   #fail(now: Instant, stream: StreamId, reason: string): void {
-    const open = this.#open.get(stream);
-    if (open === undefined) return;
-    this.#close(open);
-    open.done?.(now, { kind: "failure", reason });
+    const connection = this.#connections.get(stream);
+    if (connection === undefined) return;
+    this.#close(connection);
+    connection.done?.(now, { kind: "failure", reason });
   }
 
-  #finish(now: Instant, open: OpenStream, message: StreamMessage, serve: Serve): void {
+  #handleMessage(
+    now: Instant,
+    connection: OpenStream,
+    message: StreamMessage,
+    handler: StreamHandler,
+  ): void {
     const { counters, meter } = this.#ctx;
-    add(counters.traffic.streamed.received[message.kind], open.receivedBytes);
-    if (message.kind === "push-pull") meter.sample("memberlist.size.remote", open.receivedBytes);
-    if (open.done !== undefined) {
-      this.#close(open);
-      if (message.kind !== "error") open.done(now, message);
-      else open.done(now, { kind: "failure", reason: `remote error: ${message.error}` });
+    recordTraffic(counters.traffic.streamed.received[message.kind], connection.receivedBytes);
+    if (message.kind === "push-pull")
+      meter.sample("memberlist.size.remote", connection.receivedBytes);
+    if (connection.done !== undefined) {
+      this.#close(connection);
+      if (message.kind !== "error") connection.done(now, message);
+      else connection.done(now, { kind: "failure", reason: `remote error: ${message.error}` });
       return;
     }
     try {
-      serve(open.peer, message, (reply) => this.#write(open, reply));
-    } catch (thrown) {
-      noteFault(this.#ctx, open.peer, thrown);
+      handler(connection.peer, message, (reply) => this.#write(connection, reply));
+    } catch (error) {
+      countDecodeError(this.#ctx, connection.peer, error);
     }
-    this.#close(open);
+    this.#close(connection);
   }
 
   /**
@@ -193,48 +212,48 @@ export class Streams {
    * memberlist rejects the newest connection instead, which lets clients that send one byte and
    * stall lock out real peers.
    */
-  #hold(open: OpenStream, chunkBytes: number): void {
-    if (open.done !== undefined || chunkBytes === 0) return;
-    this.#halfRead.delete(open);
-    this.#halfRead.add(open);
-    let heldBytes = 0;
-    for (const { receivedBytes } of this.#halfRead) heldBytes += receivedBytes;
+  #enforceBufferLimits(connection: OpenStream, chunkBytes: number): void {
+    if (connection.done !== undefined || chunkBytes === 0) return;
+    this.#partiallyRead.delete(connection);
+    this.#partiallyRead.add(connection);
+    let bufferedBytes = 0;
+    for (const { receivedBytes } of this.#partiallyRead) bufferedBytes += receivedBytes;
     const { counters, host } = this.#ctx;
-    for (const silent of this.#halfRead) {
-      if (this.#halfRead.size <= maxInboundReading && heldBytes <= maxInboundBytes) return;
-      heldBytes -= silent.receivedBytes;
+    for (const oldest of this.#partiallyRead) {
+      if (this.#partiallyRead.size <= maxInboundReading && bufferedBytes <= maxInboundBytes) return;
+      bufferedBytes -= oldest.receivedBytes;
       counters.streamsRefused += 1;
-      host.log.debug({ from: formatAddress(silent.peer) }, "Too many pending push/pull requests");
-      this.#close(silent);
+      host.log.debug({ from: formatAddress(oldest.peer) }, "Too many pending push/pull requests");
+      this.#close(oldest);
     }
   }
 
-  #forget(open: OpenStream): void {
-    this.#open.delete(open.stream);
-    if (open.done !== undefined) return;
-    this.#inbound -= 1;
-    this.#halfRead.delete(open);
+  #unregister(connection: OpenStream): void {
+    this.#connections.delete(connection.stream);
+    if (connection.done !== undefined) return;
+    this.#inboundCount -= 1;
+    this.#partiallyRead.delete(connection);
   }
 
-  #write(open: OpenStream, message: SentStreamMessage): void {
+  #write(connection: OpenStream, message: OutgoingStreamMessage): void {
     const { config, counters, host, meter, pushPullCodec } = this.#ctx;
     const { compression, keyring, label } = config;
-    const dialled = open.done !== undefined;
+    const isInitiator = connection.done !== undefined;
     const nonce = (): Bytes => host.nonce();
-    const sealing = { compression, keyring, label, isInitiator: dialled, nonce };
+    const sealing = { compression, keyring, label, isInitiator, nonce };
     const bytes =
       message.kind === "push-pull"
         ? pushPullCodec.seal(message, sealing)
         : sealStream(message, sealing);
     counters.streamBytesSent += bytes.length;
-    add(counters.traffic.streamed.sent[message.kind], bytes.length);
+    recordTraffic(counters.traffic.streamed.sent[message.kind], bytes.length);
     meter.count("memberlist.tcp.sent", bytes.length);
     if (message.kind === "push-pull") meter.gauge("memberlist.size.local", bytes.length);
-    host.emit({ kind: "write", stream: open.stream, bytes });
+    host.emit({ kind: "write", stream: connection.stream, bytes });
   }
 
-  #close(open: OpenStream): void {
-    this.#forget(open);
-    this.#ctx.host.emit({ kind: "close", stream: open.stream });
+  #close(connection: OpenStream): void {
+    this.#unregister(connection);
+    this.#ctx.host.emit({ kind: "close", stream: connection.stream });
   }
 }

@@ -37,7 +37,7 @@ export class Suspicion {
    * Whether the suspicion was raised while the local node was isolated. If so, it is not gossiped
    * and is withdrawn on the first contact.
    */
-  readonly unheard: boolean;
+  readonly whileIsolated: boolean;
 
   readonly #start: Instant;
   readonly #bounds: SuspicionBounds;
@@ -45,8 +45,8 @@ export class Suspicion {
   readonly #accusers: Set<string>;
   #notBefore: Instant = Number.NEGATIVE_INFINITY;
 
-  constructor(now: Instant, accuser: string, bounds: SuspicionBounds, unheard = false) {
-    this.unheard = unheard;
+  constructor(now: Instant, accuser: string, bounds: SuspicionBounds, whileIsolated = false) {
+    this.whileIsolated = whileIsolated;
     this.#start = now;
     this.#bounds = bounds;
     this.#accusers = new Set([accuser]);
@@ -61,12 +61,12 @@ export class Suspicion {
    * Number of accusers other than the first. Unlike `confirmations`, it is not capped at the
    * expected number.
    */
-  get agreeing(): number {
+  get totalConfirmations(): number {
     return this.#accusers.size - 1;
   }
 
   /** Returns the number of accusers other than `name`. */
-  accusersBesides(name: string): number {
+  countAccusersExcept(name: string): number {
     return this.#accusers.size - (this.#accusers.has(name) ? 1 : 0);
   }
 
@@ -80,7 +80,7 @@ export class Suspicion {
   }
 
   /** The deadline that applies if no confirmations arrive. */
-  get latest(): Instant {
+  get maxDeadline(): Instant {
     return this.#start + suspicionTimeout(0, this.#bounds);
   }
 
@@ -119,11 +119,11 @@ export interface CrashEvidence {
 }
 
 /** The number of confirmations that are wanted and that are possible. */
-export interface Witnesses {
+export interface ConfirmationQuorum {
   /**
    * Number of confirmations at which Lifeguard reaches its minimum timeout (`suspicionMult - 2`).
    */
-  readonly hoped: number;
+  readonly expected: number;
   /** Number of active members other than the local node and the suspect. */
   readonly available: number;
 }
@@ -132,13 +132,13 @@ export interface Witnesses {
  * Minimum number of rounds before a verdict, so that the suspect has time to receive the accusation
  * and refute it.
  */
-const leastRounds = 2;
+const minRounds = 2;
 
 /**
  * Extra rounds for each confirmation that the cluster is too small to supply. A restarting process
  * is back by then.
  */
-const roundsForWitness = 2;
+const roundsPerMissingConfirmation = 2;
 
 /**
  * Returns true if there is enough evidence to declare a suspect dead before its suspicion times
@@ -149,8 +149,14 @@ const roundsForWitness = 2;
  * the two nodes. In such a small cluster, memberlist also declares a member dead on a single
  * accusation.
  */
-export function isConclusive({ accusers, rounds }: CrashEvidence, witnesses: Witnesses): boolean {
-  const { available, hoped } = witnesses;
-  const possible = Math.max(0, Math.min(hoped, available));
-  return accusers >= possible && rounds >= leastRounds + roundsForWitness * (hoped - possible);
+export function isCrashConfirmed(
+  { accusers, rounds }: CrashEvidence,
+  quorum: ConfirmationQuorum,
+): boolean {
+  const { available, expected } = quorum;
+  const required = Math.max(0, Math.min(expected, available));
+  return (
+    accusers >= required &&
+    rounds >= minRounds + roundsPerMissingConfirmation * (expected - required)
+  );
 }

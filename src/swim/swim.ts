@@ -3,28 +3,33 @@ import type { Bytes, Instant, Millis } from "../base/units.js";
 import { openPacket } from "../wire/envelope.js";
 import { decodePacket } from "../wire/packet.js";
 import type { PacketMessage, RemoteState, StreamMessage } from "../wire/swim-messages.js";
-import { deadClaim, handleDead, handleSound, handleSuspect } from "./accusations.js";
+import { createDeadMessage, handleDead, handlePeerContact, handleSuspect } from "./accusations.js";
 import { handleAlive } from "./alive-claims.js";
-import type { Asking } from "./asking.js";
-import { noteFault } from "./base-context.js";
+import type { NameProbe } from "./asking.js";
+import { countDecodeError } from "./base-context.js";
 import type { SwimConfig } from "./config.js";
 import { createSwimContext, type SwimContext } from "./context.js";
-import { add, packetKindOf, type ReceivedPacketKind, type SwimCounters } from "./counters.js";
+import {
+  classifyPacket,
+  type ReceivedPacketKind,
+  recordTraffic,
+  type SwimCounters,
+} from "./counters.js";
 import { Gossiper } from "./gossiper.js";
 import type { Delegate, Host, StreamId } from "./host.js";
 import { IsolationRecovery } from "./isolation-recovery.js";
 import { type JoinResult, joinAll } from "./join.js";
 import type { LocalMember } from "./local-member.js";
-import { isGone, type SwimMember } from "./member.js";
+import { isDeadOrLeft, type SwimMember } from "./member.js";
 import type { Members } from "./members.js";
-import { Pings } from "./pings.js";
+import { PingHandler } from "./pings.js";
 import { Prober } from "./prober.js";
-import { answerExchange, exchange, exchangeWithAnyMember, startExchanges } from "./push-pull.js";
-import { Refusals } from "./refusals.js";
+import { handlePushPull, pushPull, pushPullWithRandomPeer, startAntiEntropy } from "./push-pull.js";
+import { RefusalDetector } from "./refusals.js";
 import type { SendReply, Streams } from "./streams.js";
 
 /** A suspicion that has not been refuted yet. */
-export interface OpenSuspicion {
+export interface ActiveSuspicion {
   readonly node: string;
   /** Names of the accusers in order of arrival, at most 16. */
   readonly accusers: readonly string[];
@@ -42,59 +47,59 @@ export interface OpenSuspicion {
 export class Swim {
   readonly counters: SwimCounters;
   readonly local: SwimMember;
-  readonly members: Pick<Members, "all" | "get" | "here" | "known">;
+  readonly members: Pick<Members, "all" | "get" | "activeCount" | "totalCount">;
   /** Broadcasts the local node's own state. */
   readonly self: LocalMember;
-  readonly asking: Pick<Asking, "ask">;
+  readonly nameProbe: Pick<NameProbe, "probe">;
   /** Receives connection lifecycle events. Received data goes to {@link receiveStream}. */
-  readonly streams: Pick<Streams, "accept" | "closed" | "stands">;
+  readonly streams: Pick<Streams, "accept" | "handleClose" | "handleConnect">;
   readonly #ctx: SwimContext;
-  readonly #pings: Pings;
+  readonly #pingHandler: PingHandler;
   readonly #gossiper: Gossiper;
-  readonly #refusals: Refusals;
+  readonly #refusalDetector: RefusalDetector;
   readonly #prober: Prober;
   readonly #recovery: IsolationRecovery;
 
   constructor(config: SwimConfig, host: Host, delegate: Delegate) {
     const ctx = createSwimContext(config, host, delegate, (now) =>
-      exchangeWithAnyMember(this.#ctx, now),
+      pushPullWithRandomPeer(this.#ctx, now),
     );
     this.counters = ctx.counters;
     this.local = ctx.local;
     this.members = ctx.members;
     this.self = ctx.self;
-    this.asking = ctx.asking;
+    this.nameProbe = ctx.nameProbe;
     this.streams = ctx.streams;
     this.#ctx = ctx;
-    this.#pings = new Pings(ctx);
+    this.#pingHandler = new PingHandler(ctx);
     this.#gossiper = new Gossiper(ctx);
-    this.#refusals = new Refusals(ctx);
-    this.#prober = new Prober(ctx, this.#refusals);
+    this.#refusalDetector = new RefusalDetector(ctx);
+    this.#prober = new Prober(ctx, this.#refusalDetector);
     this.#recovery = new IsolationRecovery(ctx);
   }
 
   /** Lifeguard's local health score, where 0 is healthy. */
-  get health(): number {
+  get healthScore(): number {
     return this.#ctx.awareness.score;
   }
 
   /** Number of membership updates in the broadcast queue. */
-  get queuedClaims(): number {
+  get queuedBroadcasts(): number {
     return this.#ctx.queue.length;
   }
 
   /** Returns the number of operations in flight, by kind. */
-  holdings() {
+  resourceCounts() {
     return {
       pendingAcks: this.#ctx.acks.size,
       openStreams: this.#ctx.streams.size,
-      questions: this.#ctx.asking.size,
-      inquiries: this.#ctx.inquiries.size,
+      questions: this.#ctx.nameProbe.size,
+      inquiries: this.#ctx.addressVerifier.size,
     };
   }
 
   /** Returns the number of members in each state. */
-  instances(): Readonly<Record<RemoteState, number>> {
+  countByState(): Readonly<Record<RemoteState, number>> {
     const counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
     for (const { state } of this.members.all()) counts[state] += 1;
     return counts;
@@ -104,19 +109,19 @@ export class Swim {
    * Returns true if `name` is currently suspected. Suspicions raised only because the local node is
    * isolated are excluded (see {@link Isolation}).
    */
-  suspects(name: string): boolean {
+  isSuspected(name: string): boolean {
     const suspicion = this.#ctx.members.get(name)?.suspicion;
-    return suspicion !== undefined && !suspicion.unheard;
+    return suspicion !== undefined && !suspicion.whileIsolated;
   }
 
   /**
    * Yields the suspicions for which {@link isSuspected} is true, in no particular order. Consume
    * the result before the next input.
    */
-  *suspicions(): Iterable<OpenSuspicion> {
+  *suspicions(): Iterable<ActiveSuspicion> {
     const { members } = this.#ctx;
     for (const { changedAt: since, name: node, suspicion } of members.all()) {
-      if (suspicion === undefined || suspicion.unheard) continue;
+      if (suspicion === undefined || suspicion.whileIsolated) continue;
       yield { node, accusers: [...suspicion.accusers], since };
     }
   }
@@ -127,19 +132,19 @@ export class Swim {
    */
   isIsolated(now: Instant): boolean {
     const { config, isolation, members } = this.#ctx;
-    return members.known > 1 && isolation.silentSince(now - 3 * config.timing.probeInterval);
+    return members.totalCount > 1 && isolation.silentSince(now - 3 * config.timing.probeInterval);
   }
 
   start(now: Instant): void {
     const ctx = this.#ctx;
-    this.self.introduce(now, ctx.delegate.meta());
+    this.self.setAlive(now, ctx.delegate.meta());
     this.#prober.start(now);
     this.#gossiper.start(now);
-    startExchanges(ctx, now);
+    startAntiEntropy(ctx, now);
   }
 
   /** Called by the delegate when it has queued a broadcast ({@link Delegate.broadcasts}). */
-  noteBroadcast(): void {
+  notifyBroadcast(): void {
     this.#gossiper.wake();
   }
 
@@ -154,22 +159,24 @@ export class Swim {
     try {
       const packet = decodePacket(openPacket(datagram, config));
       const [first] = packet.messages;
-      if (first !== undefined) kind = packetKindOf(first);
+      if (first !== undefined) kind = classifyPacket(first);
       this.#handleContact(now);
-      this.#prober.noteSound(from);
-      for (const fault of packet.errors) noteFault(this.#ctx, from, fault);
-      for (const message of packet.messages) this.#handle(now, from, message);
-    } catch (thrown) {
-      noteFault(this.#ctx, from, thrown);
+      this.#prober.notePacketFrom(from);
+      for (const error of packet.errors) countDecodeError(this.#ctx, from, error);
+      for (const message of packet.messages) this.#handlePacketMessage(now, from, message);
+    } catch (error) {
+      countDecodeError(this.#ctx, from, error);
     } finally {
-      add(counters.traffic.received[kind], datagram.length);
+      recordTraffic(counters.traffic.received[kind], datagram.length);
     }
   }
 
   /** Handles data received on a stream and takes ownership of `chunk`. */
   receiveStream(now: Instant, stream: StreamId, chunk: Bytes): void {
     this.#handleContact(now);
-    this.#ctx.streams.receive(now, stream, chunk, (...request) => this.#serve(now, ...request));
+    this.#ctx.streams.receive(now, stream, chunk, (...request) =>
+      this.#handleStreamMessage(now, ...request),
+    );
   }
 
   /** Joins the cluster through the nodes at `targets`. */
@@ -188,9 +195,9 @@ export class Swim {
       return;
     }
     this.self.leaving = true;
-    const claim = deadClaim(this.#ctx, this.local);
-    this.#untilSpread(now, timeout, done, (finished) =>
-      handleDead(this.#ctx, now, claim, "told", finished),
+    const message = createDeadMessage(this.#ctx, this.local);
+    this.#awaitBroadcast(now, timeout, done, (onFinished) =>
+      handleDead(this.#ctx, now, message, "told", onFinished),
     );
   }
 
@@ -204,17 +211,19 @@ export class Swim {
       return;
     }
     const meta = this.#ctx.delegate.meta();
-    this.#untilSpread(now, timeout, done, (finished) => this.self.update(now, meta, finished));
+    this.#awaitBroadcast(now, timeout, done, (onFinished) =>
+      this.self.update(now, meta, onFinished),
+    );
   }
 
   /** Starts a push/pull with `address` that is not marked as a join. */
-  exchange(now: Instant, address: Address): void {
-    exchange(this.#ctx, now, address, false, () => {});
+  pushPull(now: Instant, address: Address): void {
+    pushPull(this.#ctx, now, address, false, () => {});
   }
 
   /** Sends a user message in a single datagram, with best-effort delivery. */
   sendUser(to: Address, payload: Bytes): void {
-    this.#ctx.sender.sendAlone(to, { kind: "user", payload });
+    this.#ctx.sender.sendBare(to, { kind: "user", payload });
   }
 
   /**
@@ -224,47 +233,47 @@ export class Swim {
   #handleContact(now: Instant): void {
     this.#recovery.handleContact(now);
     this.#prober.handleContact(now);
-    handleSound(this.#ctx, now);
+    handlePeerContact(this.#ctx, now);
   }
 
-  #untilSpread(
+  #awaitBroadcast(
     now: Instant,
     timeout: Millis,
     done: (inTime: boolean) => void,
-    spread: (finished: () => void) => void,
+    broadcast: (onFinished: () => void) => void,
   ): void {
     const { config, host, local } = this.#ctx;
     const deadline = now + timeout;
-    let open = true;
+    let pending = true;
     const settle = (inTime: boolean): void => {
-      if (!open) return;
-      open = false;
+      if (!pending) return;
+      pending = false;
       done(inTime);
     };
-    const isAlone = (): boolean => this.members.here <= (isGone(local) ? 0 : 1);
+    const isAlone = (): boolean => this.members.activeCount <= (isDeadOrLeft(local) ? 0 : 1);
     // The remaining peers may leave too. If the last two nodes leave at once, neither can finish
     // its broadcast.
-    const watch = (then: Instant): void => {
-      if (!open) return;
-      if (then >= deadline) settle(false);
+    const poll = (time: Instant): void => {
+      if (!pending) return;
+      if (time >= deadline) settle(false);
       else if (isAlone()) settle(true);
-      else host.timers.at(Math.min(then + config.timing.gossipInterval, deadline), watch);
+      else host.timers.at(Math.min(time + config.timing.gossipInterval, deadline), poll);
     };
     const alone = isAlone();
-    spread(() => settle(true));
+    broadcast(() => settle(true));
     if (alone) settle(true);
-    else watch(now);
+    else poll(now);
   }
 
-  #handle(now: Instant, from: Address, message: PacketMessage): void {
+  #handlePacketMessage(now: Instant, from: Address, message: PacketMessage): void {
     const ctx = this.#ctx;
     try {
       switch (message.kind) {
         case "ping":
-          this.#pings.answerPacket(now, message, from);
+          this.#pingHandler.handleUdpPing(now, message, from);
           return;
         case "indirect-ping":
-          this.#pings.relay(now, message, from);
+          this.#pingHandler.handleIndirectPing(now, message, from);
           return;
         case "ack":
           ctx.acks.handleAck(now, message.seq, message.payload, from);
@@ -277,7 +286,7 @@ export class Swim {
           return;
         case "suspect":
           handleSuspect(ctx, now, message);
-          this.#refusals.handleSuspicion(now, message, from);
+          this.#refusalDetector.handleSuspicion(now, message, from);
           return;
         case "dead":
           handleDead(ctx, now, message);
@@ -285,21 +294,26 @@ export class Swim {
         case "user":
           if (message.payload.length > 0) ctx.delegate.handleUserMessage(now, message.payload);
       }
-    } catch (thrown) {
+    } catch (error) {
       // An invalid message must not affect the rest of the packet, even if it is the delegate that
       // rejects it.
-      noteFault(ctx, from, thrown);
+      countDecodeError(ctx, from, error);
     }
   }
 
-  #serve(now: Instant, from: Address, message: StreamMessage, reply: SendReply): void {
+  #handleStreamMessage(
+    now: Instant,
+    from: Address,
+    message: StreamMessage,
+    reply: SendReply,
+  ): void {
     const { delegate, host } = this.#ctx;
     switch (message.kind) {
       case "push-pull":
-        answerExchange(this.#ctx, now, from, message, reply);
+        handlePushPull(this.#ctx, now, from, message, reply);
         return;
       case "ping":
-        this.#pings.answerStream(now, message, from, reply);
+        this.#pingHandler.handleTcpPing(now, message, from, reply);
         return;
       case "user":
         if (message.payload.length > 0) delegate.handleUserMessage(now, message.payload);

@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { memberlistWays as byChance, runStorm } from "../../bench/storm/storm.js";
-import { memberlistThoroughness } from "../../src/swim/config.js";
+import { noGossipExtensions } from "../../src/swim/config.js";
 import { seeds } from "../support/seeds.js";
 
 const members = 50;
@@ -31,8 +31,8 @@ describe("join storm", () => {
 
   test("converges quickly on seeds where memberlist's gossip misses a member", () => {
     for (const seed of unlucky) {
-      const thoroughness = { ...memberlistThoroughness, surge: true };
-      const [theirs, surge, ours] = [byChance, { thoroughness }, {}].map(
+      const thoroughness = { ...noGossipExtensions, joinStormSync: true };
+      const [theirs, surge, ours] = [byChance, { gossipExtensions: thoroughness }, {}].map(
         (config) => runStorm({ members, seed, config }).convergedAfter,
       );
       expect(theirs).toBeGreaterThan(5_000);

@@ -3,7 +3,7 @@ import type { Deed } from "../../src/observe/deed.js";
 import type { Account, Loss } from "../../src/observe/why/account.js";
 import { tellWhy } from "../../src/observe/why/explain.js";
 import type { Verdict } from "../../src/observe/why/verdict.js";
-import type { TroubledProbe } from "../../src/swim/observation.js";
+import type { ProbeReport } from "../../src/swim/observation.js";
 import { plainWords } from "./witnesses.js";
 
 /**
@@ -32,7 +32,7 @@ function why(...accounts: readonly Account[]): Verdict | undefined {
   return tellWhy("web", accounts, plainWords).episodes[0]?.verdict;
 }
 
-const probe = (over: Partial<TroubledProbe>): Deed => ({
+const probe = (over: Partial<ProbeReport>): Deed => ({
   kind: "probe",
   node: "web",
   outcome: "lost",

@@ -14,7 +14,7 @@ class Fixture {
   constructor(population = 1, keyring?: Keyring) {
     const { counters, log } = this;
     const membership = { size: population };
-    const swim = { members: { here: 1 } as Members, noteBroadcast() {} };
+    const swim = { members: { activeCount: 1 } as Members, notifyBroadcast() {} };
     const config = { keyring };
     this.broadcasts = new Broadcasts(serfParts({ config, counters, log, membership, swim }));
   }

@@ -33,11 +33,11 @@ function look(query: QueryMessage, there: readonly Address[], inquires = true) {
   const exchanged: string[] = [];
   const answers: (string | undefined)[] = [];
   const parts = serfParts({
-    config: { inquires },
+    config: { verifyAddressChanges: inquires },
     membership: { get: (name) => (name === "n" ? { ...memberOf("n"), address: held } : undefined) },
     swim: {
-      asking: {
-        ask: (now, _name, at, done) => {
+      nameProbe: {
+        probe: (now, _name, at, done) => {
           asked.push(formatAddress(at));
           done(
             now,
@@ -45,7 +45,7 @@ function look(query: QueryMessage, there: readonly Address[], inquires = true) {
           );
         },
       },
-      exchange: (_now, at) => void exchanged.push(formatAddress(at)),
+      pushPull: (_now, at) => void exchanged.push(formatAddress(at)),
     },
   });
   new InternalQueries(parts).look(0, query, (at) => answers.push(at && formatAddress(at)));

@@ -41,7 +41,10 @@ class Asker {
       timers: this.timers,
       random: { next: () => id / 2 ** 31 },
       clocks: { query: clock },
-      swim: { members: { here: members } as Members, local: { address: loopback } as SwimMember },
+      swim: {
+        members: { activeCount: members } as Members,
+        local: { address: loopback } as SwimMember,
+      },
       inbox: {
         handle: (_now, message) => {
           clock.witness(message.ltime);

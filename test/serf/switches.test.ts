@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
-import { nodeNameFault } from "../../src/swim/member.js";
+import { validateNodeName } from "../../src/swim/member.js";
 import { LoneSerf, peerAddress } from "../support/lone-serf.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
@@ -42,5 +42,5 @@ test.for([
   { name: "a b", valid: false },
   { name: "bär", valid: false },
 ])("validateNodeName accepts $name: $valid", ({ name, valid }) => {
-  expect(nodeNameFault(name) === undefined).toBe(valid);
+  expect(validateNodeName(name) === undefined).toBe(valid);
 });

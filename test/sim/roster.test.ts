@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
 import { Roster } from "../../src/sim/engine/roster.js";
-import { asPushed, type MemberRecord } from "../../src/swim/member.js";
+import { type MemberRecord, toPushNodeState } from "../../src/swim/member.js";
 import type { MemberStore } from "../../src/swim/member-store.js";
 import { Members } from "../../src/swim/members.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
@@ -48,16 +48,16 @@ function apply(members: Members, one: Step, now: number): void {
   if (one.kind === "add") {
     if (known === undefined) members.add(memberOf(one.name));
   } else if (known !== undefined && one.name !== "m0") {
-    const own = members.own(known);
+    const own = members.getMutable(known);
     if (one.kind === "state") members.setState(own, one.state, now);
     else own.incarnation += 1;
   }
 }
 
 const viewOf = (members: Members) => ({
-  known: members.known,
-  here: members.here,
-  all: Array.from(members.all(), asPushed).sort((a, b) => (a.node < b.node ? -1 : 1)),
+  known: members.totalCount,
+  here: members.activeCount,
+  all: Array.from(members.all(), toPushNodeState).sort((a, b) => (a.node < b.node ? -1 : 1)),
 });
 
 test("a member table backed by a shared list behaves like an ordinary one", () => {
@@ -65,7 +65,7 @@ test("a member table backed by a shared list behaves like an ordinary one", () =
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       const roster = new Roster(names.map(memberOf));
       const shared = new Members(new SeededRandom(1), 1_000, roster.store());
-      shared.own(memberOf("m0"));
+      shared.getMutable(memberOf("m0"));
       const other = new Members(new SeededRandom(1), 1_000, roster.store());
       const plain = new Members(new SeededRandom(1), 1_000);
       for (const one of names) plain.add(memberOf(one));
@@ -74,21 +74,23 @@ test("a member table backed by a shared list behaves like an ordinary one", () =
         expect(viewOf(shared)).toEqual(viewOf(plain));
         const picked = [shared, plain].map((members) =>
           members
-            .pick(100, ({ state }) => state === "alive")
+            .sample(100, ({ state }) => state === "alive")
             .map((member) => member.name)
             .sort(),
         );
         expect(picked[0]).toEqual(picked[1]);
       }
-      expect(Array.from(other.all(), asPushed)).toEqual(names.map(memberOf).map(asPushed));
+      expect(Array.from(other.all(), toPushNodeState)).toEqual(
+        names.map(memberOf).map(toPushNodeState),
+      );
     }),
   );
 });
 
 test("each probe round visits every live member of a shared list once", () => {
   const members = new Members(new SeededRandom(1), 1_000, new Roster(names.map(memberOf)).store());
-  const local = members.own(memberOf("m0"));
-  const gone = members.own(memberOf("m3"));
+  const local = members.getMutable(memberOf("m0"));
+  const gone = members.getMutable(memberOf("m3"));
   members.setState(gone, "dead", 0);
   for (let round = 0; round < 3; round += 1) {
     const probed = Array.from({ length: 10 }, () => members.nextToProbe(0, local, graceTime)?.name);
@@ -121,7 +123,7 @@ test("the pre-encoded push/pull state equals the per-member encoding", () => {
         };
         const here = tableAfter(ours, ourStore);
         const there = tableAfter(theirs, theirStore);
-        const said = Array.from(there.all(), asPushed);
+        const said = Array.from(there.all(), toPushNodeState);
 
         const secrets = { keyring: undefined, label: "", isInitiator: true };
         const sealing = { ...secrets, compression: false, nonce: () => noBytes };
@@ -142,7 +144,7 @@ test("the pre-encoded push/pull state equals the per-member encoding", () => {
         for (const state of said) {
           const held = here.get(state.node);
           const isKnown =
-            held !== undefined && JSON.stringify(asPushed(held)) === JSON.stringify(state);
+            held !== undefined && JSON.stringify(toPushNodeState(held)) === JSON.stringify(state);
           if (!isKnown) expect(news).toContain(state.node);
         }
         for (const member of read?.members ?? []) {

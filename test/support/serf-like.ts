@@ -6,7 +6,11 @@ import type { ClusterNode, NodeOptions } from "./serf-cluster.js";
  * Node options that disable gossipd's extensions and event coalescing, so that the node sees the
  * same membership changes as Serf. See {@link simulateSerfCoalescing}.
  */
-export const serfLike: NodeOptions = { inquires: false, refusals: false, coalescePeriod: 0 };
+export const serfLike: NodeOptions = {
+  verifyAddressChanges: false,
+  refusals: false,
+  coalescePeriod: 0,
+};
 
 export interface Told {
   readonly kind: MemberEventKind;

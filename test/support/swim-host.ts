@@ -4,7 +4,13 @@ import { SeededRandom } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Bytes, Instant, Millis } from "../../src/base/units.js";
 import { profiles, type SwimConfig } from "../../src/swim/config.js";
-import type { Delegate, Host, Rival, StreamId, SwimOutput } from "../../src/swim/host.js";
+import type {
+  Delegate,
+  Host,
+  LocalNameConflict,
+  StreamId,
+  SwimOutput,
+} from "../../src/swim/host.js";
 import type { SwimMember } from "../../src/swim/member.js";
 import type { Observation } from "../../src/swim/observation.js";
 import { Swim } from "../../src/swim/swim.js";
@@ -122,11 +128,11 @@ export class TestDelegate implements Delegate {
     this.userMessages.push(new TextDecoder().decode(payload));
   }
 
-  get waiting(): boolean {
+  get hasPending(): boolean {
     return this.queued.length > 0;
   }
 
-  get waitingBytes(): number {
+  get pendingBytes(): number {
     return this.queued.reduce((sum, { length }) => sum + length, 0);
   }
 
@@ -159,7 +165,7 @@ export class TestDelegate implements Delegate {
     this.events.push(`update ${member.name}`);
   }
 
-  handleRival(_now: Instant, rival: Rival): void {
+  handleLocalNameConflict(_now: Instant, rival: LocalNameConflict): void {
     const { address, incarnation, source, state } = rival;
     this.events.push(`rival ${formatAddress(address)} ${state} ${incarnation} by ${source}`);
   }

@@ -4,7 +4,7 @@ import { BroadcastQueue } from "../../src/swim/broadcast-queue.js";
 import { text } from "../support/swim-host.js";
 
 function queueOf(population: number, capacity = 1_000): BroadcastQueue {
-  return new BroadcastQueue({ retransmitMult: 4, population: () => population, capacity });
+  return new BroadcastQueue({ retransmitMult: 4, clusterSize: () => population, capacity });
 }
 
 function taken(queue: BroadcastQueue, overhead: number, budget: number): string[] {
@@ -47,7 +47,7 @@ describe("BroadcastQueue.take", () => {
 test("invalidates a queued broadcast with the same name and calls its onFinished", () => {
   const finished: string[] = [];
   const queue = queueOf(9);
-  queue.add(text("alive"), { name: "web1", finished: () => finished.push("alive") });
+  queue.add(text("alive"), { name: "web1", onFinished: () => finished.push("alive") });
   queue.add(text("other"), { name: "web2" });
   queue.take(2, 100);
   queue.add(text("dead"), { name: "web1" });
@@ -69,7 +69,7 @@ test.for([
 ])("transmits a message $copies times in a cluster of $population, then finishes it", (row) => {
   const finished: number[] = [];
   const queue = queueOf(row.population);
-  queue.add(text("m"), { finished: () => finished.push(1) });
+  queue.add(text("m"), { onFinished: () => finished.push(1) });
   let copies = 0;
   while (queue.length > 0) copies += queue.take(2, 100).length;
   expect({ copies, finished }).toEqual({ copies: row.copies, finished: [1] });
@@ -79,7 +79,7 @@ test("finishes a broadcast early when the cluster shrinks", () => {
   let population = 10;
   const queue = new BroadcastQueue({
     retransmitMult: 4,
-    population: () => population,
+    clusterSize: () => population,
     capacity: 9,
   });
   queue.add(text("m"));
@@ -91,7 +91,7 @@ test("finishes a broadcast early when the cluster shrinks", () => {
 
 test("allows onFinished to queue another broadcast", () => {
   const queue = queueOf(0);
-  queue.add(text("first"), { name: "n", finished: () => queue.add(text("next"), { name: "n" }) });
+  queue.add(text("first"), { name: "n", onFinished: () => queue.add(text("next"), { name: "n" }) });
   expect(taken(queue, 2, 100)).toEqual(["first"]);
   expect(taken(queue, 2, 100)).toEqual(["next"]);
 });
@@ -100,7 +100,7 @@ test("drops the most transmitted, then shortest, then oldest broadcast when over
   const dropped: string[] = [];
   const queue = queueOf(9, 3);
   const add = (message: string): void =>
-    queue.add(text(message), { finished: () => dropped.push(message) });
+    queue.add(text(message), { onFinished: () => dropped.push(message) });
   add("sent, long");
   add("sent");
   queue.take(2, 100);

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { type Millis, seconds } from "../../src/base/units.js";
-import { memberlistThoroughness } from "../../src/swim/config.js";
+import { noGossipExtensions } from "../../src/swim/config.js";
 import type { PacketMessage, Ping } from "../../src/wire/swim-messages.js";
 import { address, aliveClaim, SwimBench } from "../support/swim-host.js";
 
@@ -16,7 +16,7 @@ const ping: Ping = {
 };
 
 /** Starts a node without the extensions that would cause an early push/pull. */
-const start = (): SwimBench => SwimBench.started({ thoroughness: memberlistThoroughness });
+const start = (): SwimBench => SwimBench.started({ gossipExtensions: noGossipExtensions });
 
 /** Returns the dead messages that the node originated, with their recipients. */
 function accusations(bench: SwimBench): { to: string; claim: PacketMessage }[] {

@@ -98,10 +98,10 @@ describe("alive messages", () => {
 
   test("ignores an alive message that is not newer and does not rebroadcast it", () => {
     const bench = knowing(1);
-    while (bench.swim.queuedClaims > 0) waiting(bench);
+    while (bench.swim.queuedBroadcasts > 0) waiting(bench);
     bench.receive(from, aliveClaim("m2", { meta: text("other") }));
     expect(bench.delegate.events).toEqual([]);
-    expect(bench.swim.queuedClaims).toBe(0);
+    expect(bench.swim.queuedBroadcasts).toBe(0);
     expect(bench.swim.members.get("m2")).toMatchObject({ meta: text("meta") });
   });
 
@@ -156,7 +156,7 @@ describe("messages about the local node", () => {
     bench.receive(from, claim);
     expect(bench.host.lines).toContain(line);
     expect(bench.view()).toMatchObject({ me: "alive 2" });
-    expect(bench.swim.health).toBe(1);
+    expect(bench.swim.healthScore).toBe(1);
     expect(bench.swim.counters.refutations).toBe(1);
     const ip = Uint8Array.of(10, 0, 0, 1);
     expect(waiting(bench)).toContainEqual(aliveClaim("me", { ip, incarnation: 2 }));
@@ -172,9 +172,9 @@ describe("messages about the local node", () => {
   test("queues a refutation under the local address without invalidating the initial alive message", () => {
     const bench = SwimBench.started();
     bench.receive(from, suspect("me", "m2"));
-    expect(bench.swim.queuedClaims).toBe(2);
+    expect(bench.swim.queuedBroadcasts).toBe(2);
     bench.receive(from, suspect("me", "m2", 2));
-    expect(bench.swim.queuedClaims).toBe(2);
+    expect(bench.swim.queuedBroadcasts).toBe(2);
   });
 
   test("does not refute a correct alive message", () => {
@@ -201,7 +201,7 @@ class Unprobed {
   now = 0;
 
   constructor(others: number) {
-    this.ctx.self.introduce(0, text("meta"));
+    this.ctx.self.setAlive(0, text("meta"));
     for (let number = 2; number < 2 + others; number += 1) {
       handleAlive(this.ctx, 0, aliveClaim(`m${number}`));
     }
@@ -307,7 +307,7 @@ test("rejects new members when the table is full but still updates known ones", 
   const members = new Members(host.random, 3);
   const ctx = createSwimContext(swimConfig(), host, new TestDelegate(), () => {});
   Object.assign(ctx, { members });
-  ctx.self.introduce(0, noBytes);
+  ctx.self.setAlive(0, noBytes);
   for (const name of ["m2", "m3", "m4", "m5"]) handleAlive(ctx, 0, aliveClaim(name));
   handleAlive(ctx, 0, aliveClaim("m3", { incarnation: 2 }));
   expect([...members.all()].map(({ name }) => name).sort()).toEqual(["m2", "m3", "me"]);

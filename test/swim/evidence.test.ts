@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { isConclusive } from "../../src/swim/suspicion.js";
+import { isCrashConfirmed } from "../../src/swim/suspicion.js";
 
 test.for([
   { what: "two others accuse it, and two rounds were in vain", rounds: 2, accusers: 2, dead: true },
@@ -8,7 +8,7 @@ test.for([
   { what: "nobody else accuses it, however long we look", rounds: 99, accusers: 0, dead: false },
 ])("isCrashConfirmed returns $dead in a ten-node cluster if $what", (row) => {
   const { accusers, dead, rounds } = row;
-  expect(isConclusive({ accusers, rounds }, { hoped: 2, available: 8 })).toBe(dead);
+  expect(isCrashConfirmed({ accusers, rounds }, { expected: 2, available: 8 })).toBe(dead);
 });
 
 test.for([
@@ -17,8 +17,9 @@ test.for([
   { members: 2, accusers: 0, rounds: 6 },
 ])("requires $accusers other accusers and $rounds rounds in a cluster of $members", (row) => {
   const { accusers, members, rounds } = row;
-  const witnesses = { hoped: 2, available: members - 2 };
-  expect(isConclusive({ accusers, rounds }, witnesses)).toBe(true);
-  expect(isConclusive({ accusers, rounds: rounds - 1 }, witnesses)).toBe(false);
-  if (accusers > 0) expect(isConclusive({ accusers: accusers - 1, rounds }, witnesses)).toBe(false);
+  const witnesses = { expected: 2, available: members - 2 };
+  expect(isCrashConfirmed({ accusers, rounds }, witnesses)).toBe(true);
+  expect(isCrashConfirmed({ accusers, rounds: rounds - 1 }, witnesses)).toBe(false);
+  if (accusers > 0)
+    expect(isCrashConfirmed({ accusers: accusers - 1, rounds }, witnesses)).toBe(false);
 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { profiles, wholeThoroughness } from "../../src/swim/config.js";
+import { allGossipExtensions, profiles } from "../../src/swim/config.js";
 import {
   aliveClaim,
   memberState,
@@ -12,7 +12,7 @@ import {
 const timing = { ...profiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };
 
 /** Disables eager gossip, so that broadcasts are sent only on ticks. */
-const patient = { ...wholeThoroughness, promptness: false };
+const patient = { ...allGossipExtensions, eagerGossip: false };
 
 function gossipOf(bench: SwimBench, time: number): SentPacket[] {
   bench.takePackets();
@@ -28,12 +28,12 @@ function introduce(bench: SwimBench, count: number): void {
 
 /** Runs until the broadcast queue is empty. */
 function quiet(bench: SwimBench): void {
-  while (bench.swim.queuedClaims > 0) bench.run(200);
+  while (bench.swim.queuedBroadcasts > 0) bench.run(200);
 }
 
 describe("gossip ticks", () => {
   test("gossips to three members per tick, five times a second", () => {
-    const bench = SwimBench.started({ timing, thoroughness: patient });
+    const bench = SwimBench.started({ timing, gossipExtensions: patient });
     introduce(bench, 150);
     const packets = gossipOf(bench, 200);
     expect(new Set(packets.map(({ to }) => to)).size).toBe(3);
@@ -66,7 +66,7 @@ describe("gossip ticks", () => {
   });
 
   test("gossips to suspect members", () => {
-    const bench = SwimBench.started({ timing, thoroughness: patient });
+    const bench = SwimBench.started({ timing, gossipExtensions: patient });
     bench.receive("10.0.0.2:7946", aliveClaim("m2"));
     bench.receive("10.0.0.2:7946", { kind: "suspect", node: "m2", incarnation: 1, from: "x" });
     expect(gossipOf(bench, 200)).toMatchObject([{ to: "10.0.0.2:7946" }]);
@@ -117,7 +117,7 @@ function ticks(bench: SwimBench, count: number): Set<string>[] {
 /** Starts a node that knows `count` members at distinct addresses and has an empty queue. */
 function settled(count: number, seed = 1): SwimBench {
   const bench = SwimBench.started(
-    { timing, thoroughness: { ...wholeThoroughness, surge: false } },
+    { timing, gossipExtensions: { ...allGossipExtensions, joinStormSync: false } },
     seed,
   );
   for (let number = 2; number < 2 + count; number += 1) {
@@ -181,12 +181,12 @@ test.for([
   ({ packets, waiting }) => {
     const bench = SwimBench.started({
       timing: { ...timing, gossipInterval: 200, gossipNodes: 3 },
-      thoroughness: patient,
+      gossipExtensions: patient,
     });
     introduce(bench, 30);
     bench.run(10_000);
     bench.delegate.queued.push(...Array.from({ length: waiting }, () => new Uint8Array(1_350)));
-    bench.swim.noteBroadcast();
+    bench.swim.notifyBroadcast();
     expect(gossipOf(bench, 200)).toHaveLength(packets);
   },
 );

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { profiles } from "../../src/swim/config.js";
-import { minSuspicion } from "../../src/swim/scaling.js";
+import { minSuspicionTimeout } from "../../src/swim/scaling.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { seeds } from "../support/seeds.js";
 import { type ClusterNode, type NodeOptions, SerfCluster } from "../support/serf-cluster.js";
@@ -41,7 +41,8 @@ function settled(options: Group) {
  */
 function detectionBound(members: number): number {
   const { probeInterval, suspicionMaxTimeoutMult, suspicionMult } = profiles.lan;
-  const suspicion = minSuspicion(suspicionMult, members, probeInterval) * suspicionMaxTimeoutMult;
+  const suspicion =
+    minSuspicionTimeout(suspicionMult, members, probeInterval) * suspicionMaxTimeoutMult;
   return 2 * members * probeInterval + 8 * probeInterval + suspicion + 5_000;
 }
 

@@ -63,9 +63,9 @@ describe("an alive message with a new address", () => {
     (state) => {
       for (const incarnation of [1, 5, 9]) {
         const b = bench(state);
-        const before = { view: b.view(), queued: b.swim.queuedClaims };
+        const before = { view: b.view(), queued: b.swim.queuedBroadcasts };
         b.receive(from, claim(incarnation));
-        expect({ view: b.view(), queued: b.swim.queuedClaims }).toEqual(before);
+        expect({ view: b.view(), queued: b.swim.queuedBroadcasts }).toEqual(before);
         expect(b.delegate.events).toEqual([]);
         expect(addressOf(b)).toBe(2);
       }

@@ -125,12 +125,12 @@ function checkOrder(bench: SwimBench, lastIncarnation: number): void {
   const { swim } = bench;
   const members = [...swim.members.all()];
   const here = members.filter(({ state }) => state === "alive" || state === "suspect");
-  expect(new Set(members.map((member) => member.name)).size).toBe(swim.members.known);
-  expect(here.length).toBe(swim.members.here);
+  expect(new Set(members.map((member) => member.name)).size).toBe(swim.members.totalCount);
+  expect(here.length).toBe(swim.members.activeCount);
   expect(swim.members.get("me")).toBe(swim.local);
   expect(swim.local).toMatchObject({ state: "alive", address: bench.config.advertise });
   expect(swim.local.incarnation).toBeGreaterThanOrEqual(lastIncarnation);
-  expect(swim.queuedClaims).toBeLessThanOrEqual(swim.members.known + 1);
+  expect(swim.queuedBroadcasts).toBeLessThanOrEqual(swim.members.totalCount + 1);
   for (const member of members) {
     expect(member.versions).toHaveLength(6);
     expect([4, 16]).toContain(member.address.ip.length);
@@ -213,6 +213,6 @@ test("queues one broadcast per member during a flood of 20,000 names", () => {
     );
     bench.swim.receivePacket(0, from, packCompound(claims));
   }
-  expect(bench.swim.members.known).toBe(20_001);
-  expect(bench.swim.queuedClaims).toBe(20_001);
+  expect(bench.swim.members.totalCount).toBe(20_001);
+  expect(bench.swim.queuedBroadcasts).toBe(20_001);
 });

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { type LifeguardParts, wholeLifeguard } from "../../src/swim/config.js";
+import { fullLifeguard, type LifeguardOptions } from "../../src/swim/config.js";
 import { aliveClaim, SwimBench } from "../support/swim-host.js";
 
 /** Starts a node that knows `peerCount` members, with some Lifeguard components disabled. */
-function bench(others: number, parts: Partial<LifeguardParts>): SwimBench {
-  const lifeguard = { ...wholeLifeguard, ...parts };
+function bench(others: number, parts: Partial<LifeguardOptions>): SwimBench {
+  const lifeguard = { ...fullLifeguard, ...parts };
   const started = SwimBench.started({ lifeguard });
   for (let number = 2; number < 2 + others; number += 1) {
     started.receive("10.0.0.2:7946", aliveClaim(`m${number}`));
@@ -14,7 +14,7 @@ function bench(others: number, parts: Partial<LifeguardParts>): SwimBench {
 }
 
 /** Returns the time until m2 is declared dead after one unconfirmed accusation. */
-function patience(parts: Partial<LifeguardParts>): number {
+function patience(parts: Partial<LifeguardOptions>): number {
   const accuser = bench(8, parts);
   accuser.receive("10.0.0.3:7946", {
     kind: "suspect",
@@ -44,7 +44,7 @@ describe("LHA-Probe", () => {
     ({ parts, degraded }) => {
       const prober = bench(20, parts);
       prober.run(20_000);
-      expect(prober.swim.health).toBe(7);
+      expect(prober.swim.healthScore).toBe(7);
       expect(prober.swim.counters.probesDegraded).toBe(degraded);
     },
   );

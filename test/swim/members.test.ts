@@ -74,7 +74,7 @@ describe("Members.nextToProbe", () => {
 describe("Members.sample", () => {
   test("finds all matching members even if they are rare", () => {
     const { members } = tableOf(200);
-    const picked = members.pick(3, ({ name }) => name === "m7" || name === "m150");
+    const picked = members.sample(3, ({ name }) => name === "m7" || name === "m150");
     expect(picked.map(({ name }) => name).sort()).toEqual(["m150", "m7"]);
   });
 
@@ -82,7 +82,7 @@ describe("Members.sample", () => {
     const { members } = tableOf(10);
     const counts = new Map<string, number>();
     for (let draw = 0; draw < 3_000; draw += 1) {
-      const picked = members.pick(3, ({ name }) => name !== "me");
+      const picked = members.sample(3, ({ name }) => name !== "me");
       expect(new Set(picked).size).toBe(3);
       for (const { name } of picked) counts.set(name, (counts.get(name) ?? 0) + 1);
     }
@@ -109,10 +109,10 @@ test("tracks the active count and updates changedAt only when the state changes"
   members.setState(member, "alive", 5);
   expect(member.changedAt).toBe(0);
   members.setState(member, "suspect", 6);
-  expect({ here: members.here, at: member.changedAt }).toEqual({ here: 4, at: 6 });
+  expect({ here: members.activeCount, at: member.changedAt }).toEqual({ here: 4, at: 6 });
   members.setState(member, "dead", 7);
   members.setState(members.get("m2") as MemberRecord, "left", 7);
-  expect({ here: members.here, known: members.known }).toEqual({ here: 2, known: 4 });
+  expect({ here: members.activeCount, known: members.totalCount }).toEqual({ here: 2, known: 4 });
   members.setState(member, "alive", 8);
-  expect(members.here).toBe(3);
+  expect(members.activeCount).toBe(3);
 });

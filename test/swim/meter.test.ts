@@ -69,5 +69,5 @@ test("counts members by state", () => {
   bench.receive("10.0.0.2:7946", { kind: "suspect", node: "m2", incarnation: 1, from: "m5" });
   bench.receive("10.0.0.2:7946", { kind: "dead", node: "m3", incarnation: 1, from: "m5" });
   bench.receive("10.0.0.2:7946", { kind: "dead", node: "m4", incarnation: 1, from: "m4" });
-  expect(bench.swim.instances()).toEqual({ alive: 2, suspect: 1, dead: 1, left: 1 });
+  expect(bench.swim.countByState()).toEqual({ alive: 2, suspect: 1, dead: 1, left: 1 });
 });

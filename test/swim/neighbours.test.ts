@@ -41,15 +41,15 @@ class View {
   come(number: number): void {
     const added = record(number);
     this.members.add(added);
-    this.neighbours.arrive(added);
+    this.neighbours.add(added);
   }
 
   go(number: number): void {
     const known = this.members.get(`m${number}`);
     if (known === undefined) return;
-    const own = this.members.own(known);
+    const own = this.members.getMutable(known);
     this.members.setState(own, "dead", 1);
-    this.neighbours.depart(own);
+    this.neighbours.remove(own);
   }
 
   names(rank: number): string[] {
@@ -105,9 +105,9 @@ test("matches a full recomputation after any sequence of joins and failures", ()
         if (!come) view.go(number);
         else if (known === undefined) view.come(number);
         else if (known.state === "dead") {
-          const own = view.members.own(known);
+          const own = view.members.getMutable(known);
           view.members.setState(own, "alive", 1);
-          view.neighbours.arrive(own);
+          view.neighbours.add(own);
         }
       }
       const anew = new Neighbours(view.members, record(0));
@@ -123,11 +123,11 @@ test("updates the neighbours when one changes its address", () => {
   const [name = ""] = view.names(0);
   const known = view.members.get(name);
   if (known === undefined) throw new Error("a neighbour is known");
-  const own = view.members.own(known);
+  const own = view.members.getMutable(known);
   let moved = 1_000;
   while (view.names(0).includes(name)) {
     own.address = record(moved).address;
-    view.neighbours.arrive(own);
+    view.neighbours.add(own);
     moved += 1;
   }
   expect(view.names(0)).toHaveLength(2);

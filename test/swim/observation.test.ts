@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { parseIp } from "../../src/base/address.js";
 import { profiles } from "../../src/swim/config.js";
-import type { Observation, TroubledProbe } from "../../src/swim/observation.js";
+import type { Observation, ProbeReport } from "../../src/swim/observation.js";
 import type { Alive, Dead, Suspect } from "../../src/wire/swim-messages.js";
 import { aliveClaim, memberState, noBytes, SwimBench } from "../support/swim-host.js";
 
@@ -52,10 +52,10 @@ function told({ host }: SwimBench, health = false): Observation[] {
   return observations.filter(({ kind }) => health || kind !== "health");
 }
 
-function troubled(bench: SwimBench): TroubledProbe {
+function troubled(bench: SwimBench): ProbeReport {
   const probes = told(bench).filter((one) => one.kind === "probe");
   expect(probes).toHaveLength(1);
-  return probes[0] as TroubledProbe;
+  return probes[0] as ProbeReport;
 }
 
 describe("probe observations", () => {
@@ -157,37 +157,36 @@ describe("probe observations", () => {
     },
   );
 
-  const connections: [string, TroubledProbe["tcp"], (bench: SwimBench, stream: number) => void][] =
+  const connections: [string, ProbeReport["tcp"], (bench: SwimBench, stream: number) => void][] = [
+    ["stands and is silent", "silent", ({ swim }, stream) => swim.streams.handleConnect(stream)],
     [
-      ["stands and is silent", "silent", ({ swim }, stream) => swim.streams.stands(stream)],
-      [
-        "stands and is reset",
-        "closed",
-        ({ now, swim }, stream) => {
-          swim.streams.stands(stream);
-          swim.streams.closed(now, stream, "connection reset by peer");
-        },
-      ],
-      [
-        "stands and is ended, as by another member",
-        "closed",
-        ({ now, swim }, stream) => {
-          swim.streams.stands(stream);
-          swim.streams.closed(now, stream, undefined);
-        },
-      ],
-      [
-        "is refused",
-        "refused",
-        ({ now, swim }, stream) => swim.streams.closed(now, stream, "connection refused", true),
-      ],
-      [
-        "finds no way",
-        "unreachable",
-        ({ now, swim }, stream) => swim.streams.closed(now, stream, "no route to host"),
-      ],
-      ["does not come to be", "unreachable", () => {}],
-    ];
+      "stands and is reset",
+      "closed",
+      ({ now, swim }, stream) => {
+        swim.streams.handleConnect(stream);
+        swim.streams.handleClose(now, stream, "connection reset by peer");
+      },
+    ],
+    [
+      "stands and is ended, as by another member",
+      "closed",
+      ({ now, swim }, stream) => {
+        swim.streams.handleConnect(stream);
+        swim.streams.handleClose(now, stream, undefined);
+      },
+    ],
+    [
+      "is refused",
+      "refused",
+      ({ now, swim }, stream) => swim.streams.handleClose(now, stream, "connection refused", true),
+    ],
+    [
+      "finds no way",
+      "unreachable",
+      ({ now, swim }, stream) => swim.streams.handleClose(now, stream, "no route to host"),
+    ],
+    ["does not come to be", "unreachable", () => {}],
+  ];
 
   test.for(connections)("classifies a TCP connection that %s as %s", ([, tcp, happens]) => {
     const { bench } = probing(1);
@@ -230,7 +229,7 @@ describe("probe observations", () => {
     const { bench, target } = probing(1, { refusals: true });
     const refuse = (): void => {
       const { stream } = bench.takeDial() ?? { stream: 0 };
-      bench.swim.streams.closed(bench.now, stream, "connection refused", true);
+      bench.swim.streams.handleClose(bench.now, stream, "connection refused", true);
     };
     bench.run(250);
     refuse();
@@ -247,7 +246,7 @@ describe("probe observations", () => {
   test('reports outcome "late" for an ack that follows a refused connection', () => {
     const { bench, target } = probing(1, { refusals: true });
     bench.run(250);
-    bench.swim.streams.closed(bench.now, bench.takeDial()?.stream ?? 0, "refused", true);
+    bench.swim.streams.handleClose(bench.now, bench.takeDial()?.stream ?? 0, "refused", true);
     bench.run(100);
     bench.receive(placeOf(target), ack);
     expect(troubled(bench)).toMatchObject({ outcome: "late", took: 350, tcp: "refused" });
@@ -320,7 +319,7 @@ describe("suspicion observations", () => {
     const bench = knowing(1, SwimBench.started({ refusals: true }));
     for (let time = 0; time < 6_000; time += 5) {
       const { stream } = bench.takeDial() ?? { stream: 0 };
-      bench.swim.streams.closed(bench.now, stream, "connection refused", true);
+      bench.swim.streams.handleClose(bench.now, stream, "connection refused", true);
       bench.run(5);
     }
     const gone = told(bench).filter(({ kind }) => kind === "gone");

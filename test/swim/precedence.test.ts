@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { toMappedIp } from "../../src/base/address.js";
-import { judgeDead, judgeSuspect, stateAfter } from "../../src/swim/accusations.js";
-import { isSound, judgeAlive } from "../../src/swim/alive-claims.js";
+import { deadMessageState, judgeDead, judgeSuspect } from "../../src/swim/accusations.js";
+import { isValidAlive, judgeAlive } from "../../src/swim/alive-claims.js";
 import { refutingIncarnation } from "../../src/swim/local-member.js";
 import type { SwimMember } from "../../src/swim/member.js";
 import type { Alive, RemoteState } from "../../src/wire/swim-messages.js";
@@ -16,8 +16,8 @@ function held(state: RemoteState): SwimMember {
   return { name: "m5", address: at, meta, versions, incarnation: 5, state, changedAt: 0 };
 }
 
-const others = { local: false, leaving: false, lapsed: false };
-const us = { local: true, leaving: false, lapsed: false };
+const others = { local: false, leaving: false, expired: false };
+const us = { local: true, leaving: false, expired: false };
 
 describe("judgeAlive for a remote member", () => {
   test.for<{ state: RemoteState; incarnation: number; verdict: string }>([
@@ -33,7 +33,7 @@ describe("judgeAlive for a remote member", () => {
   ])(
     "alive at incarnation $incarnation for a $state member at 5 yields $verdict",
     ({ state, incarnation, verdict }) => {
-      expect(judgeAlive({ ...claim, incarnation }, { ...others, known: held(state) })).toBe(
+      expect(judgeAlive({ ...claim, incarnation }, { ...others, member: held(state) })).toBe(
         verdict,
       );
     },
@@ -45,14 +45,14 @@ describe("judgeAlive for a remote member", () => {
   ])(
     "alive at incarnation $incarnation for an unknown member yields $verdict",
     ({ incarnation, verdict }) => {
-      expect(judgeAlive({ ...claim, incarnation }, { ...others, known: undefined })).toBe(verdict);
+      expect(judgeAlive({ ...claim, incarnation }, { ...others, member: undefined })).toBe(verdict);
     },
   );
 
   test("treats the IPv4-mapped form as the same address", () => {
     const ip = toMappedIp(Uint8Array.of(10, 0, 0, 5));
     const verdicts = [5, 6].map((incarnation) =>
-      judgeAlive({ ...claim, ip, incarnation }, { ...others, known: held("alive") }),
+      judgeAlive({ ...claim, ip, incarnation }, { ...others, member: held("alive") }),
     );
     expect(verdicts).toEqual(["ignore", "accept"]);
   });
@@ -68,7 +68,7 @@ describe("judgeAlive for a remote member", () => {
       for (const incarnation of [1, 5, 9]) {
         const verdictOf = judgeAlive(
           { ...claim, ...change, incarnation },
-          { ...others, known: held(state) },
+          { ...others, member: held(state) },
         );
         expect(verdictOf).toBe(verdict);
       }
@@ -77,16 +77,16 @@ describe("judgeAlive for a remote member", () => {
 });
 
 describe("judgeAlive for an expired member", () => {
-  const knowledge = { ...others, lapsed: true };
+  const knowledge = { ...others, expired: true };
 
   test.for<RemoteState>(["dead", "left"])(
     "accepts any non-zero incarnation for an expired %s member",
     (state) => {
       for (const change of [{}, { ip: Uint8Array.of(10, 0, 0, 6) }]) {
         const old = { ...claim, ...change, incarnation: 1 };
-        expect(judgeAlive(old, { ...knowledge, known: held(state) })).toBe("accept");
+        expect(judgeAlive(old, { ...knowledge, member: held(state) })).toBe("accept");
         const none = { ...old, incarnation: 0 };
-        expect(judgeAlive(none, { ...knowledge, known: held(state) })).toBe("ignore");
+        expect(judgeAlive(none, { ...knowledge, member: held(state) })).toBe("ignore");
       }
     },
   );
@@ -110,11 +110,11 @@ describe("judgeAlive for the local node", () => {
       verdict: "rival",
     },
   ])("alive about the local node ($why) yields $verdict", ({ change, verdict }) => {
-    expect(judgeAlive({ ...claim, ...change }, { ...us, known: held("alive") })).toBe(verdict);
+    expect(judgeAlive({ ...claim, ...change }, { ...us, member: held("alive") })).toBe(verdict);
   });
 
   test("ignores alive messages about the local node once it is leaving", () => {
-    const knowledge = { ...us, leaving: true, lapsed: true, known: held("left") };
+    const knowledge = { ...us, leaving: true, expired: true, member: held("left") };
     expect(judgeAlive({ ...claim, incarnation: 9 }, knowledge)).toBe("ignore");
   });
 });
@@ -138,7 +138,7 @@ test.for<{ change: Partial<Alive>; sound: boolean; why: string }>([
   { why: "more than a packet carries", change: { meta: new Uint8Array(1_300) }, sound: false },
   { why: "a name that no packet carries", change: { node: "n".repeat(2_000) }, sound: false },
 ])("isValidAlive ($why) returns $sound", ({ change, sound }) => {
-  expect(isSound({ ...claim, ...change })).toBe(sound);
+  expect(isValidAlive({ ...claim, ...change })).toBe(sound);
 });
 
 describe("judgeSuspect", () => {
@@ -155,18 +155,18 @@ describe("judgeSuspect", () => {
     "suspect at incarnation $incarnation for a $state member at 5 yields $verdict",
     ({ state, incarnation, verdict }) => {
       const suspect = { kind: "suspect", node: "m5", incarnation, from: "x" } as const;
-      expect(judgeSuspect(suspect, { ...others, known: held(state) })).toBe(verdict);
+      expect(judgeSuspect(suspect, { ...others, member: held(state) })).toBe(verdict);
     },
   );
 
   test("ignores an unknown member and refutes a current suspicion of the local node", () => {
     const suspect = { kind: "suspect", node: "m5", incarnation: 5, from: "x" } as const;
-    expect(judgeSuspect(suspect, { ...others, known: undefined })).toBe("ignore");
-    expect(judgeSuspect(suspect, { ...us, known: held("alive") })).toBe("refute");
-    expect(judgeSuspect({ ...suspect, incarnation: 4 }, { ...us, known: held("alive") })).toBe(
+    expect(judgeSuspect(suspect, { ...others, member: undefined })).toBe("ignore");
+    expect(judgeSuspect(suspect, { ...us, member: held("alive") })).toBe("refute");
+    expect(judgeSuspect({ ...suspect, incarnation: 4 }, { ...us, member: held("alive") })).toBe(
       "ignore",
     );
-    expect(judgeSuspect(suspect, { ...us, leaving: true, known: held("left") })).toBe("ignore");
+    expect(judgeSuspect(suspect, { ...us, leaving: true, member: held("left") })).toBe("ignore");
   });
 });
 
@@ -182,22 +182,22 @@ describe("judgeDead", () => {
     "dead at incarnation $incarnation for a $state member at 5 yields $verdict",
     ({ state, incarnation, verdict }) => {
       const dead = { kind: "dead", node: "m5", incarnation, from: "x" } as const;
-      expect(judgeDead(dead, { ...others, known: held(state) })).toBe(verdict);
+      expect(judgeDead(dead, { ...others, member: held(state) })).toBe(verdict);
     },
   );
 
   test("refutes a dead message about the local node from any sender, unless leaving", () => {
     for (const from of ["x", "m5"]) {
       const dead = { kind: "dead", node: "m5", incarnation: 5, from } as const;
-      expect(judgeDead(dead, { ...us, known: held("alive") })).toBe("refute");
-      expect(judgeDead(dead, { ...us, leaving: true, known: held("alive") })).toBe("accept");
+      expect(judgeDead(dead, { ...us, member: held("alive") })).toBe("refute");
+      expect(judgeDead(dead, { ...us, leaving: true, member: held("alive") })).toBe("accept");
     }
   });
 
   test("maps a self-declared dead message to left and any other to dead", () => {
     const dead = { kind: "dead", node: "m5", incarnation: 5 } as const;
-    expect(stateAfter({ ...dead, from: "m5" })).toBe("left");
-    expect(stateAfter({ ...dead, from: "m6" })).toBe("dead");
+    expect(deadMessageState({ ...dead, from: "m5" })).toBe("left");
+    expect(deadMessageState({ ...dead, from: "m6" })).toBe("dead");
   });
 });
 

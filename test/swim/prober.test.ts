@@ -162,13 +162,13 @@ describe("local health", () => {
     }
     bench.run(100);
     expect(bench.swim.counters.probesFailed).toBe(1);
-    expect(bench.swim.health).toBe(health);
+    expect(bench.swim.healthScore).toBe(health);
   });
 
   test("scales ProbeInterval but not ProbeTimeout, and improves by one on an ack", () => {
     const { bench } = probing(6);
     bench.run(1_000);
-    expect(bench.swim.health).toBe(3);
+    expect(bench.swim.healthScore).toBe(3);
     const { seq, node } = bench.runUntilSent("ping").messages[0] as Ping;
     bench.run(500);
     expect(indirectPings(bench.takePackets())).toHaveLength(3);
@@ -176,7 +176,7 @@ describe("local health", () => {
     expect(bench.view()[node]).toBe("alive 1");
     expect(bench.swim.counters.probesDegraded).toBe(1);
     bench.receive("10.0.0.9:7946", ack(seq));
-    expect(bench.swim.health).toBe(2);
+    expect(bench.swim.healthScore).toBe(2);
   });
 
   test("skips ticks during an extended probe and starts the next as soon as it ends", () => {
@@ -198,7 +198,7 @@ test("sends a suspect only the ping and the suspect message, with a checksum", (
     incarnation: 1,
     from: "m3",
   });
-  expect(bench.swim.queuedClaims).toBe(2);
+  expect(bench.swim.queuedBroadcasts).toBe(2);
   const packet = bench.runUntilSent("ping");
   expect(packet.checksum).toBe(true);
   expect(packet.messages).toEqual([

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { profiles, wholeThoroughness } from "../../src/swim/config.js";
+import { allGossipExtensions, profiles } from "../../src/swim/config.js";
 import type { JoinResult } from "../../src/swim/join.js";
 import { DecodeError } from "../../src/wire/errors.js";
 import type { PushNodeState, PushPullMessage } from "../../src/wire/swim-messages.js";
@@ -146,14 +146,14 @@ describe("join", () => {
     const { bench, results } = joining(["10.0.0.2:1", "10.0.0.3:1", "10.0.0.4:1", "10.0.0.5:1"]);
     const first = bench.takeDial();
     expect(bench.takeDial()).toBeUndefined();
-    bench.swim.streams.closed(0, first?.stream ?? 0, "connection refused");
+    bench.swim.streams.handleClose(0, first?.stream ?? 0, "connection refused");
     const second = bench.takeDial();
     bench.answer(second?.stream ?? 0, pushPull([memberState("m3")]));
     const third = bench.takeDial();
     bench.answer(third?.stream ?? 0, { kind: "error", error: "go away" });
     const fourth = bench.takeDial();
     expect(results).toEqual([]);
-    bench.swim.streams.closed(0, fourth?.stream ?? 0, undefined);
+    bench.swim.streams.handleClose(0, fourth?.stream ?? 0, undefined);
     const failures = [
       { address: address("10.0.0.2:1"), reason: "connection refused" },
       { address: address("10.0.0.4:1"), reason: "remote error: go away" },
@@ -204,10 +204,10 @@ describe("join", () => {
 describe("periodic push/pull", () => {
   const timing = { ...profiles.lan, probeInterval: 1e9, gossipInterval: 1e9 };
   /** Disables join storm sync, so that joins trigger no extra push/pull. */
-  const thoroughness = { ...wholeThoroughness, surge: false };
+  const thoroughness = { ...allGossipExtensions, joinStormSync: false };
 
   test("runs a push/pull with an alive member each interval, without the Join flag", () => {
-    const bench = SwimBench.started({ timing, thoroughness });
+    const bench = SwimBench.started({ timing, gossipExtensions: thoroughness });
     bench.receive("10.0.0.2:7946", ...["m2", "m3", "m4"].map((name) => aliveClaim(name)));
     bench.receive("10.0.0.2:7946", { kind: "dead", node: "m3", incarnation: 1, from: "m3" });
     bench.receive("10.0.0.2:7946", { kind: "suspect", node: "m4", incarnation: 1, from: "m2" });
@@ -217,7 +217,7 @@ describe("periodic push/pull", () => {
       bench.run(30_000);
       const dial = bench.takeDial();
       expect(dial).toMatchObject({ to: "10.0.0.2:7946", message: { join: false } });
-      bench.swim.streams.closed(bench.now, dial?.stream ?? 0, "connection refused");
+      bench.swim.streams.handleClose(bench.now, dial?.stream ?? 0, "connection refused");
     }
     expect(
       bench.host.lines.filter((line) => /^warn Push\/Pull with m2 failed: /.test(line)),
@@ -230,7 +230,7 @@ describe("periodic push/pull", () => {
     { members: 33, wait: 60_000 },
     { members: 65, wait: 90_000 },
   ])("runs a push/pull every $wait ms in a cluster of $members", ({ members, wait }) => {
-    const bench = SwimBench.started({ timing, thoroughness });
+    const bench = SwimBench.started({ timing, gossipExtensions: thoroughness });
     for (let number = 2; number <= members; number += 1) {
       bench.receive("10.0.0.2:7946", aliveClaim(`m${number}`));
     }
@@ -241,7 +241,7 @@ describe("periodic push/pull", () => {
   });
 
   test("runs no push/pull when there are no peers", () => {
-    const bench = SwimBench.started({ timing, thoroughness });
+    const bench = SwimBench.started({ timing, gossipExtensions: thoroughness });
     bench.run(100_000);
     expect(bench.takeOutputs()).toEqual([]);
   });

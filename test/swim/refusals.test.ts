@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
-import { memberlistThoroughness } from "../../src/swim/config.js";
+import { noGossipExtensions } from "../../src/swim/config.js";
 import type { StreamId } from "../../src/swim/host.js";
 import type { Ping, Suspect } from "../../src/wire/swim-messages.js";
 import { aliveClaim, type SentPacket, SwimBench } from "../support/swim-host.js";
@@ -20,7 +20,7 @@ class Watched {
    */
   readonly bench = SwimBench.started({
     refusals: true,
-    thoroughness: memberlistThoroughness,
+    gossipExtensions: noGossipExtensions,
   });
   readonly packets: (SentPacket & { readonly at: number })[] = [];
   readonly dials: { readonly at: number; readonly to: string }[] = [];
@@ -89,7 +89,7 @@ class Watched {
       this.dials.push({ at: bench.now, to });
       if (!refusing.includes(to)) continue;
       const reason = `dial tcp ${to}: connect: connection refused`;
-      bench.swim.streams.closed(bench.now, stream, reason, true);
+      bench.swim.streams.handleClose(bench.now, stream, reason, true);
     }
     for (const { messages, to } of sent) {
       const [first] = messages;
@@ -210,7 +210,7 @@ describe("refusals during a probe", () => {
     expect(bench.takeDial()).toBeUndefined();
     bench.run(1);
     const stream = bench.takeDial()?.stream ?? 0;
-    bench.swim.streams.closed(bench.now, stream, "connection refused", true);
+    bench.swim.streams.handleClose(bench.now, stream, "connection refused", true);
     bench.run(499);
     expect(bench.view()).toMatchObject({ m2: "alive 1" });
     expect(bench.takeDial()).toBeUndefined();

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import {
-  minSuspicion,
+  minSuspicionTimeout,
   pushPullInterval,
   queryTimeout,
   retransmitLimit,
@@ -12,7 +12,7 @@ describe("scaling formulas recorded from memberlist and Serf", () => {
   test.for(formulas.suspicionTimeout)(
     "computes the minimum suspicion timeout for $n members ($mult × $interval_ms ms)",
     (row) => {
-      expect(minSuspicion(row.mult, row.n, row.interval_ms)).toBe(row.timeout_ms);
+      expect(minSuspicionTimeout(row.mult, row.n, row.interval_ms)).toBe(row.timeout_ms);
     },
   );
 
@@ -51,6 +51,6 @@ test.for([100, 1_000, 10_000, 100_000, 1_000_000])(
     const digits = String(members).length - 1;
     expect(retransmitLimit(1, members - 1)).toBe(digits);
     expect(retransmitLimit(1, members)).toBe(digits + 1);
-    expect(minSuspicion(1, members, 1_000)).toBe(digits * 1_000);
+    expect(minSuspicionTimeout(1, members, 1_000)).toBe(digits * 1_000);
   },
 );

@@ -84,9 +84,9 @@ describe("piggybacking", () => {
       userState: noBytes,
     });
     // Drain both alive messages so that the delegate gets the whole packet.
-    while (bench.swim.queuedClaims > 0) bench.run(100);
+    while (bench.swim.queuedBroadcasts > 0) bench.run(100);
     bench.delegate.queued = ["one", "two", "three"].map(text);
-    bench.swim.noteBroadcast();
+    bench.swim.notifyBroadcast();
     bench.run(600);
     return Math.max(...bench.delegate.askedFor.map(({ budget }) => budget));
   }
@@ -139,9 +139,9 @@ test("never sends a packet larger than 1405 bytes", () => {
 test("applies but does not queue an update that is too large for a packet", () => {
   const bench = SwimBench.started();
   bench.receive("10.0.0.2:7946", aliveClaim("m2"));
-  const waiting = bench.swim.queuedClaims;
+  const waiting = bench.swim.queuedBroadcasts;
   const from = "x".repeat(2_000);
   bench.receive("10.0.0.2:7946", { kind: "suspect", node: "m2", incarnation: 1, from });
   expect(bench.view()).toMatchObject({ m2: "suspect 1" });
-  expect(bench.swim.queuedClaims).toBe(waiting);
+  expect(bench.swim.queuedBroadcasts).toBe(waiting);
 });

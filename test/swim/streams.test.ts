@@ -151,10 +151,10 @@ describe("inbound streams", () => {
     const bench = SwimBench.started();
     const stream = accept(bench);
     bench.swim.receiveStream(0, stream, Uint8Array.of(6));
-    bench.swim.streams.closed(0, stream, undefined);
+    bench.swim.streams.handleClose(0, stream, undefined);
     expect(bench.takeOutputs()).toEqual([{ kind: "close", stream }]);
-    bench.swim.streams.closed(0, accept(bench), "connection reset by peer");
-    bench.swim.streams.closed(0, 999, undefined);
+    bench.swim.streams.handleClose(0, accept(bench), "connection reset by peer");
+    bench.swim.streams.handleClose(0, 999, undefined);
     expect(bench.takeOutputs()).toEqual([]);
   });
 });
@@ -165,7 +165,7 @@ describe("inbound stream limits", () => {
     const streams = Array.from({ length: 2_048 }, () => accept(bench));
     expect(bench.swim.streams.accept(0, from)).toBeUndefined();
     expect(bench.swim.counters.streamsRefused).toBe(1);
-    bench.swim.streams.closed(0, streams[7] as StreamId, undefined);
+    bench.swim.streams.handleClose(0, streams[7] as StreamId, undefined);
     expect(bench.swim.streams.accept(0, from)).toBeDefined();
     bench.run(10_000);
     expect(bench.swim.streams.accept(bench.now, from)).toBeDefined();
@@ -179,7 +179,7 @@ describe("inbound stream limits", () => {
     bench.swim.receiveStream(0, accept(bench), Uint8Array.of(6));
     expect(bench.takeOutputs()).toEqual([{ kind: "close", stream: streams[1] }]);
     expect(bench.request(ping).reply).toMatchObject({ kind: "ack" });
-    bench.swim.streams.closed(0, streams[0] as StreamId, undefined);
+    bench.swim.streams.handleClose(0, streams[0] as StreamId, undefined);
     bench.takeOutputs();
     bench.swim.receiveStream(0, accept(bench), Uint8Array.of(6));
     expect(bench.takeOutputs()).toEqual([]);
@@ -206,7 +206,7 @@ describe("inbound stream limits", () => {
       const stream = accept(bench);
       const { buffer } = Uint8Array.of(6);
       bench.swim.receiveStream(0, stream, new Uint8Array(buffer));
-      bench.swim.streams.closed(0, stream, reason);
+      bench.swim.streams.handleClose(0, stream, reason);
       return new WeakRef(buffer);
     });
     setFlagsFromString("--expose-gc");

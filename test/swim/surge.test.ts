@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { profiles, wholeThoroughness } from "../../src/swim/config.js";
+import { allGossipExtensions, profiles } from "../../src/swim/config.js";
 import type { PushNodeState } from "../../src/wire/swim-messages.js";
 import { aliveClaim, memberState, noBytes, SwimBench } from "../support/swim-host.js";
 
@@ -86,7 +86,7 @@ describe("without a join storm", () => {
   test("runs no extra push/pull if joinStormSync is disabled", () => {
     const bench = SwimBench.started({
       timing,
-      thoroughness: { ...wholeThoroughness, surge: false },
+      gossipExtensions: { ...allGossipExtensions, joinStormSync: false },
     });
     arrive(bench, 2, 50);
     bench.run(100_000);

@@ -25,11 +25,13 @@ describe("Swim.start", () => {
     expect(bench.delegate.events).toEqual(["join me"]);
     expect(bench.swim.local).toMatchObject({ name: "me", incarnation: 1, state: "alive" });
     expect(bench.swim.local.meta).toEqual(text("meta"));
-    expect({ known: bench.swim.members.known, alive: bench.swim.members.here }).toEqual({
-      known: 1,
-      alive: 1,
-    });
-    expect(bench.swim.queuedClaims).toBe(1);
+    expect({ known: bench.swim.members.totalCount, alive: bench.swim.members.activeCount }).toEqual(
+      {
+        known: 1,
+        alive: 1,
+      },
+    );
+    expect(bench.swim.queuedBroadcasts).toBe(1);
   });
 });
 
@@ -40,7 +42,7 @@ describe("Swim.leave", () => {
     const { seen, done } = outcomes();
     bench.swim.leave(0, 5_000, done);
     expect(bench.delegate.events).toEqual(["join m2", "left me"]);
-    expect(bench.swim.members.here).toBe(1);
+    expect(bench.swim.members.activeCount).toBe(1);
     bench.run(399);
     expect(seen).toEqual([]);
     bench.run(201);

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { SwimCounters, Tally } from "../../src/swim/counters.js";
+import type { SwimCounters, TrafficCounter } from "../../src/swim/counters.js";
 import {
   address,
   aliveClaim,
@@ -10,12 +10,12 @@ import {
 } from "../support/swim-host.js";
 
 /** Returns the non-zero counts by kind. */
-function counts(tallies: Readonly<Record<string, Tally>>): Record<string, number> {
+function counts(tallies: Readonly<Record<string, TrafficCounter>>): Record<string, number> {
   const some = Object.entries(tallies).filter(([, { count }]) => count > 0);
   return Object.fromEntries(some.map(([kind, { count }]) => [kind, count]));
 }
 
-function sum(tallies: Readonly<Record<string, Tally>>): Tally {
+function sum(tallies: Readonly<Record<string, TrafficCounter>>): TrafficCounter {
   const total = { count: 0, bytes: 0 };
   for (const { bytes, count } of Object.values(tallies)) {
     total.count += count;

@@ -1,15 +1,15 @@
 import { expect, test } from "vitest";
-import { findIncompatible, type Versioned } from "../../src/swim/push-pull.js";
+import { findVersionMismatch, type NodeVersions } from "../../src/swim/push-pull.js";
 import type { RemoteState } from "../../src/wire/swim-messages.js";
 
-function member(name: string, versions: number[], state: RemoteState = "alive"): Versioned {
+function member(name: string, versions: number[], state: RemoteState = "alive"): NodeVersions {
   return { name, state, versions: Uint8Array.from(versions) };
 }
 
 const stock = [1, 5, 2, 2, 5, 5];
 const us = [member("us", stock)];
 
-test.for<{ why: string; remote: Versioned[]; found: string | undefined }>([
+test.for<{ why: string; remote: NodeVersions[]; found: string | undefined }>([
   { why: "stock agents", remote: [member("a", stock), member("b", stock)], found: undefined },
   { why: "an older agent", remote: [member("a", [1, 5, 2, 2, 5, 4])], found: undefined },
   {
@@ -38,5 +38,5 @@ test.for<{ why: string; remote: Versioned[]; found: string | undefined }>([
     found: "Node 'us' protocol version (2) is incompatible: [3, 5]",
   },
 ])("checks protocol compatibility with $why", ({ remote, found }) => {
-  expect(findIncompatible(us, remote)).toBe(found);
+  expect(findVersionMismatch(us, remote)).toBe(found);
 });

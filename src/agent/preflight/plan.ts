@@ -5,7 +5,7 @@ import type { HttpAddress } from "../../http/server.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import { profiles, type Timing } from "../../swim/config.js";
-import { nodeNameFault } from "../../swim/member.js";
+import { validateNodeName } from "../../swim/member.js";
 import { readOpenFilesLimit } from "../../system/processes.js";
 import type { Config } from "../config/config.js";
 import { type DnsPlan, dnsPlanOf } from "../config/dns-plan.js";
@@ -151,6 +151,6 @@ export function checkProtocol({ protocol }: Pick<Settings, "protocol">): void {
 
 /** Throws {@link OperatorError} if name validation is enabled and the node name is invalid. */
 export function checkNodeName(settings: Pick<Settings, "nodeName" | "validateNodeNames">): void {
-  const fault = settings.validateNodeNames ? nodeNameFault(settings.nodeName) : undefined;
+  const fault = settings.validateNodeNames ? validateNodeName(settings.nodeName) : undefined;
   if (fault !== undefined) throw new OperatorError(fault);
 }

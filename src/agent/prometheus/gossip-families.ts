@@ -1,4 +1,4 @@
-import type { Tally, Traffic } from "../../swim/counters.js";
+import type { TrafficCounter, TrafficStats } from "../../swim/counters.js";
 import { countsOf, type Families, fieldFamilies, type MetricValue } from "./family.js";
 
 const statuses = ["alive", "leaving", "left", "failed"] as const;
@@ -160,13 +160,13 @@ export const gossipFamilies: Families = {
   }),
 };
 
-type Directions = Record<"received" | "sent", Readonly<Record<string, Tally>>>;
+type Directions = Record<"received" | "sent", Readonly<Record<string, TrafficCounter>>>;
 
-function packetsOf({ received, sent }: Traffic): Directions {
+function packetsOf({ received, sent }: TrafficStats): Directions {
   return { received, sent };
 }
 
-function byKind(directions: Directions, figure: keyof Tally): MetricValue {
+function byKind(directions: Directions, figure: keyof TrafficCounter): MetricValue {
   return Object.entries(directions).map(([direction, kinds]) => [
     direction,
     Object.entries(kinds).map(([kind, tally]) => [kind, tally[figure]]),

@@ -1,5 +1,5 @@
 import type { Millis } from "../../base/units.js";
-import type { TroubledProbe } from "../../swim/observation.js";
+import type { ProbeReport } from "../../swim/observation.js";
 import type { WallTime } from "../chronicle.js";
 import type { Deed } from "../deed.js";
 import { type Account, type Loss, type Testimony, tellers, testimoniesOf } from "./account.js";
@@ -39,12 +39,12 @@ export class Evidence {
   }
 
   /** Returns the probes of the subject that had the given outcome. */
-  probes(outcome: TroubledProbe["outcome"]): Testimony<"probe">[] {
+  probes(outcome: ProbeReport["outcome"]): Testimony<"probe">[] {
     return this.all("probe").filter(({ deed }) => deed.outcome === outcome);
   }
 
   /** Returns the failed probes whose TCP fallback had one of the given outcomes. */
-  lost(...tcp: readonly TroubledProbe["tcp"][]): Testimony<"probe">[] {
+  lost(...tcp: readonly ProbeReport["tcp"][]): Testimony<"probe">[] {
     return this.probes("lost").filter(({ deed }) => tcp.includes(deed.tcp));
   }
 

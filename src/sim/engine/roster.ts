@@ -4,8 +4,8 @@ import type { SerfConfig, SerfStores } from "../../serf/config.js";
 import type { LastTold } from "../../serf/events.js";
 import { type MembershipRecord, memberOf, versionsOf } from "../../serf/membership-record.js";
 import { encodeOwnTags } from "../../serf/tags.js";
-import { asPushed, type MemberRecord, type SwimMember } from "../../swim/member.js";
-import type { MemberStore, Ring } from "../../swim/member-store.js";
+import { type MemberRecord, type SwimMember, toPushNodeState } from "../../swim/member.js";
+import type { MemberStore, ProbeRing } from "../../swim/member-store.js";
 import { EncodedList } from "./encoded-list.js";
 import { Overlay } from "./overlay.js";
 import {
@@ -34,7 +34,7 @@ export class Roster {
     );
     this.#byName = new Map(this.records.map((record) => [record.name, record]));
     this.#states = new EncodedList(
-      this.records.map((record) => encodeMemberState(asPushed(record))),
+      this.records.map((record) => encodeMemberState(toPushNodeState(record))),
     );
     this.#places = new Map(this.records.map((record, place) => [record.name, place]));
   }
@@ -48,7 +48,7 @@ export class Roster {
     const states = sharedEntries(records, {
       list: this.#states,
       placeOf: this.placeOf,
-      encode: (record) => encodeMemberState(asPushed(record)),
+      encode: (record) => encodeMemberState(toPushNodeState(record)),
       isShared: (record, place) => sameClaim(record, this.records[place]),
     });
     const ring = new RosterRing(this, records);
@@ -128,7 +128,7 @@ export class SerfRoster {
  * A probe ring over the shared member list that stores only the positions that differ from the
  * shared order.
  */
-class RosterRing implements Ring {
+class RosterRing implements ProbeRing {
   length: number;
   /** True once the node has learned of a member that was not in its table. */
   hasAddedMembers = false;

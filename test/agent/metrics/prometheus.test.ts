@@ -5,7 +5,7 @@ import { Chronicle } from "../../../src/observe/chronicle.js";
 import type { Deed } from "../../../src/observe/deed.js";
 import type { HandlerRun, HandlerState } from "../../../src/observe/handler-run.js";
 import { SerfCounters } from "../../../src/serf/counters.js";
-import type { Tally } from "../../../src/swim/counters.js";
+import type { TrafficCounter } from "../../../src/swim/counters.js";
 import { SwimCounters } from "../../../src/swim/counters.js";
 import { balancerStatus, serverStatus } from "../../support/balancer-status.js";
 import { type ClusterNode, SerfCluster } from "../../support/serf-cluster.js";
@@ -114,7 +114,7 @@ test("exports packet and stream message counts and bytes by direction and kind",
   const expected: [string, number][] = [];
   for (const [name, directions] of Object.entries({ packet: packets, stream_message: streamed })) {
     for (const [direction, kinds] of Object.entries(directions)) {
-      for (const [kind, tally] of Object.entries<Tally>(kinds)) {
+      for (const [kind, tally] of Object.entries<TrafficCounter>(kinds)) {
         told += 1;
         tally.count += told;
         tally.bytes += 100 * told;

@@ -6,7 +6,7 @@ import type { Log, LogFields } from "../../../src/base/log.js";
 import type { Bytes } from "../../../src/base/units.js";
 import { Chronicle } from "../../../src/observe/chronicle.js";
 import type { Reached } from "../../../src/observe/reach.js";
-import type { TroubledProbe } from "../../../src/swim/observation.js";
+import type { ProbeReport } from "../../../src/swim/observation.js";
 import { SerfCluster } from "../../support/serf-cluster.js";
 
 function ip(text: string): Bytes {
@@ -85,10 +85,7 @@ function check(probed: ProbedPath) {
     probes.push(now);
     return probed;
   });
-  const trouble = async (
-    node: string,
-    outcome: TroubledProbe["outcome"] = "tcp",
-  ): Promise<void> => {
+  const trouble = async (node: string, outcome: ProbeReport["outcome"] = "tcp"): Promise<void> => {
     chronicle.observe({
       kind: "probe",
       node,

@@ -3,7 +3,7 @@ import type { Bytes, Instant, Millis } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
 import type { Serf } from "#serf/serf.js";
 import type { SnapshotState } from "#serf/snapshot.js";
-import { isGone, type SwimMember } from "#swim/member.js";
+import { isDeadOrLeft, type SwimMember } from "#swim/member.js";
 import type { LamportTime } from "#wire/serf-messages.js";
 import { decodeText } from "#wire/text.js";
 import type { MemberEventKind } from "../../../src/base/member.js";
@@ -109,7 +109,7 @@ export function checkBounds({ name, serf }: Watched, { messages, names }: Bounds
 export function checkSelf({ name, serf }: Watched): void {
   if (serf.state !== "alive") return;
   for (const member of serf.swimMembers()) {
-    if (member.name === name && isGone(member)) {
+    if (member.name === name && isDeadOrLeft(member)) {
       throw new Violation("nobody gives itself up", `${name} holds itself for ${member.state}`);
     }
   }

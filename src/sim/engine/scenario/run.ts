@@ -3,7 +3,7 @@ import { type Random, randomIntBelow, SeededRandom, shuffle } from "../../../bas
 import { type Instant, type Millis, seconds } from "../../../base/units.js";
 import type { Serf } from "../../../serf/serf.js";
 import type { Timing } from "../../../swim/config.js";
-import { minSuspicion } from "../../../swim/scaling.js";
+import { minSuspicionTimeout } from "../../../swim/scaling.js";
 import { encodeText } from "../../../wire/text.js";
 import type { Conditions } from "../network.js";
 import type { Process } from "../process.js";
@@ -289,7 +289,7 @@ function areComplete(spreads: ReadonlyMap<number, Spread>): boolean {
  */
 function longestWatch(scenario: Scenario): Millis {
   const { killSpread, nodes, stallTime, stalled, timing } = scenario;
-  const suspicion = minSuspicion(timing.suspicionMult, nodes, timing.probeInterval);
+  const suspicion = minSuspicionTimeout(timing.suspicionMult, nodes, timing.probeInterval);
   const stall = stalled > 0 ? stallTime : 0;
   const longest = suspicion * timing.suspicionMaxTimeoutMult + 10 * timing.probeInterval;
   return longest + killSpread + stall;
@@ -298,7 +298,7 @@ function longestWatch(scenario: Scenario): Millis {
 /** Estimates the virtual duration of a run, for progress reporting. */
 function expectedTime(scenario: Scenario): Millis {
   const { nodes, start, steady, timing, watch } = scenario;
-  const suspicion = minSuspicion(timing.suspicionMult, nodes, timing.probeInterval);
+  const suspicion = minSuspicionTimeout(timing.suspicionMult, nodes, timing.probeInterval);
   const joining = start === "cold" ? seconds(10) : 0;
   const watching = watch ?? suspicion + 3 * timing.probeInterval + afterglow;
   return joining + shortestSettling + steady + seconds(5) + scenario.killSpread + watching;
