@@ -85,7 +85,7 @@ function measure({ begin, members, virtualSeconds }: Run): Cost {
     cpuSeconds: (user + system) / 1e6,
     heapMegabytes: (heapUsed + external) / 1_048_576,
     packets: world.total("packetsSent"),
-    smallestView: Math.min(...all.map((serf) => serf.instances().alive)),
+    smallestView: Math.min(...all.map((serf) => serf.countByState().alive)),
   };
 }
 

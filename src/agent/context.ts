@@ -184,7 +184,7 @@ function makeMember(
       insight.chronicle.observe(observation);
       if (observation.kind === "acked") memory?.noteAck();
     },
-    noteChange,
+    onMembersChanged: noteChange,
     saveKeyring: (keys) => {
       if (settings.keyringFile !== "") saveKeyring(settings.keyringFile, keys);
     },

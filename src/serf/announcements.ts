@@ -12,10 +12,10 @@ import type { SerfContext } from "./context.js";
  */
 
 /** Delay before refuting a stale status of the local node that was learned from a push/pull. */
-const patience: Millis = seconds(1);
+const refuteDelay: Millis = seconds(1);
 
 /** Implements {@link Serf.join}. */
-export function joinGroups(
+export function joinCluster(
   ctx: SerfContext,
   now: Instant,
   targets: readonly Address[],
@@ -31,13 +31,16 @@ export function joinGroups(
     if (!replay) own.joinsIgnoringOld -= 1;
     // Serf broadcasts the join intent even while leaving. A member that receives it last then
     // mistakes the leave for a failure.
-    if (own.state === "alive" && result.contacted > 0) announceJoin(ctx, own.now);
+    if (own.state === "alive" && result.contacted > 0) broadcastJoin(ctx, own.now);
     done(result);
   });
 }
 
 /** Broadcasts a join intent with a Lamport time later than any seen so far. */
-function announceJoin({ broadcasts, clocks, config, membership }: SerfContext, now: Instant): void {
+function broadcastJoin(
+  { broadcasts, clocks, config, membership }: SerfContext,
+  now: Instant,
+): void {
   const intent: JoinIntent = { kind: "join", ltime: clocks.member.time, node: config.name };
   membership.handleJoinIntent(now, intent);
   broadcasts.add("intent", encodeSerfMessage(intent));
@@ -48,7 +51,7 @@ function announceJoin({ broadcasts, clocks, config, membership }: SerfContext, n
  * follows as a failure, then SWIM's dead message, and finally stays responsive for
  * `leavePropagateDelay`. Like the latest Serf, it only logs a warning if a broadcast times out.
  */
-export function leaveGroup(ctx: SerfContext, now: Instant, done: () => void): void {
+export function leaveCluster(ctx: SerfContext, now: Instant, done: () => void): void {
   const { config, log, memberEvents, own, recorder, swim, timers, userEvents } = ctx;
   if (own.state === "leaving") throw new OperatorError("Leave already in progress");
   if (own.state === "left") {
@@ -56,18 +59,18 @@ export function leaveGroup(ctx: SerfContext, now: Instant, done: () => void): vo
     return;
   }
   own.state = "leaving";
-  recorder?.leave();
-  const conclude = (end: Instant): void => {
+  recorder?.recordLeave();
+  const finish = (finishedAt: Instant): void => {
     own.state = "left";
-    userEvents.coalescer.flush(end);
-    memberEvents.flush(end);
+    userEvents.coalescer.flush(finishedAt);
+    memberEvents.flush(finishedAt);
     done();
   };
-  announceLeave(ctx, now, { node: config.name, prune: false }, (then, intentInTime) => {
+  broadcastLeave(ctx, now, { node: config.name, prune: false }, (time, intentInTime) => {
     if (!intentInTime) log.warn({}, "timeout while waiting for graceful leave");
-    swim.leave(then, config.broadcastTimeout, (claimInTime) => {
-      if (!claimInTime) log.warn({}, "timeout waiting for leave broadcast");
-      timers.at(own.now, (later) => timers.at(later + config.leavePropagateDelay, conclude));
+    swim.leave(time, config.broadcastTimeout, (leaveInTime) => {
+      if (!leaveInTime) log.warn({}, "timeout waiting for leave broadcast");
+      timers.at(own.now, (firedAt) => timers.at(firedAt + config.leavePropagateDelay, finish));
     });
   });
 }
@@ -79,7 +82,7 @@ export function leaveGroup(ctx: SerfContext, now: Instant, done: () => void): vo
  * Serf only counts peers that are not leaving, after it has marked `node` as leaving. In a two-node
  * cluster the other member is then never told, and stays in the leaving state forever.
  */
-export function announceLeave(
+export function broadcastLeave(
   ctx: SerfContext,
   now: Instant,
   { node, prune }: Pick<LeaveIntent, "node" | "prune">,
@@ -87,28 +90,28 @@ export function announceLeave(
 ): void {
   const { broadcasts, clocks, config, membership, own, swim, timers } = ctx;
   const deadline = now + config.broadcastTimeout;
-  let over = false;
-  const conclude = (then: Instant, inTime: boolean): void => {
-    if (over) return;
-    over = true;
-    done(then, inTime);
+  let settled = false;
+  const finish = (time: Instant, inTime: boolean): void => {
+    if (settled) return;
+    settled = true;
+    done(time, inTime);
   };
   // Defer to a timer, because the queue calls this while it is assembling a packet.
-  const finished = (): void => timers.at(own.now, (then) => conclude(then, true));
+  const onFinished = (): void => timers.at(own.now, (time) => finish(time, true));
   const intent: LeaveIntent = { kind: "leave", ltime: clocks.member.time, node, prune };
-  const hasListeners = membership.hasOthersHere();
+  const hasPeers = membership.hasActivePeers();
   handleLeaveIntent(ctx, now, intent);
-  if (hasListeners) broadcasts.add("intent", encodeSerfMessage(intent), finished);
-  else finished();
-  const watchAfter = (then: Instant): void => {
-    timers.at(Math.min(then + config.timing.gossipInterval, deadline), (later) => {
-      if (over) return;
-      if (later >= deadline) conclude(later, false);
-      else if (swim.members.activeCount <= 1) conclude(later, true);
-      else watchAfter(later);
+  if (hasPeers) broadcasts.add("intent", encodeSerfMessage(intent), onFinished);
+  else onFinished();
+  const schedulePoll = (time: Instant): void => {
+    timers.at(Math.min(time + config.timing.gossipInterval, deadline), (firedAt) => {
+      if (settled) return;
+      if (firedAt >= deadline) finish(firedAt, false);
+      else if (swim.members.activeCount <= 1) finish(firedAt, true);
+      else schedulePoll(firedAt);
     });
   };
-  watchAfter(now);
+  schedulePoll(now);
 }
 
 /**
@@ -116,24 +119,24 @@ export function announceLeave(
  * sent, including those recorded in the snapshot, someone else broadcast a leave for us and we
  * missed it. Unlike Serf, we refute it, after a delay that lets a join in progress do so first.
  */
-export function handleOwnStatus(ctx: SerfContext, now: Instant, ltime: LamportTime): void {
-  const { config, log, membership, staying, timers } = ctx;
-  const said = (): LamportTime => membership.statusLtime(config.name) ?? 0;
-  if (ltime <= Math.max(said(), config.snapshot?.clock ?? 0)) return;
-  timers.at(now + patience, (then) => {
-    if (!staying() || said() > ltime) return;
+export function handleLocalStatusLtime(ctx: SerfContext, now: Instant, ltime: LamportTime): void {
+  const { config, log, membership, isActive, timers } = ctx;
+  const localLtime = (): LamportTime => membership.statusLtime(config.name) ?? 0;
+  if (ltime <= Math.max(localLtime(), config.snapshot?.clock ?? 0)) return;
+  timers.at(now + refuteDelay, (time) => {
+    if (!isActive() || localLtime() > ltime) return;
     log.debug({ ltime }, "Refuting what was said of us");
-    announceJoin(ctx, then);
+    broadcastJoin(ctx, time);
   });
 }
 
 /** Applies a leave intent. Returns true if it should be rebroadcast. */
 export function handleLeaveIntent(ctx: SerfContext, now: Instant, intent: LeaveIntent): boolean {
   const { log, membership } = ctx;
-  const verdict = membership.handleLeaveIntent(now, intent, ctx.staying());
+  const verdict = membership.handleLeaveIntent(now, intent, ctx.isActive());
   if (verdict === "refute") {
     log.debug({ ltime: intent.ltime }, "Refuting an older leave intent");
-    announceJoin(ctx, now);
+    broadcastJoin(ctx, now);
   }
   return verdict === "spread";
 }

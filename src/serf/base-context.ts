@@ -31,7 +31,7 @@ export interface SerfHost extends Pick<Host, "nonce" | "observe" | "random"> {
    * waiting for event coalescing. This happens while an input is being handled, so the driver must
    * defer any queries.
    */
-  readonly noteChange?: () => void;
+  readonly onMembersChanged?: () => void;
   /** Receives metrics. If omitted, they are discarded. */
   readonly meter?: Meter;
   /** Derives the timers for callbacks that send packets, so that a simulation can delay them. */
@@ -42,7 +42,7 @@ export interface SerfHost extends Pick<Host, "nonce" | "observe" | "random"> {
 export type SerfState = "alive" | "leaving" | "left";
 
 /** Mutable state of the local node. */
-export class OwnState {
+export class LocalState {
   /** Time of the input that is currently being handled. */
   now: Instant = 0;
   outbox: SerfOutput[] = [];
@@ -53,7 +53,7 @@ export class OwnState {
   /** Number of joins in progress that ignore old user events. */
   joinsIgnoringOld = 0;
   /** The seed joiner, once it has been started. */
-  seeds: { noteChange(now: Instant): void } | undefined;
+  seeds: { onMembersChanged(now: Instant): void } | undefined;
 
   constructor(tags: ReadonlyMap<string, string>) {
     this.tags = new Map(tags);
@@ -69,7 +69,7 @@ export class OwnState {
 export interface SerfBaseContext {
   readonly config: SerfConfig;
   /** This node's mutable state, including the outputs that the driver has yet to drain. */
-  readonly own: OwnState;
+  readonly own: LocalState;
   /** The Lamport clocks for join and leave intents, user events and queries. */
   readonly clocks: Readonly<Record<"member" | "event" | "query", LamportClock>>;
   /** The sink for Serf's telemetry. */
@@ -90,13 +90,13 @@ export interface SerfBaseContext {
   /** Persists the keyring if the host supports that; see {@link SerfHost.saveKeyring}. */
   readonly saveKeyring: (keys: readonly Bytes[]) => void;
   /** Returns the duration of `count` gossip intervals. */
-  readonly rounds: (count: number) => Millis;
+  readonly gossipIntervals: (count: number) => Millis;
   /** Returns false once this node has started to leave or has lost a name conflict. */
-  readonly staying: () => boolean;
+  readonly isActive: () => boolean;
   /** Queues an event for delivery to handlers, RPC streams and library users. */
   readonly emit: (event: SerfEvent) => void;
   /** Reports a membership change to the host immediately, before events are coalesced. */
-  readonly noteChange: () => void;
+  readonly notifyMembersChanged: () => void;
 }
 
 /** Creates everything but `swim`, which needs the other components as its delegate. */
@@ -106,7 +106,7 @@ export function createSerfBaseContext(
 ): Omit<SerfBaseContext, "swim"> {
   const { name, snapshot } = config;
   const { meter = noopMeter, random } = host;
-  const own = new OwnState(config.tags);
+  const own = new LocalState(config.tags);
   const clocks = {
     member: new LamportClock(),
     event: new LamportClock(),
@@ -126,14 +126,14 @@ export function createSerfBaseContext(
     recorder: snapshot && new SnapshotRecorder(snapshot, clocks.member, record),
     stateCodec: config.stores?.codec ?? defaultStateCodec,
     saveKeyring: (keys: readonly Bytes[]): void => host.saveKeyring?.(keys),
-    rounds: (count: number): Millis => count * config.timing.gossipInterval,
-    staying: () => own.state === "alive" && !own.stopped,
+    gossipIntervals: (count: number): Millis => count * config.timing.gossipInterval,
+    isActive: () => own.state === "alive" && !own.stopped,
     emit(event: SerfEvent): void {
       own.outbox.push({ kind: "event", event });
     },
-    noteChange(): void {
-      own.seeds?.noteChange(own.now);
-      host.noteChange?.();
+    notifyMembersChanged(): void {
+      own.seeds?.onMembersChanged(own.now);
+      host.onMembersChanged?.();
     },
   };
 }

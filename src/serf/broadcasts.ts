@@ -5,7 +5,7 @@ import { packetBudgetBytes, userMessageOverheadBytes } from "../swim/sender.js";
 import type { SerfBaseContext } from "./base-context.js";
 import type { Membership } from "./membership.js";
 
-type BroadcastNeeds = SerfBaseContext & { readonly membership: Membership };
+type BroadcastDeps = SerfBaseContext & { readonly membership: Membership };
 
 /** The kinds of Serf broadcast, in priority order. */
 const broadcastKinds = ["intent", "query", "event"] as const;
@@ -17,42 +17,42 @@ export type BroadcastKind = (typeof broadcastKinds)[number];
  * than in Serf. With Serf's limit, one event in a few thousand misses a member of a fifty-node
  * cluster. Only a later push/pull repairs that, and only for the latest 512 events.
  */
-const moreEventCopies = 1;
+const extraEventRetransmitMult = 1;
 
 /** The queue names that Serf uses in log lines. */
 const queueNames = { intent: "Intent", query: "Query", event: "Event" } as const;
 
 /** Serf's three broadcast queues: intents, queries and user events. */
-export class Broadcasts {
-  readonly #ctx: BroadcastNeeds;
+export class BroadcastQueues {
+  readonly #ctx: BroadcastDeps;
   /**
    * Each queue is capped at twice `maxQueueDepth`, which bounds a flood between two depth checks.
    * Every queued message fits in a packet.
    */
   readonly #queues: Readonly<Record<BroadcastKind, BroadcastQueue>>;
 
-  constructor(ctx: BroadcastNeeds) {
+  constructor(ctx: BroadcastDeps) {
     this.#ctx = ctx;
     const { config } = ctx;
     const { maxQueueDepth, timing } = config;
-    const population = (): number =>
+    const clusterSize = (): number =>
       retransmitClusterSize(
         { totalCount: ctx.membership.size, activeCount: ctx.swim.members.activeCount },
         config,
       );
-    const queue = (retransmitMult: number): BroadcastQueue => {
-      const made = new BroadcastQueue({
+    const createQueue = (retransmitMult: number): BroadcastQueue => {
+      const queue = new BroadcastQueue({
         retransmitMult,
-        clusterSize: population,
+        clusterSize,
         capacity: 2 * maxQueueDepth,
       });
-      made.onAdd = () => ctx.swim.notifyBroadcast();
-      return made;
+      queue.onAdd = () => ctx.swim.notifyBroadcast();
+      return queue;
     };
     this.#queues = {
-      intent: queue(timing.retransmitMult),
-      query: queue(timing.retransmitMult),
-      event: queue(timing.retransmitMult + moreEventCopies),
+      intent: createQueue(timing.retransmitMult),
+      query: createQueue(timing.retransmitMult),
+      event: createQueue(timing.retransmitMult + extraEventRetransmitMult),
     };
   }
 
@@ -84,31 +84,31 @@ export class Broadcasts {
    *
    * A message that cannot fit in a packet is dropped. Serf keeps it until the queue overflows.
    */
-  add(kind: BroadcastKind, message: Bytes, finished?: () => void): void {
+  add(kind: BroadcastKind, message: Bytes, onFinished?: () => void): void {
     const { config, counters, log } = this.#ctx;
     if (message.length > packetBudgetBytes(config) - userMessageOverheadBytes) {
       counters.unsendable += 1;
       log.warn({ kind, bytes: message.length }, "message too long for a packet not gossiped");
-      finished?.();
+      onFinished?.();
       return;
     }
-    this.#queues[kind].add(message, { onFinished: finished });
+    this.#queues[kind].add(message, { onFinished });
   }
 
   /** Returns messages that fit in `budget` bytes, counting `overhead` bytes for each. */
   take(overhead: number, budget: number): Bytes[] {
-    const taken: Bytes[] = [];
-    if (!this.hasPending) return taken;
+    const messages: Bytes[] = [];
+    if (!this.hasPending) return messages;
     const { meter } = this.#ctx;
-    let left = budget;
+    let remaining = budget;
     for (const kind of broadcastKinds) {
-      for (const message of this.#queues[kind].take(overhead, left)) {
-        taken.push(message);
-        left -= message.length + overhead;
+      for (const message of this.#queues[kind].take(overhead, remaining)) {
+        messages.push(message);
+        remaining -= message.length + overhead;
         meter.sample("serf.msgs.sent", message.length);
       }
     }
-    return taken;
+    return messages;
   }
 
   /** Logs a warning for deep queues and prunes those that exceed `maxQueueDepth`. */

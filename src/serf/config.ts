@@ -3,7 +3,7 @@ import { hours, minutes, seconds } from "../base/units.js";
 import type { SwimConfig } from "../swim/config.js";
 import type { MemberStore } from "../swim/member-store.js";
 import type { LamportTime } from "../wire/serf-messages.js";
-import type { LastTold } from "./events.js";
+import type { LastEmitted } from "./events.js";
 import type { MembershipRecord } from "./membership-record.js";
 import type { SnapshotState } from "./snapshot.js";
 import type { SerfStateCodec } from "./state-codec.js";
@@ -32,7 +32,7 @@ export interface SerfStores {
   readonly membership: RecordMap<MembershipRecord>;
   readonly codec: SerfStateCodec;
   /** The last state emitted to event consumers for each member. */
-  readonly told: RecordMap<LastTold>;
+  readonly lastEmitted: RecordMap<LastEmitted>;
   /** A Lamport time that the member clock witnesses at startup. */
   readonly time: LamportTime;
 }

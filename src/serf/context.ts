@@ -1,13 +1,13 @@
 import type { Delegate, Host } from "../swim/host.js";
 import { Swim } from "../swim/swim.js";
 import { createSerfBaseContext, type SerfBaseContext, type SerfHost } from "./base-context.js";
-import { Broadcasts } from "./broadcasts.js";
+import { BroadcastQueues } from "./broadcasts.js";
 import type { SerfConfig } from "./config.js";
-import { successor } from "./lamport.js";
-import { MemberEvents } from "./member-events.js";
+import { nextLamportTime } from "./lamport.js";
+import { MemberEventCoalescer } from "./member-events.js";
 import { Membership } from "./membership.js";
-import { versionsOf } from "./membership-record.js";
-import { Queries } from "./queries.js";
+import { createVersionVector } from "./membership-record.js";
+import { QueryManager } from "./queries.js";
 import { QueryInbox } from "./query-inbox.js";
 import { UserEvents } from "./user-events.js";
 
@@ -19,15 +19,15 @@ import { UserEvents } from "./user-events.js";
  */
 export interface SerfContext extends SerfBaseContext {
   /** Coalesces membership changes into member events. */
-  readonly memberEvents: MemberEvents;
+  readonly memberEvents: MemberEventCoalescer;
   /** The member table with Serf's statuses, derived from SWIM's states and from intents. */
   readonly membership: Membership;
   /** The broadcast queues for intents, user events and queries. */
-  readonly broadcasts: Broadcasts;
+  readonly broadcasts: BroadcastQueues;
   /** Sends, deduplicates and delivers user events. */
   readonly userEvents: UserEvents;
   /** The queries that this node has started, and their responses. */
-  readonly queries: Queries;
+  readonly queries: QueryManager;
   /** The queries that this node has received. */
   readonly inbox: QueryInbox;
 }
@@ -49,26 +49,30 @@ export function createSerfContext(
   };
   const { clocks } = ctx;
   const { delegateVersion, snapshot, stores } = config;
-  ctx.memberEvents = new MemberEvents(ctx);
+  ctx.memberEvents = new MemberEventCoalescer(ctx);
   ctx.membership = new Membership(ctx);
-  ctx.broadcasts = new Broadcasts(ctx);
+  ctx.broadcasts = new BroadcastQueues(ctx);
   ctx.userEvents = new UserEvents(ctx);
-  ctx.queries = new Queries(ctx);
+  ctx.queries = new QueryManager(ctx);
   ctx.inbox = new QueryInbox(ctx);
-  const swimConfig = { versions: versionsOf(delegateVersion), store: stores?.swim, ...config };
-  ctx.swim = new Swim(swimConfig, swimHostOf(ctx, host), createDelegate(ctx));
+  const swimConfig = {
+    versions: createVersionVector(delegateVersion),
+    store: stores?.swim,
+    ...config,
+  };
+  ctx.swim = new Swim(swimConfig, createSwimHost(ctx, host), createDelegate(ctx));
   if (snapshot !== undefined) {
     clocks.member.witness(snapshot.clock);
     clocks.event.witness(snapshot.eventClock);
     clocks.query.witness(snapshot.queryClock);
-    ctx.userEvents.recent.ignoreBefore(successor(snapshot.eventClock));
-    ctx.inbox.recent.ignoreBefore(successor(snapshot.queryClock));
+    ctx.userEvents.recent.ignoreBefore(nextLamportTime(snapshot.eventClock));
+    ctx.inbox.recent.ignoreBefore(nextLamportTime(snapshot.queryClock));
   }
   if (stores !== undefined) clocks.member.witness(stores.time);
   return ctx;
 }
 
-function swimHostOf({ meter, own, random, timers }: SerfBaseContext, host: SerfHost): Host {
+function createSwimHost({ meter, own, random, timers }: SerfBaseContext, host: SerfHost): Host {
   return {
     timers,
     sendTimers: host.sendTimers?.(timers) ?? timers,
@@ -76,7 +80,7 @@ function swimHostOf({ meter, own, random, timers }: SerfBaseContext, host: SerfH
     log: host.logs.swim,
     emit: (output) => own.outbox.push(output),
     nonce: () => host.nonce(),
-    onSuspicionChange: () => host.noteChange?.(),
+    onSuspicionChange: () => host.onMembersChanged?.(),
     meter,
     observe: host.observe,
   };

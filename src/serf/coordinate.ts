@@ -33,7 +33,7 @@ const vivaldi = {
  * Serf rejects only non-finite values, so one forged ack can push a node arbitrarily far away.
  * Legitimate coordinates stay well below this limit.
  */
-const farthest = 10;
+const maxComponentSeconds = 10;
 
 /** RTT samples above this limit are rejected. */
 const maxRtt: Millis = 10_000;
@@ -42,12 +42,12 @@ const maxRtt: Millis = 10_000;
  * Creates the initial coordinate. Each call returns a new object, because the library exposes it to
  * programs that may mutate it.
  */
-export function freshCoordinate(): Coordinate {
+export function createCoordinate(): Coordinate {
   const vec = new Array<number>(vivaldi.dimensions).fill(0);
   return { vec, error: vivaldi.errorMax, adjustment: 0, height: vivaldi.heightMin };
 }
 
-const origin = freshCoordinate();
+const origin = createCoordinate();
 
 export interface CoordinateCounters {
   /** Observations that were rejected because of an invalid coordinate or RTT. */
@@ -74,20 +74,20 @@ export class CoordinateClient {
    * The latest coordinate of each member, including the local node. Entries are removed when the
    * member is reaped.
    */
-  readonly #known = new Map<string, Coordinate>();
+  readonly #coordinates = new Map<string, Coordinate>();
 
   readonly counters: CoordinateCounters = { rejected: 0, zeroRtt: 0, resets: 0 };
 
-  constructor(self: string, random: Random, start = freshCoordinate()) {
+  constructor(self: string, random: Random, start = createCoordinate()) {
     this.#self = self;
     this.#random = random;
     this.#coordinate = start;
-    this.#known.set(self, start);
+    this.#coordinates.set(self, start);
   }
 
   /** Number of cached coordinates, including the local one. */
   get size(): number {
-    return this.#known.size;
+    return this.#coordinates.size;
   }
 
   /** The local coordinate, as sent in acks. */
@@ -96,40 +96,40 @@ export class CoordinateClient {
   }
 
   /** Updates the local coordinate with an RTT sample to `node`, whose coordinate is `remote`. */
-  update(node: string, other: Coordinate, rtt: Millis): void {
+  update(node: string, remote: Coordinate, rtt: Millis): void {
     const nanos = Math.round(rtt * nanosPerMilli);
-    if (!isPlausible(other) || !(nanos >= 0 && nanos <= maxRtt * nanosPerMilli)) {
+    if (!isValidCoordinate(remote) || !(nanos >= 0 && nanos <= maxRtt * nanosPerMilli)) {
       this.counters.rejected += 1;
       return;
     }
     if (nanos === 0) this.counters.zeroRtt += 1;
     const seconds = this.#filterLatency(node, nanosToSeconds(nanos));
-    this.#updateVivaldi(other, seconds);
-    this.#updateAdjustment(other, seconds);
+    this.#updateVivaldi(remote, seconds);
+    this.#updateAdjustment(remote, seconds);
     this.#updateGravity();
-    if (!isPlausible(this.#coordinate)) this.#reset();
-    this.#known.set(node, other);
-    this.#known.set(this.#self, this.#coordinate);
+    if (!isValidCoordinate(this.#coordinate)) this.#reset();
+    this.#coordinates.set(node, remote);
+    this.#coordinates.set(this.#self, this.#coordinate);
   }
 
   /** Returns the latest coordinate of `node`. The local node always has one. */
-  known(node: string): Coordinate | undefined {
-    return this.#known.get(node);
+  getCoordinate(node: string): Coordinate | undefined {
+    return this.#coordinates.get(node);
   }
 
   /**
    * Returns the estimated RTT between two members, or undefined if either coordinate is unknown.
    */
-  rtt(one: string, other: string): Millis | undefined {
-    const from = this.#known.get(one);
-    const to = this.#known.get(other);
+  rtt(a: string, b: string): Millis | undefined {
+    const from = this.#coordinates.get(a);
+    const to = this.#coordinates.get(b);
     if (from === undefined || to === undefined) return undefined;
     return distanceNanos(from, to) / nanosPerMilli;
   }
 
-  forget(node: string): void {
+  forgetNode(node: string): void {
     this.#latencies.delete(node);
-    this.#known.delete(node);
+    this.#coordinates.delete(node);
   }
 
   /** Returns the upper median of the recent RTT samples, which filters out single outliers. */
@@ -148,25 +148,25 @@ export class CoordinateClient {
    * Applies the Vivaldi update (figure 4 of the paper). The lower the remote error, the further we
    * move.
    */
-  #updateVivaldi(other: Coordinate, measured: number): void {
+  #updateVivaldi(remote: Coordinate, measured: number): void {
     const { ce, cc, errorMax, zeroThreshold } = vivaldi;
-    const own = this.#coordinate;
-    const distance = nanosToSeconds(distanceNanos(own, other));
+    const local = this.#coordinate;
+    const distance = nanosToSeconds(distanceNanos(local, remote));
     const rtt = Math.max(measured, zeroThreshold);
-    const wrongness = Math.abs(distance - rtt) / rtt;
-    const weight = own.error / Math.max(own.error + other.error, zeroThreshold);
-    const error = Math.min(ce * weight * wrongness + own.error * (1 - ce * weight), errorMax);
+    const relativeError = Math.abs(distance - rtt) / rtt;
+    const weight = local.error / Math.max(local.error + remote.error, zeroThreshold);
+    const error = Math.min(ce * weight * relativeError + local.error * (1 - ce * weight), errorMax);
     const force = cc * weight * (rtt - distance);
-    const { adjustment, height, vec } = own;
-    this.#coordinate = applyForce({ vec, error, adjustment, height }, force, other, this.#random);
+    const { adjustment, height, vec } = local;
+    this.#coordinate = applyForce({ vec, error, adjustment, height }, force, remote, this.#random);
   }
 
   /**
    * Updates the adjustment term, which models non-Euclidean error as an average over recent samples
    * (Lee et al., TON 18.1).
    */
-  #updateAdjustment(other: Coordinate, measured: number): void {
-    this.#adjustments[this.#adjustmentIndex] = measured - rawDistance(this.#coordinate, other);
+  #updateAdjustment(remote: Coordinate, measured: number): void {
+    this.#adjustments[this.#adjustmentIndex] = measured - rawDistance(this.#coordinate, remote);
     this.#adjustmentIndex = (this.#adjustmentIndex + 1) % vivaldi.adjustmentWindow;
     let sum = 0;
     for (const sample of this.#adjustments) sum += sample;
@@ -181,13 +181,13 @@ export class CoordinateClient {
    */
   #updateGravity(): void {
     const distance = nanosToSeconds(distanceNanos(origin, this.#coordinate));
-    const share = distance / vivaldi.gravityRho;
-    this.#coordinate = applyForce(this.#coordinate, -share * share, origin, this.#random);
+    const ratio = distance / vivaldi.gravityRho;
+    this.#coordinate = applyForce(this.#coordinate, -ratio * ratio, origin, this.#random);
   }
 
   #reset(): void {
     this.counters.resets += 1;
-    this.#coordinate = freshCoordinate();
+    this.#coordinate = createCoordinate();
     this.#adjustments.fill(0);
     this.#adjustmentIndex = 0;
   }
@@ -197,13 +197,13 @@ export class CoordinateClient {
  * Returns false if the coordinate has the wrong dimensionality or a component that is NaN or out of
  * range.
  */
-export function isPlausible(coordinate: Coordinate): boolean {
+export function isValidCoordinate(coordinate: Coordinate): boolean {
   return (
     coordinate.vec.length === vivaldi.dimensions &&
-    coordinate.vec.every((part) => Math.abs(part) <= farthest) &&
-    Math.abs(coordinate.adjustment) <= farthest &&
+    coordinate.vec.every((component) => Math.abs(component) <= maxComponentSeconds) &&
+    Math.abs(coordinate.adjustment) <= maxComponentSeconds &&
     coordinate.height >= 0 &&
-    coordinate.height <= farthest &&
+    coordinate.height <= maxComponentSeconds &&
     coordinate.error >= 0 &&
     coordinate.error < Number.POSITIVE_INFINITY
   );
@@ -225,29 +225,31 @@ function nanosToSeconds(nanos: number): number {
 function applyForce(
   coordinate: Coordinate,
   force: number,
-  other: Coordinate,
+  reference: Coordinate,
   random: Random,
 ): Coordinate {
   const { adjustment, error, vec: from } = coordinate;
-  const offset = from.map((part, index) => part - (other.vec[index] as number));
+  const offset = from.map((component, index) => component - (reference.vec[index] as number));
   const distance = magnitude(offset);
   const isApart = distance > vivaldi.zeroThreshold;
-  const direction = isApart ? offset : anyDirection(random);
+  const direction = isApart ? offset : randomDirection(random);
   const toUnit = 1 / (isApart ? distance : magnitude(direction));
-  const vec = from.map((part, index) => part + (direction[index] as number) * toUnit * force);
+  const vec = from.map(
+    (component, index) => component + (direction[index] as number) * toUnit * force,
+  );
   let { height } = coordinate;
   if (isApart) {
-    height = Math.max(((height + other.height) * force) / distance + height, vivaldi.heightMin);
+    height = Math.max(((height + reference.height) * force) / distance + height, vivaldi.heightMin);
   }
   return { vec, error, adjustment, height };
 }
 
 /** Returns a random non-zero vector, used to separate two coincident coordinates. */
-function anyDirection(random: Random): readonly number[] {
-  const any = origin.vec.map(() => random.next() - 0.5);
-  return magnitude(any) > vivaldi.zeroThreshold ? any : origin.vec.with(0, 1);
+function randomDirection(random: Random): readonly number[] {
+  const candidate = origin.vec.map(() => random.next() - 0.5);
+  return magnitude(candidate) > vivaldi.zeroThreshold ? candidate : origin.vec.with(0, 1);
 }
 
 function magnitude(vec: readonly number[]): number {
-  return Math.sqrt(vec.reduce((sum, part) => sum + part * part, 0));
+  return Math.sqrt(vec.reduce((sum, component) => sum + component * component, 0));
 }

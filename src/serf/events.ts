@@ -49,7 +49,7 @@ export type SerfOutput =
 export type Presence = "here" | "left" | "failed";
 
 /** The last member state that was emitted to event consumers. */
-export interface LastTold {
+export interface LastEmitted {
   readonly presence: Presence;
   readonly member: Member;
 }

@@ -5,14 +5,14 @@ import type { JoinIntent, LeaveIntent } from "../wire/serf-messages.js";
 export type Intent = Pick<JoinIntent | LeaveIntent, "kind" | "ltime">;
 
 interface BufferedIntent extends Intent {
-  readonly heardAt: Instant;
+  readonly receivedAt: Instant;
 }
 
 /**
  * Maximum number of buffered intents. A very large cluster may have this many departed members that
  * we never saw.
  */
-const maxNames = 32_768;
+const maxIntents = 32_768;
 
 /**
  * Buffers intents for members that are not known yet, because gossip can deliver an intent before
@@ -36,10 +36,10 @@ export class IntentBuffer {
 
   /** Buffers an intent. Returns true if it was stored as the latest one for `name`. */
   add(now: Instant, name: string, intent: Intent): boolean {
-    const known = this.#get(now, name);
-    if (known === undefined && this.#intents.size >= maxNames) return false;
-    if (known !== undefined && intent.ltime <= known.ltime) return false;
-    this.#intents.set(name, { kind: intent.kind, ltime: intent.ltime, heardAt: now });
+    const existing = this.#get(now, name);
+    if (existing === undefined && this.#intents.size >= maxIntents) return false;
+    if (existing !== undefined && intent.ltime <= existing.ltime) return false;
+    this.#intents.set(name, { kind: intent.kind, ltime: intent.ltime, receivedAt: now });
     return true;
   }
 
@@ -56,7 +56,7 @@ export class IntentBuffer {
 
   #get(now: Instant, name: string): BufferedIntent | undefined {
     const intent = this.#intents.get(name);
-    if (intent === undefined || now - intent.heardAt <= this.#timeout) return intent;
+    if (intent === undefined || now - intent.receivedAt <= this.#timeout) return intent;
     this.#intents.delete(name);
     return undefined;
   }

@@ -7,8 +7,8 @@ import { emptyBytes } from "../wire/plain-bytes.js";
 import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { ConflictMember, QueryMessage } from "../wire/serf-messages.js";
 import { decodeText } from "../wire/text.js";
-import { changeKeys, keyChanges, listKeys } from "./key-answers.js";
-import { encodeReply, type ReplyParts, sendResponse } from "./query-replies.js";
+import { handleKeyChange, handleListKeys, keyChanges } from "./key-answers.js";
+import { encodeReply, type ReplyDeps, sendResponse } from "./query-replies.js";
 
 /** Prefix of Serf's internal queries, which are never delivered to handlers. */
 const internalPrefix = "_serf_";
@@ -17,9 +17,9 @@ const internalPrefix = "_serf_";
  * Maximum number of concurrent address verifications. Further conflict queries are answered from
  * the member list.
  */
-const maxLooks = 16;
+const maxVerifications = 16;
 
-export function isInternal(name: string): boolean {
+export function isInternalQuery(name: string): boolean {
   return name.startsWith(internalPrefix);
 }
 
@@ -27,8 +27,11 @@ export function isInternal(name: string): boolean {
  * Throws {@link OperatorError} if a user query has a reserved internal name. A ping without a
  * payload is allowed.
  */
-export function refuseInternal({ name, payload }: Pick<QueryMessage, "name" | "payload">): void {
-  if (!isInternal(name)) return;
+export function rejectInternalQuery({
+  name,
+  payload,
+}: Pick<QueryMessage, "name" | "payload">): void {
+  if (!isInternalQuery(name)) return;
   const isPing = name === `${internalPrefix}ping`;
   // Serf 0.9.4 treats an empty payload as no payload.
   if (isPing && (payload === undefined || payload.length === 0)) return;
@@ -36,29 +39,32 @@ export function refuseInternal({ name, payload }: Pick<QueryMessage, "name" | "p
 }
 
 /** Responds to Serf's internal queries. */
-export class InternalQueries {
-  readonly #ctx: ReplyParts;
-  #looks = 0;
+export class InternalQueryHandler {
+  readonly #ctx: ReplyDeps;
+  #activeVerifications = 0;
 
-  constructor(ctx: ReplyParts) {
+  constructor(ctx: ReplyDeps) {
     this.#ctx = ctx;
   }
 
   /** Handles an internal query. A ping needs no response beyond its ack. */
-  answer(now: Instant, query: QueryMessage): void {
+  handle(now: Instant, query: QueryMessage): void {
     const ctx = this.#ctx;
     const { config, log } = ctx;
-    const respond = (answer: Bytes | undefined): void => {
-      const reason = answer && sendResponse(ctx, query, answer);
+    const respond = (response: Bytes | undefined): void => {
+      const reason = response && sendResponse(ctx, query, response);
       if (reason) log.error({ query: query.name, reason }, "failed to answer internal query");
     };
-    const fits = (answer: Bytes): boolean =>
-      encodeReply(ctx, query, answer).length <= config.queryResponseSizeLimit;
+    const fits = (response: Bytes): boolean =>
+      encodeReply(ctx, query, response).length <= config.queryResponseSizeLimit;
     const name = query.name.slice(internalPrefix.length);
-    const change = keyChanges.find((one) => name === `${one}-key`);
-    if (change !== undefined) respond(changeKeys(ctx, change, query.payload));
-    else if (name === "list-keys") respond(listKeys(ctx, fits));
-    else if (name === "conflict") this.look(now, query, (at) => respond(this.#placeOf(query, at)));
+    const change = keyChanges.find((candidate) => name === `${candidate}-key`);
+    if (change !== undefined) respond(handleKeyChange(ctx, change, query.payload));
+    else if (name === "list-keys") respond(handleListKeys(ctx, fits));
+    else if (name === "conflict")
+      this.verifyClaimant(now, query, (address) =>
+        respond(this.#encodeConflictResponse(query, address)),
+      );
     else if (name !== "ping") log.debug({ query: query.name }, "internal query left to others");
   }
 
@@ -68,25 +74,35 @@ export class InternalQueries {
    * address. If the old address is unresponsive and the new one responds, `done` receives the new
    * address. Otherwise it receives undefined and the recorded address stands.
    */
-  look(now: Instant, query: QueryMessage, answer: (claimedAt: Address | undefined) => void): void {
+  verifyClaimant(
+    now: Instant,
+    query: QueryMessage,
+    done: (newAddress: Address | undefined) => void,
+  ): void {
     const { config, membership, swim } = this.#ctx;
     const name = decodeText(query.payload ?? emptyBytes);
-    const claimedAt = { ip: query.ip, port: query.port };
-    const held = membership.get(name);
-    const isClaimant = query.sourceNode === name && name !== config.name;
-    const isFree = config.verifyAddressChanges !== false && this.#looks < maxLooks;
-    if (!isClaimant || !isFree || held === undefined || sameAddress(held.address, claimedAt)) {
-      answer(undefined);
+    const newAddress = { ip: query.ip, port: query.port };
+    const existing = membership.get(name);
+    const isFromClaimant = query.sourceNode === name && name !== config.name;
+    const canVerify =
+      config.verifyAddressChanges !== false && this.#activeVerifications < maxVerifications;
+    if (
+      !isFromClaimant ||
+      !canVerify ||
+      existing === undefined ||
+      sameAddress(existing.address, newAddress)
+    ) {
+      done(undefined);
       return;
     }
-    this.#looks += 1;
-    const places = [held.address, claimedAt];
-    probeNameAtAll(swim.nameProbe, now, name, places, (then, [isHeldThere, isClaimedThere]) => {
-      this.#looks -= 1;
-      const isRight = isClaimedThere && !isHeldThere;
+    this.#activeVerifications += 1;
+    const addresses = [existing.address, newAddress];
+    probeNameAtAll(swim.nameProbe, now, name, addresses, (time, [oldResponded, newResponded]) => {
+      this.#activeVerifications -= 1;
+      const hasMoved = newResponded && !oldResponded;
       // We may not have received its alive message yet.
-      if (isRight) swim.pushPull(then, claimedAt);
-      answer(isRight ? claimedAt : undefined);
+      if (hasMoved) swim.pushPull(time, newAddress);
+      done(hasMoved ? newAddress : undefined);
     });
   }
 
@@ -94,18 +110,18 @@ export class InternalQueries {
    * Encodes the response to a conflict query. A node does not respond to a query about its own
    * name.
    */
-  #placeOf(query: QueryMessage, claimedAt: Address | undefined): Bytes | undefined {
+  #encodeConflictResponse(query: QueryMessage, newAddress: Address | undefined): Bytes | undefined {
     const { config, log, membership } = this.#ctx;
     const name = decodeText(query.payload ?? emptyBytes);
     if (name === config.name) return undefined;
     log.debug({}, `Got conflict resolution query for '${name}'`);
-    const held = membership.get(name);
-    const member = held && conflictMember(held, claimedAt ?? held.address);
+    const existing = membership.get(name);
+    const member = existing && toConflictMember(existing, newAddress ?? existing.address);
     return encodeSerfMessage({ kind: "conflict-response", member });
   }
 }
 
-function conflictMember(member: Member, { ip, port }: Address): ConflictMember {
+function toConflictMember(member: Member, { ip, port }: Address): ConflictMember {
   return {
     name: member.name,
     ip,

@@ -17,9 +17,9 @@ export type KeyChange = (typeof keyChanges)[number];
  * Minimum encoded size of a key, as in Serf. It bounds how many keys are tried when a list response
  * must be truncated.
  */
-const shortestKeyBytes = 25;
+const minEncodedKeyBytes = 25;
 
-const refusal: KeyResponse = {
+const baseResponse: KeyResponse = {
   kind: "key-response",
   result: false,
   message: "",
@@ -27,7 +27,7 @@ const refusal: KeyResponse = {
   primaryKey: "",
 };
 
-const failures: Readonly<Record<KeyChange, string>> = {
+const failureMessages: Readonly<Record<KeyChange, string>> = {
   install: "Failed to install key",
   use: "Failed to change primary key",
   remove: "Failed to remove key",
@@ -37,64 +37,71 @@ const failures: Readonly<Record<KeyChange, string>> = {
  * Applies a keyring change and returns the encoded response. It reports success only once the
  * change has been persisted. Serf keeps a key that it failed to save, and then loses it on restart.
  */
-export function changeKeys(
+export function handleKeyChange(
   ctx: SerfBaseContext,
   change: KeyChange,
   request: Bytes | undefined,
 ): Bytes {
   const { config, log } = ctx;
   const { keyring } = config;
-  const asked = tryDecode(decodeSerfMessage, request ?? emptyBytes);
-  if (asked instanceof DecodeError || asked.kind !== "key-request") {
-    return refuseRequest(log, "Failed to decode key request");
+  const decoded = tryDecode(decodeSerfMessage, request ?? emptyBytes);
+  if (decoded instanceof DecodeError || decoded.kind !== "key-request") {
+    return failureResponse(log, "Failed to decode key request");
   }
   if (keyring === undefined)
-    return refuseRequest(log, "No keyring to modify (encryption not enabled)");
+    return failureResponse(log, "No keyring to modify (encryption not enabled)");
   log.info({}, `Received ${change}-key query`);
-  const before = keyring.keys();
+  const previousKeys = keyring.keys();
   try {
-    keyring[change](asked.key ?? emptyBytes);
+    keyring[change](decoded.key ?? emptyBytes);
     ctx.saveKeyring(keyring.keys());
-  } catch (thrown) {
-    const { message } = asOperatorError(thrown);
-    keyring.restore(before);
-    return refuseRequest(log, message, `${failures[change]}: ${message}`);
+  } catch (error) {
+    const { message } = asOperatorError(error);
+    keyring.restore(previousKeys);
+    return failureResponse(log, message, `${failureMessages[change]}: ${message}`);
   }
-  return encodeSerfMessage({ ...refusal, result: true });
+  return encodeSerfMessage({ ...baseResponse, result: true });
 }
 
 /**
  * Returns the encoded response to a list-keys query, truncated until `fits` accepts it. Returns
  * undefined if not even one key fits.
  */
-export function listKeys(
+export function handleListKeys(
   ctx: SerfBaseContext,
-  fits: (answer: Bytes) => boolean,
+  fits: (response: Bytes) => boolean,
 ): Bytes | undefined {
   const { config, log } = ctx;
   const { keyring } = config;
-  if (keyring === undefined) return refuseRequest(log, "Keyring is empty (encryption not enabled)");
+  if (keyring === undefined)
+    return failureResponse(log, "Keyring is empty (encryption not enabled)");
   log.info({}, "Received list-keys query");
   const keys = keyring.keys().map(encodeBase64);
   const primaryKey = encodeBase64(keyring.primary);
-  const whole = encodeSerfMessage({ ...refusal, result: true, keys, primaryKey });
-  if (fits(whole)) return whole;
+  const full = encodeSerfMessage({ ...baseResponse, result: true, keys, primaryKey });
+  if (fits(full)) return full;
   // Serf 0.9.4 panics here if there are fewer keys than its initial estimate.
-  const most = Math.floor(config.queryResponseSizeLimit / shortestKeyBytes);
-  for (let count = Math.min(most, keys.length); count > 0; count -= 1) {
+  const maxKeys = Math.floor(config.queryResponseSizeLimit / minEncodedKeyBytes);
+  for (let count = Math.min(maxKeys, keys.length); count > 0; count -= 1) {
     const message = `truncated key list response, showing first ${count} of ${keys.length} keys`;
-    const shown = { ...refusal, result: true, message, primaryKey, keys: keys.slice(0, count) };
-    const answer = encodeSerfMessage(shown);
-    if (fits(answer)) {
+    const truncated = {
+      ...baseResponse,
+      result: true,
+      message,
+      primaryKey,
+      keys: keys.slice(0, count),
+    };
+    const response = encodeSerfMessage(truncated);
+    if (fits(response)) {
       log.warn({}, message);
-      return answer;
+      return response;
     }
   }
   log.error({}, "Failed to truncate response so that it fits into message");
   return undefined;
 }
 
-function refuseRequest(log: Log, message: string, logged = message): Bytes {
-  log.error({}, logged);
-  return encodeSerfMessage({ ...refusal, message });
+function failureResponse(log: Log, message: string, logMessage = message): Bytes {
+  log.error({}, logMessage);
+  return encodeSerfMessage({ ...baseResponse, message });
 }

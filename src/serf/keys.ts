@@ -6,9 +6,9 @@ import { emptyBytes } from "../wire/plain-bytes.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../wire/serf-codec.js";
 import type { KeyResponse } from "../wire/serf-messages.js";
 import type { SerfContext } from "./context.js";
-import { plainQuestion } from "./queries.js";
+import { defaultQueryParams } from "./queries.js";
 
-type KeyAnswer = Pick<KeyResponse, "keys" | "message" | "result">;
+type KeyResult = Pick<KeyResponse, "keys" | "message" | "result">;
 
 interface KeyJob {
   readonly operation: KeyOperation;
@@ -18,16 +18,16 @@ interface KeyJob {
 }
 
 /** Maximum number of queued operations. Further ones are rejected. */
-const maxWaiting = 64;
+const maxQueuedOperations = 64;
 
 /** Maximum number of distinct keys in a report, far more than a real cluster has. */
 const maxKeys = 1_024;
 
 /** Runs cluster-wide keyring operations, one at a time as in Serf. */
-export class Keys {
+export class KeyManager {
   readonly #ctx: SerfContext;
   /** Bounded by {@link maxQueuedOperations}. */
-  readonly #waiting: KeyJob[] = [];
+  readonly #queue: KeyJob[] = [];
   #busy = false;
 
   constructor(ctx: SerfContext) {
@@ -35,28 +35,28 @@ export class Keys {
   }
 
   /** Queues an operation. Throws {@link OperatorError} if the queue is full. */
-  ask(now: Instant, job: KeyJob): void {
-    if (this.#waiting.length >= maxWaiting) {
-      throw new OperatorError(`more than ${maxWaiting} key operations are waiting`);
+  enqueue(now: Instant, job: KeyJob): void {
+    if (this.#queue.length >= maxQueuedOperations) {
+      throw new OperatorError(`more than ${maxQueuedOperations} key operations are waiting`);
     }
-    this.#waiting.push(job);
-    this.#next(now);
+    this.#queue.push(job);
+    this.#runNext(now);
   }
 
-  #next(now: Instant): void {
+  #runNext(now: Instant): void {
     if (this.#busy) return;
-    const job = this.#waiting.shift();
+    const job = this.#queue.shift();
     if (job === undefined) return;
     this.#busy = true;
-    askGroup(this.#ctx, now, job, (then, report) => {
+    runKeyQuery(this.#ctx, now, job, (time, report) => {
       this.#busy = false;
       job.done(report);
-      this.#next(then);
+      this.#runNext(time);
     });
   }
 }
 
-function askGroup(
+function runKeyQuery(
   { log, queries, swim }: SerfContext,
   now: Instant,
   { key = emptyBytes, operation }: KeyJob,
@@ -72,27 +72,28 @@ function askGroup(
     numResponses: 0,
     numErrors: 0,
   };
-  const count = (from: string, { keys: held, message, result }: KeyAnswer): void => {
+  const addResponse = (from: string, { keys: installedKeys, message, result }: KeyResult): void => {
     tally.numResponses += 1;
     if (!result) tally.numErrors += 1;
     else if (message !== "") log.warn({ from, remark: message }, "keys listed with a remark");
     if (!result || message !== "") messages.set(from, message);
-    for (const one of new Set(held)) {
-      if (keys.has(one) || keys.size < maxKeys) keys.set(one, (keys.get(one) ?? 0) + 1);
+    for (const installedKey of new Set(installedKeys)) {
+      if (keys.has(installedKey) || keys.size < maxKeys)
+        keys.set(installedKey, (keys.get(installedKey) ?? 0) + 1);
     }
   };
   const name = `_serf_${operation}-key${operation === "list" ? "s" : ""}`;
-  const question = plainQuestion(name, encodeSerfMessage({ kind: "key-request", key }));
+  const params = defaultQueryParams(name, encodeSerfMessage({ kind: "key-request", key }));
   try {
-    const query = queries.start(now, question, {
-      handleResponse: (then, from, payload) => {
-        count(from, answerIn(payload));
-        if (tally.numResponses === tally.numNodes) query.end(then);
+    const query = queries.start(now, params, {
+      handleResponse: (time, from, payload) => {
+        addResponse(from, decodeKeyResponse(payload));
+        if (tally.numResponses === tally.numNodes) query.end(time);
       },
-      handleDone: (then) => done(then, { ...tally, error: errorOf(tally) }),
+      handleDone: (time) => done(time, { ...tally, error: summarizeErrors(tally) }),
     });
-  } catch (thrown) {
-    done(now, { ...tally, numNodes: 0, error: asOperatorError(thrown).message });
+  } catch (error) {
+    done(now, { ...tally, numNodes: 0, error: asOperatorError(error).message });
   }
 }
 
@@ -100,14 +101,14 @@ function askGroup(
  * Decodes a key response. Unlike Serf, it does not include undecodable bytes in the error, because
  * they may contain keys.
  */
-function answerIn(payload: Bytes): KeyAnswer {
-  const failure = (message: string): KeyAnswer => ({ result: false, message, keys: undefined });
-  const answer = tryDecode(decodeSerfMessage, payload);
-  if (answer instanceof DecodeError) return failure("Failed to decode key query response");
-  return answer.kind === "key-response" ? answer : failure("Invalid key query response type");
+function decodeKeyResponse(payload: Bytes): KeyResult {
+  const failure = (message: string): KeyResult => ({ result: false, message, keys: undefined });
+  const response = tryDecode(decodeSerfMessage, payload);
+  if (response instanceof DecodeError) return failure("Failed to decode key query response");
+  return response.kind === "key-response" ? response : failure("Invalid key query response type");
 }
 
-function errorOf({ numErrors, numNodes, numResponses }: Omit<KeyReport, "error">) {
+function summarizeErrors({ numErrors, numNodes, numResponses }: Omit<KeyReport, "error">) {
   if (numErrors > 0) return `${numErrors}/${numNodes} nodes reported failure`;
   if (numResponses !== numNodes) return `${numResponses}/${numNodes} nodes reported success`;
   return undefined;

@@ -17,11 +17,11 @@ export class LamportClock {
 
   /** Advances the clock past `seen`. */
   witness(seen: LamportTime): void {
-    if (seen >= this.#time) this.#time = successor(seen);
+    if (seen >= this.#time) this.#time = nextLamportTime(seen);
   }
 }
 
 /** Returns the Lamport time after `time`, saturating at the maximum. */
-export function successor(time: LamportTime): LamportTime {
+export function nextLamportTime(time: LamportTime): LamportTime {
   return Math.min(time + 1, Number.MAX_SAFE_INTEGER);
 }

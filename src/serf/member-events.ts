@@ -5,7 +5,7 @@ import { OwnedRecordMap, type RecordMap } from "../base/record-map.js";
 import type { Timers } from "../base/timers.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { SerfBaseContext } from "./base-context.js";
-import type { LastTold, Presence } from "./events.js";
+import type { LastEmitted, Presence } from "./events.js";
 import { sameTags } from "./tags.js";
 
 /** A change to one member, as reported by {@link Membership}. */
@@ -30,21 +30,21 @@ export interface CoalescePeriods {
 }
 
 /** The accumulated changes of one member in the current window. */
-interface Collected {
+interface PendingChange {
   readonly presence: Presence | "reaped";
   /** The member's latest state. */
   readonly member: Member;
   /** Whether the member joined during the window, even if it has since departed. */
-  readonly came: boolean;
+  readonly hasJoined: boolean;
   /** How the member departed before it rejoined, if it did. */
-  readonly went: Exclude<Presence, "here"> | undefined;
+  readonly departedAs: Exclude<Presence, "here"> | undefined;
 }
 
 /**
  * The event kinds in emission order, each with the resulting presence, its counter and its name in
  * Serf's log.
  */
-const kinds = {
+const eventKinds = {
   "member-join": { presence: "here", counter: "joins", logged: "EventMemberJoin" },
   "member-update": { presence: "here", counter: "updates", logged: "EventMemberUpdate" },
   "member-leave": { presence: "left", counter: "leaves", logged: "EventMemberLeave" },
@@ -52,7 +52,7 @@ const kinds = {
   "member-reap": { presence: "reaped", counter: "reaps", logged: "EventMemberReap" },
 } as const;
 
-const order = Object.keys(kinds) as readonly MemberEventKind[];
+const emitOrder = Object.keys(eventKinds) as readonly MemberEventKind[];
 
 /**
  * Coalesces membership changes into events for handlers and streams.
@@ -69,30 +69,32 @@ const order = Object.keys(kinds) as readonly MemberEventKind[];
  * updates, and retains every name forever. We instead diff the last emitted state against the
  * current one ({@link diffEvents}).
  */
-export class MemberEvents {
+export class MemberEventCoalescer {
   /** Time at which the first remote member was seen. */
-  metOthersAt: Instant | undefined;
+  firstPeerSeenAt: Instant | undefined;
   readonly #ctx: SerfBaseContext;
   readonly #window: CoalesceWindow;
   /** The last emitted state of each member. An entry is removed when its reap event is emitted. */
-  readonly #told: RecordMap<LastTold>;
+  readonly #lastEmitted: RecordMap<LastEmitted>;
   /** Changes in the current window, one entry per member. */
-  readonly #seen = new Map<string, Collected>();
+  readonly #pending = new Map<string, PendingChange>();
 
   constructor(ctx: SerfBaseContext) {
     this.#ctx = ctx;
     const { coalescePeriod: coalesce, quiescentPeriod: quiescent, stores } = ctx.config;
-    this.#told = stores?.told ?? new OwnedRecordMap();
-    this.#window = new CoalesceWindow(ctx.timers, { coalesce, quiescent }, () => this.#tellUsers());
+    this.#lastEmitted = stores?.lastEmitted ?? new OwnedRecordMap();
+    this.#window = new CoalesceWindow(ctx.timers, { coalesce, quiescent }, () =>
+      this.#flushPending(),
+    );
   }
 
   /** Number of tracked entries, both emitted and pending. Used by tests and limit checks. */
   get size(): number {
-    return this.#told.size + this.#seen.size;
+    return this.#lastEmitted.size + this.#pending.size;
   }
 
   handle(now: Instant, change: MemberChange): void {
-    for (const step of stepsOf(change)) this.#tell(now, step);
+    for (const step of expandChange(change)) this.#recordChange(now, step);
   }
 
   /** Emits all pending events immediately. */
@@ -100,16 +102,16 @@ export class MemberEvents {
     this.#window.close(now);
   }
 
-  #tell(now: Instant, step: MemberChange): void {
-    const { config, coordinates, counters, log, noteChange, recorder } = this.#ctx;
+  #recordChange(now: Instant, step: MemberChange): void {
+    const { config, coordinates, counters, log, notifyMembersChanged, recorder } = this.#ctx;
     const { kind, member } = step;
-    counters[kinds[kind].counter] += 1;
-    log.info({}, logLine(step));
-    noteChange();
-    if (member.name !== config.name) this.metOthersAt ??= now;
-    if (kind === "member-reap") coordinates.forget(member.name);
-    recorder?.member(kind, member);
-    this.#seen.set(member.name, collectedAfter(this.#seen.get(member.name), step));
+    counters[eventKinds[kind].counter] += 1;
+    log.info({}, formatLogLine(step));
+    notifyMembersChanged();
+    if (member.name !== config.name) this.firstPeerSeenAt ??= now;
+    if (kind === "member-reap") coordinates.forgetNode(member.name);
+    recorder?.recordMemberEvent(kind, member);
+    this.#pending.set(member.name, mergeChange(this.#pending.get(member.name), step));
     this.#window.extend(now);
   }
 
@@ -117,31 +119,31 @@ export class MemberEvents {
    * Emits the net changes of the window. Departures of members that moved come first. After that,
    * joins precede departures, so that a handler's list is never temporarily empty.
    */
-  #tellUsers(): void {
-    const moving: MemberChange[] = [];
-    const others: MemberChange[] = [];
-    for (const [name, seen] of this.#seen) {
-      const news = newsOf(this.#told.get(name), seen);
-      for (const { kind, member } of news) {
-        const { presence } = kinds[kind];
-        if (presence === "reaped") this.#told.delete(name);
-        else this.#told.set(name, { presence, member });
+  #flushPending(): void {
+    const relocations: MemberChange[] = [];
+    const remaining: MemberChange[] = [];
+    for (const [name, pending] of this.#pending) {
+      const events = diffEvents(this.#lastEmitted.get(name), pending);
+      for (const { kind, member } of events) {
+        const { presence } = eventKinds[kind];
+        if (presence === "reaped") this.#lastEmitted.delete(name);
+        else this.#lastEmitted.set(name, { presence, member });
       }
-      if (news[1]?.kind === "member-join") moving.push(...news.splice(0, 1));
-      others.push(...news);
+      if (events[1]?.kind === "member-join") relocations.push(...events.splice(0, 1));
+      remaining.push(...events);
     }
-    this.#seen.clear();
-    this.#emitByKind(moving);
-    this.#emitByKind(others);
+    this.#pending.clear();
+    this.#emitByKind(relocations);
+    this.#emitByKind(remaining);
   }
 
   #emitByKind(changes: readonly MemberChange[]): void {
-    for (const kind of order) {
+    for (const kind of emitOrder) {
       const ofKind = changes.filter((change) => change.kind === kind);
       if (ofKind.length === 0) continue;
       const members = ofKind.map(({ member }) => member).sort(compareByName);
       if (kind !== "member-update") this.#ctx.emit({ kind, members });
-      else this.#ctx.emit({ kind, members, before: formerOf(ofKind) });
+      else this.#ctx.emit({ kind, members, before: previousStates(ofKind) });
     }
   }
 }
@@ -196,73 +198,82 @@ export class CoalesceWindow {
 }
 
 /** Returns the previously emitted state of each updated member, keyed by name. */
-function formerOf(updates: readonly MemberChange[]): ReadonlyMap<string, Member> {
+function previousStates(updates: readonly MemberChange[]): ReadonlyMap<string, Member> {
   return new Map(updates.flatMap(({ before }) => (before ? [[before.name, before]] : [])));
 }
 
 /**
  * Expands a change so that a member always departs before it joins at a new address or is reaped.
  */
-function stepsOf(change: MemberChange): readonly MemberChange[] {
+function expandChange(change: MemberChange): readonly MemberChange[] {
   const { before, kind, member } = change;
   if (kind === "member-update" && before && !sameAddress(before.address, member.address)) {
-    const how = before.status === "leaving" ? "left" : "failed";
-    return [departure(how, before), { kind: "member-join", member }];
+    const status = before.status === "leaving" ? "left" : "failed";
+    return [createDeparture(status, before), { kind: "member-join", member }];
   }
   if (kind === "member-reap" && member.status !== "left" && member.status !== "failed") {
-    const left = departure("left", member);
+    const left = createDeparture("left", member);
     return [left, { ...change, member: left.member }];
   }
   return [change];
 }
 
-function departure(how: "left" | "failed", member: Member): MemberChange {
-  const kind = how === "left" ? "member-leave" : "member-failed";
-  return { kind, member: { ...member, status: how } };
+function createDeparture(status: "left" | "failed", member: Member): MemberChange {
+  const kind = status === "left" ? "member-leave" : "member-failed";
+  return { kind, member: { ...member, status } };
 }
 
-function collectedAfter(before: Collected | undefined, { kind, member }: MemberChange): Collected {
-  const { presence } = kinds[kind];
-  const came = kind === "member-join" || before?.came === true;
-  const isGone = presence === "left" || presence === "failed";
-  return { presence, member, came, went: isGone && !came ? presence : before?.went };
+function mergeChange(
+  before: PendingChange | undefined,
+  { kind, member }: MemberChange,
+): PendingChange {
+  const { presence } = eventKinds[kind];
+  const hasJoined = kind === "member-join" || before?.hasJoined === true;
+  const hasDeparted = presence === "left" || presence === "failed";
+  return {
+    presence,
+    member,
+    hasJoined,
+    departedAs: hasDeparted && !hasJoined ? presence : before?.departedAs,
+  };
 }
 
 /**
  * Returns the events that take consumers from the `last` emitted state to the `pending` one, in
  * order.
  */
-function newsOf(known: LastTold | undefined, seen: Collected): MemberChange[] {
-  const { came, member, presence, went = "failed" } = seen;
-  const joined = { kind: "member-join", member: asHere(member) } as const;
-  if (known?.presence === "here") {
-    const gone = departure(went, known.member);
-    if (presence === "reaped") return [gone, { kind: "member-reap", member: gone.member }];
-    const isThere = sameAddress(known.member.address, member.address);
+function diffEvents(last: LastEmitted | undefined, pending: PendingChange): MemberChange[] {
+  const { hasJoined, member, presence, departedAs = "failed" } = pending;
+  const joined = { kind: "member-join", member: asAlive(member) } as const;
+  if (last?.presence === "here") {
+    const departed = createDeparture(departedAs, last.member);
+    if (presence === "reaped") return [departed, { kind: "member-reap", member: departed.member }];
+    const isSameAddress = sameAddress(last.member.address, member.address);
     if (presence !== "here") {
-      return isThere
-        ? [departure(presence, known.member)]
-        : [gone, joined, departure(presence, member)];
+      return isSameAddress
+        ? [createDeparture(presence, last.member)]
+        : [departed, joined, createDeparture(presence, member)];
     }
-    if (!isThere) return [gone, joined];
-    const { member: before } = known;
-    return looksSame(before, member) ? [] : [{ kind: "member-update", member, before }];
+    if (!isSameAddress) return [departed, joined];
+    const { member: before } = last;
+    return isEquivalent(before, member) ? [] : [{ kind: "member-update", member, before }];
   }
   if (presence === "here") return [joined];
-  if (presence === "reaped") return known ? [{ kind: "member-reap", member: known.member }] : [];
-  const cameAndWent = [joined, departure(presence, member)];
-  if (known === undefined || (came && !looksSame(known.member, member))) return cameAndWent;
-  if (known.presence === presence) return [];
+  if (presence === "reaped") return last ? [{ kind: "member-reap", member: last.member }] : [];
+  const joinThenDepart = [joined, createDeparture(presence, member)];
+  if (last === undefined || (hasJoined && !isEquivalent(last.member, member)))
+    return joinThenDepart;
+  if (last.presence === presence) return [];
   // A failed member can become left through a force-leave. A left member can only fail after
   // rejoining.
-  return presence === "left" ? [departure("left", known.member)] : cameAndWent;
+  return presence === "left" ? [createDeparture("left", last.member)] : joinThenDepart;
 }
 
 /**
  * Returns the member with status alive, for the join event of a member that joined and departed
  * within one window.
  */
-function asHere(member: Member): Member {
+function asAlive(member: Member): Member {
   const { status } = member;
   return status === "left" || status === "failed" ? { ...member, status: "alive" } : member;
 }
@@ -271,22 +282,22 @@ function asHere(member: Member): Member {
  * Returns true if a handler could not tell the two apart. The status is ignored, because the event
  * kind conveys it.
  */
-function looksSame(one: Member, other: Member): boolean {
+function isEquivalent(a: Member, b: Member): boolean {
   return (
-    sameAddress(one.address, other.address) &&
-    sameTags(one.tags, other.tags) &&
-    sameRange(one.protocol, other.protocol) &&
-    sameRange(one.delegate, other.delegate)
+    sameAddress(a.address, b.address) &&
+    sameTags(a.tags, b.tags) &&
+    sameRange(a.protocol, b.protocol) &&
+    sameRange(a.delegate, b.delegate)
   );
 }
 
-function sameRange(one: VersionRange, other: VersionRange): boolean {
-  return one.min === other.min && one.max === other.max && one.current === other.current;
+function sameRange(a: VersionRange, b: VersionRange): boolean {
+  return a.min === b.min && a.max === b.max && a.current === b.current;
 }
 
 /** Formats the log line exactly as Serf does, because scripts match it. */
-function logLine({ forced = false, kind, member: { address, name } }: MemberChange): string {
+function formatLogLine({ forced = false, kind, member: { address, name } }: MemberChange): string {
   const isShort = kind === "member-update" || (kind === "member-reap" && !forced);
-  const who = isShort ? name : `${name} ${formatIp(address.ip)}`;
-  return `${kinds[kind].logged}${forced ? " (forced)" : ""}: ${who}`;
+  const subject = isShort ? name : `${name} ${formatIp(address.ip)}`;
+  return `${eventKinds[kind].logged}${forced ? " (forced)" : ""}: ${subject}`;
 }

@@ -9,7 +9,7 @@ import type { LamportTime } from "../wire/serf-messages.js";
  * An unconfirmed report that a member left. It takes effect if the member dies at this incarnation,
  * and a higher incarnation refutes it.
  */
-export interface LeaveRumour {
+export interface PendingLeave {
   readonly ltime: LamportTime;
   readonly incarnation: number;
 }
@@ -21,22 +21,22 @@ export interface MembershipRecord {
   /** Lamport time of the member's latest join or leave intent, or 0 if none has been received. */
   statusLtime: LamportTime;
   /** Time at which the member failed or left. Undefined while it is active. */
-  goneAt: Instant | undefined;
+  departedAt: Instant | undefined;
   /** A leave reported by a peer that SWIM has yet to confirm or refute. */
-  rumour: LeaveRumour | undefined;
+  pendingLeave: PendingLeave | undefined;
   /** Whether a prune is scheduled for this member. */
   pruning: boolean;
 }
 
 /** Converts a SWIM member to the user-facing representation. */
-export function memberOf(peer: SwimMember, status: MemberStatus): Member {
+export function toMember(peer: SwimMember, status: MemberStatus): Member {
   const { address, meta, name, versions } = peer;
-  const { delegate, protocol } = rangesOf(versions);
+  const { delegate, protocol } = toVersionRanges(versions);
   return { name, address, tags: decodeTags(meta), status, protocol, delegate };
 }
 
 /** Memoized, so that members that share a version array also share the decoded ranges. */
-const rangesOf = weakMemoize((versions: Bytes) => {
+const toVersionRanges = weakMemoize((versions: Bytes) => {
   const version = (index: number): number => versions[index] ?? 0;
   return {
     protocol: { min: version(0), max: version(1), current: version(2) },
@@ -48,6 +48,6 @@ const rangesOf = weakMemoize((versions: Bytes) => {
  * Returns the local version vector: PMin, PMax and PCur for the memberlist protocol, then DMin,
  * DMax and DCur for the Serf protocol.
  */
-export function versionsOf(delegateVersion: number): Bytes {
+export function createVersionVector(delegateVersion: number): Bytes {
   return Uint8Array.of(1, 5, 2, 2, 5, delegateVersion);
 }

@@ -5,10 +5,10 @@ import type { SwimMember } from "../swim/member.js";
 import type { JoinIntent, LamportTime, LeaveIntent } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
 import { IntentBuffer } from "./intents.js";
-import type { MemberEvents } from "./member-events.js";
-import { type LeaveRumour, type MembershipRecord, memberOf } from "./membership-record.js";
+import type { MemberEventCoalescer } from "./member-events.js";
+import { type MembershipRecord, type PendingLeave, toMember } from "./membership-record.js";
 
-type MembershipNeeds = SerfBaseContext & { readonly memberEvents: MemberEvents };
+type MembershipDeps = SerfBaseContext & { readonly memberEvents: MemberEventCoalescer };
 
 /**
  * How to handle a leave intent: rebroadcast it (`spread`), `ignore` it, or `refute` it because it
@@ -32,7 +32,7 @@ export class Membership {
   readonly left: ReadonlyMap<string, MembershipRecord>;
   /** Members that have a leave intent but are still alive according to SWIM. */
   readonly leaving: ReadonlyMap<string, MembershipRecord>;
-  readonly #ctx: MembershipNeeds;
+  readonly #ctx: MembershipDeps;
   readonly #capacity: number;
   /**
    * Bounded by {@link #capacity}. Records may be shared, so modify them only through {@link
@@ -42,14 +42,14 @@ export class Membership {
   /** Index of the members that are not alive, by status, in order of entering that status. */
   readonly #byStatus: Partial<Record<MemberStatus, Map<string, MembershipRecord>>>;
 
-  constructor(ctx: MembershipNeeds, capacity = defaultCapacity) {
+  constructor(ctx: MembershipDeps, capacity = defaultCapacity) {
     const { recentIntentTimeout, stores } = ctx.config;
     this.#ctx = ctx;
     this.#capacity = capacity;
     this.#records = stores?.membership ?? new OwnedRecordMap();
     this.intents = new IntentBuffer(recentIntentTimeout);
-    const none = (): Map<string, MembershipRecord> => new Map();
-    const byStatus = { failed: none(), left: none(), leaving: none() };
+    const createIndex = (): Map<string, MembershipRecord> => new Map();
+    const byStatus = { failed: createIndex(), left: createIndex(), leaving: createIndex() };
     this.#byStatus = byStatus;
     this.failed = byStatus.failed;
     this.left = byStatus.left;
@@ -61,7 +61,7 @@ export class Membership {
   }
 
   /** Number of members that have neither failed nor left, including the local node. */
-  get here(): number {
+  get activeCount(): number {
     return this.#records.size - this.failed.size - this.left.size;
   }
 
@@ -79,7 +79,7 @@ export class Membership {
   }
 
   /** Returns true if any remote member is alive and not leaving. */
-  hasOthersAlive(): boolean {
+  hasAlivePeers(): boolean {
     for (const { member } of this.#records.values()) {
       if (member.name !== this.#ctx.config.name && member.status === "alive") return true;
     }
@@ -87,14 +87,15 @@ export class Membership {
   }
 
   /** Returns true if any remote member is alive or leaving. */
-  hasOthersHere(): boolean {
-    return this.here > 1;
+  hasActivePeers(): boolean {
+    return this.activeCount > 1;
   }
 
   /** Called when SWIM reports that `peer` joined or rejoined. */
   handleJoin(now: Instant, peer: SwimMember): void {
-    const known = this.#own(peer.name);
-    const record = known === undefined ? this.#admit(now, peer) : this.#readmit(now, known, peer);
+    const existing = this.#getMutable(peer.name);
+    const record =
+      existing === undefined ? this.#addMember(now, peer) : this.#rejoinMember(now, existing, peer);
     if (record === undefined) return;
     this.#ctx.memberEvents.handle(now, { kind: "member-join", member: record.member });
   }
@@ -104,7 +105,7 @@ export class Membership {
    * failed or left.
    */
   handleLeave(now: Instant, peer: SwimMember): void {
-    const record = this.#own(peer.name);
+    const record = this.#getMutable(peer.name);
     if (record === undefined) return;
     const { log, memberEvents } = this.#ctx;
     const { status } = record.member;
@@ -112,12 +113,12 @@ export class Membership {
       log.warn({ member: peer.name, status }, "a member that is gone went once more");
       return;
     }
-    record.goneAt = now;
+    record.departedAt = now;
     if (status === "leaving") {
-      this.#leave(now, record);
-    } else if (record.rumour?.incarnation === peer.incarnation) {
-      record.statusLtime = Math.max(record.statusLtime, record.rumour.ltime);
-      this.#leave(now, record);
+      this.#markLeft(now, record);
+    } else if (record.pendingLeave?.incarnation === peer.incarnation) {
+      record.statusLtime = Math.max(record.statusLtime, record.pendingLeave.ltime);
+      this.#markLeft(now, record);
     } else {
       this.#setStatus(record, "failed");
       memberEvents.handle(now, { kind: "member-failed", member: record.member });
@@ -126,34 +127,35 @@ export class Membership {
 
   /** Called when `peer` changes its tags, or its address without having failed first. */
   handleUpdate(now: Instant, peer: SwimMember): void {
-    const record = this.#own(peer.name);
+    const record = this.#getMutable(peer.name);
     if (record === undefined) return;
     const before = record.member;
-    const member = memberOf(peer, before.status);
+    const member = toMember(peer, before.status);
     record.member = member;
     this.#ctx.memberEvents.handle(now, { kind: "member-update", member, before });
   }
 
   /** Applies a leave intent. `isActive` is true unless the local node is leaving. */
-  handleLeaveIntent(now: Instant, intent: LeaveIntent, staying: boolean): LeaveVerdict {
+  handleLeaveIntent(now: Instant, intent: LeaveIntent, isActive: boolean): LeaveVerdict {
     this.#ctx.clocks.member.witness(intent.ltime);
-    const known = this.#records.get(intent.node);
-    if (known === undefined) {
+    const existing = this.#records.get(intent.node);
+    if (existing === undefined) {
       return this.intents.add(now, intent.node, intent) ? "spread" : "ignore";
     }
     // Push/pull carries the time of our last intent but not its kind, so refute a leave at an equal
     // time too.
-    const isOurs = intent.node === this.#ctx.config.name && staying;
-    if (isOurs && intent.ltime === known.statusLtime && intent.ltime > 0) return "refute";
-    if (intent.ltime <= known.statusLtime) return "ignore";
-    if (isOurs) return "refute";
-    const record = this.#records.writable(intent.node, known);
+    const isAboutLocalNode = intent.node === this.#ctx.config.name && isActive;
+    if (isAboutLocalNode && intent.ltime === existing.statusLtime && intent.ltime > 0)
+      return "refute";
+    if (intent.ltime <= existing.statusLtime) return "ignore";
+    if (isAboutLocalNode) return "refute";
+    const record = this.#records.writable(intent.node, existing);
     record.statusLtime = intent.ltime;
     if (record.member.status === "alive") {
       this.#setStatus(record, "leaving");
-      this.#ctx.noteChange();
+      this.#ctx.notifyMembersChanged();
     }
-    if (record.member.status === "failed") this.#leave(now, record, true);
+    if (record.member.status === "failed") this.#markLeft(now, record, true);
     if (intent.prune) this.#prune(now, record);
     return "spread";
   }
@@ -163,9 +165,9 @@ export class Membership {
    * SWIM. If it dies at this incarnation, it has left. If it refutes, it has rejoined and the
    * peer's state is stale.
    */
-  noteLeave(name: string, rumour: LeaveRumour): void {
-    const record = this.#own(name);
-    if (record !== undefined) record.rumour = rumour;
+  setPendingLeave(name: string, pendingLeave: PendingLeave): void {
+    const record = this.#getMutable(name);
+    if (record !== undefined) record.pendingLeave = pendingLeave;
   }
 
   /**
@@ -174,14 +176,14 @@ export class Membership {
    */
   handleJoinIntent(now: Instant, intent: JoinIntent): boolean {
     this.#ctx.clocks.member.witness(intent.ltime);
-    const known = this.#records.get(intent.node);
-    if (known === undefined) return this.intents.add(now, intent.node, intent);
-    if (intent.ltime <= known.statusLtime) return false;
-    const record = this.#records.writable(intent.node, known);
+    const existing = this.#records.get(intent.node);
+    if (existing === undefined) return this.intents.add(now, intent.node, intent);
+    if (intent.ltime <= existing.statusLtime) return false;
+    const record = this.#records.writable(intent.node, existing);
     record.statusLtime = intent.ltime;
     if (record.member.status === "leaving") {
       this.#setStatus(record, "alive");
-      this.#ctx.noteChange();
+      this.#ctx.notifyMembersChanged();
     }
     return true;
   }
@@ -190,16 +192,16 @@ export class Membership {
   reap(now: Instant): void {
     const { reconnectTimeout, tombstoneTimeout } = this.#ctx.config;
     for (const record of this.failed.values()) {
-      if (now - (record.goneAt ?? now) > reconnectTimeout) this.#forget(now, record);
+      if (now - (record.departedAt ?? now) > reconnectTimeout) this.#erase(now, record);
     }
     for (const record of this.left.values()) {
-      if (now - (record.goneAt ?? now) > tombstoneTimeout) this.#forget(now, record);
+      if (now - (record.departedAt ?? now) > tombstoneTimeout) this.#erase(now, record);
     }
     this.intents.expire(now);
   }
 
-  #admit(now: Instant, peer: SwimMember): MembershipRecord | undefined {
-    if (this.#records.size >= this.#capacity && !this.#makeRoom(now)) {
+  #addMember(now: Instant, peer: SwimMember): MembershipRecord | undefined {
+    if (this.#records.size >= this.#capacity && !this.#evictOldest(now)) {
       this.#ctx.counters.membersRefused += 1;
       this.#ctx.log.debug({ member: peer.name }, "no room for another member");
       return undefined;
@@ -207,10 +209,10 @@ export class Membership {
     const intent = this.intents.take(now, peer.name);
     const status = intent?.kind === "leave" ? "leaving" : "alive";
     const record: MembershipRecord = {
-      member: memberOf(peer, status),
+      member: toMember(peer, status),
       statusLtime: intent?.ltime ?? 0,
-      goneAt: undefined,
-      rumour: undefined,
+      departedAt: undefined,
+      pendingLeave: undefined,
       pruning: false,
     };
     this.#records.set(peer.name, record);
@@ -218,14 +220,14 @@ export class Membership {
     return record;
   }
 
-  #readmit(now: Instant, record: MembershipRecord, peer: SwimMember): MembershipRecord {
+  #rejoinMember(now: Instant, record: MembershipRecord, peer: SwimMember): MembershipRecord {
     const { status } = record.member;
-    if (status === "failed" && now - (record.goneAt ?? now) < this.#ctx.config.flapTimeout) {
+    if (status === "failed" && now - (record.departedAt ?? now) < this.#ctx.config.flapTimeout) {
       this.#ctx.counters.flaps += 1;
     }
-    record.goneAt = undefined;
-    record.rumour = undefined;
-    record.member = memberOf(peer, status);
+    record.departedAt = undefined;
+    record.pendingLeave = undefined;
+    record.member = toMember(peer, status);
     this.#setStatus(record, "alive");
     return record;
   }
@@ -234,10 +236,10 @@ export class Membership {
    * Evicts the oldest left member or, if there is none, the oldest failed one. Returns false if all
    * members are active.
    */
-  #makeRoom(now: Instant): boolean {
+  #evictOldest(now: Instant): boolean {
     const [oldest] = this.left.size > 0 ? this.left.values() : this.failed.values();
     if (oldest === undefined) return false;
-    this.#forget(now, oldest);
+    this.#erase(now, oldest);
     return true;
   }
 
@@ -245,7 +247,7 @@ export class Membership {
    * Marks a member as left. `forced` means that it had failed and a later leave intent or
    * force-leave changed its status.
    */
-  #leave(now: Instant, record: MembershipRecord, forced = false): void {
+  #markLeft(now: Instant, record: MembershipRecord, forced = false): void {
     this.#setStatus(record, "left");
     this.#ctx.memberEvents.handle(now, { kind: "member-leave", member: record.member, forced });
   }
@@ -258,20 +260,20 @@ export class Membership {
   #prune(now: Instant, record: MembershipRecord): void {
     if (record.member.name === this.#ctx.config.name || record.pruning) return;
     if (record.member.status !== "leaving") {
-      this.#forget(now, record, true);
+      this.#erase(now, record, true);
       return;
     }
     const { broadcastTimeout, leavePropagateDelay } = this.#ctx.config;
     record.pruning = true;
-    this.#ctx.timers.at(now + broadcastTimeout + leavePropagateDelay, (then) => {
+    this.#ctx.timers.at(now + broadcastTimeout + leavePropagateDelay, (time) => {
       record.pruning = false;
       if (this.#records.get(record.member.name) !== record) return;
       const { status } = record.member;
-      if (status === "leaving" || status === "left") this.#forget(then, record, true);
+      if (status === "leaving" || status === "left") this.#erase(time, record, true);
     });
   }
 
-  #forget(now: Instant, { member }: MembershipRecord, forced = false): void {
+  #erase(now: Instant, { member }: MembershipRecord, forced = false): void {
     const { name, status } = member;
     this.#records.delete(name);
     this.#byStatus[status]?.delete(name);
@@ -286,8 +288,8 @@ export class Membership {
   }
 
   /** Returns a mutable record for the member, or undefined if it is unknown. */
-  #own(name: string): MembershipRecord | undefined {
-    const known = this.#records.get(name);
-    return known && this.#records.writable(name, known);
+  #getMutable(name: string): MembershipRecord | undefined {
+    const existing = this.#records.get(name);
+    return existing && this.#records.writable(name, existing);
   }
 }

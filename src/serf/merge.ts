@@ -1,13 +1,13 @@
 import type { Bytes, Instant } from "../base/units.js";
 import { isDeadOrLeft } from "../swim/member.js";
 import type { LamportTime, SerfPushPull } from "../wire/serf-messages.js";
-import { handleLeaveIntent, handleOwnStatus } from "./announcements.js";
+import { handleLeaveIntent, handleLocalStatusLtime } from "./announcements.js";
 import type { SerfContext } from "./context.js";
-import { successor } from "./lamport.js";
+import { nextLamportTime } from "./lamport.js";
 
 /* Serf's user state in a push/pull: Lamport clocks, member statuses and recent user events. */
 
-export function encodeState(ctx: SerfContext): Bytes {
+export function encodeLocalState(ctx: SerfContext): Bytes {
   const { clocks, membership, stateCodec, userEvents } = ctx;
   const state = {
     kind: "push-pull",
@@ -24,7 +24,7 @@ export function encodeState(ctx: SerfContext): Bytes {
  * Merges a peer's state without rebroadcasting any of it. If `ignoreOld` is set, past user events
  * are not delivered.
  */
-export function mergeState(
+export function mergeRemoteState(
   ctx: SerfContext,
   now: Instant,
   remote: SerfPushPull,
@@ -62,31 +62,31 @@ export function mergeState(
 function applyIntents(ctx: SerfContext, now: Instant, remote: SerfPushPull): void {
   const { config, membership, swim } = ctx;
   const self = config.name;
-  const left = new Set(remote.leftMembers.filter((node) => !cameBack(ctx, node)));
+  const left = new Set(remote.leftMembers.filter((node) => !hasRejoined(ctx, node)));
   for (const node of left) {
-    const known = membership.statusLtime(node);
-    const ltime = leaveTime(remote.statusLtimes.get(node) ?? 0, known);
+    const localLtime = membership.statusLtime(node);
+    const ltime = inferLeaveLtime(remote.statusLtimes.get(node) ?? 0, localLtime);
     const peer = node === self ? undefined : swim.members.get(node);
     if (peer?.state === "suspect" && membership.get(node)?.status === "alive") {
-      membership.noteLeave(node, { ltime, incarnation: peer.incarnation });
+      membership.setPendingLeave(node, { ltime, incarnation: peer.incarnation });
     } else handleLeaveIntent(ctx, now, { kind: "leave", ltime, node, prune: false });
   }
   for (const [node, ltime] of remote.statusLtimes) {
     if (left.has(node)) continue;
-    if (node === self) handleOwnStatus(ctx, now, ltime);
-    else meetAgain(ctx, now, node);
+    if (node === self) handleLocalStatusLtime(ctx, now, ltime);
+    else restorePrunedMember(ctx, now, node);
     membership.handleJoinIntent(now, { kind: "join", ltime, node });
   }
 }
 
 /** Re-adds a pruned member that both SWIM and the peer still consider active. */
-function meetAgain({ membership, swim }: SerfContext, now: Instant, node: string): void {
+function restorePrunedMember({ membership, swim }: SerfContext, now: Instant, node: string): void {
   if (membership.get(node) !== undefined) return;
   const peer = swim.members.get(node);
   if (peer !== undefined && !isDeadOrLeft(peer)) membership.handleJoin(now, peer);
 }
 
-function cameBack({ config, membership, swim }: SerfContext, node: string): boolean {
+function hasRejoined({ config, membership, swim }: SerfContext, node: string): boolean {
   if (node === config.name || membership.get(node)?.status !== "alive") return false;
   return swim.members.get(node)?.state === "alive";
 }
@@ -95,7 +95,10 @@ function cameBack({ config, membership, swim }: SerfContext, node: string): bool
  * Returns the Lamport time at which to apply a leave, given the member's status time at the peer
  * and, if known, locally.
  */
-function leaveTime(said: LamportTime, known: LamportTime | undefined): LamportTime {
-  if (known === undefined) return Math.max(0, said - 1);
-  return said === known ? successor(said) : said;
+function inferLeaveLtime(
+  remoteLtime: LamportTime,
+  localLtime: LamportTime | undefined,
+): LamportTime {
+  if (localLtime === undefined) return Math.max(0, remoteLtime - 1);
+  return remoteLtime === localLtime ? nextLamportTime(remoteLtime) : remoteLtime;
 }

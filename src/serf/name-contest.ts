@@ -6,14 +6,14 @@ import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeSerfMessage } from "../wire/serf-codec.js";
 import { encodeText } from "../wire/text.js";
 import type { SerfContext } from "./context.js";
-import { plainQuestion, type RunningQuery } from "./queries.js";
-import type { KnownRival } from "./rivals.js";
+import { defaultQueryParams, type RunningQuery } from "./queries.js";
+import type { ConflictingAddress } from "./rivals.js";
 
 /**
  * A member's response to a conflict query: the address it has for our name, or undefined if it does
  * not know us.
  */
-export interface Opinion {
+export interface ConflictVote {
   readonly from: string;
   readonly address: Address | undefined;
 }
@@ -24,7 +24,7 @@ interface Claimants {
   readonly theirs: Address;
 }
 
-interface Votes {
+interface VoteCounts {
   /** Total number of responses, including those from members that do not know the name. */
   readonly responses: number;
   readonly ours: number;
@@ -38,7 +38,7 @@ interface Votes {
 type VoteVerdict = "stay" | "stop" | "tie";
 
 /** Minimum time before a persistent conflict is reported again. */
-const quietTime: Millis = minutes(1);
+const conflictCooldown: Millis = minutes(1);
 
 /**
  * Interval between checks of whether the losing node has shut down. At most `maxWatches` checks are
@@ -48,13 +48,13 @@ const watchInterval: Millis = seconds(3);
 const maxWatches = 10;
 
 /** Delay before the second vote after a tie, in case one of the two nodes is about to shut down. */
-const tieBreak: Millis = seconds(5);
+const revoteDelay: Millis = seconds(5);
 
-interface Contest {
-  readonly rival: KnownRival;
+interface Resolution {
+  readonly conflict: ConflictingAddress;
   readonly claimants: Claimants;
   /** Called when the other address stops responding to the name. */
-  readonly won: (now: Instant) => void;
+  readonly onWon: (now: Instant) => void;
   isSecondVote: boolean;
 }
 
@@ -62,31 +62,31 @@ interface Contest {
  * Resolves a conflict between the local node and another live node with the same name. The members
  * vote on which address is correct, and the loser shuts down.
  */
-export class NameContest {
+export class NameConflictResolver {
   readonly #ctx: SerfContext;
-  #contest: Contest | undefined;
+  #resolution: Resolution | undefined;
 
   constructor(ctx: SerfContext) {
     this.#ctx = ctx;
   }
 
   /** Whether a vote is in progress. Other conflicts are deferred until it ends. */
-  get isOpen(): boolean {
-    return this.#contest !== undefined;
+  get isResolving(): boolean {
+    return this.#resolution !== undefined;
   }
 
   /**
    * Starts resolving a conflict. `onWon` is called if the other node stops responding, now or
    * later, since the name may then have to be reclaimed.
    */
-  open(now: Instant, rival: KnownRival, won: (now: Instant) => void): void {
+  resolve(now: Instant, conflict: ConflictingAddress, onWon: (now: Instant) => void): void {
     const { config, counters, log, swim } = this.#ctx;
-    const { address } = rival.latest;
+    const { address } = conflict.latest;
     counters.conflicts += 1;
-    rival.quietUntil = now + quietTime;
-    rival.silentAt = undefined;
-    const own = swim.local.address;
-    const [ours, theirs] = [own, address].map(formatAddress);
+    conflict.cooldownUntil = now + conflictCooldown;
+    conflict.unresponsiveAt = undefined;
+    const localAddress = swim.local.address;
+    const [ours, theirs] = [localAddress, address].map(formatAddress);
     const enabled = config.nameResolution;
     log.error(
       { ours, theirs },
@@ -94,68 +94,81 @@ export class NameContest {
         `Names must be unique! (Resolution enabled: ${enabled})`,
     );
     if (!enabled) return;
-    const claimants = { ours: own, theirs: address };
-    this.#vote(now, { rival, claimants, won, isSecondVote: false });
+    const claimants = { ours: localAddress, theirs: address };
+    this.#vote(now, { conflict, claimants, onWon, isSecondVote: false });
   }
 
-  #vote(now: Instant, contest: Contest): void {
-    this.#contest = contest;
-    pollMembers(this.#ctx, now, (then, opinions) => this.#handleVotes(then, contest, opinions));
+  #vote(now: Instant, resolution: Resolution): void {
+    this.#resolution = resolution;
+    queryNameConflict(this.#ctx, now, (time, votes) => this.#handleVotes(time, resolution, votes));
   }
 
-  #handleVotes(now: Instant, contest: Contest, opinions: readonly Opinion[]): void {
-    const { claimants, rival } = contest;
-    const { log, staying, swim } = this.#ctx;
-    const votes = countVotes(opinions, claimants);
-    let verdict = judgeVotes(votes, rival.younger);
-    if (verdict === "tie" && contest.isSecondVote) verdict = winsTie(claimants) ? "stay" : "stop";
-    const count = `[${votes.ours} / ${votes.responses}]`;
-    log.debug({ ...votes, needed: majorityOf(votes.responses), verdict }, "votes on our name");
+  #handleVotes(now: Instant, resolution: Resolution, votes: readonly ConflictVote[]): void {
+    const { claimants, conflict } = resolution;
+    const { log, isActive, swim } = this.#ctx;
+    const counts = countVotes(votes, claimants);
+    let verdict = judgeVotes(counts, conflict.isNewcomer);
+    if (verdict === "tie" && resolution.isSecondVote)
+      verdict = winsTie(claimants) ? "stay" : "stop";
+    const count = `[${counts.ours} / ${counts.responses}]`;
+    log.debug({ ...counts, needed: majority(counts.responses), verdict }, "votes on our name");
     switch (verdict) {
       case "stay":
         log.info({}, `majority in name conflict resolution ${count}`);
-        this.#contest = undefined;
+        this.#resolution = undefined;
         // The loser may not know about us, because members that have its address do not rebroadcast
         // our messages. Its votes show that it belongs to our cluster, so sync with it directly.
-        if (votes.theirs > 0 && staying()) swim.pushPull(now, claimants.theirs);
-        this.#watch(now, contest, maxWatches);
+        if (counts.theirs > 0 && isActive()) swim.pushPull(now, claimants.theirs);
+        this.#watch(now, resolution, maxWatches);
         return;
       case "tie":
-        contest.isSecondVote = true;
-        this.#later(now, tieBreak, contest, (then) => this.#vote(then, contest));
+        resolution.isSecondVote = true;
+        this.#ifStillResponding(now, revoteDelay, resolution, (time) =>
+          this.#vote(time, resolution),
+        );
         return;
       case "stop":
         // Check once more before stopping, because the other node may have been about to shut down
         // anyway.
-        this.#later(now, 0, contest, () => this.#lose(contest, count));
+        this.#ifStillResponding(now, 0, resolution, () => this.#lose(resolution, count));
     }
   }
 
-  #lose({ claimants }: Contest, count: string): void {
-    const { config, log, own, staying } = this.#ctx;
-    this.#contest = undefined;
-    if (!staying()) return;
+  #lose({ claimants }: Resolution, count: string): void {
+    const { config, log, own: localAddress, isActive } = this.#ctx;
+    this.#resolution = undefined;
+    if (!isActive()) return;
     log.warn({}, `minority in name conflict resolution, quitting ${count}`);
     const theirs = formatAddress(claimants.theirs);
     const reason = `the name '${config.name}' is in use by another node at ${theirs}, which the others hold for the right one ${count}`;
-    own.stopped = true;
-    own.outbox.push({ kind: "stop", reason });
+    localAddress.stopped = true;
+    localAddress.outbox.push({ kind: "stop", reason });
   }
 
   /**
    * Waits for `delay`, then calls `run` if the other node still responds. Otherwise the local node
    * wins.
    */
-  #later(now: Instant, wait: Millis, contest: Contest, run: (now: Instant) => void): void {
+  #ifStillResponding(
+    now: Instant,
+    delay: Millis,
+    resolution: Resolution,
+    run: (now: Instant) => void,
+  ): void {
     const { swim, timers } = this.#ctx;
-    timers.at(now + wait, (then) => {
-      swim.nameProbe.probe(then, swim.local.name, contest.claimants.theirs, (end, answered) => {
-        if (answered) run(end);
-        else {
-          this.#contest = undefined;
-          contest.won(end);
-        }
-      });
+    timers.at(now + delay, (time) => {
+      swim.nameProbe.probe(
+        time,
+        swim.local.name,
+        resolution.claimants.theirs,
+        (finishedAt, responded) => {
+          if (responded) run(finishedAt);
+          else {
+            this.#resolution = undefined;
+            resolution.onWon(finishedAt);
+          }
+        },
+      );
     });
   }
 
@@ -163,15 +176,20 @@ export class NameContest {
    * Polls the losing node until it is gone, so that members that accepted its address can be
    * corrected.
    */
-  #watch(now: Instant, contest: Contest, left: number): void {
-    if (left === 0) return;
-    const { staying, swim, timers } = this.#ctx;
-    timers.at(now + watchInterval, (then) => {
-      if (!staying() || this.#contest !== undefined) return;
-      swim.nameProbe.probe(then, swim.local.name, contest.claimants.theirs, (end, answered) => {
-        if (answered) this.#watch(end, contest, left - 1);
-        else contest.won(end);
-      });
+  #watch(now: Instant, resolution: Resolution, remaining: number): void {
+    if (remaining === 0) return;
+    const { isActive, swim, timers } = this.#ctx;
+    timers.at(now + watchInterval, (time) => {
+      if (!isActive() || this.#resolution !== undefined) return;
+      swim.nameProbe.probe(
+        time,
+        swim.local.name,
+        resolution.claimants.theirs,
+        (finishedAt, responded) => {
+          if (responded) this.#watch(finishedAt, resolution, remaining - 1);
+          else resolution.onWon(finishedAt);
+        },
+      );
     });
   }
 }
@@ -183,51 +201,58 @@ export class NameContest {
  * `onVote` receives each vote and the count so far, and may end the query early. `done` is called
  * exactly once, when the query ends.
  */
-export function pollMembers(
+export function queryNameConflict(
   ctx: SerfContext,
   now: Instant,
-  done: (now: Instant, opinions: readonly Opinion[]) => void,
-  each: (now: Instant, opinion: Opinion, running: RunningQuery, count: number) => void = () => {},
+  done: (now: Instant, votes: readonly ConflictVote[]) => void,
+  onVote: (
+    now: Instant,
+    vote: ConflictVote,
+    running: RunningQuery,
+    count: number,
+  ) => void = () => {},
 ): void {
   const { config, log, queries } = ctx;
   /** {@link QueryManager} accepts at most one response per member. */
-  const opinions: Opinion[] = [];
-  const question = plainQuestion("_serf_conflict", encodeText(config.name));
+  const votes: ConflictVote[] = [];
+  const params = defaultQueryParams("_serf_conflict", encodeText(config.name));
   try {
-    const running = queries.start(now, question, {
-      handleResponse: (then, from, payload) => {
-        const opinion = opinionIn(log, from, payload);
-        if (opinion === undefined) return;
-        opinions.push(opinion);
-        each(then, opinion, running, opinions.length);
+    const running = queries.start(now, params, {
+      handleResponse: (time, from, payload) => {
+        const vote = decodeVote(log, from, payload);
+        if (vote === undefined) return;
+        votes.push(vote);
+        onVote(time, vote, running, votes.length);
       },
-      handleDone: (then) => done(then, opinions),
+      handleDone: (time) => done(time, votes),
     });
-  } catch (thrown) {
+  } catch (error) {
     log.error(
-      { reason: asOperatorError(thrown).message },
+      { reason: asOperatorError(error).message },
       "members cannot be asked where they hold us",
     );
     done(now, []);
   }
 }
 
-function opinionIn(log: Log, from: string, payload: Bytes): Opinion | undefined {
-  const answer = tryDecode(decodeSerfMessage, payload);
-  if (answer instanceof DecodeError) {
-    log.error({ from, reason: answer.message }, "undecodable answer to a conflict query");
+function decodeVote(log: Log, from: string, payload: Bytes): ConflictVote | undefined {
+  const response = tryDecode(decodeSerfMessage, payload);
+  if (response instanceof DecodeError) {
+    log.error({ from, reason: response.message }, "undecodable answer to a conflict query");
     return undefined;
   }
-  if (answer.kind !== "conflict-response") return undefined;
-  const { member } = answer;
+  if (response.kind !== "conflict-response") return undefined;
+  const { member } = response;
   return { from, address: member && { ip: member.ip, port: member.port } };
 }
 
-export function countVotes(opinions: readonly Opinion[], { ours, theirs }: Claimants): Votes {
+export function countVotes(
+  votes: readonly ConflictVote[],
+  { ours, theirs }: Claimants,
+): VoteCounts {
   const votesFor = (claimant: Address): number =>
-    opinions.filter(({ address }) => address !== undefined && sameAddress(address, claimant))
-      .length;
-  return { responses: opinions.length, ours: votesFor(ours), theirs: votesFor(theirs) };
+    votes.filter(({ address }) => address !== undefined && sameAddress(address, claimant)).length;
+  return { responses: votes.length, ours: votesFor(ours), theirs: votesFor(theirs) };
 }
 
 /**
@@ -235,14 +260,17 @@ export function countVotes(opinions: readonly Opinion[], { ours, theirs }: Claim
  * responses. If nobody responds, Serf stops both nodes. We stop only the newcomer, which discovered
  * the conflict by joining, so that a new node cannot evict the existing owner of a name.
  */
-export function judgeVotes({ ours, responses, theirs }: Votes, younger: boolean): VoteVerdict {
-  if (ours >= majorityOf(responses)) return "stay";
-  if (younger) return "stop";
+export function judgeVotes(
+  { ours, responses, theirs }: VoteCounts,
+  isNewcomer: boolean,
+): VoteVerdict {
+  if (ours >= majority(responses)) return "stay";
+  if (isNewcomer) return "stop";
   if (responses === 0) return "stay";
   return ours === theirs ? "tie" : "stop";
 }
 
-function majorityOf(responses: number): number {
+function majority(responses: number): number {
   return Math.floor(responses / 2) + 1;
 }
 

@@ -8,10 +8,10 @@ const maxExpressionLength = 1_024;
 const maxExpressionCost = 2_048;
 
 /** Expressions above this cost are not cached, because matching one can allocate megabytes. */
-const maxKeptCost = 256;
+const maxCachedCost = 256;
 
 /** Capacity of the cache. Monitoring systems send the same expressions repeatedly. */
-const maxCompiled = 32;
+const maxCachedPatterns = 32;
 
 /** A compiled regular expression in RE2 syntax. */
 export interface Pattern {
@@ -31,10 +31,10 @@ export class PatternCache {
   compile(expression: string): Pattern | undefined {
     const cost = expressionCost(expression);
     if (cost > maxExpressionCost) return undefined;
-    if (cost > maxKeptCost) return compile(expression);
-    const known = this.#compiled.has(expression);
-    const pattern = known ? this.#compiled.get(expression) : compile(expression);
-    lruSet(this.#compiled, expression, pattern, maxCompiled);
+    if (cost > maxCachedCost) return tryCompile(expression);
+    const isCached = this.#compiled.has(expression);
+    const pattern = isCached ? this.#compiled.get(expression) : tryCompile(expression);
+    lruSet(this.#compiled, expression, pattern, maxCachedPatterns);
     return pattern;
   }
 }
@@ -55,7 +55,7 @@ export function compilePattern(expression: string): Pattern {
   return new RegExp(expression.replaceAll(".", "[^\\n]"), "u");
 }
 
-function compile(expression: string): Pattern | undefined {
+function tryCompile(expression: string): Pattern | undefined {
   try {
     return compilePattern(expression);
   } catch {
@@ -72,7 +72,7 @@ function compile(expression: string): Pattern | undefined {
 export function expressionCost(expression: string): number {
   if (expression.length > maxExpressionLength) return Number.POSITIVE_INFINITY;
   /** The cost accumulated before each open group, innermost last. */
-  const open: number[] = [];
+  const outerCosts: number[] = [];
   let total = 0;
   let last = 0;
   for (const [token] of expression.matchAll(tokens)) {
@@ -82,17 +82,17 @@ export function expressionCost(expression: string): number {
       total += last * (times - 1);
       last *= times;
     } else if (token === "(") {
-      open.push(total);
+      outerCosts.push(total);
       total = 0;
     } else if (token === ")") {
       last = total + 1;
-      total = last + (open.pop() ?? 0);
+      total = last + (outerCosts.pop() ?? 0);
     } else {
       last = token.startsWith("\\Q") ? token.length : 1;
       total += last;
     }
   }
-  return open.reduce((sum, outer) => sum + outer, total);
+  return outerCosts.reduce((sum, outer) => sum + outer, total);
 }
 
 /**

@@ -10,13 +10,16 @@ import {
   type QueryResponse,
 } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
-import type { Broadcasts } from "./broadcasts.js";
+import type { BroadcastQueues } from "./broadcasts.js";
 import type { QueryInbox } from "./query-inbox.js";
 
-type QueryNeeds = SerfBaseContext & { readonly broadcasts: Broadcasts; readonly inbox: QueryInbox };
+type QueryDeps = SerfBaseContext & {
+  readonly broadcasts: BroadcastQueues;
+  readonly inbox: QueryInbox;
+};
 
 /** The parameters of an outgoing query. */
-export interface QueryQuestion {
+export interface QueryParams {
   readonly name: string;
   readonly payload: Bytes | undefined;
   /** Restricts the query to members with these names. Empty means all members. */
@@ -35,7 +38,7 @@ export interface QueryQuestion {
 }
 
 /** Returns parameters for an unfiltered query with no acks, no relays and the default timeout. */
-export function plainQuestion(name: string, payload: Bytes): QueryQuestion {
+export function defaultQueryParams(name: string, payload: Bytes): QueryParams {
   return {
     name,
     payload,
@@ -82,13 +85,13 @@ const maxRunning = 4_096;
  * Number of responders accepted beyond the cluster size at the start of a query, to allow for
  * members that join meanwhile. Any more cannot be real members.
  */
-const latecomers = 128;
+const extraResponders = 128;
 
 /** Query IDs have 31 random bits, as in Serf. */
 const idBound = 2 ** 31;
 
 /** The state of a running query. It accepts one ack and one response per member. */
-interface Collector extends RunningQuery {
+interface ResponseCollector extends RunningQuery {
   readonly ltime: LamportTime;
   readonly wantsAcks: boolean;
   readonly listener: QueryListener;
@@ -99,15 +102,15 @@ interface Collector extends RunningQuery {
 }
 
 /** Broadcasts outgoing queries and collects their responses until the deadline. */
-export class Queries {
-  readonly #ctx: QueryNeeds;
+export class QueryManager {
+  readonly #ctx: QueryDeps;
   /**
    * Running queries by ID, bounded by {@link maxRunning}. Serf keys them by Lamport time, so two
    * queries with the same time, which a saturated clock produces, would replace each other.
    */
-  readonly #running = new Map<number, Collector>();
+  readonly #running = new Map<number, ResponseCollector>();
 
-  constructor(ctx: QueryNeeds) {
+  constructor(ctx: QueryDeps) {
     this.#ctx = ctx;
   }
 
@@ -121,12 +124,12 @@ export class Queries {
    * synchronously. Throws {@link OperatorError} if the query is too large, too many are running, or
    * the local protocol version does not support queries.
    */
-  start(now: Instant, question: QueryQuestion, listener: QueryListener): RunningQuery {
+  start(now: Instant, params: QueryParams, listener: QueryListener): RunningQuery {
     const { broadcasts, config, inbox, swim, timers } = this.#ctx;
     if (config.delegateVersion < firstProtocolWithQueries) {
       throw new OperatorError("Feature not supported");
     }
-    const message = this.#messageOf(question);
+    const message = this.#createMessage(params);
     const encoded = encodeSerfMessage(message);
     const limit = config.querySizeLimit;
     if (encoded.length > limit) throw new OperatorError(`query exceeds limit of ${limit} bytes`);
@@ -135,21 +138,21 @@ export class Queries {
     }
     const deadline = now + message.timeout;
     const { id, ltime } = message;
-    const collector: Collector = {
+    const collector: ResponseCollector = {
       ltime,
       deadline,
-      wantsAcks: question.requestAck,
+      wantsAcks: params.requestAck,
       listener,
       acks: new Set(),
       responses: new Set(),
-      capacity: swim.members.activeCount + latecomers,
-      end: (then) => {
+      capacity: swim.members.activeCount + extraResponders,
+      end: (time) => {
         if (this.#running.get(id) !== collector) return;
         this.#running.delete(id);
         // The timer keeps the collector alive until the deadline, so free the sets now.
         collector.acks.clear();
         collector.responses.clear();
-        listener.handleDone(then);
+        listener.handleDone(time);
       },
     };
     this.#running.set(id, collector);
@@ -186,36 +189,36 @@ export class Queries {
     }
   }
 
-  #messageOf(question: QueryQuestion): QueryMessage {
+  #createMessage(params: QueryParams): QueryMessage {
     const { clocks, config, swim } = this.#ctx;
     const { ip, port } = swim.local.address;
     const { gossipInterval } = config.timing;
-    const { timeout = 0 } = question;
+    const { timeout = 0 } = params;
     return {
       kind: "query",
       ltime: clocks.query.time,
-      id: this.#freshId(),
+      id: this.#nextId(),
       ip,
       port,
       sourceNode: config.name,
-      filters: filtersOf(question),
-      flags: question.requestAck ? flagAck : 0,
-      relayFactor: question.relayFactor,
+      filters: encodeFilters(params),
+      flags: params.requestAck ? flagAck : 0,
+      relayFactor: params.relayFactor,
       timeout:
         timeout > 0 ? timeout : queryTimeout(gossipInterval, timeoutMult, swim.members.activeCount),
-      name: question.name,
-      payload: question.payload,
+      name: params.name,
+      payload: params.payload,
     };
   }
 
-  #freshId(): number {
+  #nextId(): number {
     let id = randomIntBelow(this.#ctx.random, idBound);
     while (this.#running.has(id)) id = (id + 1) % idBound;
     return id;
   }
 }
 
-function filtersOf({ filterNodes: nodes, filterTags }: QueryQuestion): Bytes[] | undefined {
+function encodeFilters({ filterNodes: nodes, filterTags }: QueryParams): Bytes[] | undefined {
   const filters: Bytes[] = [];
   if (nodes.length > 0) filters.push(encodeFilter({ kind: "nodes", nodes }));
   for (const [tag, expr] of filterTags) filters.push(encodeFilter({ kind: "tag", tag, expr }));

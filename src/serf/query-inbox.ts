@@ -4,51 +4,51 @@ import { DecodeError, tryDecode } from "../wire/errors.js";
 import { decodeFilter } from "../wire/serf-codec.js";
 import { flagAck, flagNoBroadcast, type QueryMessage } from "../wire/serf-messages.js";
 import type { SerfBaseContext } from "./base-context.js";
-import { InternalQueries, isInternal } from "./internal-queries.js";
+import { InternalQueryHandler, isInternalQuery } from "./internal-queries.js";
 import { expressionCost, PatternCache } from "./pattern.js";
-import { type QueryOrigin, type ReplyParts, sendAck, sendResponse } from "./query-replies.js";
-import { noteDropped, RecentTimes } from "./recent-times.js";
+import { type QueryOrigin, type ReplyDeps, sendAck, sendResponse } from "./query-replies.js";
+import { DedupBuffer, recordDropped } from "./recent-times.js";
 
 /** Maximum number of query IDs kept for deduplication, across all Lamport times. */
-const maxRemembered = 65_536;
+const maxBufferedQueries = 65_536;
 
 /**
  * Maximum number of queries awaiting a local response. Beyond it, the oldest is evicted and can no
  * longer be answered.
  */
-const maxOpen = 1_024;
+const maxPendingQueries = 1_024;
 
 /** Maximum total cost of the filter expressions in one query. See {@link expressionCost}. */
 const maxQueryCost = 4_096;
 
 /** A query that has been delivered and may still be responded to. */
-interface OpenQuery {
+interface PendingQuery {
   readonly origin: QueryOrigin;
   readonly deadline: Instant;
-  answered: boolean;
+  responded: boolean;
 }
 
 /** Handles incoming queries. Each one is acked, delivered and rebroadcast at most once. */
 export class QueryInbox {
-  readonly #ctx: ReplyParts;
-  readonly recent: RecentTimes<undefined>;
-  readonly #internal: InternalQueries;
+  readonly #ctx: ReplyDeps;
+  readonly recent: DedupBuffer<undefined>;
+  readonly #internal: InternalQueryHandler;
   readonly #patterns = new PatternCache();
   /**
    * Bounded by {@link maxPendingQueries}. Expired entries are removed when the next query arrives.
    */
-  readonly #open = new Map<number, OpenQuery>();
+  readonly #pending = new Map<number, PendingQuery>();
   #lastId = 0;
 
-  constructor(ctx: ReplyParts) {
+  constructor(ctx: ReplyDeps) {
     this.#ctx = ctx;
-    this.#internal = new InternalQueries(ctx);
-    this.recent = new RecentTimes(ctx.clocks.query, ctx.config.queryBuffer, maxRemembered);
+    this.#internal = new InternalQueryHandler(ctx);
+    this.recent = new DedupBuffer(ctx.clocks.query, ctx.config.queryBuffer, maxBufferedQueries);
   }
 
   /** Number of pending queries, including expired ones that have not been removed yet. */
-  get open(): number {
-    return this.#open.size;
+  get pendingCount(): number {
+    return this.#pending.size;
   }
 
   /**
@@ -58,9 +58,9 @@ export class QueryInbox {
   handle(now: Instant, message: QueryMessage): boolean {
     const { clocks, counters, meter } = this.#ctx;
     clocks.query.witness(message.ltime);
-    const novelty = this.recent.add(message.ltime, String(message.id), 1, undefined);
-    if (novelty !== "new") {
-      noteDropped(this.#ctx, "query", message, novelty);
+    const dedupResult = this.recent.add(message.ltime, String(message.id), 1, undefined);
+    if (dedupResult !== "new") {
+      recordDropped(this.#ctx, "query", message, dedupResult);
       return false;
     }
     counters.queries += 1;
@@ -74,29 +74,29 @@ export class QueryInbox {
    * already answered, or if the response is too large.
    */
   respond(now: Instant, id: number, payload: Bytes): void {
-    const query = this.#open.get(id);
+    const query = this.#pending.get(id);
     if (query === undefined) throw new OperatorError("No pending queries matching ID");
-    const lateness = now > query.deadline ? "response is past the deadline" : undefined;
-    const obstacle = query.answered ? "response already sent" : lateness;
-    const failure = sendResponse(this.#ctx, query.origin, payload, obstacle);
+    const deadlineError = now > query.deadline ? "response is past the deadline" : undefined;
+    const blockingError = query.responded ? "response already sent" : deadlineError;
+    const failure = sendResponse(this.#ctx, query.origin, payload, blockingError);
     if (failure !== undefined) throw new OperatorError(failure);
-    query.answered = true;
+    query.responded = true;
   }
 
   #accept(now: Instant, message: QueryMessage): void {
     this.#ctx.recorder?.witness("query-clock", message.ltime);
     if ((message.flags & flagAck) !== 0) sendAck(this.#ctx, message);
-    if (isInternal(message.name)) this.#internal.answer(now, message);
+    if (isInternalQuery(message.name)) this.#internal.handle(now, message);
     else this.#deliver(now, message);
   }
 
   #deliver(now: Instant, message: QueryMessage): void {
     const deadline = now + message.timeout;
     this.#lastId += 1;
-    for (const [id, query] of this.#open) {
-      if (query.deadline < now || this.#open.size >= maxOpen) this.#open.delete(id);
+    for (const [id, query] of this.#pending) {
+      if (query.deadline < now || this.#pending.size >= maxPendingQueries) this.#pending.delete(id);
     }
-    this.#open.set(this.#lastId, { origin: originOf(message), deadline, answered: false });
+    this.#pending.set(this.#lastId, { origin: copyOrigin(message), deadline, responded: false });
     this.#ctx.emit({
       kind: "query",
       id: this.#lastId,
@@ -139,6 +139,6 @@ export function matchesFilters(
 }
 
 /** Copies the fields needed to respond, so that they outlive the packet. */
-function originOf({ ltime, id, ip, port, sourceNode, relayFactor }: QueryMessage): QueryOrigin {
+function copyOrigin({ ltime, id, ip, port, sourceNode, relayFactor }: QueryMessage): QueryOrigin {
   return { ltime, id, ip: Uint8Array.from(ip), port, sourceNode, relayFactor };
 }

@@ -13,7 +13,7 @@ import type { Membership } from "./membership.js";
  * requested.
  */
 
-export type ReplyParts = SerfBaseContext & { readonly membership: Membership };
+export type ReplyDeps = SerfBaseContext & { readonly membership: Membership };
 
 /** The fields of a query that are needed to respond to it. */
 export type QueryOrigin = Pick<
@@ -22,7 +22,7 @@ export type QueryOrigin = Pick<
 >;
 
 /** The first memberlist protocol version whose members relay responses. */
-const relayProtocol = 5;
+const relayProtocolVersion = 5;
 
 /** Encodes a query response, or an ack if `flags` includes `flagAck`. */
 export function encodeReply(ctx: SerfBaseContext, query: QueryOrigin, payload?: Bytes, flags = 0) {
@@ -36,14 +36,15 @@ export function encodeReply(ctx: SerfBaseContext, query: QueryOrigin, payload?: 
  * it was not sent.
  */
 export function sendResponse(
-  ctx: ReplyParts,
+  ctx: ReplyDeps,
   query: QueryOrigin,
   payload: Bytes,
-  obstacle?: string,
+  blockingError?: string,
 ): string | undefined {
   const limit = ctx.config.queryResponseSizeLimit;
   const response = encodeReply(ctx, query, payload);
-  const reason = response.length > limit ? `response exceeds limit of ${limit} bytes` : obstacle;
+  const reason =
+    response.length > limit ? `response exceeds limit of ${limit} bytes` : blockingError;
   // Serf uses this wording for all queries, not only key queries.
   if (reason !== undefined) return `failed to respond to key query: ${reason}`;
   sendReply(ctx, query, response);
@@ -51,20 +52,20 @@ export function sendResponse(
   return undefined;
 }
 
-export function sendAck(ctx: ReplyParts, query: QueryOrigin): void {
+export function sendAck(ctx: ReplyDeps, query: QueryOrigin): void {
   sendReply(ctx, query, encodeReply(ctx, query, undefined, flagAck));
   ctx.counters.acksSent += 1;
 }
 
 /** Forwards a relayed response to its destination. */
 export function forwardReply(ctx: SerfBaseContext, relay: RelayMessage): void {
-  sendIfReachable(ctx, { ip: relay.destIp, port: relay.destPort }, relay.message);
+  sendIfValidAddress(ctx, { ip: relay.destIp, port: relay.destPort }, relay.message);
 }
 
-function sendReply(ctx: ReplyParts, query: QueryOrigin, message: Bytes): void {
+function sendReply(ctx: ReplyDeps, query: QueryOrigin, message: Bytes): void {
   const { config, log, membership } = ctx;
   const { ip, port, relayFactor, sourceNode } = query;
-  if (!sendIfReachable(ctx, { ip, port }, message)) return;
+  if (!sendIfValidAddress(ctx, { ip, port }, message)) return;
   if (relayFactor === 0 || membership.size < relayFactor + 1) return;
   const destination = { destIp: ip, destPort: port, destZone: "", destNode: sourceNode };
   const relay = encodeSerfMessage({ kind: "relay", ...destination, message });
@@ -73,27 +74,27 @@ function sendReply(ctx: ReplyParts, query: QueryOrigin, message: Bytes): void {
     log.warn({}, `relayed response exceeds limit of ${limit} bytes`);
     return;
   }
-  for (const helper of pickHelpers(ctx, relayFactor)) sendIfReachable(ctx, helper.address, relay);
+  for (const peer of pickRelays(ctx, relayFactor)) sendIfValidAddress(ctx, peer.address, relay);
 }
 
-function pickHelpers({ config, membership, random }: ReplyParts, count: number): Member[] {
-  const able: Member[] = [];
+function pickRelays({ config, membership, random }: ReplyDeps, count: number): Member[] {
+  const candidates: Member[] = [];
   for (const { member } of membership.records()) {
-    const suited = member.status === "alive" && member.protocol.max >= relayProtocol;
-    if (suited && member.name !== config.name) able.push(member);
+    const canRelay = member.status === "alive" && member.protocol.max >= relayProtocolVersion;
+    if (canRelay && member.name !== config.name) candidates.push(member);
   }
   const picked: Member[] = [];
-  while (picked.length < count && able.length > 0) {
-    const last = able.pop() as Member;
-    const index = randomIntBelow(random, able.length + 1);
-    if (index === able.length) picked.push(last);
-    else picked.push(...able.splice(index, 1, last));
+  while (picked.length < count && candidates.length > 0) {
+    const last = candidates.pop() as Member;
+    const index = randomIntBelow(random, candidates.length + 1);
+    if (index === candidates.length) picked.push(last);
+    else picked.push(...candidates.splice(index, 1, last));
   }
   return picked;
 }
 
 /** Sends `message` to `to`. Returns false without sending if the address is invalid. */
-function sendIfReachable({ log, swim }: SerfBaseContext, to: Address, message: Bytes): boolean {
+function sendIfValidAddress({ log, swim }: SerfBaseContext, to: Address, message: Bytes): boolean {
   const valid = hasIpLength(to.ip) && to.port > 0;
   if (valid) swim.sendUser(to, message);
   else log.debug({ ip: to.ip.length, port: to.port }, "reply without a usable address dropped");

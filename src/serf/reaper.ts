@@ -14,14 +14,14 @@ import type { SerfContext } from "./context.js";
 export function startReaper(ctx: SerfContext, now: Instant): void {
   const { config, membership, timers } = ctx;
   let leaving: ReadonlySet<string> = new Set();
-  repeat(timers, now, config.reapInterval, (then) => membership.reap(then));
+  repeat(timers, now, config.reapInterval, (time) => membership.reap(time));
   repeat(timers, now, config.broadcastTimeout, () => {
     for (const [name, { member }] of membership.leaving) {
-      if (name !== config.name && leaving.has(name)) remind(ctx, member);
+      if (name !== config.name && leaving.has(name)) resendLeaveIntent(ctx, member);
     }
     leaving = new Set(membership.leaving.keys());
   });
-  repeat(timers, now, config.reconnectInterval, (then) => reconnect(ctx, then));
+  repeat(timers, now, config.reconnectInterval, (time) => reconnect(ctx, time));
 }
 
 /**
@@ -32,7 +32,7 @@ export function startReaper(ctx: SerfContext, now: Instant): void {
  * leaving without knowing it if we received the leave from before its restart, or a force-leave
  * with the same Lamport time as its join.
  */
-function remind({ clocks, log, swim }: SerfContext, { address, name }: Member): void {
+function resendLeaveIntent({ clocks, log, swim }: SerfContext, { address, name }: Member): void {
   log.debug({ member: name }, "telling a member that we treat it as leaving");
   const { time: ltime } = clocks.member;
   const intent: LeaveIntent = { kind: "leave", ltime, node: name, prune: false };
@@ -47,7 +47,7 @@ function reconnect(ctx: SerfContext, now: Instant): void {
   const { log, membership, random } = ctx;
   const failed = Array.from(membership.failed.values(), ({ member }) => member);
   if (failed.length === 0) return;
-  if (random.next() > failed.length / Math.max(1, membership.here)) {
+  if (random.next() > failed.length / Math.max(1, membership.activeCount)) {
     log.debug({ failed: failed.length }, "forgoing reconnect for random throttling");
     return;
   }

@@ -13,9 +13,9 @@ export interface LamportSlot<T> {
  * that it predates the `ignoreBefore` time, and `full` that it does not fit even after evicting all
  * older times.
  */
-export type Novelty = "new" | "duplicate" | "old" | "ignored" | "full";
+export type DedupResult = "new" | "duplicate" | "old" | "ignored" | "full";
 
-interface WeighedSlot<T> extends LamportSlot<T> {
+interface WeightedSlot<T> extends LamportSlot<T> {
   readonly entries: Map<string, T>;
   weight: number;
 }
@@ -28,16 +28,16 @@ interface WeighedSlot<T> extends LamportSlot<T> {
  * entries. At that limit the oldest times are evicted, and messages with those times are then
  * rejected as too old.
  */
-export class RecentTimes<T> {
+export class DedupBuffer<T> {
   readonly #clock: LamportClock;
   /** Allocated on first use, because thousands of simulated nodes never need it. */
-  #slots: (WeighedSlot<T> | undefined)[] = [];
+  #slots: (WeightedSlot<T> | undefined)[] = [];
   readonly #length: number;
   readonly #capacity: number;
   /** Total weight of all slots, at most {@link #capacity}. */
   #weight = 0;
   #ignoredBefore: LamportTime = 0;
-  #forgottenBefore: LamportTime = 0;
+  #evictedBefore: LamportTime = 0;
 
   /**
    * `clock` is the Lamport clock that the times belong to. `capacity` limits the total weight of
@@ -77,19 +77,19 @@ export class RecentTimes<T> {
    * Adds an entry unless it is a duplicate or too old. The clock must already have witnessed
    * `ltime`.
    */
-  add(ltime: LamportTime, identity: string, weight: number, entry: T): Novelty {
+  add(ltime: LamportTime, key: string, weight: number, entry: T): DedupResult {
     if (ltime < this.#ignoredBefore) return "ignored";
-    if (ltime < this.#forgottenBefore || ltime < this.#clock.time - this.#length) return "old";
+    if (ltime < this.#evictedBefore || ltime < this.#clock.time - this.#length) return "old";
     const index = ltime % this.#length;
-    const present = this.#slots[index];
-    if (present?.ltime === ltime && present.entries.has(identity)) return "duplicate";
-    if (present !== undefined && present.ltime > ltime) return "old";
-    if (present !== undefined && present.ltime < ltime) this.#drop(present);
-    if (!this.#makeRoom(ltime, weight)) return "full";
+    const existing = this.#slots[index];
+    if (existing?.ltime === ltime && existing.entries.has(key)) return "duplicate";
+    if (existing !== undefined && existing.ltime > ltime) return "old";
+    if (existing !== undefined && existing.ltime < ltime) this.#drop(existing);
+    if (!this.#evictUntilFits(ltime, weight)) return "full";
     if (this.#slots.length === 0) this.#slots = new Array(this.#length).fill(undefined);
     const slot = this.#slots[index] ?? { ltime, entries: new Map<string, T>(), weight: 0 };
     this.#slots[index] = slot;
-    slot.entries.set(identity, entry);
+    slot.entries.set(key, entry);
     slot.weight += weight;
     this.#weight += weight;
     return "new";
@@ -99,40 +99,40 @@ export class RecentTimes<T> {
    * Evicts times before `ltime`, oldest first, until `weight` fits. Returns false if it still does
    * not fit.
    */
-  #makeRoom(ltime: LamportTime, weight: number): boolean {
+  #evictUntilFits(ltime: LamportTime, weight: number): boolean {
     while (this.#weight + weight > this.#capacity) {
-      let oldest: WeighedSlot<T> | undefined;
+      let oldest: WeightedSlot<T> | undefined;
       for (const slot of this.#slots) {
         if (slot !== undefined && slot.ltime < (oldest?.ltime ?? ltime)) oldest = slot;
       }
       if (oldest === undefined) return false;
       this.#drop(oldest);
-      this.#forgottenBefore = oldest.ltime + 1;
+      this.#evictedBefore = oldest.ltime + 1;
     }
     return true;
   }
 
-  #drop(slot: WeighedSlot<T>): void {
+  #drop(slot: WeightedSlot<T>): void {
     this.#slots[slot.ltime % this.#length] = undefined;
     this.#weight -= slot.weight;
   }
 }
 
 /** Counts and logs a user event or query that was dropped. */
-export function noteDropped(
+export function recordDropped(
   { clocks, counters, log }: SerfBaseContext,
   kind: "event" | "query",
   { ltime, name }: UserEventMessage | QueryMessage,
-  novelty: Exclude<Novelty, "new">,
+  result: Exclude<DedupResult, "new">,
 ): void {
-  if (novelty === "duplicate") {
+  if (result === "duplicate") {
     counters.duplicates += 1;
-  } else if (novelty === "old") {
+  } else if (result === "old") {
     counters.tooOld += 1;
     log.warn({}, `received old ${kind} ${name} from time ${ltime} (current: ${clocks[kind].time})`);
-  } else if (novelty === "full") {
+  } else if (result === "full") {
     counters.overflows += 1;
-    const what = kind === "event" ? "user event" : kind;
-    log.warn({ [kind]: name, ltime }, `no room to remember a ${what}`);
+    const description = kind === "event" ? "user event" : kind;
+    log.warn({ [kind]: name, ltime }, `no room to remember a ${description}`);
   }
 }

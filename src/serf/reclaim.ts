@@ -4,44 +4,44 @@ import type { LocalNameConflict } from "../swim/host.js";
 import type { PreviousAddress } from "../swim/local-member.js";
 import { isDeadOrLeft } from "../swim/member.js";
 import type { SerfContext } from "./context.js";
-import { NameContest, type Opinion, pollMembers } from "./name-contest.js";
-import { isWorthAsking, type KnownRival, Rivals } from "./rivals.js";
+import { type ConflictVote, NameConflictResolver, queryNameConflict } from "./name-contest.js";
+import { type ConflictingAddress, ConflictingAddresses, shouldProbeAddress } from "./rivals.js";
 
 /** Delay before each successive conflict query, in gossip intervals. */
-const pollRounds = [2, 2, 10, 25, 50] as const;
+const pollDelays = [2, 2, 10, 25, 50] as const;
 
 /**
  * How long to collect further responses after the first one with a stale address, in gossip
  * intervals. It is scaled by the logarithm of the cluster size, like other gossip timeouts.
  */
-const holdoutRounds = 3;
+const staleResponseIntervals = 3;
 
 /** Minimum time between two attempts to reclaim the name from the same address. */
-const pause: Millis = seconds(5);
+const attemptCooldown: Millis = seconds(5);
 
 /** Maximum number of stale addresses to probe before releasing them. */
-const maxAddressesAsked = 3;
+const maxProbedAddresses = 3;
 
 /** Maximum number of stale peers to push/pull with if direct messages did not correct them. */
-const maxExchanges = 3;
+const maxPushPulls = 3;
 
 /** Number of gossip intervals after which our alive message is no longer being retransmitted. */
-const fadeRounds = 4;
+const retransmitIntervals = 4;
 
 /** Number of gossip intervals allowed for both transmissions of the leave to arrive. */
-const arrivalRounds = 2;
+const deliveryIntervals = 2;
 
 /** Maximum time for which Serf's agent coalesces member events. */
-const serfCoalescence: Millis = seconds(3);
+const serfCoalescePeriod: Millis = seconds(3);
 
 /** The state of one attempt to reclaim the name. */
-interface Attempt {
-  readonly rival: KnownRival;
+interface ReclaimAttempt {
+  readonly conflict: ConflictingAddress;
   polls: number;
 }
 
 /** A member that has the local name on record at a stale `address`. */
-interface Holdout {
+interface StalePeer {
   readonly from: string;
   readonly address: Address;
 }
@@ -61,151 +61,152 @@ interface Holdout {
  * told that we left it, and shortly afterwards that we are alive at the new one. Their handlers see
  * a leave followed by a join.
  */
-export class Reclaim {
+export class NameReclaimer {
   readonly #ctx: SerfContext;
-  readonly #rivals = new Rivals();
-  readonly #nameContest: NameContest;
-  #attempt: Attempt | undefined;
+  readonly #conflicts = new ConflictingAddresses();
+  readonly #resolver: NameConflictResolver;
+  #attempt: ReclaimAttempt | undefined;
   /** Time of the most recent or next scheduled announcement to members that consider us left. */
   #announcedAt: Instant = Number.NEGATIVE_INFINITY;
   /** Time at which we last broadcast an alive message, which keeps circulating for a while. */
-  #claimedAt: Instant = Number.NEGATIVE_INFINITY;
+  #aliveSentAt: Instant = Number.NEGATIVE_INFINITY;
   /** The incarnation used in the most recent address release. */
-  #released: number | undefined;
+  #releasedIncarnation: number | undefined;
 
   constructor(ctx: SerfContext) {
     this.#ctx = ctx;
-    this.#nameContest = new NameContest(ctx);
+    this.#resolver = new NameConflictResolver(ctx);
   }
 
   /** Called when a peer has the local name on record at another address. */
-  handleRival(now: Instant, rival: LocalNameConflict): void {
-    const { staying, swim, timers } = this.#ctx;
-    if (!staying()) return;
+  handleConflict(now: Instant, conflict: LocalNameConflict): void {
+    const { isActive, swim, timers } = this.#ctx;
+    if (!isActive()) return;
     // A member that considers us left accepts any address, so an announcement is enough. Skip it
     // while we are releasing an address ourselves.
-    if (rival.state === "left") {
-      if (now >= swim.self.hiddenUntil) this.#announceSoon(now);
+    if (conflict.state === "left") {
+      if (now >= swim.self.hiddenUntil) this.#scheduleAnnounce(now);
       return;
     }
-    const { metOthersAt } = this.#ctx.memberEvents;
-    const known = this.#rivals.note(now, rival, this.#released, metOthersAt);
-    if (this.#attempt !== undefined || this.#nameContest.isOpen) return;
-    if (!isWorthAsking(now, known, swim.local.incarnation)) return;
-    const attempt = { rival: known, polls: 0 };
+    const { firstPeerSeenAt } = this.#ctx.memberEvents;
+    const entry = this.#conflicts.record(now, conflict, this.#releasedIncarnation, firstPeerSeenAt);
+    if (this.#attempt !== undefined || this.#resolver.isResolving) return;
+    if (!shouldProbeAddress(now, entry, swim.local.incarnation)) return;
+    const attempt = { conflict: entry, polls: 0 };
     this.#attempt = attempt;
     // Defer until the other members in the same push/pull have been merged.
-    timers.at(now, (then) => this.#ask(then, attempt));
+    timers.at(now, (time) => this.#probeOldAddress(time, attempt));
   }
 
   /**
    * Announces the local node at most once per gossip interval. One push/pull can trigger this many
    * times, and each announcement sends a packet to every member.
    */
-  #announceSoon(now: Instant): void {
-    const { rounds, swim, timers } = this.#ctx;
+  #scheduleAnnounce(now: Instant): void {
+    const { gossipIntervals, swim, timers } = this.#ctx;
     if (now < this.#announcedAt) return;
-    const soon = Math.max(now, this.#announcedAt + rounds(1));
-    this.#announcedAt = soon;
-    timers.at(soon, () => swim.self.announce());
+    const sendAt = Math.max(now, this.#announcedAt + gossipIntervals(1));
+    this.#announcedAt = sendAt;
+    timers.at(sendAt, () => swim.self.announce());
   }
 
   /**
    * Probes the old address. We announce first, so that gossipd members start their own verification
    * as early as possible.
    */
-  #ask(now: Instant, attempt: Attempt): void {
-    const { log, rounds, swim, timers } = this.#ctx;
-    const { address, source } = attempt.rival.latest;
+  #probeOldAddress(now: Instant, attempt: ReclaimAttempt): void {
+    const { log, gossipIntervals, swim, timers } = this.#ctx;
+    const { address, source } = attempt.conflict.latest;
     log.info({}, `We are held at ${formatAddress(address)}, which is asked for us`);
     if (source !== "gossip") {
       swim.self.announce();
-      timers.at(now + rounds(0.5), () => swim.self.announce());
+      timers.at(now + gossipIntervals(0.5), () => swim.self.announce());
     }
-    swim.nameProbe.probe(now, swim.local.name, address, (then, answered) => {
-      if (answered) this.#contest(then, attempt.rival);
-      else this.#takeBack(then, attempt);
+    swim.nameProbe.probe(now, swim.local.name, address, (time, responded) => {
+      if (responded) this.#resolveConflict(time, attempt.conflict);
+      else this.#reclaim(time, attempt);
     });
   }
 
   /** Starts a vote, because both addresses respond to the name. */
-  #contest(now: Instant, rival: KnownRival): void {
+  #resolveConflict(now: Instant, conflict: ConflictingAddress): void {
     this.#attempt = undefined;
-    this.#nameContest.open(now, rival, (then) => {
+    this.#resolver.resolve(now, conflict, (time) => {
       if (this.#attempt !== undefined) return;
-      this.#attempt = { rival, polls: 0 };
-      this.#takeBack(then, this.#attempt);
+      this.#attempt = { conflict, polls: 0 };
+      this.#reclaim(time, this.#attempt);
     });
   }
 
-  #takeBack(now: Instant, attempt: Attempt): void {
-    const { log, staying, swim } = this.#ctx;
-    if (!staying()) return;
-    const { rival } = attempt;
-    rival.silentAt = now;
-    swim.self.reassert(this.#rivals.held);
+  #reclaim(now: Instant, attempt: ReclaimAttempt): void {
+    const { log, isActive, swim } = this.#ctx;
+    if (!isActive()) return;
+    const { conflict } = attempt;
+    conflict.unresponsiveAt = now;
+    swim.self.reassert(this.#conflicts.maxIncarnation);
     swim.self.announce();
-    this.#claimedAt = now;
+    this.#aliveSentAt = now;
     const { incarnation } = swim.local;
-    log.info({ incarnation }, `Nobody answers for us at ${formatAddress(rival.latest.address)}`);
-    this.#pollLater(now, attempt);
+    log.info({ incarnation }, `Nobody answers for us at ${formatAddress(conflict.latest.address)}`);
+    this.#schedulePoll(now, attempt);
   }
 
-  #pollLater(now: Instant, attempt: Attempt): void {
-    const { log, rounds, staying, timers } = this.#ctx;
-    const wait = pollRounds[attempt.polls];
+  #schedulePoll(now: Instant, attempt: ReclaimAttempt): void {
+    const { log, gossipIntervals, isActive, timers } = this.#ctx;
+    const wait = pollDelays[attempt.polls];
     if (wait === undefined) {
       log.warn({}, "some members still hold us at another address or do not answer");
-      this.#end(now, attempt);
+      this.#finishAttempt(now, attempt);
       return;
     }
     attempt.polls += 1;
-    timers.at(now + rounds(wait), (then) => {
-      if (staying()) this.#poll(then, attempt);
-      else this.#end(then, attempt);
+    timers.at(now + gossipIntervals(wait), (time) => {
+      if (isActive()) this.#poll(time, attempt);
+      else this.#finishAttempt(time, attempt);
     });
   }
 
-  #poll(now: Instant, attempt: Attempt): void {
-    const { rounds, swim, timers } = this.#ctx;
+  #poll(now: Instant, attempt: ReclaimAttempt): void {
+    const { gossipIntervals, swim, timers } = this.#ctx;
     let found = false;
-    pollMembers(
+    queryNameConflict(
       this.#ctx,
       now,
-      (then, opinions) => this.#handleOpinions(then, attempt, opinions),
-      (then, opinion, running, count) => {
-        if (count >= swim.members.activeCount - 1) running.end(then);
-        if (found || opinion.address === undefined) return;
-        if (sameAddress(opinion.address, swim.local.address)) return;
+      (time, votes) => this.#handleVotes(time, attempt, votes),
+      (time, vote, running, count) => {
+        if (count >= swim.members.activeCount - 1) running.end(time);
+        if (found || vote.address === undefined) return;
+        if (sameAddress(vote.address, swim.local.address)) return;
         found = true;
-        const wait = holdoutRounds * Math.ceil(Math.log10(swim.members.activeCount + 1));
-        timers.at(then + rounds(wait), (later) => running.end(later));
+        const wait = staleResponseIntervals * Math.ceil(Math.log10(swim.members.activeCount + 1));
+        timers.at(time + gossipIntervals(wait), (firedAt) => running.end(firedAt));
       },
     );
   }
 
-  #handleOpinions(now: Instant, attempt: Attempt, opinions: readonly Opinion[]): void {
+  #handleVotes(now: Instant, attempt: ReclaimAttempt, votes: readonly ConflictVote[]): void {
     const { log, swim } = this.#ctx;
-    const holdouts = opinions.flatMap(({ address, from }) =>
+    const stalePeers = votes.flatMap(({ address, from }) =>
       address === undefined || sameAddress(address, swim.local.address) ? [] : [{ from, address }],
     );
-    const strangers = opinions.filter(({ address }) => address === undefined);
-    swim.self.announceTo(strangers.map(({ from }) => from));
-    const [first] = holdouts;
+    const unaware = votes.filter(({ address }) => address === undefined);
+    swim.self.announceTo(unaware.map(({ from }) => from));
+    const [first] = stalePeers;
     if (first !== undefined) {
       // Members whose response was lost probably have the same stale address.
-      const heard = new Set(opinions.map(({ from }) => from));
-      const likely = [...swim.members.all()]
+      const responders = new Set(votes.map(({ from }) => from));
+      const likelyStale = [...swim.members.all()]
         .filter(
-          (member) => member !== swim.local && !isDeadOrLeft(member) && !heard.has(member.name),
+          (member) =>
+            member !== swim.local && !isDeadOrLeft(member) && !responders.has(member.name),
         )
         .map(({ name }) => ({ from: name, address: first.address }));
-      this.#askForHoldouts(now, attempt, [...holdouts, ...likely]);
-    } else if (strangers.length > 0 || opinions.length < swim.members.activeCount - 1) {
-      this.#pollLater(now, attempt);
+      this.#probeStaleAddresses(now, attempt, [...stalePeers, ...likelyStale]);
+    } else if (unaware.length > 0 || votes.length < swim.members.activeCount - 1) {
+      this.#schedulePoll(now, attempt);
     } else {
-      log.info({ members: opinions.length }, "all members hold us where we are");
-      this.#end(now, attempt);
+      log.info({ members: votes.length }, "all members hold us where we are");
+      this.#finishAttempt(now, attempt);
     }
   }
 
@@ -213,34 +214,47 @@ export class Reclaim {
    * Probes the stale addresses before releasing them. They may differ from the one probed earlier,
    * or that one may have come back.
    */
-  #askForHoldouts(now: Instant, attempt: Attempt, holdouts: readonly Holdout[]): void {
+  #probeStaleAddresses(
+    now: Instant,
+    attempt: ReclaimAttempt,
+    stalePeers: readonly StalePeer[],
+  ): void {
     const { swim } = this.#ctx;
-    const places = new Map(holdouts.map(({ address }) => [formatAddress(address), address]));
-    const asked = [...places.values()].slice(0, maxAddressesAsked);
+    const addresses = new Map(stalePeers.map(({ address }) => [formatAddress(address), address]));
+    const probed = [...addresses.values()].slice(0, maxProbedAddresses);
     if (attempt.polls > 1) {
       // A push/pull reveals the exact record that the member has for us.
-      const names = holdouts.slice(0, maxExchanges).map(({ from }) => from);
+      const names = stalePeers.slice(0, maxPushPulls).map(({ from }) => from);
       for (const { address } of swim.self.findPeers(names)) swim.pushPull(now, address);
     }
-    let waiting = asked.length;
-    let over = false;
-    for (const address of asked) {
-      swim.nameProbe.probe(now, swim.local.name, address, (then, answered) => {
-        waiting -= 1;
-        if (over) return;
-        if (answered) {
-          over = true;
-          this.#contest(then, this.#rivalAt(then, address, attempt));
-        } else if (waiting === 0) this.#release(then, attempt, holdouts);
+    let remaining = probed.length;
+    let settled = false;
+    for (const address of probed) {
+      swim.nameProbe.probe(now, swim.local.name, address, (time, responded) => {
+        remaining -= 1;
+        if (settled) return;
+        if (responded) {
+          settled = true;
+          this.#resolveConflict(time, this.#getOrAddConflict(time, address, attempt));
+        } else if (remaining === 0) this.#release(time, attempt, stalePeers);
       });
     }
   }
 
-  #rivalAt(now: Instant, address: Address, { rival }: Attempt): KnownRival {
-    const { metOthersAt } = this.#ctx.memberEvents;
+  #getOrAddConflict(
+    now: Instant,
+    address: Address,
+    { conflict }: ReclaimAttempt,
+  ): ConflictingAddress {
+    const { firstPeerSeenAt } = this.#ctx.memberEvents;
     return (
-      this.#rivals.at(address) ??
-      this.#rivals.note(now, { ...rival.latest, address }, rival.latest.incarnation, metOthersAt)
+      this.#conflicts.get(address) ??
+      this.#conflicts.record(
+        now,
+        { ...conflict.latest, address },
+        conflict.latest.incarnation,
+        firstPeerSeenAt,
+      )
     );
   }
 
@@ -254,47 +268,52 @@ export class Reclaim {
    * otherwise see nothing and keep the old address. We cannot rely on the shorter quiescent period,
    * because the agent gossips to our old address until then and we cannot tell whether it is idle.
    */
-  #release(now: Instant, attempt: Attempt, holdouts: readonly Holdout[]): void {
-    const { log, rounds, staying, swim, timers } = this.#ctx;
+  #release(now: Instant, attempt: ReclaimAttempt, stalePeers: readonly StalePeer[]): void {
+    const { log, gossipIntervals, isActive, swim, timers } = this.#ctx;
     const { local, self } = swim;
-    const { held } = this.#rivals;
-    if (!staying()) {
-      this.#end(now, attempt);
+    const { maxIncarnation } = this.#conflicts;
+    if (!isActive()) {
+      this.#finishAttempt(now, attempt);
       return;
     }
-    const placeOf = (address: Address): PreviousAddress => {
-      const { meta, versions } = (this.#rivals.at(address) ?? attempt.rival).latest;
+    const toPreviousAddress = (address: Address): PreviousAddress => {
+      const { meta, versions } = (this.#conflicts.get(address) ?? attempt.conflict).latest;
       return { address, meta, versions };
     };
-    const former = new Map(holdouts.map((holdout) => [holdout.from, placeOf(holdout.address)]));
-    if (local.incarnation < held + 2) self.reassert(held);
+    const previousByPeer = new Map(
+      stalePeers.map((peer) => [peer.from, toPreviousAddress(peer.address)]),
+    );
+    if (local.incarnation < maxIncarnation + 2) self.reassert(maxIncarnation);
     // Wait until our last alive message has stopped circulating, or it could arrive right after the
     // leave.
-    const releaseAt = Math.max(now, this.#claimedAt + rounds(fadeRounds));
-    const claimAt = releaseAt + rounds(arrivalRounds) + serfCoalescence;
+    const releaseAt = Math.max(now, this.#aliveSentAt + gossipIntervals(retransmitIntervals));
+    const aliveAt = releaseAt + gossipIntervals(deliveryIntervals) + serfCoalescePeriod;
     // Hide from push/pull so that no alive state reaches the peers in between.
-    self.hiddenUntil = claimAt;
+    self.hiddenUntil = aliveAt;
     const release = (): void => {
-      for (const [name, place] of former) self.releaseAddress(name, place);
+      for (const [name, previous] of previousByPeer) self.releaseAddress(name, previous);
     };
-    timers.at(releaseAt, (then) => {
-      log.info({ members: former.size }, "members that hold us elsewhere are told that we left");
-      this.#released = local.incarnation - 1;
+    timers.at(releaseAt, (time) => {
+      log.info(
+        { members: previousByPeer.size },
+        "members that hold us elsewhere are told that we left",
+      );
+      this.#releasedIncarnation = local.incarnation - 1;
       release();
       // Send it twice in case one packet is lost. The duplicate is harmless.
-      timers.at(then + rounds(1), release);
+      timers.at(time + gossipIntervals(1), release);
     });
-    timers.at(claimAt, (then) => {
+    timers.at(aliveAt, (time) => {
       self.reassert(local.incarnation - 1);
-      self.announceTo(former.keys());
-      this.#claimedAt = then;
-      timers.at(then + rounds(1), () => self.announceTo(former.keys()));
-      this.#pollLater(then, attempt);
+      self.announceTo(previousByPeer.keys());
+      this.#aliveSentAt = time;
+      timers.at(time + gossipIntervals(1), () => self.announceTo(previousByPeer.keys()));
+      this.#schedulePoll(time, attempt);
     });
   }
 
-  #end(now: Instant, attempt: Attempt): void {
-    attempt.rival.quietUntil = now + pause;
+  #finishAttempt(now: Instant, attempt: ReclaimAttempt): void {
+    attempt.conflict.cooldownUntil = now + attemptCooldown;
     if (this.#attempt === attempt) this.#attempt = undefined;
   }
 }

@@ -14,14 +14,17 @@ type KnownNode = { readonly name: string; readonly address: Address };
  * side of a partition that began while we were down.
  */
 export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
-  const { config, log, membership, own, random, staying, swim, timers } = ctx;
-  const known = Array.from(config.snapshot?.alive ?? [], ([name, address]) => ({ name, address }));
+  const { config, log, membership, own, random, isActive, swim, timers } = ctx;
+  const previous = Array.from(config.snapshot?.alive ?? [], ([name, address]) => ({
+    name,
+    address,
+  }));
   // Skip our own address, which may be recorded under a previous name. Reaching ourselves is not a
   // rejoin.
-  const targets = known.filter(
+  const targets = previous.filter(
     ({ name, address }) => name !== config.name && !sameAddress(address, config.advertise),
   );
-  let isFirst = true;
+  let isFirstPass = true;
   if (targets.length > 0) tryAll(startedAt);
 
   function tryAll(now: Instant): void {
@@ -32,22 +35,22 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
 
   /** Tries the targets in sequence until one responds or another member is alive. */
   function tryNext(now: Instant, order: KnownNode[]): void {
-    const isAlone = !membership.hasOthersAlive();
+    const isAlone = !membership.hasAlivePeers();
     const target = isAlone ? order.pop() : undefined;
     if (target !== undefined) {
-      contact(now, target, (then) => tryNext(then, order));
+      contact(now, target, (time) => tryNext(time, order));
       return;
     }
-    if (isFirst && isAlone) log.warn({}, "Failed to re-join any previously known node");
-    lookAgain(now);
+    if (isFirstPass && isAlone) log.warn({}, "Failed to re-join any previously known node");
+    scheduleRetry(now);
   }
 
-  function lookAgain(now: Instant): void {
-    isFirst = false;
-    timers.at(now + config.reconnectInterval, (then) => {
-      if (!staying()) return;
-      if (membership.hasOthersAlive()) tryMissing(then);
-      else tryAll(then);
+  function scheduleRetry(now: Instant): void {
+    isFirstPass = false;
+    timers.at(now + config.reconnectInterval, (time) => {
+      if (!isActive()) return;
+      if (membership.hasAlivePeers()) tryMissing(time);
+      else tryAll(time);
     });
   }
 
@@ -56,23 +59,26 @@ export function startRejoin(ctx: SerfContext, startedAt: Instant): void {
    * each one about once per interval.
    */
   function tryMissing(now: Instant): void {
-    const late = now - startedAt > config.reconnectTimeout;
-    const missing = late ? [] : targets.filter(({ name }) => !membership.get(name));
+    const isExpired = now - startedAt > config.reconnectTimeout;
+    const missing = isExpired ? [] : targets.filter(({ name }) => !membership.get(name));
     const target = missing[randomIntBelow(random, Math.max(1, missing.length))];
-    const share = missing.length / Math.max(1, membership.here);
-    if (target === undefined || random.next() > share) lookAgain(now);
-    else contact(now, target, lookAgain);
+    const probability = missing.length / Math.max(1, membership.activeCount);
+    if (target === undefined || random.next() > probability) scheduleRetry(now);
+    else contact(now, target, scheduleRetry);
   }
 
-  function contact(now: Instant, target: KnownNode, unanswered: (now: Instant) => void): void {
-    if (!staying()) return;
-    const where = `${target.name}: ${formatAddress(target.address)}`;
-    log[isFirst ? "info" : "debug"]({}, `Attempting re-join to previously known node: ${where}`);
+  function contact(now: Instant, target: KnownNode, onFailure: (now: Instant) => void): void {
+    if (!isActive()) return;
+    const description = `${target.name}: ${formatAddress(target.address)}`;
+    log[isFirstPass ? "info" : "debug"](
+      {},
+      `Attempting re-join to previously known node: ${description}`,
+    );
     swim.join(now, [target.address], ({ contacted }) => {
       if (contacted > 0) {
-        log.info({}, `Re-joined to previously known node: ${where}`);
-        lookAgain(own.now);
-      } else unanswered(own.now);
+        log.info({}, `Re-joined to previously known node: ${description}`);
+        scheduleRetry(own.now);
+      } else onFailure(own.now);
     });
   }
 }

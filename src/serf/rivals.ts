@@ -4,7 +4,7 @@ import { type Instant, minutes, seconds } from "../base/units.js";
 import type { LocalNameConflict } from "../swim/host.js";
 
 /** Maximum number of tracked addresses. The oldest is evicted first. */
-const maxRivals = 16;
+const maxAddresses = 16;
 
 /**
  * A node that saw its first peer less than this long ago counts as the newcomer in a conflict that
@@ -18,60 +18,65 @@ const newcomerTime = seconds(10);
 const staleTime = minutes(1);
 
 /** Another address at which the local name has been reported. */
-export interface KnownRival {
+export interface ConflictingAddress {
   /** The most recent report for this address. */
   latest: LocalNameConflict;
   /** Whether the local node discovered the conflict by joining the other node's cluster. */
-  younger: boolean;
+  isNewcomer: boolean;
   /** The address is not probed again before this time. */
-  quietUntil: Instant;
+  cooldownUntil: Instant;
   /** Time of the last probe that got no response. */
-  silentAt: Instant | undefined;
+  unresponsiveAt: Instant | undefined;
 }
 
 /** Tracks the other addresses at which the local name has been reported. */
-export class Rivals {
+export class ConflictingAddresses {
   /** Ordered oldest first, and bounded by {@link maxAddresses}. */
-  readonly #known = new Map<string, KnownRival>();
+  readonly #entries = new Map<string, ConflictingAddress>();
   /**
    * The highest incarnation reported for the local name at another address, excluding our own
    * releases.
    */
-  held = 0;
+  maxIncarnation = 0;
 
   /**
    * Records a report and returns the entry for its address. `releasedIncarnation` is the
    * incarnation of our own last address release.
    */
-  note(
+  record(
     now: Instant,
-    rival: LocalNameConflict,
-    released: number | undefined,
-    metAt = now,
-  ): KnownRival {
-    const place = formatAddress(rival.address);
-    if (rival.incarnation !== released) this.held = Math.max(this.held, rival.incarnation);
-    const younger = rival.source === "join" && now - metAt < newcomerTime;
-    const known = this.#known.get(place);
-    if (known !== undefined) {
-      known.latest = rival;
-      known.younger ||= younger;
-      return known;
+    conflict: LocalNameConflict,
+    releasedIncarnation: number | undefined,
+    firstPeerSeenAt = now,
+  ): ConflictingAddress {
+    const key = formatAddress(conflict.address);
+    if (conflict.incarnation !== releasedIncarnation)
+      this.maxIncarnation = Math.max(this.maxIncarnation, conflict.incarnation);
+    const isNewcomer = conflict.source === "join" && now - firstPeerSeenAt < newcomerTime;
+    const existing = this.#entries.get(key);
+    if (existing !== undefined) {
+      existing.latest = conflict;
+      existing.isNewcomer ||= isNewcomer;
+      return existing;
     }
-    const added = { latest: rival, younger, quietUntil: now, silentAt: undefined };
-    lruSet(this.#known, place, added, maxRivals);
+    const added = { latest: conflict, isNewcomer, cooldownUntil: now, unresponsiveAt: undefined };
+    lruSet(this.#entries, key, added, maxAddresses);
     return added;
   }
 
-  at(address: Address): KnownRival | undefined {
-    return this.#known.get(formatAddress(address));
+  get(address: Address): ConflictingAddress | undefined {
+    return this.#entries.get(formatAddress(address));
   }
 }
 
 /** Returns true if the conflicting address should be probed now. */
-export function isWorthAsking(now: Instant, rival: KnownRival, own: number): boolean {
-  const { latest, quietUntil, silentAt } = rival;
-  if (now < quietUntil) return false;
-  if (latest.source !== "gossip" || latest.incarnation >= own) return true;
-  return silentAt === undefined || now - silentAt >= staleTime;
+export function shouldProbeAddress(
+  now: Instant,
+  conflict: ConflictingAddress,
+  localIncarnation: number,
+): boolean {
+  const { latest, cooldownUntil, unresponsiveAt } = conflict;
+  if (now < cooldownUntil) return false;
+  if (latest.source !== "gossip" || latest.incarnation >= localIncarnation) return true;
+  return unresponsiveAt === undefined || now - unresponsiveAt >= staleTime;
 }

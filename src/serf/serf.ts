@@ -11,26 +11,26 @@ import type { JoinResult } from "../swim/join.js";
 import type { SwimMember } from "../swim/member.js";
 import type { ActiveSuspicion, Swim } from "../swim/swim.js";
 import type { RemoteState } from "../wire/swim-messages.js";
-import { announceLeave, joinGroups, leaveGroup } from "./announcements.js";
-import type { OwnState, SerfHost, SerfState } from "./base-context.js";
+import { broadcastLeave, joinCluster, leaveCluster } from "./announcements.js";
+import type { LocalState, SerfHost, SerfState } from "./base-context.js";
 import type { SerfConfig } from "./config.js";
 import { createSerfContext, type SerfContext } from "./context.js";
 import type { Coordinate, CoordinateCounters } from "./coordinate.js";
 import type { SerfCounters } from "./counters.js";
 import type { SerfOutput } from "./events.js";
-import { refuseInternal } from "./internal-queries.js";
-import { Keys } from "./keys.js";
-import type { QueryListener, QueryQuestion, RunningQuery } from "./queries.js";
+import { rejectInternalQuery } from "./internal-queries.js";
+import { KeyManager } from "./keys.js";
+import type { QueryListener, QueryParams, RunningQuery } from "./queries.js";
 import { startReaper } from "./reaper.js";
 import { startRejoin } from "./rejoin.js";
-import { type SeedPlan, Seeds } from "./seeds.js";
-import { type Holdings, holdingsOf, type SerfStats, statsOf } from "./stats.js";
+import { SeedJoiner, type SeedOptions } from "./seeds.js";
+import { collectStats, countResources, type ResourceCounts, type SerfStats } from "./stats.js";
 import { SwimDelegate } from "./swim-delegate.js";
-import { encodeOwnTags } from "./tags.js";
+import { encodeLocalTags } from "./tags.js";
 import { checkUserEventLimit } from "./user-events.js";
 
 /** Called when a command completes, with an error message if it failed. */
-type CommandDone = (error: string | undefined) => void;
+type CommandCallback = (error: string | undefined) => void;
 
 export interface Health {
   /** Whether other members are known but none of them has been heard from recently. */
@@ -54,11 +54,11 @@ export class Serf {
   readonly counters: SerfCounters;
 
   readonly #ctx: SerfContext;
-  readonly #keys: Keys;
+  readonly #keyManager: KeyManager;
   /** Of {@link #ctx}, for what is called with each packet: a simulation has thousands of members. */
   readonly #timers: TimerQueue;
   readonly #swim: Swim;
-  readonly #own: OwnState;
+  readonly #own: LocalState;
 
   /**
    * Throws {@link OperatorError} if the tags are too large or the user event size limit is out of
@@ -66,11 +66,11 @@ export class Serf {
    */
   constructor(config: SerfConfig, host: SerfHost) {
     checkUserEventLimit(config.userEventSizeLimit);
-    encodeOwnTags(config.tags, config.delegateVersion);
+    encodeLocalTags(config.tags, config.delegateVersion);
     const ctx = createSerfContext(config, host, (all) => new SwimDelegate(all));
     this.counters = ctx.counters;
     this.#ctx = ctx;
-    this.#keys = new Keys(ctx);
+    this.#keyManager = new KeyManager(ctx);
     this.#timers = ctx.timers;
     this.#swim = ctx.swim;
     this.#own = ctx.own;
@@ -78,7 +78,7 @@ export class Serf {
 
   /** Starts the node as a cluster of one. */
   start(now: Instant): void {
-    const { broadcasts, config, meter, recorder, swim, timers } = this.#at(now);
+    const { broadcasts, config, meter, recorder, swim, timers } = this.#enter(now);
     swim.start(now);
     startReaper(this.#ctx, now);
     recorder?.start(timers, now);
@@ -99,21 +99,21 @@ export class Serf {
    * must close it.
    */
   acceptStream(now: Instant, from: Address): StreamId | undefined {
-    return this.#at(now).swim.streams.accept(now, from);
+    return this.#enter(now).swim.streams.accept(now, from);
   }
 
   receiveStream(now: Instant, stream: StreamId, chunk: Bytes): void {
-    this.#at(now).swim.receiveStream(now, stream, chunk);
+    this.#enter(now).swim.receiveStream(now, stream, chunk);
   }
 
   /** Called when an outbound connection has been established. */
-  streamStands(stream: StreamId): void {
+  streamConnected(stream: StreamId): void {
     this.#swim.streams.handleConnect(stream);
   }
 
   /** Called when a stream ends. `reason` is undefined if the peer closed it normally. */
   streamClosed(now: Instant, stream: StreamId, reason: string | undefined, refused = false): void {
-    this.#at(now).swim.streams.handleClose(now, stream, reason, refused);
+    this.#enter(now).swim.streams.handleClose(now, stream, reason, refused);
   }
 
   /** Runs the timers that are due. The driver calls this at {@link deadline}. */
@@ -144,12 +144,12 @@ export class Serf {
     replay: boolean,
     done: (result: JoinResult) => void,
   ): void {
-    joinGroups(this.#ctx, now, targets, replay, done);
+    joinCluster(this.#ctx, now, targets, replay, done);
   }
 
   /** Joins the seeds and keeps rejoining any that go missing. Call it at most once. */
-  joinSeeds(now: Instant, plan: SeedPlan): void {
-    const seeds = new Seeds(plan, this.#at(now));
+  joinSeeds(now: Instant, options: SeedOptions): void {
+    const seeds = new SeedJoiner(options, this.#enter(now));
     this.#own.seeds = seeds;
     seeds.start(now);
   }
@@ -159,7 +159,7 @@ export class Serf {
    * `NameReclaimer`).
    */
   move(now: Instant, address: Address): void {
-    this.#at(now).swim.self.move(now, address);
+    this.#enter(now).swim.self.move(now, address);
   }
 
   /**
@@ -167,23 +167,23 @@ export class Serf {
    * is already in progress.
    */
   leave(now: Instant, done: () => void): void {
-    leaveGroup(this.#at(now), now, done);
+    leaveCluster(this.#enter(now), now, done);
   }
 
   /**
    * Forces `node` into the left state and, if `prune` is set, removes it from the member list. An
    * unknown name is not an error.
    */
-  forceLeave(now: Instant, node: string, prune: boolean, done: CommandDone): void {
-    announceLeave(this.#at(now), now, { node, prune }, (_then, inTime) =>
+  forceLeave(now: Instant, node: string, prune: boolean, done: CommandCallback): void {
+    broadcastLeave(this.#enter(now), now, { node, prune }, (_time, inTime) =>
       done(inTime ? undefined : "timed out broadcasting node removal"),
     );
   }
 
   /** Replaces the local tags. Throws {@link OperatorError} if they are too large. */
-  setTags(now: Instant, tags: ReadonlyMap<string, string>, done: CommandDone): void {
-    const { config, own, swim, timers } = this.#at(now);
-    encodeOwnTags(tags, config.delegateVersion);
+  setTags(now: Instant, tags: ReadonlyMap<string, string>, done: CommandCallback): void {
+    const { config, own, swim, timers } = this.#enter(now);
+    encodeLocalTags(tags, config.delegateVersion);
     own.tags = new Map(tags);
     swim.updateMeta(now, config.broadcastTimeout, (inTime) => {
       const error = inTime ? undefined : "timeout waiting for update broadcast";
@@ -196,16 +196,16 @@ export class Serf {
    * if it is too large.
    */
   userEvent(now: Instant, name: string, payload: Bytes, coalesce: boolean): void {
-    this.#at(now).userEvents.originate(now, name, payload, coalesce);
+    this.#enter(now).userEvents.send(now, name, payload, coalesce);
   }
 
   /**
    * Sends a query to all members, including the local node. `listener` is never called
    * synchronously. Throws {@link OperatorError} if the query is too large or has a reserved name.
    */
-  query(now: Instant, question: QueryQuestion, listener: QueryListener): RunningQuery {
-    refuseInternal(question);
-    return this.#at(now).queries.start(now, question, listener);
+  query(now: Instant, params: QueryParams, listener: QueryListener): RunningQuery {
+    rejectInternalQuery(params);
+    return this.#enter(now).queries.start(now, params, listener);
   }
 
   /**
@@ -220,7 +220,7 @@ export class Serf {
     done: (report: KeyReport) => void,
   ): void {
     this.#own.now = now;
-    this.#keys.ask(now, { operation, key, done });
+    this.#keyManager.enqueue(now, { operation, key, done });
   }
 
   /**
@@ -228,7 +228,7 @@ export class Serf {
    * or if the response is too large.
    */
   respond(now: Instant, id: number, payload: Bytes): void {
-    this.#at(now).inbox.respond(now, id, payload);
+    this.#enter(now).inbox.respond(now, id, payload);
   }
 
   get state(): SerfState {
@@ -259,7 +259,7 @@ export class Serf {
   }
 
   /** Returns true if `node` is currently suspected of having failed. */
-  suspects(node: string): boolean {
+  isSuspected(node: string): boolean {
     return this.#swim.isSuspected(node);
   }
 
@@ -281,14 +281,14 @@ export class Serf {
 
   /** Returns the latest network coordinate of `node`, or undefined if none has been received. */
   coordinate(node: string): Coordinate | undefined {
-    return this.#ctx.coordinates.known(node);
+    return this.#ctx.coordinates.getCoordinate(node);
   }
 
   /**
    * Returns the estimated RTT between two members, or undefined if either coordinate is unknown.
    */
-  rtt(one: string, other: string): Millis | undefined {
-    return this.#ctx.coordinates.rtt(one, other);
+  rtt(a: string, b: string): Millis | undefined {
+    return this.#ctx.coordinates.rtt(a, b);
   }
 
   /** Counters for network coordinate updates. */
@@ -309,25 +309,25 @@ export class Serf {
   }
 
   /** Number of membership updates in SWIM's broadcast queue. */
-  get queuedClaims(): number {
+  get queuedBroadcasts(): number {
     return this.#swim.queuedBroadcasts;
   }
 
   /** Returns the number of members in each SWIM state. */
-  instances(): Readonly<Record<RemoteState, number>> {
+  countByState(): Readonly<Record<RemoteState, number>> {
     return this.#swim.countByState();
   }
 
-  holdings(): Holdings {
-    return holdingsOf(this.#ctx);
+  resourceCounts(): ResourceCounts {
+    return countResources(this.#ctx);
   }
 
   stats(): SerfStats {
-    return statsOf(this.#ctx);
+    return collectStats(this.#ctx);
   }
 
   /** Records the time of the current input and returns the context. */
-  #at(now: Instant): SerfContext {
+  #enter(now: Instant): SerfContext {
     this.#own.now = now;
     return this.#ctx;
   }

@@ -35,9 +35,9 @@ export class SnapshotRecorder {
     repeat(timers, now, clockInterval, () => this.#recordClock());
   }
 
-  member(kind: MemberEventKind, member: Member): void {
+  recordMemberEvent(kind: MemberEventKind, recordMemberEvent: Member): void {
     if (this.#leaving) return;
-    const record = snapshotRecordOf(kind, member);
+    const record = toSnapshotRecord(kind, recordMemberEvent);
     if (record !== undefined) this.#record(record);
     this.#recordClock();
   }
@@ -48,7 +48,7 @@ export class SnapshotRecorder {
   }
 
   /** Records a graceful leave. Later member events, user events and queries are not recorded. */
-  leave(): void {
+  recordLeave(): void {
     if (this.#leaving) return;
     this.#leaving = true;
     this.#record({ kind: "leave" });
@@ -67,7 +67,7 @@ export class SnapshotRecorder {
 }
 
 /** Returns the snapshot record for a member event. Only joins, leaves and failures are recorded. */
-export function snapshotRecordOf(
+export function toSnapshotRecord(
   kind: MemberEventKind,
   { address, name }: Member,
 ): SnapshotRecord | undefined {

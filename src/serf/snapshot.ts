@@ -9,15 +9,15 @@ export type SnapshotRecord =
   | { readonly kind: "leave" };
 
 /** Maps each clock's name in the file to its {@link SnapshotState} field, in file order. */
-const clocks = {
+const clockFields = {
   clock: "clock",
   "event-clock": "eventClock",
   "query-clock": "queryClock",
 } as const;
 
-export type ClockKind = keyof typeof clocks;
+export type ClockKind = keyof typeof clockFields;
 
-const clockKinds = Object.keys(clocks) as readonly ClockKind[];
+const clockKinds = Object.keys(clockFields) as readonly ClockKind[];
 
 /** The state obtained by replaying a snapshot file. Each clock holds the last witnessed time. */
 export interface SnapshotState {
@@ -29,19 +29,19 @@ export interface SnapshotState {
 }
 
 /** The result of replaying a snapshot file. */
-export interface Replay extends SnapshotState {
+export interface SnapshotReplay extends SnapshotState {
   /** Unrecognized lines that were skipped. */
   readonly unknown: readonly string[];
 }
 
 /** Maximum number of unrecognized lines to report. Further ones are skipped silently. */
-const maxReported = 16;
+const maxReportedLines = 16;
 
 /**
  * Formats a record as a newline-terminated line. Returns undefined if the name contains a newline,
  * which would corrupt the file. Serf writes such names anyway.
  */
-export function formatRecord(record: SnapshotRecord): string | undefined {
+export function formatSnapshotRecord(record: SnapshotRecord): string | undefined {
   if (record.kind === "leave") return "leave\n";
   if ("ltime" in record) return `${record.kind}: ${record.ltime}\n`;
   if (record.name.includes("\n")) return undefined;
@@ -53,7 +53,7 @@ export function formatRecord(record: SnapshotRecord): string | undefined {
  * Parses one line, without its newline. Returns "nothing" for a comment or legacy coordinate line,
  * and undefined if the line is not recognized.
  */
-export function parseRecord(line: string): SnapshotRecord | "nothing" | undefined {
+export function parseSnapshotRecord(line: string): SnapshotRecord | "nothing" | undefined {
   if (line.startsWith("#") || line.startsWith("coordinate: ")) return "nothing";
   if (line === "leave") return { kind: "leave" };
   const [, label, rest = ""] = /^([a-z-]+): (.*)$/s.exec(line) ?? [];
@@ -68,16 +68,16 @@ export function parseRecord(line: string): SnapshotRecord | "nothing" | undefine
  * Replays a snapshot file. Text after the last newline is an incomplete write and is ignored. A
  * leave record discards all earlier state unless `rejoinAfterLeave` is set.
  */
-export function replaySnapshot(text: string, rejoinAfterLeave: boolean): Replay {
-  const tally = new SnapshotTally(rejoinAfterLeave);
+export function replaySnapshot(text: string, rejoinAfterLeave: boolean): SnapshotReplay {
+  const accumulator = new SnapshotAccumulator(rejoinAfterLeave);
   const unknown: string[] = [];
   for (const line of text.split("\n").slice(0, -1)) {
-    const record = parseRecord(line);
+    const record = parseSnapshotRecord(line);
     if (record === "nothing") continue;
-    if (record !== undefined) tally.add(record);
-    else if (unknown.length < maxReported) unknown.push(line);
+    if (record !== undefined) accumulator.add(record);
+    else if (unknown.length < maxReportedLines) unknown.push(line);
   }
-  const { alive, clock, eventClock, queryClock } = tally;
+  const { alive, clock, eventClock, queryClock } = accumulator;
   return { alive, clock, eventClock, queryClock, unknown };
 }
 
@@ -85,27 +85,27 @@ export function replaySnapshot(text: string, rejoinAfterLeave: boolean): Replay 
 export function compactSnapshot(state: SnapshotState): string {
   const records: SnapshotRecord[] = [];
   for (const [name, address] of state.alive) records.push({ kind: "alive", name, address });
-  for (const kind of clockKinds) records.push({ kind, ltime: state[clocks[kind]] });
-  return records.map((record) => formatRecord(record) ?? "").join("");
+  for (const kind of clockKinds) records.push({ kind, ltime: state[clockFields[kind]] });
+  return records.map((record) => formatSnapshotRecord(record) ?? "").join("");
 }
 
 /** Returns the file size at which the snapshot should be compacted. */
-export function compactionBytes(aliveCount: number): number {
+export function compactionThresholdBytes(aliveCount: number): number {
   return Math.max(131_072, 256 * aliveCount);
 }
 
 /** Parses a name, which may contain spaces, followed by `ip:port` or `[ip]:port`. */
 function parseAlive(rest: string): SnapshotRecord | undefined {
   const space = rest.lastIndexOf(" ");
-  const place = rest.slice(space + 1);
-  const [, bracketed, bare, port] = /^(?:\[([^\]]*)\]|([^:]*)):(\d{1,5})$/.exec(place) ?? [];
+  const hostPort = rest.slice(space + 1);
+  const [, bracketed, bare, port] = /^(?:\[([^\]]*)\]|([^:]*)):(\d{1,5})$/.exec(hostPort) ?? [];
   const ip = parseIp(bracketed ?? bare ?? "");
   if (space < 0 || ip === undefined || Number(port) > 65_535) return undefined;
   return { kind: "alive", name: rest.slice(0, space), address: { ip, port: Number(port) } };
 }
 
 /** Builds a {@link SnapshotState} by applying records one at a time. */
-export class SnapshotTally implements SnapshotState {
+export class SnapshotAccumulator implements SnapshotState {
   /** Bounded by the number of names in the replayed records, or by the number of active members. */
   readonly alive = new Map<string, Address>();
   readonly #rejoinAfterLeave: boolean;
@@ -121,16 +121,16 @@ export class SnapshotTally implements SnapshotState {
     this.#rejoinAfterLeave = rejoinAfterLeave;
     if (state === undefined) return;
     for (const [name, address] of state.alive) this.alive.set(name, address);
-    for (const kind of clockKinds) this[clocks[kind]] = state[clocks[kind]];
+    for (const kind of clockKinds) this[clockFields[kind]] = state[clockFields[kind]];
   }
 
   add(record: SnapshotRecord): void {
     if (record.kind === "alive") this.alive.set(record.name, record.address);
     else if (record.kind === "not-alive") this.alive.delete(record.name);
-    else if (record.kind !== "leave") this[clocks[record.kind]] = record.ltime;
+    else if (record.kind !== "leave") this[clockFields[record.kind]] = record.ltime;
     else if (!this.#rejoinAfterLeave) {
       this.alive.clear();
-      for (const kind of clockKinds) this[clocks[kind]] = 0;
+      for (const kind of clockKinds) this[clockFields[kind]] = 0;
     }
   }
 }

@@ -1,9 +1,9 @@
 import type { SerfContext } from "./context.js";
 
 /** The node statistics that the `info` command reports. */
-export type SerfStats = Readonly<ReturnType<typeof statsOf>>;
+export type SerfStats = Readonly<ReturnType<typeof collectStats>>;
 
-export function statsOf(ctx: SerfContext) {
+export function collectStats(ctx: SerfContext) {
   const { broadcasts, clocks, config, coordinates, membership, swim } = ctx;
   return {
     members: membership.size,
@@ -25,9 +25,9 @@ export function statsOf(ctx: SerfContext) {
  * The current size of each of the node's data structures. Each one's limit is documented at its
  * declaration.
  */
-export type Holdings = Readonly<ReturnType<typeof holdingsOf>>;
+export type ResourceCounts = Readonly<ReturnType<typeof countResources>>;
 
-export function holdingsOf(ctx: SerfContext) {
+export function countResources(ctx: SerfContext) {
   const { coordinates, inbox, memberEvents, membership, queries, swim, timers, userEvents } = ctx;
   const { inquiries, openStreams, pendingAcks, questions } = swim.resourceCounts();
   // List the fields explicitly. The simulator calls this after every step, and object spread is
@@ -48,7 +48,7 @@ export function holdingsOf(ctx: SerfContext) {
     /** Number of outgoing queries that are collecting responses. */
     queriesRunning: queries.running,
     /** Number of incoming queries that are awaiting a response. */
-    queriesOpen: inbox.open,
+    queriesOpen: inbox.pendingCount,
     /** Number of emitted and pending entries in the member event coalescer. */
     namesTold: memberEvents.size,
   };

@@ -9,13 +9,13 @@ import { internBytes } from "../wire/recent-values.js";
 import { decodeAckPayload, decodeSerfMessage, encodeAckPayload } from "../wire/serf-codec.js";
 import type { SerfMessage } from "../wire/serf-messages.js";
 import { handleLeaveIntent } from "./announcements.js";
-import type { BroadcastKind, Broadcasts } from "./broadcasts.js";
+import type { BroadcastKind, BroadcastQueues } from "./broadcasts.js";
 import type { SerfContext } from "./context.js";
 import type { Membership } from "./membership.js";
-import { encodeState, mergeState } from "./merge.js";
+import { encodeLocalState, mergeRemoteState } from "./merge.js";
 import { forwardReply } from "./query-replies.js";
-import { Reclaim } from "./reclaim.js";
-import { encodeOwnTags } from "./tags.js";
+import { NameReclaimer } from "./reclaim.js";
+import { encodeLocalTags } from "./tags.js";
 
 /**
  * Serf's implementation of the SWIM delegate. It dispatches each message to the component that
@@ -23,20 +23,20 @@ import { encodeOwnTags } from "./tags.js";
  */
 export class SwimDelegate implements Delegate {
   readonly membership: Membership;
-  readonly broadcasts: Broadcasts;
+  readonly broadcasts: BroadcastQueues;
   readonly #ctx: SerfContext;
-  readonly #reclaim: Reclaim;
+  readonly #reclaimer: NameReclaimer;
 
   constructor(ctx: SerfContext) {
     this.membership = ctx.membership;
     this.broadcasts = ctx.broadcasts;
     this.#ctx = ctx;
-    this.#reclaim = new Reclaim(ctx);
+    this.#reclaimer = new NameReclaimer(ctx);
   }
 
   meta(): Bytes {
     const { config, own } = this.#ctx;
-    return encodeOwnTags(own.tags, config.delegateVersion);
+    return encodeLocalTags(own.tags, config.delegateVersion);
   }
 
   ackPayload(): Bytes | undefined {
@@ -75,10 +75,10 @@ export class SwimDelegate implements Delegate {
   }
 
   localState(): Bytes {
-    return encodeState(this.#ctx);
+    return encodeLocalState(this.#ctx);
   }
 
-  mergeRemoteState(now: Instant, state: Bytes, join: boolean, ours: boolean): void {
+  mergeRemoteState(now: Instant, state: Bytes, join: boolean, isLocalJoin: boolean): void {
     const { log, own, stateCodec } = this.#ctx;
     const remote = this.#decode(state, stateCodec.decode);
     if (remote === undefined) return;
@@ -86,7 +86,7 @@ export class SwimDelegate implements Delegate {
       log.error({ kind: remote.kind }, "remote state is another message");
       return;
     }
-    mergeState(this.#ctx, now, remote, join && ours && own.joinsIgnoringOld > 0);
+    mergeRemoteState(this.#ctx, now, remote, join && isLocalJoin && own.joinsIgnoringOld > 0);
   }
 
   /**
@@ -95,13 +95,16 @@ export class SwimDelegate implements Delegate {
    */
   handleConflict({ address, name }: SwimMember, claimed: Address): void {
     const { counters, log } = this.#ctx;
-    const [held, other] = [address, claimed].map(formatAddress);
+    const [existingAddress, claimedAddress] = [address, claimed].map(formatAddress);
     counters.conflicts += 1;
-    log.warn({}, `Name conflict for '${name}' both ${held} and ${other} are claiming`);
+    log.warn(
+      {},
+      `Name conflict for '${name}' both ${existingAddress} and ${claimedAddress} are claiming`,
+    );
   }
 
-  handleLocalNameConflict(now: Instant, rival: LocalNameConflict): void {
-    this.#reclaim.handleRival(now, rival);
+  handleLocalNameConflict(now: Instant, conflict: LocalNameConflict): void {
+    this.#reclaimer.handleConflict(now, conflict);
   }
 
   /**

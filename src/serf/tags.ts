@@ -7,7 +7,7 @@ import { encodeTags } from "../wire/serf-codec.js";
  * Encodes the local tags as node metadata. Throws {@link OperatorError} if they exceed the size
  * limit.
  */
-export function encodeOwnTags(tags: ReadonlyMap<string, string>, delegateVersion: number): Bytes {
+export function encodeLocalTags(tags: ReadonlyMap<string, string>, delegateVersion: number): Bytes {
   const meta = encodeTags(tags, delegateVersion);
   if (meta.length > maxMetaBytes) {
     throw new OperatorError(`Encoded length of tags exceeds limit of ${maxMetaBytes} bytes`);
@@ -16,11 +16,8 @@ export function encodeOwnTags(tags: ReadonlyMap<string, string>, delegateVersion
 }
 
 /** Returns true if both maps contain the same tags, regardless of order. */
-export function sameTags(
-  one: ReadonlyMap<string, string>,
-  other: ReadonlyMap<string, string>,
-): boolean {
-  if (one.size !== other.size) return false;
-  for (const [name, value] of one) if (other.get(name) !== value) return false;
+export function sameTags(a: ReadonlyMap<string, string>, b: ReadonlyMap<string, string>): boolean {
+  if (a.size !== b.size) return false;
+  for (const [name, value] of a) if (b.get(name) !== value) return false;
   return true;
 }

@@ -6,12 +6,12 @@ import { encodeSerfMessage } from "../wire/serf-codec.js";
 import type { EventSlot, UserEventMessage } from "../wire/serf-messages.js";
 import { decodeText, encodeText } from "../wire/text.js";
 import type { SerfBaseContext } from "./base-context.js";
-import type { Broadcasts } from "./broadcasts.js";
+import type { BroadcastQueues } from "./broadcasts.js";
 import type { UserEvent } from "./events.js";
 import { type CoalescePeriods, CoalesceWindow } from "./member-events.js";
-import { noteDropped, RecentTimes } from "./recent-times.js";
+import { DedupBuffer, recordDropped } from "./recent-times.js";
 
-type UserEventNeeds = SerfBaseContext & { readonly broadcasts: Broadcasts };
+type UserEventDeps = SerfBaseContext & { readonly broadcasts: BroadcastQueues };
 
 /**
  * Hard limit on the size of a user event, regardless of configuration (Serf's UserEventSizeLimit).
@@ -29,46 +29,50 @@ const capacityBytes = 8 * 1_048_576;
  * old once it has seen 512 newer ones, so at a few hundred events per second it drops those that
  * gossip delivers late.
  */
-const memory = 8;
+const dedupWindowMult = 8;
 
 /**
  * Fixed cost added to each event's size. It keeps the number of buffered events below what peers
  * accept.
  */
-const entryBytes = 128;
+const entryOverheadBytes = 128;
 
 /** Number of pending events at which the coalescing window is flushed early. */
 const maxPending = 4_096;
 
 /** Sends and receives user events. Each event is delivered and rebroadcast at most once. */
 export class UserEvents {
-  readonly #ctx: UserEventNeeds;
-  readonly recent: RecentTimes<EventSlot["events"][number]>;
-  readonly coalescer: UserCoalescer;
+  readonly #ctx: UserEventDeps;
+  readonly recent: DedupBuffer<EventSlot["events"][number]>;
+  readonly coalescer: UserEventCoalescer;
 
-  constructor(ctx: UserEventNeeds) {
+  constructor(ctx: UserEventDeps) {
     this.#ctx = ctx;
     const { clocks, config, emit, timers } = ctx;
     const { userCoalescePeriod: coalesce, userQuiescentPeriod: quiescent } = config;
-    this.coalescer = new UserCoalescer(timers, { coalesce, quiescent }, emit);
-    this.recent = new RecentTimes(clocks.event, memory * config.eventBuffer, capacityBytes);
+    this.coalescer = new UserEventCoalescer(timers, { coalesce, quiescent }, emit);
+    this.recent = new DedupBuffer(
+      clocks.event,
+      dedupWindowMult * config.eventBuffer,
+      capacityBytes,
+    );
   }
 
   /**
    * Broadcasts a user event to all members, including the local node. Throws {@link OperatorError}
    * if it is too large.
    */
-  originate(now: Instant, name: string, payload: Bytes, coalesce: boolean): void {
+  send(now: Instant, name: string, payload: Bytes, coalesce: boolean): void {
     const { clocks, config } = this.#ctx;
     const limit = config.userEventSizeLimit;
-    const tooLong = `user event exceeds configured limit of ${limit} bytes`;
+    const sizeError = `user event exceeds configured limit of ${limit} bytes`;
     if (encodeText(name).length + payload.length > limit) {
-      throw new OperatorError(`${tooLong} before encoding`);
+      throw new OperatorError(`${sizeError} before encoding`);
     }
     const ltime = clocks.event.time;
     const message: UserEventMessage = { kind: "user-event", ltime, name, payload, coalesce };
     const encoded = encodeSerfMessage(message);
-    if (encoded.length > limit) throw new OperatorError(`encoded ${tooLong} after encoding`);
+    if (encoded.length > limit) throw new OperatorError(`encoded ${sizeError} after encoding`);
     this.handle(now, message);
     this.#ctx.broadcasts.add("event", encoded);
   }
@@ -80,11 +84,11 @@ export class UserEvents {
     clocks.event.witness(ltime);
     const payload = message.payload === undefined ? undefined : Uint8Array.from(message.payload);
     const encodedName = encodeText(name);
-    const weight = entryBytes + encodedName.length + (payload?.length ?? 0);
-    const identity = `${name.length}:${name}${decodeText(payload ?? emptyBytes)}`;
-    const novelty = this.recent.add(ltime, identity, weight, { name, payload });
-    if (novelty !== "new") {
-      noteDropped(this.#ctx, "event", message, novelty);
+    const weight = entryOverheadBytes + encodedName.length + (payload?.length ?? 0);
+    const key = `${name.length}:${name}${decodeText(payload ?? emptyBytes)}`;
+    const dedupResult = this.recent.add(ltime, key, weight, { name, payload });
+    if (dedupResult !== "new") {
+      recordDropped(this.#ctx, "event", message, dedupResult);
       return false;
     }
     counters.userEvents += 1;
@@ -113,7 +117,7 @@ export class UserEvents {
  * Coalesces user events by name, keeping only those with the highest Lamport time in each window.
  * Events that do not allow coalescing are emitted immediately.
  */
-export class UserCoalescer {
+export class UserEventCoalescer {
   readonly #window: CoalesceWindow;
   readonly #emit: (event: UserEvent) => void;
   /**
@@ -124,7 +128,7 @@ export class UserCoalescer {
   #count = 0;
 
   constructor(timers: Timers, periods: CoalescePeriods, emit: (event: UserEvent) => void) {
-    this.#window = new CoalesceWindow(timers, periods, () => this.#tell());
+    this.#window = new CoalesceWindow(timers, periods, () => this.#flushPending());
     this.#emit = emit;
   }
 
@@ -133,13 +137,13 @@ export class UserCoalescer {
       this.#emit(event);
       return;
     }
-    const waiting = this.#pending.get(event.name) ?? [];
-    const ltime = waiting[0]?.ltime ?? -1;
+    const queued = this.#pending.get(event.name) ?? [];
+    const ltime = queued[0]?.ltime ?? -1;
     if (event.ltime > ltime) {
       this.#pending.set(event.name, [event]);
-      this.#count += 1 - waiting.length;
+      this.#count += 1 - queued.length;
     } else if (event.ltime === ltime) {
-      waiting.push(event);
+      queued.push(event);
       this.#count += 1;
     }
     this.#window.extend(now);
@@ -151,7 +155,7 @@ export class UserCoalescer {
     this.#window.close(now);
   }
 
-  #tell(): void {
+  #flushPending(): void {
     const events = [...this.#pending.values()].flat();
     this.#pending.clear();
     this.#count = 0;

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Broadcasts } from "../../src/serf/broadcasts.js";
+import { BroadcastQueues } from "../../src/serf/broadcasts.js";
 import { SerfCounters } from "../../src/serf/counters.js";
 import type { Members } from "../../src/swim/members.js";
 import { Keyring } from "../../src/wire/keyring.js";
@@ -9,14 +9,14 @@ import { serfParts } from "../support/serf-parts.js";
 class Fixture {
   readonly log = new RecordedLog();
   readonly counters = new SerfCounters();
-  readonly broadcasts: Broadcasts;
+  readonly broadcasts: BroadcastQueues;
 
   constructor(population = 1, keyring?: Keyring) {
     const { counters, log } = this;
     const membership = { size: population };
     const swim = { members: { activeCount: 1 } as Members, notifyBroadcast() {} };
     const config = { keyring };
-    this.broadcasts = new Broadcasts(serfParts({ config, counters, log, membership, swim }));
+    this.broadcasts = new BroadcastQueues(serfParts({ config, counters, log, membership, swim }));
   }
 
   take(budget: number): number[] {

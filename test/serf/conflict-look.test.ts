@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { type Address, formatAddress, sameAddress } from "../../src/base/address.js";
-import { InternalQueries } from "../../src/serf/internal-queries.js";
+import { InternalQueryHandler } from "../../src/serf/internal-queries.js";
 import type { QueryMessage } from "../../src/wire/serf-messages.js";
 import { memberOf } from "../support/members.js";
 import { serfParts } from "../support/serf-parts.js";
@@ -48,7 +48,9 @@ function look(query: QueryMessage, there: readonly Address[], inquires = true) {
       pushPull: (_now, at) => void exchanged.push(formatAddress(at)),
     },
   });
-  new InternalQueries(parts).look(0, query, (at) => answers.push(at && formatAddress(at)));
+  new InternalQueryHandler(parts).verifyClaimant(0, query, (at) =>
+    answers.push(at && formatAddress(at)),
+  );
   return { asked: asked.length, exchanged, answers };
 }
 

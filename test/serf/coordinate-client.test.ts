@@ -6,8 +6,8 @@ import { SeededRandom } from "../../src/base/random.js";
 import {
   type Coordinate,
   CoordinateClient,
-  freshCoordinate,
-  isPlausible,
+  createCoordinate,
+  isValidCoordinate,
 } from "../../src/serf/coordinate.js";
 
 interface Recorded {
@@ -49,7 +49,7 @@ test("reproduces the coordinates of a stock Serf client bit for bit", () => {
 });
 
 function elsewhere(parts: Partial<Coordinate> = {}): Coordinate {
-  return { ...freshCoordinate(), vec: [0.01, 0, 0, 0, 0, 0, 0, 0], ...parts };
+  return { ...createCoordinate(), vec: [0.01, 0, 0, 0, 0, 0, 0, 0], ...parts };
 }
 
 /** Returns a client that has already processed ten RTT samples. */
@@ -84,7 +84,7 @@ describe("invalid observations", () => {
     const before = client.coordinate;
     client.update("a", other, 12);
     expect(client.coordinate).toBe(before);
-    expect(client.known("a")).toEqual(elsewhere());
+    expect(client.getCoordinate("a")).toEqual(elsewhere());
     expect(client.counters).toEqual({ rejected: 1, zeroRtt: 0, resets: 0 });
   });
 
@@ -107,7 +107,7 @@ test("accepts a zero RTT and counts it", () => {
 
 test("pushes coincident coordinates apart in a random direction", () => {
   const client = new CoordinateClient("self", new SeededRandom(1));
-  client.update("a", freshCoordinate(), 10);
+  client.update("a", createCoordinate(), 10);
   expect(Math.hypot(...client.coordinate.vec)).toBeGreaterThan(0);
 });
 
@@ -132,7 +132,7 @@ test("keeps the local coordinate valid for arbitrary peer input", () => {
       const client = new CoordinateClient("self", new SeededRandom(1));
       for (const { rtt, ...other } of updates) {
         client.update("a", other, rtt);
-        expect(isPlausible(client.coordinate)).toBe(true);
+        expect(isValidCoordinate(client.coordinate)).toBe(true);
       }
     }),
   );
@@ -140,12 +140,12 @@ test("keeps the local coordinate valid for arbitrary peer input", () => {
 
 test("estimates the RTT between two members from their latest coordinates", () => {
   const client = new CoordinateClient("self", new SeededRandom(1));
-  expect(client.known("self")).toEqual(freshCoordinate());
+  expect(client.getCoordinate("self")).toEqual(createCoordinate());
   client.update("a", elsewhere({ vec: [0.01, 0, 0, 0, 0, 0, 0, 0] }), 10);
   client.update("b", elsewhere({ vec: [0.04, 0, 0, 0, 0, 0, 0, 0] }), 40);
   expect(client.rtt("a", "b")).toBeCloseTo(30.02, 5);
-  expect(client.known("self")).toEqual(client.coordinate);
+  expect(client.getCoordinate("self")).toEqual(client.coordinate);
   expect(client.rtt("a", "stranger")).toBeUndefined();
-  client.forget("a");
+  client.forgetNode("a");
   expect(client.rtt("a", "b")).toBeUndefined();
 });

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import type { Bytes } from "../../src/base/units.js";
 import type { SerfContext } from "../../src/serf/context.js";
-import { changeKeys, listKeys } from "../../src/serf/key-answers.js";
+import { handleKeyChange, handleListKeys } from "../../src/serf/key-answers.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { decodeSerfMessage, encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { KeyResponse } from "../../src/wire/serf-messages.js";
@@ -52,7 +52,7 @@ function decode(answer: Bytes | undefined): KeyResponse {
 describe("handleKeyChange", () => {
   test("handles a recorded Serf request and responds with the same bytes as Serf", () => {
     const { parts, keyring } = holderOf([oldKey]);
-    expect(hex(changeKeys(parts, "install", unhex(vector("key_request"))))).toBe(
+    expect(hex(handleKeyChange(parts, "install", unhex(vector("key_request"))))).toBe(
       vector("key_response_ok"),
     );
     expect(keyring.keys()[1]).toEqual(Uint8Array.from(Buffer.from("0123456789abcdef")));
@@ -60,9 +60,9 @@ describe("handleKeyChange", () => {
 
   test("saves the keyring after each change, primary key first", () => {
     const { parts, saved } = holderOf([oldKey]);
-    changeKeys(parts, "install", request(newKey));
-    changeKeys(parts, "use", request(newKey));
-    changeKeys(parts, "remove", request(oldKey));
+    handleKeyChange(parts, "install", request(newKey));
+    handleKeyChange(parts, "use", request(newKey));
+    handleKeyChange(parts, "remove", request(oldKey));
     expect(saved).toEqual([[oldKey, newKey], [newKey, oldKey], [newKey]]);
   });
 
@@ -73,7 +73,7 @@ describe("handleKeyChange", () => {
   ] as const)("rolls back $change if the keyring cannot be saved", ({ change, key, text }) => {
     const fault = "Failed to write keyring file: open /etc/keys: permission denied";
     const { parts, keyring, log } = holderOf([oldKey, newKey], fault);
-    const answer = decode(changeKeys(parts, change, request(key)));
+    const answer = decode(handleKeyChange(parts, change, request(key)));
     expect(answer).toMatchObject({ result: false, message: fault });
     expect(keyring.keys()).toEqual([oldKey, newKey]);
     expect(log.at("error")).toEqual([`${text}: ${fault}`]);
@@ -82,7 +82,7 @@ describe("handleKeyChange", () => {
   test("does not save the keyring if the key is invalid", () => {
     const { parts, saved } = holderOf([oldKey]);
     for (const key of [keyOf(1, 15), undefined]) {
-      const { result, message } = decode(changeKeys(parts, "install", request(key)));
+      const { result, message } = decode(handleKeyChange(parts, "install", request(key)));
       expect([result, message]).toEqual([false, "key size must be 16, 24 or 32 bytes"]);
     }
     expect(saved).toEqual([]);
@@ -94,14 +94,18 @@ describe("handleKeyChange", () => {
       throw new RangeError("ours");
     };
     const parts = serfParts({ config: { keyring }, saveKeyring: save });
-    expect(() => changeKeys(parts, "install", request(newKey))).toThrow(RangeError);
+    expect(() => handleKeyChange(parts, "install", request(newKey))).toThrow(RangeError);
   });
 
   test.for([undefined, "", "07", "0781a34b6579", "06c0", "ff"])(
     "rejects the undecodable request %s",
     (payload) => {
       const { parts, keyring, log } = holderOf([oldKey]);
-      const answer = changeKeys(parts, "install", payload === undefined ? payload : unhex(payload));
+      const answer = handleKeyChange(
+        parts,
+        "install",
+        payload === undefined ? payload : unhex(payload),
+      );
       expect(decode(answer)).toMatchObject({
         result: false,
         message: "Failed to decode key request",
@@ -120,12 +124,14 @@ describe("handleListKeys", () => {
 
   test("responds with the same bytes as Serf", () => {
     const { parts } = holderOf([Uint8Array.from(Buffer.from("0123456789abcdef"))]);
-    expect(hex(listKeys(parts, () => true) ?? new Uint8Array(0))).toBe(vector("key_response_list"));
+    expect(hex(handleListKeys(parts, () => true) ?? new Uint8Array(0))).toBe(
+      vector("key_response_list"),
+    );
   });
 
   test("lists all keys in order and identifies the primary", () => {
     const { parts } = holderOf([newKey, oldKey, keyOf(3, 32)]);
-    expect(decode(listKeys(parts, () => true))).toEqual({
+    expect(decode(handleListKeys(parts, () => true))).toEqual({
       kind: "key-response",
       result: true,
       message: "",
@@ -140,7 +146,7 @@ describe("handleListKeys", () => {
   ])("truncates the list to fit and says so, given $what", ({ count, size }) => {
     const ring = Array.from({ length: count }, (_, index) => keyOf(index, size));
     const { parts, log } = holderOf(ring);
-    const answer = decode(listKeys(parts, fitsIn(950)));
+    const answer = decode(handleListKeys(parts, fitsIn(950)));
     const shown = answer.keys ?? [];
     const message = `truncated key list response, showing first ${shown.length} of ${count} keys`;
     expect(answer).toMatchObject({ result: true, message, primaryKey: base64(keyOf(0, size)) });
@@ -158,7 +164,7 @@ describe("handleListKeys", () => {
   test("starts truncating at the number of minimum-size keys that could fit", () => {
     const ring = Array.from({ length: 60 }, (_, index) => keyOf(index));
     let first = 0;
-    listKeys(holderOf(ring).parts, (answer) => {
+    handleListKeys(holderOf(ring).parts, (answer) => {
       const { keys = [] } = decode(answer);
       if (keys.length < ring.length) first ||= keys.length;
       return false;
@@ -168,7 +174,7 @@ describe("handleListKeys", () => {
 
   test("sends no response if not even one key fits", () => {
     const { parts, log } = holderOf([oldKey, newKey]);
-    expect(listKeys(parts, () => false)).toBeUndefined();
+    expect(handleListKeys(parts, () => false)).toBeUndefined();
     expect(log.at("error")).toEqual(["Failed to truncate response so that it fits into message"]);
   });
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { LamportClock, successor } from "../../src/serf/lamport.js";
+import { LamportClock, nextLamportTime } from "../../src/serf/lamport.js";
 
 test("starts at 1 and advances when it witnesses its own time", () => {
   const clock = new LamportClock();
@@ -26,5 +26,5 @@ test("saturates at MAX_SAFE_INTEGER", () => {
   clock.witness(Number.MAX_SAFE_INTEGER);
   clock.witness(clock.time);
   expect(clock.time).toBe(Number.MAX_SAFE_INTEGER);
-  expect(successor(Number.MAX_SAFE_INTEGER)).toBe(Number.MAX_SAFE_INTEGER);
+  expect(nextLamportTime(Number.MAX_SAFE_INTEGER)).toBe(Number.MAX_SAFE_INTEGER);
 });

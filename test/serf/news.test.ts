@@ -8,7 +8,7 @@ function watched(names: readonly string[]) {
   let noted = 0;
   const a = cluster.add("a", {
     isolation: true,
-    noteChange: () => {
+    onMembersChanged: () => {
       noted += 1;
     },
   });
@@ -42,11 +42,11 @@ test("notifies of a suspicion and of the failure before the member-failed event 
   const { a, cluster, news, node, until } = watched(["b", "c", "d"]);
   news();
   cluster.crash(node("c"));
-  until(() => a.serf.suspects("c"));
+  until(() => a.serf.isSuspected("c"));
   expect(a.view.c).toBe("alive");
   expect(news()).toBe(1);
   until(() => a.view.c === "failed");
-  expect(a.serf.suspects("c")).toBe(false);
+  expect(a.serf.isSuspected("c")).toBe(false);
   expect(news()).toBe(1);
   expect(a.told.some((line) => line.startsWith("member-failed"))).toBe(false);
 });
@@ -54,10 +54,10 @@ test("notifies of a suspicion and of the failure before the member-failed event 
 test("notifies when a suspicion is refuted", () => {
   const { a, cluster, news, node, until } = watched(["b", "c", "d"]);
   cluster.pause(node("c"));
-  until(() => a.serf.suspects("c"));
+  until(() => a.serf.isSuspected("c"));
   news();
   cluster.resume(node("c"));
-  until(() => !a.serf.suspects("c"));
+  until(() => !a.serf.isSuspected("c"));
   expect(a.view.c).toBe("alive");
   expect(news()).toBe(1);
 });
@@ -84,7 +84,7 @@ test("reports isolation and exposes no suspicions when no packets arrive", () =>
   news();
   cluster.silence(a);
   expect(until(() => a.serf.health(cluster.now).isolated)).toBeLessThan(seconds(6));
-  expect(["b", "c", "d"].filter((name) => a.serf.suspects(name))).toEqual([]);
+  expect(["b", "c", "d"].filter((name) => a.serf.isSuspected(name))).toEqual([]);
   expect(news()).toBe(0);
   cluster.heal(a);
   until(() => !a.serf.health(cluster.now).isolated);

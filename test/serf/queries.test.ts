@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { seconds } from "../../src/base/units.js";
-import type { QueryQuestion } from "../../src/serf/queries.js";
+import type { QueryParams } from "../../src/serf/queries.js";
 import type { QueryResponse } from "../../src/wire/serf-messages.js";
 import { Asked, answer, ask, question } from "../support/asked.js";
 import { LoneSerf } from "../support/lone-serf.js";
@@ -77,7 +77,7 @@ describe("queries in a cluster", () => {
     expect(asked.done).toEqual([ended]);
   });
 
-  test.for<{ what: string; parts: Partial<QueryQuestion>; acks: string[] }>([
+  test.for<{ what: string; parts: Partial<QueryParams>; acks: string[] }>([
     { what: "named members", parts: { filterNodes: ["a", "c", "nobody"] }, acks: ["a", "c"] },
     { what: "a tag", parts: { filterTags: new Map([["role", "b"]]) }, acks: ["a", "b", "c"] },
     { what: "a tag's end", parts: { filterTags: new Map([["role", "-b$"]]) }, acks: ["b"] },
@@ -198,7 +198,7 @@ describe("reserved query names", () => {
 });
 
 /** Starts a query on a single node and returns a valid response to it. */
-function asking(parts: Partial<QueryQuestion> = {}): {
+function asking(parts: Partial<QueryParams> = {}): {
   lone: LoneSerf;
   asked: ReturnType<typeof ask>;
   reply: QueryResponse;

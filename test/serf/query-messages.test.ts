@@ -4,7 +4,7 @@ import { TimerQueue } from "../../src/base/timers.js";
 import type { Bytes } from "../../src/base/units.js";
 import type { SerfConfig } from "../../src/serf/config.js";
 import { LamportClock } from "../../src/serf/lamport.js";
-import { Queries } from "../../src/serf/queries.js";
+import { QueryManager } from "../../src/serf/queries.js";
 import { profiles } from "../../src/swim/config.js";
 import type { SwimMember } from "../../src/swim/member.js";
 import type { Members } from "../../src/swim/members.js";
@@ -31,7 +31,7 @@ class Asker {
   readonly timers = new TimerQueue();
   readonly heard: QueryMessage[] = [];
   readonly broadcast: Bytes[] = [];
-  readonly queries: Queries;
+  readonly queries: QueryManager;
 
   constructor({ config = {}, id = 7, ltime = 1, members = 1 }: Setup = {}) {
     const clock = new LamportClock();
@@ -53,7 +53,7 @@ class Asker {
       },
       broadcasts: { add: (_kind, encoded) => void this.broadcast.push(encoded) },
     });
-    this.queries = new Queries(parts);
+    this.queries = new QueryManager(parts);
   }
 
   start(parts: Parameters<typeof question>[0] = {}): Asked {

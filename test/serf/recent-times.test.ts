@@ -1,12 +1,12 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { LamportClock } from "../../src/serf/lamport.js";
-import { type Novelty, RecentTimes } from "../../src/serf/recent-times.js";
+import { DedupBuffer, type DedupResult } from "../../src/serf/recent-times.js";
 
 function remembering({ length = 8, capacity = 1_000 } = {}) {
   const clock = new LamportClock();
-  const recent = new RecentTimes<string>(clock, length, capacity);
-  const hear = (ltime: number, identity: string, weight = 1): Novelty => {
+  const recent = new DedupBuffer<string>(clock, length, capacity);
+  const hear = (ltime: number, identity: string, weight = 1): DedupResult => {
     clock.witness(ltime);
     return recent.add(ltime, identity, weight, identity);
   };

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
 import { type Instant, minutes, seconds } from "../../src/base/units.js";
-import type { SeedPlan, SeedSource } from "../../src/serf/seeds.js";
-import { pauseOf, type SeedSearch } from "../../src/serf/seeds.js";
+import type { SeedOptions, SeedSource } from "../../src/serf/seeds.js";
+import { type SeedRetryState, seedRetryDelay } from "../../src/serf/seeds.js";
 import { World, type WorldNode } from "../../src/sim/engine/world.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
@@ -24,7 +24,7 @@ class Bench {
     const text = nodes.map(({ name }) => name).join();
     return {
       text,
-      find: (now, done) => {
+      resolve: (now, done) => {
         this.asked.push(now);
         done(
           now,
@@ -34,12 +34,12 @@ class Bench {
     };
   }
 
-  start(node: WorldNode, plan: Partial<SeedPlan>): void {
+  start(node: WorldNode, plan: Partial<SeedOptions>): void {
     const process = this.world.start(node);
     process.feed((at) =>
       process.serf.joinSeeds(at, {
-        awaited: [],
-        others: [],
+        required: [],
+        optional: [],
         replay: false,
         interval,
         maxRetries: 0,
@@ -59,12 +59,12 @@ class Bench {
   }
 }
 
-const silentSource: SeedSource = { text: "silent.example", find: () => {} };
+const silentSource: SeedSource = { text: "silent.example", resolve: () => {} };
 
 test("retries an unreachable seed immediately, then backs off to once per interval", () => {
   const bench = new Bench();
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
-  bench.start(me, { awaited: [bench.sourceOf(seed)] });
+  bench.start(me, { required: [bench.sourceOf(seed)] });
   bench.world.run(minutes(30));
   const pauses = bench.asked.slice(1).map((at, index) => at - (bench.asked[index] ?? 0));
   expect(bench.asked[0]).toBe(0);
@@ -80,7 +80,7 @@ test("joins within a second of a late seed starting", () => {
   const bench = new Bench();
   const seed = bench.world.add("seed");
   const web = bench.world.add("web");
-  bench.start(web, { awaited: [bench.sourceOf(seed)] });
+  bench.start(web, { required: [bench.sourceOf(seed)] });
   bench.world.run(seconds(2));
   bench.start(seed, {});
   bench.world.run(seconds(1));
@@ -91,7 +91,7 @@ test("joins within a second of a late seed starting", () => {
 test("gives up once after maxRetries intervals", () => {
   const bench = new Bench();
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
-  bench.start(me, { awaited: [bench.sourceOf(seed)], maxRetries: 2 });
+  bench.start(me, { required: [bench.sourceOf(seed)], maxRetries: 2 });
   bench.world.run(minutes(10));
   expect(bench.gaveUp).toHaveLength(1);
   expect(bench.gaveUp[0]).toBeGreaterThanOrEqual(2 * interval);
@@ -104,7 +104,11 @@ test("gives up if only optional seeds are reachable", () => {
   const [me, seed, other] = ["me", "seed", "other"].map((name) => bench.world.add(name));
   if (me === undefined || seed === undefined || other === undefined) return expect.unreachable();
   bench.start(other, {});
-  const plan = { awaited: [bench.sourceOf(seed)], others: [bench.sourceOf(other)], maxRetries: 1 };
+  const plan = {
+    required: [bench.sourceOf(seed)],
+    optional: [bench.sourceOf(other)],
+    maxRetries: 1,
+  };
   bench.start(me, plan);
   bench.world.run(minutes(2));
   expect(bench.sees(me)).toEqual(["me", "other"]);
@@ -115,7 +119,7 @@ test("joins other seeds while one source never resolves", () => {
   const bench = new Bench();
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
   bench.start(seed, {});
-  bench.start(me, { awaited: [silentSource, bench.sourceOf(seed)] });
+  bench.start(me, { required: [silentSource, bench.sourceOf(seed)] });
   bench.world.run(seconds(1));
   expect(bench.sees(me)).toEqual(["me", "seed"]);
 });
@@ -124,12 +128,12 @@ test("logs a failing source and retries it", () => {
   const bench = new Bench();
   const failing: SeedSource = {
     text: "x",
-    find: (now, done) => {
+    resolve: (now, done) => {
       bench.asked.push(now);
       done(now, "lookup x: no such host");
     },
   };
-  bench.start(bench.world.add("me"), { awaited: [failing] });
+  bench.start(bench.world.add("me"), { required: [failing] });
   bench.world.run(seconds(2));
   expect(bench.log.at("warn")).toEqual([
     expect.stringMatching(/^Join failed: lookup x: no such host, retrying in \d+ms$/),
@@ -140,7 +144,7 @@ test("logs a failing source and retries it", () => {
 test("counts a self-join as success but keeps trying the other seeds", () => {
   const bench = new Bench();
   const [me, other] = [bench.world.add("me"), bench.world.add("other")];
-  bench.start(me, { awaited: [bench.sourceOf(me, other)] });
+  bench.start(me, { required: [bench.sourceOf(me, other)] });
   bench.world.run(100);
   expect(bench.log.at("info").at(-1)).toBe("Join completed. Synced with 1 initial agents");
   expect(bench.contacts).toBe(1);
@@ -152,7 +156,7 @@ test("counts a self-join as success but keeps trying the other seeds", () => {
 test("stops retrying after a leave", () => {
   const bench = new Bench();
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
-  bench.start(me, { awaited: [bench.sourceOf(seed)], maxRetries: 1 });
+  bench.start(me, { required: [bench.sourceOf(seed)], maxRetries: 1 });
   const { process } = me;
   if (process !== undefined) process.feed((at) => process.serf.leave(at, () => {}));
   const before = bench.asked.length;
@@ -165,13 +169,19 @@ test("stops retrying after a leave", () => {
  * Returns the cluster-wide rate of join attempts when all members have been missing the same seed
  * for a long time.
  */
-function callsPerSecond(searching: number, changes: Partial<SeedSearch> = {}): number {
+function callsPerSecond(searching: number, changes: Partial<SeedRetryState> = {}): number {
   const random = new SeededRandom(1);
-  const base = { missingFor: minutes(60), interval, searching, isAlone: false, cost: 1 };
+  const base = {
+    missingFor: minutes(60),
+    interval,
+    clusterSize: searching,
+    isAlone: false,
+    cost: 1,
+  };
   let pauses = 0;
   const draws = 5_000;
   for (let draw = 0; draw < draws; draw += 1) {
-    pauses += pauseOf({ ...base, ...changes, chance: random.next() });
+    pauses += seedRetryDelay({ ...base, ...changes, jitter: random.next() });
   }
   return (searching * seconds(1)) / (pauses / draws);
 }
@@ -193,8 +203,8 @@ test("still joins other seeds if one source resolves to 10,000 addresses", () =>
     ip: Uint8Array.of(10, 9, index >> 8, index & 0xff),
     port: 7946,
   }));
-  const many: SeedSource = { text: "many.example", find: (now, done) => done(now, nobody) };
-  bench.start(me, { awaited: [many], others: [bench.sourceOf(seed)] });
+  const many: SeedSource = { text: "many.example", resolve: (now, done) => done(now, nobody) };
+  bench.start(me, { required: [many], optional: [bench.sourceOf(seed)] });
   bench.world.run(seconds(5));
   expect(bench.sees(me)).toEqual(["me", "seed"]);
 });

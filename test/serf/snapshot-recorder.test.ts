@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { formatRecord } from "../../src/serf/snapshot.js";
+import { formatSnapshotRecord } from "../../src/serf/snapshot.js";
 import { profiles } from "../../src/swim/config.js";
 import { encodeFilter } from "../../src/wire/serf-codec.js";
 import { LoneSerf, peerAddress, remoteState } from "../support/lone-serf.js";
@@ -9,7 +9,7 @@ const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));
 
 /** Returns the snapshot lines recorded since the last call. */
 function takeLines({ node }: LoneSerf): string[] {
-  return node.records.splice(0).map((record) => formatRecord(record)?.trimEnd() ?? "");
+  return node.records.splice(0).map((record) => formatSnapshotRecord(record)?.trimEnd() ?? "");
 }
 
 function recording(): LoneSerf {

@@ -3,14 +3,14 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
 import {
-  compactionBytes,
+  compactionThresholdBytes,
   compactSnapshot,
-  formatRecord,
-  parseRecord,
+  formatSnapshotRecord,
+  parseSnapshotRecord,
   replaySnapshot,
   type SnapshotRecord,
 } from "../../src/serf/snapshot.js";
-import { snapshotRecordOf } from "../../src/serf/snapshot-recorder.js";
+import { toSnapshotRecord } from "../../src/serf/snapshot-recorder.js";
 import { memberOf } from "../support/members.js";
 
 const recorded = JSON.parse(
@@ -54,9 +54,9 @@ test("keeps the state before a leave if rejoinAfterLeave is set", () => {
 
 test("formats records exactly like a real Serf agent", () => {
   for (const line of recorded.lines) {
-    const record = parseRecord(line);
+    const record = parseSnapshotRecord(line);
     if (record === undefined || record === "nothing") throw new Error(`unreadable: ${line}`);
-    expect(formatRecord(record)).toBe(`${line}\n`);
+    expect(formatSnapshotRecord(record)).toBe(`${line}\n`);
   }
 });
 
@@ -108,14 +108,16 @@ test.for([
   { kind: "member-update", line: undefined },
   { kind: "member-reap", line: undefined },
 ] as const)("formats $kind as $line", ({ kind, line }) => {
-  const record = snapshotRecordOf(kind, memberOf("a"));
-  expect(record && formatRecord(record)).toBe(line);
+  const record = toSnapshotRecord(kind, memberOf("a"));
+  expect(record && formatSnapshotRecord(record)).toBe(line);
 });
 
 test("does not write a name that contains a newline", () => {
   const name = "a\nleave";
-  expect(formatRecord({ kind: "not-alive", name })).toBeUndefined();
-  expect(formatRecord({ kind: "alive", name, address: memberOf("a").address })).toBeUndefined();
+  expect(formatSnapshotRecord({ kind: "not-alive", name })).toBeUndefined();
+  expect(
+    formatSnapshotRecord({ kind: "alive", name, address: memberOf("a").address }),
+  ).toBeUndefined();
 });
 
 test.for([
@@ -123,7 +125,7 @@ test.for([
   { alive: 512, bytes: 131_072 },
   { alive: 513, bytes: 131_328 },
 ])("with $alive members, compacts above $bytes bytes", ({ alive, bytes }) => {
-  expect(compactionBytes(alive)).toBe(bytes);
+  expect(compactionThresholdBytes(alive)).toBe(bytes);
 });
 
 const name = fc.string({ unit: "grapheme" }).filter((text) => !text.includes("\n"));
@@ -141,9 +143,9 @@ const record: fc.Arbitrary<SnapshotRecord> = fc.oneof(
 test("round-trips any record", () => {
   fc.assert(
     fc.property(record, (one) => {
-      const line = formatRecord(one);
+      const line = formatSnapshotRecord(one);
       expect(line?.endsWith("\n")).toBe(true);
-      expect(parseRecord(line?.slice(0, -1) ?? "")).toEqual(one);
+      expect(parseSnapshotRecord(line?.slice(0, -1) ?? "")).toEqual(one);
     }),
   );
 });
@@ -151,7 +153,7 @@ test("round-trips any record", () => {
 test("replays a compacted snapshot to the same state", () => {
   fc.assert(
     fc.property(fc.array(record), (records) => {
-      const text = records.map((one) => formatRecord(one)).join("");
+      const text = records.map((one) => formatSnapshotRecord(one)).join("");
       const state = replaySnapshot(text, false);
       expect(replaySnapshot(compactSnapshot(state), false)).toEqual(state);
     }),

@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { encodeOwnTags, sameTags } from "../../src/serf/tags.js";
+import { encodeLocalTags, sameTags } from "../../src/serf/tags.js";
 import { decodeTags } from "../../src/wire/serf-codec.js";
 
 /** The encoding adds 7 bytes: the magic byte, the map header, the key `k` and a raw16 header. */
 const longestValue = 512 - 7;
 
 test("accepts tags of 512 encoded bytes and rejects 513", () => {
-  expect(encodeOwnTags(new Map([["k", "v".repeat(longestValue)]]), 5)).toHaveLength(512);
-  expect(() => encodeOwnTags(new Map([["k", "v".repeat(longestValue + 1)]]), 5)).toThrow(
+  expect(encodeLocalTags(new Map([["k", "v".repeat(longestValue)]]), 5)).toHaveLength(512);
+  expect(() => encodeLocalTags(new Map([["k", "v".repeat(longestValue + 1)]]), 5)).toThrow(
     new OperatorError("Encoded length of tags exceeds limit of 512 bytes"),
   );
 });
@@ -18,8 +18,8 @@ test("encodes only the bare role under protocol 2", () => {
     ["role", "web"],
     ["dc", "east"],
   ]);
-  expect(Buffer.from(encodeOwnTags(tags, 2)).toString()).toBe("web");
-  expect(encodeOwnTags(tags, 3)[0]).toBe(0xff);
+  expect(Buffer.from(encodeLocalTags(tags, 2)).toString()).toBe("web");
+  expect(encodeLocalTags(tags, 3)[0]).toBe(0xff);
 });
 
 test.for([

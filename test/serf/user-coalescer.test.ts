@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { UserEvent } from "../../src/serf/events.js";
-import { UserCoalescer } from "../../src/serf/user-events.js";
+import { UserEventCoalescer } from "../../src/serf/user-events.js";
 
 class Fixture {
   readonly events: UserEvent[] = [];
   readonly timers = new TimerQueue();
-  readonly coalescer = new UserCoalescer(
+  readonly coalescer = new UserEventCoalescer(
     this.timers,
     { coalesce: 3_000, quiescent: 1_000 },
     (event) => this.events.push(event),

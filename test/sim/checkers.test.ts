@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { UserEvent } from "#serf/events.js";
-import type { Holdings } from "#serf/stats.js";
+import type { ResourceCounts } from "#serf/stats.js";
 import { SwimCounters } from "#swim/counters.js";
 import type { SwimMember } from "#swim/member.js";
 import { encodeText } from "#wire/text.js";
@@ -35,7 +35,7 @@ const quiet = {
   coordinateResets: 0,
 };
 
-const idle: Holdings = {
+const idle: ResourceCounts = {
   pendingAcks: 1,
   openStreams: 1,
   questions: 0,
@@ -77,8 +77,8 @@ class Broken implements Watched {
   get serf(): Watched["serf"] {
     const { holdings, queuedClaims, state, stats } = this;
     return {
-      holdings: () => holdings,
-      queuedClaims,
+      resourceCounts: () => holdings,
+      queuedBroadcasts: queuedClaims,
       state,
       swimCounters: this.#counters,
       stats: () => stats,

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { Instant } from "#base/units.js";
 import type { SerfEvent, SerfOutput } from "#serf/events.js";
 import { Serf } from "#serf/serf.js";
-import type { Holdings, SerfStats } from "#serf/stats.js";
+import type { ResourceCounts, SerfStats } from "#serf/stats.js";
 import type { SwimMember } from "#swim/member.js";
 import type { TrialPlan } from "./trial/plan.js";
 import { simulate } from "./trial/trial.js";
@@ -77,8 +77,8 @@ class TurningBack extends Serf {
 }
 
 class Hoarding extends Serf {
-  override holdings(): Holdings {
-    return { ...super.holdings(), timers: this.swimCounters.packetsReceived };
+  override resourceCounts(): ResourceCounts {
+    return { ...super.resourceCounts(), timers: this.swimCounters.packetsReceived };
   }
 }
 
@@ -92,8 +92,8 @@ class GivingUp extends Serf {
 }
 
 class Chatty extends Serf {
-  override get queuedClaims(): number {
-    return Math.max(1, super.queuedClaims);
+  override get queuedBroadcasts(): number {
+    return Math.max(1, super.queuedBroadcasts);
   }
 }
 

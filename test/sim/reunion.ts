@@ -139,8 +139,8 @@ class Reunion {
       const process = this.#world.start(node, { elsewhere: this.#random.next() < 0.2 });
       process.feed((now) =>
         process.serf.joinSeeds(now, {
-          awaited: this.#graph[node.index]?.map((group) => this.#sourceOf(group)) ?? [],
-          others: [],
+          required: this.#graph[node.index]?.map((group) => this.#sourceOf(group)) ?? [],
+          optional: [],
           replay: false,
           interval: seconds(30),
           maxRetries: 0,
@@ -154,12 +154,12 @@ class Reunion {
 
   /** Simulates a DNS name that resolves to the current or last addresses of the given nodes. */
   #sourceOf(group: readonly number[]): SeedSource {
-    const find: SeedSource["find"] = (now, done) =>
+    const find: SeedSource["resolve"] = (now, done) =>
       done(
         now,
         group.map((index) => this.#nodes[index]?.address ?? nobody),
       );
-    return { text: group.join(), find };
+    return { text: group.join(), resolve: find };
   }
 
   #watchUntil(end: Instant): void {

@@ -293,8 +293,8 @@ describe("World.populate", () => {
       const { serf } = node.process ?? {};
       expect(view(node)).toEqual(alive(20));
       expect(serf?.stats()).toMatchObject({ members: 20, failed: 0, left: 0, intentQueue: 0 });
-      expect(serf?.instances()).toEqual({ alive: 20, suspect: 0, dead: 0, left: 0 });
-      expect(serf?.queuedClaims).toBe(0);
+      expect(serf?.countByState()).toEqual({ alive: 20, suspect: 0, dead: 0, left: 0 });
+      expect(serf?.queuedBroadcasts).toBe(0);
       expect(serf?.local.name).toBe(node.name);
       // One ping and one ack per second.
       expect(serf?.swimCounters.packetsSent).toBeLessThan(40);
@@ -353,7 +353,7 @@ describe("World.populate", () => {
     world.run(minutes(20));
     const { n2: _, ...others } = alive(4);
     expect(view(world.node(0))).toEqual(others);
-    expect(world.node(0).process?.serf.instances()).toEqual({
+    expect(world.node(0).process?.serf.countByState()).toEqual({
       alive: 3,
       suspect: 0,
       dead: 0,

@@ -1,5 +1,5 @@
 import type { Bytes, Instant } from "../../src/base/units.js";
-import type { QueryListener, QueryQuestion, RunningQuery } from "../../src/serf/queries.js";
+import type { QueryListener, QueryParams, RunningQuery } from "../../src/serf/queries.js";
 import type { ClusterNode, SerfCluster } from "./serf-cluster.js";
 
 /** Records the acks and responses of one query in arrival order. */
@@ -24,7 +24,7 @@ export class Asked implements QueryListener {
 }
 
 /** Builds the parameters of an unfiltered query, with optional overrides. */
-export function question(parts: Partial<QueryQuestion> = {}): QueryQuestion {
+export function question(parts: Partial<QueryParams> = {}): QueryParams {
   return {
     name: "load",
     payload: undefined,
@@ -41,7 +41,7 @@ export function question(parts: Partial<QueryQuestion> = {}): QueryQuestion {
 export function ask(
   cluster: SerfCluster,
   node: ClusterNode,
-  parts: Partial<QueryQuestion> = {},
+  parts: Partial<QueryParams> = {},
 ): Asked & { readonly query: RunningQuery } {
   const asked = new Asked();
   const query = node.serf.query(cluster.now, question(parts), asked);

@@ -7,7 +7,7 @@ import type { MemberEvent, SerfEvent, SerfOutput } from "../../src/serf/events.j
 import { Serf } from "../../src/serf/serf.js";
 import {
   compactSnapshot,
-  formatRecord,
+  formatSnapshotRecord,
   replaySnapshot,
   type SnapshotRecord,
   type SnapshotState,
@@ -29,7 +29,9 @@ export interface ClusterOptions {
 }
 
 export type NodeOptions = Partial<SerfConfig> &
-  Pick<SerfHost, "meter" | "noteChange" | "observe" | "saveKeyring"> & { readonly host?: number };
+  Pick<SerfHost, "meter" | "onMembersChanged" | "observe" | "saveKeyring"> & {
+    readonly host?: number;
+  };
 
 /** Returns whether packets from one node reach another. */
 type Link = (from: ClusterNode, to: ClusterNode) => boolean;
@@ -117,7 +119,7 @@ export class ClusterNode {
   /** The snapshot state that a restart would recover. */
   get snapshot(): SnapshotState {
     const before = compactSnapshot(this.#options.snapshot ?? emptySnapshot);
-    return replaySnapshot(before + this.records.map(formatRecord).join(""), false);
+    return replaySnapshot(before + this.records.map(formatSnapshotRecord).join(""), false);
   }
 
   /** The status of every member, by name. */
@@ -338,7 +340,7 @@ export class SerfCluster {
   isOneGroup(): boolean {
     const { nodes } = this;
     return nodes.every((node) => {
-      const { alive, suspect } = node.serf.instances();
+      const { alive, suspect } = node.serf.countByState();
       if (alive !== nodes.length || suspect > 0) return false;
       return nodes.every(({ name }) => node.stateOf(name) === "alive");
     });

@@ -2,7 +2,7 @@ import { SeededRandom } from "../../src/base/random.js";
 import { createSerfBaseContext } from "../../src/serf/base-context.js";
 import { type SerfConfig, serfDefaults } from "../../src/serf/config.js";
 import type { SerfContext } from "../../src/serf/context.js";
-import { MemberEvents } from "../../src/serf/member-events.js";
+import { MemberEventCoalescer } from "../../src/serf/member-events.js";
 import { profiles } from "../../src/swim/config.js";
 import { emptyBytes } from "../../src/wire/plain-bytes.js";
 import { peerAddress } from "./lone-serf.js";
@@ -43,6 +43,6 @@ export function serfParts(given: Given = {}): SerfContext {
     ...given,
     config,
   } as unknown as { -readonly [Part in keyof SerfContext]: SerfContext[Part] };
-  parts.memberEvents ??= new MemberEvents(parts);
+  parts.memberEvents ??= new MemberEventCoalescer(parts);
   return parts;
 }

@@ -103,7 +103,7 @@ describe("simulated cluster", () => {
     for (const { name, serf } of cluster.nodes) {
       const { probesFailed, refutations } = serf.swimCounters;
       const { awareness } = serf.health(cluster.now);
-      const unwell = { probesFailed, refutations, awareness, queued: serf.queuedClaims };
+      const unwell = { probesFailed, refutations, awareness, queued: serf.queuedBroadcasts };
       expect({ name, ...unwell }).toEqual({
         name,
         probesFailed: 0,
@@ -163,7 +163,7 @@ test.for(seeds(5))("merges both sides after a partition heals (SEED=%i)", (seed)
   const half = new Set(["n1", "n2", "n3", "n4"].map(node));
   cluster.link = (from, to) => half.has(from) === half.has(to);
   const apart = (): boolean =>
-    node("n1").serf.instances().alive === 4 && node("n9").serf.instances().alive === 6;
+    node("n1").serf.countByState().alive === 4 && node("n9").serf.countByState().alive === 6;
   expect(cluster.runUntil(apart, 120_000)).toBe(true);
   cluster.link = () => true;
   expect(cluster.runUntil(() => cluster.isOneGroup(), 90_000)).toBe(true);

@@ -4,11 +4,11 @@ import { errnoCode } from "../../base/system-texts.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { requiresInPlaceWrite } from "../../files/in-place.js";
 import {
-  compactionBytes,
+  compactionThresholdBytes,
   compactSnapshot,
-  formatRecord,
+  formatSnapshotRecord,
+  type SnapshotAccumulator,
   type SnapshotRecord,
-  type SnapshotTally,
 } from "../../serf/snapshot.js";
 import { trySyscall } from "../../system/paths.js";
 import { DiskErrorTracker } from "../../system/system-errors.js";
@@ -54,7 +54,7 @@ export interface OpenSnapshot {
   /** Whether a partial line follows `length` and still has to be truncated. */
   torn: boolean;
   /** The state that results from replaying all records. */
-  readonly tally: SnapshotTally;
+  readonly tally: SnapshotAccumulator;
 }
 
 /** A compacted file that has not yet replaced the snapshot. */
@@ -120,7 +120,7 @@ export class SnapshotFile {
    * within 500 ms.
    */
   append(record: SnapshotRecord): void {
-    const line = formatRecord(record);
+    const line = formatSnapshotRecord(record);
     if (line === undefined || this.#isClosed) return;
     this.#open.tally.add(record);
     const bytes = encodeText(line);
@@ -219,7 +219,10 @@ export class SnapshotFile {
 
   #isCompactionDue(): boolean {
     if (this.#isClosed || this.#hasLeft || this.#compaction !== undefined) return false;
-    const limit = Math.max(compactionBytes(this.#open.tally.alive.size), this.#compactAbove);
+    const limit = Math.max(
+      compactionThresholdBytes(this.#open.tally.alive.size),
+      this.#compactAbove,
+    );
     return this.#isBehind || this.#open.length > limit;
   }
 

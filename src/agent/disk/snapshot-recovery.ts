@@ -8,10 +8,10 @@ import { stripBom } from "../../files/file-text.js";
 import { requiresInPlaceWrite } from "../../files/in-place.js";
 import {
   compactSnapshot,
-  type Replay,
   replaySnapshot,
+  SnapshotAccumulator,
+  type SnapshotReplay,
   type SnapshotState,
-  SnapshotTally,
 } from "../../serf/snapshot.js";
 import { describeOrRethrow } from "../../system/system-errors.js";
 import { schedule } from "../../system/timers.js";
@@ -99,7 +99,7 @@ export function openSnapshot(
     const real = disk.realPath(path);
     // Remove the leftover of an interrupted compaction.
     disk.remove(compactPath(real));
-    const tally = new SnapshotTally(rejoinAfterLeave, state);
+    const tally = new SnapshotAccumulator(rejoinAfterLeave, state);
     const torn = isTorn && !isDamaged;
     const open = { path: real, mode: disk.modeOf(real), file, length, torn, tally };
     return { state, file: new SnapshotFile(open, surroundings) };
@@ -155,7 +155,7 @@ function setAside({ disk, log, path }: SnapshotSite): boolean {
  * Backs up a corrupt snapshot and replaces it with the records that could be read. Returns the new
  * file's length.
  */
-function replaceDamaged({ disk, log, path: given }: SnapshotSite, replay: Replay): number {
+function replaceDamaged({ disk, log, path: given }: SnapshotSite, replay: SnapshotReplay): number {
   const path = disk.realPath(given);
   const kept = freeName(disk, given);
   const mode = disk.modeOf(path);

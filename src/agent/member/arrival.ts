@@ -12,7 +12,7 @@ const calm = seconds(2);
  * any of them. A balancer that acted on such a list would remove all other members.
  */
 export class Arrival {
-  readonly #serf: Pick<Serf, "instances" | "local" | "members">;
+  readonly #serf: Pick<Serf, "countByState" | "local" | "members">;
   readonly #now: () => Instant;
   #changedAt: Instant;
   #awaitsOthers: boolean;
@@ -20,7 +20,7 @@ export class Arrival {
 
   /** `snapshotMembers` are the member names recovered from the snapshot. */
   constructor(
-    serf: Pick<Serf, "instances" | "local" | "members">,
+    serf: Pick<Serf, "countByState" | "local" | "members">,
     settings: Pick<Settings, "discover" | "nodeName" | "retryJoin" | "startJoin">,
     remembered: Iterable<string>,
     now: () => Instant,
@@ -69,7 +69,7 @@ export class Arrival {
    */
   get isSettled(): boolean {
     const isCalm = this.#now() - this.#changedAt >= calm;
-    return isCalm && this.isComplete && this.#serf.instances().suspect === 0;
+    return isCalm && this.isComplete && this.#serf.countByState().suspect === 0;
   }
 
   #hasCompany(): boolean {

@@ -30,9 +30,9 @@ export function memberList(serf: Pick<Serf, "member" | "memberCount" | "members"
  * Returns the members in the form used by the load balancer and DNS. Unchanged members keep their
  * object identity.
  */
-export function lbMembers(serf: Pick<Serf, "members" | "suspects">): readonly LbMember[] {
+export function lbMembers(serf: Pick<Serf, "members" | "isSuspected">): readonly LbMember[] {
   const members = serf.members().map(lbMember);
-  return members.map((one) => (serf.suspects(one.name) ? { ...one, suspected: true } : one));
+  return members.map((one) => (serf.isSuspected(one.name) ? { ...one, suspected: true } : one));
 }
 
 /**

@@ -1,6 +1,6 @@
 import { isOutOfService, stateTag } from "../../base/member.js";
 import type { Serf } from "../../serf/serf.js";
-import { encodeOwnTags, sameTags } from "../../serf/tags.js";
+import { encodeLocalTags, sameTags } from "../../serf/tags.js";
 import { writeTagsFile } from "../disk/agent-files.js";
 import type { Driver } from "../net/driver.js";
 
@@ -105,7 +105,7 @@ export class TagKeeper {
   async #apply(layers: TagLayers, file = ""): Promise<void> {
     const { driver, protocol, serf } = this.#parts;
     const tags = toldTags(layers);
-    encodeOwnTags(tags, protocol);
+    encodeLocalTags(tags, protocol);
     // Write the file first, so that a write error leaves the tags unchanged.
     if (file !== "") writeTagsFile(file, layers.kept);
     this.#layers = layers;

@@ -25,7 +25,7 @@ interface Polled {
   readonly metrics: Metrics;
   readonly serf: Pick<
     Serf,
-    "coordinateCounters" | "counters" | "instances" | "stats" | "swimCounters"
+    "coordinateCounters" | "counters" | "countByState" | "stats" | "swimCounters"
   >;
   readonly rpc: RpcCounters;
 }
@@ -120,7 +120,7 @@ export class MetricPoll implements AgentPart {
   #pollMembers(): void {
     const { metrics, serf } = this.#parts;
     metrics.gauge("memberlist.health.score", serf.stats().healthScore);
-    for (const [state, count] of Object.entries(serf.instances())) {
+    for (const [state, count] of Object.entries(serf.countByState())) {
       metrics.gauge(`memberlist.node.instances.${state}`, count);
     }
   }

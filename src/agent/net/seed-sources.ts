@@ -54,7 +54,7 @@ export function seekSeeds(context: SeedDeps): void {
   const { port } = address.bound;
   const source = (text: string, find: FindMembers): SeedSource => ({
     text,
-    find: async (_now, done) => {
+    resolve: async (_now, done) => {
       const found = await find().catch((error: unknown) => asOperatorError(error).message);
       driver.feed((now) => done(now, found));
     },
@@ -65,7 +65,14 @@ export function seekSeeds(context: SeedDeps): void {
   if (awaited.length + others.length === 0) return;
   const { replayOnJoin: replay, retryInterval: interval, retryMaxAttempts } = live.settings;
   const onGiveUp = (): void => exit("failed", "none of the members to join could be reached");
-  const plan = { awaited, others, replay, interval, maxRetries: retryMaxAttempts, log };
+  const plan = {
+    required: awaited,
+    optional: others,
+    replay,
+    interval,
+    maxRetries: retryMaxAttempts,
+    log,
+  };
   driver.feed((at) => serf.joinSeeds(at, { ...plan, onContact: noteContact, onGiveUp }));
 }
 

@@ -2,7 +2,7 @@ import { accessSync, constants, existsSync } from "node:fs";
 import { dirname } from "node:path";
 import { asOperatorError, type OperatorError, withPrefix } from "../../base/errors.js";
 import type { Warn } from "../../base/trailing-data.js";
-import { encodeOwnTags } from "../../serf/tags.js";
+import { encodeLocalTags } from "../../serf/tags.js";
 import { checkUserEventLimit } from "../../serf/user-events.js";
 import { parseChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
@@ -149,7 +149,7 @@ async function findAdvertised(settings: Settings): Promise<void> {
 }
 
 function measureTags({ protocol, tags, tagsFile }: Settings): void {
-  encodeOwnTags(readTagsFile(tagsFile) ?? tags, protocol);
+  encodeLocalTags(readTagsFile(tagsFile) ?? tags, protocol);
 }
 
 function checkFacility({ enableSyslog, syslogFacility }: Settings): void {

@@ -11,7 +11,7 @@ export const gossipFamilies: Families = {
   },
   gossipd_members_suspected: {
     help: "Members that are suspected of having failed",
-    read: ({ serf }) => serf.instances().suspect,
+    read: ({ serf }) => serf.countByState().suspect,
   },
   "gossipd_member_changes_total{change}": {
     help: "What became known of members since the start; a flap is one that came back soon after it had failed",
@@ -96,7 +96,7 @@ export const gossipFamilies: Families = {
   },
   gossipd_streams: {
     help: "Gossip connections that are open",
-    read: ({ serf }) => serf.holdings().openStreams,
+    read: ({ serf }) => serf.resourceCounts().openStreams,
   },
   "gossipd_stream_bytes_total{direction}": {
     help: "Bytes of gossip over TCP",
@@ -117,7 +117,7 @@ export const gossipFamilies: Families = {
     help: "What waits to be gossiped",
     read: ({ serf }) => {
       const { eventQueue: event, intentQueue: intent, queryQueue: query } = serf.stats();
-      return { claim: serf.queuedClaims, event, intent, query };
+      return { claim: serf.queuedBroadcasts, event, intent, query };
     },
   },
   ...fieldFamilies(({ serf }) => serf.swimCounters, {
@@ -147,7 +147,7 @@ export const gossipFamilies: Families = {
   },
   gossipd_queries_running: {
     help: "Queries of ours whose answers are awaited",
-    read: ({ serf }) => serf.holdings().queriesRunning,
+    read: ({ serf }) => serf.resourceCounts().queriesRunning,
   },
   gossipd_coordinates_rejected_total: {
     help: "Coordinates and round-trip times of others that cannot be",

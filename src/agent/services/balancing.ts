@@ -29,7 +29,7 @@ const stopLimit: Millis = seconds(5);
 
 export interface BalancingParts extends Pick<LbHost, "log" | "now" | "noteRound" | "proxies"> {
   readonly schedule: typeof schedule;
-  readonly serf: Pick<Serf, "health" | "local" | "members" | "suspects">;
+  readonly serf: Pick<Serf, "health" | "local" | "members" | "isSuspected">;
   /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;
   readonly tags: Pick<TagKeeper, "cover">;

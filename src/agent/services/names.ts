@@ -21,7 +21,7 @@ export interface NamesParts {
   readonly log: Log;
   readonly now: () => Instant;
   readonly schedule: Schedule;
-  readonly serf: Pick<Serf, "health" | "local" | "members" | "suspects">;
+  readonly serf: Pick<Serf, "health" | "local" | "members" | "isSuspected">;
   /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;
   /** The DNS configuration, or undefined if DNS is disabled. */

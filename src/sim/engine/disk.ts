@@ -1,12 +1,12 @@
 import { type Random, randomIntBelow } from "../../base/random.js";
 import type { Instant, Millis } from "../../base/units.js";
 import {
-  compactionBytes,
+  compactionThresholdBytes,
   compactSnapshot,
-  formatRecord,
-  type Replay,
+  formatSnapshotRecord,
   replaySnapshot,
   type SnapshotRecord,
+  type SnapshotReplay,
 } from "../../serf/snapshot.js";
 
 /** Maximum time for which lines are buffered, matching the agent's snapshot file. */
@@ -33,7 +33,7 @@ export class VirtualDisk {
    */
   append(now: Instant, record: SnapshotRecord): Instant | undefined {
     const wasWaiting = this.#waiting !== "";
-    this.#waiting += formatRecord(record) ?? "";
+    this.#waiting += formatSnapshotRecord(record) ?? "";
     if (record.kind === "leave" || now - this.#writtenAt >= flushInterval) {
       this.flush(now);
       return undefined;
@@ -48,9 +48,9 @@ export class VirtualDisk {
     this.#text += this.#waiting;
     this.#waiting = "";
     this.#writtenAt = now;
-    if (this.#text.length < compactionBytes(0)) return;
+    if (this.#text.length < compactionThresholdBytes(0)) return;
     const replay = replaySnapshot(this.#text, this.#rejoinsAfterLeave);
-    if (this.#text.length < compactionBytes(replay.alive.size)) return;
+    if (this.#text.length < compactionThresholdBytes(replay.alive.size)) return;
     this.#text = compactSnapshot(replay);
     this.#lastWrite = this.#text.length;
   }
@@ -67,7 +67,7 @@ export class VirtualDisk {
   }
 
   /** Replays the snapshot at startup. Like the agent, it discards a torn last line. */
-  recover(rejoinsAfterLeave = false): Replay {
+  recover(rejoinsAfterLeave = false): SnapshotReplay {
     this.#rejoinsAfterLeave = rejoinsAfterLeave;
     this.#text = this.#text.slice(0, this.#text.lastIndexOf("\n") + 1);
     this.#lastWrite = this.#text.length;

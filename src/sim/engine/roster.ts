@@ -1,9 +1,13 @@
 import type { Address } from "../../base/address.js";
 import type { Instant } from "../../base/units.js";
 import type { SerfConfig, SerfStores } from "../../serf/config.js";
-import type { LastTold } from "../../serf/events.js";
-import { type MembershipRecord, memberOf, versionsOf } from "../../serf/membership-record.js";
-import { encodeOwnTags } from "../../serf/tags.js";
+import type { LastEmitted } from "../../serf/events.js";
+import {
+  createVersionVector,
+  type MembershipRecord,
+  toMember,
+} from "../../serf/membership-record.js";
+import { encodeLocalTags } from "../../serf/tags.js";
 import { type MemberRecord, type SwimMember, toPushNodeState } from "../../swim/member.js";
 import type { MemberStore, ProbeRing } from "../../swim/member-store.js";
 import { EncodedList } from "./encoded-list.js";
@@ -74,7 +78,7 @@ export class SerfRoster {
   readonly #swim: Roster;
   readonly #membership = new Map<string, MembershipRecord>();
   /** The last event emitted for each member. */
-  readonly #told = new Map<string, LastTold>();
+  readonly #told = new Map<string, LastEmitted>();
   /** The Lamport time of each member's last join intent, encoded as in a push/pull. */
   readonly #ltimes: EncodedList;
 
@@ -85,15 +89,15 @@ export class SerfRoster {
     since: Instant,
   ) {
     const common = {
-      meta: encodeOwnTags(config.tags, config.delegateVersion),
-      versions: versionsOf(config.delegateVersion),
+      meta: encodeLocalTags(config.tags, config.delegateVersion),
+      versions: createVersionVector(config.delegateVersion),
       incarnation: 1,
       changedAt: since,
     };
     this.#swim = new Roster(members.map(({ name, address }) => ({ name, address, ...common })));
     for (const [place, record] of this.#swim.records.entries()) {
-      const member = memberOf(record, "alive");
-      const left = { goneAt: undefined, rumour: undefined, pruning: false };
+      const member = toMember(record, "alive");
+      const left = { departedAt: undefined, pendingLeave: undefined, pruning: false };
       const joined = Object.freeze({ member, statusLtime: place + 1, ...left });
       this.#membership.set(record.name, joined);
       this.#told.set(record.name, { presence: "here", member });
@@ -118,7 +122,7 @@ export class SerfRoster {
       swim: this.#swim.store(),
       membership,
       codec: createRosterStateCodec(ltimes, membership),
-      told: new Overlay(this.#told),
+      lastEmitted: new Overlay(this.#told),
       time: this.#swim.records.length + 1,
     };
   }

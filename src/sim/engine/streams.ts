@@ -134,7 +134,7 @@ export class SimulatedTcp {
           this.#break(here, `dial tcp ${formatAddress(to)}: connect: connection refused`, true);
           return;
         }
-        if (here.open && here.id !== undefined) process.serf.streamStands(here.id);
+        if (here.open && here.id !== undefined) process.serf.streamConnected(here.id);
         this.#send(here, 0);
       });
     });

@@ -7,7 +7,11 @@ import { openSnapshot, type RecoveredSnapshot } from "../../../src/agent/disk/sn
 import { formatAddress } from "../../../src/base/address.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { TimerQueue } from "../../../src/base/timers.js";
-import { compactSnapshot, type SnapshotRecord, SnapshotTally } from "../../../src/serf/snapshot.js";
+import {
+  compactSnapshot,
+  SnapshotAccumulator,
+  type SnapshotRecord,
+} from "../../../src/serf/snapshot.js";
 import { peerAddress } from "../../support/lone-serf.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { RecordedMeter } from "../../support/recorded-meter.js";
@@ -371,7 +375,7 @@ const fullDiskStep = fc.oneof(
 /** Applies steps to a snapshot and tracks the expected state after each record. */
 class Story {
   readonly snapshot: Recording;
-  readonly #tally: SnapshotTally;
+  readonly #tally: SnapshotAccumulator;
   /** The initial state, followed by the expected state after each record. */
   readonly states: string[];
   /**
@@ -385,7 +389,7 @@ class Story {
 
   constructor(disk: MemoryDisk) {
     this.snapshot = new Recording(disk);
-    this.#tally = new SnapshotTally(false, this.snapshot.recovered.state);
+    this.#tally = new SnapshotAccumulator(false, this.snapshot.recovered.state);
     this.states = [compactSnapshot(this.#tally)];
   }
 

@@ -10,7 +10,7 @@ function arrival(settings: Partial<typeof nobody> | object = {}, remembered: str
   const seen: Member[] = [member("me")];
   const world = { now: 0, suspect: 0 };
   const instances = () => ({ alive: 1, suspect: world.suspect, dead: 0, left: 0 });
-  const serf = { local: member("me"), members: () => seen, instances };
+  const serf = { local: member("me"), members: () => seen, countByState: instances };
   const arrived = new Arrival(serf, { ...nobody, ...settings }, remembered, () => world.now);
   return { arrived, seen, world };
 }

@@ -104,7 +104,7 @@ async function balancing() {
     serf: {
       local: members[0] as Member,
       members: () => [...members],
-      suspects: (name: string) => suspects.has(name),
+      isSuspected: (name: string) => suspects.has(name),
       health: () => health,
     },
     isJoined: () => joined,

@@ -34,7 +34,7 @@ async function startNames(more: Partial<Settings> = {}) {
     serf: {
       local,
       members: () => group.members,
-      suspects: () => false,
+      isSuspected: () => false,
       health: () => ({ isolated: group.isIsolated, awareness: 0 }),
     },
     isJoined: () => true,

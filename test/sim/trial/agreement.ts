@@ -111,7 +111,7 @@ export function unsaid(here: readonly Process[]): string | undefined {
   if (here.length < 2) return undefined;
   for (const { name, serf } of here) {
     const { eventQueue, intentQueue, queryQueue } = serf.stats();
-    const waiting = serf.queuedClaims + eventQueue + intentQueue + queryQueue;
+    const waiting = serf.queuedBroadcasts + eventQueue + intentQueue + queryQueue;
     if (waiting > 0) return `${name} still has ${waiting} messages to gossip`;
   }
   return undefined;

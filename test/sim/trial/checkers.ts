@@ -13,7 +13,7 @@ export interface Watched {
   readonly name: string;
   readonly serf: Pick<
     Serf,
-    "holdings" | "queuedClaims" | "state" | "stats" | "swimCounters" | "swimMembers"
+    "resourceCounts" | "queuedBroadcasts" | "state" | "stats" | "swimCounters" | "swimMembers"
   >;
 }
 
@@ -81,10 +81,10 @@ export function checkBounds({ name, serf }: Watched, { messages, names }: Bounds
   };
   check("members", members, names);
   // One update per name, plus one refutation per member keyed by its address.
-  check("queued claims", serf.queuedClaims, 2 * names);
+  check("queued claims", serf.queuedBroadcasts, 2 * names);
   check("queued events", eventQueue, messages);
   check("queued queries", queryQueue, messages + names);
-  const holdings = serf.holdings();
+  const holdings = serf.resourceCounts();
   // Acks awaited for the probe, for relayed pings and for name probes.
   check("pendingAcks", holdings.pendingAcks, 44 + 4 * names);
   // Two per address change verification, two for each of 16 name conflict checks, and a few for the

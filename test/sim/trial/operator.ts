@@ -2,7 +2,7 @@ import { OperatorError } from "#base/errors.js";
 import type { Random } from "#base/random.js";
 import { type Bytes, type Instant, type Millis, seconds } from "#base/units.js";
 import type { KeyChange } from "#serf/key-answers.js";
-import { plainQuestion } from "#serf/queries.js";
+import { defaultQueryParams } from "#serf/queries.js";
 import type { Process } from "#sim/process.js";
 import type { World, WorldNode } from "#sim/world.js";
 import type { JoinResult } from "#swim/join.js";
@@ -189,7 +189,11 @@ export class Operator {
       if (isOver)
         throw new Violation("queries end once", `${name}: ${from} answered after the end`);
     };
-    const question = { ...plainQuestion(name, encodeText("?")), requestAck: true, relayFactor };
+    const question = {
+      ...defaultQueryParams(name, encodeText("?")),
+      requestAck: true,
+      relayFactor,
+    };
     this.#command(process, "query", (now, done) => {
       process.serf.query(now, question, {
         handleAck: (_, from) => check(from),

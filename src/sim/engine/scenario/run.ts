@@ -166,7 +166,8 @@ class ScenarioRun {
     this.#begin("settle");
     this.#advance(shortestSettling);
     const end = this.#world.now + longestSettling;
-    const gossips = ({ serf }: Process) => serf.queuedClaims > 0 || serf.stats().intentQueue > 0;
+    const gossips = ({ serf }: Process) =>
+      serf.queuedBroadcasts > 0 || serf.stats().intentQueue > 0;
     while (this.#world.now < end && this.#world.processes().some(gossips))
       this.#advance(sampleTime);
   }
