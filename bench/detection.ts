@@ -1,8 +1,8 @@
 import { randomIntBelow, SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
-import { type NetworkFault, quietConditions } from "#sim/network.js";
-import type { Process } from "#sim/process.js";
+import { defaultNetworkConditions, type NetworkFault } from "#sim/network.js";
+import type { SimProcess } from "#sim/process.js";
 import { World, type WorldNode } from "#sim/world.js";
 
 /** A fault scenario for measuring detection latency and false positives. */
@@ -96,7 +96,7 @@ class DetectionRun {
     this.#options = options;
     this.#random = new SeededRandom(seed, 0xf010);
     const config = { coalescePeriod: 0, refusals };
-    this.#world = new World({ seed, config, conditions: quietConditions });
+    this.#world = new World({ seed, config, conditions: defaultNetworkConditions });
   }
 
   run(): Detection {
@@ -106,12 +106,12 @@ class DetectionRun {
     if (members > largestJoin) world.populate(names);
     else for (const node of names.map((name) => world.add(name))) this.#start(node);
     world.run(calmTime);
-    world.observer = { told: (process, event) => this.#hear(process, event) };
+    world.observer = { onEvent: (process, event) => this.#hear(process, event) };
     const before = this.#count();
     world.network.conditions = { ...world.network.conditions, loss };
     if (refusing > 0) {
       const refusers = this.#pick(Math.ceil(members * refusing)).map(({ index }) => index);
-      world.network.begin(world.now, { kind: "refusal", nodes: refusers });
+      world.network.injectFault(world.now, { kind: "refusal", nodes: refusers });
     }
     this.#begin();
     world.run(watched);
@@ -168,8 +168,8 @@ class DetectionRun {
         const links = { from: cut, to: rest, both: true };
         const fault: NetworkFault = { kind: "partition", period: 0, ...links };
         for (const { name } of world.nodes) this.#touched.add(name);
-        world.network.begin(world.now, fault);
-        world.at(world.now + ordeal.time, () => world.network.end(fault));
+        world.network.injectFault(world.now, fault);
+        world.at(world.now + ordeal.time, () => world.network.clearFault(fault));
         return;
       }
       case "calm":
@@ -189,13 +189,15 @@ class DetectionRun {
   /** Starts a node and joins it through a random running peer. */
   #start(node: WorldNode): void {
     const world = this.#world;
-    const others = world.nodes.filter((other) => other !== node && other.process?.runs === true);
+    const others = world.nodes.filter(
+      (other) => other !== node && other.process?.isRunning === true,
+    );
     const process = world.start(node);
     const other = others[randomIntBelow(this.#random, Math.max(1, others.length))];
     if (other !== undefined) process.join([other], true);
   }
 
-  #hear(process: Process, event: SerfEvent): void {
+  #hear(process: SimProcess, event: SerfEvent): void {
     if (event.kind !== "member-failed") return;
     for (const { name } of event.members) {
       if (name === this.#killed?.name) {

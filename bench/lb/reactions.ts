@@ -5,7 +5,7 @@ import { waitUntil } from "#kit/waiting.js";
 import { readLbConfig } from "#lb/config/config-file.js";
 import { LoadBalancer } from "#lb/load-balancer.js";
 import type { LbMember } from "#lb/model.js";
-import { silent } from "#sim/process.js";
+import { silentLog } from "#sim/process.js";
 import { crash } from "#traffic/crash.js";
 import { CrowdProcess } from "#traffic/crowd-process.js";
 import { Haproxy, recommendedConfig, serves } from "#traffic/haproxy.js";
@@ -160,7 +160,7 @@ async function withBalancer(
     const keys = { balancer, pool: { probe: false, server_options: undefined, ...pool } };
     writeFileSync(file, JSON.stringify(lbConfig(haproxy.place, keys)));
     loadBalancer = await LoadBalancer.open(readLbConfig(file), {
-      log: silent,
+      log: silentLog,
       now: () => performance.now(),
       wallClock: () => new Date().toISOString(),
       after: (delay, run) => {

@@ -1,8 +1,8 @@
 import { SeededRandom, shuffle } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
-import type { Process } from "#sim/process.js";
-import { type NodeConfig, type Observer, World, type WorldNode } from "#sim/world.js";
+import type { SimProcess } from "#sim/process.js";
+import { type NodeConfig, World, type WorldNode, type WorldObserver } from "#sim/world.js";
 import {
   allGossipExtensions,
   type LifeguardOptions,
@@ -85,7 +85,7 @@ const quietTime: Millis = seconds(15);
 const cyclingTime: Millis = seconds(120);
 
 /** A converged cluster with event coalescing disabled, so that every failure event is counted. */
-class Experiment implements Observer {
+class Experiment implements WorldObserver {
   readonly world: World;
   readonly impaired: readonly WorldNode[];
   fp = 0;
@@ -141,7 +141,7 @@ class Experiment implements Observer {
     return this.#detections.get(name) ?? [];
   }
 
-  told(process: Process, event: SerfEvent): void {
+  onEvent(process: SimProcess, event: SerfEvent): void {
     if (event.kind !== "member-failed") return;
     const healthy = !this.#impairedNames.has(process.name);
     for (const { name } of event.members) {

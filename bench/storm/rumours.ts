@@ -2,7 +2,7 @@ import { assert } from "#base/errors.js";
 import { randomIntBelow, SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
-import { quietConditions } from "#sim/network.js";
+import { defaultNetworkConditions } from "#sim/network.js";
 import { type NodeConfig, World, type WorldNode } from "#sim/world.js";
 import { profiles } from "#swim/config.js";
 
@@ -58,7 +58,7 @@ class Group {
     this.#random = new SeededRandom(seed, 0x5708);
     this.#world = new World({
       seed,
-      conditions: { ...quietConditions, loss },
+      conditions: { ...defaultNetworkConditions, loss },
       config: {
         compression: false,
         coalescePeriod: 0,
@@ -68,7 +68,7 @@ class Group {
       },
     });
     for (let index = 0; index < members; index += 1) this.#world.add(`n${index}`);
-    this.#world.observer = { told: ({ name }, event) => this.#note(name, event) };
+    this.#world.observer = { onEvent: ({ name }, event) => this.#note(name, event) };
   }
 
   /** Starts the cluster and runs until it has converged and its broadcast queues are empty. */
@@ -113,18 +113,18 @@ class Group {
     switch (this.#options.kind) {
       case "event":
         this.#isIt = (event) => event.kind === "user" && event.name === rumour;
-        process.feed((now) => serf.userEvent(now, rumour, new Uint8Array(), false));
+        process.dispatch((now) => serf.userEvent(now, rumour, new Uint8Array(), false));
         return;
       case "tags":
         this.#isIt = (event) =>
           event.kind === "member-update" &&
           event.members.some(({ tags }) => tags.get("r") === rumour);
-        process.feed((now) => serf.setTags(now, new Map([["r", rumour]]), () => {}));
+        process.dispatch((now) => serf.setTags(now, new Map([["r", rumour]]), () => {}));
         return;
       case "leave":
         this.#isIt = (event) =>
           event.kind === "member-leave" && event.members.some(({ name }) => name === node.name);
-        process.feed((now) => serf.leave(now, () => {}));
+        process.dispatch((now) => serf.leave(now, () => {}));
     }
   }
 

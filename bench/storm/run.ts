@@ -1,5 +1,5 @@
 import { parseArgs } from "node:util";
-import { distributionOf } from "#sim/scenario/quantiles.js";
+import { computeDistribution } from "#sim/scenario/quantiles.js";
 import { type RumourKind, runRumours } from "./rumours.js";
 import { memberlistWays, runStorm, type StormOptions } from "./storm.js";
 
@@ -83,7 +83,7 @@ function stormRow(
     runStorm({ ...options, seed: index + 1 }),
   );
   const times = reports.map(({ convergedAfter }) => convergedAfter);
-  const { max, median, p90, p99 } = distributionOf(times);
+  const { max, median, p90, p99 } = computeDistribution(times);
   const mean = (values: number[]): string =>
     (values.reduce((sum, value) => sum + value, 0) / seeds).toFixed(0);
   const cells = [
@@ -111,7 +111,7 @@ function rumourRow(
     missed += report.missed;
     packets += report.packets * count;
   }
-  const { max, median, p99 } = distributionOf(times);
+  const { max, median, p99 } = computeDistribution(times);
   const cells = [
     `${missed} of ${rumours}`,
     ...[median, p99, max].map((time) => Number(time).toFixed(0)),

@@ -1,8 +1,8 @@
 import { assert } from "#base/errors.js";
 import { SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, minutes, seconds } from "#base/units.js";
-import { quietConditions } from "#sim/network.js";
-import { type NodeConfig, type Observer, World } from "#sim/world.js";
+import { defaultNetworkConditions } from "#sim/network.js";
+import { type NodeConfig, World, type WorldObserver } from "#sim/world.js";
 import { noGossipExtensions } from "#swim/config.js";
 
 /** Config for a node that disseminates updates like memberlist, and therefore like Serf. */
@@ -75,7 +75,7 @@ class Storm {
     this.#members = members;
     this.#world = new World({
       seed,
-      conditions: { ...quietConditions, loss },
+      conditions: { ...defaultNetworkConditions, loss },
       config: { compression: false, coalescePeriod: 0, ...config },
     });
     this.#world.observer = this.#observer();
@@ -135,14 +135,14 @@ class Storm {
     return sums;
   }
 
-  #observer(): Observer {
+  #observer(): WorldObserver {
     return {
-      touched: ({ node, serf }) => {
+      onStep: ({ node, serf }) => {
         if (this.#completeAt.has(node)) return;
         const { failed, left, members } = serf.stats();
         if (members - failed - left === this.#members) this.#completeAt.set(node, this.#world.now);
       },
-      told: (_process, event) => {
+      onEvent: (_process, event) => {
         if (event.kind === "member-failed") this.falseFailures += event.members.length;
       },
     };

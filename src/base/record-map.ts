@@ -8,7 +8,7 @@ export interface RecordMap<Value> {
   readonly size: number;
   get(name: string): Value | undefined;
   /** Returns the modifiable version of `record`, which {@link get} returned for `name`. */
-  writable(name: string, record: Value): Value;
+  getMutable(name: string, record: Value): Value;
   set(name: string, record: Value): void;
   delete(name: string): void;
   values(): Iterable<Value>;
@@ -16,7 +16,7 @@ export interface RecordMap<Value> {
 
 /** A table that shares nothing, so all of its records are writable. */
 export class OwnedRecordMap<Value> extends Map<string, Value> implements RecordMap<Value> {
-  writable(name: string, record: Value): Value {
+  getMutable(name: string, record: Value): Value {
     return this.get(name) ?? record;
   }
 }

@@ -1,6 +1,6 @@
 import { OperatorError } from "../base/errors.js";
 import { hours, type Millis, seconds } from "../base/units.js";
-import type { Job, ProfileName } from "../sim/report/job.js";
+import type { ProfileName, SimulationJob } from "../sim/report/job.js";
 import { type Arguments, flags } from "./command.js";
 import { formatOption } from "./output.js";
 
@@ -93,7 +93,7 @@ export const simulateOptions = flags({
 });
 
 /** Builds the simulation job from the flags. Throws {@link OperatorError} if a flag is invalid. */
-export function readJob(args: Arguments): Job {
+export function readJob(args: Arguments): SimulationJob {
   const counts = nodesOf(args);
   const seed = integerFlag(args, "seed", 0, largestSeed);
   const repeat = integerFlag(args, "repeat", 1, mostRepetitions);

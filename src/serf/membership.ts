@@ -149,7 +149,7 @@ export class Membership {
       return "refute";
     if (intent.ltime <= existing.statusLtime) return "ignore";
     if (isAboutLocalNode) return "refute";
-    const record = this.#records.writable(intent.node, existing);
+    const record = this.#records.getMutable(intent.node, existing);
     record.statusLtime = intent.ltime;
     if (record.member.status === "alive") {
       this.#setStatus(record, "leaving");
@@ -179,7 +179,7 @@ export class Membership {
     const existing = this.#records.get(intent.node);
     if (existing === undefined) return this.intents.add(now, intent.node, intent);
     if (intent.ltime <= existing.statusLtime) return false;
-    const record = this.#records.writable(intent.node, existing);
+    const record = this.#records.getMutable(intent.node, existing);
     record.statusLtime = intent.ltime;
     if (record.member.status === "leaving") {
       this.#setStatus(record, "alive");
@@ -290,6 +290,6 @@ export class Membership {
   /** Returns a mutable record for the member, or undefined if it is unknown. */
   #getMutable(name: string): MembershipRecord | undefined {
     const existing = this.#records.get(name);
-    return existing && this.#records.writable(name, existing);
+    return existing && this.#records.getMutable(name, existing);
   }
 }

@@ -77,7 +77,7 @@ export class Members {
 
   /** Returns a mutable record for a known member. Its identity is stable from then on. */
   getMutable(member: ReadonlyMemberRecord): MemberRecord {
-    return this.#records.writable(member.name, member);
+    return this.#records.getMutable(member.name, member);
   }
 
   all(): Iterable<ReadonlyMemberRecord> {

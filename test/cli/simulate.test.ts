@@ -8,7 +8,13 @@ import { readJob, simulateOptions } from "../../src/cli/simulate-options.js";
 import { progressBar, StatusLine } from "../../src/cli/status-line.js";
 import type { Plot } from "../../src/sim/report/plots.js";
 import { simulate as simulation } from "../../src/sim/report/simulation.js";
-import { bytes, count, memory, range, time } from "../../src/sim/report/units.js";
+import {
+  formatCount,
+  formatMemory,
+  formatRange,
+  formatSimTime,
+  formatTrafficBytes,
+} from "../../src/sim/report/units.js";
 import { FakeTerminal } from "./fake-terminal.js";
 import { bad, type Ran } from "./run-command.js";
 
@@ -265,23 +271,26 @@ describe("progress bar", () => {
 });
 
 test.for([
-  [range({ least: 108, median: 168, most: 258 }, time), "168 ms (108–258 ms)"],
-  [range({ least: 900, median: 1_234, most: undefined }, time), "1.23 s (900 ms–never)"],
-  [range({ least: 2, median: 2, most: 2 }, String), "2"],
-  [range({ least: 7, median: 7, most: 7 }, time), "7 ms"],
-  [time(undefined), "never"],
-  [time(0), "0 ms"],
-  [time(999.4), "999 ms"],
-  [time(999.6), "1.00 s"],
-  [time(5_594), "5.59 s"],
-  [time(48_120), "48.1 s"],
-  [time(111_000), "111 s"],
-  [bytes(267.3), "267 B"],
-  [bytes(9_999), "9,999 B"],
-  [bytes(12_340), "12.3 kB"],
-  [bytes(3_210_000), "3.21 MB"],
-  [count(1_000_000), "1,000,000"],
-  [memory(3 * 2 ** 30), "3.00 GiB"],
+  [formatRange({ least: 108, median: 168, most: 258 }, formatSimTime), "168 ms (108–258 ms)"],
+  [
+    formatRange({ least: 900, median: 1_234, most: undefined }, formatSimTime),
+    "1.23 s (900 ms–never)",
+  ],
+  [formatRange({ least: 2, median: 2, most: 2 }, String), "2"],
+  [formatRange({ least: 7, median: 7, most: 7 }, formatSimTime), "7 ms"],
+  [formatSimTime(undefined), "never"],
+  [formatSimTime(0), "0 ms"],
+  [formatSimTime(999.4), "999 ms"],
+  [formatSimTime(999.6), "1.00 s"],
+  [formatSimTime(5_594), "5.59 s"],
+  [formatSimTime(48_120), "48.1 s"],
+  [formatSimTime(111_000), "111 s"],
+  [formatTrafficBytes(267.3), "267 B"],
+  [formatTrafficBytes(9_999), "9,999 B"],
+  [formatTrafficBytes(12_340), "12.3 kB"],
+  [formatTrafficBytes(3_210_000), "3.21 MB"],
+  [formatCount(1_000_000), "1,000,000"],
+  [formatMemory(3 * 2 ** 30), "3.00 GiB"],
 ])("formats %s as %s", ([written, text]) => {
   expect(written).toBe(text);
 });

@@ -36,7 +36,7 @@ class Bench {
 
   start(node: WorldNode, plan: Partial<SeedOptions>): void {
     const process = this.world.start(node);
-    process.feed((at) =>
+    process.dispatch((at) =>
       process.serf.joinSeeds(at, {
         required: [],
         optional: [],
@@ -158,7 +158,7 @@ test("stops retrying after a leave", () => {
   const [me, seed] = [bench.world.add("me"), bench.world.add("seed")];
   bench.start(me, { required: [bench.sourceOf(seed)], maxRetries: 1 });
   const { process } = me;
-  if (process !== undefined) process.feed((at) => process.serf.leave(at, () => {}));
+  if (process !== undefined) process.dispatch((at) => process.serf.leave(at, () => {}));
   const before = bench.asked.length;
   bench.world.run(minutes(5));
   expect(bench.asked).toHaveLength(before);

@@ -8,7 +8,7 @@ import { Balancer } from "../../src/lb/machine/balancer.js";
 import type { Task, TaskOutcome } from "../../src/lb/machine/work.js";
 import type { LbMember } from "../../src/lb/model.js";
 import type { NetworkFault } from "../../src/sim/engine/network.js";
-import type { Process } from "../../src/sim/engine/process.js";
+import type { SimProcess } from "../../src/sim/engine/process.js";
 import { type NodeConfig, World, type WorldNode } from "../../src/sim/engine/world.js";
 import { FakeProxy, foreignOf } from "../lb/support/fake-proxy.js";
 import { sampleBalancer } from "../lb/support/samples.js";
@@ -18,7 +18,7 @@ import { RecordedLog } from "../support/recorded-log.js";
  * The occupant of an IP address. A `stranger` is not a cluster member but still accepts
  * connections.
  */
-type Container = { readonly process: Process; isReady: boolean } | "stranger";
+type Container = { readonly process: SimProcess; isReady: boolean } | "stranger";
 
 /**
  * Maximum time for which a dead member's server may still get requests, while the cluster detects
@@ -83,13 +83,13 @@ export class BalancedWorld {
     this.world.start(this.#agent);
     for (let index = 1; index <= web; index += 1) this.start(this.world.add(`web${index}`));
     this.world.observer = {
-      touched: (process) => {
+      onStep: (process) => {
         if (process === this.#agent.process) this.#tell(process);
       },
-      sent: () => {},
-      told: () => {},
-      started: () => {},
-      stopped: () => {},
+      onSend: () => {},
+      onEvent: () => {},
+      onStart: () => {},
+      onStop: () => {},
     };
     this.open();
   }
@@ -100,7 +100,7 @@ export class BalancedWorld {
     const process = this.world.start(node, { elsewhere: true, config });
     this.#place({ process, isReady: true });
     const seed = this.#agent.address;
-    process.feed((now) => process.serf.join(now, [seed], false, () => {}));
+    process.dispatch((now) => process.serf.join(now, [seed], false, () => {}));
   }
 
   /** With `hostDown` the host goes silent; otherwise it refuses connections. */
@@ -112,7 +112,7 @@ export class BalancedWorld {
   leave(node: WorldNode): void {
     const { process } = node;
     if (process === undefined || !this.#leaves(process)) return;
-    process.feed((now) => process.serf.leave(now, () => {}));
+    process.dispatch((now) => process.serf.leave(now, () => {}));
     this.world.at(this.world.now + seconds(6), () => {
       if (node.process === process) this.crash(node);
     });
@@ -122,11 +122,11 @@ export class BalancedWorld {
   disconnect(a: WorldNode, b: WorldNode): () => void {
     const links = { from: [a.index], to: [b.index], both: true };
     const fault: NetworkFault = { kind: "partition", period: 0, ...links };
-    this.world.network.begin(this.world.now, fault);
+    this.world.network.injectFault(this.world.now, fault);
     const peer = a === this.#agent ? b : b === this.#agent ? a : undefined;
     if (peer !== undefined) this.#unreachable.add(peer.index);
     return () => {
-      this.world.network.end(fault);
+      this.world.network.clearFault(fault);
       if (peer !== undefined) this.#unreachable.delete(peer.index);
     };
   }
@@ -254,7 +254,7 @@ export class BalancedWorld {
   }
 
   /** Marks a process's container as not ready. Returns false if it already was. */
-  #leaves(process: Process): boolean {
+  #leaves(process: SimProcess): boolean {
     for (const [ip, one] of this.containers) {
       if (one === "stranger" || one.process !== process || !one.isReady) continue;
       one.isReady = false;
@@ -264,7 +264,7 @@ export class BalancedWorld {
     return false;
   }
 
-  #free(process: Process | undefined): void {
+  #free(process: SimProcess | undefined): void {
     if (process === undefined) return;
     this.#leaves(process);
     for (const [ip, one] of this.containers) {
@@ -278,7 +278,7 @@ export class BalancedWorld {
   }
 
   /** Passes the agent's member list to the balancer if it has changed. */
-  #tell({ serf }: Process): void {
+  #tell({ serf }: SimProcess): void {
     const { now } = this.world;
     const members = lbMembers(serf).map(
       (member): LbMember => ({ ...member, ip: this.#homes.get(member.ip) ?? member.ip }),

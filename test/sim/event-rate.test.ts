@@ -12,7 +12,7 @@ test("delivers 300 events per second to every member within two seconds", () => 
   const processes = world.populate(Array.from({ length: size }, (_, index) => `n${index}`));
   const heard = new Map(processes.map(({ name }) => [name, new Set<string>()]));
   world.observer = {
-    told: ({ name }, event) => {
+    onEvent: ({ name }, event) => {
       if (event.kind === "user") heard.get(name)?.add(event.name);
     },
   };
@@ -21,7 +21,7 @@ test("delivers 300 events per second to every member within two seconds", () => 
   for (let number = 0; number < perSecond * duration; number += 1) {
     world.at(world.now + seconds(number / perSecond), () => {
       if (speaker === undefined) return;
-      speaker.feed((now) => speaker.serf.userEvent(now, `e${number}`, nothing, false));
+      speaker.dispatch((now) => speaker.serf.userEvent(now, `e${number}`, nothing, false));
     });
   }
   world.run(seconds(duration + 2));

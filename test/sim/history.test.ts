@@ -51,7 +51,7 @@ test("a fault-free minute of a five-node cluster has a fixed digest", () => {
   for (let index = 0; index < 5; index += 1) {
     const process = world.start(world.add(`n${index + 1}`));
     const targets = [world.node(0).address];
-    if (index > 0) process.feed((now) => process.serf.join(now, targets, true, () => {}));
+    if (index > 0) process.dispatch((now) => process.serf.join(now, targets, true, () => {}));
   }
   world.run(60_000);
   expect(history.digest).toBe("9de0d795b5df9abe");

@@ -1,6 +1,6 @@
 import { SeededRandom } from "../../src/base/random.js";
 import { type Millis, seconds } from "../../src/base/units.js";
-import type { Process } from "../../src/sim/engine/process.js";
+import type { SimProcess } from "../../src/sim/engine/process.js";
 import { profiles } from "../../src/swim/config.js";
 import { BalancedWorld } from "./balanced-world.js";
 
@@ -51,8 +51,8 @@ export function runIsolation(scenario: IsolationScenario): IsolationOutcome {
   const drained = new Set<string>();
   const { observer } = world;
   world.observer = {
-    touched: (process) => {
-      observer?.touched?.(process);
+    onStep: (process) => {
+      observer?.onStep?.(process);
       if (process.name === isolated.name) return;
       for (const { name, state } of process.serf.swimMembers()) {
         if (state !== "alive" && healthy.includes(name)) accused.add(name);
@@ -85,7 +85,7 @@ export function runIsolation(scenario: IsolationScenario): IsolationOutcome {
   return { accused: [...accused].sort(), drained: [...drained].sort(), convergedAfter };
 }
 
-function aliveNames({ serf }: Process): string {
+function aliveNames({ serf }: SimProcess): string {
   const alive = serf.members().filter(({ status }) => status === "alive");
   return alive
     .map(({ name }) => name)

@@ -1,21 +1,24 @@
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
 import {
-  type Conditions,
-  Network,
+  defaultNetworkConditions,
+  type NetworkConditions,
   type NetworkFault,
-  quietConditions,
+  SimulatedNetwork,
 } from "../../src/sim/engine/network.js";
 
-function network(conditions: Partial<Conditions> = {}): Network {
-  return new Network(new SeededRandom(1, 2), { ...quietConditions, ...conditions });
+function network(conditions: Partial<NetworkConditions> = {}): SimulatedNetwork {
+  return new SimulatedNetwork(new SeededRandom(1, 2), {
+    ...defaultNetworkConditions,
+    ...conditions,
+  });
 }
 
 /** Sends 1,000 datagrams, one per millisecond, and returns how many arrive. */
-function arriving(net: Network, from: number, to: number, begin = 0): number {
+function arriving(net: SimulatedNetwork, from: number, to: number, begin = 0): number {
   let count = 0;
   for (let sent = 0; sent < 1_000; sent += 1) {
-    count += net.datagram(begin + sent, from, to, 100).length;
+    count += net.transmitDatagram(begin + sent, from, to, 100).length;
   }
   return count;
 }
@@ -26,7 +29,7 @@ const bothWays = { from: [0], to: [1], both: true };
 test("delays packets by the latency plus at most the jitter", () => {
   const net = network({ latency: 5, jitter: 10 });
   for (let sent = 0; sent < 100; sent += 1) {
-    const [at = 0, ...copies] = net.datagram(sent, 0, 1, 100);
+    const [at = 0, ...copies] = net.transmitDatagram(sent, 0, 1, 100);
     expect(copies).toEqual([]);
     expect(at - sent).toBeGreaterThanOrEqual(5);
     expect(at - sent).toBeLessThan(15);
@@ -35,7 +38,7 @@ test("delays packets by the latency plus at most the jitter", () => {
 
 test("tail latency delays some packets by up to 50 times the latency", () => {
   const net = network({ latency: 1, jitter: 0, tail: 0.1 });
-  const delays = Array.from({ length: 1_000 }, () => net.datagram(0, 0, 1, 100)[0] ?? 0);
+  const delays = Array.from({ length: 1_000 }, () => net.transmitDatagram(0, 0, 1, 100)[0] ?? 0);
   expect(delays.filter((delay) => delay > 1).length).toBeGreaterThan(50);
   expect(Math.max(...delays)).toBeGreaterThan(5);
   expect(Math.max(...delays)).toBeLessThanOrEqual(50);
@@ -79,54 +82,54 @@ test.for<{ what: string; fault: NetworkFault; there: number; back: number; tcp: 
   },
 ])("$what", ({ fault, there, back, tcp }) => {
   const net = network();
-  net.begin(0, fault);
+  net.injectFault(0, fault);
   expect(arriving(net, 0, 1)).toBe(there);
   expect(arriving(net, 1, 0)).toBe(back);
   expect(arriving(net, 0, 2)).toBe(1_000);
-  expect(net.segment(0, 0, 1, 100) !== undefined).toBe(tcp);
-  net.end(fault);
+  expect(net.transmitPacket(0, 0, 1, 100) !== undefined).toBe(tcp);
+  net.clearFault(fault);
   expect(arriving(net, 0, 1)).toBe(1_000);
 });
 
 test("baseline loss and a loss fault add up", () => {
   const net = network({ loss: 0.1 });
-  net.begin(0, { kind: "loss", rate: 0.4, ...oneWay });
+  net.injectFault(0, { kind: "loss", rate: 0.4, ...oneWay });
   expect(arriving(net, 0, 1) / 1_000).toBeCloseTo(0.5, 1);
   expect(arriving(net, 1, 0) / 1_000).toBeCloseTo(0.9, 1);
 });
 
 test("a duplication fault delivers some datagrams twice", () => {
   const net = network();
-  net.begin(0, { kind: "duplication", rate: 0.3, ...oneWay });
+  net.injectFault(0, { kind: "duplication", rate: 0.3, ...oneWay });
   expect(arriving(net, 0, 1) / 1_000).toBeCloseTo(1.3, 1);
 });
 
 test("a delay fault shifts all arrivals and a reordering fault shuffles them", () => {
   const net = network({ latency: 1, jitter: 0 });
-  net.begin(0, { kind: "delay", extra: 20, ...oneWay });
-  expect(net.datagram(0, 0, 1, 100)).toEqual([21]);
-  net.begin(0, { kind: "reordering", rate: 1, time: 100, ...oneWay });
-  const times = Array.from({ length: 20 }, () => net.datagram(0, 0, 1, 100)[0] ?? 0);
+  net.injectFault(0, { kind: "delay", extra: 20, ...oneWay });
+  expect(net.transmitDatagram(0, 0, 1, 100)).toEqual([21]);
+  net.injectFault(0, { kind: "reordering", rate: 1, time: 100, ...oneWay });
+  const times = Array.from({ length: 20 }, () => net.transmitDatagram(0, 0, 1, 100)[0] ?? 0);
   expect(times).not.toEqual(times.toSorted((one, other) => one - other));
   expect(Math.max(...times)).toBeLessThan(121);
 });
 
 test("a bandwidth limit queues packets and drops them when the queue is full", () => {
   const net = network({ latency: 0, jitter: 0 });
-  net.begin(0, { kind: "bandwidth", nodes: [0], perSecond: 10_000 });
-  const times = Array.from({ length: 60 }, () => net.datagram(0, 0, 1, 58).slice());
+  net.injectFault(0, { kind: "bandwidth", nodes: [0], perSecond: 10_000 });
+  const times = Array.from({ length: 60 }, () => net.transmitDatagram(0, 0, 1, 58).slice());
   expect(times[0]).toEqual([10]);
   expect(times[1]).toEqual([20]);
   expect(times.filter((copies) => copies.length > 0)).toHaveLength(51);
-  expect(net.datagram(0, 1, 0, 58)).toEqual([0]);
-  expect(net.datagram(2_000, 0, 1, 58)).toEqual([2_010]);
+  expect(net.transmitDatagram(0, 1, 0, 58)).toEqual([0]);
+  expect(net.transmitDatagram(2_000, 0, 1, 58)).toEqual([2_010]);
 });
 
 test("a refusal fault affects only its nodes, and heal clears all faults", () => {
   const net = network({ loss: 1 });
-  net.begin(0, { kind: "refusal", nodes: [1] });
-  expect([net.refuses(0), net.refuses(1)]).toEqual([false, true]);
+  net.injectFault(0, { kind: "refusal", nodes: [1] });
+  expect([net.refusesConnections(0), net.refusesConnections(1)]).toEqual([false, true]);
   net.heal();
-  expect(net.refuses(1)).toBe(false);
+  expect(net.refusesConnections(1)).toBe(false);
   expect(arriving(net, 0, 1)).toBe(1_000);
 });

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { Overlay } from "../../src/sim/engine/overlay.js";
+import { CopyOnWriteMap } from "../../src/sim/engine/overlay.js";
 
 const name = fc.constantFrom("a", "b", "c", "d", "e");
 const change = fc.oneof(
@@ -17,7 +17,7 @@ test("behaves like a copy of the base map and never modifies the base", () => {
         const base = new Map(entries);
         const before = [...base];
         const copy = new Map(base);
-        const overlay = new Overlay<number>(base);
+        const overlay = new CopyOnWriteMap<number>(base);
         for (const one of changes) {
           if (one.kind === "set") {
             copy.set(one.name, one.value);

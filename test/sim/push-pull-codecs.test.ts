@@ -3,7 +3,7 @@ import { minutes, seconds } from "#base/units.js";
 import { serfDefaults } from "#serf/config.js";
 import { Serf } from "#serf/serf.js";
 import { defaultStateCodec } from "#serf/state-codec.js";
-import { SerfRoster } from "#sim/roster.js";
+import { SharedSerfState } from "#sim/roster.js";
 import { type NodeConfig, World } from "#sim/world.js";
 import { defaultPushPullCodec } from "#swim/push-pull-codec.js";
 import { emptyBytes } from "#wire/plain-bytes.js";
@@ -45,7 +45,7 @@ describe("nodes that share a roster behave identically with the roster's and the
     world.crash(world.node(3));
     world.pause(world.node(4));
     const leaver = world.node(5).process;
-    leaver?.feed((now) => leaver.serf.leave(now, () => world.crash(world.node(5))));
+    leaver?.dispatch((now) => leaver.serf.leave(now, () => world.crash(world.node(5))));
     world.run(minutes(1));
     world.resume(world.node(4));
   }
@@ -77,9 +77,11 @@ describe("nodes that share a roster behave identically with the roster's and the
 
   /** Keeps the shared tables, which determine the probe order, and replaces only the codecs. */
   function useDefaultCodecs(): void {
-    const { stores } = SerfRoster.prototype;
-    vi.spyOn(SerfRoster.prototype, "stores").mockImplementation(function (this: SerfRoster) {
-      const shared = stores.call(this);
+    const { createStores } = SharedSerfState.prototype;
+    vi.spyOn(SharedSerfState.prototype, "createStores").mockImplementation(function (
+      this: SharedSerfState,
+    ) {
+      const shared = createStores.call(this);
       const swim = { ...shared.swim, codec: defaultPushPullCodec };
       return { ...shared, swim, codec: defaultStateCodec };
     });
@@ -101,10 +103,10 @@ describe("nodes that share a roster behave identically with the roster's and the
 
 describe("a node that receives a push/pull identical to its own state", () => {
   const members = ["a", "b", "c", "d"].map((name) => ({ name, address: address("10.0.0.1:1") }));
-  const roster = new SerfRoster(members, { ...serfDefaults, tags: new Map() }, 0);
+  const roster = new SharedSerfState(members, { ...serfDefaults, tags: new Map() }, 0);
 
   test("reads the first two members and skips the rest", () => {
-    const { codec, records } = roster.stores().swim;
+    const { codec, records } = roster.createStores().swim;
     const secrets = { keyring: undefined, label: "", isInitiator: true };
     const bytes = codec.seal(
       {
@@ -121,7 +123,7 @@ describe("a node that receives a push/pull identical to its own state", () => {
   });
 
   test("keeps the status times of members that have left and skips the rest", () => {
-    const { codec, membership } = roster.stores();
+    const { codec, membership } = roster.createStores();
     const clocks = { ltime: 5, eventLtime: 1, queryLtime: 1 };
     const bytes = codec.encode(
       { kind: "push-pull", ...clocks, leftMembers: ["c"], events: [] },

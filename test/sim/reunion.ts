@@ -1,7 +1,7 @@
 import { type Random, randomIntBelow, SeededRandom, shuffle } from "../../src/base/random.js";
 import { type Instant, type Millis, minutes, seconds } from "../../src/base/units.js";
 import type { SeedSource } from "../../src/serf/seeds.js";
-import { silent } from "../../src/sim/engine/process.js";
+import { silentLog } from "../../src/sim/engine/process.js";
 import { World, type WorldNode } from "../../src/sim/engine/world.js";
 
 export interface ReunionReport {
@@ -118,7 +118,7 @@ class Reunion {
 
   #end(node: WorldNode, way: (typeof ends)[number]): void {
     const { process } = node;
-    if (process?.runs !== true || process.serf.state !== "alive") return;
+    if (process?.isRunning !== true || process.serf.state !== "alive") return;
     this.#tell(`${node.name}: ${way}`);
     this.#lastChange = this.#world.now;
     if (way !== "leave") {
@@ -126,7 +126,7 @@ class Reunion {
       return;
     }
     const end = (): void => this.#world.crash(node);
-    process.feed((now) => process.serf.leave(now, () => this.#world.at(this.#world.now, end)));
+    process.dispatch((now) => process.serf.leave(now, () => this.#world.at(this.#world.now, end)));
   }
 
   #startAfter(node: WorldNode, wait: Millis): void {
@@ -137,14 +137,14 @@ class Reunion {
       this.#tell(`${node.name}: start`);
       this.#lastChange = when;
       const process = this.#world.start(node, { elsewhere: this.#random.next() < 0.2 });
-      process.feed((now) =>
+      process.dispatch((now) =>
         process.serf.joinSeeds(now, {
           required: this.#graph[node.index]?.map((group) => this.#sourceOf(group)) ?? [],
           optional: [],
           replay: false,
           interval: seconds(30),
           maxRetries: 0,
-          log: silent,
+          log: silentLog,
           onContact: ignore,
           onGiveUp: ignore,
         }),

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
-import { Roster } from "../../src/sim/engine/roster.js";
+import { SharedMemberList } from "../../src/sim/engine/roster.js";
 import { type MemberRecord, toPushNodeState } from "../../src/swim/member.js";
 import type { MemberStore } from "../../src/swim/member-store.js";
 import { Members } from "../../src/swim/members.js";
@@ -63,10 +63,10 @@ const viewOf = (members: Members) => ({
 test("a member table backed by a shared list behaves like an ordinary one", () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
-      const roster = new Roster(names.map(memberOf));
-      const shared = new Members(new SeededRandom(1), 1_000, roster.store());
+      const roster = new SharedMemberList(names.map(memberOf));
+      const shared = new Members(new SeededRandom(1), 1_000, roster.createStore());
       shared.getMutable(memberOf("m0"));
-      const other = new Members(new SeededRandom(1), 1_000, roster.store());
+      const other = new Members(new SeededRandom(1), 1_000, roster.createStore());
       const plain = new Members(new SeededRandom(1), 1_000);
       for (const one of names) plain.add(memberOf(one));
       for (const [index, one] of steps.entries()) {
@@ -88,7 +88,11 @@ test("a member table backed by a shared list behaves like an ordinary one", () =
 });
 
 test("each probe round visits every live member of a shared list once", () => {
-  const members = new Members(new SeededRandom(1), 1_000, new Roster(names.map(memberOf)).store());
+  const members = new Members(
+    new SeededRandom(1),
+    1_000,
+    new SharedMemberList(names.map(memberOf)).createStore(),
+  );
   const local = members.getMutable(memberOf("m0"));
   const gone = members.getMutable(memberOf("m3"));
   members.setState(gone, "dead", 0);
@@ -101,7 +105,7 @@ test("each probe round visits every live member of a shared list once", () => {
 });
 
 test("shared records are immutable", () => {
-  const roster = new Roster(names.map(memberOf));
+  const roster = new SharedMemberList(names.map(memberOf));
   expect(() => {
     (roster.records[0] as MemberRecord).incarnation = 2;
   }).toThrow(TypeError);
@@ -114,8 +118,8 @@ test("the pre-encoded push/pull state equals the per-member encoding", () => {
       fc.array(step, { maxLength: 20 }),
       fc.integer({ min: 1, max: 200 }),
       (ours, theirs, pieceBytes) => {
-        const roster = new Roster(names.map(memberOf));
-        const [ourStore, theirStore] = [roster.store(), roster.store()];
+        const roster = new SharedMemberList(names.map(memberOf));
+        const [ourStore, theirStore] = [roster.createStore(), roster.createStore()];
         const tableAfter = (steps: readonly Step[], store: MemberStore): Members => {
           const members = new Members(new SeededRandom(1), 1_000, store);
           for (const [index, one] of steps.entries()) apply(members, one, 5_000 * index);

@@ -1,18 +1,18 @@
 import { describe, expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
-import { quietConditions } from "../../src/sim/engine/network.js";
+import { defaultNetworkConditions } from "../../src/sim/engine/network.js";
 import {
-  curveOf,
-  distributionOf,
+  computeDistribution,
+  computeMedianRange,
   quantile,
-  rangeOf,
+  toPercentileCurve,
 } from "../../src/sim/engine/scenario/quantiles.js";
 import {
   runScenario,
   type Scenario,
   type ScenarioReport,
 } from "../../src/sim/engine/scenario/run.js";
-import { summarise } from "../../src/sim/engine/scenario/summary.js";
+import { summariseRuns } from "../../src/sim/engine/scenario/summary.js";
 import { profiles } from "../../src/swim/config.js";
 
 const plain: Scenario = {
@@ -20,7 +20,7 @@ const plain: Scenario = {
   seed: 1,
   start: "cold",
   timing: profiles.lan,
-  conditions: quietConditions,
+  conditions: defaultNetworkConditions,
   compression: false,
   refusals: true,
   killed: 0,
@@ -104,12 +104,12 @@ test("steady-state traffic is one ping and one ack per second at any cluster siz
 
 test("packet loss increases steady-state traffic", () => {
   const quiet = run();
-  const bad = run({ conditions: { ...quietConditions, loss: 0.2 } });
+  const bad = run({ conditions: { ...defaultNetworkConditions, loss: 0.2 } });
   expect(bad.steady.packets).toBeGreaterThan(1.2 * quiet.steady.packets);
 });
 
 test("records a healthy member declared failed as a false positive until it is refuted", () => {
-  const { falseAlarms } = run({ conditions: { ...quietConditions, loss: 0.5 }, seed: 3 });
+  const { falseAlarms } = run({ conditions: { ...defaultNetworkConditions, loss: 0.5 }, seed: 3 });
   expect(falseAlarms.members).toBeGreaterThan(0);
   expect(falseAlarms.believedFor).toHaveLength(falseAlarms.views);
   expect(falseAlarms.believedFor.some((time) => time !== undefined)).toBe(true);
@@ -136,7 +136,7 @@ test("summarises several runs by median and range", () => {
     ScenarioReport,
     ...ScenarioReport[],
   ];
-  const { killed, seeds, userEvent } = summarise(reports);
+  const { killed, seeds, userEvent } = summariseRuns(reports);
   expect(seeds).toEqual([1, 2, 3]);
   expect(killed.all.count).toBe(3);
   const times = reports.map((report) => report.userEvent.all ?? 0).toSorted((a, b) => a - b);
@@ -158,8 +158,8 @@ describe("quantiles", () => {
   test("treats missing values as infinitely large", () => {
     expect(quantile([1, 2], 0.5, 4)).toBe(2);
     expect(quantile([1, 2], 0.75, 4)).toBeUndefined();
-    expect(rangeOf([3, undefined, 1])).toEqual({ least: 1, median: 3, most: undefined });
-    expect(distributionOf([3, undefined])).toMatchObject({ count: 2, missing: 1, median: 3 });
-    expect(curveOf([5], 2).filter((value) => value !== undefined)).toHaveLength(51);
+    expect(computeMedianRange([3, undefined, 1])).toEqual({ least: 1, median: 3, most: undefined });
+    expect(computeDistribution([3, undefined])).toMatchObject({ count: 2, missing: 1, median: 3 });
+    expect(toPercentileCurve([5], 2).filter((value) => value !== undefined)).toHaveLength(51);
   });
 });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { minutes, seconds } from "#base/units.js";
-import type { Process } from "#sim/process.js";
+import type { SimProcess } from "#sim/process.js";
 import { World } from "#sim/world.js";
 import { profiles } from "#swim/config.js";
 import { acquainted, disagreement } from "./trial/agreement.js";
@@ -10,7 +10,7 @@ interface Watched {
   readonly world: World;
   readonly watch: Watch;
   readonly disturbances: Watch["disturbances"];
-  readonly processes: readonly Process[];
+  readonly processes: readonly SimProcess[];
 }
 
 /** Starts a cluster of `size` members with an invariant monitor attached. */
@@ -23,21 +23,21 @@ function watched(size: number): Watched {
   const processes = Array.from({ length: size }, (_, index) => {
     const process = world.start(world.add(`n${index + 1}`));
     const targets = [world.node(0).address];
-    if (index > 0) process.feed((now) => process.serf.join(now, targets, true, () => {}));
+    if (index > 0) process.dispatch((now) => process.serf.join(now, targets, true, () => {}));
     return process;
   });
   world.run(seconds(5));
   return { world, watch, disturbances, processes };
 }
 
-const noTags: ReadonlyMap<Process, ReadonlyMap<string, string>> = new Map();
+const noTags: ReadonlyMap<SimProcess, ReadonlyMap<string, string>> = new Map();
 
 test("detects a decreased incarnation on the next membership update", () => {
   const { world, processes } = watched(3);
   const [, second, third] = processes;
   if (second === undefined || third === undefined) return;
   const tell = (value: string): void => {
-    third.feed((now) => third.serf.setTags(now, new Map([["role", value]]), () => {}));
+    third.dispatch((now) => third.serf.setTags(now, new Map([["role", value]]), () => {}));
     world.run(seconds(5));
   };
   tell("web");
@@ -55,10 +55,10 @@ test("detects a member declared failed during a fault-free period", () => {
   expect(member?.name).toBe("n1");
   if (member === undefined || second === undefined || first === undefined) return;
   const failed = { kind: "member-failed", members: [member] } as const;
-  expect(() => watch.told(second, failed)).toThrow("n2 takes n1 for failed");
+  expect(() => watch.onEvent(second, failed)).toThrow("n2 takes n1 for failed");
   const told = (): void => {
-    watch.told(second, { kind: "member-join", members: [member] });
-    watch.told(second, failed);
+    watch.onEvent(second, { kind: "member-join", members: [member] });
+    watch.onEvent(second, failed);
   };
   disturbances.begin([2]);
   expect(told).not.toThrow();
@@ -73,7 +73,7 @@ test("detects a node that gives up its name without a conflicting node", () => {
   const { world, watch, processes } = watched(2);
   const [first] = processes;
   if (first === undefined) return;
-  const stop = (): void => watch.stopped(first, "the name");
+  const stop = (): void => watch.onStop(first, "the name");
   expect(stop).toThrow("n1: the name");
   const rival = world.add("n1");
   world.start(rival);
@@ -90,7 +90,7 @@ test("detects a member list with more names than exist", () => {
   const another = world.start(world.add("n3"));
   const targets = [world.node(0).address];
   const run = (): void => {
-    another.feed((now) => another.serf.join(now, targets, true, () => {}));
+    another.dispatch((now) => another.serf.join(now, targets, true, () => {}));
     world.run(seconds(5));
   };
   expect(run).toThrow("has 3 of at most 2 members");
@@ -189,7 +189,7 @@ test("detects a healthy member that stays failed in a healthy member's view", ()
   look(minutes(8));
   // Restart the node behind a partition, so that it is up but unreachable.
   const cut = { kind: "partition", period: 0, from: [3], to: [0, 1, 2], both: true } as const;
-  world.network.begin(world.now, cut);
+  world.network.injectFault(world.now, cut);
   world.start(world.node(3));
   disturbances.begin([3]);
   look(minutes(8));

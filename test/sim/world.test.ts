@@ -1,19 +1,19 @@
 import { describe, expect, test } from "vitest";
 import { minutes, seconds } from "../../src/base/units.js";
 import type { SerfEvent } from "../../src/serf/events.js";
-import type { Process } from "../../src/sim/engine/process.js";
+import type { SimProcess } from "../../src/sim/engine/process.js";
 import { type StartOptions, World, type WorldNode } from "../../src/sim/engine/world.js";
 
 /** Records each node's events as lines such as `n1 member-failed n2`. */
 class Told {
   readonly lines: string[] = [];
 
-  told(process: Process, event: SerfEvent): void {
+  onEvent(process: SimProcess, event: SerfEvent): void {
     const names = "members" in event ? event.members.map(({ name }) => name) : [event.name];
     for (const name of names) this.lines.push(`${process.name} ${event.kind} ${name}`);
   }
 
-  stopped(process: Process, reason: string): void {
+  onStop(process: SimProcess, reason: string): void {
     this.lines.push(`${process.name} stopped: ${reason}`);
   }
 }
@@ -38,9 +38,9 @@ function group(size: number, options: StartOptions = {}): Group {
   return { world, told, nodes };
 }
 
-function join(process: Process, target: WorldNode): string[] {
+function join(process: SimProcess, target: WorldNode): string[] {
   const reasons: string[] = [];
-  process.feed((now) =>
+  process.dispatch((now) =>
     process.serf.join(now, [target.address], false, ({ failures }) => {
       reasons.push(...failures.map(({ reason }) => reason));
       if (failures.length === 0) reasons.push("joined");
@@ -167,7 +167,7 @@ describe("World.block", () => {
     const { world, told } = group(4);
     let sent = 0;
     world.observer = Object.assign(told, {
-      sent: ({ name }: Process) => {
+      onSend: ({ name }: SimProcess) => {
         if (name === "n4") sent += 1;
       },
     });
@@ -227,7 +227,7 @@ describe("simulated TCP", () => {
 
   test("a refusal fault rejects connections while gossip continues over UDP", () => {
     const { world, told } = group(3);
-    world.network.begin(world.now, { kind: "refusal", nodes: [0, 1, 2] });
+    world.network.injectFault(world.now, { kind: "refusal", nodes: [0, 1, 2] });
     const reasons = join(world.start(world.add("n4")), world.node(0));
     world.run(minutes(2));
     expect(reasons).toEqual([expect.stringContaining("connection refused")]);
@@ -237,12 +237,12 @@ describe("simulated TCP", () => {
   test("completes a connection across a partition once it heals", () => {
     const { world } = group(2);
     const cut = { kind: "partition", period: 0, from: [0], to: [2], both: true } as const;
-    world.network.begin(world.now, cut);
+    world.network.injectFault(world.now, cut);
     const node = world.add("n3");
     const reasons = join(world.start(node), world.node(0));
     world.run(seconds(2));
     expect(reasons).toEqual([]);
-    world.network.end(cut);
+    world.network.clearFault(cut);
     world.run(seconds(2));
     expect(reasons).toEqual(["joined"]);
   });
@@ -250,7 +250,7 @@ describe("simulated TCP", () => {
 
 test("a one-way partition between two members causes no failure, thanks to indirect probes", () => {
   const { world, told } = group(4);
-  world.network.begin(0, { kind: "partition", period: 0, from: [0], to: [1], both: false });
+  world.network.injectFault(0, { kind: "partition", period: 0, from: [0], to: [1], both: false });
   world.run(minutes(1));
   expect(told.lines).toEqual([]);
 });
@@ -258,10 +258,10 @@ test("a one-way partition between two members causes no failure, thanks to indir
 test("both sides of a partition declare each other failed and merge after it heals", () => {
   const { world, nodes } = group(6);
   const cut = { kind: "partition", period: 0, from: [0, 1, 2], to: [3, 4, 5], both: true } as const;
-  world.network.begin(world.now, cut);
+  world.network.injectFault(world.now, cut);
   world.run(minutes(1));
   expect(view(world.node(0))).toEqual({ ...alive(6), n4: "failed", n5: "failed", n6: "failed" });
-  world.network.end(cut);
+  world.network.clearFault(cut);
   world.run(minutes(3));
   for (const node of nodes) expect(view(node)).toEqual(alive(6));
 });
@@ -306,7 +306,7 @@ describe("World.populate", () => {
     const world = new World({ seed: 1 });
     const probed = new Map<string, number>();
     world.observer = {
-      sent: (process, payload) => {
+      onSend: (process, payload) => {
         if (payload[0] === 0) probed.set(process.name, (probed.get(process.name) ?? 0) + 1);
       },
     };
@@ -347,7 +347,7 @@ describe("World.populate", () => {
   test("a populated cluster reaps a left member after the tombstone timeout", () => {
     const world = new World({ seed: 1, config: { tombstoneTimeout: minutes(2) } });
     const [, second] = world.populate(names(4));
-    if (second !== undefined) second.feed((now) => second.serf.leave(now, () => {}));
+    if (second !== undefined) second.dispatch((now) => second.serf.leave(now, () => {}));
     world.run(seconds(20));
     world.crash(world.node(1));
     world.run(minutes(20));

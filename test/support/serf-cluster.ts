@@ -12,8 +12,8 @@ import {
   type SnapshotRecord,
   type SnapshotState,
 } from "../../src/serf/snapshot.js";
-import { type NetworkFault, quietConditions } from "../../src/sim/engine/network.js";
-import type { Process } from "../../src/sim/engine/process.js";
+import { defaultNetworkConditions, type NetworkFault } from "../../src/sim/engine/network.js";
+import type { SimProcess } from "../../src/sim/engine/process.js";
 import { World, type WorldNode } from "../../src/sim/engine/world.js";
 import type { RemoteState } from "../../src/wire/swim-messages.js";
 import { RecordedLog } from "./recorded-log.js";
@@ -86,8 +86,8 @@ export class ClusterNode {
     this.history.push({ at, event: output.event });
   }
 
-  get process(): Process {
-    return this.host.process as Process;
+  get process(): SimProcess {
+    return this.host.process as SimProcess;
   }
 
   get serf(): Serf {
@@ -134,9 +134,9 @@ class RecordingWorld extends World {
   readonly recorded: ClusterNode[] = [];
   isLost: () => boolean = () => false;
 
-  override carryOut(process: Process, output: SerfOutput): void {
+  override execute(process: SimProcess, output: SerfOutput): void {
     this.recorded[process.node]?.note(this.now, output);
-    if (output.kind !== "packet" || !this.isLost()) super.carryOut(process, output);
+    if (output.kind !== "packet" || !this.isLost()) super.execute(process, output);
   }
 }
 
@@ -156,7 +156,7 @@ export class SerfCluster {
   #faults: NetworkFault[] = [];
 
   constructor({ duplicates = 0, jitter = 0, loss = 0, seed = 1 }: ClusterOptions = {}) {
-    const conditions = { ...quietConditions, latency: 1, jitter, duplication: duplicates };
+    const conditions = { ...defaultNetworkConditions, latency: 1, jitter, duplication: duplicates };
     const random = new SeededRandom(seed, 0xffff);
     this.loss = loss;
     this.#world = new RecordingWorld({ seed, conditions, config: { compression: false } });
@@ -179,7 +179,7 @@ export class SerfCluster {
     const node = new ClusterNode(host, options);
     recorded.push(node);
     this.#applyRules();
-    this.#world.start(host, { newSerf: (...parts) => node.newSerf(...parts) });
+    this.#world.start(host, { createSerf: (...parts) => node.newSerf(...parts) });
     return node;
   }
 
@@ -275,7 +275,7 @@ export class SerfCluster {
     const { network, now, recorded } = this.#world;
     const rules = Object.assign(this.#rules, changed);
     const isHeard: Link = (from, to) => !this.#silenced.has(from) && !this.#silenced.has(to);
-    for (const fault of this.#faults) network.end(fault);
+    for (const fault of this.#faults) network.clearFault(fault);
     this.#faults = (["udp", "tcp"] as const).flatMap((protocol) =>
       recorded.flatMap((source) => {
         const links = [isHeard, rules.link, rules.cut, rules[protocol]];
@@ -286,22 +286,22 @@ export class SerfCluster {
         return to.length === 0 ? [] : [{ kind: "filter", protocol, from, to, both: false }];
       }),
     );
-    for (const fault of this.#faults) network.begin(now, fault);
+    for (const fault of this.#faults) network.injectFault(now, fault);
   }
 
   /** Executes the node's pending outputs. Call this after invoking its Serf instance directly. */
   settle(node: ClusterNode): void {
-    if (node.up) node.process.feed(() => {});
+    if (node.up) node.process.dispatch(() => {});
   }
 
   perform(node: ClusterNode, outputs: readonly SerfOutput[]): void {
-    for (const output of outputs) this.#world.carryOut(node.process, output);
+    for (const output of outputs) this.#world.execute(node.process, output);
     this.settle(node);
   }
 
   run(duration: Millis): void {
     // The test may have called a node's Serf instance directly, so flush pending outputs first.
-    for (const node of this.nodes) if (node.process.runs) this.settle(node);
+    for (const node of this.nodes) if (node.process.isRunning) this.settle(node);
     this.#world.run(duration);
   }
 
@@ -314,7 +314,7 @@ export class SerfCluster {
     const end = world.now + limit;
     let isTouched = false;
     world.observer = {
-      touched: () => {
+      onStep: () => {
         isTouched = true;
       },
     };

@@ -1,8 +1,8 @@
 import { shellQuoteIfNeeded } from "../../base/shell-words.js";
-import type { Job, JobProgress } from "../../sim/report/job.js";
+import type { JobProgress, SimulationJob } from "../../sim/report/job.js";
 import { simulate } from "../../sim/report/simulation.js";
-import { tablesOf, toText } from "../../sim/report/tables.js";
-import { count, share, time } from "../../sim/report/units.js";
+import { buildTables, formatTables } from "../../sim/report/tables.js";
+import { formatCount, formatPercent, formatSimTime } from "../../sim/report/units.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, Command } from "../command.js";
 import { printer } from "../output.js";
@@ -42,34 +42,34 @@ export const simulateCommand: Command = {
     const writeReport =
       path === undefined
         ? undefined
-        : (await import("../../sim/report/html.js")).reportWriter(path, pageAssets);
+        : (await import("../../sim/report/html.js")).createReportWriter(path, pageAssets);
     const line = new StatusLine(terminal);
     const bar = progressBar(line);
     const show = ({ done, nodes, seed }: JobProgress) =>
-      bar(done, `${count(nodes)} members, seed ${seed}`);
+      bar(done, `${formatCount(nodes)} members, seed ${seed}`);
     const running = simulate(workerFile, job, interrupted(terminal), show);
     const results = await running.finally(() => line.clear());
     if (results === undefined) return interruptedExitCode;
     const command = givenCommand(args, job);
     const about = describeJob(job);
     const version = installedVersion();
-    const tables = tablesOf(results, job.common.compression);
-    writeReport?.({ about, command, version, results, tables });
+    const tables = buildTables(results, job.common.compression);
+    writeReport?.({ description: about, command, version, results, tables });
     const measured = roundedForJson({ version, command, sizes: results });
-    print(measured, () => `${toText(`${about}\n${command}`, tables)}\n`);
+    print(measured, () => `${formatTables(`${about}\n${command}`, tables)}\n`);
     return 0;
   },
 };
 
 /** Summarises, in one line, the parameters that all cluster sizes share. */
-function describeJob({ common, seeds, sizes }: Job): string {
+function describeJob({ common, seeds, sizes }: SimulationJob): string {
   const { compression, conditions, profile, refusals, stallTime } = common;
   const { jitter, latency, loss } = conditions;
   return [
     `Profile ${profile}`,
     `${latency} to ${Number((latency + jitter).toFixed(3))} ms from one member to another`,
-    `${share(loss)} of the packets lost`,
-    ...(sizes.some(({ stalled }) => stalled > 0) ? [`stalls of ${time(stallTime)}`] : []),
+    `${formatPercent(loss)} of the packets lost`,
+    ...(sizes.some(({ stalled }) => stalled > 0) ? [`stalls of ${formatSimTime(stallTime)}`] : []),
     ...(refusals ? [] : ["refused connections not counted"]),
     compression ? "compressed" : "not compressed",
     seeds.length === 1 ? `seed ${seeds[0]}` : `seeds ${seeds[0]} to ${seeds.at(-1)}`,
@@ -77,7 +77,7 @@ function describeJob({ common, seeds, sizes }: Job): string {
 }
 
 /** Returns a command line that reproduces the run, including its seed. */
-function givenCommand(args: Arguments, { seeds }: Job): string {
+function givenCommand(args: Arguments, { seeds }: SimulationJob): string {
   const flags = args.given.map(({ flag, value }) => `-${flag}=${shellQuoteIfNeeded(value)}`);
   if (args.integer("seed") === undefined) flags.push(`-seed=${seeds[0]}`);
   return ["gossipd simulate", ...flags].join(" ");

@@ -9,22 +9,22 @@ import { concatBytes, sameContents } from "../../wire/plain-bytes.js";
 export class EncodedList {
   readonly #bytes: Bytes;
   /** Start offset of each value, followed by the end offset of the last one. */
-  readonly #starts: Float64Array;
+  readonly #offsets: Float64Array;
 
   constructor(values: readonly Bytes[]) {
     this.#bytes = concatBytes(values);
-    this.#starts = new Float64Array(values.length + 1);
-    for (const [place, { length }] of values.entries()) {
-      this.#starts[place + 1] = this.startOf(place) + length;
+    this.#offsets = new Float64Array(values.length + 1);
+    for (const [index, { length }] of values.entries()) {
+      this.#offsets[index + 1] = this.offsetAt(index) + length;
     }
   }
 
   get length(): number {
-    return this.#starts.length - 1;
+    return this.#offsets.length - 1;
   }
 
-  startOf(place: number): number {
-    return this.#starts[place] as number;
+  offsetAt(index: number): number {
+    return this.#offsets[index] as number;
   }
 
   /**
@@ -32,19 +32,19 @@ export class EncodedList {
    * index.
    */
   withChanges(changes: readonly ListChange[]): Bytes[] {
-    const pieces: Bytes[] = [];
+    const chunks: Bytes[] = [];
     let from = 0;
-    for (const { bytes, place } of changes) {
-      pieces.push(this.#bytes.subarray(from, this.startOf(place)), bytes);
-      from = this.startOf(place + 1);
+    for (const { bytes, index } of changes) {
+      chunks.push(this.#bytes.subarray(from, this.offsetAt(index)), bytes);
+      from = this.offsetAt(index + 1);
     }
-    pieces.push(this.#bytes.subarray(from));
-    return pieces;
+    chunks.push(this.#bytes.subarray(from));
+    return chunks;
   }
 
   /** Returns true if `bytes` contains the values [`first`, `endIndex`) at `position`. */
-  isAt(bytes: Bytes, position: number, first: number, beyond: number): boolean {
-    const [start, end] = [this.startOf(first), this.startOf(beyond)];
+  matchesAt(bytes: Bytes, position: number, first: number, endIndex: number): boolean {
+    const [start, end] = [this.offsetAt(first), this.offsetAt(endIndex)];
     const candidate = bytes.subarray(position, position + end - start);
     return sameContents(this.#bytes.subarray(start, end), candidate);
   }
@@ -52,7 +52,7 @@ export class EncodedList {
 
 /** Replaces the value at one index of an {@link EncodedList}. Empty `bytes` remove the value. */
 export interface ListChange {
-  readonly place: number;
+  readonly index: number;
   readonly bytes: Bytes;
 }
 
@@ -61,9 +61,9 @@ export interface ListChange {
  * skipped without decoding. The values are expected in list order, but the peer may have inserted
  * or replaced some.
  */
-export class ListFinder {
+export class EncodedListMatcher {
   readonly #list: EncodedList;
-  readonly #placeOf: (name: string) => number | undefined;
+  readonly #indexOf: (name: string) => number | undefined;
   /**
    * Ascending indexes at which the local state differs from the list. The values there must be
    * decoded.
@@ -71,15 +71,15 @@ export class ListFinder {
   readonly #changed: readonly number[];
   #nextChange = 0;
   /** Index of the next expected value. */
-  #place = 0;
+  #index = 0;
 
   constructor(
     list: EncodedList,
-    placeOf: (name: string) => number | undefined,
+    indexOf: (name: string) => number | undefined,
     changed: readonly number[],
   ) {
     this.#list = list;
-    this.#placeOf = placeOf;
+    this.#indexOf = indexOf;
     this.#changed = changed;
   }
 
@@ -87,34 +87,34 @@ export class ListFinder {
    * Returns the number of list values (at most `maxCount`) that match at `position`, and their size
    * in bytes.
    */
-  find(bytes: Bytes, position: number, most: number): { count: number; size: number } {
+  match(bytes: Bytes, position: number, maxCount: number): { count: number; size: number } {
     const list = this.#list;
-    const first = this.#place;
-    let beyond = Math.min(this.#reach(bytes.length - position), first + most);
+    const first = this.#index;
+    let endIndex = Math.min(this.#findRunEnd(bytes.length - position), first + maxCount);
     // Usually the whole run matches. Otherwise, halve it until a matching prefix is found.
-    while (beyond > first && !list.isAt(bytes, position, first, beyond)) {
-      beyond = first + ((beyond - first) >> 1);
+    while (endIndex > first && !list.matchesAt(bytes, position, first, endIndex)) {
+      endIndex = first + ((endIndex - first) >> 1);
     }
-    this.#place = beyond;
-    return { count: beyond - first, size: list.startOf(beyond) - list.startOf(first) };
+    this.#index = endIndex;
+    return { count: endIndex - first, size: list.offsetAt(endIndex) - list.offsetAt(first) };
   }
 
   /** Resumes matching after the value for `name`, which the caller had to decode. */
-  noteRead(name: string): void {
-    const place = this.#placeOf(name);
-    if (place === undefined) return;
-    if (place < this.#place) this.#nextChange = 0;
-    this.#place = place + 1;
+  advancePast(name: string): void {
+    const index = this.#indexOf(name);
+    if (index === undefined) return;
+    if (index < this.#index) this.#nextChange = 0;
+    this.#index = index + 1;
   }
 
   /** Returns the end index of the longest run that has no local change and fits in `maxBytes`. */
-  #reach(room: number): number {
+  #findRunEnd(maxBytes: number): number {
     const list = this.#list;
-    while ((this.#changed[this.#nextChange] ?? list.length) < this.#place) this.#nextChange += 1;
-    const low = this.#place;
+    while ((this.#changed[this.#nextChange] ?? list.length) < this.#index) this.#nextChange += 1;
+    const low = this.#index;
     const high = Math.min(this.#changed[this.#nextChange] ?? list.length, list.length);
-    const limit = list.startOf(low) + room;
-    if (list.startOf(high) <= limit) return high;
-    return binarySearch(low, high, (place) => list.startOf(place + 1) > limit);
+    const limit = list.offsetAt(low) + maxBytes;
+    if (list.offsetAt(high) <= limit) return high;
+    return binarySearch(low, high, (index) => list.offsetAt(index + 1) > limit);
   }
 }

@@ -1,6 +1,6 @@
 import type { Address } from "../../base/address.js";
 import { VirtualDisk } from "./disk.js";
-import type { Process } from "./process.js";
+import type { SimProcess } from "./process.js";
 
 /** A simulated node. Its name and disk persist across restarts. */
 export interface WorldNode {
@@ -8,7 +8,7 @@ export interface WorldNode {
   readonly name: string;
   readonly disk: VirtualDisk;
   /** The most recent process, which may have ended. Undefined before the first start. */
-  process: Process | undefined;
+  process: SimProcess | undefined;
   /** The current or last address. */
   address: Address;
   /**
@@ -17,38 +17,38 @@ export interface WorldNode {
    */
   hostUp: boolean;
   /** Number of times that the node has been started. */
-  lives: number;
+  startCount: number;
 }
 
 /** The nodes of a simulation, indexed by address. */
-export class Hosts {
+export class HostTable {
   readonly nodes: WorldNode[] = [];
   /** Nodes by numeric address, including their former addresses. */
   readonly #byAddress = new Map<number, WorldNode>();
 
-  add(name: string, address = addressOf(this.nodes.length, 0)): WorldNode {
+  add(name: string, address = allocateAddress(this.nodes.length, 0)): WorldNode {
     const index = this.nodes.length;
     const disk = new VirtualDisk();
-    const node = { index, name, disk, process: undefined, address, hostUp: true, lives: 0 };
+    const node = { index, name, disk, process: undefined, address, hostUp: true, startCount: 0 };
     this.nodes.push(node);
-    this.#byAddress.set(addressNumber(address), node);
+    this.#byAddress.set(addressToInt(address), node);
     return node;
   }
 
   /** Assigns a new address to `node`. Defaults to a fresh one for its next start. */
-  move(node: WorldNode, address = addressOf(node.index, node.lives)): void {
+  move(node: WorldNode, address = allocateAddress(node.index, node.startCount)): void {
     node.address = address;
-    this.#byAddress.set(addressNumber(node.address), node);
+    this.#byAddress.set(addressToInt(node.address), node);
   }
 
   nodeAt(address: Address): WorldNode | undefined {
-    return this.#byAddress.get(addressNumber(address));
+    return this.#byAddress.get(addressToInt(address));
   }
 
-  listenerAt(address: Address): Process | undefined {
-    const number = addressNumber(address);
+  listenerAt(address: Address): SimProcess | undefined {
+    const number = addressToInt(address);
     const process = this.#byAddress.get(number)?.process;
-    return process?.up === true && addressNumber(process.address) === number ? process : undefined;
+    return process?.up === true && addressToInt(process.address) === number ? process : undefined;
   }
 }
 
@@ -56,9 +56,14 @@ export class Hosts {
  * Returns 10.GENERATION.HIGH.LOW, continuing with 11 and up beyond 65,535 nodes, so that no two
  * nodes ever share an address.
  */
-function addressOf(index: number, life: number): Address {
+function allocateAddress(index: number, generation: number): Address {
   const number = index + 1;
-  const ip = Uint8Array.of(10 + (number >> 16), life & 0xff, (number >> 8) & 0xff, number & 0xff);
+  const ip = Uint8Array.of(
+    10 + (number >> 16),
+    generation & 0xff,
+    (number >> 8) & 0xff,
+    number & 0xff,
+  );
   return { ip, port: 7946 };
 }
 
@@ -66,7 +71,7 @@ function addressOf(index: number, life: number): Address {
  * Returns the address as an integer. Simulated addresses are IPv4, in 4 or 16 bytes, and all use
  * the same port.
  */
-export function addressNumber({ ip }: Address): number {
+export function addressToInt({ ip }: Address): number {
   const [a = 0, b = 0, c = 0, d = 0] = ip.length === 4 ? ip : ip.subarray(-4);
   return ((a << 24) | (b << 16) | (c << 8) | d) >>> 0;
 }

@@ -2,7 +2,7 @@ import { type Random, randomIntBelow } from "../../base/random.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
 
 /** Baseline network behaviour when no fault is injected. */
-export interface Conditions {
+export interface NetworkConditions {
   /** Minimum one-way latency. */
   readonly latency: Millis;
   /** Maximum additional latency, uniformly distributed. */
@@ -18,7 +18,7 @@ export interface Conditions {
   readonly reorderTime: Millis;
 }
 
-export const quietConditions: Conditions = {
+export const defaultNetworkConditions: NetworkConditions = {
   latency: 0.2,
   jitter: 0.8,
   tail: 0,
@@ -29,7 +29,7 @@ export const quietConditions: Conditions = {
 };
 
 /** The links that a fault affects: from any node in `from` to any node in `to`. */
-export interface Links {
+export interface LinkSet {
   readonly from: readonly number[];
   readonly to: readonly number[];
   /** Whether the reverse direction is affected too. */
@@ -42,15 +42,15 @@ export type NetworkFault =
    * Drops all packets. With a non-zero `period`, the link flaps: down for one period, then up for
    * one.
    */
-  | ({ readonly kind: "partition"; readonly period: Millis } & Links)
+  | ({ readonly kind: "partition"; readonly period: Millis } & LinkSet)
   /** Drops all packets of one protocol. */
-  | ({ readonly kind: "filter"; readonly protocol: Protocol } & Links)
-  | ({ readonly kind: "loss"; readonly rate: number } & Links)
-  | ({ readonly kind: "delay"; readonly extra: Millis } & Links)
-  | ({ readonly kind: "duplication"; readonly rate: number } & Links)
-  | ({ readonly kind: "reordering"; readonly rate: number; readonly time: Millis } & Links)
+  | ({ readonly kind: "filter"; readonly protocol: Protocol } & LinkSet)
+  | ({ readonly kind: "loss"; readonly rate: number } & LinkSet)
+  | ({ readonly kind: "delay"; readonly extra: Millis } & LinkSet)
+  | ({ readonly kind: "duplication"; readonly rate: number } & LinkSet)
+  | ({ readonly kind: "reordering"; readonly rate: number; readonly time: Millis } & LinkSet)
   /** Flips bits in datagrams or truncates them. */
-  | ({ readonly kind: "corruption"; readonly rate: number } & Links)
+  | ({ readonly kind: "corruption"; readonly rate: number } & LinkSet)
   /**
    * Limits each node's outbound bytes per second. Packets that would queue for too long are
    * dropped.
@@ -62,23 +62,23 @@ export type NetworkFault =
 type Protocol = "udp" | "tcp";
 
 /** Packets that would queue for longer than this on a saturated link are dropped. */
-const longestQueue: Millis = 500;
+const maxQueueDelay: Millis = 500;
 
 /** Approximate per-packet header overhead. */
 const headerBytes = 42;
 
 /** Caps tail latency at this multiple of the normal latency. */
-const longestTail = 50;
+const maxTailFactor = 50;
 
 interface ActiveFault {
   readonly fault: NetworkFault;
-  readonly begin: Instant;
+  readonly startedAt: Instant;
   readonly from: ReadonlySet<number>;
   readonly to: ReadonlySet<number>;
   readonly both: boolean;
 }
 
-function hits({ both, from, to }: ActiveFault, source: number, target: number): boolean {
+function affectsLink({ both, from, to }: ActiveFault, source: number, target: number): boolean {
   if (from.has(source) && to.has(target)) return true;
   return both && from.has(target) && to.has(source);
 }
@@ -87,28 +87,28 @@ function hits({ both, from, to }: ActiveFault, source: number, target: number): 
  * The simulated network, which decides the delay, loss and duplication of every packet. It draws
  * from a single random stream in send order, so runs are deterministic.
  */
-export class Network {
-  conditions: Conditions;
+export class SimulatedNetwork {
+  conditions: NetworkConditions;
   readonly #random: Random;
   /** The active faults. Bounded by the number of faults in the plan. */
   #active: ActiveFault[] = [];
   /** For each bandwidth-limited node, the time at which its send queue will be empty. */
-  readonly #freeAt = new Map<number, Instant>();
+  readonly #linkFreeAt = new Map<number, Instant>();
   /** Result buffer of {@link transmitDatagram}, reused between calls. */
   readonly #arrivals: Instant[] = [];
 
-  constructor(random: Random, conditions: Conditions) {
+  constructor(random: Random, conditions: NetworkConditions) {
     this.#random = random;
     this.conditions = conditions;
   }
 
-  begin(now: Instant, fault: NetworkFault): void {
+  injectFault(now: Instant, fault: NetworkFault): void {
     const links = "from" in fault ? fault : { from: fault.nodes, to: fault.nodes, both: false };
     const sets = { from: new Set(links.from), to: new Set(links.to) };
-    this.#active.push({ fault, begin: now, both: links.both, ...sets });
+    this.#active.push({ fault, startedAt: now, both: links.both, ...sets });
   }
 
-  end(fault: NetworkFault): void {
+  clearFault(fault: NetworkFault): void {
     this.#active = this.#active.filter((active) => active.fault !== fault);
   }
 
@@ -119,40 +119,40 @@ export class Network {
   }
 
   /** Returns `payload`, or a corrupted copy if a corruption fault triggers. */
-  spoiled(from: number, to: number, payload: Bytes): Bytes {
-    if (!this.#happens(this.#rate("corruption", from, to))) return payload;
-    if (this.#happens(0.3)) return payload.slice(0, randomIntBelow(this.#random, payload.length));
-    const spoiled = payload.slice();
-    for (let left = 1 + randomIntBelow(this.#random, 8); left > 0; left -= 1) {
-      const index = randomIntBelow(this.#random, spoiled.length);
-      spoiled[index] = (spoiled[index] as number) ^ (1 << randomIntBelow(this.#random, 8));
+  maybeCorrupt(from: number, to: number, payload: Bytes): Bytes {
+    if (!this.#roll(this.#faultRate("corruption", from, to))) return payload;
+    if (this.#roll(0.3)) return payload.slice(0, randomIntBelow(this.#random, payload.length));
+    const corrupted = payload.slice();
+    for (let flips = 1 + randomIntBelow(this.#random, 8); flips > 0; flips -= 1) {
+      const index = randomIntBelow(this.#random, corrupted.length);
+      corrupted[index] = (corrupted[index] as number) ^ (1 << randomIntBelow(this.#random, 8));
     }
-    return spoiled;
+    return corrupted;
   }
 
   /**
    * Returns the arrival time of each copy of a datagram. The array is valid only until the next
    * call.
    */
-  datagram(now: Instant, from: number, to: number, bytes: number): readonly Instant[] {
+  transmitDatagram(now: Instant, from: number, to: number, bytes: number): readonly Instant[] {
     const arrivals = this.#arrivals;
     arrivals.length = 0;
     const { duplication } = this.conditions;
-    const copies = this.#happens(duplication + this.#rate("duplication", from, to)) ? 2 : 1;
+    const copies = this.#roll(duplication + this.#faultRate("duplication", from, to)) ? 2 : 1;
     for (let copy = 0; copy < copies; copy += 1) {
-      const delay = this.segment(now, from, to, bytes, "udp");
-      if (delay !== undefined) arrivals.push(now + delay + this.#overtaken(from, to));
+      const delay = this.transmitPacket(now, from, to, bytes, "udp");
+      if (delay !== undefined) arrivals.push(now + delay + this.#reorderDelay(from, to));
     }
     return arrivals;
   }
 
   /** Returns true if `node` refuses TCP connections. */
-  refuses(node: number): boolean {
+  refusesConnections(node: number): boolean {
     return this.#active.some(({ fault, to }) => fault.kind === "refusal" && to.has(node));
   }
 
   /** Returns the delay of one packet, or undefined if it is dropped. */
-  segment(
+  transmitPacket(
     now: Instant,
     from: number,
     to: number,
@@ -162,64 +162,69 @@ export class Network {
     const { jitter, latency, loss, tail } = this.conditions;
     // Always draw three numbers, so that removing a fault from a plan perturbs the run as little as
     // possible.
-    const [fate, spread, late] = [this.#random.next(), this.#random.next(), this.#random.next()];
-    let delay = latency + jitter * spread;
-    if (late < tail) delay *= Math.min(longestTail, tail / (late + tail / longestTail));
-    if (this.#active.length === 0) return fate < loss ? undefined : delay;
-    let lost = loss;
+    const [lossDraw, jitterDraw, tailDraw] = [
+      this.#random.next(),
+      this.#random.next(),
+      this.#random.next(),
+    ];
+    let delay = latency + jitter * jitterDraw;
+    if (tailDraw < tail) delay *= Math.min(maxTailFactor, tail / (tailDraw + tail / maxTailFactor));
+    if (this.#active.length === 0) return lossDraw < loss ? undefined : delay;
+    let lossRate = loss;
     for (const active of this.#active) {
-      const { begin, fault } = active;
+      const { startedAt, fault } = active;
       if (fault.kind === "bandwidth") {
         if (!active.from.has(from)) continue;
-        const queued = this.#queue(now, from, bytes, fault.perSecond);
+        const queued = this.#queueDelay(now, from, bytes, fault.perSecond);
         if (queued === undefined) return undefined;
         delay += queued;
         continue;
       }
-      if (!hits(active, from, to)) continue;
-      if (fault.kind === "partition" && isCut(now - begin, fault.period)) return undefined;
+      if (!affectsLink(active, from, to)) continue;
+      if (fault.kind === "partition" && isPartitionActive(now - startedAt, fault.period))
+        return undefined;
       if (fault.kind === "filter" && fault.protocol === protocol) return undefined;
-      if (fault.kind === "loss") lost += fault.rate;
+      if (fault.kind === "loss") lossRate += fault.rate;
       if (fault.kind === "delay") delay += fault.extra;
     }
-    return fate < lost ? undefined : delay;
+    return lossDraw < lossRate ? undefined : delay;
   }
 
-  #queue(now: Instant, node: number, bytes: number, perSecond: number): Millis | undefined {
-    const free = Math.max(now, this.#freeAt.get(node) ?? now);
-    if (free - now > longestQueue) return undefined;
+  #queueDelay(now: Instant, node: number, bytes: number, perSecond: number): Millis | undefined {
+    const free = Math.max(now, this.#linkFreeAt.get(node) ?? now);
+    if (free - now > maxQueueDelay) return undefined;
     const sent = free + ((bytes + headerBytes) * 1_000) / perSecond;
-    this.#freeAt.set(node, sent);
+    this.#linkFreeAt.set(node, sent);
     return sent - now;
   }
 
-  #overtaken(from: number, to: number): Millis {
+  #reorderDelay(from: number, to: number): Millis {
     const { reordering, reorderTime } = this.conditions;
     let rate = reordering;
     let time = reorderTime;
     for (const active of this.#active) {
       const { fault } = active;
-      if (fault.kind !== "reordering" || !hits(active, from, to)) continue;
+      if (fault.kind !== "reordering" || !affectsLink(active, from, to)) continue;
       rate += fault.rate;
       time = Math.max(time, fault.time);
     }
-    return this.#happens(rate) ? time * this.#random.next() : 0;
+    return this.#roll(rate) ? time * this.#random.next() : 0;
   }
 
-  #rate(kind: "corruption" | "duplication", from: number, to: number): number {
+  #faultRate(kind: "corruption" | "duplication", from: number, to: number): number {
     let rate = 0;
     for (const active of this.#active) {
       const { fault } = active;
-      if (fault.kind === kind && hits(active, from, to)) rate += fault.rate;
+      if (fault.kind === kind && affectsLink(active, from, to)) rate += fault.rate;
     }
     return rate;
   }
 
-  #happens(rate: number): boolean {
+  #roll(rate: number): boolean {
     return rate > 0 && this.#random.next() < rate;
   }
 }
 
-function isCut(elapsed: Millis, period: Millis): boolean {
+function isPartitionActive(elapsed: Millis, period: Millis): boolean {
   return period === 0 || Math.floor(elapsed / period) % 2 === 0;
 }

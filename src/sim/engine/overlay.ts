@@ -4,12 +4,12 @@ import type { RecordMap } from "../../base/record-map.js";
  * A map layered over a shared, immutable base map. It uses memory only for entries that differ from
  * the base.
  */
-export class Overlay<Value> implements RecordMap<Value> {
+export class CopyOnWriteMap<Value> implements RecordMap<Value> {
   readonly #base: ReadonlyMap<string, Value>;
   /** Entries that were added or that replace a base entry. */
-  readonly #own = new Map<string, Value>();
+  readonly #overrides = new Map<string, Value>();
   /** Keys of the base map that have been deleted. */
-  readonly #gone = new Set<string>();
+  readonly #deleted = new Set<string>();
   #size: number;
 
   constructor(base: ReadonlyMap<string, Value> = new Map()) {
@@ -22,23 +22,23 @@ export class Overlay<Value> implements RecordMap<Value> {
   }
 
   get(name: string): Value | undefined {
-    const own = this.#own.get(name);
-    if (own !== undefined || this.#base.size === 0 || this.#gone.has(name)) return own;
+    const override = this.#overrides.get(name);
+    if (override !== undefined || this.#base.size === 0 || this.#deleted.has(name)) return override;
     return this.#base.get(name);
   }
 
   /** Returns the entry only if it was set on this map, ignoring the base. */
-  own(name: string): Value | undefined {
-    return this.#own.get(name);
+  getOwn(name: string): Value | undefined {
+    return this.#overrides.get(name);
   }
 
   /**
    * Returns an entry that is safe to mutate. The first call copies `shared`, and later calls return
    * the same copy.
    */
-  writable(name: string, shared: Value): Value {
-    const own = this.#own.get(name);
-    if (own !== undefined) return own;
+  getMutable(name: string, shared: Value): Value {
+    const override = this.#overrides.get(name);
+    if (override !== undefined) return override;
     const copy = { ...shared };
     this.set(name, copy);
     return copy;
@@ -46,36 +46,36 @@ export class Overlay<Value> implements RecordMap<Value> {
 
   /** Returns the entries that were set on this map, ignoring the base. */
   ownEntries(): Iterable<[string, Value]> {
-    return this.#own.entries();
+    return this.#overrides.entries();
   }
 
   /** Returns the keys of the base map that have been deleted. */
-  goneNames(): Iterable<string> {
-    return this.#gone;
+  deletedKeys(): Iterable<string> {
+    return this.#deleted;
   }
 
   set(name: string, value: Value): void {
     if (this.get(name) === undefined) this.#size += 1;
-    this.#gone.delete(name);
-    this.#own.set(name, value);
+    this.#deleted.delete(name);
+    this.#overrides.set(name, value);
   }
 
   delete(name: string): void {
     if (this.get(name) === undefined) return;
     this.#size -= 1;
-    this.#own.delete(name);
-    if (this.#base.has(name)) this.#gone.add(name);
+    this.#overrides.delete(name);
+    if (this.#base.has(name)) this.#deleted.add(name);
   }
 
   /** Iterates over the base entries in their original order, followed by the added entries. */
   values(): Iterable<Value> {
-    return this.#base.size === 0 ? this.#own.values() : this.#merged();
+    return this.#base.size === 0 ? this.#overrides.values() : this.#merged();
   }
 
   *#merged(): Iterable<Value> {
     for (const [name, value] of this.#base) {
-      if (!this.#gone.has(name)) yield this.#own.get(name) ?? value;
+      if (!this.#deleted.has(name)) yield this.#overrides.get(name) ?? value;
     }
-    for (const [name, value] of this.#own) if (!this.#base.has(name)) yield value;
+    for (const [name, value] of this.#overrides) if (!this.#base.has(name)) yield value;
   }
 }

@@ -22,13 +22,13 @@ const socketBufferBytes = 212_992;
  */
 const maxUnsent = 65_536;
 
-const ignore = (): void => {};
-export const silent: Log = {
-  trace: ignore,
-  debug: ignore,
-  info: ignore,
-  warn: ignore,
-  error: ignore,
+const noop = (): void => {};
+export const silentLog: Log = {
+  trace: noop,
+  debug: noop,
+  info: noop,
+  warn: noop,
+  error: noop,
 };
 
 /**
@@ -44,15 +44,15 @@ export interface ProcessOptions {
   /** Persists the node's keyring. Throws {@link OperatorError} on failure. */
   readonly saveKeyring?: (keys: readonly Bytes[]) => void;
   /** Creates a replacement for {@link Serf}, such as a deliberately broken mutant. */
-  readonly newSerf?: ((...parts: ConstructorParameters<typeof Serf>) => Serf) | undefined;
+  readonly createSerf?: ((...args: ConstructorParameters<typeof Serf>) => Serf) | undefined;
 }
 
 /** The simulator services that a process depends on. */
-interface Surroundings {
+interface ProcessDeps {
   readonly now: Instant;
-  readonly observer: { touched?(process: Process): void } | undefined;
-  at(when: Instant, sleeper: Process): void;
-  carryOut(process: Process, output: SerfOutput): void;
+  readonly observer: { onStep?(process: SimProcess): void } | undefined;
+  at(when: Instant, process: SimProcess): void;
+  execute(process: SimProcess, output: SerfOutput): void;
 }
 
 /**
@@ -60,7 +60,7 @@ interface Surroundings {
  * Serf} the way the agent's driver does: dispatch one input, execute the drained outputs, arm one
  * timer.
  */
-export class Process {
+export class SimProcess {
   /** Index of the node that this process belongs to. */
   readonly node: number;
   readonly name: string;
@@ -77,7 +77,7 @@ export class Process {
   blocked = false;
   /** Whether, while blocked, a task that tries to send hangs until the process is unblocked. */
   hangs = false;
-  readonly #world: Surroundings;
+  readonly #world: ProcessDeps;
   readonly #clock: DriftingClock;
   /** Virtual time of the armed timer, or infinity if none is armed. */
   #wakeAt: Instant = Number.POSITIVE_INFINITY;
@@ -90,16 +90,16 @@ export class Process {
   /** Outputs queued while the process was blocked, in order. Holds at most {@link maxUnsent}. */
   readonly #unsent: SerfOutput[] = [];
   /** Timers that hang on a send: one per periodic task, probe and relayed ping. */
-  readonly #held: TimerCallback[] = [];
+  readonly #heldTimers: TimerCallback[] = [];
 
   constructor(
-    world: Surroundings,
+    world: ProcessDeps,
     node: number,
     config: SerfConfig,
     random: Random,
     options: ProcessOptions,
   ) {
-    const { newSerf = (...parts) => new Serf(...parts), saveKeyring = ignore } = options;
+    const { createSerf = (...args) => new Serf(...args), saveKeyring = noop } = options;
     this.#world = world;
     this.#clock = options.clock ?? { offset: 0, rate: 1 };
     this.node = node;
@@ -107,13 +107,15 @@ export class Process {
     this.address = config.advertise;
     this.startedAt = world.now;
     this.recovered = config.snapshot;
-    this.serf = newSerf(config, {
+    this.serf = createSerf(config, {
       random,
-      logs: { serf: silent, swim: silent },
+      logs: { serf: silentLog, swim: silentLog },
       saveKeyring,
       sendTimers: (timers) => ({
         at: (when, run) =>
-          timers.at(when, (now) => (this.blocked && this.hangs ? this.#held.push(run) : run(now))),
+          timers.at(when, (now) =>
+            this.blocked && this.hangs ? this.#heldTimers.push(run) : run(now),
+          ),
       }),
       nonce: () => Uint8Array.from({ length: 12 }, () => Math.floor(random.next() * 256)),
     });
@@ -125,45 +127,45 @@ export class Process {
   }
 
   /** Whether the process is up and not paused. */
-  get runs(): boolean {
+  get isRunning(): boolean {
     return this.up && !this.paused;
   }
 
   /** Whether input is handled immediately. */
-  get #reads(): boolean {
-    return this.runs && !this.blocked;
+  get #isReading(): boolean {
+    return this.isRunning && !this.blocked;
   }
 
   /** Applies one input and executes the resulting outputs. */
-  feed<Result>(input: (now: Instant) => Result): Result {
-    assert(this.runs, "only a process that runs takes inputs");
+  dispatch<Result>(input: (now: Instant) => Result): Result {
+    assert(this.isRunning, "only a process that runs takes inputs");
     try {
       return input(this.now);
     } finally {
-      this.#settle();
+      this.#flushOutputs();
     }
   }
 
   join(
-    others: readonly { readonly address: Address }[],
+    seeds: readonly { readonly address: Address }[],
     replay = false,
-    done: (result: JoinResult) => void = ignore,
+    done: (result: JoinResult) => void = noop,
   ): void {
-    const targets = others.map(({ address }) => address);
-    this.feed((now) => this.serf.join(now, targets, replay, done));
+    const targets = seeds.map(({ address }) => address);
+    this.dispatch((now) => this.serf.join(now, targets, replay, done));
   }
 
   /** Delivers a stream event now, or when the process resumes reading. */
-  offer(input: (now: Instant) => void): void {
-    if (this.#reads) this.feed(input);
-    else if (this.up) this.#inbox.push(() => this.offer(input));
+  deliver(input: (now: Instant) => void): void {
+    if (this.#isReading) this.dispatch(input);
+    else if (this.up) this.#inbox.push(() => this.deliver(input));
   }
 
   /** Delivers a datagram now, or when the process resumes reading. */
   receive(from: Address, payload: Bytes): void {
-    if (this.#reads) {
+    if (this.#isReading) {
       this.serf.receivePacket(this.now, from, payload);
-      this.#settle();
+      this.#flushOutputs();
     } else if (this.up && this.#inboxBytes + payload.length <= socketBufferBytes) {
       this.#inboxBytes += payload.length;
       this.#inbox.push(() => this.receive(from, payload));
@@ -172,13 +174,13 @@ export class Process {
 
   /** Called when a timer fires. Ignores timers that an earlier one has superseded. */
   handleTimer(): void {
-    if (this.#wakeAt === this.#world.now && this.runs) this.wake();
+    if (this.#wakeAt === this.#world.now && this.isRunning) this.wake();
   }
 
   wake(): void {
     this.#wakeAt = Number.POSITIVE_INFINITY;
     this.serf.handleTimeout(this.now);
-    this.#settle();
+    this.#flushOutputs();
   }
 
   /**
@@ -186,35 +188,35 @@ export class Process {
    * nothing while the process is still not reading.
    */
   catchUp(): void {
-    if (!this.#reads) return;
-    if (this.#held.length > 0) {
-      this.feed((now) => {
-        for (const run of this.#held.splice(0)) run(now);
+    if (!this.#isReading) return;
+    if (this.#heldTimers.length > 0) {
+      this.dispatch((now) => {
+        for (const run of this.#heldTimers.splice(0)) run(now);
       });
     }
-    for (const output of this.#unsent.splice(0)) this.#world.carryOut(this, output);
+    for (const output of this.#unsent.splice(0)) this.#world.execute(this, output);
     this.#inboxBytes = 0;
     for (const input of this.#inbox.splice(0)) input();
   }
 
-  #settle(): void {
+  #flushOutputs(): void {
     for (let outputs = this.serf.drain(); outputs.length > 0; outputs = this.serf.drain()) {
       for (const output of outputs) {
         if (!this.up) break;
-        if (!this.blocked || !isMessage(output)) this.#world.carryOut(this, output);
+        if (!this.blocked || !isMessage(output)) this.#world.execute(this, output);
         else if (this.#unsent.length < maxUnsent) this.#unsent.push(output);
       }
     }
     if (!this.up) return;
-    this.#world.observer?.touched?.(this);
-    this.#arm();
+    this.#world.observer?.onStep?.(this);
+    this.#armTimer();
   }
 
   /**
    * Mirrors the agent's timer: whole milliseconds, at least one, and replaced only by an earlier
    * deadline.
    */
-  #arm(): void {
+  #armTimer(): void {
     const deadline = this.serf.deadline();
     if (deadline === undefined) return;
     const wakeAt = this.#world.now + Math.max(1, Math.ceil(deadline - this.now)) / this.#clock.rate;

@@ -18,8 +18,8 @@ import {
 import { encode, type FieldLayout, Struct } from "../../wire/struct.js";
 import { messageTypes, type PushNodeState } from "../../wire/swim-messages.js";
 import { checkCount } from "../../wire/values.js";
-import { type EncodedList, type ListChange, ListFinder } from "./encoded-list.js";
-import type { Overlay } from "./overlay.js";
+import { type EncodedList, EncodedListMatcher, type ListChange } from "./encoded-list.js";
+import type { CopyOnWriteMap } from "./overlay.js";
 
 /*
  * Push/pull codecs for nodes that share a roster.
@@ -35,23 +35,23 @@ import type { Overlay } from "./overlay.js";
  */
 
 /** The pre-encoded push/pull entries of all members. */
-interface PreparedEntries {
+interface EncodedMemberStates {
   /** The number of entries in {@link encoded}. */
   readonly length: number;
   /** Returns the encoded entries as chunks of arbitrary length. */
   encoded(): Bytes[];
   /** Returns a matcher for incoming entries that equal ours and need not be decoded. */
-  known(): ListFinder;
+  createMatcher(): EncodedListMatcher;
 }
 
 /** Describes how one pre-encoded list is derived from a node's records. */
-interface Entries<Held> {
+interface ListEncoding<T> {
   readonly list: EncodedList;
   /** Returns the index of `name` in the list, or undefined if it is absent. */
-  placeOf(name: string): number | undefined;
-  encode(record: Held, name: string): Bytes;
+  indexOf(name: string): number | undefined;
+  encode(record: T, name: string): Bytes;
   /** Returns true if `record` matches the shared entry at `index`. */
-  isShared(record: Held, place: number): boolean;
+  isShared(record: T, index: number): boolean;
 }
 
 /**
@@ -67,7 +67,7 @@ const minEntriesRead = 2;
  * (surge.ts). The codec therefore stops skipping entries once `hasAddedMembers` returns true.
  */
 export function createRosterPushPullCodec(
-  states: PreparedEntries,
+  states: EncodedMemberStates,
   hasAddedMembers: () => boolean,
 ): PushPullCodec {
   return {
@@ -82,17 +82,17 @@ export function createRosterPushPullCodec(
       if (count <= minEntriesRead || hasAddedMembers())
         return yield* readPushedMembers(input, count);
       const members = yield* readPushedMembers(input, minEntriesRead);
-      const known = states.known();
-      for (const { node } of members) known.noteRead(node);
+      const known = states.createMatcher();
+      for (const { node } of members) known.advancePast(node);
       let remaining = count - minEntriesRead;
       while (remaining > 0) {
-        const skipped = known.find(input.bytes, input.position, remaining);
+        const skipped = known.match(input.bytes, input.position, remaining);
         input.skip(skipped.size);
         remaining -= skipped.count;
         if (remaining === 0) break;
         for (const member of yield* readPushedMembers(input, 1)) {
           members.push(member);
-          known.noteRead(member.node);
+          known.advancePast(member.node);
         }
         remaining -= 1;
       }
@@ -103,8 +103,8 @@ export function createRosterPushPullCodec(
 
 /** Returns the Serf codec of the node whose membership table is `membership`. */
 export function createRosterStateCodec(
-  ltimes: PreparedEntries,
-  membership: Overlay<MembershipRecord>,
+  ltimes: EncodedMemberStates,
+  membership: CopyOnWriteMap<MembershipRecord>,
 ): SerfStateCodec {
   return {
     encode(state) {
@@ -117,7 +117,7 @@ export function createRosterStateCodec(
       const layout = stateLayout<Map<string, LamportTime>>({
         zeroValue: new Map(),
         write: unsupported,
-        read: (reader) => readChangedLtimes(reader, bytes, ltimes.known()),
+        read: (reader) => readChangedLtimes(reader, bytes, ltimes.createMatcher()),
       });
       const state = layout.read(new Reader(bytes, 1));
       // Merging looks up the time of each member that has left. A skipped time equals our own.
@@ -155,18 +155,18 @@ function unsupported(): never {
 function readChangedLtimes(
   reader: Reader,
   bytes: Bytes,
-  known: ListFinder,
+  known: EncodedListMatcher,
 ): Map<string, LamportTime> {
   const times = new Map<string, LamportTime>();
   let remaining = checkCount(reader.map(), maxPushPullMembers);
   while (remaining > 0) {
-    const skipped = known.find(bytes, reader.position, remaining);
+    const skipped = known.match(bytes, reader.position, remaining);
     reader.position += skipped.size;
     remaining -= skipped.count;
     if (remaining === 0) break;
     const name = reader.text();
     times.set(name, reader.uint(maxLtime));
-    known.noteRead(name);
+    known.advancePast(name);
     remaining -= 1;
   }
   return times;
@@ -177,22 +177,22 @@ function readChangedLtimes(
  * state that need no decoding. While all views agree, encoding reuses one buffer and merging is one
  * comparison.
  */
-export function sharedEntries<Held>(
-  records: Overlay<Held>,
-  entries: Entries<Held>,
-): PreparedEntries {
-  const { encode, isShared, list, placeOf } = entries;
+export function createSharedEntries<T>(
+  records: CopyOnWriteMap<T>,
+  encoding: ListEncoding<T>,
+): EncodedMemberStates {
+  const { encode, isShared, list, indexOf } = encoding;
   const ownChanges = (): ListChange[] => {
     const changes: ListChange[] = [];
     for (const [name, record] of records.ownEntries()) {
-      const place = placeOf(name);
-      if (place === undefined || isShared(record, place)) continue;
-      changes.push({ place, bytes: encode(record, name) });
+      const index = indexOf(name);
+      if (index === undefined || isShared(record, index)) continue;
+      changes.push({ index, bytes: encode(record, name) });
     }
-    for (const name of records.goneNames()) {
-      changes.push({ place: placeOf(name) ?? 0, bytes: emptyBytes });
+    for (const name of records.deletedKeys()) {
+      changes.push({ index: indexOf(name) ?? 0, bytes: emptyBytes });
     }
-    return changes.sort((one, other) => one.place - other.place);
+    return changes.sort((a, b) => a.index - b.index);
   };
   return {
     get length() {
@@ -201,13 +201,13 @@ export function sharedEntries<Held>(
     encoded: () => {
       const pieces = list.withChanges(ownChanges());
       for (const [name, record] of records.ownEntries()) {
-        if (placeOf(name) === undefined) pieces.push(encode(record, name));
+        if (indexOf(name) === undefined) pieces.push(encode(record, name));
       }
       return pieces;
     },
-    known: () => {
-      const changed = ownChanges().map(({ place }) => place);
-      return new ListFinder(list, placeOf, changed);
+    createMatcher: () => {
+      const changed = ownChanges().map(({ index }) => index);
+      return new EncodedListMatcher(list, indexOf, changed);
     },
   };
 }

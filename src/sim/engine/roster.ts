@@ -11,13 +11,13 @@ import { encodeLocalTags } from "../../serf/tags.js";
 import { type MemberRecord, type SwimMember, toPushNodeState } from "../../swim/member.js";
 import type { MemberStore, ProbeRing } from "../../swim/member-store.js";
 import { EncodedList } from "./encoded-list.js";
-import { Overlay } from "./overlay.js";
+import { CopyOnWriteMap } from "./overlay.js";
 import {
   createRosterPushPullCodec,
   createRosterStateCodec,
+  createSharedEntries,
   encodeMemberState,
   encodeStatusLtime,
-  sharedEntries,
 } from "./roster-codec.js";
 
 /**
@@ -25,12 +25,12 @@ import {
  * only the records in which its view differs. Without sharing, 10,000 nodes would need 100 million
  * records.
  */
-export class Roster {
+export class SharedMemberList {
   /** The shared records. They are frozen; a node copies a record before changing it. */
   readonly records: readonly Readonly<MemberRecord>[];
   readonly #byName: ReadonlyMap<string, MemberRecord>;
   readonly #states: EncodedList;
-  readonly #places: ReadonlyMap<string, number>;
+  readonly #indices: ReadonlyMap<string, number>;
 
   constructor(members: readonly Omit<SwimMember, "state">[]) {
     this.records = members.map((member) =>
@@ -40,28 +40,28 @@ export class Roster {
     this.#states = new EncodedList(
       this.records.map((record) => encodeMemberState(toPushNodeState(record))),
     );
-    this.#places = new Map(this.records.map((record, place) => [record.name, place]));
+    this.#indices = new Map(this.records.map((record, index) => [record.name, index]));
   }
 
   /** Returns the index of `name` in {@link records}, or undefined if it is absent. */
-  readonly placeOf = (name: string): number | undefined => this.#places.get(name);
+  readonly indexOf = (name: string): number | undefined => this.#indices.get(name);
 
   /** Creates one node's copy-on-write member store. */
-  store(): MemberStore {
-    const records = new Overlay(this.#byName);
-    const states = sharedEntries(records, {
+  createStore(): MemberStore {
+    const records = new CopyOnWriteMap(this.#byName);
+    const states = createSharedEntries(records, {
       list: this.#states,
-      placeOf: this.placeOf,
+      indexOf: this.indexOf,
       encode: (record) => encodeMemberState(toPushNodeState(record)),
-      isShared: (record, place) => sameClaim(record, this.records[place]),
+      isShared: (record, index) => isSameState(record, this.records[index]),
     });
-    const ring = new RosterRing(this, records);
+    const ring = new SharedRing(this, records);
     return { records, ring, codec: createRosterPushPullCodec(states, () => ring.hasAddedMembers) };
   }
 }
 
 /** Compares by identity, which is valid because these values are replaced rather than mutated. */
-function sameClaim(record: MemberRecord, shared: Readonly<MemberRecord> | undefined): boolean {
+function isSameState(record: MemberRecord, shared: Readonly<MemberRecord> | undefined): boolean {
   return (
     record.state === shared?.state &&
     record.incarnation === shared.incarnation &&
@@ -74,11 +74,11 @@ function sameClaim(record: MemberRecord, shared: Readonly<MemberRecord> | undefi
 /**
  * A {@link SharedMemberList} plus Serf's per-member state, as in a cluster that converged long ago.
  */
-export class SerfRoster {
-  readonly #swim: Roster;
+export class SharedSerfState {
+  readonly #swim: SharedMemberList;
   readonly #membership = new Map<string, MembershipRecord>();
   /** The last event emitted for each member. */
-  readonly #told = new Map<string, LastEmitted>();
+  readonly #lastEmitted = new Map<string, LastEmitted>();
   /** The Lamport time of each member's last join intent, encoded as in a push/pull. */
   readonly #ltimes: EncodedList;
 
@@ -94,13 +94,15 @@ export class SerfRoster {
       incarnation: 1,
       changedAt: since,
     };
-    this.#swim = new Roster(members.map(({ name, address }) => ({ name, address, ...common })));
-    for (const [place, record] of this.#swim.records.entries()) {
+    this.#swim = new SharedMemberList(
+      members.map(({ name, address }) => ({ name, address, ...common })),
+    );
+    for (const [index, record] of this.#swim.records.entries()) {
       const member = toMember(record, "alive");
-      const left = { departedAt: undefined, pendingLeave: undefined, pruning: false };
-      const joined = Object.freeze({ member, statusLtime: place + 1, ...left });
+      const defaults = { departedAt: undefined, pendingLeave: undefined, pruning: false };
+      const joined = Object.freeze({ member, statusLtime: index + 1, ...defaults });
       this.#membership.set(record.name, joined);
-      this.#told.set(record.name, { presence: "here", member });
+      this.#lastEmitted.set(record.name, { presence: "here", member });
     }
     this.#ltimes = new EncodedList(
       Array.from(this.#membership, ([name, { statusLtime }]) =>
@@ -110,19 +112,19 @@ export class SerfRoster {
   }
 
   /** Creates one node's copy-on-write Serf stores. */
-  stores(): SerfStores {
-    const membership = new Overlay<MembershipRecord>(this.#membership);
-    const ltimes = sharedEntries(membership, {
+  createStores(): SerfStores {
+    const membership = new CopyOnWriteMap<MembershipRecord>(this.#membership);
+    const ltimes = createSharedEntries(membership, {
       list: this.#ltimes,
-      placeOf: this.#swim.placeOf,
+      indexOf: this.#swim.indexOf,
       encode: ({ statusLtime }, name) => encodeStatusLtime(name, statusLtime),
-      isShared: ({ statusLtime }, place) => statusLtime === place + 1,
+      isShared: ({ statusLtime }, index) => statusLtime === index + 1,
     });
     return {
-      swim: this.#swim.store(),
+      swim: this.#swim.createStore(),
       membership,
       codec: createRosterStateCodec(ltimes, membership),
-      lastEmitted: new Overlay(this.#told),
+      lastEmitted: new CopyOnWriteMap(this.#lastEmitted),
       time: this.#swim.records.length + 1,
     };
   }
@@ -132,31 +134,31 @@ export class SerfRoster {
  * A probe ring over the shared member list that stores only the positions that differ from the
  * shared order.
  */
-class RosterRing implements ProbeRing {
+class SharedRing implements ProbeRing {
   length: number;
   /** True once the node has learned of a member that was not in its table. */
   hasAddedMembers = false;
-  readonly #roster: Roster;
+  readonly #roster: SharedMemberList;
   /** The node's own records, which override shared records of the same name. */
-  readonly #records: Overlay<MemberRecord>;
+  readonly #records: CopyOnWriteMap<MemberRecord>;
   /** The positions that differ from the shared order. Cleared on every probe round. */
   readonly #moved = new Map<number, MemberRecord>();
 
-  constructor(roster: Roster, records: Overlay<MemberRecord>) {
+  constructor(roster: SharedMemberList, records: CopyOnWriteMap<MemberRecord>) {
     this.#roster = roster;
     this.#records = records;
     this.length = roster.records.length;
   }
 
-  at(place: number): MemberRecord {
-    const record = this.#seated(place);
-    return this.#records.own(record.name) ?? record;
+  at(index: number): MemberRecord {
+    const record = this.#recordAt(index);
+    return this.#records.getOwn(record.name) ?? record;
   }
 
-  swap(one: number, other: number): void {
-    const held = this.#seated(one);
-    this.#moved.set(one, this.#seated(other));
-    this.#moved.set(other, held);
+  swap(a: number, b: number): void {
+    const first = this.#recordAt(a);
+    this.#moved.set(a, this.#recordAt(b));
+    this.#moved.set(b, first);
   }
 
   push(record: MemberRecord): void {
@@ -167,32 +169,32 @@ class RosterRing implements ProbeRing {
 
   /** Resets the ring to the shared order, without the members that were removed or fail `keep`. */
   retain(keep: (record: MemberRecord) => boolean): void {
-    const gone: number[] = [];
+    const removed: number[] = [];
     const added: MemberRecord[] = [];
     for (const { name } of this.#roster.records) {
       const record = this.#records.get(name);
-      if (record === undefined || !keep(record)) gone.push(this.#roster.placeOf(name) ?? 0);
+      if (record === undefined || !keep(record)) removed.push(this.#roster.indexOf(name) ?? 0);
     }
-    for (let place = 0; place < this.length; place += 1) {
-      const record = this.at(place);
-      if (this.#roster.placeOf(record.name) === undefined && keep(record)) added.push(record);
+    for (let index = 0; index < this.length; index += 1) {
+      const record = this.at(index);
+      if (this.#roster.indexOf(record.name) === undefined && keep(record)) added.push(record);
     }
     this.#moved.clear();
     this.length = this.#roster.records.length;
     // Remove from the end, so that the member moved into a freed position is never one that must be
     // removed too.
-    for (const place of gone.reverse()) this.#remove(place);
+    for (const index of removed.reverse()) this.#remove(index);
     for (const record of added) this.push(record);
   }
 
-  #remove(place: number): void {
+  #remove(index: number): void {
     const last = this.length - 1;
-    if (place !== last) this.#moved.set(place, this.#seated(last));
+    if (index !== last) this.#moved.set(index, this.#recordAt(last));
     this.#moved.delete(last);
     this.length = last;
   }
 
-  #seated(place: number): MemberRecord {
-    return this.#moved.get(place) ?? (this.#roster.records[place] as MemberRecord);
+  #recordAt(index: number): MemberRecord {
+    return this.#moved.get(index) ?? (this.#roster.records[index] as MemberRecord);
   }
 }

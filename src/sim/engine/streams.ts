@@ -3,13 +3,13 @@ import { assert } from "../../base/errors.js";
 import { type Random, randomIntBelow } from "../../base/random.js";
 import type { Bytes, Instant, Millis } from "../../base/units.js";
 import type { StreamId } from "../../swim/host.js";
-import type { Hosts } from "./hosts.js";
-import type { Network } from "./network.js";
-import type { Process } from "./process.js";
+import type { HostTable } from "./hosts.js";
+import type { SimulatedNetwork } from "./network.js";
+import type { SimProcess } from "./process.js";
 
 /** The simulator services that the TCP model depends on. */
-interface StreamSurroundings {
-  readonly network: Network;
+interface TcpDeps {
+  readonly network: SimulatedNetwork;
   readonly now: Instant;
   at(when: Instant, run: () => void): void;
 }
@@ -20,7 +20,7 @@ type Segment = Bytes | "end" | "reset";
 /** One endpoint of a TCP connection. */
 class StreamEnd {
   /** Undefined until a listener accepts the connection. */
-  process: Process | undefined;
+  process: SimProcess | undefined;
   /** Undefined until the process has been notified of the connection. */
   id: StreamId | undefined;
   /** False once the process has closed the connection or been notified that it failed. */
@@ -39,8 +39,8 @@ class StreamEnd {
 }
 
 /** Backoff schedules for SYN and data retransmission, as on Linux. */
-const connectWaits: readonly Millis[] = [1_000, 2_000, 4_000, 8_000, 16_000, 32_000];
-const resendWaits: readonly Millis[] = [200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600];
+const connectBackoff: readonly Millis[] = [1_000, 2_000, 4_000, 8_000, 16_000, 32_000];
+const retransmitBackoff: readonly Millis[] = [200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600];
 
 /** Maximum segment size. */
 const segmentBytes = 1_448;
@@ -53,27 +53,27 @@ const resetReason = "connection reset by peer";
  * nothing arrives until one side times out.
  */
 export class SimulatedTcp {
-  readonly #world: StreamSurroundings;
-  readonly #hosts: Hosts;
+  readonly #world: TcpDeps;
+  readonly #hosts: HostTable;
   readonly #random: Random;
   /** The open endpoints of each running process. */
-  readonly #ends = new Map<Process, Map<StreamId, StreamEnd>>();
+  readonly #ends = new Map<SimProcess, Map<StreamId, StreamEnd>>();
 
-  constructor(world: StreamSurroundings, hosts: Hosts, random: Random) {
+  constructor(world: TcpDeps, hosts: HostTable, random: Random) {
     this.#world = world;
     this.#hosts = hosts;
     this.#random = random;
   }
 
-  dial(process: Process, id: StreamId, to: Address): void {
-    const here = new StreamEnd();
-    here.process = process;
-    here.sending = true;
-    this.#register(process, id, here);
-    this.#connect(here, to, 0);
+  dial(process: SimProcess, id: StreamId, to: Address): void {
+    const client = new StreamEnd();
+    client.process = process;
+    client.sending = true;
+    this.#register(process, id, client);
+    this.#connect(client, to, 0);
   }
 
-  write(process: Process, id: StreamId, bytes: Bytes): void {
+  write(process: SimProcess, id: StreamId, bytes: Bytes): void {
     const end = this.#ends.get(process)?.get(id);
     if (end === undefined) return;
     for (let from = 0; from < bytes.length; ) {
@@ -85,7 +85,7 @@ export class SimulatedTcp {
     if (!end.sending) this.#send(end, 0);
   }
 
-  close(process: Process, id: StreamId): void {
+  close(process: SimProcess, id: StreamId): void {
     const end = this.#ends.get(process)?.get(id);
     this.#ends.get(process)?.delete(id);
     if (end !== undefined) this.#finish(end, "end");
@@ -95,58 +95,64 @@ export class SimulatedTcp {
    * Resets the connections of a process that ended. If its host went down too, peers are not
    * notified.
    */
-  cut(process: Process, hostEnded: boolean): void {
+  abortAll(process: SimProcess, hostDown: boolean): void {
     for (const end of this.#ends.get(process)?.values() ?? []) {
       end.open = false;
       end.unsent.length = 0;
-      if (!hostEnded) this.#finish(end, "reset");
+      if (!hostDown) this.#finish(end, "reset");
     }
     this.#ends.delete(process);
   }
 
-  #register(process: Process, id: StreamId, end: StreamEnd): void {
+  #register(process: SimProcess, id: StreamId, end: StreamEnd): void {
     end.id = id;
     this.#ends.set(process, (this.#ends.get(process) ?? new Map()).set(id, end));
   }
 
-  #connect(here: StreamEnd, to: Address, attempt: number): void {
+  #connect(client: StreamEnd, to: Address, attempt: number): void {
     const { network, now } = this.#world;
-    const { process } = here;
+    const { process } = client;
     if (process?.up !== true) return;
     // The client has closed and has nothing left to send. If it does, the connection attempt
     // continues.
-    if (!here.open && here.unsent.length === 0) return;
+    if (!client.open && client.unsent.length === 0) return;
     const node = this.#hosts.nodeAt(to);
-    const way = node?.hostUp ? network.segment(now, process.node, node.index, 0) : undefined;
-    const back = node?.hostUp ? network.segment(now, node.index, process.node, 0) : undefined;
-    if (node === undefined || way === undefined || back === undefined) {
-      const wait = connectWaits[attempt];
+    const outboundDelay = node?.hostUp
+      ? network.transmitPacket(now, process.node, node.index, 0)
+      : undefined;
+    const returnDelay = node?.hostUp
+      ? network.transmitPacket(now, node.index, process.node, 0)
+      : undefined;
+    if (node === undefined || outboundDelay === undefined || returnDelay === undefined) {
+      const wait = connectBackoff[attempt];
       if (wait !== undefined)
-        this.#world.at(now + wait, () => this.#connect(here, to, attempt + 1));
-      else this.#break(here, `dial tcp ${formatAddress(to)}: connect: connection timed out`);
+        this.#world.at(now + wait, () => this.#connect(client, to, attempt + 1));
+      else this.#fail(client, `dial tcp ${formatAddress(to)}: connect: connection timed out`);
       return;
     }
-    this.#world.at(now + way, () => {
-      const listener = network.refuses(node.index) ? undefined : this.#hosts.listenerAt(to);
-      if (listener !== undefined) this.#accept(here.peer, listener, process.address);
-      this.#world.at(now + way + back, () => {
+    this.#world.at(now + outboundDelay, () => {
+      const listener = network.refusesConnections(node.index)
+        ? undefined
+        : this.#hosts.listenerAt(to);
+      if (listener !== undefined) this.#accept(client.peer, listener, process.address);
+      this.#world.at(now + outboundDelay + returnDelay, () => {
         if (listener === undefined) {
-          this.#break(here, `dial tcp ${formatAddress(to)}: connect: connection refused`, true);
+          this.#fail(client, `dial tcp ${formatAddress(to)}: connect: connection refused`, true);
           return;
         }
-        if (here.open && here.id !== undefined) process.serf.streamConnected(here.id);
-        this.#send(here, 0);
+        if (client.open && client.id !== undefined) process.serf.streamConnected(client.id);
+        this.#send(client, 0);
       });
     });
   }
 
   /** The kernel accepts the connection even if the process is not reading. */
-  #accept(there: StreamEnd, listener: Process, from: Address): void {
-    there.process = listener;
-    listener.offer((now) => {
+  #accept(server: StreamEnd, listener: SimProcess, from: Address): void {
+    server.process = listener;
+    listener.deliver((now) => {
       const id = listener.serf.acceptStream(now, from);
-      if (id === undefined) this.#finish(there, "reset");
-      else this.#register(listener, id, there);
+      if (id === undefined) this.#finish(server, "reset");
+      else this.#register(listener, id, server);
     });
   }
 
@@ -167,34 +173,34 @@ export class SimulatedTcp {
     end.sending = true;
     for (const segment of [...end.unsent]) {
       const bytes = typeof segment === "string" ? 0 : segment.length;
-      const delay = network.segment(now, from.node, to.node, bytes);
+      const delay = network.transmitPacket(now, from.node, to.node, bytes);
       if (delay === undefined) {
-        const wait = resendWaits[attempt];
+        const wait = retransmitBackoff[attempt];
         if (wait !== undefined) this.#world.at(now + wait, () => this.#send(end, attempt + 1));
         return;
       }
       end.unsent.shift();
       end.lastArrival = Math.max(end.lastArrival, now + delay);
-      this.#world.at(end.lastArrival, () => this.#arrive(to, end.peer, segment));
+      this.#world.at(end.lastArrival, () => this.#deliver(to, end.peer, segment));
     }
     end.sending = false;
   }
 
-  #arrive(process: Process, end: StreamEnd, segment: Segment): void {
-    if (!process.up && typeof segment !== "string") this.#break(end.peer, resetReason);
-    process.offer((now) => {
+  #deliver(process: SimProcess, end: StreamEnd, segment: Segment): void {
+    if (!process.up && typeof segment !== "string") this.#fail(end.peer, resetReason);
+    process.deliver((now) => {
       if (!end.open || end.id === undefined) return;
-      if (segment === "reset") this.#tellBroken(end, now, resetReason);
+      if (segment === "reset") this.#notifyFailed(end, now, resetReason);
       else if (segment === "end") process.serf.streamClosed(now, end.id, undefined);
       else process.serf.receiveStream(now, end.id, segment);
     });
   }
 
-  #break(end: StreamEnd, reason: string, refused = false): void {
-    if (end.open) end.process?.offer((now) => this.#tellBroken(end, now, reason, refused));
+  #fail(end: StreamEnd, reason: string, refused = false): void {
+    if (end.open) end.process?.deliver((now) => this.#notifyFailed(end, now, reason, refused));
   }
 
-  #tellBroken(end: StreamEnd, now: Instant, reason: string, refused = false): void {
+  #notifyFailed(end: StreamEnd, now: Instant, reason: string, refused = false): void {
     if (!end.open || end.id === undefined || end.process === undefined) return;
     end.open = false;
     this.#ends.get(end.process)?.delete(end.id);

@@ -7,11 +7,11 @@ import { type SerfConfig, serfDefaults } from "../../serf/config.js";
 import type { SerfEvent, SerfOutput } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import { profiles } from "../../swim/config.js";
-import type { DiskFate } from "./disk.js";
-import { addressNumber, Hosts, type WorldNode } from "./hosts.js";
-import { type Conditions, Network, quietConditions } from "./network.js";
-import { Process, type ProcessOptions } from "./process.js";
-import { SerfRoster } from "./roster.js";
+import type { DiskOutcome } from "./disk.js";
+import { addressToInt, HostTable, type WorldNode } from "./hosts.js";
+import { defaultNetworkConditions, type NetworkConditions, SimulatedNetwork } from "./network.js";
+import { type ProcessOptions, SimProcess } from "./process.js";
+import { SharedSerfState } from "./roster.js";
 import { SimulatedTcp } from "./streams.js";
 
 export type { WorldNode };
@@ -23,13 +23,13 @@ export type NodeConfig = Partial<
 
 interface WorldOptions {
   readonly seed: number;
-  readonly conditions?: Conditions;
+  readonly conditions?: NetworkConditions;
   readonly config?: NodeConfig;
-  readonly history?: WorldHistory;
+  readonly history?: TraceRecorder;
 }
 
 /** Records everything that happens in a run, so that two runs can be compared. */
-export interface WorldHistory {
+export interface TraceRecorder {
   /** Records an emitted event or an action on the cluster. */
   line(at: Instant, text: string): void;
   number(value: number): void;
@@ -47,21 +47,21 @@ export interface StartOptions extends ProcessOptions {
 }
 
 /** Receives simulation events at the virtual time at which they occur. */
-export interface Observer {
+export interface WorldObserver {
   /** Called after a process has handled an input and its outputs have been executed. */
-  touched?(process: Process): void;
-  sent?(process: Process, payload: Bytes): void;
-  told?(process: Process, event: SerfEvent): void;
-  started?(process: Process): void;
-  stopped?(process: Process, reason: string): void;
+  onStep?(process: SimProcess): void;
+  onSend?(process: SimProcess, payload: Bytes): void;
+  onEvent?(process: SimProcess, event: SerfEvent): void;
+  onStart?(process: SimProcess): void;
+  onStop?(process: SimProcess, reason: string): void;
 }
 
 /**
  * An item in the event queue. Timers and datagrams, which occur millions of times, avoid allocating
  * a closure.
  */
-type Scheduled =
-  | Process
+type ScheduledItem =
+  | SimProcess
   | (() => void)
   | { readonly from: Address; readonly to: Address; readonly payload: Bytes };
 
@@ -73,23 +73,23 @@ type Scheduled =
 export class World {
   /** The current virtual time. */
   now: Instant = 0;
-  readonly network: Network;
-  readonly #history: WorldHistory | undefined;
-  readonly #hosts = new Hosts();
+  readonly network: SimulatedNetwork;
+  readonly #history: TraceRecorder | undefined;
+  readonly #hosts = new HostTable();
   readonly nodes: readonly WorldNode[] = this.#hosts.nodes;
-  observer: Observer | undefined;
+  observer: WorldObserver | undefined;
   readonly #options: WorldOptions;
-  readonly #events = new EventQueue<Scheduled>();
-  readonly #streams: SimulatedTcp;
+  readonly #events = new EventQueue<ScheduledItem>();
+  readonly #tcp: SimulatedTcp;
   readonly #random: SeededRandom;
 
   constructor(options: WorldOptions) {
-    const { conditions = quietConditions, seed } = options;
+    const { conditions = defaultNetworkConditions, seed } = options;
     this.#options = options;
     this.#history = options.history;
     this.#random = new SeededRandom(seed, 0xf001);
-    this.network = new Network(new SeededRandom(seed, 0xf002), conditions);
-    this.#streams = new SimulatedTcp(this, this.#hosts, this.#random);
+    this.network = new SimulatedNetwork(new SeededRandom(seed, 0xf002), conditions);
+    this.#tcp = new SimulatedTcp(this, this.#hosts, this.#random);
   }
 
   /** Adds a node without starting it. If `address` is in use, the new node takes it over. */
@@ -110,10 +110,10 @@ export class World {
   }
 
   /** Starts a new process for `node`. It does not join any cluster. */
-  start(node: WorldNode, options: StartOptions = {}, roster?: SerfRoster): Process {
+  start(node: WorldNode, options: StartOptions = {}, shared?: SharedSerfState): SimProcess {
     assert(node.process?.up !== true, "a node has one process at a time");
     if (options.elsewhere === true) this.#hosts.move(node);
-    node.lives += 1;
+    node.startCount += 1;
     node.hostUp = true;
     const config = {
       ...serfDefaults,
@@ -126,14 +126,14 @@ export class World {
       ...this.#options.config,
       ...options.config,
       snapshot: options.snapshot === true ? node.disk.recover(options.rejoins) : undefined,
-      ...(roster && { stores: roster.stores() }),
+      ...(shared && { stores: shared.createStores() }),
     };
-    const random = new SeededRandom(this.#options.seed, node.index + 1 + (node.lives << 16));
-    const process = new Process(this, node.index, config, random, options);
+    const random = new SeededRandom(this.#options.seed, node.index + 1 + (node.startCount << 16));
+    const process = new SimProcess(this, node.index, config, random, options);
     node.process = process;
     this.#history?.line(this.now, `${node.name} starts`);
-    this.observer?.started?.(process);
-    process.feed((now) => process.serf.start(now));
+    this.observer?.onStart?.(process);
+    process.dispatch((now) => process.serf.start(now));
     return process;
   }
 
@@ -142,21 +142,21 @@ export class World {
    * nothing to gossip, and share their member list ({@link SharedSerfState}). A node that is
    * restarted later starts alone, as usual.
    */
-  populate(names: readonly string[]): readonly Process[] {
+  populate(names: readonly string[]): readonly SimProcess[] {
     const nodes = names.map((name) => this.add(name));
     const config = { ...serfDefaults, tags: new Map(), ...this.#options.config };
-    const roster = new SerfRoster(nodes, config, this.now);
-    return nodes.map((node) => this.start(node, {}, roster));
+    const shared = new SharedSerfState(nodes, config, this.now);
+    return nodes.map((node) => this.start(node, {}, shared));
   }
 
   /** Kills the node's process. With `hostDown`, its peers do not see their connections reset. */
-  crash(node: WorldNode, disk: DiskFate = "kept", hostEnds = false): void {
+  crash(node: WorldNode, disk: DiskOutcome = "kept", hostDown = false): void {
     const { process } = node;
     if (process?.up !== true) return;
     this.#history?.line(this.now, `${node.name} ends`);
     process.up = false;
-    node.hostUp = !hostEnds;
-    this.#streams.cut(process, hostEnds);
+    node.hostUp = !hostDown;
+    this.#tcp.abortAll(process, hostDown);
     node.disk.end(disk, this.#random);
   }
 
@@ -200,7 +200,7 @@ export class World {
     process.catchUp();
   }
 
-  at(when: Instant, item: Scheduled): void {
+  at(when: Instant, item: ScheduledItem): void {
     this.#events.add(when, item);
   }
 
@@ -213,7 +213,7 @@ export class World {
       this.now = at;
       const item = this.#events.pop();
       if (typeof item === "function") item();
-      else if (item instanceof Process) item.handleTimer();
+      else if (item instanceof SimProcess) item.handleTimer();
       else if (item !== undefined)
         this.#hosts.listenerAt(item.to)?.receive(item.from, item.payload);
     }
@@ -221,7 +221,7 @@ export class World {
   }
 
   /** Returns the processes that are up, including paused ones, in node order. */
-  processes(): Process[] {
+  processes(): SimProcess[] {
     return this.nodes.flatMap(({ process }) => (process?.up === true ? process : []));
   }
 
@@ -233,24 +233,24 @@ export class World {
     );
   }
 
-  carryOut(process: Process, output: SerfOutput): void {
+  execute(process: SimProcess, output: SerfOutput): void {
     switch (output.kind) {
       case "packet":
         this.#send(process, output.to, output.payload);
         return;
       case "dial":
-        this.#streams.dial(process, output.stream, output.to);
+        this.#tcp.dial(process, output.stream, output.to);
         return;
       case "write":
         this.#history?.bytes(output.bytes);
-        this.#streams.write(process, output.stream, output.bytes);
+        this.#tcp.write(process, output.stream, output.bytes);
         return;
       case "close":
-        this.#streams.close(process, output.stream);
+        this.#tcp.close(process, output.stream);
         return;
       case "event":
         this.#history?.line(this.now, `${process.name} is told ${describeEvent(output.event)}`);
-        this.observer?.told?.(process, output.event);
+        this.observer?.onEvent?.(process, output.event);
         return;
       case "record": {
         const { disk } = this.node(process.node);
@@ -264,21 +264,26 @@ export class World {
       case "stop":
         this.#history?.line(this.now, `${process.name} has to stop: ${output.reason}`);
         this.crash(this.node(process.node));
-        this.observer?.stopped?.(process, output.reason);
+        this.observer?.onStop?.(process, output.reason);
     }
   }
 
-  #send(process: Process, to: Address, payload: Bytes): void {
+  #send(process: SimProcess, to: Address, payload: Bytes): void {
     this.#history?.number(this.now);
-    this.#history?.number(addressNumber(to));
+    this.#history?.number(addressToInt(to));
     this.#history?.bytes(payload);
-    this.observer?.sent?.(process, payload);
+    this.observer?.onSend?.(process, payload);
     const node = this.#hosts.nodeAt(to);
     if (node === undefined) return;
     const from = process.address;
-    const arrivals = this.network.datagram(this.now, process.node, node.index, payload.length);
+    const arrivals = this.network.transmitDatagram(
+      this.now,
+      process.node,
+      node.index,
+      payload.length,
+    );
     for (const at of arrivals) {
-      const arrived = this.network.spoiled(process.node, node.index, payload);
+      const arrived = this.network.maybeCorrupt(process.node, node.index, payload);
       this.#events.add(at, { from, to, payload: arrived });
     }
   }

@@ -15,49 +15,54 @@ const palettes = {
 const plots = JSON.parse(document.getElementById("plots")?.textContent ?? "[]") as readonly Plot[];
 const darkScheme = matchMedia("(prefers-color-scheme: dark)");
 
-document.querySelectorAll<HTMLElement>(".plot").forEach((place, index) => {
+document.querySelectorAll<HTMLElement>(".plot").forEach((container, index) => {
   const plot = plots[index];
   if (plot === undefined) return;
-  let chart = drawPlot(plot, place, darkScheme.matches);
-  new ResizeObserver(() => chart.setSize({ width: place.clientWidth, height })).observe(place);
+  let chart = drawPlot(plot, container, darkScheme.matches);
+  new ResizeObserver(() => chart.setSize({ width: container.clientWidth, height })).observe(
+    container,
+  );
   darkScheme.addEventListener("change", () => {
     chart.destroy();
-    chart = drawPlot(plot, place, darkScheme.matches);
+    chart = drawPlot(plot, container, darkScheme.matches);
   });
 });
 
-function drawPlot(plot: Plot, place: HTMLElement, dark: boolean): uPlot {
+function drawPlot(plot: Plot, container: HTMLElement, dark: boolean): uPlot {
   const palette = dark ? palettes.dark : palettes.light;
   const lines = plot.series.map((series) => ({
     ...series,
     stroke: palette[series.colour % palette.length] ?? "#888888",
   }));
-  const ink = dark ? "#98a3b3" : "#5d6878";
+  const textColour = dark ? "#98a3b3" : "#5d6878";
   const grid = dark ? "#2c3542" : "#e6eaef";
   const options: uPlot.Options = {
-    width: place.clientWidth,
+    width: container.clientWidth,
     height,
-    scales: { x: scaleOf(plot.x, plot.xs), y: scaleOf(plot.y, []) },
-    axes: [axisOf(plot.x, ink, grid, plot.xs), { ...axisOf(plot.y, ink, grid, []), size: 62 }],
+    scales: { x: createScale(plot.x, plot.xs), y: createScale(plot.y, []) },
+    axes: [
+      createAxis(plot.x, textColour, grid, plot.xs),
+      { ...createAxis(plot.y, textColour, grid, []), size: 62 },
+    ],
     series: [{}, ...lines.map((line) => seriesOptions(line, plot.xs.length < 20))],
     legend: {
       live: false,
       markers: {
         width: 2,
-        stroke: (_chart, place) => lines[place - 1]?.stroke ?? "",
-        fill: (_chart, place) => {
-          const line = lines[place - 1];
+        stroke: (_chart, seriesIndex) => lines[seriesIndex - 1]?.stroke ?? "",
+        fill: (_chart, seriesIndex) => {
+          const line = lines[seriesIndex - 1];
           return line?.dashed === false ? line.stroke : "transparent";
         },
       },
     },
     cursor: { drag: { x: true, y: false }, points: { size: 7 } },
-    plugins: [tooltip(plot, lines)],
+    plugins: [createTooltipPlugin(plot, lines)],
   };
-  return new uPlot(options, [[...plot.xs], ...plot.series.map(({ ys }) => [...ys])], place);
+  return new uPlot(options, [[...plot.xs], ...plot.series.map(({ ys }) => [...ys])], container);
 }
 
-function scaleOf({ log, unit }: Axis, xs: readonly number[]): uPlot.Scale {
+function createScale({ log, unit }: Axis, xs: readonly number[]): uPlot.Scale {
   const common = { time: false, ...(log ? { distr: 3 as const } : {}) };
   if (unit === "%") return { ...common, range: [0, 102] };
   const [first, last] = [xs[0], xs.at(-1)];
@@ -66,20 +71,25 @@ function scaleOf({ log, unit }: Axis, xs: readonly number[]): uPlot.Scale {
     return { ...common, range: [first * 0.7, last * 1.4] };
   }
   if (first !== undefined || log) return common;
-  return { ...common, range: (_chart, _least, most) => [0, most * 1.1 || 1] };
+  return { ...common, range: (_chart, _min, max) => [0, max * 1.1 || 1] };
 }
 
-function axisOf(axis: Axis, ink: string, grid: string, xs: readonly number[]): uPlot.Axis {
+function createAxis(
+  axis: Axis,
+  textColour: string,
+  grid: string,
+  xs: readonly number[],
+): uPlot.Axis {
   const font = "12px system-ui, sans-serif";
   const base: uPlot.Axis = {
     label: axis.label,
-    stroke: ink,
+    stroke: textColour,
     font,
     labelFont: font,
     labelSize: 22,
     grid: { stroke: grid, width: 1 },
     ticks: { stroke: grid, width: 1 },
-    values: (_chart, splits) => splits.map((split) => (split === null ? "" : tick(split))),
+    values: (_chart, splits) => splits.map((split) => (split === null ? "" : formatTick(split))),
   };
   // There are only a few cluster sizes, so each gets its own tick.
   if (axis.log && xs.length > 0) {
@@ -88,7 +98,7 @@ function axisOf(axis: Axis, ink: string, grid: string, xs: readonly number[]): u
   return base;
 }
 
-function tick(value: number): string {
+function formatTick(value: number): string {
   if (value >= 1e6) return `${threeDigits(value / 1e6)} M`;
   if (value >= 10_000) return `${threeDigits(value / 1_000)} k`;
   return threeDigits(value);
@@ -100,7 +110,7 @@ function threeDigits(value: number): string {
 
 function seriesOptions(
   { dashed, label, stepped, stroke }: StrokedSeries,
-  marked: boolean,
+  showPoints: boolean,
 ): uPlot.Series {
   const stepper = uPlot.paths.stepped?.({ align: 1 });
   return {
@@ -108,14 +118,14 @@ function seriesOptions(
     stroke,
     width: 2,
     spanGaps: false,
-    points: marked ? { show: true, size: 7, fill: stroke } : { show: false },
+    points: showPoints ? { show: true, size: 7, fill: stroke } : { show: false },
     ...(dashed ? { dash: [6, 4] } : {}),
     ...(stepped && stepper !== undefined ? { paths: stepper } : {}),
   };
 }
 
 /** A uPlot plugin that shows the values of all series at the cursor. */
-function tooltip(plot: Plot, lines: readonly StrokedSeries[]): uPlot.Plugin {
+function createTooltipPlugin(plot: Plot, lines: readonly StrokedSeries[]): uPlot.Plugin {
   const tip = document.createElement("div");
   tip.className = "tip";
   tip.hidden = true;
@@ -133,35 +143,35 @@ function tooltip(plot: Plot, lines: readonly StrokedSeries[]): uPlot.Plugin {
         const x = left < 0 ? undefined : plot.xs[index];
         tip.hidden = x === undefined;
         if (x === undefined) return;
-        const values = lines.flatMap(({ label, stroke, ys }, place) => {
+        const values = lines.flatMap(({ label, stroke, ys }, seriesIndex) => {
           const value = ys[index] ?? null;
-          if (value === null || chart.series[place + 1]?.show === false) return [];
-          return markedLine(`${label}: ${show(value, plot.y)}`, stroke);
+          if (value === null || chart.series[seriesIndex + 1]?.show === false) return [];
+          return createSwatchLine(`${label}: ${formatValue(value, plot.y)}`, stroke);
         });
-        tip.replaceChildren(textLine(show(x, plot.x)), ...values);
+        tip.replaceChildren(createTextLine(formatValue(x, plot.x)), ...values);
         const width = tip.offsetWidth;
-        const beside = left + 14 + width > chart.over.clientWidth ? left - width - 14 : left + 14;
-        tip.style.transform = `translate(${Math.max(0, beside)}px, 8px)`;
+        const offsetX = left + 14 + width > chart.over.clientWidth ? left - width - 14 : left + 14;
+        tip.style.transform = `translate(${Math.max(0, offsetX)}px, 8px)`;
       },
     },
   };
 }
 
-function markedLine(text: string, colour: string): HTMLElement {
-  const element = textLine(text);
+function createSwatchLine(text: string, colour: string): HTMLElement {
+  const element = createTextLine(text);
   const mark = document.createElement("i");
   mark.style.background = colour;
   element.prepend(mark);
   return element;
 }
 
-function textLine(text: string): HTMLElement {
+function createTextLine(text: string): HTMLElement {
   const element = document.createElement("div");
   element.textContent = text;
   return element;
 }
 
-function show(value: number, { unit }: Axis): string {
+function formatValue(value: number, { unit }: Axis): string {
   const rounded = value >= 1_000 ? Math.round(value) : Number(value.toPrecision(3));
   return `${rounded.toLocaleString("en")} ${unit}`;
 }

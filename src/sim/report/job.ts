@@ -6,18 +6,18 @@ import type { SizeSummary } from "../engine/scenario/summary.js";
 export type ProfileName = keyof typeof profiles;
 
 /** The parameters that differ between the compared clusters. */
-export type Size = Pick<
+export type ClusterSize = Pick<
   Scenario,
   "nodes" | "killed" | "hostsLost" | "leaving" | "stalled" | "start"
 >;
 
 /** A simulation job, which runs every size with every seed. */
-export interface Job {
+export interface SimulationJob {
   /** The profile is passed by name, so that the CLI need not import the core. */
-  readonly common: Omit<Scenario, keyof Size | "seed" | "timing"> & {
+  readonly common: Omit<Scenario, keyof ClusterSize | "seed" | "timing"> & {
     readonly profile: ProfileName;
   };
-  readonly sizes: readonly Size[];
+  readonly sizes: readonly ClusterSize[];
   readonly seeds: readonly [number, ...number[]];
 }
 
@@ -26,12 +26,12 @@ export interface Job {
  * second.
  */
 export interface SizeResult extends SizeSummary {
-  readonly scenario: Job["common"] & Size;
-  readonly cost: Cost;
+  readonly scenario: SimulationJob["common"] & ClusterSize;
+  readonly cost: SimulationCost;
 }
 
 /** Resources used by the simulator over all runs of one size. */
-interface Cost {
+interface SimulationCost {
   readonly cpu: Millis;
   /** Peak RSS of the process, including memory left over from earlier runs. */
   readonly memoryBytes: number;

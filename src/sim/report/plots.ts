@@ -1,6 +1,6 @@
-import type { Curve } from "../engine/scenario/quantiles.js";
+import type { PercentileCurve } from "../engine/scenario/quantiles.js";
 import type { SizeResult } from "./job.js";
-import { count } from "./units.js";
+import { formatCount } from "./units.js";
 
 /**
  * A plot as the report's script renders it. Every series has a value or null for each of {@link
@@ -33,30 +33,30 @@ export interface Series {
 }
 
 /** Number of samples in a plot over time. */
-const points = 400;
+const sampleCount = 400;
 
-const seconds = (label: string): Axis => ({ label, unit: "s", log: false });
-const percent = (label: string): Axis => ({ label, unit: "%", log: false });
+const secondsAxis = (label: string): Axis => ({ label, unit: "s", log: false });
+const percentAxis = (label: string): Axis => ({ label, unit: "%", log: false });
 
 /** Builds all plots for which the results have data. */
-export function plotsOf(results: readonly SizeResult[]): Plot[] {
+export function buildPlots(results: readonly SizeResult[]): Plot[] {
   return [
     joinPlot(results),
     ...crashPlots(results),
-    newsPlot(results),
+    disseminationPlot(results),
     trafficPlot(results),
     ...sizePlots(results),
   ].filter(({ series }) => series.length > 0);
 }
 
 function joinPlot(results: readonly SizeResult[]): Plot {
-  return overTime(
+  return createTimePlot(
     "Convergence after all join at once",
     "Share of the members whose view has everybody.",
-    seconds("seconds since all joined through one member"),
-    percent("complete views, %"),
+    secondsAxis("seconds since all joined through one member"),
+    percentAxis("complete views, %"),
     results.flatMap(({ join, nodes }, colour) =>
-      join === undefined ? [] : [curveLine(`${count(nodes)} members`, colour, join.curve)],
+      join === undefined ? [] : [toLine(`${formatCount(nodes)} members`, colour, join.curve)],
     ),
   );
 }
@@ -64,25 +64,23 @@ function joinPlot(results: readonly SizeResult[]): Plot {
 function crashPlots(results: readonly SizeResult[]): Plot[] {
   const crashes = results
     .flatMap(({ hostsLost, killed, nodes }, colour) => [
-      { label: `${count(nodes)}, process killed`, colour, dashed: false, ends: killed },
-      { label: `${count(nodes)}, host lost`, colour, dashed: true, ends: hostsLost },
+      { label: `${formatCount(nodes)}, process killed`, colour, dashed: false, ends: killed },
+      { label: `${formatCount(nodes)}, host lost`, colour, dashed: true, ends: hostsLost },
     ])
     .filter(({ ends }) => ends.all.count > 0);
   return [
-    overTime(
+    createTimePlot(
       "Who knows of a crash",
       "Share of the living members that see a crashed one as failed, over all that crashed.",
-      seconds("seconds since the crash"),
-      percent("members that know, %"),
-      crashes.map(({ colour, dashed, ends, label }) =>
-        curveLine(label, colour, ends.curve, dashed),
-      ),
+      secondsAxis("seconds since the crash"),
+      percentAxis("members that know, %"),
+      crashes.map(({ colour, dashed, ends, label }) => toLine(label, colour, ends.curve, dashed)),
     ),
-    overTime(
+    createTimePlot(
       "Detection times",
       "Share of the crashed members that everybody knew to have failed by then.",
-      seconds("seconds since the crash"),
-      percent("crashed members known to all, %"),
+      secondsAxis("seconds since the crash"),
+      percentAxis("crashed members known to all, %"),
       crashes.map(({ ends: { all, allTimes }, ...line }) => ({
         ...line,
         points: allTimes.map((at, index) => [at / 1_000, ((index + 1) / all.count) * 100]),
@@ -91,23 +89,23 @@ function crashPlots(results: readonly SizeResult[]): Plot[] {
   ];
 }
 
-function newsPlot(results: readonly SizeResult[]): Plot {
-  const [only] = results.length === 1 ? results : [];
+function disseminationPlot(results: readonly SizeResult[]): Plot {
+  const [single] = results.length === 1 ? results : [];
   const lines =
-    only === undefined
+    single === undefined
       ? results.map(({ nodes, userEvent }, colour) =>
-          curveLine(`${count(nodes)} members`, colour, userEvent.curve),
+          toLine(`${formatCount(nodes)} members`, colour, userEvent.curve),
         )
       : [
-          curveLine("user event", 0, only.userEvent.curve),
-          curveLine("tags", 1, only.tags.curve),
-          ...(only.leaves.first.count === 0 ? [] : [curveLine("leave", 2, only.leaves.curve)]),
+          toLine("user event", 0, single.userEvent.curve),
+          toLine("tags", 1, single.tags.curve),
+          ...(single.leaves.first.count === 0 ? [] : [toLine("leave", 2, single.leaves.curve)]),
         ];
-  return overTime(
-    only === undefined ? "How a user event spreads" : "How news spread",
+  return createTimePlot(
+    single === undefined ? "How a user event spreads" : "How news spread",
     "Share of the members that have heard of it.",
-    seconds("seconds since it was said"),
-    percent("members that know, %"),
+    secondsAxis("seconds since it was said"),
+    percentAxis("members that know, %"),
     lines,
   );
 }
@@ -115,17 +113,20 @@ function newsPlot(results: readonly SizeResult[]): Plot {
 /** Plots traffic over time. Runs differ in length, so each series ends where its run did. */
 function trafficPlot(results: readonly SizeResult[]): Plot {
   const end = Math.max(...results.map(({ timeline }) => timeline.at(-1)?.at ?? 0));
-  const xs = Array.from({ length: points + 1 }, (_, index) => ((index / points) * end) / 1_000);
-  const phases = results.length === 1 ? results.flatMap((only) => only.phases) : [];
-  const told = phases.map(({ at, name }) => `${name} ${Math.round(at / 1_000)} s`).join(", ");
+  const xs = Array.from(
+    { length: sampleCount + 1 },
+    (_, index) => ((index / sampleCount) * end) / 1_000,
+  );
+  const phases = results.length === 1 ? results.flatMap((single) => single.phases) : [];
+  const phaseList = phases.map(({ at, name }) => `${name} ${Math.round(at / 1_000)} s`).join(", ");
   return {
     title: "Traffic over time",
-    note: `What a member sends on average, UDP and TCP${told === "" ? "" : `; phases: ${told}`}.`,
-    x: seconds("seconds of virtual time"),
+    note: `What a member sends on average, UDP and TCP${phaseList === "" ? "" : `; phases: ${phaseList}`}.`,
+    x: secondsAxis("seconds of virtual time"),
     y: { label: "bytes per second and member", unit: "B/s", log: true },
     xs,
     series: results.map(({ nodes, timeline }, colour) => ({
-      label: `${count(nodes)} members`,
+      label: `${formatCount(nodes)} members`,
       colour,
       dashed: false,
       stepped: true,
@@ -143,7 +144,7 @@ type Measure = (result: SizeResult) => { readonly median: number | undefined } |
 
 /** Plots metrics against cluster size. Returns no plots if there is only one size. */
 function sizePlots(results: readonly SizeResult[]): Plot[] {
-  const sorted = results.toSorted((one, other) => one.nodes - other.nodes);
+  const sorted = results.toSorted((a, b) => a.nodes - b.nodes);
   const xs = sorted.map(({ nodes }) => nodes);
   if (new Set(xs).size < 2) return [];
   const x: Axis = { label: "members", unit: "members", log: true };
@@ -151,7 +152,7 @@ function sizePlots(results: readonly SizeResult[]): Plot[] {
     Object.entries(lines).flatMap(([label, measure], colour) => {
       const ys = sorted
         .map(measure)
-        .map((of) => (of?.median === undefined ? null : of.median / unit));
+        .map((range) => (range?.median === undefined ? null : range.median / unit));
       return ys.every((y) => y === null)
         ? []
         : { label, colour, dashed: false, stepped: false, ys };
@@ -190,21 +191,30 @@ interface Line extends Pick<Series, "label" | "colour" | "dashed"> {
   readonly points: readonly (readonly [number, number])[];
 }
 
-function curveLine(label: string, colour: number, curve: Curve, dashed = false): Line {
-  const known = curve.flatMap((at, share) =>
-    at === undefined ? [] : [[at / 1_000, share] as const],
+function toLine(label: string, colour: number, curve: PercentileCurve, dashed = false): Line {
+  const linePoints = curve.flatMap((at, percentile) =>
+    at === undefined ? [] : [[at / 1_000, percentile] as const],
   );
-  return { label, colour, dashed, points: known };
+  return { label, colour, dashed, points: linePoints };
 }
 
 /** Resamples step lines that start at zero onto a common time grid. */
-function overTime(title: string, note: string, x: Axis, y: Axis, lines: readonly Line[]): Plot {
+function createTimePlot(
+  title: string,
+  note: string,
+  x: Axis,
+  y: Axis,
+  lines: readonly Line[],
+): Plot {
   const last = Math.max(0, ...lines.flatMap(({ points }) => points.at(-1)?.[0] ?? 0));
-  const xs = Array.from({ length: points + 1 }, (_, index) => (index / points) * last * 1.02);
-  const series = lines.map(({ points: known, ...line }) => ({
+  const xs = Array.from(
+    { length: sampleCount + 1 },
+    (_, index) => (index / sampleCount) * last * 1.02,
+  );
+  const series = lines.map(({ points: linePoints, ...line }) => ({
     ...line,
     stepped: true,
-    ys: xs.map((at) => known.findLast(([from]) => from <= at)?.[1] ?? 0),
+    ys: xs.map((at) => linePoints.findLast(([from]) => from <= at)?.[1] ?? 0),
   }));
   return { title, note, x, y, xs, series };
 }

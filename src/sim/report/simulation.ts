@@ -1,8 +1,8 @@
 import { Worker } from "node:worker_threads";
 import { OperatorError } from "../../base/errors.js";
 import { errnoCode } from "../../base/system-texts.js";
-import type { Job, JobProgress, SizeResult, WorkerMessage } from "./job.js";
-import { memory } from "./units.js";
+import type { JobProgress, SimulationJob, SizeResult, WorkerMessage } from "./job.js";
+import { formatMemory } from "./units.js";
 
 const bytesPerMiB = 2 ** 20;
 
@@ -10,17 +10,17 @@ const bytesPerMiB = 2 ** 20;
  * Fraction of free memory used for the heap. The rest is left for off-heap memory and other
  * processes.
  */
-const heapShare = 0.8;
+const heapFraction = 0.8;
 
 /**
  * Maximum young generation size. Most objects live for one packet or one virtual second, so a
  * larger nursery copies fewer of them. V8 uses a third of it for survivors; with 10,000 members the
  * default is too small, and every collection would copy all of them.
  */
-const largestNurseryMiB = 384;
+const maxNurseryMiB = 384;
 
 /** Caps the nursery at this fraction of the heap when memory is scarce. */
-const nurseryShare = 0.25;
+const nurseryFraction = 0.25;
 
 /**
  * Runs a job in a worker thread that may use most of the free memory. `workerFile` is the built
@@ -29,28 +29,28 @@ const nurseryShare = 0.25;
  */
 export async function simulate(
   workerFile: URL,
-  job: Job,
+  job: SimulationJob,
   interrupted: Promise<void>,
   onProgress: (progress: JobProgress) => void,
   freeBytes = process.availableMemory(),
 ): Promise<readonly SizeResult[] | undefined> {
-  const heapMiB = Math.floor((freeBytes * heapShare) / bytesPerMiB);
-  const nurseryMiB = Math.min(largestNurseryMiB, Math.ceil(heapMiB * nurseryShare));
+  const heapMiB = Math.floor((freeBytes * heapFraction) / bytesPerMiB);
+  const nurseryMiB = Math.min(maxNurseryMiB, Math.ceil(heapMiB * nurseryFraction));
   const worker = new Worker(workerFile, {
     workerData: job,
     resourceLimits: { maxOldGenerationSizeMb: heapMiB, maxYoungGenerationSizeMb: nurseryMiB },
   });
-  let running = job.sizes[0]?.nodes ?? 0;
+  let currentNodes = job.sizes[0]?.nodes ?? 0;
   try {
     return await new Promise((resolve, reject) => {
       void interrupted.then(() => resolve(undefined));
       worker.on("message", (message: WorkerMessage) => {
         if (message.kind === "result") return resolve(message.results);
-        running = message.nodes;
+        currentNodes = message.nodes;
         onProgress(message);
       });
       worker.on("error", (error) => {
-        reject(isOutOfMemory(error) ? tooLarge(running, heapMiB) : error);
+        reject(isOutOfMemory(error) ? createOutOfMemoryError(currentNodes, heapMiB) : error);
       });
       worker.on("exit", () => reject(new Error("the simulation ended without a result")));
     });
@@ -65,9 +65,9 @@ function isOutOfMemory(error: unknown): boolean {
   return error instanceof RangeError && /allocation failed|maximum size/.test(error.message);
 }
 
-function tooLarge(nodes: number, heapMiB: number): OperatorError {
-  const room = memory(heapMiB * bytesPerMiB);
+function createOutOfMemoryError(nodes: number, heapMiB: number): OperatorError {
+  const available = formatMemory(heapMiB * bytesPerMiB);
   return new OperatorError(
-    `-nodes=${nodes}: so many members do not fit into the ${room} of memory that a simulation can have here`,
+    `-nodes=${nodes}: so many members do not fit into the ${available} of memory that a simulation can have here`,
   );
 }

@@ -1,44 +1,44 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { assert } from "../../base/errors.js";
 import { profiles } from "../../swim/config.js";
-import { sumOf } from "../engine/scenario/quantiles.js";
+import { sumBy } from "../engine/scenario/quantiles.js";
 import { runScenario, type ScenarioReport } from "../engine/scenario/run.js";
-import { summarise } from "../engine/scenario/summary.js";
-import type { Job, Size, SizeResult, WorkerMessage } from "./job.js";
+import { summariseRuns } from "../engine/scenario/summary.js";
+import type { ClusterSize, SimulationJob, SizeResult, WorkerMessage } from "./job.js";
 
 /** Minimum interval between progress messages, in wall-clock milliseconds. */
-const tellInterval = 100;
+const progressInterval = 100;
 
-const { common, seeds, sizes } = workerData as Job;
-const total = seeds.length * sumOf(sizes, workOf);
+const { common, seeds, sizes } = workerData as SimulationJob;
+const total = seeds.length * sumBy(sizes, estimateWork);
 let finished = 0;
-let toldAt = 0;
-let mostMemory = 0;
+let lastProgressAt = 0;
+let peakMemory = 0;
 
 post({ kind: "result", results: sizes.map(runSize) });
 
-function runSize(size: Size): SizeResult {
+function runSize(size: ClusterSize): SizeResult {
   const before = process.cpuUsage();
-  const [first, ...others] = seeds;
-  mostMemory = 0;
-  const reports = [runOne(size, first), ...others.map((seed) => runOne(size, seed))] as const;
+  const [first, ...otherSeeds] = seeds;
+  peakMemory = 0;
+  const reports = [runOne(size, first), ...otherSeeds.map((seed) => runOne(size, seed))] as const;
   const { system, user } = process.cpuUsage(before);
-  const cost = { cpu: (user + system) / 1_000, memoryBytes: mostMemory };
-  return { scenario: { ...common, ...size }, ...summarise(reports), cost };
+  const cost = { cpu: (user + system) / 1_000, memoryBytes: peakMemory };
+  return { scenario: { ...common, ...size }, ...summariseRuns(reports), cost };
 }
 
-function runOne(size: Size, seed: number): ScenarioReport {
+function runOne(size: ClusterSize, seed: number): ScenarioReport {
   const scenario = { ...common, ...size, seed, timing: profiles[common.profile] };
-  const work = workOf(size);
-  const report = runScenario(scenario, (share) => {
+  const work = estimateWork(size);
+  const report = runScenario(scenario, (fraction) => {
     const now = performance.now();
-    if (now - toldAt < tellInterval) return;
-    toldAt = now;
-    mostMemory = Math.max(mostMemory, process.memoryUsage.rss());
-    const done = (finished + share * work) / total;
+    if (now - lastProgressAt < progressInterval) return;
+    lastProgressAt = now;
+    peakMemory = Math.max(peakMemory, process.memoryUsage.rss());
+    const done = (finished + fraction * work) / total;
     post({ kind: "progress", done, nodes: size.nodes, seed });
   });
-  mostMemory = Math.max(mostMemory, process.memoryUsage.rss());
+  peakMemory = Math.max(peakMemory, process.memoryUsage.rss());
   finished += work;
   return report;
 }
@@ -52,6 +52,6 @@ function post(message: WorkerMessage): void {
  * Estimates the relative cost of a run. A cold start is quadratic because every node learns of
  * every other.
  */
-function workOf({ nodes, start }: Size): number {
+function estimateWork({ nodes, start }: ClusterSize): number {
   return start === "cold" ? nodes + nodes ** 2 / 100 : nodes;
 }

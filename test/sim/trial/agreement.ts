@@ -1,5 +1,5 @@
 import { type Address, formatAddress, sameAddress } from "#base/address.js";
-import type { Process } from "#sim/process.js";
+import type { SimProcess } from "#sim/process.js";
 import type { WorldNode } from "#sim/world.js";
 import type { Member } from "../../../src/base/member.js";
 import { identityOf } from "./checkers.js";
@@ -9,9 +9,9 @@ import type { Watch } from "./watch.js";
 /** The actual cluster state, to which all views must converge. */
 interface Expectation {
   /** The processes that are up and not leaving. */
-  readonly here: readonly Process[];
+  readonly here: readonly SimProcess[];
   readonly nodes: readonly WorldNode[];
-  readonly tags: ReadonlyMap<Process, ReadonlyMap<string, string>>;
+  readonly tags: ReadonlyMap<SimProcess, ReadonlyMap<string, string>>;
 }
 
 /**
@@ -38,7 +38,7 @@ export function disagreement({ here, nodes, tags }: Expectation): string | undef
   return undefined;
 }
 
-function twins(here: readonly Process[]): string {
+function twins(here: readonly SimProcess[]): string {
   const counts = new Map<string, number>();
   for (const { name } of here) counts.set(name, (counts.get(name) ?? 0) + 1);
   return [...counts]
@@ -49,7 +49,7 @@ function twins(here: readonly Process[]): string {
 
 function describeHere(
   member: Member | undefined,
-  process: Process,
+  process: SimProcess,
   tags: ReadonlyMap<string, string>,
 ): string | undefined {
   if (member === undefined) return "for unknown, and it is here";
@@ -82,14 +82,14 @@ function describeGone(
  * have dropped out of the event buffer are exempt.
  */
 export function unheard(
-  here: readonly Process[],
+  here: readonly SimProcess[],
   said: readonly Saying[],
   { lives }: Watch,
   eventBuffer: number,
 ): string | undefined {
   const latest = Math.max(0, ...here.map(({ serf }) => serf.stats().eventTime));
   for (const { coalesce, listeners, ltime, name, text } of said) {
-    const heard = (process: Process) => {
+    const heard = (process: SimProcess) => {
       const delivery = lives.get(process)?.delivery;
       return (
         delivery?.wasTold(identityOf(name, text)) ||
@@ -107,7 +107,7 @@ export function unheard(
  * Describes a member whose broadcast queues have not drained, which they must once the cluster is
  * idle.
  */
-export function unsaid(here: readonly Process[]): string | undefined {
+export function unsaid(here: readonly SimProcess[]): string | undefined {
   if (here.length < 2) return undefined;
   for (const { name, serf } of here) {
     const { eventQueue, intentQueue, queryQueue } = serf.stats();
@@ -123,10 +123,12 @@ export function unsaid(here: readonly Process[]): string | undefined {
  * has moved. While `remembers` is true for a process, the members in its snapshot count as known.
  */
 export function acquainted(
-  processes: readonly Process[],
-  remembers: (process: Process) => boolean = () => true,
-): Process[][] {
-  const groupOf = new Map<Process, Process[]>(processes.map((process) => [process, [process]]));
+  processes: readonly SimProcess[],
+  remembers: (process: SimProcess) => boolean = () => true,
+): SimProcess[][] {
+  const groupOf = new Map<SimProcess, SimProcess[]>(
+    processes.map((process) => [process, [process]]),
+  );
   const byPlace = new Map(processes.map((process) => [placeOf(process), process]));
   for (const process of processes) {
     const view = new Map(process.serf.members().map((member) => [member.name, member]));
@@ -147,7 +149,7 @@ function placeOf({ address, name }: { readonly address: Address; readonly name: 
   return `${name} ${formatAddress(address)}`;
 }
 
-function unite(groupOf: Map<Process, Process[]>, one: Process, other: Process): void {
+function unite(groupOf: Map<SimProcess, SimProcess[]>, one: SimProcess, other: SimProcess): void {
   const [group, joining] = [groupOf.get(one), groupOf.get(other)];
   if (group === undefined || joining === undefined || group === joining) return;
   for (const process of joining) {

@@ -1,5 +1,5 @@
 import type { Instant } from "#base/units.js";
-import type { DiskFate } from "#sim/disk.js";
+import type { DiskOutcome } from "#sim/disk.js";
 import type { NetworkFault } from "#sim/network.js";
 
 /** Whether and where a stopped process is restarted. */
@@ -7,7 +7,7 @@ export type Comeback = "never" | "same" | "elsewhere";
 
 /** A fault that affects one process. With `hostEnds`, peers do not see their connections reset. */
 type ProcessFault = (
-  | Readonly<{ kind: "crash"; disk: DiskFate; hostEnds: boolean; comeback: Comeback }>
+  | Readonly<{ kind: "crash"; disk: DiskOutcome; hostEnds: boolean; comeback: Comeback }>
   | Readonly<{ kind: "leave"; comeback: Comeback }>
   /** The event loop is paused: nothing is read and no timers run, but the kernel buffers input. */
   | Readonly<{ kind: "pause" }>

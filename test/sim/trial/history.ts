@@ -1,5 +1,5 @@
 import type { Bytes, Instant } from "#base/units.js";
-import type { WorldHistory } from "#sim/world.js";
+import type { TraceRecorder } from "#sim/world.js";
 
 const prime = 0x01000193;
 
@@ -10,7 +10,7 @@ const prime = 0x01000193;
  *
  * The most recent lines are also kept as text, to show what led to a failure.
  */
-export class History implements WorldHistory {
+export class History implements TraceRecorder {
   #low = 0x811c9dc5;
   #high = 0xcbf29ce4;
   readonly #keep: number;

@@ -2,7 +2,7 @@ import { sameBytes } from "#base/address.js";
 import { OperatorError } from "#base/errors.js";
 import { type Bytes, type Millis, seconds } from "#base/units.js";
 import type { KeyChange } from "#serf/key-answers.js";
-import type { Process } from "#sim/process.js";
+import type { SimProcess } from "#sim/process.js";
 import type { World } from "#sim/world.js";
 import { Keyring } from "#wire/keyring.js";
 import type { Operator } from "./operator.js";
@@ -91,7 +91,7 @@ export class KeyCustody {
   }
 
   /** Describes an unfinished rotation or a wrong keyring, or returns undefined if there is none. */
-  difference(here: readonly Process[]): string | undefined {
+  difference(here: readonly SimProcess[]): string | undefined {
     const [order] = this.#orders;
     if (order !== undefined) return `not all have done ${order.change}`;
     const wanted = namesOf([this.#wanted]);
@@ -121,7 +121,7 @@ export class KeyCustody {
         isOver = true;
       });
     };
-    const able = here.filter(({ runs }) => runs);
+    const able = here.filter(({ isRunning }) => isRunning);
     const process = able.find(({ node }) => node === order.node) ?? able[0];
     again(process === undefined ? retryInterval : patience);
     if (process === undefined) return;

@@ -3,7 +3,7 @@ import type { Random } from "#base/random.js";
 import { type Bytes, type Instant, type Millis, seconds } from "#base/units.js";
 import type { KeyChange } from "#serf/key-answers.js";
 import { defaultQueryParams } from "#serf/queries.js";
-import type { Process } from "#sim/process.js";
+import type { SimProcess } from "#sim/process.js";
 import type { World, WorldNode } from "#sim/world.js";
 import type { JoinResult } from "#swim/join.js";
 import type { LamportTime } from "#wire/serf-messages.js";
@@ -28,7 +28,7 @@ export interface Saying {
   /** Whether a later event with the same name may replace this one. */
   readonly coalesce: boolean;
   /** The processes that had joined before the event was sent. */
-  readonly listeners: readonly Process[];
+  readonly listeners: readonly SimProcess[];
 }
 
 /**
@@ -40,25 +40,25 @@ const joinTime: Millis = seconds(60);
 /** The simulated operator, which issues commands and tracks their expected results. */
 export class Operator {
   /** The tags that were set on each process. */
-  readonly tags = new Map<Process, ReadonlyMap<string, string>>();
+  readonly tags = new Map<SimProcess, ReadonlyMap<string, string>>();
   readonly said: Saying[] = [];
   readonly #world: World;
   readonly #random: Random;
   /** Commands that have not completed. */
-  readonly #pending = new Set<{ what: string; by: Process; since: Instant }>();
+  readonly #pending = new Set<{ what: string; by: SimProcess; since: Instant }>();
   /**
    * Each process's event clock at the time when it joined, or started as the first node. It need
    * not receive older events.
    */
-  readonly #joined = new Map<Process, LamportTime>();
-  readonly leaving = new Set<Process>();
+  readonly #joined = new Map<SimProcess, LamportTime>();
+  readonly leaving = new Set<SimProcess>();
 
   constructor(world: World, random: Random) {
     this.#world = world;
     this.#random = random;
   }
 
-  staying(): Process[] {
+  staying(): SimProcess[] {
     return this.#world.processes().filter((process) => !this.leaving.has(process));
   }
 
@@ -66,14 +66,14 @@ export class Operator {
    * Joins a newly started process to the cluster, unless it has a snapshot and `introduced` is
    * false.
    */
-  tend(process: Process, introduced: boolean): void {
+  tend(process: SimProcess, introduced: boolean): void {
     const remembers = (process.recovered?.alive.size ?? 0) > 0;
     if (introduced || !remembers) this.#join(process);
   }
 
   leave(node: WorldNode): void {
     const { process } = node;
-    if (process?.runs !== true || this.leaving.has(process)) return;
+    if (process?.isRunning !== true || this.leaving.has(process)) return;
     this.leaving.add(process);
     // Stop the process only after its remaining outputs have been sent.
     const end = () => this.#world.at(this.#world.now, () => this.#world.crash(node));
@@ -81,14 +81,14 @@ export class Operator {
   }
 
   /** Runs a cluster-wide key operation on `process`. */
-  changeKeys(process: Process, change: KeyChange, key: Bytes, then: () => void): void {
+  changeKeys(process: SimProcess, change: KeyChange, key: Bytes, then: () => void): void {
     const { serf } = process;
     this.#command(process, `${change}-key`, (now, done) => serf.keys(now, change, key, done), then);
   }
 
   act(action: Exclude<OperatorAction, { readonly kind: "rotation" | "twin" }>): void {
     const { process } = this.#world.node(action.node);
-    if (process?.runs !== true || this.leaving.has(process)) return;
+    if (process?.isRunning !== true || this.leaving.has(process)) return;
     const { serf } = process;
     switch (action.kind) {
       case "event":
@@ -121,7 +121,7 @@ export class Operator {
   }
 
   /** Joins `process` to `peer`. A failure is an invariant violation. */
-  introduce(process: Process, other: Process): void {
+  introduce(process: SimProcess, other: SimProcess): void {
     this.#contact(process, [other], true, ({ contacted }) => {
       if (contacted > 0) return;
       throw new Violation("joins succeed when all is well", `${process.name} reached nobody`);
@@ -137,7 +137,7 @@ export class Operator {
     return undefined;
   }
 
-  #say(process: Process, name: string, padding: string, coalesce: boolean): void {
+  #say(process: SimProcess, name: string, padding: string, coalesce: boolean): void {
     const { serf } = process;
     const text = `${this.said.length} ${padding}`;
     const ltime = serf.stats().eventTime;
@@ -145,14 +145,14 @@ export class Operator {
       .processes()
       .filter((one) => (this.#joined.get(one) ?? Number.POSITIVE_INFINITY) <= ltime);
     this.said.push({ name, text, ltime, coalesce, listeners });
-    process.feed((now) => serf.userEvent(now, name, encodeText(text), coalesce));
+    process.dispatch((now) => serf.userEvent(now, name, encodeText(text), coalesce));
   }
 
   /** Retries joining until a seed responds, like `-retry-join`. */
-  #join(process: Process): void {
-    const { lives } = this.#world.node(process.node);
+  #join(process: SimProcess): void {
+    const { startCount } = this.#world.node(process.node);
     const others = this.#world.nodes.filter(({ index }) =>
-      lives === 1 ? index < process.node : index !== process.node,
+      startCount === 1 ? index < process.node : index !== process.node,
     );
     if (!process.up || this.leaving.has(process)) return;
     const succeed = () => this.#joined.set(process, process.serf.stats().eventTime);
@@ -168,8 +168,8 @@ export class Operator {
   }
 
   #contact(
-    process: Process,
-    others: readonly Pick<Process, "address">[],
+    process: SimProcess,
+    others: readonly Pick<SimProcess, "address">[],
     replay: boolean,
     then: (result: JoinResult) => void,
   ): void {
@@ -182,7 +182,7 @@ export class Operator {
     );
   }
 
-  #query(process: Process, name: string, relayFactor: number): void {
+  #query(process: SimProcess, name: string, relayFactor: number): void {
     const answered = new Set<string>();
     let isOver = false;
     const check = (from: string): void => {
@@ -214,7 +214,7 @@ export class Operator {
 
   /** Runs a command and checks that it completes exactly once. */
   #command<Result extends unknown[]>(
-    process: Process,
+    process: SimProcess,
     what: string,
     give: (now: Instant, done: (...result: Result) => void) => void,
     then?: (...result: Result) => void,
@@ -226,7 +226,7 @@ export class Operator {
       else throw new Violation("commands end once", `${what} of ${process.name} ended twice`);
     };
     try {
-      process.feed((now) => give(now, done));
+      process.dispatch((now) => give(now, done));
     } catch (thrown) {
       // An `OperatorError` means that the command was rejected, which is a valid outcome.
       if (!(thrown instanceof OperatorError)) throw thrown;

@@ -1,7 +1,7 @@
 import { type Random, randomIntBelow, SeededRandom } from "#base/random.js";
 import { hours, type Instant, type Millis, seconds } from "#base/units.js";
-import type { DiskFate } from "#sim/disk.js";
-import type { Conditions, Links } from "#sim/network.js";
+import type { DiskOutcome } from "#sim/disk.js";
+import type { LinkSet, NetworkConditions } from "#sim/network.js";
 import type { Fault, TrialStep } from "./faults.js";
 
 /** Everything that determines a simulation run. Plans are saved as JSON fixtures. */
@@ -9,7 +9,7 @@ export interface TrialPlan {
   readonly seed: number;
   readonly profile: "lan" | "wan" | "local";
   readonly encrypted: boolean;
-  readonly conditions: Conditions;
+  readonly conditions: NetworkConditions;
   readonly settings: Settings;
   readonly nodes: readonly NodePlan[];
   /** Duration of the fault phase, from the start until all faults heal. */
@@ -174,7 +174,7 @@ function drawFault(random: Random, kind: Kind, index: number, size: number): Fau
       return { kind, node, comeback: pick(random, comebacks) };
     case "crash": {
       const comeback = pick(random, comebacks);
-      const disk = pick<DiskFate>(random, ["kept", "torn", "lost"]);
+      const disk = pick<DiskOutcome>(random, ["kept", "torn", "lost"]);
       return { kind, node, comeback, disk, hostEnds: chance(random, 0.3) };
     }
     case "partition": {
@@ -211,7 +211,7 @@ function drawFault(random: Random, kind: Kind, index: number, size: number): Fau
  * Picks the links between a random subset and the other nodes or all nodes, in one or both
  * directions.
  */
-function drawLinks(random: Random, size: number): Links {
+function drawLinks(random: Random, size: number): LinkSet {
   const [some, rest] = drawGroup(random, size);
   // Sometimes affect only one other node, because the invariants are stricter for nodes without
   // faults.
@@ -232,7 +232,7 @@ function drawGroup(random: Random, size: number): [number[], number[]] {
   return [some.length > 0 ? some : others.splice(0, 1), others];
 }
 
-function drawConditions(random: Random): Conditions {
+function drawConditions(random: Random): NetworkConditions {
   const faulty = chance(random, 0.4);
   return {
     latency: pick(random, [0.1, 0.2, 2, 20]),

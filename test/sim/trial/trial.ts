@@ -1,7 +1,7 @@
 import { assert, errorMessage } from "#base/errors.js";
 import { SeededRandom } from "#base/random.js";
 import { type Instant, type Millis, seconds } from "#base/units.js";
-import type { Process } from "#sim/process.js";
+import type { SimProcess } from "#sim/process.js";
 import { type StartOptions, World, type WorldNode } from "#sim/world.js";
 import { profiles } from "#swim/config.js";
 import { acquainted, disagreement, unheard, unsaid } from "./agreement.js";
@@ -43,20 +43,20 @@ const pairsInterval: Millis = seconds(5);
 const introduceInterval: Millis = seconds(60);
 
 /** Runs a plan: injects its faults, heals them all, and requires the cluster to converge. */
-export function simulate(plan: TrialPlan, newSerf?: StartOptions["newSerf"]): TrialOutcome {
+export function simulate(plan: TrialPlan, newSerf?: StartOptions["createSerf"]): TrialOutcome {
   return new Trial(plan, newSerf).run();
 }
 
 class Trial {
   readonly #plan: TrialPlan;
-  readonly #newSerf: StartOptions["newSerf"];
+  readonly #newSerf: StartOptions["createSerf"];
   readonly #history = new History();
   readonly #world: World;
   readonly #watch: Watch;
   readonly #operator: Operator;
   readonly #keys: KeyCustody | undefined;
 
-  constructor(plan: TrialPlan, newSerf: StartOptions["newSerf"]) {
+  constructor(plan: TrialPlan, newSerf: StartOptions["createSerf"]) {
     this.#plan = plan;
     this.#newSerf = newSerf;
     const { conditions, encrypted, profile, seed, settings, steps } = plan;
@@ -123,7 +123,10 @@ class Trial {
   #prepare(step: TrialStep): [begin: () => void, end?: () => void] {
     const world = this.#world;
     if (!("node" in step)) {
-      return [() => world.network.begin(world.now, step), () => world.network.end(step)];
+      return [
+        () => world.network.injectFault(world.now, step),
+        () => world.network.clearFault(step),
+      ];
     }
     const node = world.node(step.node);
     const comeBack = (where: Comeback) => () => {
@@ -165,7 +168,7 @@ class Trial {
       rejoins,
       elsewhere,
       clock: { offset, rate },
-      newSerf: this.#newSerf,
+      createSerf: this.#newSerf,
       config: { keyring: this.#keys?.ringFor(node.index) },
       saveKeyring: (keys) => this.#keys?.save(node.index, keys),
     });
@@ -217,7 +220,7 @@ class Trial {
   /** Joins components that do not know of each other, as an operator would. */
   #introduce(): void {
     const { reconnectTimeout } = this.#plan.settings;
-    const remembers = ({ startedAt }: Process): boolean =>
+    const remembers = ({ startedAt }: SimProcess): boolean =>
       this.#world.now - startedAt < reconnectTimeout;
     const groups = acquainted(this.#operator.staying(), remembers);
     const [first, ...others] = groups.map(([process]) => process);
@@ -259,7 +262,7 @@ function countSaid(steps: readonly TrialStep[]): number {
   return bursts.reduce((sum, count) => sum + count, 0) + 1_000 * rotations;
 }
 
-function sumCounters(lives: Iterable<Process>): Record<string, number> {
+function sumCounters(lives: Iterable<SimProcess>): Record<string, number> {
   const sums: Record<string, number> = {};
   for (const { serf } of lives) {
     for (const counters of [serf.swimCounters, serf.counters]) {

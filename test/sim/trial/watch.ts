@@ -1,8 +1,8 @@
 import { sameAddress } from "#base/address.js";
 import type { Bytes, Instant, Millis } from "#base/units.js";
 import type { SerfEvent } from "#serf/events.js";
-import type { Process } from "#sim/process.js";
-import type { Observer, World } from "#sim/world.js";
+import type { SimProcess } from "#sim/process.js";
+import type { World, WorldObserver } from "#sim/world.js";
 import type { Timing } from "#swim/config.js";
 import {
   type Bounds,
@@ -32,7 +32,7 @@ const rivalTime: Millis = 30_000;
 const sparedTime: Millis = 10_000;
 
 /** Creates the invariant checks and monitoring state for one process. */
-function lifeOf(process: Process, timing: Timing) {
+function lifeOf(process: SimProcess, timing: Timing) {
   return {
     checkIncarnations: incarnationCheck(process, timing.gossipToTheDeadTime),
     checkClocks: clockCheck(process, process.recovered),
@@ -52,13 +52,13 @@ function lifeOf(process: Process, timing: Timing) {
  * Checks the safety invariants after every step of every process. Throws {@link Violation} if one
  * fails.
  */
-export class Watch implements Observer {
+export class Watch implements WorldObserver {
   readonly #world: World;
   readonly #timing: Timing;
   readonly #bounds: Bounds;
   readonly disturbances = new Disturbances();
   /** The checks of every process that has ever run. */
-  readonly lives = new Map<Process, ReturnType<typeof lifeOf>>();
+  readonly lives = new Map<SimProcess, ReturnType<typeof lifeOf>>();
   #touches = 0;
   /**
    * Number of times that a healthy member declared another healthy member failed. This can happen
@@ -72,11 +72,11 @@ export class Watch implements Observer {
     this.#bounds = bounds;
   }
 
-  started(process: Process): void {
+  onStart(process: SimProcess): void {
     this.lives.set(process, lifeOf(process, this.#timing));
   }
 
-  touched(process: Process): void {
+  onStep(process: SimProcess): void {
     this.#touches += 1;
     const { nodes, now } = this.#world;
     const life = this.lives.get(process);
@@ -89,11 +89,11 @@ export class Watch implements Observer {
     checkSelf(process);
   }
 
-  sent(process: Process, payload: Bytes): void {
+  onSend(process: SimProcess, payload: Bytes): void {
     checkPacket(process.name, payload);
   }
 
-  told(process: Process, event: SerfEvent): void {
+  onEvent(process: SimProcess, event: SerfEvent): void {
     const life = this.lives.get(process);
     life?.delivery.told(event);
     life?.checkSequence(event);
@@ -109,7 +109,7 @@ export class Watch implements Observer {
     }
   }
 
-  stopped(process: Process, reason: string): void {
+  onStop(process: SimProcess, reason: string): void {
     const { now } = this.#world;
     this.disturbances.strike(now);
     for (const [other, { lastAt }] of this.lives) {
@@ -151,13 +151,13 @@ export class Watch implements Observer {
     }
   }
 
-  #isSpared({ node, startedAt, up }: Process, time = sparedTime): boolean {
+  #isSpared({ node, startedAt, up }: SimProcess, time = sparedTime): boolean {
     const { now } = this.#world;
     return up && now - startedAt >= time && this.disturbances.spares(node, now, time);
   }
 
   /** Returns the running process with this name, or undefined unless there is exactly one. */
-  #only(name: string): Process | undefined {
+  #only(name: string): SimProcess | undefined {
     const [one, another] = this.#world.processes().filter((process) => process.name === name);
     return another === undefined ? one : undefined;
   }

@@ -4,11 +4,11 @@
  */
 export function quantile(
   sorted: ArrayLike<number>,
-  share: number,
+  fraction: number,
   total = sorted.length,
 ): number | undefined {
   // The epsilon guards against floating-point error pushing an exact rank up by one.
-  const rank = Math.max(1, Math.ceil(share * total - 1e-9));
+  const rank = Math.max(1, Math.ceil(fraction * total - 1e-9));
   return sorted[rank - 1];
 }
 
@@ -16,19 +16,22 @@ export function quantile(
  * The time at each percentile from 0 (the first value) to 100, or undefined where it was never
  * reached.
  */
-export type Curve = readonly (number | undefined)[];
+export type PercentileCurve = readonly (number | undefined)[];
 
-export function curveOf(sorted: ArrayLike<number>, total = sorted.length): Curve {
+export function toPercentileCurve(
+  sorted: ArrayLike<number>,
+  total = sorted.length,
+): PercentileCurve {
   return Array.from({ length: 101 }, (_, percent) => quantile(sorted, percent / 100, total));
 }
 
-export type Range = ReturnType<typeof rangeOf>;
+export type MedianRange = ReturnType<typeof computeMedianRange>;
 
 /**
  * Returns the median, minimum and maximum of several runs. Missing values count as infinitely
  * large.
  */
-export function rangeOf(values: readonly (number | undefined)[]) {
+export function computeMedianRange(values: readonly (number | undefined)[]) {
   const sorted = sortedTimes(values);
   return {
     median: quantile(sorted, 0.5, values.length),
@@ -38,7 +41,7 @@ export function rangeOf(values: readonly (number | undefined)[]) {
 }
 
 /** Returns the main percentiles of `values`. Missing values count as infinitely large. */
-export function distributionOf(values: readonly (number | undefined)[]) {
+export function computeDistribution(values: readonly (number | undefined)[]) {
   const sorted = sortedTimes(values);
   const count = values.length;
   return {
@@ -53,9 +56,9 @@ export function distributionOf(values: readonly (number | undefined)[]) {
 
 /** Returns the defined values in ascending order. */
 export function sortedTimes(values: readonly (number | undefined)[]): number[] {
-  return values.filter((value) => value !== undefined).sort((one, other) => one - other);
+  return values.filter((value) => value !== undefined).sort((a, b) => a - b);
 }
 
-export function sumOf<Item>(items: readonly Item[], amount: (item: Item) => number): number {
+export function sumBy<Item>(items: readonly Item[], amount: (item: Item) => number): number {
   return items.reduce((sum, item) => sum + amount(item), 0);
 }

@@ -5,11 +5,11 @@ import type { Serf } from "../../../serf/serf.js";
 import type { Timing } from "../../../swim/config.js";
 import { minSuspicionTimeout } from "../../../swim/scaling.js";
 import { encodeText } from "../../../wire/text.js";
-import type { Conditions } from "../network.js";
-import type { Process } from "../process.js";
+import type { NetworkConditions } from "../network.js";
+import type { SimProcess } from "../process.js";
 import { World, type WorldNode } from "../world.js";
-import { Onlooker } from "./onlooker.js";
-import { reportSpreads, type Spread } from "./spread.js";
+import { ScenarioMetrics } from "./onlooker.js";
+import { combineDisseminations, type DisseminationTracker } from "./spread.js";
 import { TrafficMeter, type TrafficRate } from "./traffic.js";
 
 /**
@@ -30,7 +30,7 @@ export interface Scenario {
    */
   readonly start: "cold" | "settled";
   readonly timing: Timing;
-  readonly conditions: Conditions;
+  readonly conditions: NetworkConditions;
   readonly compression: boolean;
   /** Whether refused connections count as evidence of a crash. */
   readonly refusals: boolean;
@@ -52,45 +52,48 @@ export type ScenarioReport = ReturnType<ScenarioRun["run"]>;
 type PhaseName = "join" | "settle" | "steady" | "event" | "tags" | "leave" | "faults";
 
 /** Called periodically with the completed fraction, from 0 to 1. */
-type Progress = (done: number) => void;
+type ProgressListener = (done: number) => void;
 
 /** Runs a scenario in virtual time and returns its measurements. */
-export function runScenario(scenario: Scenario, progress: Progress = () => {}): ScenarioReport {
+export function runScenario(
+  scenario: Scenario,
+  progress: ProgressListener = () => {},
+): ScenarioReport {
   return new ScenarioRun(scenario, progress).run();
 }
 
 /** Interval at which the run checks whether a phase has finished. */
-const stepTime: Millis = 100;
-const sampleTime = seconds(1);
+const stepInterval: Millis = 100;
+const sampleInterval = seconds(1);
 
 /** A join storm that has not converged after this long is reported as incomplete. */
-const longestJoin = seconds(180);
+const maxJoinTime = seconds(180);
 
 /** Upper and lower bounds on the time allowed for the gossip queues to drain. */
-const longestSettling = seconds(60);
-const shortestSettling = seconds(5);
+const maxSettleTime = seconds(60);
+const minSettleTime = seconds(5);
 
 /** Maximum time to wait for an update to reach all members. Later arrivals are still recorded. */
-const longestNews = seconds(20);
+const maxDisseminationTime = seconds(20);
 
 /** Extra observation time after all failures are detected, to catch late false positives. */
-const afterglow = seconds(5);
+const falsePositiveGrace = seconds(5);
 
 /** Executes the phases of one scenario in order and collects their measurements. */
 class ScenarioRun {
   readonly #scenario: Scenario;
-  readonly #progress: Progress;
+  readonly #progress: ProgressListener;
   readonly #world: World;
   readonly #random: SeededRandom;
   readonly #roles;
-  readonly #onlooker: Onlooker;
+  readonly #metrics: ScenarioMetrics;
   readonly #meter: TrafficMeter;
   readonly #phases: { name: PhaseName; at: Instant }[] = [];
   /** Traffic samples, each per member and second over the interval that ends at `at`. */
   readonly #timeline: ({ at: Instant } & TrafficRate)[] = [];
   readonly #sample: () => TrafficRate;
 
-  constructor(scenario: Scenario, progress: Progress) {
+  constructor(scenario: Scenario, progress: ProgressListener) {
     const { compression, conditions, nodes, refusals, seed, start, timing } = scenario;
     this.#scenario = scenario;
     this.#progress = progress;
@@ -102,47 +105,47 @@ class ScenarioRun {
     const names = Array.from({ length: nodes }, (_, index) => `n${index + 1}`);
     if (start === "settled") this.#world.populate(names);
     else for (const name of names) this.#world.add(name);
-    this.#roles = drawRoles(scenario, this.#random);
-    this.#onlooker = new Onlooker(this.#world, this.#roles.staying, this.#roles.stalled);
-    this.#world.observer = this.#onlooker;
+    this.#roles = assignRoles(scenario, this.#random);
+    this.#metrics = new ScenarioMetrics(this.#world, this.#roles.staying, this.#roles.stalled);
+    this.#world.observer = this.#metrics;
     this.#meter = new TrafficMeter(this.#world);
     this.#sample = this.#meter.measure();
   }
 
   run() {
     const { nodes, seed, start } = this.#scenario;
-    const onlooker = this.#onlooker;
+    const metrics = this.#metrics;
     const overallTraffic = this.#meter.measure();
-    this.#meter.count(nodes);
+    this.#meter.addMembers(nodes);
     if (start === "cold") this.#join();
     this.#settle();
-    this.#begin("steady");
+    this.#beginPhase("steady");
     const steadyTraffic = this.#meter.measure();
     this.#advance(this.#scenario.steady);
     const steady = steadyTraffic();
-    const userEvent = this.#spread("event", (serf, now) =>
+    const userEvent = this.#measureDissemination("event", (serf, now) =>
       serf.userEvent(now, "simulated", encodeText("payload"), false),
     );
-    const tags = this.#spread("tags", (serf, now) =>
+    const tags = this.#measureDissemination("tags", (serf, now) =>
       serf.setTags(now, new Map([["role", "simulated"]]), () => {}),
     );
     this.#leave();
-    this.#strike();
-    this.#watch();
+    this.#injectFaults();
+    this.#observeFaults();
     this.#progress(1);
-    const endsOf = (members: readonly number[]) =>
-      reportSpreads(members.flatMap((member) => onlooker.news.end.get(member) ?? []));
+    const reportCrashes = (members: readonly number[]) =>
+      combineDisseminations(members.flatMap((member) => metrics.news.end.get(member) ?? []));
     return {
       nodes,
       seed,
       start,
-      join: start === "cold" ? onlooker.join.report() : undefined,
+      join: start === "cold" ? metrics.join.report() : undefined,
       userEvent: userEvent.report(),
       tags: tags.report(),
-      leaves: reportSpreads([...onlooker.news.leave.values()]),
-      killed: endsOf(this.#roles.killed),
-      hostsLost: endsOf(this.#roles.hostsLost),
-      ...onlooker.alarmReport(),
+      leaves: combineDisseminations([...metrics.news.leave.values()]),
+      killed: reportCrashes(this.#roles.killed),
+      hostsLost: reportCrashes(this.#roles.hostsLost),
+      ...metrics.reportFalsePositives(),
       steady,
       overall: overallTraffic(),
       timeline: this.#timeline,
@@ -153,37 +156,40 @@ class ScenarioRun {
 
   /** Starts and joins all nodes at once, as after a power outage. This is the worst case. */
   #join(): void {
-    this.#begin("join");
+    this.#beginPhase("join");
     for (const node of this.#world.nodes) {
       const process = this.#world.start(node);
       if (node.index > 0) process.join([this.#world.node(0)]);
     }
-    this.#advance(longestJoin, () => this.#onlooker.join.isComplete);
+    this.#advance(maxJoinTime, () => this.#metrics.join.isComplete);
   }
 
   /** Runs until no member has queued broadcasts. */
   #settle(): void {
-    this.#begin("settle");
-    this.#advance(shortestSettling);
-    const end = this.#world.now + longestSettling;
-    const gossips = ({ serf }: Process) =>
+    this.#beginPhase("settle");
+    this.#advance(minSettleTime);
+    const end = this.#world.now + maxSettleTime;
+    const hasPendingGossip = ({ serf }: SimProcess) =>
       serf.queuedBroadcasts > 0 || serf.stats().intentQueue > 0;
-    while (this.#world.now < end && this.#world.processes().some(gossips))
-      this.#advance(sampleTime);
+    while (this.#world.now < end && this.#world.processes().some(hasPendingGossip))
+      this.#advance(sampleInterval);
   }
 
   /** Broadcasts from a random unaffected member and tracks the dissemination. */
-  #spread(kind: "event" | "tags", say: (serf: Serf, now: Instant) => void): Spread {
-    this.#begin(kind);
+  #measureDissemination(
+    kind: "event" | "tags",
+    send: (serf: Serf, now: Instant) => void,
+  ): DisseminationTracker {
+    this.#beginPhase(kind);
     const { staying } = this.#roles;
     const { process } = this.#world.node(
       staying[randomIntBelow(this.#random, staying.length)] ?? 0,
     );
     assert(process !== undefined, "a member that stays runs");
-    const spread = this.#onlooker.expect(kind, process.node);
-    process.feed((now) => say(process.serf, now));
-    this.#advance(longestNews, () => spread.isComplete);
-    return spread;
+    const tracker = this.#metrics.track(kind, process.node);
+    process.dispatch((now) => send(process.serf, now));
+    this.#advance(maxDisseminationTime, () => tracker.isComplete);
+    return tracker;
   }
 
   /**
@@ -192,35 +198,35 @@ class ScenarioRun {
   #leave(): void {
     const { leaving } = this.#roles;
     if (leaving.length === 0) return;
-    this.#begin("leave");
+    this.#beginPhase("leave");
     const world = this.#world;
     for (const index of leaving) {
       const node = world.node(index);
       const { process } = node;
       if (process === undefined) continue;
-      this.#onlooker.expect("leave", index);
-      process.feed((now) =>
-        process.serf.leave(now, () => world.at(world.now, () => this.#end(node, false))),
+      this.#metrics.track("leave", index);
+      process.dispatch((now) =>
+        process.serf.leave(now, () => world.at(world.now, () => this.#stopNode(node, false))),
       );
     }
-    this.#advance(longestNews, () => areComplete(this.#onlooker.news.leave));
+    this.#advance(maxDisseminationTime, () => areComplete(this.#metrics.news.leave));
   }
 
   /** Kills processes, takes hosts down and pauses the stalled members. */
-  #strike(): void {
-    this.#begin("faults");
+  #injectFaults(): void {
+    this.#beginPhase("faults");
     const { hostsLost, killed, stalled } = this.#roles;
     const { killSpread, stallTime } = this.#scenario;
     const world = this.#world;
-    const strike = (index: number, hostEnds: boolean): void => {
+    const scheduleCrash = (index: number, hostDown: boolean): void => {
       const node = world.node(index);
       world.at(world.now + killSpread * this.#random.next(), () => {
-        this.#onlooker.expect("end", index);
-        this.#end(node, hostEnds);
+        this.#metrics.track("end", index);
+        this.#stopNode(node, hostDown);
       });
     };
-    for (const index of killed) strike(index, false);
-    for (const index of hostsLost) strike(index, true);
+    for (const index of killed) scheduleCrash(index, false);
+    for (const index of hostsLost) scheduleCrash(index, true);
     for (const index of stalled) {
       const node = world.node(index);
       world.pause(node);
@@ -228,7 +234,7 @@ class ScenarioRun {
     }
   }
 
-  #watch(): void {
+  #observeFaults(): void {
     const { killSpread, stallTime, watch } = this.#scenario;
     if (watch !== undefined) {
       this.#advance(watch);
@@ -236,41 +242,42 @@ class ScenarioRun {
     }
     const { hostsLost, killed, stalled } = this.#roles;
     const until = this.#world.now + Math.max(killSpread, stalled.length > 0 ? stallTime : 0);
-    const ends = this.#onlooker.news.end;
+    const crashes = this.#metrics.news.end;
     const total = killed.length + hostsLost.length;
-    const isKnown = () => this.#world.now >= until && ends.size >= total && areComplete(ends);
-    this.#advance(longestWatch(this.#scenario), isKnown);
-    this.#advance(afterglow);
+    const isDetected = () =>
+      this.#world.now >= until && crashes.size >= total && areComplete(crashes);
+    this.#advance(getMaxWatchTime(this.#scenario), isDetected);
+    this.#advance(falsePositiveGrace);
   }
 
-  #end(node: WorldNode, hostEnds: boolean): void {
+  #stopNode(node: WorldNode, hostDown: boolean): void {
     if (node.process?.up !== true) return;
-    this.#meter.count(-1);
-    this.#world.crash(node, "kept", hostEnds);
+    this.#meter.addMembers(-1);
+    this.#world.crash(node, "kept", hostDown);
   }
 
-  #begin(name: PhaseName): void {
+  #beginPhase(name: PhaseName): void {
     this.#phases.push({ name, at: this.#world.now });
   }
 
   /** Advances virtual time until `isDone` returns true or `limit` has passed. */
-  #advance(limit: Millis, isOver: () => boolean = () => false): void {
+  #advance(limit: Millis, isDone: () => boolean = () => false): void {
     const world = this.#world;
     const end = world.now + limit;
-    while (world.now < end && !isOver()) {
-      world.run(Math.min(stepTime, end - world.now));
-      if (world.now >= (this.#timeline.at(-1)?.at ?? 0) + sampleTime) {
+    while (world.now < end && !isDone()) {
+      world.run(Math.min(stepInterval, end - world.now));
+      if (world.now >= (this.#timeline.at(-1)?.at ?? 0) + sampleInterval) {
         this.#timeline.push({ at: world.now, ...this.#sample() });
       }
       // Phase lengths are not known in advance, so progress is an estimate that approaches 1
       // asymptotically.
-      this.#progress(1 - Math.exp((-2 * world.now) / expectedTime(this.#scenario)));
+      this.#progress(1 - Math.exp((-2 * world.now) / estimateDuration(this.#scenario)));
     }
   }
 }
 
 /** Randomly assigns members to each kind of fault. The rest stay healthy. */
-function drawRoles(scenario: Scenario, random: Random) {
+function assignRoles(scenario: Scenario, random: Random) {
   const staying = Array.from({ length: scenario.nodes }, (_, index) => index);
   shuffle(random, staying);
   const killed = staying.splice(0, scenario.killed);
@@ -280,15 +287,15 @@ function drawRoles(scenario: Scenario, random: Random) {
   return { killed, hostsLost, leaving, stalled, staying };
 }
 
-function areComplete(spreads: ReadonlyMap<number, Spread>): boolean {
-  return [...spreads.values()].every((spread) => spread.isComplete);
+function areComplete(trackers: ReadonlyMap<number, DisseminationTracker>): boolean {
+  return [...trackers.values()].every((tracker) => tracker.isComplete);
 }
 
 /**
  * Returns the maximum observation time after faults: the longest possible suspicion timeout plus
  * ten probe intervals.
  */
-function longestWatch(scenario: Scenario): Millis {
+function getMaxWatchTime(scenario: Scenario): Millis {
   const { killSpread, nodes, stallTime, stalled, timing } = scenario;
   const suspicion = minSuspicionTimeout(timing.suspicionMult, nodes, timing.probeInterval);
   const stall = stalled > 0 ? stallTime : 0;
@@ -297,10 +304,10 @@ function longestWatch(scenario: Scenario): Millis {
 }
 
 /** Estimates the virtual duration of a run, for progress reporting. */
-function expectedTime(scenario: Scenario): Millis {
+function estimateDuration(scenario: Scenario): Millis {
   const { nodes, start, steady, timing, watch } = scenario;
   const suspicion = minSuspicionTimeout(timing.suspicionMult, nodes, timing.probeInterval);
   const joining = start === "cold" ? seconds(10) : 0;
-  const watching = watch ?? suspicion + 3 * timing.probeInterval + afterglow;
-  return joining + shortestSettling + steady + seconds(5) + scenario.killSpread + watching;
+  const watching = watch ?? suspicion + 3 * timing.probeInterval + falsePositiveGrace;
+  return joining + minSettleTime + steady + seconds(5) + scenario.killSpread + watching;
 }

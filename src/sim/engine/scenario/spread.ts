@@ -1,14 +1,14 @@
 import type { Instant } from "../../../base/units.js";
-import { curveOf, quantile, sumOf } from "./quantiles.js";
+import { quantile, sumBy, toPercentileCurve } from "./quantiles.js";
 
-export type SpreadReport = ReturnType<Spread["report"]>;
-export type SpreadsReport = ReturnType<typeof reportSpreads>;
+export type DisseminationReport = ReturnType<DisseminationTracker["report"]>;
+export type CombinedDisseminationReport = ReturnType<typeof combineDisseminations>;
 
 /** Tracks the dissemination of one update: which members have received it, and after how long. */
-export class Spread {
-  readonly #begun: Instant;
+export class DisseminationTracker {
+  readonly #startedAt: Instant;
   /** 1 for each node that has not received the update yet. */
-  readonly #left: Uint8Array;
+  readonly #pending: Uint8Array;
   /** Delays in order of receipt, and therefore sorted. Has one slot per node in the audience. */
   readonly #times: Float64Array;
   #reached = 0;
@@ -16,11 +16,11 @@ export class Spread {
   /**
    * `audience` has a 1 for each node that should receive the update. `source` is excluded from it.
    */
-  constructor(begun: Instant, audience: Uint8Array, source?: number) {
-    this.#begun = begun;
-    this.#left = audience.slice();
-    if (source !== undefined) this.#left[source] = 0;
-    this.#times = new Float64Array(this.#left.reduce((count, flag) => count + flag, 0));
+  constructor(startedAt: Instant, audience: Uint8Array, source?: number) {
+    this.#startedAt = startedAt;
+    this.#pending = audience.slice();
+    if (source !== undefined) this.#pending[source] = 0;
+    this.#times = new Float64Array(this.#pending.reduce((count, flag) => count + flag, 0));
   }
 
   get isComplete(): boolean {
@@ -32,10 +32,10 @@ export class Spread {
     return this.#times.subarray(0, this.#reached);
   }
 
-  hear(now: Instant, node: number): void {
-    if (this.#left[node] !== 1) return;
-    this.#left[node] = 0;
-    this.#times[this.#reached] = now - this.#begun;
+  recordReceipt(now: Instant, node: number): void {
+    if (this.#pending[node] !== 1) return;
+    this.#pending[node] = 0;
+    this.#times[this.#reached] = now - this.#startedAt;
     this.#reached += 1;
   }
 
@@ -53,7 +53,7 @@ export class Spread {
       half: quantile(times, 0.5, audience),
       most: quantile(times, 0.99, audience),
       all: quantile(times, 1, audience),
-      curve: curveOf(times, audience),
+      curve: toPercentileCurve(times, audience),
     };
   }
 }
@@ -63,20 +63,20 @@ export class Spread {
  * one value per departed member; `missed` and `curve` cover all pairs of departed member and
  * observer.
  */
-export function reportSpreads(spreads: readonly Spread[]) {
-  const reports = spreads.map((spread) => spread.report());
-  const audience = sumOf(reports, (report) => report.audience);
-  const missed = sumOf(reports, (report) => report.missed);
+export function combineDisseminations(trackers: readonly DisseminationTracker[]) {
+  const reports = trackers.map((tracker) => tracker.report());
+  const audience = sumBy(reports, (report) => report.audience);
+  const missed = sumBy(reports, (report) => report.missed);
   const times = new Float64Array(audience - missed);
   let filled = 0;
-  for (const spread of spreads) {
-    times.set(spread.times, filled);
-    filled += spread.times.length;
+  for (const tracker of trackers) {
+    times.set(tracker.times, filled);
+    filled += tracker.times.length;
   }
   return {
     first: reports.map(({ first }) => first),
     all: reports.map(({ all }) => all),
     missed,
-    curve: curveOf(times.sort(), audience),
+    curve: toPercentileCurve(times.sort(), audience),
   };
 }

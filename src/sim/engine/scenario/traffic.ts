@@ -30,11 +30,11 @@ export class TrafficMeter {
   }
 
   /** Adjusts the number of running members by `delta`. */
-  count(change: number): void {
+  addMembers(delta: number): void {
     const { now } = this.#world;
     this.#memberTime += this.#up * (now - this.#since);
     this.#since = now;
-    this.#up += change;
+    this.#up += delta;
   }
 
   /**
@@ -47,12 +47,12 @@ export class TrafficMeter {
       const before = after;
       after = this.#totals();
       const memberSeconds = Math.max(1, after.memberTime - before.memberTime) / 1_000;
-      return byFigure((figure) => (after[figure] - before[figure]) / memberSeconds);
+      return mapTrafficMetrics((metric) => (after[metric] - before[metric]) / memberSeconds);
     };
   }
 
   #totals() {
-    this.count(0);
+    this.addMembers(0);
     const packets = this.#world.total("packetsSent");
     return {
       memberTime: this.#memberTime,
@@ -64,11 +64,11 @@ export class TrafficMeter {
   }
 }
 
-export function byFigure<Value>(of: (figure: keyof TrafficRate) => Value) {
+export function mapTrafficMetrics<Value>(getValue: (metric: keyof TrafficRate) => Value) {
   return {
-    packets: of("packets"),
-    udpBytes: of("udpBytes"),
-    tcpBytes: of("tcpBytes"),
-    pushPulls: of("pushPulls"),
+    packets: getValue("packets"),
+    udpBytes: getValue("udpBytes"),
+    tcpBytes: getValue("tcpBytes"),
+    pushPulls: getValue("pushPulls"),
   };
 }
