@@ -184,7 +184,7 @@ export class Agent {
   #tellOthers(): Promise<void> {
     const { chronicle, driver, log, serf } = this.context;
     log.info({}, "requesting graceful leave from Serf");
-    chronicle.note({ kind: "leaving", node: serf.local.name });
+    chronicle.record({ kind: "leaving", node: serf.local.name });
     return new Promise((resolve) => {
       this.#giveUpLeave = resolve;
       driver.feed((at) => serf.leave(at, resolve));

@@ -216,7 +216,7 @@ function connect(member: Unconnected): ConnectedStage {
     now,
     self: () => serf.local,
     members,
-    note: (deed) => chronicle.note(deed),
+    note: (deed) => chronicle.record(deed),
     journal: openJournal(member),
     respond,
     handlerTimeout: settings.handlerTimeout,
@@ -248,7 +248,7 @@ function connect(member: Unconnected): ConnectedStage {
     ...view,
     log: logs.of("agent.lb"),
     tags,
-    noteRound: (round) => chronicle.note(round),
+    noteRound: (round) => chronicle.record(round),
   });
   const takeQuery = ownAnswers({ log, self, tags, respond, balancing, peers: member.peers });
   return { ...member, served, environment, members, hub, driver, tags, names, balancing };
@@ -269,6 +269,6 @@ function openJournal({ chronicle, files, log, plan }: Unconnected): HandlerJourn
       httpToken,
       ...(files.keyring?.keys().map(encodeBase64) ?? []),
     ],
-    note: (deed) => chronicle.note(deed),
+    note: (deed) => chronicle.record(deed),
   });
 }

@@ -5,7 +5,7 @@ import { formatTruncatedList } from "../base/phrases.js";
 import { type Millis, seconds } from "../base/units.js";
 import { parseStatusAnswers, type StatusAnswer } from "../lb/questions.js";
 import type { SelfInfo } from "../observe/member-info.js";
-import type { DigestAnswer } from "../observe/view/view-exchange.js";
+import type { DigestResponse } from "../observe/view/view-exchange.js";
 import type { MemberFilter } from "../rpc/api.js";
 import type { RpcClient } from "../rpc/client.js";
 import { aliveNames, askPeers, membersOf } from "./asking.js";
@@ -96,7 +96,7 @@ export async function allAgree(agent: RpcClient): Promise<ConditionState> {
  * Returns an unmet state that names the members whose digests differ from `members`, or undefined
  * if all agree.
  */
-function disagreement(members: readonly Member[], digests: ReadonlyMap<string, DigestAnswer>) {
+function disagreement(members: readonly Member[], digests: ReadonlyMap<string, DigestResponse>) {
   const { present } = viewOf(members);
   const names = sortedByKey(digests).flatMap(([name, one]) =>
     one.present === present ? [] : name,

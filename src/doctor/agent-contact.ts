@@ -1,7 +1,7 @@
 import { formatHostPort } from "../base/address.js";
 import { OperatorError } from "../base/errors.js";
 import type { HandlerState } from "../observe/handler-run.js";
-import type { ApplicationState, Setup } from "../observe/setup.js";
+import type { AgentSetup, ApplicationState } from "../observe/setup.js";
 import type { Stats } from "../rpc/api.js";
 import { RpcClient } from "../rpc/client.js";
 import type { ClusterQuestion } from "./cluster.js";
@@ -13,7 +13,7 @@ import { Peers } from "./peers.js";
 export interface Contact extends ClusterQuestion {
   readonly stats: Stats;
   /** Undefined for a Serf agent, which does not support the `setup` command. */
-  readonly setup: Setup | undefined;
+  readonly setup: AgentSetup | undefined;
   readonly runs: readonly HandlerState[] | undefined;
   readonly application: ApplicationState | undefined;
 }
@@ -108,7 +108,7 @@ function explainUnreached(
  * Checks whether the host's address or the configured handlers have changed since the agent
  * started.
  */
-function examineChanges(plan: PlannedAgent, setup: Setup, findings: Findings): void {
+function examineChanges(plan: PlannedAgent, setup: AgentSetup, findings: Findings): void {
   const { advertised, successor } = setup;
   if (successor !== undefined) {
     const found = `others look for it at ${advertised}, which its host does not have any more`;

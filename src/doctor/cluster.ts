@@ -1,7 +1,7 @@
 import { formatAddress } from "../base/address.js";
 import { asOperatorError } from "../base/errors.js";
 import type { Member } from "../base/member.js";
-import type { Reach } from "../observe/reach.js";
+import type { Reachability } from "../observe/reach.js";
 import type { RpcClient } from "../rpc/client.js";
 import { type CheckName, Findings, type Found, nameList, operand } from "./finding.js";
 import type { Peers, ReachAnswers } from "./peers.js";
@@ -108,7 +108,7 @@ async function examineLost(member: Member, peers: Peers): Promise<Found> {
   return findings.warn(found, { cause, remedy });
 }
 
-function answersBothWays(reach: Reach | undefined): boolean {
+function answersBothWays(reach: Reachability | undefined): boolean {
   return reach?.tcp === "answers" && reach.udp === "answers";
 }
 

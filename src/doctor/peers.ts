@@ -3,12 +3,12 @@ import { isObject, parseObject } from "../base/json-object.js";
 import { parseStatusAnswers, type StatusAnswer } from "../lb/questions.js";
 import {
   type PortState,
-  type Reach,
-  type ReachAnswer,
-  type ReachQuestion,
+  type Reachability,
+  type ReachRequest,
+  type ReachResponse,
   reachQuery,
 } from "../observe/reach.js";
-import type { ApplicationFault, ApplicationReport } from "../observe/setup.js";
+import type { ApplicationProblem, ApplicationReport } from "../observe/setup.js";
 import type { TopicName, Topics } from "../observe/topics.js";
 import { askMembers, collectAnswers } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
@@ -16,7 +16,7 @@ import { Findings, type Found } from "./finding.js";
 
 /** A response, with the local times at which the query was sent and the response was received. */
 interface TimedAnswer {
-  readonly answer: ReachAnswer;
+  readonly answer: ReachResponse;
   readonly askedAt: number;
   readonly heardAt: number;
 }
@@ -48,7 +48,7 @@ export class Peers {
   }
 
   /** Has the local agent probe a member over TCP and UDP. Returns undefined if the agent cannot. */
-  async reach(node: string): Promise<Reach | undefined> {
+  async reach(node: string): Promise<Reachability | undefined> {
     return (await this.#tell("reach", { node }))?.reach ?? undefined;
   }
 
@@ -98,8 +98,8 @@ export class Peers {
    * Returns the problems with a member's supervised application, or none if it has no application
    * or does not respond.
    */
-  async application(node: string): Promise<readonly ApplicationFault[]> {
-    const faults: ApplicationFault[] = [];
+  async application(node: string): Promise<readonly ApplicationProblem[]> {
+    const faults: ApplicationProblem[] = [];
     for (let round = 0; round < mostRounds; round += 1) {
       const answers = await this.#reachAnswers({ application: faults.length }, [node]);
       const report = answers.get(node)?.answer.application ?? undefined;
@@ -119,7 +119,7 @@ export class Peers {
     return answer?.catch(ignoreOperatorError);
   }
 
-  async #reachAnswers(question: ReachQuestion, names: readonly string[]): Promise<ReachAnswers> {
+  async #reachAnswers(question: ReachRequest, names: readonly string[]): Promise<ReachAnswers> {
     const answers = new Map<string, TimedAnswer>();
     const asked = { ...queryTo(names, reachQuery), payload: JSON.stringify(question) };
     const askedAt = Date.now();
@@ -134,14 +134,14 @@ export class Peers {
 /** Fetches each member's application problems at most once, and reports them at most once. */
 export class Applications {
   readonly #peers: Pick<Peers, "application"> | undefined;
-  readonly #asked = new Map<string, Promise<readonly ApplicationFault[]> | undefined>();
+  readonly #asked = new Map<string, Promise<readonly ApplicationProblem[]> | undefined>();
   readonly #told = new Set<string>();
 
   constructor(peers: Pick<Peers, "application"> | undefined) {
     this.#peers = peers;
   }
 
-  async faultsOf(node: string): Promise<readonly ApplicationFault[]> {
+  async faultsOf(node: string): Promise<readonly ApplicationProblem[]> {
     if (!this.#asked.has(node)) this.#asked.set(node, this.#peers?.application(node));
     return (await this.#asked.get(node)) ?? [];
   }
@@ -171,7 +171,7 @@ const reached = ["answers", "refused", "unreachable", "silent", "mute"] as const
 const listening = ["yes", "loopback", "no", "unknown"] as const;
 
 /** Validates every field, because any query handler on the member could have sent the response. */
-function readReachAnswer(payload: Uint8Array): ReachAnswer | undefined {
+function readReachAnswer(payload: Uint8Array): ReachResponse | undefined {
   const { alive, now, ...rest } = parseObject(Buffer.from(payload).toString()) ?? {};
   if (typeof now !== "number" || typeof alive !== "number") return undefined;
   const application = readApplication(rest.application);
@@ -190,7 +190,7 @@ function readApplication(value: unknown): ApplicationReport | null {
   return { count: Number(value.count) || 0, faults };
 }
 
-function readReach(value: unknown): Reach | null {
+function readReach(value: unknown): Reachability | null {
   if (!isObject(value) || typeof value.address !== "string") return null;
   const [tcp, udp] = [value.tcp, value.udp].map((given) => reached.find((one) => one === given));
   return tcp && udp ? { address: value.address, tcp, udp } : null;

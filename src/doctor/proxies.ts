@@ -11,7 +11,7 @@ import { serversOf } from "../lb/haproxy/config-servers.js";
 import { ConfigText } from "../lb/haproxy/config-text.js";
 import { lbMember } from "../lb/model.js";
 import { readStatus, statusFileIn } from "../lb/report/read-status.js";
-import type { Setup } from "../observe/setup.js";
+import type { AgentSetup } from "../observe/setup.js";
 import { listProcessTreeListeners } from "../system/listeners.js";
 import { getPathKind } from "../system/paths.js";
 import type { Environment } from "../system/process-group.js";
@@ -80,7 +80,7 @@ async function examineLb(config: LbConfig | Error, scene: Scene, deps: ServerDep
  * enough, because a process in another container can have the same PID, so the process must also
  * listen on the agent's RPC port.
  */
-async function isSeenHere({ pid, rpc }: Setup): Promise<boolean> {
+async function isSeenHere({ pid, rpc }: AgentSetup): Promise<boolean> {
   const [listeners, hasSameFiles] = await Promise.all([
     listProcessTreeListeners(pid),
     sharesRootDirectory(pid),

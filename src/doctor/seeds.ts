@@ -1,5 +1,5 @@
 import { type Address, formatAddress, formatIp } from "../base/address.js";
-import type { Reach } from "../observe/reach.js";
+import type { Reachability } from "../observe/reach.js";
 import { asWarning, Findings, type Found, operand } from "./finding.js";
 
 export interface SeedDeps {
@@ -9,7 +9,7 @@ export interface SeedDeps {
    * Pings an address as a member with the configured keys would, or without encryption if
    * `plaintext` is set.
    */
-  probe(address: Address, plain: boolean): Promise<Reach>;
+  probe(address: Address, plain: boolean): Promise<Reachability>;
   /** Whether encryption keys are configured. */
   readonly encrypted: boolean;
 }

@@ -2,7 +2,7 @@ import { lookup } from "node:dns/promises";
 import { connect } from "node:net";
 import { canonicalIp, formatHostPort, formatIp } from "../base/address.js";
 import type { Member } from "../base/member.js";
-import { reachedBy } from "../observe/reach.js";
+import { classifySocketError } from "../observe/reach.js";
 import {
   filterListenersByIp,
   findSocketOwner,
@@ -248,7 +248,7 @@ async function dial(host: string, port: number): Promise<DialResult> {
     });
     socket.once("data", () => resolve("answers"));
     socket.once("end", () => resolve("closed"));
-    socket.once("error", (error) => resolve(stands ? "closed" : reachedBy(error)));
+    socket.once("error", (error) => resolve(stands ? "closed" : classifySocketError(error)));
   });
   return (await raceTimeout(dialTimeout, result).finally(() => socket.destroy())) ?? "silent";
 }

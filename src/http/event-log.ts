@@ -1,8 +1,8 @@
 import { isUtf8 } from "node:buffer";
 import { randomBytes } from "node:crypto";
-import type { Entry } from "../observe/chronicle.js";
-import type { Deed } from "../observe/deed.js";
-import type { StreamEvents, TimedEntry } from "../observe/topics.js";
+import type { HistoryEntry } from "../observe/chronicle.js";
+import type { AgentEvent } from "../observe/deed.js";
+import type { HistoryEntryJson, StreamEvents } from "../observe/topics.js";
 import type { StreamRecord } from "../rpc/api.js";
 import type { HttpHost } from "./host.js";
 
@@ -10,7 +10,7 @@ import type { HttpHost } from "./host.js";
 const membersPerEvent = 50;
 
 /** The SSE event name for each kind of agent event. Unlisted kinds are sent as `deed`. */
-const eventOf: { readonly [Kind in Deed["kind"]]?: "suspicion" | "handler" | "balancer" } = {
+const eventOf: { readonly [Kind in AgentEvent["kind"]]?: "suspicion" | "handler" | "balancer" } = {
   suspected: "suspicion",
   confirmed: "suspicion",
   cleared: "suspicion",
@@ -55,7 +55,7 @@ export class EventLog {
   }
 
   /** Appends an event history entry. */
-  noteEntry(entry: Entry): void {
+  noteEntry(entry: HistoryEntry): void {
     const data = timed(entry);
     this.append(eventOf[entry.deed.kind] ?? "deed", data.at, data);
   }
@@ -142,7 +142,7 @@ export class EventLog {
   }
 }
 
-export function timed({ at, deed, seq }: Entry): TimedEntry {
+export function timed({ at, deed, seq }: HistoryEntry): HistoryEntryJson {
   return { seq, at: new Date(at).toISOString(), deed };
 }
 

@@ -2,7 +2,7 @@ import type { Log } from "../base/log.js";
 import type { Member } from "../base/member.js";
 import { seconds } from "../base/units.js";
 import type { LbStatus } from "../lb/report/status.js";
-import type { Entry } from "../observe/chronicle.js";
+import type { HistoryEntry } from "../observe/chronicle.js";
 import type { MemberInfo } from "../observe/member-info.js";
 import type { RpcApi, Unsubscribe } from "../rpc/api.js";
 
@@ -60,7 +60,7 @@ export interface HttpHost {
   /** Returns the current time as ISO 8601 in UTC. */
   wallClock(): string;
   /** Calls `listener` for every new event history entry. */
-  follow(sink: (entry: Entry) => void): Unsubscribe;
+  follow(sink: (entry: HistoryEntry) => void): Unsubscribe;
   /** Returns the current state and measurements of the given members. */
   describe(members: readonly Member[]): readonly MemberInfo[];
   readiness(): { readonly joined: boolean; readonly settled: boolean; readonly leaving: boolean };

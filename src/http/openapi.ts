@@ -1,7 +1,7 @@
 import { memberEvents, memberStatuses } from "../base/member.js";
 import { admissions } from "../lb/model.js";
 import { conditions, noCounts } from "../lb/report/status.js";
-import { deedKinds } from "../observe/why/deed-rows.js";
+import { agentEventKinds } from "../observe/why/deed-rows.js";
 import { eventFields, queryFields, rerunFields } from "./changing.js";
 import { refusalCodes } from "./refusal.js";
 import { alwaysAnswered, type Route } from "./route.js";
@@ -195,7 +195,10 @@ const schemas = {
     rpcAuth: said("Commands need its `rpc_auth`.", flag),
   }),
   Deed: said("One thing that the agent saw or did. All further fields depend on its kind.", {
-    ...record({ kind: oneOf(...deedKinds), "node?": said("The member that it is about.", text) }),
+    ...record({
+      kind: oneOf(...agentEventKinds),
+      "node?": said("The member that it is about.", text),
+    }),
     additionalProperties: true,
   }),
   Entry: record({

@@ -1,6 +1,6 @@
 import type { Log } from "../base/log.js";
 import type { Instant, Millis } from "../base/units.js";
-import type { Applied } from "../observe/deed.js";
+import type { BalancerReconciled } from "../observe/deed.js";
 import type { BalancerConfig } from "./config/config.js";
 import type { Desired, ProxyObservation, ProxyPlan } from "./model.js";
 import type { PolicyOrder } from "./policy/decision.js";
@@ -18,7 +18,7 @@ export interface LbHost {
   /**
    * Called after each reconciliation that changed something, failed with a new error, or recovered.
    */
-  readonly noteRound?: (round: Applied) => void;
+  readonly noteRound?: (round: BalancerReconciled) => void;
   /**
    * Publishes this node's virtual IP claim in its `vip` tag. If absent, the virtual IP is disabled.
    */

@@ -1,23 +1,23 @@
 import { lruSet } from "../base/collections.js";
 import type { Millis } from "../base/units.js";
 import type { Observation, ProbeAcked } from "../swim/observation.js";
-import { type Deed, maxNamed } from "./deed.js";
+import { type AgentEvent, maxListedNodes } from "./deed.js";
 
 /** Wall-clock time in milliseconds since the Unix epoch. */
 export type WallTime = number;
 
 /** Formats a wall-clock time as ISO 8601 in UTC. */
-export function isoTime(at: WallTime): string {
+export function formatIsoTime(at: WallTime): string {
   return new Date(at).toISOString();
 }
 
 /** An agent event with its sequence number and timestamp. */
-export interface Entry {
+export interface HistoryEntry {
   /** Sequence number. Starts at 1 and increases by one per event. */
   readonly seq: number;
   readonly at: WallTime;
   /** The recorded event. The key `deed` is part of the public JSON format. */
-  readonly deed: Deed;
+  readonly deed: AgentEvent;
 }
 
 export interface RoundTrip {
@@ -39,25 +39,25 @@ const maxRoundTrips = 64;
 /**
  * Maximum number of members with RTT samples. The least recently probed member is evicted first.
  */
-const maxTimed = 2_048;
+const maxRttMembers = 2_048;
 
-type EntrySink = (entry: Entry) => void;
+type HistoryListener = (entry: HistoryEntry) => void;
 
 /**
  * A bounded, ordered history of one agent's recent events. The oldest entries are evicted first.
  */
-export class Chronicle {
+export class EventHistory {
   readonly #wallClock: () => WallTime;
   readonly #capacity: number;
   /**
    * Grows to twice `#capacity` before it is trimmed. Only the last `#capacity` entries are visible
    * to readers.
    */
-  #entries: Entry[] = [];
+  #entries: HistoryEntry[] = [];
   #lastSeq = 0;
   readonly #roundTrips = new Map<string, RoundTrip[]>();
-  readonly #sinks = new Set<EntrySink>();
-  readonly #rttSinks = new Set<(rtt: Millis) => void>();
+  readonly #listeners = new Set<HistoryListener>();
+  readonly #rttListeners = new Set<(rtt: Millis) => void>();
 
   constructor(wallClock: () => WallTime, capacity = maxEntries) {
     this.#wallClock = wallClock;
@@ -69,24 +69,24 @@ export class Chronicle {
    * history entries.
    */
   observe(observation: Observation): void {
-    if (observation.kind === "acked") this.#time(observation);
-    else this.note(observation);
+    if (observation.kind === "acked") this.#recordRoundTrip(observation);
+    else this.record(observation);
   }
 
-  note(deed: Deed): void {
-    const entry = { seq: ++this.#lastSeq, at: this.#wallClock(), deed };
-    if (!isFleeting(deed)) this.#entries.push(entry);
+  record(event: AgentEvent): void {
+    const entry = { seq: ++this.#lastSeq, at: this.#wallClock(), deed: event };
+    if (!isTransient(event)) this.#entries.push(entry);
     if (this.#entries.length >= 2 * this.#capacity) {
       this.#entries = this.#entries.slice(-this.#capacity);
     }
-    for (const sink of this.#sinks) sink(entry);
+    for (const listener of this.#listeners) listener(entry);
   }
 
   /** Returns the entries recorded at or after `at`, oldest first. */
-  since(at: WallTime): readonly Entry[] {
-    const kept = this.#entries.slice(-this.#capacity);
-    const first = kept.findIndex((entry) => entry.at >= at);
-    return first < 0 ? [] : kept.slice(first);
+  since(at: WallTime): readonly HistoryEntry[] {
+    const retained = this.#entries.slice(-this.#capacity);
+    const first = retained.findIndex((entry) => entry.at >= at);
+    return first < 0 ? [] : retained.slice(first);
   }
 
   /** Returns the RTT samples for `node`, oldest first. */
@@ -99,22 +99,22 @@ export class Chronicle {
   }
 
   /** Calls `listener` for every new entry. Returns a function that unsubscribes it. */
-  follow(sink: EntrySink): () => void {
-    this.#sinks.add(sink);
-    return () => this.#sinks.delete(sink);
+  subscribe(listener: HistoryListener): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
   }
 
   /** Calls `listener` with the RTT of every subsequent acked ping. */
-  followRoundTrips(sink: (rtt: Millis) => void): void {
-    this.#rttSinks.add(sink);
+  subscribeToRoundTrips(listener: (rtt: Millis) => void): void {
+    this.#rttListeners.add(listener);
   }
 
-  #time({ node, rtt }: ProbeAcked): void {
-    for (const sink of this.#rttSinks) sink(rtt);
-    const kept = this.#roundTrips.get(node) ?? [];
-    kept.push({ at: this.#wallClock(), rtt });
-    if (kept.length > maxRoundTrips) kept.shift();
-    lruSet(this.#roundTrips, node, kept, maxTimed);
+  #recordRoundTrip({ node, rtt }: ProbeAcked): void {
+    for (const listener of this.#rttListeners) listener(rtt);
+    const samples = this.#roundTrips.get(node) ?? [];
+    samples.push({ at: this.#wallClock(), rtt });
+    if (samples.length > maxRoundTrips) samples.shift();
+    lruSet(this.#roundTrips, node, samples, maxRttMembers);
   }
 }
 
@@ -122,16 +122,21 @@ export class Chronicle {
  * Returns true for events that are emitted to listeners but not stored. Queries that are answered
  * every second would evict everything else, and the handler journal already records them.
  */
-function isFleeting(deed: Deed): boolean {
-  return deed.kind === "handler" && deed.event.startsWith("query:") && deed.failure === undefined;
+function isTransient(event: AgentEvent): boolean {
+  return (
+    event.kind === "handler" && event.event.startsWith("query:") && event.failure === undefined
+  );
 }
 
 /**
  * Returns the entries that concern `node`. Entries whose member list was truncated are included,
  * because they may concern it.
  */
-export function entriesAbout(entries: readonly Entry[], node: string): readonly Entry[] {
+export function filterEntriesByNode(
+  entries: readonly HistoryEntry[],
+  node: string,
+): readonly HistoryEntry[] {
   return entries.filter(({ deed }) =>
-    "node" in deed ? deed.node === node : deed.count > maxNamed || deed.nodes.includes(node),
+    "node" in deed ? deed.node === node : deed.count > maxListedNodes || deed.nodes.includes(node),
   );
 }

@@ -7,20 +7,20 @@ import type { Observation } from "../swim/observation.js";
  * serialised to JSON as they are, so they must never contain keys, tokens, payloads or script
  * output.
  */
-export type Deed =
+export type AgentEvent =
   | Exclude<Observation, { readonly kind: "acked" }>
-  | EventTold
-  | HandlerRan
-  | Applied
-  | Stalled
-  | Started
-  | Leaving;
+  | EventDispatched
+  | HandlerFinished
+  | BalancerReconciled
+  | ProcessStalled
+  | AgentStarted
+  | AgentLeaving;
 
 /**
  * A member event was dispatched to handlers and event streams. `nodes` holds at most {@link
  * maxListedNodes} names; `count` is the total.
  */
-export interface EventTold {
+export interface EventDispatched {
   readonly kind: "told";
   readonly event: MemberEventKind;
   readonly nodes: readonly string[];
@@ -28,7 +28,7 @@ export interface EventTold {
 }
 
 /** A handler run finished. */
-export interface HandlerRan {
+export interface HandlerFinished {
   readonly kind: "handler";
   /** ID of the run in the handler journal. */
   readonly run: number;
@@ -47,7 +47,7 @@ export interface HandlerRan {
 }
 
 /** A balancer reconciliation changed something or failed. */
-export interface Applied {
+export interface BalancerReconciled {
   readonly kind: "applied";
   readonly balancer: string;
   readonly way: "none" | "runtime" | "reload";
@@ -70,7 +70,7 @@ export interface Applied {
  * stopped), `busy` if the event loop was blocked, and `clock` if the wall clock jumped, for example
  * after a suspend.
  */
-export interface Stalled {
+export interface ProcessStalled {
   readonly kind: "stalled";
   /** Name of the local node. */
   readonly node: string;
@@ -79,7 +79,7 @@ export interface Stalled {
 }
 
 /** The local agent started. */
-interface Started {
+interface AgentStarted {
   readonly kind: "started";
   readonly node: string;
   /** Advertised address, as `ip:port`. */
@@ -87,7 +87,7 @@ interface Started {
 }
 
 /** The local agent began a graceful leave. */
-interface Leaving {
+interface AgentLeaving {
   readonly kind: "leaving";
   readonly node: string;
 }
@@ -96,6 +96,9 @@ interface Leaving {
  * Maximum number of member names in one event, so that a thousand simultaneous joins do not crowd
  * out the rest of the history.
  */
-export const maxNamed = 16;
+export const maxListedNodes = 16;
 
-export type DeedOf<K extends Deed["kind"]> = Extract<Deed, { readonly kind: K }>;
+export type AgentEventOfKind<K extends AgentEvent["kind"]> = Extract<
+  AgentEvent,
+  { readonly kind: K }
+>;

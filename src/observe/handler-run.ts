@@ -1,7 +1,7 @@
 import type { Millis } from "../base/units.js";
 
 /** Number of trailing output bytes retained per handler run. Earlier output is dropped silently. */
-export const keptOutputBytes = 2_048;
+export const maxRunOutputBytes = 2_048;
 
 /**
  * Outcome of a handler run: `ok` (exit status 0), `failed` (any other exit), `timed out` (exceeded
@@ -80,12 +80,12 @@ export interface HandlerState {
   } | null;
   readonly counts: HandlerCounts;
   /** Durations of the runs that finished since the agent started. */
-  readonly times: RunTimes;
+  readonly times: RunDurationHistogram;
   readonly lastRun: HandlerRun | null;
   /** Time of the last successful run, as ISO 8601 in UTC, or null if none is recorded. */
   readonly lastSuccessAt: string | null;
   /** The handler's view of the membership, or null unless it receives both joins and departures. */
-  readonly seen: SeenMembers | null;
+  readonly seen: HandlerMemberView | null;
 }
 
 /** Handler counters since the agent started. */
@@ -101,7 +101,7 @@ export interface HandlerCounts {
 }
 
 /** A histogram of handler run durations. */
-export interface RunTimes {
+export interface RunDurationHistogram {
   readonly sumMillis: Millis;
   /**
    * Non-cumulative counts, one per entry of {@link runDurationBounds}, plus a final overflow
@@ -111,12 +111,12 @@ export interface RunTimes {
 }
 
 /** Upper bounds of the {@link RunDurationHistogram} buckets, in milliseconds. */
-export const runTimeBounds: readonly Millis[] = [
+export const runDurationBounds: readonly Millis[] = [
   10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000,
 ];
 
 /** The membership as a member event handler knows it, assuming that its runs succeeded. */
-export interface SeenMembers {
+export interface HandlerMemberView {
   /** Number of members for which the handler received a join and no later departure. */
   readonly present: number;
   /**
@@ -132,7 +132,7 @@ export interface SeenMembers {
 }
 
 /** The result of rerunning a handler. */
-export interface Rerun {
+export interface RerunResult {
   readonly script: string;
   readonly event: string;
   /** Members passed to the script. At most `maxListedNodes`. */

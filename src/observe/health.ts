@@ -3,7 +3,7 @@ import { pluralize } from "../base/phrases.js";
 import type { SelfInfo } from "./member-info.js";
 
 /** The inputs of an agent health check. */
-export interface HealthFacts {
+export interface HealthInput {
   readonly name: string;
   /** Value of the agent's `state` tag, or an empty string if it has none. */
   readonly state: string;
@@ -15,30 +15,37 @@ export interface HealthFacts {
  * Returns an exit code and a one-line summary of an agent's health. With `requireReady`, the agent
  * must also be ready for traffic.
  */
-export function verdictOn(facts: HealthFacts, mustBeReady: boolean): { code: 0 | 1; text: string } {
-  const fault = healthFault(facts, mustBeReady);
-  const words = fault === undefined ? `healthy: ${describeHealth(facts)}` : `not ${fault}`;
-  const text = `${escapeControls(facts.name)} is ${escapeControls(words)}`;
-  return { code: fault === undefined ? 0 : 1, text };
+export function evaluateHealth(
+  facts: HealthInput,
+  requireReady: boolean,
+): { code: 0 | 1; text: string } {
+  const problem = findHealthProblem(facts, requireReady);
+  const description =
+    problem === undefined ? `healthy: ${describeHealth(facts)}` : `not ${problem}`;
+  const text = `${escapeControls(facts.name)} is ${escapeControls(description)}`;
+  return { code: problem === undefined ? 0 : 1, text };
 }
 
 /** Returns the text that follows "NAME is not", or undefined if the agent is healthy. */
-function healthFault({ self, state }: HealthFacts, mustBeReady: boolean): string | undefined {
+function findHealthProblem(
+  { self, state }: HealthInput,
+  requireReady: boolean,
+): string | undefined {
   if (self?.joined === false) return "healthy: nobody whom it is to join has answered yet";
   if (state === "starting") {
     return "healthy: its state is starting, the application has not passed its checks";
   }
   // Only the documented states count, so that a user-defined `state` tag cannot fail a readiness
   // probe.
-  if (mustBeReady && (state === "draining" || state === "maint")) {
+  if (requireReady && (state === "draining" || state === "maint")) {
     return `ready: its state is ${state}`;
   }
   return undefined;
 }
 
-function describeHealth({ self, state }: HealthFacts): string {
-  const company =
+function describeHealth({ self, state }: HealthInput): string {
+  const membership =
     self === undefined ? "it answers" : `${pluralize(self.members.alive, "member")} alive`;
-  const silence = self?.isolated === true ? ", but it hears nobody" : "";
-  return `${company}${silence}${state === "" ? "" : `, state ${state}`}`;
+  const isolation = self?.isolated === true ? ", but it hears nobody" : "";
+  return `${membership}${isolation}${state === "" ? "" : `, state ${state}`}`;
 }

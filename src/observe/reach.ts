@@ -6,26 +6,26 @@ import type { ApplicationReport } from "./setup.js";
  * listens on the port), `unreachable` (no route), `silent` (timed out) or `mute` (connected but no
  * reply, because the peer has different keys or is not an agent).
  */
-export type Reached = "answers" | "refused" | "unreachable" | "silent" | "mute";
+export type PingOutcome = "answers" | "refused" | "unreachable" | "silent" | "mute";
 
 /**
  * System error codes that mean there is no route to an address, or that using it is not permitted.
  */
-const noWay = ["EHOSTUNREACH", "ENETUNREACH", "EADDRNOTAVAIL", "EACCES", "EPERM"];
+const unreachableCodes = ["EHOSTUNREACH", "ENETUNREACH", "EADDRNOTAVAIL", "EACCES", "EPERM"];
 
 /** Maps a socket error to the reachability of the target address. */
-export function reachedBy(error: unknown): "refused" | "unreachable" | "silent" {
+export function classifySocketError(error: unknown): "refused" | "unreachable" | "silent" {
   const code = errnoCode(error) ?? "";
   if (code === "ECONNREFUSED") return "refused";
-  return noWay.includes(code) ? "unreachable" : "silent";
+  return unreachableCodes.includes(code) ? "unreachable" : "silent";
 }
 
 /** The TCP and UDP reachability of a member's gossip address from one node. */
-export interface Reach {
+export interface Reachability {
   /** The address that the checking node has on record, as `ip:port`. */
   readonly address: string;
-  readonly tcp: Reached;
-  readonly udp: Reached;
+  readonly tcp: PingOutcome;
+  readonly udp: PingOutcome;
 }
 
 /** The listening state of a TCP port, as reported by the host itself. */
@@ -46,7 +46,7 @@ export const reachQuery = "gossipd-reach";
 /**
  * JSON payload of {@link reachQuery}. A responder only ever connects to addresses of known members.
  */
-export interface ReachQuestion {
+export interface ReachRequest {
   /** Name of the member whose gossip address should be checked. */
   readonly node?: string;
   /** TCP port to check on the responder's host. */
@@ -56,13 +56,13 @@ export interface ReachQuestion {
 }
 
 /** JSON response to {@link reachQuery}. */
-export interface ReachAnswer {
+export interface ReachResponse {
   /** The responder's wall-clock time, in milliseconds since the Unix epoch. */
   readonly now: number;
   /** Number of members that the responder considers alive, including itself. */
   readonly alive: number;
   /** Null if no member was requested or the responder does not know it. */
-  readonly reach: Reach | null;
+  readonly reach: Reachability | null;
   readonly port: PortState | null;
   /**
    * Null if the agent supervises no application. Undefined if it was not requested or the agent is

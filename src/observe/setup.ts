@@ -2,7 +2,7 @@
  * The parts of an agent's configuration that `gossipd doctor` checks. Never contains keys or
  * tokens.
  */
-export interface Setup {
+export interface AgentSetup {
   readonly name: string;
   readonly pid: number;
   /** Bind address and advertised address, as `ip:port`. */
@@ -34,7 +34,7 @@ export interface Setup {
 /**
  * Environment variables that affect handlers and are safe to report because they hold no secrets.
  */
-export const setupVariables: readonly string[] = [
+export const reportedEnvVars: readonly string[] = [
   "PATH",
   "GOSSIPD",
   "BACKEND_ROLE",
@@ -92,7 +92,7 @@ export interface ApplicationState {
 }
 
 /** A human-readable problem with a supervised application, as reported to other members. */
-export interface ApplicationFault {
+export interface ApplicationProblem {
   readonly about: string;
   readonly found: string;
   readonly cause: string | null;
@@ -108,5 +108,5 @@ export interface ApplicationReport {
   /** Total number of problems. */
   readonly count: number;
   /** As many problems as fit in one response, starting at the requested offset. */
-  readonly faults: readonly ApplicationFault[];
+  readonly faults: readonly ApplicationProblem[];
 }

@@ -1,10 +1,10 @@
-import type { Entry } from "./chronicle.js";
-import type { HandlerRun, HandlerState, Rerun, RunResult } from "./handler-run.js";
+import type { HistoryEntry } from "./chronicle.js";
+import type { HandlerRun, HandlerState, RerunResult, RunResult } from "./handler-run.js";
 import type { MemberInfo, SelfInfo } from "./member-info.js";
-import type { Reach } from "./reach.js";
+import type { Reachability } from "./reach.js";
 import type { Resolution } from "./resolution.js";
-import type { ApplicationState, Setup } from "./setup.js";
-import type { DigestAnswer } from "./view/view-exchange.js";
+import type { AgentSetup, ApplicationState } from "./setup.js";
+import type { DigestResponse } from "./view/view-exchange.js";
 
 /**
  * gossipd's extensions to the Serf RPC API, served by the `ask` RPC command and over HTTP. Each
@@ -25,7 +25,7 @@ export interface Topics {
       /** Maximum age of the events, in milliseconds. */
       readonly within?: number;
     };
-    readonly answer: { readonly entries: readonly Entry[] };
+    readonly answer: { readonly entries: readonly HistoryEntry[] };
   };
   /** Returns the status of each handler, in configuration order. */
   readonly handlers: {
@@ -63,7 +63,7 @@ export interface Topics {
       /** Maximum time to wait for the run to finish, in milliseconds (default 0). */
       readonly wait?: number;
     };
-    readonly answer: Rerun;
+    readonly answer: RerunResult;
   };
   /** Returns all known members, sorted by name. */
   readonly members: {
@@ -82,15 +82,15 @@ export interface Topics {
   readonly resolve: { readonly ask: { readonly name: string }; readonly answer: Resolution };
   readonly self: { readonly ask: Record<never, never>; readonly answer: SelfInfo };
   /** Returns the configuration that `gossipd doctor` checks. */
-  readonly setup: { readonly ask: Record<never, never>; readonly answer: Setup };
+  readonly setup: { readonly ask: Record<never, never>; readonly answer: AgentSetup };
   /** Checks whether the agent can reach a member right now. */
   readonly reach: {
     readonly ask: { readonly node: string };
     /** `reach` is null if the member is unknown. */
-    readonly answer: { readonly reach: Reach | null };
+    readonly answer: { readonly reach: Reachability | null };
   };
   /** Returns a digest of the member list, which is equal on all agents that have the same view. */
-  readonly view: { readonly ask: object; readonly answer: DigestAnswer };
+  readonly view: { readonly ask: object; readonly answer: DigestResponse };
 }
 
 export type TopicName = keyof Topics;
@@ -125,13 +125,13 @@ export interface StreamEvents {
   /** A member sent a query. The payload is omitted because it is meant only for responders. */
   readonly query: { readonly at: string; readonly name: string; readonly ltime: number };
   /** A suspicion was raised, confirmed or cleared, or the local node was suspected. */
-  readonly suspicion: TimedEntry;
+  readonly suspicion: HistoryEntryJson;
   /** A handler run finished. */
-  readonly handler: TimedEntry;
+  readonly handler: HistoryEntryJson;
   /** A balancer reconciliation finished. */
-  readonly balancer: TimedEntry;
+  readonly balancer: HistoryEntryJson;
   /** Any other event history entry. */
-  readonly deed: TimedEntry;
+  readonly deed: HistoryEntryJson;
   /**
    * The stream could not resume at the requested position, so the client must refetch its state.
    * `restarted` means that the position belongs to a previous agent process, and `forgotten` that
@@ -141,4 +141,4 @@ export interface StreamEvents {
 }
 
 /** A history entry as served over HTTP, with an ISO 8601 timestamp. */
-export type TimedEntry = Omit<Entry, "at"> & { readonly at: string };
+export type HistoryEntryJson = Omit<HistoryEntry, "at"> & { readonly at: string };

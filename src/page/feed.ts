@@ -1,7 +1,7 @@
 import { errorMessage } from "../base/errors.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
-import type { TimedEntry } from "../observe/topics.js";
+import type { HistoryEntryJson } from "../observe/topics.js";
 import { nothingKnown, type PageState, withEvent, withMembers, withPast } from "./state.js";
 
 const firstWait = 500;
@@ -160,7 +160,10 @@ export class PageFeed {
     const known = this.#recordOf === self.startedAt ? this.#state.happenings : [];
     const after = known.at(-1)?.seq ?? 0;
     const [past] = await Promise.all([
-      this.#get<{ readonly entries: readonly TimedEntry[] }>(`v1/chronicle?after=${after}`, stream),
+      this.#get<{ readonly entries: readonly HistoryEntryJson[] }>(
+        `v1/chronicle?after=${after}`,
+        stream,
+      ),
       this.#ask(stream, self),
     ]);
     this.#recordOf = self.startedAt;

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import type { ServerStatus } from "../lb/report/status.js";
-import type { Entry } from "../observe/chronicle.js";
+import type { HistoryEntry } from "../observe/chronicle.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import { abridged, ago, howMany, printable, span, thousands } from "./format.js";
 import { useAgentNow } from "./hooks.js";
@@ -130,7 +130,7 @@ interface Failure {
 }
 
 /** Returns the time and cause of each failure, most recent first. */
-function failuresOf(failed: readonly MemberInfo[], happenings: readonly Entry[]): Failure[] {
+function failuresOf(failed: readonly MemberInfo[], happenings: readonly HistoryEntry[]): Failure[] {
   const failures = new Map<string, Failure>(failed.map(({ name }) => [name, { name, cause: "" }]));
   for (const { at, deed } of happenings) {
     const failure = "node" in deed ? failures.get(deed.node) : undefined;
@@ -152,7 +152,7 @@ function mismatch({ desired, node, served }: ServerStatus): readonly Part[] {
 }
 
 /** Returns the handlers whose most recent run failed within `handlerFailureWindow`. */
-function failedHandlers(happenings: readonly Entry[], now: number | undefined) {
+function failedHandlers(happenings: readonly HistoryEntry[], now: number | undefined) {
   const since = (now ?? happenings.at(-1)?.at ?? 0) - recent;
   const last = new Map<string, { at: number; script: string; failure: string }>();
   for (const { at, deed } of happenings) {

@@ -1,7 +1,7 @@
 import type { LbStatus } from "../lb/report/status.js";
-import type { Entry } from "../observe/chronicle.js";
+import type { HistoryEntry } from "../observe/chronicle.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
-import type { StreamEvents, TimedEntry } from "../observe/topics.js";
+import type { HistoryEntryJson, StreamEvents } from "../observe/topics.js";
 import { tagOf } from "./members.js";
 
 export type LinkState =
@@ -25,7 +25,7 @@ export interface PageState {
   readonly self: SelfInfo | undefined;
   readonly members: ReadonlyMap<string, WatchedMember>;
   /** The event history, oldest first. Holds at most {@link maxHistoryEntries}. */
-  readonly happenings: readonly Entry[];
+  readonly happenings: readonly HistoryEntry[];
   /** Undefined if it is not loaded yet or the agent runs no balancer. */
   readonly lb: LbStatus | undefined;
   /** How far the agent's clock is ahead of the browser's, in milliseconds. */
@@ -84,7 +84,11 @@ export function withMembers(
 /**
  * Replaces the history after sequence number `after` with `entries`. Pass 0 to replace all of it.
  */
-export function withPast(state: PageState, after: number, news: readonly TimedEntry[]): PageState {
+export function withPast(
+  state: PageState,
+  after: number,
+  news: readonly HistoryEntryJson[],
+): PageState {
   const known = state.happenings.filter(({ seq }) => seq <= after);
   return { ...state, happenings: [...known, ...news.map(entryOf)].slice(-mostHappenings) };
 }
@@ -98,12 +102,12 @@ export function withEvent(state: PageState, event: StreamEvents[keyof StreamEven
   return withMembers(state, event.event === "member-reap" ? "forgotten" : "some", event.members);
 }
 
-function entryOf(entry: TimedEntry): Entry {
+function entryOf(entry: HistoryEntryJson): HistoryEntry {
   return { ...entry, at: Date.parse(entry.at) };
 }
 
 /** Appends a history entry and immediately updates the member that it concerns. */
-function withEntry(state: PageState, entry: Entry): PageState {
+function withEntry(state: PageState, entry: HistoryEntry): PageState {
   const last = state.happenings.at(-1);
   // The same entry can arrive both in the history snapshot and on the stream.
   if (last !== undefined && entry.seq <= last.seq) return state;
@@ -114,7 +118,7 @@ function withEntry(state: PageState, entry: Entry): PageState {
   return changed === member ? next : withMembers(next, "some", [changed]);
 }
 
-function changedBy(member: MemberInfo, { at, deed }: Entry): MemberInfo {
+function changedBy(member: MemberInfo, { at, deed }: HistoryEntry): MemberInfo {
   switch (deed.kind) {
     case "suspected":
     case "confirmed": {

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useContext, useMemo, useState } from "preact/hooks";
-import { type Entry, entriesAbout } from "../observe/chronicle.js";
+import { filterEntriesByNode, type HistoryEntry } from "../observe/chronicle.js";
 import { abridged, ago, clockTime, dayOf, howMany, printable, span } from "./format.js";
 import { ClockAhead, memo, useActions, useNow } from "./hooks.js";
 import { Sentence, Toggle } from "./inline.js";
@@ -8,7 +8,7 @@ import type { PageState } from "./state.js";
 import { type DeedWords, describeDeed, type Part, type Tone, type Topic, topics } from "./words.js";
 
 interface TimelineProps {
-  readonly happenings: readonly Entry[];
+  readonly happenings: readonly HistoryEntry[];
   readonly members: PageState["members"];
   readonly self: string;
   /** Limits the timeline to entries about this member. */
@@ -86,11 +86,14 @@ export const Timeline = memo(function Timeline(props: TimelineProps): JSX.Elemen
   );
 });
 
-function aboutMember(happenings: readonly Entry[], about: string | undefined): readonly Entry[] {
+function aboutMember(
+  happenings: readonly HistoryEntry[],
+  about: string | undefined,
+): readonly HistoryEntry[] {
   if (about === undefined) return happenings;
   // A newer agent may send event kinds that name no member.
   const known = happenings.filter(({ deed }) => "node" in deed || "nodes" in deed);
-  return entriesAbout(known, about);
+  return filterEntriesByNode(known, about);
 }
 
 /**
@@ -98,7 +101,7 @@ function aboutMember(happenings: readonly Entry[], about: string | undefined): r
  * details.
  */
 function updateWords(
-  { at, deed }: Entry,
+  { at, deed }: HistoryEntry,
   members: PageState["members"],
   clockAhead: number,
 ): string {
@@ -112,13 +115,13 @@ function updateWords(
  * Returns the date to show above an entry if it differs from that of the newer entry, or an empty
  * string.
  */
-function dayBefore(newer: Entry | undefined, { at }: Entry): string {
+function dayBefore(newer: HistoryEntry | undefined, { at }: HistoryEntry): string {
   const day = dayOf(at);
   return newer !== undefined && dayOf(newer.at) !== day ? day : "";
 }
 
 interface ItemProps {
-  readonly happening: Entry;
+  readonly happening: HistoryEntry;
   readonly words: DeedWords;
   readonly note: string;
   readonly day: string;
@@ -158,14 +161,14 @@ const spans = [5, 15, 60, 360, 1_440].map((minutes) => minutes * 60_000);
 /**
  * Returns the shortest time range that covers the whole history, or the longest range if none does.
  */
-export function spanOf(happenings: readonly Entry[], now: number): number {
+export function spanOf(happenings: readonly HistoryEntry[], now: number): number {
   const age = now - (happenings[0]?.at ?? now);
   return spans.find((one) => one >= age) ?? (spans.at(-1) as number);
 }
 
 /** Counts the entries of the last `range` milliseconds in `count` equal buckets, oldest first. */
 export function timeSlotsOf(
-  happenings: readonly Entry[],
+  happenings: readonly HistoryEntry[],
   now: number,
   reach: number,
   count: number,
@@ -193,7 +196,7 @@ const height = 34;
 const tones: readonly Tone[] = ["bad", "warn", "good", "info", "quiet"];
 
 /** A histogram of event activity, newest on the right. `now` is on the agent's clock. */
-const ActivityStrip = memo((props: { happenings: readonly Entry[]; now: number }) => {
+const ActivityStrip = memo((props: { happenings: readonly HistoryEntry[]; now: number }) => {
   const { happenings, now } = props;
   const reach = spanOf(happenings, now);
   const slots = timeSlotsOf(happenings, now, reach, slotCount);

@@ -1,4 +1,4 @@
-import type { Deed, DeedOf } from "../observe/deed.js";
+import type { AgentEvent, AgentEventOfKind } from "../observe/deed.js";
 import { howMany, timeTaken } from "./format.js";
 
 /** The categories by which the timeline can be filtered. */
@@ -24,7 +24,9 @@ export interface DeedWords {
 }
 
 /** A describer for each event kind. `self` is the name of the agent that serves the page. */
-const rows: { readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string) => DeedWords } = {
+const rows: {
+  readonly [Kind in AgentEvent["kind"]]: (deed: AgentEventOfKind<Kind>, self: string) => DeedWords;
+} = {
   probe,
   suspected({ by, node, unheard }, self) {
     let cause = "told by gossip";
@@ -103,8 +105,8 @@ const rows: { readonly [Kind in Deed["kind"]]: (deed: DeedOf<Kind>, self: string
 };
 
 /** Describes an agent event for the timeline, from the point of view of the agent `self`. */
-export function describeDeed<Kind extends Deed["kind"]>(
-  deed: DeedOf<Kind> & { readonly kind: Kind },
+export function describeDeed<Kind extends AgentEvent["kind"]>(
+  deed: AgentEventOfKind<Kind> & { readonly kind: Kind },
   self: string,
 ): DeedWords {
   const kind: Kind = deed.kind;
@@ -113,7 +115,7 @@ export function describeDeed<Kind extends Deed["kind"]>(
   return say("Agent", "quiet", [String(kind ?? "something")]);
 }
 
-function probe(deed: DeedOf<"probe">): DeedWords {
+function probe(deed: AgentEventOfKind<"probe">): DeedWords {
   const { delay, helpers, nacks, node, outcome, took, tcp, unheard } = deed;
   const asked = memberParts(helpers);
   const only = (how: string, ...cause: Part[]) =>
@@ -144,7 +146,7 @@ const tcpWords = {
 /**
  * Returns the failure cause that `event` implies for the headline, or undefined if it implies none.
  */
-export function failureCause(deed: Deed): string | undefined {
+export function failureCause(deed: AgentEvent): string | undefined {
   if (deed.kind === "probe") return silences[deed.tcp];
   return deed.kind === "gone" && deed.why === "refused" ? silences.refused : undefined;
 }

@@ -1,6 +1,6 @@
 import { expect } from "vitest";
 import { until } from "../../src/kit/waiting.js";
-import type { Entry } from "../../src/observe/chronicle.js";
+import type { HistoryEntry } from "../../src/observe/chronicle.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import type { Agent } from "../support/agents.js";
 import { agentTest } from "./agent-process.js";
@@ -44,7 +44,7 @@ test("records a stall on a paused agent and the suspicion on its peer", async ({
   // A third member is needed. With only two, the remaining agent would consider itself isolated.
   await start(["-profile=local", `-join=${first.ip}`], { name: "c" });
   const [one, two] = await Promise.all([clientOf(first), clientOf(second)]);
-  const entries = async (): Promise<readonly Entry[]> =>
+  const entries = async (): Promise<readonly HistoryEntry[]> =>
     (await two.ask("chronicle", { node: "b" })).entries;
   await until("they are there", async () => (await one.ask("self", {})).members.alive === 3);
   second.signal("SIGSTOP");

@@ -1,6 +1,6 @@
 import type { MetricSource } from "../../src/agent/prometheus/family.js";
 import { openMetrics } from "../../src/agent/prometheus/open.js";
-import { Chronicle } from "../../src/observe/chronicle.js";
+import { EventHistory } from "../../src/observe/chronicle.js";
 import { readScrape } from "../support/scrape.js";
 import type { ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
@@ -9,7 +9,7 @@ import type { ClusterNode, SerfCluster } from "../support/serf-cluster.js";
  * metric source.
  */
 export class ScrapedMember {
-  readonly chronicle = new Chronicle(() => 0);
+  readonly chronicle = new EventHistory(() => 0);
   readonly node: ClusterNode;
   readonly text: () => Promise<string>;
 

@@ -3,7 +3,7 @@ import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
 import { until } from "../../src/kit/waiting.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
-import { answerView, viewQuery } from "../../src/observe/view/view-exchange.js";
+import { handleViewRequest, viewQuery } from "../../src/observe/view/view-exchange.js";
 import type { QueryRecord, RpcQuestion } from "../../src/rpc/api.js";
 import { embed, gossipOf } from "../lib/embedding.js";
 import { Bench } from "../rpc/bench.js";
@@ -30,7 +30,7 @@ function answersOf(
   const digest = new ViewDigest(
     view.map((one) => ({ ...one, address: formatAddress(one.address) })),
   );
-  const answer = answerView(Buffer.from(payload).toString(), digest, 300) ?? "";
+  const answer = handleViewRequest(Buffer.from(payload).toString(), digest, 300) ?? "";
   return [
     { kind: "ack", from },
     { kind: "response", from, payload: Buffer.from(answer) },

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { stateText } from "../../src/cli/handlers/text.js";
 import { clockText } from "../../src/cli/output.js";
-import type { HandlerRun, HandlerState, Rerun } from "../../src/observe/handler-run.js";
+import type { HandlerRun, HandlerState, RerunResult } from "../../src/observe/handler-run.js";
 import { Bench } from "../rpc/bench.js";
 import { run } from "./run-command.js";
 
@@ -152,7 +152,7 @@ test.for([
   "handlers rerun $words sends the request and exits according to the result",
   async ({ asked, code, ended, words }) => {
     const bench = await Bench.start();
-    const answer: Rerun = {
+    const answer: RerunResult = {
       script: "a b",
       event: "member-join",
       nodes: ["x"],

@@ -9,7 +9,7 @@ import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
-import { answerView } from "../../src/observe/view/view-exchange.js";
+import { handleViewRequest } from "../../src/observe/view/view-exchange.js";
 import type { QueryRecord } from "../../src/rpc/api.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { embed, gossipOf } from "../lib/embedding.js";
@@ -212,7 +212,8 @@ function answering(
       const entries = members.map((one) => {
         return { ...one, address: formatAddress(one.address) };
       });
-      const text = answerView(Buffer.from(payload).toString(), new ViewDigest(entries), 800) ?? "";
+      const text =
+        handleViewRequest(Buffer.from(payload).toString(), new ViewDigest(entries), 800) ?? "";
       return { kind: "response", from, payload: Buffer.from(text) };
     });
   };

@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { answerWhy } from "../../src/agent/queries/why-answers.js";
 import type { MemberStatus } from "../../src/base/member.js";
-import { Chronicle } from "../../src/observe/chronicle.js";
-import type { Deed } from "../../src/observe/deed.js";
+import { EventHistory } from "../../src/observe/chronicle.js";
+import type { AgentEvent } from "../../src/observe/deed.js";
 import type { RpcQuestion } from "../../src/rpc/api.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
@@ -14,7 +14,7 @@ import { run } from "./run-command.js";
 class Group {
   readonly bench: Bench;
   readonly asked: RpcQuestion[] = [];
-  readonly #tellers = new Map<string, Chronicle>();
+  readonly #tellers = new Map<string, EventHistory>();
   readonly #recordless = new Set<string>();
 
   private constructor(bench: Bench) {
@@ -44,12 +44,12 @@ class Group {
    * Adds events to a member's history. The first is dated `ago` ms in the past, and the rest follow
    * at 100 ms intervals.
    */
-  tell(name: string, ago: number, ...deeds: readonly Deed[]): void {
+  tell(name: string, ago: number, ...deeds: readonly AgentEvent[]): void {
     let at = Date.now() - ago;
-    const chronicle = this.#tellers.get(name) ?? new Chronicle(() => at);
+    const chronicle = this.#tellers.get(name) ?? new EventHistory(() => at);
     this.#tellers.set(name, chronicle);
     for (const deed of deeds) {
-      chronicle.note(deed);
+      chronicle.record(deed);
       at += 100;
     }
   }
@@ -64,7 +64,7 @@ class Group {
   }
 }
 
-const refused = (node: string): Deed => ({
+const refused = (node: string): AgentEvent => ({
   kind: "probe",
   node,
   outcome: "lost",
@@ -75,7 +75,7 @@ const refused = (node: string): Deed => ({
   unheard: false,
 });
 
-const gone = (node: string, by: string): Deed => ({
+const gone = (node: string, by: string): AgentEvent => ({
   kind: "gone",
   node,
   state: "failed",
@@ -92,7 +92,7 @@ describe("why command", () => {
   test("prints the cause, the timeline and which members responded", async () => {
     const group = await Group.of("a", "b", "serf1", "mute", "web");
     group.tell("a", 9_000, refused("web"), gone("web", "a"));
-    group.tell("b", 8_800, { ...gone("web", "a"), why: "told" } as Deed);
+    group.tell("b", 8_800, { ...gone("web", "a"), why: "told" } as AgentEvent);
     group.acksOnly("serf1");
     group.fails("web");
     const { code, stdout } = await run(group.bench, "why", "web", "--since", "1h");
@@ -168,7 +168,7 @@ Did not answer: mute.
     for (let number = 1; number <= 200; number += 1) {
       const by = `member-${(number * 7_919) % 1_000}`;
       const suspected = { kind: "suspected", node: "web", by, incarnation: number, unheard: false };
-      group.tell("a", 60_000 - number * 10, suspected as Deed);
+      group.tell("a", 60_000 - number * 10, suspected as AgentEvent);
     }
     group.tell("b", 60_000, refused("web"));
     const { stdout } = await run(group.bench, "why", "-all", "web");
@@ -195,7 +195,7 @@ Did not answer: mute.
     expect(nobody.stdout).toContain("Nobody who keeps records answered.");
     expect(nobody.code).toBe(2);
     const cleared = { kind: "cleared", node: "web", why: "refuted", incarnation: 2, after: 9 };
-    group.tell("a", 5_000, cleared as Deed);
+    group.tell("a", 5_000, cleared as AgentEvent);
     const puzzled = await run(group.bench, "why", "web");
     expect(puzzled.stdout).toContain("fits no cause that is known");
     expect(puzzled.code).toBe(2);

@@ -5,19 +5,19 @@ import { examineCluster } from "../../src/doctor/cluster.js";
 import { Findings } from "../../src/doctor/finding.js";
 import { isReadableFile } from "../../src/doctor/paths.js";
 import { Peers } from "../../src/doctor/peers.js";
-import type { Deed } from "../../src/observe/deed.js";
-import type { Reach } from "../../src/observe/reach.js";
+import type { AgentEvent } from "../../src/observe/deed.js";
+import type { Reachability } from "../../src/observe/reach.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { told, words } from "./files.js";
 
-const well: Reach = { address: "127.0.0.1:7946", tcp: "answers", udp: "answers" };
+const well: Reachability = { address: "127.0.0.1:7946", tcp: "answers", udp: "answers" };
 
 interface Scene {
   /** web1's response to the reach query. Undefined means that it does not respond. */
   readonly answer?: unknown;
-  readonly reach?: Reach;
+  readonly reach?: Reachability;
   readonly status?: MemberStatus;
   readonly encrypted?: boolean;
   readonly keys?: Partial<KeyReport>;
@@ -26,7 +26,7 @@ interface Scene {
   /** Name of the other member. Default: web1. */
   readonly name?: string;
   /** The agent's event history. */
-  readonly deeds?: readonly Deed[];
+  readonly deeds?: readonly AgentEvent[];
   /** Names of additional failed members. */
   readonly lost?: readonly string[];
   /** Number of concurrent probes that must be in flight before the agent responds to any. */
@@ -96,7 +96,7 @@ const answerOf = (over: object): object => ({
 });
 
 test("puts -- before a member name that looks like a flag in remedies", async () => {
-  const gone: Reach = { address: "127.0.0.2:7946", tcp: "refused", udp: "silent" };
+  const gone: Reachability = { address: "127.0.0.2:7946", tcp: "refused", udp: "silent" };
   const found = words(await examined({ name: "-prune", status: "failed", reach: gone }));
   expect(found).toContain("gossipd force-leave -- -prune");
 });
@@ -176,7 +176,7 @@ test("distinguishes a split cluster, blocked UDP and a stopped agent for a faile
 });
 
 test("reports a changed address instead of a firewall when a failed member sends from elsewhere", async () => {
-  const reach: Reach = { ...well, tcp: "silent", udp: "silent" };
+  const reach: Reachability = { ...well, tcp: "silent", udp: "silent" };
   const strayed = {
     kind: "strayed",
     node: "web1",
@@ -193,7 +193,7 @@ test("reports a changed address instead of a firewall when a failed member sends
 
 test("probes 64 failed members concurrently and lists the rest", async () => {
   const names = Array.from({ length: 70 }, (_, index) => `web${index}`);
-  const reach: Reach = { ...well, tcp: "refused", udp: "refused" };
+  const reach: Reachability = { ...well, tcp: "refused", udp: "refused" };
   const found = await examined({ alone: true, lost: names, reach, together: 64 });
   const looked = found.filter(({ found: what }) => what.includes("no agent listens there"));
   expect(looked).toHaveLength(64);

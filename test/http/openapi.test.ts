@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { routes } from "../../src/http/app.js";
-import type { Deed } from "../../src/observe/deed.js";
+import type { AgentEvent } from "../../src/observe/deed.js";
 import { member } from "../rpc/scripted-api.js";
 import type { Schema } from "../support/json-schema.js";
 import { documentedFaults, openapi, paths, schemaFaultsOf } from "./documented.js";
@@ -112,7 +112,7 @@ test.for([...routed])("%s accepts exactly the documented methods", async (path) 
   expect(served).toEqual(Object.keys(paths[path] ?? {}).toSorted());
 });
 
-const kinds: Readonly<Record<Deed["kind"], true>> = {
+const kinds: Readonly<Record<AgentEvent["kind"], true>> = {
   probe: true,
   suspected: true,
   confirmed: true,

@@ -5,8 +5,8 @@ import type { Member } from "../../src/base/member.js";
 import type { HttpHost, HttpLimits } from "../../src/http/host.js";
 import { HttpServer } from "../../src/http/server.js";
 import { type LbStatus, noCounts } from "../../src/lb/report/status.js";
-import type { Entry } from "../../src/observe/chronicle.js";
-import type { Deed } from "../../src/observe/deed.js";
+import type { HistoryEntry } from "../../src/observe/chronicle.js";
+import type { AgentEvent } from "../../src/observe/deed.js";
 import type { HandlerRun } from "../../src/observe/handler-run.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
 import type { TopicName, Topics } from "../../src/observe/topics.js";
@@ -186,7 +186,7 @@ const balanced: LbStatus = {
 
 /** Serves canned topic responses, or rejects with `error` if it is set. */
 class TopicApi extends ScriptedApi {
-  chronicle: Entry[] = [];
+  chronicle: HistoryEntry[] = [];
   fault: Error | undefined;
   /** The last request body for each topic. */
   readonly lastAsked = new Map<string, object>();
@@ -209,14 +209,14 @@ export class ScriptedHost implements HttpHost {
   token = "right";
   lb: LbStatus | undefined = balanced;
   ready = { joined: true, settled: true, leaving: false };
-  readonly #sinks = new Set<(entry: Entry) => void>();
+  readonly #sinks = new Set<(entry: HistoryEntry) => void>();
   #seq = 0;
 
   wallClock(): string {
     return at;
   }
 
-  follow(sink: (entry: Entry) => void): () => void {
+  follow(sink: (entry: HistoryEntry) => void): () => void {
     this.#sinks.add(sink);
     return () => this.#sinks.delete(sink);
   }
@@ -225,7 +225,7 @@ export class ScriptedHost implements HttpHost {
     return this.#sinks.size;
   }
 
-  note(deed: Deed): void {
+  note(deed: AgentEvent): void {
     this.#seq += 1;
     const entry = { seq: this.#seq, at: Date.parse(at), deed };
     this.api.chronicle.push(entry);

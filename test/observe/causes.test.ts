@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import type { Deed } from "../../src/observe/deed.js";
-import type { Account, Loss } from "../../src/observe/why/account.js";
-import { tellWhy } from "../../src/observe/why/explain.js";
-import type { Verdict } from "../../src/observe/why/verdict.js";
+import type { AgentEvent } from "../../src/observe/deed.js";
+import type { MemberReport, PeerLoss } from "../../src/observe/why/account.js";
+import { explainMember } from "../../src/observe/why/explain.js";
+import type { Diagnosis } from "../../src/observe/why/verdict.js";
 import type { ProbeReport } from "../../src/swim/observation.js";
 import { plainWords } from "./witnesses.js";
 
@@ -12,9 +12,9 @@ import { plainWords } from "./witnesses.js";
  */
 function account(
   from: string,
-  deeds: readonly Deed[],
-  { acks = [], losses = [] }: { acks?: readonly number[]; losses?: readonly Loss[] } = {},
-): Account {
+  deeds: readonly AgentEvent[],
+  { acks = [], losses = [] }: { acks?: readonly number[]; losses?: readonly PeerLoss[] } = {},
+): MemberReport {
   return {
     from,
     reach: 0,
@@ -28,11 +28,11 @@ function account(
   };
 }
 
-function why(...accounts: readonly Account[]): Verdict | undefined {
-  return tellWhy("web", accounts, plainWords).episodes[0]?.verdict;
+function why(...accounts: readonly MemberReport[]): Diagnosis | undefined {
+  return explainMember("web", accounts, plainWords).incidents[0]?.verdict;
 }
 
-const probe = (over: Partial<ProbeReport>): Deed => ({
+const probe = (over: Partial<ProbeReport>): AgentEvent => ({
   kind: "probe",
   node: "web",
   outcome: "lost",
@@ -44,7 +44,7 @@ const probe = (over: Partial<ProbeReport>): Deed => ({
   ...over,
 });
 
-const suspected = (by: string, over: object = {}): Deed => ({
+const suspected = (by: string, over: object = {}): AgentEvent => ({
   kind: "suspected",
   node: "web",
   by,
@@ -53,9 +53,15 @@ const suspected = (by: string, over: object = {}): Deed => ({
   ...over,
 });
 
-const cleared: Deed = { kind: "cleared", node: "web", why: "refuted", incarnation: 2, after: 900 };
+const cleared: AgentEvent = {
+  kind: "cleared",
+  node: "web",
+  why: "refuted",
+  incarnation: 2,
+  after: 900,
+};
 
-const moved = (from: string, to: string): Deed => ({
+const moved = (from: string, to: string): AgentEvent => ({
   kind: "moved",
   node: "web",
   from: `10.0.0.${from}:7946`,
@@ -63,30 +69,30 @@ const moved = (from: string, to: string): Deed => ({
   incarnation: 1,
 });
 
-const strayed: Deed = {
+const strayed: AgentEvent = {
   kind: "strayed",
   node: "web",
   held: "10.0.0.1:7946",
   seen: "10.0.0.2:7946",
 };
 
-const loss = (node: string, how: Loss["how"], unheard = false): Loss => ({
+const loss = (node: string, how: PeerLoss["how"], unheard = false): PeerLoss => ({
   node,
   how,
   unheard,
   at: 100_500,
 });
 
-const nothing: Account = account("b", []);
+const nothing: MemberReport = account("b", []);
 
-const contested: Deed = {
+const contested: AgentEvent = {
   kind: "contested",
   node: "web",
   held: "10.0.0.1:7946",
   claimed: "10.0.0.2:7946",
 };
 
-const recorded: [string, readonly Account[], Partial<Verdict>][] = [
+const recorded: [string, readonly MemberReport[], Partial<Diagnosis>][] = [
   [
     "two agents with one name",
     [account("a", [moved("1", "2"), moved("2", "1"), moved("1", "2")]), nothing],
@@ -219,14 +225,16 @@ test("diagnoses events ten minutes apart as separate incidents", () => {
   if (first === undefined) throw new Error("no fact");
   const later = { ...first, seq: 9, at: first.at + long, until: first.at + long };
   const accounts = [{ ...before, facts: [...before.facts, later] }];
-  const causes = tellWhy("web", accounts, plainWords).episodes.map(({ verdict }) => verdict.cause);
+  const causes = explainMember("web", accounts, plainWords).incidents.map(
+    ({ verdict }) => verdict.cause,
+  );
   expect(causes).toEqual(["process-gone", "path"]);
 });
 
 test("does not mistake a stall right after the first start for a restart", () => {
   const place = { node: "web", address: "10.0.0.4:7946" };
-  const came: Deed = { kind: "appeared", ...place, incarnation: 1 };
-  const back: Deed = { ...came, incarnation: 2, before: "failed" };
+  const came: AgentEvent = { kind: "appeared", ...place, incarnation: 1 };
+  const back: AgentEvent = { ...came, incarnation: 2, before: "failed" };
   const own = account("web", [{ kind: "started", ...place }]);
   expect(why(own, account("a", [came, probe({ tcp: "silent" }), back]))?.cause).toBe("paused");
   expect(why(own, account("a", [back]))?.cause).toBe("restarted");
@@ -235,14 +243,14 @@ test("does not mistake a stall right after the first start for a restart", () =>
 test("does not diagnose one-way loss from pings in flight when a partition heals", () => {
   const lost = probe({ tcp: "unreachable", took: 1_500 });
   const heard = probe({ tcp: "unreachable", took: 1_500, heard: true });
-  const back: Deed = {
+  const back: AgentEvent = {
     kind: "appeared",
     node: "web",
     address: "10.0.0.4:7946",
     incarnation: 2,
     before: "failed",
   };
-  const causeOf = (...deeds: Deed[]) => why(account("a", deeds), account("b", deeds))?.cause;
+  const causeOf = (...deeds: AgentEvent[]) => why(account("a", deeds), account("b", deeds))?.cause;
   expect(causeOf(lost, heard, back)).toBe("one-way");
   expect(causeOf(lost, back, heard)).not.toBe("one-way");
 });

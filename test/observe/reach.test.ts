@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { reachedBy } from "../../src/observe/reach.js";
+import { classifySocketError } from "../../src/observe/reach.js";
 
 test.for([
   { code: "ECONNREFUSED", reached: "refused" },
@@ -10,5 +10,5 @@ test.for([
   { code: "ETIMEDOUT", reached: "silent" },
   { code: undefined, reached: "silent" },
 ])("classifies socket error $code as $reached", ({ code, reached }) => {
-  expect(reachedBy(Object.assign(new Error("connect"), { code }))).toBe(reached);
+  expect(classifySocketError(Object.assign(new Error("connect"), { code }))).toBe(reached);
 });

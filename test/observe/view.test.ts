@@ -2,12 +2,12 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { bucketCount, ViewDigest, type ViewEntry } from "../../src/observe/view/view-digest.js";
 import {
-  answerView,
-  encodeQuestion,
-  parseBucketsAnswer,
-  parseDigestAnswer,
-  parseListAnswer,
-  viewDifferences,
+  diffViews,
+  encodeViewRequest,
+  handleViewRequest,
+  parseBucketsResponse,
+  parseDigestResponse,
+  parseListResponse,
 } from "../../src/observe/view/view-exchange.js";
 import { anyCharacter } from "../support/seed.js";
 
@@ -67,9 +67,10 @@ test("digest of a fixed view is stable across releases", () => {
 });
 
 test("ignores a digest response with a newer version", () => {
-  const answer = answerView(encodeQuestion({ ask: "digest" }), new ViewDigest(three), 900) ?? "";
-  expect(parseDigestAnswer(answer)).toBeDefined();
-  expect(parseDigestAnswer(answer.replace("{", '{"v":2,'))).toBeUndefined();
+  const answer =
+    handleViewRequest(encodeViewRequest({ ask: "digest" }), new ViewDigest(three), 900) ?? "";
+  expect(parseDigestResponse(answer)).toBeDefined();
+  expect(parseDigestResponse(answer.replace("{", '{"v":2,'))).toBeUndefined();
 });
 
 const entries = fc.uniqueArray(
@@ -92,8 +93,8 @@ function listOf(view: ViewDigest, buckets: readonly number[], room: number) {
   const listed = [];
   let after: string | undefined;
   for (let page = 0; page < 200; page += 1) {
-    const text = answerView(encodeQuestion({ ask: "list", buckets, after }), view, room);
-    const answer = parseListAnswer(text ?? "");
+    const text = handleViewRequest(encodeViewRequest({ ask: "list", buckets, after }), view, room);
+    const answer = parseListResponse(text ?? "");
     if (answer === undefined) throw new Error(`no answer: ${text}`);
     listed.push(...answer.entries);
     if (!answer.more) return listed;
@@ -111,7 +112,7 @@ describe("view query", () => {
         const view = new ViewDigest(members);
         const listed = listOf(view, all, 850);
         expect(listed.map(({ name }) => name)).toEqual(view.entriesIn(all).map(({ name }) => name));
-        expect(viewDifferences(view.entriesIn(all), listed)).toEqual([]);
+        expect(diffViews(view.entriesIn(all), listed)).toEqual([]);
       }),
       { numRuns: 50 },
     );
@@ -120,9 +121,9 @@ describe("view query", () => {
   test("a page stays within the size limit unless a single entry exceeds it", () => {
     fc.assert(
       fc.property(entries, fc.string({ maxLength: 5 }), (members, after) => {
-        const question = encodeQuestion({ ask: "list", buckets: all, after });
-        const text = answerView(question, new ViewDigest(members), 850) ?? "";
-        const alone = parseListAnswer(text)?.entries.length === 1;
+        const question = encodeViewRequest({ ask: "list", buckets: all, after });
+        const text = handleViewRequest(question, new ViewDigest(members), 850) ?? "";
+        const alone = parseListResponse(text)?.entries.length === 1;
         expect(Buffer.byteLength(text) <= 850 || alone).toBe(true);
       }),
       { numRuns: 50 },
@@ -133,13 +134,13 @@ describe("view query", () => {
     const many = Array.from({ length: 1_000 }, (_, index) => entry(`web-${index}`));
     const view = new ViewDigest(many);
     const other = new ViewDigest([...many.slice(1), entry("web-0", { tags: new Map() })]);
-    const buckets = parseBucketsAnswer(
-      answerView(encodeQuestion({ ask: "buckets" }), other, 850) ?? "",
+    const buckets = parseBucketsResponse(
+      handleViewRequest(encodeViewRequest({ ask: "buckets" }), other, 850) ?? "",
     );
     expect(buckets).toEqual(other.buckets);
     const differing = all.filter((index) => other.buckets[index] !== view.buckets[index]);
     expect(differing).toHaveLength(1);
-    expect(viewDifferences(view.entriesIn(differing), listOf(other, differing, 850))).toEqual([
+    expect(diffViews(view.entriesIn(differing), listOf(other, differing, 850))).toEqual([
       { member: "web-0", what: "tags", here: "role=web", there: "", remembered: false },
     ]);
   });
@@ -159,16 +160,16 @@ describe("view query", () => {
     );
     fc.assert(
       fc.property(junk, (text) => {
-        answerView(text, view, 850);
-        parseDigestAnswer(text);
-        parseBucketsAnswer(text);
-        parseListAnswer(text);
+        handleViewRequest(text, view, 850);
+        parseDigestResponse(text);
+        parseBucketsResponse(text);
+        parseListResponse(text);
       }),
     );
-    expect(answerView('{"ask":"everything"}', view, 850)).toBeUndefined();
-    expect(parseListAnswer('{"entries":[1,["a"],["a","b","c","d",7]],"more":0}')?.entries).toEqual([
-      { name: "a", address: "b", status: "c", tagsDigest: "d", tags: undefined },
-    ]);
+    expect(handleViewRequest('{"ask":"everything"}', view, 850)).toBeUndefined();
+    expect(
+      parseListResponse('{"entries":[1,["a"],["a","b","c","d",7]],"more":0}')?.entries,
+    ).toEqual([{ name: "a", address: "b", status: "c", tagsDigest: "d", tags: undefined }]);
   });
 });
 
@@ -202,23 +203,23 @@ describe("diffViews", () => {
       { what: "tags", here: "role=web", there: "role=db" },
     ],
   ])("reports a status, address or tag difference (case %#)", ([here, there, difference]) => {
-    expect(viewDifferences([here], listed(there))).toEqual([
+    expect(diffViews([here], listed(there))).toEqual([
       { member: "a", remembered: false, ...difference },
     ]);
   });
 
   test("reports a member known to one side only, and marks it as a tombstone if it has left", () => {
-    expect(viewDifferences([], listed(entry("a")))).toEqual([
+    expect(diffViews([], listed(entry("a")))).toEqual([
       { member: "a", what: "status", here: null, there: "alive", remembered: false },
     ]);
-    expect(viewDifferences([entry("a", { status: "left" })], [])).toEqual([
+    expect(diffViews([entry("a", { status: "left" })], [])).toEqual([
       { member: "a", what: "status", here: "left", there: null, remembered: true },
     ]);
   });
 
   test("reports a tag difference without values when the tags do not fit in the response", () => {
     const long = entry("a", { tags: new Map([["k", "v".repeat(900)]]) });
-    expect(viewDifferences([entry("a")], listed(long))).toEqual([
+    expect(diffViews([entry("a")], listed(long))).toEqual([
       { member: "a", what: "tags", here: null, there: null, remembered: false },
     ]);
   });

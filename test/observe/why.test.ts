@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { sayRow } from "../../src/observe/why/timeline.js";
+import { formatTimelineRow } from "../../src/observe/why/timeline.js";
 import { seeds } from "../support/seeds.js";
 import type { ClusterNode } from "../support/serf-cluster.js";
 import { plainWords, Witnesses } from "./witnesses.js";
@@ -221,7 +221,9 @@ describe("timeline", () => {
     const told = { kind: "told", event: "member-failed", nodes: ["web"], count: 1 } as const;
     for (const name of others) witnesses.note(name, told);
     const { rows } = witnesses.explain("web", others);
-    const lines = rows.map((row) => `${row.who.toSorted().join()}: ${sayRow(row, plainWords)}`);
+    const lines = rows.map(
+      (row) => `${row.who.toSorted().join()}: ${formatTimelineRow(row, plainWords)}`,
+    );
     const accused = lines.findIndex((line) => / suspects web$/.test(line));
     const gone = lines.findIndex((line) => line.includes("web failed"));
     expect(lines).toContain("a,b,c,d: web is new, at 10.0.0.5:7946");

@@ -1,13 +1,17 @@
 import { answerWhy } from "../../src/agent/queries/why-answers.js";
 import { formatAddress } from "../../src/base/address.js";
 import type { Millis } from "../../src/base/units.js";
-import { Chronicle } from "../../src/observe/chronicle.js";
-import type { Deed } from "../../src/observe/deed.js";
-import type { Account } from "../../src/observe/why/account.js";
-import { accountOf, readWhyAnswer, whyDictionary } from "../../src/observe/why/answer.js";
-import { type Explanation, tellWhy } from "../../src/observe/why/explain.js";
-import type { Item } from "../../src/observe/why/telling.js";
-import { type Verdict, Words } from "../../src/observe/why/verdict.js";
+import { EventHistory } from "../../src/observe/chronicle.js";
+import type { AgentEvent } from "../../src/observe/deed.js";
+import type { MemberReport } from "../../src/observe/why/account.js";
+import {
+  buildMemberReport,
+  parseWhyResponse,
+  whyDictionary,
+} from "../../src/observe/why/answer.js";
+import { type Explanation, explainMember } from "../../src/observe/why/explain.js";
+import type { ReportItem } from "../../src/observe/why/telling.js";
+import { type Diagnosis, PhraseFormatter } from "../../src/observe/why/verdict.js";
 import { unpackJson } from "../../src/rpc/packed-json.js";
 import { encodeText } from "../../src/wire/text.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
@@ -15,13 +19,13 @@ import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 const dictionary = encodeText(whyDictionary);
 
 /** A formatter with a constant time, so that messages can be compared. */
-export const plainWords = new Words({ name: (name) => name, clock: () => "then" });
+export const plainWords = new PhraseFormatter({ name: (name) => name, clock: () => "then" });
 
 /** A simulated cluster in which each member keeps an event history with a skewed clock. */
 export class Witnesses {
   readonly cluster: SerfCluster;
   readonly nodes = new Map<string, ClusterNode>();
-  readonly #chronicles = new Map<string, Chronicle>();
+  readonly #chronicles = new Map<string, EventHistory>();
   readonly #clocks = new Map<string, () => number>();
   #started = 0;
 
@@ -36,7 +40,7 @@ export class Witnesses {
     this.#started += 1;
     const fault = this.#started * 86_400_000;
     const clock = (): number => this.cluster.now + fault;
-    const chronicle = new Chronicle(clock);
+    const chronicle = new EventHistory(clock);
     const [first] = this.nodes.values();
     const node = this.cluster.add(name, {
       host,
@@ -46,7 +50,7 @@ export class Witnesses {
     this.nodes.set(name, node);
     this.#chronicles.set(name, chronicle);
     this.#clocks.set(name, clock);
-    chronicle.note({ kind: "started", node: name, address: formatAddress(node.address) });
+    chronicle.record({ kind: "started", node: name, address: formatAddress(node.address) });
     if (first !== undefined && first !== node) this.cluster.join(node, first);
     return node;
   }
@@ -58,8 +62,8 @@ export class Witnesses {
   }
 
   /** Records an agent event that does not come from the failure detector. */
-  note(name: string, deed: Deed): void {
-    this.#chronicles.get(name)?.note(deed);
+  note(name: string, deed: AgentEvent): void {
+    this.#chronicles.get(name)?.record(deed);
   }
 
   /** Pauses a member as SIGSTOP would, and records the stall on resume as a real agent does. */
@@ -79,34 +83,34 @@ export class Witnesses {
   }
 
   /** Collects the reports about `node` from `reporters`, page by page through the wire format. */
-  accountsOf(node: string, witnesses: Iterable<string>): Account[] {
+  accountsOf(node: string, witnesses: Iterable<string>): MemberReport[] {
     return [...witnesses].map((name) => {
-      const chronicle = this.#chronicles.get(name) ?? new Chronicle(() => 0);
+      const chronicle = this.#chronicles.get(name) ?? new EventHistory(() => 0);
       const wallClock = this.#clocks.get(name) ?? (() => 0);
       const parts = { chronicle, wallClock, self: name, responseLimit: 1_024 };
-      const items: Item[] = [];
+      const items: ReportItem[] = [];
       let reach = 0;
       for (let page = 0; ; page += 1) {
         const question = encodeText(JSON.stringify({ node, within: 3_600_000, page }));
         const bytes = answerWhy(parts, question, "asker") ?? new Uint8Array(0);
-        const answer = readWhyAnswer(unpackJson(bytes, dictionary), node, this.cluster.now);
+        const answer = parseWhyResponse(unpackJson(bytes, dictionary), node, this.cluster.now);
         if (answer === undefined) throw new Error(`${name} gave no answer`);
         if (page === 0) reach = this.cluster.now - answer.reach;
         items.push(...answer.items);
-        if (!answer.more || page > 7) return accountOf(name, items, reach, !answer.more);
+        if (!answer.more || page > 7) return buildMemberReport(name, items, reach, !answer.more);
       }
     });
   }
 
   explain(node: string, witnesses: Iterable<string>): Explanation {
-    return tellWhy(node, this.accountsOf(node, witnesses), plainWords);
+    return explainMember(node, this.accountsOf(node, witnesses), plainWords);
   }
 
   /**
    * Returns the diagnosis of the latest incident of `node`, based on the reports of `reporters`.
    */
-  why(node: string, witnesses: Iterable<string> = this.nodes.keys()): Verdict | undefined {
-    return this.explain(node, witnesses).episodes[0]?.verdict;
+  why(node: string, witnesses: Iterable<string> = this.nodes.keys()): Diagnosis | undefined {
+    return this.explain(node, witnesses).incidents[0]?.verdict;
   }
 
   #hostOf(name: string): number {

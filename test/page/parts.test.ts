@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ServerStatus } from "../../src/lb/report/status.js";
-import type { Entry } from "../../src/observe/chronicle.js";
+import type { HistoryEntry } from "../../src/observe/chronicle.js";
 import { EventStreamReader } from "../../src/page/feed.js";
 import { abridged, ago, printable, timeTaken } from "../../src/page/format.js";
 import { differingOf, type Match, matchOf } from "../../src/page/pool.js";
@@ -95,7 +95,7 @@ test("formats ages and name lists, truncates long names and replaces control cha
 });
 
 test("the activity chart picks a range that covers the history and buckets every entry", () => {
-  const at = (age: number, seq: number): Entry => ({
+  const at = (age: number, seq: number): HistoryEntry => ({
     seq,
     at: 10_000_000 - age,
     deed: { kind: "leaving", node: "n" },

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import type { Deed } from "../../src/observe/deed.js";
+import type { AgentEvent } from "../../src/observe/deed.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
-import type { TimedEntry } from "../../src/observe/topics.js";
+import type { HistoryEntryJson } from "../../src/observe/topics.js";
 import {
   nothingKnown,
   type PageState,
@@ -23,15 +23,15 @@ function everybody(...members: readonly MemberInfo[]): Input {
   return (state) => withMembers(state, "all", members);
 }
 
-function timed(seq: number, deed: Deed): TimedEntry {
+function timed(seq: number, deed: AgentEvent): HistoryEntryJson {
   return { seq, at: new Date(seq * 1_000).toISOString(), deed };
 }
 
-function happened(seq: number, deed: Deed): Input {
+function happened(seq: number, deed: AgentEvent): Input {
   return (state) => withEvent(state, timed(seq, deed));
 }
 
-const suspected = (by: string): Deed => ({
+const suspected = (by: string): AgentEvent => ({
   kind: "suspected",
   node: "web",
   by,
@@ -60,9 +60,15 @@ test("applies suspicion, refutation and failure events to the member immediately
     happened(2, { kind: "confirmed", node: "web", by: "b", confirmations: 1 }),
   );
   expect(begun.members.get("web")?.info.suspectedBy).toEqual(["a", "b"]);
-  const cleared: Deed = { kind: "cleared", node: "web", why: "refuted", incarnation: 2, after: 9 };
+  const cleared: AgentEvent = {
+    kind: "cleared",
+    node: "web",
+    why: "refuted",
+    incarnation: 2,
+    after: 9,
+  };
   expect(advance(begun, happened(3, cleared)).members.get("web")?.info.suspectedBy).toEqual([]);
-  const gone: Deed = {
+  const gone: AgentEvent = {
     kind: "gone",
     node: "web",
     state: "failed",
@@ -82,7 +88,7 @@ test("deduplicates entries from the history and the stream, and resets after an 
   const state = after(past, happened(7, suspected("a")), happened(8, suspected("b")));
   expect(state.happenings.map(({ seq }) => seq)).toEqual([7, 8]);
   const anew = withPast(state, 0, []);
-  const started: Deed = { kind: "started", node: "n", address: "127.0.0.1:7946" };
+  const started: AgentEvent = { kind: "started", node: "n", address: "127.0.0.1:7946" };
   expect(advance(anew, happened(1, started)).happenings.length).toBe(1);
 });
 

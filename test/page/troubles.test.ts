@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
-import type { Deed } from "../../src/observe/deed.js";
+import type { AgentEvent } from "../../src/observe/deed.js";
 import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
 import { findingsOf } from "../../src/page/overview.js";
 import { nothingKnown, type PageState } from "../../src/page/state.js";
@@ -26,7 +26,7 @@ const ran = { kind: "handler", run: 1, event: "state", nodes: [], count: 0, took
 
 function said(
   members: readonly MemberInfo[],
-  past: readonly (readonly [secondsAgo: number, deed: Deed])[] = [],
+  past: readonly (readonly [secondsAgo: number, deed: AgentEvent])[] = [],
   state: Partial<PageState> = {},
 ): readonly string[] {
   const happenings = past.map(([ago, deed], seq) => ({ seq, at: now - ago * 1_000, deed }));
@@ -41,12 +41,12 @@ function balanced(parts: Partial<BalancerStatus>): Partial<PageState> {
 }
 
 test("reports a failure with its member, age and cause", () => {
-  const refused: Deed = { ...gone, node: "b", why: "refused" };
+  const refused: AgentEvent = { ...gone, node: "b", why: "refused" };
   expect(said([a, failed(b)], [[40, refused]])).toEqual([
     "bad: b failed 40 s ago: its host refuses connections",
   ]);
-  const silent: Deed = { ...lost, node: "b", tcp: "silent" };
-  const timeout: Deed = { ...gone, node: "b", why: "timeout" };
+  const silent: AgentEvent = { ...lost, node: "b", tcp: "silent" };
+  const timeout: AgentEvent = { ...gone, node: "b", why: "timeout" };
   const past = [
     [9, silent],
     [5, timeout],
@@ -100,8 +100,8 @@ function pool(parts: Parameters<typeof serverStatus>[1]): Partial<BalancerStatus
 }
 
 test("reports a failed handler until it succeeds or an hour has passed", () => {
-  const bad: Deed = { ...ran, script: "lb.sh", failure: "exit status 2" };
-  const good: Deed = { ...ran, script: "lb.sh" };
+  const bad: AgentEvent = { ...ran, script: "lb.sh", failure: "exit status 2" };
+  const good: AgentEvent = { ...ran, script: "lb.sh" };
   expect(said([a, b], [[9, bad]])).toEqual(["warn: Handler lb.sh failed 9 s ago: exit status 2"]);
   const well = ["good: All 2 members are alive"];
   const past = [

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { Deed } from "../../src/observe/deed.js";
+import type { AgentEvent } from "../../src/observe/deed.js";
 import { describeDeed, plainText } from "../../src/page/words.js";
 
 const lost = {
@@ -43,7 +43,7 @@ const applied = {
   count: 40,
 } as const;
 
-const told: readonly (readonly [Deed, string])[] = [
+const told: readonly (readonly [AgentEvent, string])[] = [
   [
     { kind: "contested", node: "web", held: "10.0.0.1:7946", claimed: "10.0.0.2:7946" },
     "Two agents have the name web: 10.0.0.1:7946 and 10.0.0.2:7946 both answer by it; each needs a name of its own",

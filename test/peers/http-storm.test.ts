@@ -1,7 +1,7 @@
 import { expect } from "vitest";
 import { pause, until } from "../../src/kit/waiting.js";
-import type { Entry } from "../../src/observe/chronicle.js";
-import type { Deed } from "../../src/observe/deed.js";
+import type { HistoryEntry } from "../../src/observe/chronicle.js";
+import type { AgentEvent } from "../../src/observe/deed.js";
 import { agentTest } from "../agent/agent-process.js";
 import { eventsOf, httpUrl, withHttp } from "../agent/http-client.js";
 import { RawClient, requestFor } from "../http/raw-client.js";
@@ -68,9 +68,9 @@ async function streamCount(agent: Agent): Promise<number> {
 }
 
 /** Returns the entries of the given kinds from the agent's event history. */
-async function seen(agent: Agent, ...kinds: Deed["kind"][]): Promise<Entry[]> {
+async function seen(agent: Agent, ...kinds: AgentEvent["kind"][]): Promise<HistoryEntry[]> {
   const answer = await fetch(`${httpUrl(agent)}/v1/chronicle`);
-  const { entries } = (await answer.json()) as { entries: Entry[] };
+  const { entries } = (await answer.json()) as { entries: HistoryEntry[] };
   return entries.filter(({ deed }) => kinds.includes(deed.kind));
 }
 

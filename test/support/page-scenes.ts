@@ -4,7 +4,7 @@ import {
   noCounts,
   type ServerStatus,
 } from "../../src/lb/report/status.js";
-import type { Deed } from "../../src/observe/deed.js";
+import type { AgentEvent } from "../../src/observe/deed.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
 import { balancerStatus } from "./balancer-status.js";
 import { memberInfo, ScriptedAgent } from "./scripted-agent.js";
@@ -70,7 +70,7 @@ export function thousandAgent(now = Date.now()): ScriptedAgent {
   return agent;
 }
 
-const crowdedPast: readonly (readonly [number, Deed])[] = [
+const crowdedPast: readonly (readonly [number, AgentEvent])[] = [
   [700_000, { kind: "told", event: "member-reap", nodes: ["api-7001"], count: 1 }],
   [
     62_000,
@@ -128,9 +128,9 @@ export function troubledAgent(now = Date.now()): ScriptedAgent {
 const handler = { script: "/etc/gossipd/notify.sh", count: 1, took: 84 } as const;
 
 /** Agent events, each paired with its age in milliseconds. */
-const troubledPast: readonly (readonly [number, Deed])[] = [
+const troubledPast: readonly (readonly [number, AgentEvent])[] = [
   [640_000, { kind: "started", node: "edge-1", address: "10.0.0.1:7946" }],
-  ...["web-1", "web-2", "web-3", "db-1"].map((node, index): [number, Deed] => [
+  ...["web-1", "web-2", "web-3", "db-1"].map((node, index): [number, AgentEvent] => [
     638_000 - index * 40,
     { kind: "appeared", node, address: `10.0.0.${index + 2}:7946`, incarnation: 1 },
   ]),

@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { LbStatus } from "../../src/lb/report/status.js";
-import type { Deed } from "../../src/observe/deed.js";
+import type { AgentEvent } from "../../src/observe/deed.js";
 import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
 
 const pageFile = new URL("../../dist/bundle/page/page.html", import.meta.url);
@@ -15,7 +15,7 @@ export class ScriptedAgent {
   readonly #server: Server;
   readonly #streams = new Set<ServerResponse>();
   readonly #members = new Map<string, MemberInfo>();
-  #entries: { seq: number; at: string; deed: Deed }[] = [];
+  #entries: { seq: number; at: string; deed: AgentEvent }[] = [];
   #port = 0;
   self: SelfInfo;
   lb: LbStatus | undefined;
@@ -78,7 +78,7 @@ export class ScriptedAgent {
     for (const member of members) this.#members.set(member.name, member);
   }
 
-  note(deed: Deed, at = this.#now()): void {
+  note(deed: AgentEvent, at = this.#now()): void {
     const entry = { seq: this.#entries.length + 1, at: new Date(at).toISOString(), deed };
     this.#entries.push(entry);
     this.#send("deed", entry);

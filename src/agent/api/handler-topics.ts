@@ -6,9 +6,9 @@ import type { ConfiguredScript } from "../../handlers/dispatch/handler-spec.js";
 import type { HandlerHost } from "../../handlers/dispatch/script-runner.js";
 import type { HandlerJournal } from "../../handlers/journal/handler-journal.js";
 import { handlerRun, onceMore, type RunRecord } from "../../handlers/journal/run-record.js";
-import { isoTime } from "../../observe/chronicle.js";
-import { maxNamed } from "../../observe/deed.js";
-import type { HandlerState, Rerun, RunResult } from "../../observe/handler-run.js";
+import { formatIsoTime } from "../../observe/chronicle.js";
+import { maxListedNodes } from "../../observe/deed.js";
+import type { HandlerState, RerunResult, RunResult } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
 import { raceTimeout } from "../../system/timers.js";
 import { now } from "../net/driver.js";
@@ -52,12 +52,12 @@ function handlerState({ hub, members }: Subject, configured: ConfiguredScript): 
     running: running === undefined ? null : handlerRun(running),
     waiting,
     resting: rest
-      ? { attempt: rest.attempt, until: isoTime(Date.now() + rest.until - now()) }
+      ? { attempt: rest.attempt, until: formatIsoTime(Date.now() + rest.until - now()) }
       : null,
     counts: { ...counts },
     times: structuredClone(times),
     lastRun: last === undefined ? null : handlerRun(last),
-    lastSuccessAt: success === undefined ? null : isoTime(success),
+    lastSuccessAt: success === undefined ? null : formatIsoTime(success),
     seen: hearsAll ? journal.seen(script, isQuiet ? members() : undefined) : null,
   };
 }
@@ -83,7 +83,7 @@ function chosenRuns(journal: HandlerJournal, ask: LogAsk): readonly RunRecord[] 
   return chosen.slice(Math.max(0, chosen.length - limit));
 }
 
-async function rerun({ hub, members }: Subject, ask: RerunAsk): Promise<Rerun> {
+async function rerun({ hub, members }: Subject, ask: RerunAsk): Promise<RerunResult> {
   const { wait = 0 } = ask;
   refuseUnless(typeof wait === "number" && wait >= 0, "wait is no number of milliseconds");
   const record = meantRun(hub, ask);
@@ -105,9 +105,9 @@ async function rerun({ hub, members }: Subject, ask: RerunAsk): Promise<Rerun> {
   return {
     script: record.script,
     event: record.event,
-    nodes: [...told].slice(0, maxNamed),
+    nodes: [...told].slice(0, maxListedNodes),
     count: told.size,
-    leftOut: event ? record.names.filter((name) => !told.has(name)).slice(0, maxNamed) : [],
+    leftOut: event ? record.names.filter((name) => !told.has(name)).slice(0, maxListedNodes) : [],
     run: ended === undefined ? null : handlerRun(ended),
   };
 }

@@ -44,7 +44,7 @@ export function httpService(context: ServiceContext): AgentPart {
       names: live.settings.httpHosts,
       api,
       wallClock: () => new Date().toISOString(),
-      follow: (sink) => chronicle.follow(sink),
+      follow: (sink) => chronicle.subscribe(sink),
       describe: (members) => standing.infos.describe(members),
       readiness: () => ({
         joined: arrival.isComplete,

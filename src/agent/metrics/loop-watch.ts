@@ -1,6 +1,6 @@
 import type { Instant, Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
-import type { Stalled } from "../../observe/deed.js";
+import type { ProcessStalled } from "../../observe/deed.js";
 import type { LoopDelays } from "../../observe/member-info.js";
 import { schedule } from "../../system/timers.js";
 import { now } from "../net/driver.js";
@@ -33,7 +33,7 @@ interface ClockTimes {
   readonly processor: Millis;
 }
 
-type StallSink = (stall: Pick<Stalled, "how" | "took">) => void;
+type StallSink = (stall: Pick<ProcessStalled, "how" | "took">) => void;
 
 /** The real clocks and timers. Tests inject fakes. */
 const processClocks = {

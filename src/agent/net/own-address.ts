@@ -3,7 +3,7 @@ import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import { type Bytes, type Millis, seconds } from "../../base/units.js";
-import type { Chronicle } from "../../observe/chronicle.js";
+import type { EventHistory } from "../../observe/chronicle.js";
 import type { Serf } from "../../serf/serf.js";
 import { schedule } from "../../system/timers.js";
 import { addressToAdvertise, usableAddress } from "./interfaces.js";
@@ -38,7 +38,7 @@ export interface OwnAddressParts {
   /** The initial bind address. */
   readonly bound: Address;
   readonly serf: Pick<Serf, "local" | "members">;
-  readonly chronicle: Pick<Chronicle, "note">;
+  readonly chronicle: Pick<EventHistory, "record">;
   readonly seeds: readonly string[];
   /** Advertises a new address to the cluster. */
   readonly move: (address: Address) => void;
@@ -152,7 +152,7 @@ export class OwnAddress {
       { advertised: held, address: seen },
       "this host has another address than the one that -bind or -advertise says: others do not reach this agent; start it with the new one, or without, and it follows",
     );
-    chronicle.note({ kind: "strayed", node: serf.local.name, held, seen });
+    chronicle.record({ kind: "strayed", node: serf.local.name, held, seen });
   }
 
   /**

@@ -3,7 +3,7 @@ import { errorMessage } from "../../base/errors.js";
 import { lazyImport } from "../../base/late-module.js";
 import type { Log, LogFields } from "../../base/log.js";
 import type { Bytes } from "../../base/units.js";
-import type { Chronicle, Entry, WallTime } from "../../observe/chronicle.js";
+import type { EventHistory, HistoryEntry, WallTime } from "../../observe/chronicle.js";
 import type { Serf } from "../../serf/serf.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { AgentPart } from "../part.js";
@@ -28,7 +28,7 @@ const maxLooks = 8;
 interface PathContext {
   readonly log: Log;
   readonly serf: Pick<Serf, "local" | "member">;
-  readonly chronicle: Pick<Chronicle, "follow" | "lastRoundTrip">;
+  readonly chronicle: Pick<EventHistory, "subscribe" | "lastRoundTrip">;
   readonly files: { readonly keyring: Keyring | undefined };
 }
 
@@ -54,10 +54,10 @@ export function pathCheck(context: PathContext, probe = probeLate): AgentPart {
   const troubles = new Map<string, Trouble>();
   let looks = 0;
   let isLooking = false;
-  const stop = chronicle.follow(note);
+  const stop = chronicle.subscribe(note);
   return { stop };
 
-  function note({ at, deed }: Entry): void {
+  function note({ at, deed }: HistoryEntry): void {
     if (deed.kind !== "probe" || deed.outcome !== "tcp" || isLooking) return;
     const trouble = troubleOf(deed.node, at);
     trouble.count += 1;

@@ -2,7 +2,7 @@ import { createSocket } from "node:dgram";
 import { connect } from "node:net";
 import { type Address, formatAddress, formatIp, toUnmappedIp } from "../../base/address.js";
 import type { Bytes, Millis } from "../../base/units.js";
-import { type Reach, type Reached, reachedBy } from "../../observe/reach.js";
+import { classifySocketError, type PingOutcome, type Reachability } from "../../observe/reach.js";
 import { openPacket, sealPacket } from "../../wire/envelope.js";
 import { DecodeError } from "../../wire/errors.js";
 import type { Keyring } from "../../wire/keyring.js";
@@ -29,7 +29,7 @@ const label = "";
 
 /** The result of probing the path to a member. */
 export interface ProbedPath {
-  readonly reach: Reach;
+  readonly reach: Reachability;
   /**
    * Our IP address as seen by the member. Undefined if the member did not report it, as Serf agents
    * do not.
@@ -41,7 +41,7 @@ export interface ProbedPath {
  * Pings a gossip address over TCP and UDP from fresh sockets, to test whether it is reachable from
  * this host. Serf agents also respond to these pings.
  */
-export async function probeReach(probe: ReachProbe): Promise<Reach> {
+export async function probeReach(probe: ReachProbe): Promise<Reachability> {
   return (await probePath(probe)).reach;
 }
 
@@ -51,7 +51,7 @@ export async function probePath(probe: ReachProbe): Promise<ProbedPath> {
   return { reach: { address: formatAddress(probe.address), tcp, udp }, seenAs };
 }
 
-type TcpAnswer = Pick<Reach, "tcp"> & Pick<ProbedPath, "seenAs">;
+type TcpAnswer = Pick<Reachability, "tcp"> & Pick<ProbedPath, "seenAs">;
 
 function pingOverTcp({ address, keyring, timeout }: ReachProbe): Promise<TcpAnswer> {
   return new Promise((resolve) => {
@@ -59,7 +59,7 @@ function pingOverTcp({ address, keyring, timeout }: ReachProbe): Promise<TcpAnsw
     const reader = new StreamReader(secrets);
     const socket = connect({ host: formatIp(address.ip), port: address.port });
     let stands = false;
-    const end = (tcp: Reached, seenAs?: Bytes): void => {
+    const end = (tcp: PingOutcome, seenAs?: Bytes): void => {
       clearTimeout(timer);
       socket.destroy();
       resolve({ tcp, seenAs });
@@ -79,7 +79,7 @@ function pingOverTcp({ address, keyring, timeout }: ReachProbe): Promise<TcpAnsw
         end("mute");
       }
     });
-    socket.once("error", (error) => end(stands ? "mute" : reachedBy(error)));
+    socket.once("error", (error) => end(stands ? "mute" : classifySocketError(error)));
     socket.once("close", () => end(stands ? "mute" : "silent"));
   });
 }
@@ -91,14 +91,14 @@ function addressIn(payload: Bytes | undefined): Bytes | undefined {
 }
 
 /** Pings over a connected UDP socket, so that the OS reports ICMP port unreachable as an error. */
-function pingOverUdp({ address, keyring, timeout }: ReachProbe): Promise<Reached> {
+function pingOverUdp({ address, keyring, timeout }: ReachProbe): Promise<PingOutcome> {
   return new Promise((resolve) => {
     const ip = toUnmappedIp(address.ip);
     const socket = createSocket(ip.length === 4 ? "udp4" : "udp6");
     let ended = false;
-    let refusal: Reached | undefined;
+    let refusal: PingOutcome | undefined;
     const timers = [setTimeout(() => end(refusal ?? "silent"), timeout)];
-    const end = (reached: Reached): void => {
+    const end = (reached: PingOutcome): void => {
       if (ended) return;
       ended = true;
       for (const timer of timers) clearTimeout(timer);
@@ -108,7 +108,7 @@ function pingOverUdp({ address, keyring, timeout }: ReachProbe): Promise<Reached
     const message = ping();
     const sealing = { keyring, label, compression: false, checksum: false, nonce };
     const noteError = (error: Error | null): void => {
-      if (error !== null) refusal = reachedBy(error);
+      if (error !== null) refusal = classifySocketError(error);
     };
     const send = () => socket.send(sealPacket(encodePacketMessage(message), sealing), noteError);
     socket.on("error", noteError);
@@ -118,7 +118,7 @@ function pingOverUdp({ address, keyring, timeout }: ReachProbe): Promise<Reached
     socket.connect(address.port, formatIp(ip), (error?: Error) => {
       if (error !== undefined) {
         // The socket cannot send if `connect` failed.
-        end(reachedBy(error));
+        end(classifySocketError(error));
         return;
       }
       for (let number = 0; number < datagrams; number += 1) {

@@ -2,7 +2,7 @@ import type { Instant } from "../../base/units.js";
 import type { QueueCounts } from "../../handlers/dispatch/handler-queue.js";
 import type { HttpServer } from "../../http/server.js";
 import type { LbStatus } from "../../lb/report/status.js";
-import type { Chronicle } from "../../observe/chronicle.js";
+import type { EventHistory } from "../../observe/chronicle.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import type { LoopDelays } from "../../observe/member-info.js";
 import type { RpcCounters } from "../../rpc/host.js";
@@ -82,7 +82,7 @@ export interface MetricSource {
   readonly now: () => Instant;
   readonly serf: Serf;
   readonly arrival: { readonly isComplete: boolean; readonly isSettled: boolean };
-  readonly chronicle: Pick<Chronicle, "follow" | "followRoundTrips" | "since">;
+  readonly chronicle: Pick<EventHistory, "subscribe" | "subscribeToRoundTrips" | "since">;
   readonly driver: { readonly sendErrors: number };
   readonly hub: { readonly counters: QueueCounts };
   /** Returns the handler states in configuration order. */

@@ -1,7 +1,7 @@
 import Counter from "prom-client/lib/counter.js";
 import Histogram from "prom-client/lib/histogram.js";
 import type Registry from "prom-client/lib/registry.js";
-import type { Deed } from "../../observe/deed.js";
+import type { AgentEvent } from "../../observe/deed.js";
 import { maxScripts, scriptLabel } from "./agent-families.js";
 import { type MetricSource, parseKey } from "./family.js";
 
@@ -20,7 +20,7 @@ interface Sighting {
    * Returns false to ignore the event, true to count it, or the label value to count it under.
    * `self` is the local member's name.
    */
-  readonly read: (deed: Deed, self: string) => string | boolean;
+  readonly read: (deed: AgentEvent, self: string) => string | boolean;
 }
 
 const sightings: Readonly<Record<string, Sighting>> = {
@@ -85,7 +85,7 @@ export function countSightings({ chronicle, serf }: MetricSource, registry: Regi
    */
   const scripts = new Set<string>();
 
-  const count = (deed: Deed): void => {
+  const count = (deed: AgentEvent): void => {
     for (const { counter, read } of counters) {
       const value = read(deed, serf.local.name);
       if (value === true) counter.inc();
@@ -97,6 +97,6 @@ export function countSightings({ chronicle, serf }: MetricSource, registry: Regi
     handlerSeconds.observe({ script: scripts.has(label) ? label : "others" }, deed.took / 1_000);
   };
   for (const { deed } of chronicle.since(Number.NEGATIVE_INFINITY)) count(deed);
-  chronicle.follow(({ deed }) => count(deed));
-  chronicle.followRoundTrips((rtt) => roundTrips.observe(rtt / 1_000));
+  chronicle.subscribe(({ deed }) => count(deed));
+  chronicle.subscribeToRoundTrips((rtt) => roundTrips.observe(rtt / 1_000));
 }

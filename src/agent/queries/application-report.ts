@@ -1,8 +1,8 @@
 import type { Bytes } from "../../base/units.js";
 import { examineApplication } from "../../doctor/application.js";
 import type { Finding, Found } from "../../doctor/finding.js";
-import type { ReachAnswer } from "../../observe/reach.js";
-import type { ApplicationFault, ApplicationState } from "../../observe/setup.js";
+import type { ReachResponse } from "../../observe/reach.js";
+import type { ApplicationProblem, ApplicationState } from "../../observe/setup.js";
 import { defaultSearchPath } from "../../system/paths.js";
 import { encodeText } from "../../wire/text.js";
 
@@ -26,13 +26,13 @@ export function findingsAbout(state: ApplicationState, portTag: string | undefin
  * shortened by dropping its cause, then its remedies.
  */
 export function packReport(
-  answer: ReachAnswer,
+  answer: ReachResponse,
   findings: Found,
   skip: number,
   room: number,
 ): Bytes {
   const all = findings.filter(({ result }) => result === "fail").map(briefFault);
-  const packed = (faults: readonly ApplicationFault[]): Bytes =>
+  const packed = (faults: readonly ApplicationProblem[]): Bytes =>
     encodeText(JSON.stringify({ ...answer, application: { count: all.length, faults } }));
   const [first, ...rest] = all.slice(skip);
   if (first === undefined) return packed([]);
@@ -46,7 +46,7 @@ export function packReport(
   return best;
 }
 
-function briefFault({ about, cause, found, remedy }: Finding): ApplicationFault {
+function briefFault({ about, cause, found, remedy }: Finding): ApplicationProblem {
   return {
     about: briefText(about),
     found: briefText(found),
@@ -61,7 +61,7 @@ function briefText(text: string): string {
 }
 
 /** Returns progressively shorter variants of a finding. */
-function formsOf(fault: ApplicationFault): readonly ApplicationFault[] {
+function formsOf(fault: ApplicationProblem): readonly ApplicationProblem[] {
   const bare = { ...fault, cause: null };
   return [fault, bare, { ...bare, remedy: fault.remedy.slice(0, 1) }, { ...bare, remedy: [] }];
 }

@@ -4,8 +4,13 @@ import { lazyImport } from "../../base/late-module.js";
 import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { Found } from "../../doctor/finding.js";
-import { type PortState, type Reach, type ReachAnswer, reachQuery } from "../../observe/reach.js";
-import type { ApplicationState, Setup } from "../../observe/setup.js";
+import {
+  type PortState,
+  type Reachability,
+  type ReachResponse,
+  reachQuery,
+} from "../../observe/reach.js";
+import type { AgentSetup, ApplicationState } from "../../observe/setup.js";
 import type { Keyring } from "../../wire/keyring.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import { probeLate } from "../net/path-check.js";
@@ -15,7 +20,7 @@ import { type Insight, type Responder, roomFor } from "./insight.js";
 export interface DoctorParts extends Responder {
   readonly members: () => readonly Member[];
   readonly keyring: Keyring | undefined;
-  readonly setup: () => Setup;
+  readonly setup: () => AgentSetup;
   /** Returns the state of the supervised application, if there is one. */
   readonly application: () => ApplicationState | undefined;
 }
@@ -58,7 +63,7 @@ export function answerDoctor({ peers, topics }: Insight, parts: DoctorParts): vo
         port === undefined ? null : portState(port),
       ]);
       const alive = members().filter(({ status }) => status === "alive").length;
-      const answer: ReachAnswer = { now: Date.now(), alive, reach, port: state };
+      const answer: ReachResponse = { now: Date.now(), alive, reach, port: state };
       if (skip === undefined) return encodeText(JSON.stringify(answer));
       return await withApplication(answer, skip, roomFor(from, parts));
     } finally {
@@ -66,12 +71,16 @@ export function answerDoctor({ peers, topics }: Insight, parts: DoctorParts): vo
     }
   });
 
-  async function reachOf(node: string): Promise<Reach | null> {
+  async function reachOf(node: string): Promise<Reachability | null> {
     const member = members().find(({ name }) => name === node);
     return member === undefined ? null : (await probeLate(member.address, keyring)).reach;
   }
 
-  async function withApplication(answer: ReachAnswer, skip: number, room: number): Promise<Bytes> {
+  async function withApplication(
+    answer: ReachResponse,
+    skip: number,
+    room: number,
+  ): Promise<Bytes> {
     const state = application();
     if (state === undefined) return encodeText(JSON.stringify({ ...answer, application: null }));
     const { findingsAbout, packReport } = await lazyImport(() => import("./application-report.js"));

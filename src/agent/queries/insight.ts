@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
-import { Chronicle, entriesAbout } from "../../observe/chronicle.js";
+import { EventHistory, filterEntriesByNode } from "../../observe/chronicle.js";
 import type { TopicName, Topics } from "../../observe/topics.js";
 import { unsupportedTopicError } from "../../rpc/errors.js";
 import { encodeText } from "../../wire/text.js";
@@ -10,7 +10,7 @@ import { encodeText } from "../../wire/text.js";
  * and other agents.
  */
 export interface Insight {
-  readonly chronicle: Chronicle;
+  readonly chronicle: EventHistory;
   readonly topics: TopicAnswers;
   /**
    * Handlers for built-in queries, by query name. All names start with `gossipd-`. A Serf agent
@@ -56,13 +56,13 @@ export class TopicAnswers {
 }
 
 export function newInsight(): Insight {
-  const chronicle = new Chronicle(() => Date.now());
+  const chronicle = new EventHistory(() => Date.now());
   const topics = new TopicAnswers();
   topics.on("chronicle", ({ node, within = Number.POSITIVE_INFINITY }) => {
     if (node !== undefined && typeof node !== "string") throw new OperatorError("node is no name");
     if (typeof within !== "number") throw new OperatorError("within is no number of milliseconds");
     const entries = chronicle.since(Date.now() - within);
-    return { entries: node === undefined ? entries : entriesAbout(entries, node) };
+    return { entries: node === undefined ? entries : filterEntriesByNode(entries, node) };
   });
   return { chronicle, topics, peers: new Map() };
 }

@@ -2,7 +2,11 @@ import { formatAddress } from "../../base/address.js";
 import { weakMemoize } from "../../base/collections.js";
 import type { Member } from "../../base/member.js";
 import { ViewDigest, type ViewEntry } from "../../observe/view/view-digest.js";
-import { answerView, shortAnswer, viewQuery } from "../../observe/view/view-exchange.js";
+import {
+  handleViewRequest,
+  toDigestResponse,
+  viewQuery,
+} from "../../observe/view/view-exchange.js";
 import type { Serf } from "../../serf/serf.js";
 import { encodeText } from "../../wire/text.js";
 import type { Insight } from "./insight.js";
@@ -25,10 +29,10 @@ export function answerViews(
     return { name, address: formatAddress(address), status, tags };
   });
   const view = (): ViewDigest => new ViewDigest(serf.members().map(entryOf));
-  insight.topics.on("view", () => shortAnswer(view()));
+  insight.topics.on("view", () => toDigestResponse(view()));
   insight.peers.set(viewQuery, (payload) => {
     const room = responseSizeLimit - answerOverheadBytes - encodeText(serf.local.name).length;
-    const answer = answerView(new TextDecoder().decode(payload), view(), room);
+    const answer = handleViewRequest(new TextDecoder().decode(payload), view(), room);
     return answer === undefined ? undefined : encodeText(answer);
   });
 }

@@ -1,15 +1,15 @@
 import { binarySearch } from "../../base/collections.js";
 import { parseJson } from "../../base/json-object.js";
 import type { Bytes } from "../../base/units.js";
-import type { Chronicle, WallTime } from "../../observe/chronicle.js";
-import { readWhyQuestion, whyDictionary, writeAnswer } from "../../observe/why/answer.js";
-import { type Item, itemsAbout } from "../../observe/why/telling.js";
+import type { EventHistory, WallTime } from "../../observe/chronicle.js";
+import { encodeWhyResponse, parseWhyRequest, whyDictionary } from "../../observe/why/answer.js";
+import { type ReportItem, selectFacts } from "../../observe/why/telling.js";
 import { packJson } from "../../rpc/packed-json.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import { type Responder, roomFor } from "./insight.js";
 
 export interface WhyAnswersParts extends Responder {
-  readonly chronicle: Chronicle;
+  readonly chronicle: EventHistory;
   readonly wallClock: () => WallTime;
 }
 
@@ -26,18 +26,18 @@ const maxItems = 128;
  * the request is invalid or not even an empty response fits.
  */
 export function answerWhy(parts: WhyAnswersParts, payload: Bytes, from: string): Bytes | undefined {
-  const question = readWhyQuestion(parseJson(decodeText(payload)));
+  const question = parseWhyRequest(parseJson(decodeText(payload)));
   if (question === undefined) return undefined;
   const { chronicle, self, wallClock } = parts;
   const { node, page, within } = question;
   const now = wallClock();
   const room = roomFor(from, parts);
   const reach = Math.min(within, now - (chronicle.since(0)[0]?.at ?? now));
-  const pack = (items: readonly Item[], more: boolean): Bytes =>
-    packJson(writeAnswer({ reach, more, items }, node, now), dictionary);
-  const fits = (some: readonly Item[]): boolean => pack(some, true).length <= room;
+  const pack = (items: readonly ReportItem[], more: boolean): Bytes =>
+    packJson(encodeWhyResponse({ reach, more, items }, node, now), dictionary);
+  const fits = (some: readonly ReportItem[]): boolean => pack(some, true).length <= room;
   if (!fits([])) return undefined;
-  let rest = itemsAbout(node, self, chronicle, now - within);
+  let rest = selectFacts(node, self, chronicle, now - within);
   for (let skipped = 0; skipped < page; skipped += 1) rest = rest.slice(takenOf(rest, fits));
   const taken = takenOf(rest, fits);
   const own = rest.slice(0, taken).filter((item) => fits([item]));
@@ -48,7 +48,10 @@ export function answerWhy(parts: WhyAnswersParts, payload: Bytes, from: string):
  * Returns the number of items that belong on the next page. This is at least one, so that an
  * oversized item is skipped instead of blocking later pages.
  */
-function takenOf(items: readonly Item[], fits: (some: readonly Item[]) => boolean): number {
+function takenOf(
+  items: readonly ReportItem[],
+  fits: (some: readonly ReportItem[]) => boolean,
+): number {
   const most = Math.min(items.length, maxItems);
   const leftOut = binarySearch(0, most, (count) => fits(items.slice(0, most - count)));
   return Math.max(most - leftOut, Math.min(1, items.length));

@@ -1,7 +1,7 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { uptime } from "node:os";
 import { type Millis, seconds } from "../../base/units.js";
-import { type HealthFacts, verdictOn } from "../../observe/health.js";
+import { evaluateHealth, type HealthInput } from "../../observe/health.js";
 import { trySyscall } from "../../system/paths.js";
 import { schedule } from "../../system/timers.js";
 import { healthFileVariable } from "../config/environment-layer.js";
@@ -32,7 +32,7 @@ type Served = { readonly rpc: string };
  *
  * Returns undefined if `env` does not name a file.
  */
-export function healthFile(env: NodeJS.ProcessEnv, served: Served, standing: () => HealthFacts) {
+export function healthFile(env: NodeJS.ProcessEnv, served: Served, standing: () => HealthInput) {
   const path = env[healthFileVariable];
   // Keep handlers and the supervised application from inheriting the variable and overwriting the
   // file.
@@ -54,7 +54,7 @@ export function healthFile(env: NodeJS.ProcessEnv, served: Served, standing: () 
     writtenAt = performance.now();
     writeIn(renewal);
     const facts = standing();
-    const verdicts = [false, true].map((mustBeReady) => verdictOn(facts, mustBeReady));
+    const verdicts = [false, true].map((mustBeReady) => evaluateHealth(facts, mustBeReady));
     const head = `${Math.floor(uptime()) + validity} ${process.pid} ${stat[21]} ${stat[27]}`;
     const lines = [head, ...verdicts.map(({ code, text }) => `${code} ${text}`)];
     // Ignore write errors, such as a file owned by another user. Health checks then fall back to

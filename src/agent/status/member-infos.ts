@@ -4,8 +4,8 @@ import { OperatorError } from "../../base/errors.js";
 import { isObject } from "../../base/json-object.js";
 import type { Member } from "../../base/member.js";
 import type { Instant, Millis } from "../../base/units.js";
-import type { Chronicle, WallTime } from "../../observe/chronicle.js";
-import { isoTime } from "../../observe/chronicle.js";
+import type { EventHistory, WallTime } from "../../observe/chronicle.js";
+import { formatIsoTime } from "../../observe/chronicle.js";
 import type { MemberCounts, MemberInfo } from "../../observe/member-info.js";
 import type { Topics } from "../../observe/topics.js";
 import type { Serf } from "../../serf/serf.js";
@@ -13,7 +13,7 @@ import { memberPredicate } from "../member/member-list.js";
 
 interface MemberInfosParts {
   readonly serf: Pick<Serf, "local" | "member" | "members" | "rtt" | "suspicions">;
-  readonly chronicle: Pick<Chronicle, "lastRoundTrip" | "since">;
+  readonly chronicle: Pick<EventHistory, "lastRoundTrip" | "since">;
   readonly now: () => Instant;
   readonly wallClock: () => WallTime;
   /**
@@ -63,10 +63,10 @@ export function memberInfos({ chronicle, coordinates, now, serf, wallClock }: Me
         ...bareInfo(member),
         rttMillis: rounded(rtt),
         lastRttMillis: rounded(last?.rtt),
-        lastAckedAt: last === undefined ? null : isoTime(last.at),
+        lastAckedAt: last === undefined ? null : formatIsoTime(last.at),
         lostProbes: lost.get(name) ?? 0,
         suspectedBy: suspicion?.accusers ?? [],
-        suspectedSince: since === undefined ? null : isoTime(since),
+        suspectedSince: since === undefined ? null : formatIsoTime(since),
       };
     });
   }

@@ -1,9 +1,9 @@
 import { resolve } from "node:path";
 import { formatAddress } from "../../base/address.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
-import { type Chronicle, isoTime } from "../../observe/chronicle.js";
+import { type EventHistory, formatIsoTime } from "../../observe/chronicle.js";
 import type { SelfInfo } from "../../observe/member-info.js";
-import { type Setup, setupVariables } from "../../observe/setup.js";
+import { type AgentSetup, reportedEnvVars } from "../../observe/setup.js";
 import type { Serf } from "../../serf/serf.js";
 import type { LiveSettings } from "../config/live-settings.js";
 import { isRpcOpen } from "../config/rpc-exposure.js";
@@ -22,7 +22,7 @@ import { packageVersion } from "./package-version.js";
 
 export interface SelfStatusDeps {
   readonly serf: Serf;
-  readonly chronicle: Pick<Chronicle, "lastRoundTrip" | "note" | "since">;
+  readonly chronicle: Pick<EventHistory, "lastRoundTrip" | "record" | "since">;
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
   readonly plan: Pick<AgentPlan, "config">;
@@ -49,7 +49,7 @@ export class Standing implements AgentPart {
   constructor(context: SelfStatusDeps) {
     this.infos = memberInfos({ ...context, now, wallClock: Date.now });
     this.loop = new LoopWatch((stall) => {
-      context.chronicle.note({ kind: "stalled", node: context.serf.local.name, ...stall });
+      context.chronicle.record({ kind: "stalled", node: context.serf.local.name, ...stall });
     });
     this.#context = context;
   }
@@ -57,7 +57,7 @@ export class Standing implements AgentPart {
   begin(): void {
     const { chronicle, serf } = this.#context;
     const { address, name: node } = serf.local;
-    chronicle.note({ kind: "started", node, address: formatAddress(address) });
+    chronicle.record({ kind: "started", node, address: formatAddress(address) });
     this.loop.begin();
   }
 
@@ -68,7 +68,7 @@ export class Standing implements AgentPart {
       name: serf.local.name,
       address: formatAddress(serf.local.address),
       version: packageVersion,
-      startedAt: isoTime(this.#startedAt),
+      startedAt: formatIsoTime(this.#startedAt),
       joined: arrival.isComplete,
       settled: arrival.isSettled,
       encrypted: files.keyring !== undefined,
@@ -86,14 +86,14 @@ export class Standing implements AgentPart {
     };
   }
 
-  setup(): Setup {
+  setup(): AgentSetup {
     const { address, files, live, plan, served } = this.#context;
     const { settings } = live;
     const { loadBalancer: source } = plan.config.origins;
     const section =
       settings.loadBalancer !== undefined && source.kind === "file" ? source.name : undefined;
     const lbFile = settings.lbFile === "" ? section : settings.lbFile;
-    const environment = setupVariables.flatMap((name) => {
+    const environment = reportedEnvVars.flatMap((name) => {
       const value = process.env[name];
       return value === undefined ? [] : [[name, value] as const];
     });

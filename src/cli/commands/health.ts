@@ -1,7 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
 import { withPrefixAsync } from "../../base/errors.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { type HealthFacts, verdictOn } from "../../observe/health.js";
+import { evaluateHealth, type HealthInput } from "../../observe/health.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import type { Command } from "../command.js";
@@ -25,13 +25,13 @@ export const healthCommand: Command = {
     const patience = args.duration("timeout") ?? defaultTimeout;
     const look = (agent: RpcClient) => withPrefixAsync("Error querying agent", () => lookAt(agent));
     const facts = await withAgent(args, terminal, look, { connect: patience, answer: patience });
-    const { code, text } = verdictOn(facts, args.isOn("ready"));
+    const { code, text } = evaluateHealth(facts, args.isOn("ready"));
     terminal.out(`${text}\n`);
     return code;
   },
 };
 
-async function lookAt(agent: RpcClient): Promise<HealthFacts> {
+async function lookAt(agent: RpcClient): Promise<HealthInput> {
   const stats = await agent.stats();
   const name = stats.get("agent")?.get("name") ?? "";
   const state = stats.get("tags")?.get("state") ?? "";

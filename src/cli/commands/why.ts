@@ -1,7 +1,7 @@
 import { formatAddress } from "../../base/address.js";
 import { OperatorError, withPrefixAsync } from "../../base/errors.js";
 import { hours, type Millis } from "../../base/units.js";
-import type { Account } from "../../observe/why/account.js";
+import type { MemberReport } from "../../observe/why/account.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { nearestName } from "../argv.js";
 import { aliveNames, membersOf } from "../asking.js";
@@ -65,6 +65,6 @@ async function askWhy(agent: RpcClient, node: string, since: Millis): Promise<Wh
   return { node, status: known?.status, address, since, now: Date.now(), hearing };
 }
 
-function tellsOf({ facts }: Account, node: string): boolean {
+function tellsOf({ facts }: MemberReport, node: string): boolean {
   return facts.some(({ deed }) => "node" in deed && deed.node === node);
 }

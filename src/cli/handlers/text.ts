@@ -1,6 +1,6 @@
 import { formatDuration } from "../../base/duration.js";
 import { ageOf } from "../../lb/report/read-status.js";
-import type { HandlerRun, HandlerState, Rerun } from "../../observe/handler-run.js";
+import type { HandlerRun, HandlerState, RerunResult } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
 import { clockText, escapeControls, escapeField, layOut, troubleFirst } from "../output.js";
 
@@ -41,7 +41,7 @@ export function logText(runs: readonly HandlerRun[], withOutput: boolean, now: n
 }
 
 /** Renders the result of `handlers rerun`. */
-export function rerunText(rerun: Rerun): string {
+export function rerunText(rerun: RerunResult): string {
   const { leftOut, run, script } = rerun;
   let text = `Ran '${escapeControls(script)}' again for ${whatText(rerun)}\n`;
   if (leftOut.length > 0) {
@@ -115,7 +115,7 @@ function timedResult(run: HandlerRun): string {
 }
 
 /** Formats the event with the first few of its members. */
-function whatText({ count, event, nodes }: HandlerRun | Rerun): string {
+function whatText({ count, event, nodes }: HandlerRun | RerunResult): string {
   if (count === 0) return escapeControls(event);
   const named = nodes.slice(0, 3).map(escapeField);
   const others = count - named.length;

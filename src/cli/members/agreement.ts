@@ -4,15 +4,15 @@ import { compareStrings } from "../../base/compare-texts.js";
 import type { Member } from "../../base/member.js";
 import { ViewDigest } from "../../observe/view/view-digest.js";
 import {
-  type DigestAnswer,
-  encodeQuestion,
+  type DigestResponse,
+  diffViews,
+  encodeViewRequest,
   type ListedEntry,
-  parseBucketsAnswer,
-  parseDigestAnswer,
-  parseListAnswer,
+  parseBucketsResponse,
+  parseDigestResponse,
+  parseListResponse,
   type ViewDifference,
-  type ViewQuestion,
-  viewDifferences,
+  type ViewRequest,
   viewQuery,
 } from "../../observe/view/view-exchange.js";
 import type { Inquiry } from "../../rpc/ask-members.js";
@@ -80,11 +80,11 @@ export function viewOf(members: readonly Member[]): ViewDigest {
 export async function askDigests(
   agent: RpcClient,
   whom: Pick<Inquiry, "awaited" | "filterTags">,
-): Promise<Map<string, DigestAnswer>> {
-  const payload = encodeQuestion({ ask: "digest" });
-  const digests = new Map<string, DigestAnswer>();
+): Promise<Map<string, DigestResponse>> {
+  const payload = encodeViewRequest({ ask: "digest" });
+  const digests = new Map<string, DigestResponse>();
   for (const [name, bytes] of await askPeers(agent, { name: viewQuery, payload, ...whom })) {
-    const answer = parseDigestAnswer(new TextDecoder().decode(bytes));
+    const answer = parseDigestResponse(new TextDecoder().decode(bytes));
     if (answer !== undefined) digests.set(name, answer);
   }
   return digests;
@@ -128,7 +128,7 @@ async function compare(agent: RpcClient, node: string) {
  */
 async function findDifferences(agent: RpcClient, nodes: readonly string[], view: ViewDigest) {
   for (const node of nodes.slice(0, 2)) {
-    const buckets = parseBucketsAnswer(await askOne(agent, node, { ask: "buckets" }));
+    const buckets = parseBucketsResponse(await askOne(agent, node, { ask: "buckets" }));
     if (buckets === undefined) continue;
     const differing = [...buckets.keys()].filter((index) => buckets[index] !== view.buckets[index]);
     const listed = await listBuckets(agent, node, differing);
@@ -136,7 +136,7 @@ async function findDifferences(agent: RpcClient, nodes: readonly string[], view:
     const { entries, partial } = listed;
     const last = entries.at(-1)?.name ?? "";
     const own = view.entriesIn(differing).filter(({ name }) => !partial || name <= last);
-    return { differences: viewDifferences(own, entries), partial };
+    return { differences: diffViews(own, entries), partial };
   }
   return undefined;
 }
@@ -149,7 +149,7 @@ async function listBuckets(agent: RpcClient, node: string, buckets: readonly num
   const entries: ListedEntry[] = [];
   for (let page = 0; page < maxPages; page += 1) {
     const after = entries.at(-1)?.name;
-    const answer = parseListAnswer(await askOne(agent, node, { ask: "list", buckets, after }));
+    const answer = parseListResponse(await askOne(agent, node, { ask: "list", buckets, after }));
     if (answer === undefined) return undefined;
     entries.push(...answer.entries);
     if (!answer.more) return { entries, partial: false };
@@ -159,8 +159,8 @@ async function listBuckets(agent: RpcClient, node: string, buckets: readonly num
 }
 
 /** Sends a view query to one node. Returns an empty string if it does not respond. */
-async function askOne(agent: RpcClient, node: string, question: ViewQuestion): Promise<string> {
-  const inquiry = { name: viewQuery, payload: encodeQuestion(question) };
+async function askOne(agent: RpcClient, node: string, question: ViewRequest): Promise<string> {
+  const inquiry = { name: viewQuery, payload: encodeViewRequest(question) };
   const answers = await askPeers(agent, { ...inquiry, filterNodes: [node], awaited: [node] });
   return new TextDecoder().decode(answers.get(node));
 }

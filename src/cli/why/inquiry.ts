@@ -1,16 +1,16 @@
 import { sortedByKey } from "../../base/compare-texts.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
-import { type Account, maxPages, whyQuery } from "../../observe/why/account.js";
-import { accountOf, readWhyAnswer, whyDictionary } from "../../observe/why/answer.js";
-import type { Item } from "../../observe/why/telling.js";
+import { type MemberReport, maxWhyPages, whyQuery } from "../../observe/why/account.js";
+import { buildMemberReport, parseWhyResponse, whyDictionary } from "../../observe/why/answer.js";
+import type { ReportItem } from "../../observe/why/telling.js";
 import { askMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { unpackJson } from "../../rpc/packed-json.js";
 
 /** The reports that members returned, and the members that returned none. */
 export interface Hearing {
-  readonly accounts: readonly Account[];
+  readonly accounts: readonly MemberReport[];
   /** Members that acked the query but keep no event history, such as Serf agents. */
   readonly recordless: readonly string[];
   /** Members that are believed alive but did not ack the query. */
@@ -36,7 +36,7 @@ const dictionary = Buffer.from(whyDictionary);
 
 /** The pages received so far from one member. */
 interface Teller {
-  readonly items: Item[];
+  readonly items: ReportItem[];
   /** Start of the member's event history, according to its first page. */
   readonly reach: WallTime;
   more: boolean;
@@ -57,13 +57,13 @@ export async function hearMembers(
   const tellers = new Map<string, Teller>();
   const reached = new Set<string>();
   await ask(0, present);
-  for (let page = 1; page < maxPages; page += 1) {
+  for (let page = 1; page < maxWhyPages; page += 1) {
     for (const names of grouped(withMore(tellers, node))) await ask(page, names);
   }
   const quiet = present.filter((name) => !tellers.has(name));
   return {
     accounts: sortedByKey(tellers).map(([name, { items, more, reach }]) =>
-      accountOf(name, items, reach, !more),
+      buildMemberReport(name, items, reach, !more),
     ),
     recordless: quiet.filter((name) => reached.has(name)),
     silent: quiet.filter((name) => !reached.has(name)),
@@ -89,7 +89,7 @@ export async function hearMembers(
 
   function take(page: number, from: string, payload: Uint8Array): void {
     const now = Date.now();
-    const answer = readWhyAnswer(unpackJson(payload, dictionary), node, now);
+    const answer = parseWhyResponse(unpackJson(payload, dictionary), node, now);
     if (answer === undefined) return;
     const { items, more, reach } = answer;
     const teller = tellers.get(from);

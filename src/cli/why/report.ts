@@ -1,10 +1,14 @@
 import { formatDuration } from "../../base/duration.js";
 import type { Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
-import { isoTime } from "../../observe/chronicle.js";
-import { type Explained, type Explanation, tellWhy } from "../../observe/why/explain.js";
-import { sayRow } from "../../observe/why/timeline.js";
-import { Words } from "../../observe/why/verdict.js";
+import { formatIsoTime } from "../../observe/chronicle.js";
+import {
+  type ExplainedIncident,
+  type Explanation,
+  explainMember,
+} from "../../observe/why/explain.js";
+import { formatTimelineRow } from "../../observe/why/timeline.js";
+import { PhraseFormatter } from "../../observe/why/verdict.js";
 import { clockText, escapeControls, escapeField, layOut, toJson } from "../output.js";
 import type { Hearing } from "./inquiry.js";
 
@@ -35,10 +39,10 @@ export function writeReport(report: WhyReport, format: "text" | "json", all: boo
   const { hearing, node, now } = report;
   const words =
     format === "json"
-      ? new Words({ name: (name) => name, clock: isoTime })
-      : new Words({ name: escapeField, clock: (at) => clockText(at, now) });
-  const explanation = tellWhy(node, hearing.accounts, words);
-  const [newest] = explanation.episodes;
+      ? new PhraseFormatter({ name: (name) => name, clock: formatIsoTime })
+      : new PhraseFormatter({ name: escapeField, clock: (at) => clockText(at, now) });
+  const explanation = explainMember(node, hearing.accounts, words);
+  const [newest] = explanation.incidents;
   const write = format === "json" ? jsonReport : textReport;
   return {
     text: write(report, explanation, words, all),
@@ -46,38 +50,47 @@ export function writeReport(report: WhyReport, format: "text" | "json", all: boo
   };
 }
 
-function textReport(report: WhyReport, explanation: Explanation, words: Words, all: boolean) {
+function textReport(
+  report: WhyReport,
+  explanation: Explanation,
+  words: PhraseFormatter,
+  all: boolean,
+) {
   const parts = [headline(report, words), causes(report, explanation, words)];
   if (explanation.rows.length > 0) parts.push(timeline(explanation, words, all));
   return `${[...parts, whoAnswered(report, words)].join("\n\n")}\n`;
 }
 
-function jsonReport(report: WhyReport, { episodes, rows }: Explanation, words: Words): string {
+function jsonReport(
+  report: WhyReport,
+  { incidents, rows }: Explanation,
+  words: PhraseFormatter,
+): string {
   const { address, hearing, node, now, since, status } = report;
   const { accounts, recordless, silent } = hearing;
   const json = {
     node,
     status: status ?? null,
     address: address ?? null,
-    now: isoTime(now),
-    since: isoTime(now - since),
-    causes: episodes.map(({ episode, verdict }) => ({
+    now: formatIsoTime(now),
+    since: formatIsoTime(now - since),
+    causes: incidents.map(({ incident, verdict }) => ({
       ...verdict,
       advice: verdict.advice ?? null,
-      begin: isoTime(episode.begin),
-      end: episode.over ? isoTime(episode.end) : null,
+      begin: formatIsoTime(incident.begin),
+      end: incident.over ? formatIsoTime(incident.end) : null,
     })),
     timeline: rows.map((row) => ({
-      at: isoTime(row.at),
-      until: isoTime(row.until),
+      at: formatIsoTime(row.at),
+      until: formatIsoTime(row.until),
       who: row.who,
       times: row.times,
-      text: sayRow(row, words),
+      text: formatTimelineRow(row, words),
       deed: row.deed,
     })),
     answered: accounts.map(({ from, reach, whole }) => ({
       name: from,
-      reach: isoTime(reach),
+      reach: formatIsoTime(reach),
       whole,
     })),
     recordless,
@@ -86,14 +99,14 @@ function jsonReport(report: WhyReport, { episodes, rows }: Explanation, words: W
   return `${toJson(json)}\n`;
 }
 
-function headline({ address, node, status }: WhyReport, words: Words): string {
+function headline({ address, node, status }: WhyReport, words: PhraseFormatter): string {
   const name = words.name(node);
   if (status === undefined) return `${name} is no member that the agent knows (any more).`;
   return `${name} is ${escapeControls(status)}, at ${address ?? "an unknown address"}.`;
 }
 
-function causes(report: WhyReport, { episodes }: Explanation, words: Words): string {
-  const [newest, ...before] = episodes;
+function causes(report: WhyReport, { incidents }: Explanation, words: PhraseFormatter): string {
+  const [newest, ...before] = incidents;
   if (newest === undefined) return nothingSeen(report);
   const { advice, because, confidence, summary } = newest.verdict;
   const lines = [
@@ -120,20 +133,20 @@ function nothingSeen({ hearing, since, status }: WhyReport): string {
   return "That is so for longer than the records of those go back who answered.";
 }
 
-function when({ episode }: Explained, words: Words): string {
-  const begin = words.clock(episode.begin);
-  if (!episode.over) return `since ${begin}, and still`;
-  if (episode.end - episode.begin < 1_000) return `at ${begin}`;
-  return `${begin} to ${words.clock(episode.end)} (${words.span(episode.end - episode.begin)})`;
+function when({ incident }: ExplainedIncident, words: PhraseFormatter): string {
+  const begin = words.clock(incident.begin);
+  if (!incident.over) return `since ${begin}, and still`;
+  if (incident.end - incident.begin < 1_000) return `at ${begin}`;
+  return `${begin} to ${words.clock(incident.end)} (${words.duration(incident.end - incident.begin)})`;
 }
 
-function timeline({ rows }: Explanation, words: Words, all: boolean): string {
+function timeline({ rows }: Explanation, words: PhraseFormatter, all: boolean): string {
   const shown = all ? rows : rows.slice(-shownRows);
   const left = rows.length - shown.length;
   const cells = shown.map((row) => [
     `  ${words.clock(row.at)}`,
     teller(row.who, words),
-    escapeControls(sayRow(row, words)),
+    escapeControls(formatTimelineRow(row, words)),
   ]);
   const head = left === 0 ? "Time line:" : `Time line (-all shows ${left} earlier ones):`;
   return `${head}\n${layOut(cells)}`;
@@ -143,7 +156,7 @@ function timeline({ rows }: Explanation, words: Words, all: boolean): string {
  * Formats the reporters of a row. Shows the first name and as many others as fit, to leave room for
  * the description.
  */
-function teller(who: readonly string[], words: Words): string {
+function teller(who: readonly string[], words: PhraseFormatter): string {
   const names = who.map((name) => words.name(name));
   const shown = who.length <= rowNames ? names : names.slice(0, rowNames - 1);
   while (shown.length > 1 && shown.join(",").length > rowNamesLength) shown.pop();
@@ -151,7 +164,7 @@ function teller(who: readonly string[], words: Words): string {
   return [...shown, ...(more === 0 ? [] : [`+${more}`])].join(",");
 }
 
-function whoAnswered({ hearing, since }: WhyReport, words: Words): string {
+function whoAnswered({ hearing, since }: WhyReport, words: PhraseFormatter): string {
   const { accounts, recordless, silent } = hearing;
   const some = (names: readonly string[]): string => words.names(names);
   const answered = some(accounts.map(({ from }) => from));

@@ -1,6 +1,6 @@
 import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
-import { type EventTold, maxNamed } from "../../observe/deed.js";
+import { type EventDispatched, maxListedNodes } from "../../observe/deed.js";
 import type { MemberEvent, SerfEvent } from "../../serf/events.js";
 import { type Schedule, schedule } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
@@ -23,7 +23,7 @@ import { StateHandlers } from "./state-handlers.js";
 
 export interface EventHubOptions extends Omit<HandlerHost, "journal" | "schedule"> {
   /** Records an event in the event history before it is dispatched to handlers and clients. */
-  readonly note?: (deed: EventTold) => void;
+  readonly note?: (deed: EventDispatched) => void;
   /** The journal of handler runs. Defaults to an in-memory journal. */
   readonly journal?: HandlerJournal;
   readonly schedule?: Schedule;
@@ -217,8 +217,8 @@ function addCounts(sum: QueueCounts, { counts }: HandlerLane): QueueCounts {
   };
 }
 
-function toldOf({ kind: event, members }: MemberEvent): EventTold {
-  const nodes = members.slice(0, maxNamed).map(({ name }) => name);
+function toldOf({ kind: event, members }: MemberEvent): EventDispatched {
+  const nodes = members.slice(0, maxListedNodes).map(({ name }) => name);
   return { kind: "told", event, nodes, count: members.length };
 }
 

@@ -4,13 +4,13 @@ import type { Member } from "../../base/member.js";
 import { getProgramName } from "../../base/shell-words.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { WallTime } from "../../observe/chronicle.js";
-import { type HandlerRan, maxNamed } from "../../observe/deed.js";
+import { type HandlerFinished, maxListedNodes } from "../../observe/deed.js";
 import {
   type HandlerCounts,
-  keptOutputBytes,
-  type RunTimes,
-  runTimeBounds,
-  type SeenMembers,
+  type HandlerMemberView,
+  maxRunOutputBytes,
+  type RunDurationHistogram,
+  runDurationBounds,
 } from "../../observe/handler-run.js";
 import type { HandlerNews } from "../script/handler-input.js";
 import type { ScriptResult } from "../script/handler-runner.js";
@@ -43,7 +43,7 @@ export interface JournalParts {
   /** Returns the agent's current keys and tokens, which are redacted from the journal. */
   readonly secrets?: () => readonly string[];
   /** Called for each finished run. */
-  readonly note?: (deed: HandlerRan) => void;
+  readonly note?: (deed: HandlerFinished) => void;
 }
 
 interface RunOutcome extends ScriptResult {
@@ -56,7 +56,10 @@ const noRuns: HandlerCounts = { runs: 0, failures: 0, timeouts: 0, retries: 0, g
 /** Statistics for one handler since the agent started. */
 class RunTally {
   readonly counts = { ...noRuns };
-  readonly times = { sumMillis: 0, buckets: [...runTimeBounds, 0].fill(0) } satisfies RunTimes;
+  readonly times = {
+    sumMillis: 0,
+    buckets: [...runDurationBounds, 0].fill(0),
+  } satisfies RunDurationHistogram;
   lastSuccess: WallTime | undefined;
 
   add({ cause }: RunOrigin, { result, took }: RunOutcome, at: WallTime): void {
@@ -66,7 +69,7 @@ class RunTally {
     else counts.failures += 1;
     if (result === "timed out") counts.timeouts += 1;
     if (cause === "retry") counts.retries += 1;
-    const bucket = runTimeBounds.filter((bound) => took > bound).length;
+    const bucket = runDurationBounds.filter((bound) => took > bound).length;
     times.sumMillis += took;
     times.buckets[bucket] = (times.buckets[bucket] ?? 0) + 1;
   }
@@ -207,7 +210,12 @@ export class HandlerJournal {
     this.#putEnd(record, end);
     this.#file?.append(endedLine(id, end));
     this.tallyOf(handlerOf(record)).add(record, outcome, this.#parts.wallClock());
-    const told = { script: getProgramName(script), event, nodes: names.slice(0, maxNamed), count };
+    const told = {
+      script: getProgramName(script),
+      event,
+      nodes: names.slice(0, maxListedNodes),
+      count,
+    };
     this.#parts.note?.({ kind: "handler", run: id, ...told, took, failure });
   }
 
@@ -229,15 +237,15 @@ export class HandlerJournal {
    * Compares the members that a script has seen with the alive ones in `members`. Pass undefined to
    * skip the comparison while events are pending. Returns null if the script is not tracked.
    */
-  seen(script: string, members: readonly Member[] | undefined): SeenMembers | null {
+  seen(script: string, members: readonly Member[] | undefined): HandlerMemberView | null {
     const present = this.#present.get(this.nameOf(script));
     if (present === undefined) return null;
     if (members === undefined) return { present: present.size, gone: [], unknown: [] };
     const alive = new Set(members.filter((one) => one.status === "alive").map(({ name }) => name));
     return {
       present: present.size,
-      gone: [...present].filter((name) => !alive.has(name)).slice(0, maxNamed),
-      unknown: [...alive].filter((name) => !present.has(name)).slice(0, maxNamed),
+      gone: [...present].filter((name) => !alive.has(name)).slice(0, maxListedNodes),
+      unknown: [...alive].filter((name) => !present.has(name)).slice(0, maxListedNodes),
     };
   }
 
@@ -312,7 +320,7 @@ function tallyKey({ kind, script }: HandlerName): string {
 function keptEnd(output: string): string {
   const text = Buffer.from(output);
   // Skip UTF-8 continuation bytes, so that the tail starts at a character boundary.
-  let start = Math.max(0, text.length - keptOutputBytes);
+  let start = Math.max(0, text.length - maxRunOutputBytes);
   while (((text[start] ?? 0) & 0xc0) === 0x80) start += 1;
   return text.subarray(start).toString("utf8");
 }

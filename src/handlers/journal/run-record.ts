@@ -1,6 +1,6 @@
 import type { Member } from "../../base/member.js";
 import type { WallTime } from "../../observe/chronicle.js";
-import { maxNamed } from "../../observe/deed.js";
+import { maxListedNodes } from "../../observe/deed.js";
 import type { HandlerRun, HandlerState, RunResult } from "../../observe/handler-run.js";
 import type { MemberEvent, UserEvent } from "../../serf/events.js";
 
@@ -82,7 +82,7 @@ const noEnd = { ...interruptedEnd, result: "running", failure: null } as const;
 export function handlerRun(record: RunRecord): HandlerRun {
   const { attempt, cause, count, end = noEnd, event, filters, id, names, script } = record;
   const { exitStatus, failure, output, result, tookMillis } = end;
-  const subject = { id, script, filters, event, nodes: names.slice(0, maxNamed), count };
+  const subject = { id, script, filters, event, nodes: names.slice(0, maxListedNodes), count };
   const time = { startedAt: new Date(record.startedAt).toISOString(), tookMillis };
   return { ...subject, ...time, attempt, cause, result, failure, exitStatus, output };
 }

@@ -1,6 +1,6 @@
 import { compareStrings } from "../../base/compare-texts.js";
 import { type Instant, type Millis, minutes } from "../../base/units.js";
-import { type Applied, maxNamed } from "../../observe/deed.js";
+import { type BalancerReconciled, maxListedNodes } from "../../observe/deed.js";
 import type { MemberRefusal, ProxyObservation } from "../model.js";
 import type { Decision } from "../policy/decision.js";
 import type { Audit } from "../report/audit.js";
@@ -165,7 +165,7 @@ export class BalancerReport {
     log.info({ ...fields, way, summary, tookMillis: round.took }, "balancer applied a change");
   }
 
-  #applied(round: Round, error: string | null): Applied {
+  #applied(round: Round, error: string | null): BalancerReconciled {
     const { applied, steering } = this.#sync;
     const nodes = this.#takeChanged(steering.observed);
     // A failed server may have been evicted before the reconciliation started.
@@ -176,7 +176,7 @@ export class BalancerReport {
       way,
       took: round.took,
       cause: round.cause.slice(0, maxWords),
-      nodes: nodes.slice(0, maxNamed),
+      nodes: nodes.slice(0, maxListedNodes),
       count: nodes.length,
       ...(error === null && applied === round.version && { version: applied }),
       ...(error !== null && { failure: error.slice(0, maxWords) }),

@@ -50,16 +50,16 @@ export class ViewDigest {
   constructor(entries: Iterable<ViewEntry>) {
     const sorted: Fingerprint[][] = Array.from({ length: bucketCount }, () => []);
     for (const entry of entries) {
-      const fingerprint = fingerprintOf(entry);
+      const fingerprint = getFingerprint(entry);
       sorted[fingerprint.bucket]?.push(fingerprint);
     }
-    for (const bucket of sorted) bucket.sort((one, other) => compareByName(one.entry, other.entry));
-    const digests = sorted.map((bucket) => textDigest(bucket.map(({ digest }) => digest)));
+    for (const bucket of sorted) bucket.sort((a, b) => compareByName(a.entry, b.entry));
+    const digests = sorted.map((bucket) => hashStrings(bucket.map(({ digest }) => digest)));
     const present = sorted.flat().filter(({ entry }) => isPresent(entry.status));
     this.#entries = sorted.map((bucket) => bucket.map(({ entry }) => entry));
     this.members = sorted.reduce((sum, bucket) => sum + bucket.length, 0);
-    this.digest = textDigest(digests);
-    this.present = textDigest(present.map(({ digest }) => digest));
+    this.digest = hashStrings(digests);
+    this.present = hashStrings(present.map(({ digest }) => digest));
     this.buckets = digests.map((digest) => digest.slice(0, bucketDigestLength));
   }
 
@@ -73,7 +73,7 @@ export class ViewDigest {
 
 /** Returns a digest of the tags, for responses in which the tags themselves do not fit. */
 export function tagsDigest(tags: ReadonlyMap<string, string>): string {
-  return textDigest(sortedByKey(tags).flat());
+  return hashStrings(sortedByKey(tags).flat());
 }
 
 /** Derived values that are memoised per entry. */
@@ -84,30 +84,32 @@ interface Fingerprint {
   readonly digest: string;
 }
 
-const fingerprintOf = weakMemoize((given: ViewEntry): Fingerprint => {
-  const entry = comparable(given);
+const getFingerprint = weakMemoize((raw: ViewEntry): Fingerprint => {
+  const entry = normalizeEntry(raw);
   const { name, address, status, tags } = entry;
-  const bucket = Number.parseInt(textDigest([name]).slice(0, 8), 16) % bucketCount;
-  return { entry, bucket, digest: textDigest([name, address, status, tagsDigest(tags)]) };
+  const bucket = Number.parseInt(hashStrings([name]).slice(0, 8), 16) % bucketCount;
+  return { entry, bucket, digest: hashStrings([name, address, status, tagsDigest(tags)]) };
 });
 
 /** Normalises invalid UTF-8, which the gossip and RPC decoders represent differently. */
-function comparable(entry: ViewEntry): ViewEntry {
+function normalizeEntry(entry: ViewEntry): ViewEntry {
   const { name, address, status, tags } = entry;
-  let isPlain = !mayBeUnreadable(name);
+  let isPlain = !mayHaveInvalidUtf8(name);
   for (const [key, value] of tags) {
-    isPlain &&= !mayBeUnreadable(key) && !mayBeUnreadable(value);
+    isPlain &&= !mayHaveInvalidUtf8(key) && !mayHaveInvalidUtf8(value);
   }
   if (isPlain) return entry;
-  const read = (text: string): string => text.replace(unreadable, "\ufffd");
-  const readTags = new Map([...tags].map(([key, value]) => [read(key), read(value)]));
-  return { name: read(name), address, status, tags: readTags };
+  const normalize = (text: string): string => text.replace(invalidUtf8Pattern, "\ufffd");
+  const normalizedTags = new Map(
+    [...tags].map(([key, value]) => [normalize(key), normalize(value)]),
+  );
+  return { name: normalize(name), address, status, tags: normalizedTags };
 }
 
-const unreadable = /[\p{Cs}\ufffd]+/gu;
+const invalidUtf8Pattern = /[\p{Cs}\ufffd]+/gu;
 
 /** A fast pre-check that may return false positives. */
-const mayBeUnreadable = (text: string): boolean => /[\ud800-\uffff]/.test(text);
+const mayHaveInvalidUtf8 = (text: string): boolean => /[\ud800-\uffff]/.test(text);
 
 /**
  * Returns a platform-independent 64-bit hash of `strings` in hex. It is not collision-resistant
@@ -116,10 +118,10 @@ const mayBeUnreadable = (text: string): boolean => /[\ud800-\uffff]/.test(text);
  * Uses two lanes of MurmurHash3 mixing over UTF-16 code units. Each string is prefixed with its
  * length, so that `["ab", "c"]` and `["a", "bc"]` differ.
  */
-function textDigest(texts: readonly string[]): string {
+function hashStrings(strings: readonly string[]): string {
   let low = 0x9e3779b9 | 0;
   let high = 0x85ebca6b | 0;
-  for (const text of texts) {
+  for (const text of strings) {
     // The length is mixed in before the first code unit. The loop is inlined because it runs for
     // thousands of members at a time.
     let value = text.length;
@@ -131,9 +133,9 @@ function textDigest(texts: readonly string[]): string {
       value = text.charCodeAt(index);
     }
   }
-  return finish(low ^ high) + finish(high + Math.imul(low, 5));
+  return finalizeHash(low ^ high) + finalizeHash(high + Math.imul(low, 5));
 }
 
-function finish(lane: number): string {
+function finalizeHash(lane: number): string {
   return fmix32(lane).toString(16).padStart(8, "0");
 }

@@ -20,7 +20,7 @@ export const viewQuery = "gossipd-view";
  * member that differs it then requests the bucket digests, and finally pages through the members of
  * the differing buckets.
  */
-export type ViewQuestion =
+export type ViewRequest =
   | { readonly ask: "digest" }
   | { readonly ask: "buckets" }
   | {
@@ -30,7 +30,7 @@ export type ViewQuestion =
       readonly after?: string | undefined;
     };
 
-export type DigestAnswer = Pick<ViewDigest, "digest" | "present" | "members">;
+export type DigestResponse = Pick<ViewDigest, "digest" | "present" | "members">;
 
 /** A member in a list response. Its tags are omitted if they do not fit. */
 export interface ListedEntry extends Omit<ViewEntry, "tags"> {
@@ -38,36 +38,40 @@ export interface ListedEntry extends Omit<ViewEntry, "tags"> {
   readonly tagsDigest: string;
 }
 
-export interface ListAnswer {
+export interface ListResponse {
   readonly entries: readonly ListedEntry[];
   /** Whether another page follows. */
   readonly more: boolean;
 }
 
-export function encodeQuestion(question: ViewQuestion): string {
-  return JSON.stringify(question);
+export function encodeViewRequest(request: ViewRequest): string {
+  return JSON.stringify(request);
 }
 
 /**
  * Returns the response to the request in `text`, limited to `maxBytes` of UTF-8, or undefined if
  * the request is not recognised.
  */
-export function answerView(text: string, view: ViewDigest, room: number): string | undefined {
+export function handleViewRequest(
+  text: string,
+  view: ViewDigest,
+  maxBytes: number,
+): string | undefined {
   const { after, ask, buckets } = parseObject(text) ?? {};
-  if (ask === "digest") return JSON.stringify(shortAnswer(view));
+  if (ask === "digest") return JSON.stringify(toDigestResponse(view));
   if (ask === "buckets") return JSON.stringify({ buckets: view.buckets.join("") });
   if (ask !== "list" || !Array.isArray(buckets)) return undefined;
   const entries = view.entriesIn(buckets.filter(Number.isSafeInteger));
   const rest = entries.filter(({ name }) => typeof after !== "string" || name > after);
-  return listPage(rest, room);
+  return encodeListPage(rest, maxBytes);
 }
 
-export function shortAnswer({ digest, members, present }: ViewDigest): DigestAnswer {
+export function toDigestResponse({ digest, members, present }: ViewDigest): DigestResponse {
   return { digest, present, members };
 }
 
-export function parseDigestAnswer(text: string): DigestAnswer | undefined {
-  const { digest, members, present } = parseAnswer(text) ?? {};
+export function parseDigestResponse(text: string): DigestResponse | undefined {
+  const { digest, members, present } = parseResponse(text) ?? {};
   if (!isDigest(digest) || !isDigest(present)) return undefined;
   return { digest, present, members: Number.isSafeInteger(members) ? Number(members) : 0 };
 }
@@ -77,16 +81,16 @@ function isDigest(value: unknown): value is string {
 }
 
 /** Returns the digest of each bucket, or undefined if the response is malformed. */
-export function parseBucketsAnswer(text: string): readonly string[] | undefined {
-  const { buckets } = parseAnswer(text) ?? {};
+export function parseBucketsResponse(text: string): readonly string[] | undefined {
+  const { buckets } = parseResponse(text) ?? {};
   if (typeof buckets !== "string") return undefined;
   const digests = buckets.match(/[0-9a-f]{8}/g) ?? [];
   return digests.length === bucketCount ? digests : undefined;
 }
 
 /** Parses a list response, skipping malformed entries. */
-export function parseListAnswer(text: string): ListAnswer | undefined {
-  const { entries, more } = parseAnswer(text) ?? {};
+export function parseListResponse(text: string): ListResponse | undefined {
+  const { entries, more } = parseResponse(text) ?? {};
   if (!Array.isArray(entries)) return undefined;
   return { entries: entries.flatMap(parseEntry), more: more === true };
 }
@@ -105,22 +109,22 @@ function parseTags(tags: unknown): ReadonlyMap<string, string> | undefined {
 }
 
 /** Encodes as many members as fit in `maxBytes`, but at least one. */
-function listPage(rest: readonly ViewEntry[], room: number): string {
+function encodeListPage(rest: readonly ViewEntry[], maxBytes: number): string {
   const page: string[] = [];
-  let left = room - utf8Length('{"entries":[],"more":false}');
+  let remainingBytes = maxBytes - utf8Length('{"entries":[],"more":false}');
   for (const entry of rest) {
-    const text = entryJson(entry, page.length === 0 ? left : Number.POSITIVE_INFINITY);
-    left -= utf8Length(text) + 1;
-    if (left < 0 && page.length > 0) break;
+    const text = encodeEntry(entry, page.length === 0 ? remainingBytes : Number.POSITIVE_INFINITY);
+    remainingBytes -= utf8Length(text) + 1;
+    if (remainingBytes < 0 && page.length > 0) break;
     page.push(text);
   }
   return `{"entries":[${page.join(",")}],"more":${page.length < rest.length}}`;
 }
 
-function entryJson({ name, address, status, tags }: ViewEntry, room: number): string {
+function encodeEntry({ name, address, status, tags }: ViewEntry, maxBytes: number): string {
   const head = [name, address, status, tagsDigest(tags)];
-  const whole = JSON.stringify([...head, Object.fromEntries(tags)]);
-  return utf8Length(whole) <= room ? whole : JSON.stringify(head);
+  const withTags = JSON.stringify([...head, Object.fromEntries(tags)]);
+  return utf8Length(withTags) <= maxBytes ? withTags : JSON.stringify(head);
 }
 
 function utf8Length(text: string): number {
@@ -132,9 +136,9 @@ function utf8Length(text: string): number {
   return bytes;
 }
 
-function parseAnswer(text: string): Readonly<Record<string, unknown>> | undefined {
-  const answer = parseObject(text);
-  return (answer?.v ?? 1) === 1 ? answer : undefined;
+function parseResponse(text: string): Readonly<Record<string, unknown>> | undefined {
+  const response = parseObject(text);
+  return (response?.v ?? 1) === 1 ? response : undefined;
 }
 
 /** A difference between two agents' views of one member. */
@@ -156,40 +160,50 @@ export interface ViewDifference {
 }
 
 /** Returns the differences between the local and remote member lists, sorted by member name. */
-export function viewDifferences(
-  here: readonly ViewEntry[],
-  there: readonly ListedEntry[],
+export function diffViews(
+  local: readonly ViewEntry[],
+  remote: readonly ListedEntry[],
 ): ViewDifference[] {
-  const own = new Map(here.map((entry) => [entry.name, entry]));
-  const theirs = new Map(there.map((entry) => [entry.name, entry]));
-  const names = [...new Set([...own.keys(), ...theirs.keys()])].sort(compareStrings);
-  return names.flatMap((name) => differencesOf(name, own.get(name), theirs.get(name)));
+  const localByName = new Map(local.map((entry) => [entry.name, entry]));
+  const remoteByName = new Map(remote.map((entry) => [entry.name, entry]));
+  const names = [...new Set([...localByName.keys(), ...remoteByName.keys()])].sort(compareStrings);
+  return names.flatMap((name) => diffMember(name, localByName.get(name), remoteByName.get(name)));
 }
 
-function differencesOf(
+function diffMember(
   member: string,
-  here: ViewEntry | undefined,
-  there: ListedEntry | undefined,
+  local: ViewEntry | undefined,
+  remote: ListedEntry | undefined,
 ): ViewDifference[] {
-  if (here === undefined || there === undefined) {
-    const seen = { here: here?.status ?? null, there: there?.status ?? null };
-    const remembered = !isPresent(seen.here ?? seen.there ?? "");
-    return [{ member, what: "status", ...seen, remembered }];
+  if (local === undefined || remote === undefined) {
+    const statuses = { here: local?.status ?? null, there: remote?.status ?? null };
+    const remembered = !isPresent(statuses.here ?? statuses.there ?? "");
+    return [{ member, what: "status", ...statuses, remembered }];
   }
   const differences: ViewDifference[] = [];
-  const add = (what: ViewDifference["what"], own: string | null, their: string | null): void => {
-    differences.push({ member, what, here: own, there: their, remembered: false });
+  const add = (
+    field: ViewDifference["what"],
+    localValue: string | null,
+    remoteValue: string | null,
+  ): void => {
+    differences.push({
+      member,
+      what: field,
+      here: localValue,
+      there: remoteValue,
+      remembered: false,
+    });
   };
-  if (here.status !== there.status) add("status", here.status, there.status);
-  if (here.address !== there.address) add("address", here.address, there.address);
-  if (tagsDigest(here.tags) === there.tagsDigest) return differences;
-  if (there.tags === undefined) add("tags", null, null);
-  else add("tags", tagsUnlike(here.tags, there.tags), tagsUnlike(there.tags, here.tags));
+  if (local.status !== remote.status) add("status", local.status, remote.status);
+  if (local.address !== remote.address) add("address", local.address, remote.address);
+  if (tagsDigest(local.tags) === remote.tagsDigest) return differences;
+  if (remote.tags === undefined) add("tags", null, null);
+  else add("tags", formatTagDiff(local.tags, remote.tags), formatTagDiff(remote.tags, local.tags));
   return differences;
 }
 
 /** Formats the tags that are missing from `baseline` or have a different value there. */
-function tagsUnlike(tags: ViewEntry["tags"], others: ViewEntry["tags"]): string {
-  const differing = sortedByKey(tags).filter(([key, value]) => others.get(key) !== value);
+function formatTagDiff(tags: ViewEntry["tags"], baseline: ViewEntry["tags"]): string {
+  const differing = sortedByKey(tags).filter(([key, value]) => baseline.get(key) !== value);
   return differing.map(([key, value]) => `${key}=${value}`).join(",");
 }

@@ -1,6 +1,6 @@
 import type { Millis } from "../../base/units.js";
-import type { Entry, RoundTrip, WallTime } from "../chronicle.js";
-import type { Deed, DeedOf } from "../deed.js";
+import type { HistoryEntry, RoundTrip, WallTime } from "../chronicle.js";
+import type { AgentEvent, AgentEventOfKind } from "../deed.js";
 
 /**
  * Name of the query that collects every member's observations of one member. Serf agents pass it to
@@ -9,17 +9,17 @@ import type { Deed, DeedOf } from "../deed.js";
 export const whyQuery = "gossipd-why";
 
 /** Maximum valid age: longer than any agent's history, but small enough to yield a valid date. */
-const longestAge: Millis = 10 * 366 * 24 * 3_600_000;
+const maxAge: Millis = 10 * 366 * 24 * 3_600_000;
 
 export function isAge(value: unknown): value is Millis {
-  return typeof value === "number" && value >= 0 && value <= longestAge;
+  return typeof value === "number" && value >= 0 && value <= maxAge;
 }
 
 /** Maximum number of response pages per member. The oldest and least relevant facts are dropped. */
-export const maxPages = 8;
+export const maxWhyPages = 8;
 
 /** A history entry, or several consecutive equivalent entries merged into one. */
-export interface Fact extends Entry {
+export interface Fact extends HistoryEntry {
   /** Number of entries that were merged. */
   readonly times: number;
   /** Time of the last merged entry. Equals `at` if there is only one. */
@@ -30,7 +30,7 @@ export interface Fact extends Entry {
  * A failure of some other member that the reporter saw at about the same time. Used to detect
  * correlated failures.
  */
-export interface Loss {
+export interface PeerLoss {
   readonly node: string;
   readonly at: WallTime;
   /**
@@ -45,7 +45,7 @@ export interface Loss {
 /**
  * One member's observations of another. All times are converted to the clock of the querying agent.
  */
-export interface Account {
+export interface MemberReport {
   /** Name of the reporting member. */
   readonly from: string;
   /** Start of the reporter's history. */
@@ -57,27 +57,27 @@ export interface Account {
    * first.
    */
   readonly roundTrips: readonly RoundTrip[];
-  readonly losses: readonly Loss[];
+  readonly losses: readonly PeerLoss[];
   /** False if the reporter had more pages than were fetched. */
   readonly whole: boolean;
 }
 
 /** A fact together with the member that reported it. */
-export interface Testimony<Kind extends Deed["kind"] = Deed["kind"]> extends Fact {
+export interface SourcedFact<Kind extends AgentEvent["kind"] = AgentEvent["kind"]> extends Fact {
   readonly from: string;
-  readonly deed: DeedOf<Kind>;
+  readonly deed: AgentEventOfKind<Kind>;
 }
 
-export function testimoniesOf({ facts, from }: Account): Testimony[] {
+export function getSourcedFacts({ facts, from }: MemberReport): SourcedFact[] {
   return facts.map((fact) => ({ ...fact, from }));
 }
 
 /** Returns the distinct members that reported these facts. */
-export function tellers(told: readonly { readonly from: string }[]): string[] {
-  return [...new Set(told.map(({ from }) => from))];
+export function getReporters(facts: readonly { readonly from: string }[]): string[] {
+  return [...new Set(facts.map(({ from }) => from))];
 }
 
 /** Returns the total number of occurrences, counting merged entries. */
-export function sum(facts: readonly Fact[]): number {
+export function countFacts(facts: readonly Fact[]): number {
   return facts.reduce((count, { times }) => count + times, 0);
 }

@@ -1,43 +1,43 @@
 import { isNonNegativeInteger, isObject } from "../../base/json-object.js";
 import type { Millis } from "../../base/units.js";
 import type { RoundTrip, WallTime } from "../chronicle.js";
-import { type Account, type Fact, isAge, type Loss, maxPages } from "./account.js";
-import { readDeed } from "./deed-rows.js";
-import type { Item } from "./telling.js";
+import { type Fact, isAge, type MemberReport, maxWhyPages, type PeerLoss } from "./account.js";
+import { parseAgentEvent } from "./deed-rows.js";
+import type { ReportItem } from "./telling.js";
 
 /**
  * One page of a member's response to the why query. Times are sent as ages so that clocks need not
  * be synchronised; the querying agent subtracts them from the time of receipt.
  */
-export interface WhyAnswer {
+export interface WhyResponse {
   /** Age of the oldest entry in the responder's history. */
   readonly reach: Millis;
   /** Whether another page follows. */
   readonly more: boolean;
-  readonly items: readonly Item[];
+  readonly items: readonly ReportItem[];
 }
 
 /** Maximum number of items parsed from one response. */
 const maxItems = 512;
 
 /** Maximum time range of a request, so that subtracting it from the clock yields a valid time. */
-const longestWithin: Millis = 366 * 24 * 3_600_000;
+const maxLookback: Millis = 366 * 24 * 3_600_000;
 
 /** Maximum length of a member name, in characters. */
-const maxName = 128;
+const maxNameLength = 128;
 
 /** Encodes a response page as JSON. `now` and the item times must come from the same clock. */
-export function writeAnswer(answer: WhyAnswer, node: string, now: WallTime): string {
-  const { items, more, reach } = answer;
+export function encodeWhyResponse(response: WhyResponse, node: string, now: WallTime): string {
+  const { items, more, reach } = response;
   return JSON.stringify({
     v: 1,
     ...(more ? { more } : {}),
     reach: Math.max(0, Math.round(reach)),
-    items: items.map((item) => writeItem(item, node, now)),
+    items: items.map((item) => encodeItem(item, node, now)),
   });
 }
 
-function writeItem(item: Item, node: string, now: WallTime) {
+function encodeItem(item: ReportItem, node: string, now: WallTime) {
   const age = (at: WallTime): number => Math.max(0, Math.round(now - at));
   switch (item.kind) {
     case "fact": {
@@ -50,8 +50,8 @@ function writeItem(item: Item, node: string, now: WallTime) {
       return [kind, seq, age(at), rest, ...repeated] as const;
     }
     case "loss": {
-      const { at, how, node: other, unheard } = item.loss;
-      return ["-", other, age(at), how, ...(unheard ? [1] : [])] as const;
+      const { at, how, node: peer, unheard } = item.loss;
+      return ["-", peer, age(at), how, ...(unheard ? [1] : [])] as const;
     }
     case "rtt": {
       const { at, rtt } = item.roundTrip;
@@ -64,33 +64,37 @@ function writeItem(item: Item, node: string, now: WallTime) {
  * Parses a response that was received at `now`. Skips malformed items, and returns undefined if
  * `value` is not a response.
  */
-export function readWhyAnswer(value: unknown, node: string, now: WallTime): WhyAnswer | undefined {
+export function parseWhyResponse(
+  value: unknown,
+  node: string,
+  now: WallTime,
+): WhyResponse | undefined {
   if (!isObject(value) || value.v !== 1 || !isAge(value.reach) || !Array.isArray(value.items)) {
     return undefined;
   }
   const lists = value.items.slice(0, maxItems).filter(Array.isArray);
-  const items = lists.flatMap((list) => readItem(list, node, now) ?? []);
+  const items = lists.flatMap((list) => parseItem(list, node, now) ?? []);
   return { reach: value.reach, more: value.more === true, items };
 }
 
-function readItem(item: readonly unknown[], node: string, now: WallTime): Item | undefined {
+function parseItem(item: readonly unknown[], node: string, now: WallTime): ReportItem | undefined {
   const [kind, first, second, third, fourth, fifth] = item;
   if (kind === "+") {
     if (!isAge(first) || !isAge(second)) return undefined;
     return { kind: "rtt", roundTrip: { at: now - first, rtt: second } };
   }
   if (kind === "-") {
-    if (!isName(first) || !isAge(second) || !isHow(third)) return undefined;
-    const loss: Loss = { node: first, at: now - second, how: third, unheard: fourth === 1 };
+    if (!isName(first) || !isAge(second) || !isLossKind(third)) return undefined;
+    const loss: PeerLoss = { node: first, at: now - second, how: third, unheard: fourth === 1 };
     return { kind: "loss", loss };
   }
   if (!isNonNegativeInteger(first) || !isAge(second) || !isObject(third)) return undefined;
-  const deed = readDeed({ node, ...third, kind });
-  if (deed === undefined) return undefined;
+  const event = parseAgentEvent({ node, ...third, kind });
+  if (event === undefined) return undefined;
   const at = now - second;
   const isRepeated = isNonNegativeInteger(fourth) && fourth > 1 && isAge(fifth);
   const [times, until] = isRepeated ? [fourth, Math.max(at, now - fifth)] : [1, at];
-  return { kind: "fact", fact: { seq: first, at, deed, times, until } };
+  return { kind: "fact", fact: { seq: first, at, deed: event, times, until } };
 }
 
 /**
@@ -98,11 +102,11 @@ function readItem(item: readonly unknown[], node: string, now: WallTime): Item |
  * receives the same one. `within` is the maximum age in milliseconds, and `page` starts at 0 with
  * the most relevant items.
  */
-export function readWhyQuestion(value: unknown) {
+export function parseWhyRequest(value: unknown) {
   if (!isObject(value)) return undefined;
   const { node, page, within } = value;
-  if (!isName(node) || !isNonNegativeInteger(page) || page >= maxPages) return undefined;
-  if (!isAge(within) || within > longestWithin) return undefined;
+  if (!isName(node) || !isNonNegativeInteger(page) || page >= maxWhyPages) return undefined;
+  if (!isAge(within) || within > maxLookback) return undefined;
   return { node, within, page };
 }
 
@@ -110,14 +114,14 @@ export function readWhyQuestion(value: unknown) {
  * Merges the items of all pages from one member into a report. `reach` comes from the first {@link
  * WhyResponse}.
  */
-export function accountOf(
+export function buildMemberReport(
   from: string,
-  items: readonly Item[],
+  items: readonly ReportItem[],
   reach: WallTime,
-  whole: boolean,
-): Account {
+  isComplete: boolean,
+): MemberReport {
   const facts = new Map<number, Fact>();
-  const losses = new Map<string, Loss>();
+  const losses = new Map<string, PeerLoss>();
   const roundTrips = new Map<number, RoundTrip>();
   for (const item of items) {
     if (item.kind === "fact") facts.set(item.fact.seq, item.fact);
@@ -127,18 +131,18 @@ export function accountOf(
   return {
     from,
     reach,
-    facts: [...facts.values()].sort((one, other) => one.seq - other.seq),
-    roundTrips: [...roundTrips.values()].sort((one, other) => one.at - other.at),
+    facts: [...facts.values()].sort((a, b) => a.seq - b.seq),
+    roundTrips: [...roundTrips.values()].sort((a, b) => a.at - b.at),
     losses: [...losses.values()],
-    whole,
+    whole: isComplete,
   };
 }
 
 function isName(value: unknown): value is string {
-  return typeof value === "string" && value !== "" && value.length <= maxName;
+  return typeof value === "string" && value !== "" && value.length <= maxNameLength;
 }
 
-function isHow(value: unknown): value is Loss["how"] {
+function isLossKind(value: unknown): value is PeerLoss["how"] {
   return value === "lost" || value === "tcp" || value === "helped" || value === "told";
 }
 

@@ -1,18 +1,24 @@
 import type { Millis } from "../../base/units.js";
 import type { ProbeReport } from "../../swim/observation.js";
 import type { WallTime } from "../chronicle.js";
-import type { Deed } from "../deed.js";
-import { type Account, type Loss, type Testimony, tellers, testimoniesOf } from "./account.js";
-import { beginOf, type Episode } from "./episode.js";
+import type { AgentEvent } from "../deed.js";
+import {
+  getReporters,
+  getSourcedFacts,
+  type MemberReport,
+  type PeerLoss,
+  type SourcedFact,
+} from "./account.js";
+import { getStartTime, type Incident } from "./episode.js";
 
 /** Another member's failure within this time of an incident may have the same cause. */
-const nearBy: Millis = 15_000;
+const correlationWindow: Millis = 15_000;
 
 /** Time within which peers receive a suspect's refutation, if its packets reach them. */
-const refutedWithin: Millis = 3_000;
+const refutationTimeout: Millis = 3_000;
 
 /** Maximum expected error when comparing the timestamps of two members. */
-const aMoment: Millis = 500;
+const clockTolerance: Millis = 500;
 
 /**
  * Queries over everything known about one incident, for the rules in causes/. The subject is the
@@ -20,31 +26,31 @@ const aMoment: Millis = 500;
  */
 export class Evidence {
   readonly node: string;
-  readonly episode: Episode;
+  readonly incident: Incident;
   /** The subject's own report, if it responded. */
-  readonly own: Account | undefined;
+  readonly selfReport: MemberReport | undefined;
   /** The reports of all other members. */
-  readonly others: readonly Account[];
+  readonly peerReports: readonly MemberReport[];
 
-  constructor(node: string, episode: Episode, accounts: readonly Account[]) {
+  constructor(node: string, incident: Incident, reports: readonly MemberReport[]) {
     this.node = node;
-    this.episode = episode;
-    this.own = accounts.find(({ from }) => from === node);
-    this.others = accounts.filter(({ from }) => from !== node);
+    this.incident = incident;
+    this.selfReport = reports.find(({ from }) => from === node);
+    this.peerReports = reports.filter(({ from }) => from !== node);
   }
 
   /** Returns the incident's facts of one kind, oldest first. */
-  all<const K extends Deed["kind"]>(kind: K): Testimony<K>[] {
-    return ofKind(kind, this.episode.seen);
+  all<const K extends AgentEvent["kind"]>(kind: K): SourcedFact<K>[] {
+    return filterByKind(kind, this.incident.facts);
   }
 
   /** Returns the probes of the subject that had the given outcome. */
-  probes(outcome: ProbeReport["outcome"]): Testimony<"probe">[] {
+  probes(outcome: ProbeReport["outcome"]): SourcedFact<"probe">[] {
     return this.all("probe").filter(({ deed }) => deed.outcome === outcome);
   }
 
   /** Returns the failed probes whose TCP fallback had one of the given outcomes. */
-  lost(...tcp: readonly ProbeReport["tcp"][]): Testimony<"probe">[] {
+  failedProbes(...tcp: readonly ProbeReport["tcp"][]): SourcedFact<"probe">[] {
     return this.probes("lost").filter(({ deed }) => tcp.includes(deed.tcp));
   }
 
@@ -64,26 +70,27 @@ export class Evidence {
   /**
    * The reports of members whose own probe of the subject failed or whose suspicion timer expired.
    */
-  get losers(): readonly Account[] {
-    const names = new Set(tellers(this.probes("lost")));
+  get detectorReports(): readonly MemberReport[] {
+    const names = new Set(getReporters(this.probes("lost")));
     for (const { deed, from } of this.all("gone")) {
       if (deed.by === from && deed.state === "failed") names.add(from);
     }
-    return this.others.filter(({ from }) => names.has(from));
+    return this.peerReports.filter(({ from }) => names.has(from));
   }
 
   /** Returns the report of the named peer, or undefined if it did not respond. */
-  account(name: string): Account | undefined {
-    return this.others.find(({ from }) => from === name);
+  findReport(name: string): MemberReport | undefined {
+    return this.peerReports.find(({ from }) => from === name);
   }
 
   /**
    * Returns the other members that the author of `report` lost around the time of this incident.
    */
-  lossesOf(account: Account | undefined): readonly Loss[] {
-    const { begin, end } = this.episode;
-    return (account?.losses ?? []).filter(
-      ({ at, node }) => node !== this.node && at >= begin - nearBy && at <= end + nearBy,
+  getPeerLosses(report: MemberReport | undefined): readonly PeerLoss[] {
+    const { begin, end } = this.incident;
+    return (report?.losses ?? []).filter(
+      ({ at, node }) =>
+        node !== this.node && at >= begin - correlationWindow && at <= end + correlationWindow,
     );
   }
 
@@ -91,26 +98,26 @@ export class Evidence {
    * Returns the names of the other members that the author of `report` lost in one of the given
    * ways, in the order of `kinds`.
    */
-  alsoMissed(account: Account | undefined, ...troubles: readonly Loss["how"][]): string[] {
-    const losses = this.lossesOf(account);
-    return troubles.flatMap((how) =>
-      losses.filter((one) => one.how === how).map(({ node }) => node),
+  getLostPeers(report: MemberReport | undefined, ...kinds: readonly PeerLoss["how"][]): string[] {
+    const losses = this.getPeerLosses(report);
+    return kinds.flatMap((how) =>
+      losses.filter((loss) => loss.how === how).map(({ node }) => node),
     );
   }
 
   /** Returns the members that received a timely ack from the subject in the given interval. */
-  answered(from: WallTime, until: WallTime): readonly string[] {
-    return this.others
+  getAckedPeers(from: WallTime, until: WallTime): readonly string[] {
+    return this.peerReports
       .filter(({ roundTrips }) => roundTrips.some(({ at }) => at >= from && at <= until))
-      .map((account) => account.from);
+      .map((report) => report.from);
   }
 
   /** Returns the stalls of the author of `report` during or just before the incident. */
-  stallsOf(account: Account): Testimony<"stalled">[] {
-    const { begin, end } = this.episode;
-    return ofKind("stalled", testimoniesOf(account)).filter(
+  getStalls(report: MemberReport): SourcedFact<"stalled">[] {
+    const { begin, end } = this.incident;
+    return filterByKind("stalled", getSourcedFacts(report)).filter(
       (stall) =>
-        stall.deed.node === account.from && stall.at >= begin - 2_000 && beginOf(stall) <= end,
+        stall.deed.node === report.from && stall.at >= begin - 2_000 && getStartTime(stall) <= end,
     );
   }
 
@@ -118,13 +125,13 @@ export class Evidence {
    * The interval from the first missed ping until a member saw the subject recover. Undefined if no
    * ping was missed.
    */
-  get silence(): { readonly from: WallTime; readonly until: WallTime } | undefined {
+  get outage(): { readonly from: WallTime; readonly until: WallTime } | undefined {
     const [first] = this.probes("lost");
     const suspicion = this.all("suspected").find(({ deed }) => deed.exchanged !== true);
-    const begins = [first && first.at - first.deed.took, suspicion?.at];
-    const at = Math.min(...begins.filter((begin) => begin !== undefined));
+    const startTimes = [first && first.at - first.deed.took, suspicion?.at];
+    const at = Math.min(...startTimes.filter((begin) => begin !== undefined));
     if (at === Number.POSITIVE_INFINITY) return undefined;
-    return { from: at, until: this.wellAfter(at) ?? this.episode.end };
+    return { from: at, until: this.findRecoveryTime(at) ?? this.incident.end };
   }
 
   /**
@@ -132,25 +139,30 @@ export class Evidence {
    * outbound packets got through. Suspicions that arrive just after a partition heals are excluded:
    * by then the subject no longer loses peers.
    */
-  get heardAccusing(): readonly string[] {
-    const { episode, own, silence } = this;
-    if (silence === undefined) return [];
-    const lastLoss = Math.max(...this.lossesOf(own).map(({ at }) => at), Number.NEGATIVE_INFINITY);
+  get peersSuspectedBySubject(): readonly string[] {
+    const { incident, selfReport, outage } = this;
+    if (outage === undefined) return [];
+    const lastLoss = Math.max(
+      ...this.getPeerLosses(selfReport).map(({ at }) => at),
+      Number.NEGATIVE_INFINITY,
+    );
     const until =
-      own === undefined && !episode.over ? Number.POSITIVE_INFINITY : lastLoss - aMoment;
-    return ofKind("accused", this.others.flatMap(testimoniesOf))
-      .filter(({ at, deed }) => deed.by === this.node && at >= silence.from && at <= until)
+      selfReport === undefined && !incident.over
+        ? Number.POSITIVE_INFINITY
+        : lastLoss - clockTolerance;
+    return filterByKind("accused", this.peerReports.flatMap(getSourcedFacts))
+      .filter(({ at, deed }) => deed.by === this.node && at >= outage.from && at <= until)
       .map(({ from }) => from);
   }
 
   /** The first suspicion that the subject refuted without any member receiving the refutation. */
-  get answerInVain(): Testimony<"accused"> | undefined {
+  get lostRefutation(): SourcedFact<"accused"> | undefined {
     const { goneAt } = this;
     if (goneAt === undefined) return undefined;
     return this.all("accused").find(({ at, deed }) => {
       if (at > goneAt || deed.by === this.node) return false;
-      const well = this.wellAfter(at);
-      return well === undefined || well - at > refutedWithin;
+      const recoveredAt = this.findRecoveryTime(at);
+      return recoveredAt === undefined || recoveredAt - at > refutationTimeout;
     });
   }
 
@@ -160,14 +172,17 @@ export class Evidence {
   }
 
   /** Returns the first time at or after `time` at which a member saw the subject recover. */
-  wellAfter(moment: WallTime): WallTime | undefined {
+  findRecoveryTime(time: WallTime): WallTime | undefined {
     return [...this.all("cleared"), ...this.all("appeared"), ...this.all("moved")]
       .map(({ at }) => at)
-      .filter((at) => at >= moment)
-      .sort((one, other) => one - other)[0];
+      .filter((at) => at >= time)
+      .sort((a, b) => a - b)[0];
   }
 }
 
-function ofKind<K extends Deed["kind"]>(kind: K, told: readonly Testimony[]): Testimony<K>[] {
-  return told.filter((one): one is Testimony & Testimony<K> => one.deed.kind === kind);
+function filterByKind<K extends AgentEvent["kind"]>(
+  kind: K,
+  facts: readonly SourcedFact[],
+): SourcedFact<K>[] {
+  return facts.filter((fact): fact is SourcedFact & SourcedFact<K> => fact.deed.kind === kind);
 }

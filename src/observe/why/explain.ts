@@ -1,102 +1,134 @@
-import type { Account } from "./account.js";
+import type { MemberReport } from "./account.js";
 import {
-  contested,
-  joined,
-  left,
-  moved,
-  readdressed,
-  restarted,
+  diagnoseAddressChange,
+  diagnoseJoin,
+  diagnoseLeave,
+  diagnoseNameConflict,
+  diagnoseRelocation,
+  diagnoseRestart,
 } from "./causes/coming-and-going.js";
-import { cutOff, heardHere, hostGone, partition, unheardThere } from "./causes/network.js";
-import { accuserAtFault, lossyPaths, pairPath, refuted, udpBlocked } from "./causes/paths.js";
-import { processGone, slow, stoodStill, stranger } from "./causes/process.js";
-import { type Episode, episodesOf } from "./episode.js";
+import {
+  diagnoseHostDown,
+  diagnoseInboundLoss,
+  diagnoseIsolation,
+  diagnoseOutboundLoss,
+  diagnosePartition,
+} from "./causes/network.js";
+import {
+  diagnoseFaultyAccuser,
+  diagnoseLossyPaths,
+  diagnosePairwiseLoss,
+  diagnoseRefutedSuspicion,
+  diagnoseUdpBlocked,
+} from "./causes/paths.js";
+import {
+  diagnoseForeignListener,
+  diagnoseProcessDown,
+  diagnoseSlowAcks,
+  diagnoseStall,
+} from "./causes/process.js";
+import { findIncidents, type Incident } from "./episode.js";
 import { Evidence } from "./evidence.js";
-import { type TimelineRow, timelineOf } from "./timeline.js";
-import type { Rule, Ruling, Verdict, Words } from "./verdict.js";
+import { buildTimeline, type TimelineRow } from "./timeline.js";
+import type { Diagnosis, DiagnosisRule, PhraseFormatter, RuleResult } from "./verdict.js";
 
 /**
  * Rules that explain why a member went away; the first match wins. Rules based on direct evidence
  * come before those based on inference.
  */
-const departures: readonly Rule[] = [
-  left,
-  processGone,
-  stoodStill,
-  stranger,
-  accuserAtFault,
-  pairPath,
-  partition,
-  unheardThere,
-  heardHere,
-  cutOff,
-  udpBlocked,
-  lossyPaths,
-  refuted,
-  hostGone,
-  slow,
+const departureRules: readonly DiagnosisRule[] = [
+  diagnoseLeave,
+  diagnoseProcessDown,
+  diagnoseStall,
+  diagnoseForeignListener,
+  diagnoseFaultyAccuser,
+  diagnosePairwiseLoss,
+  diagnosePartition,
+  diagnoseOutboundLoss,
+  diagnoseInboundLoss,
+  diagnoseIsolation,
+  diagnoseUdpBlocked,
+  diagnoseLossyPaths,
+  diagnoseRefutedSuspicion,
+  diagnoseHostDown,
+  diagnoseSlowAcks,
 ];
 
 /**
  * The timeline includes members' stalls and health changes from this long before an incident until
  * this long after it.
  */
-const around = 5_000;
+const timelineMargin = 5_000;
 
 /** An incident with its diagnosis. */
-export interface Explained {
-  readonly episode: Episode;
-  readonly verdict: Verdict;
+export interface ExplainedIncident {
+  readonly incident: Incident;
+  readonly verdict: Diagnosis;
 }
 
 export interface Explanation {
   /** The incidents, newest first. */
-  readonly episodes: readonly Explained[];
+  readonly incidents: readonly ExplainedIncident[];
   /** The timeline, oldest first. */
   readonly rows: readonly TimelineRow[];
 }
 
 /** Combines the members' reports into diagnosed incidents and a timeline for `node`. */
-export function tellWhy(node: string, accounts: readonly Account[], words: Words): Explanation {
-  const episodes = episodesOf(node, accounts)
-    .map((episode) => ({ episode, verdict: causeOf(new Evidence(node, episode, accounts), words) }))
+export function explainMember(
+  node: string,
+  reports: readonly MemberReport[],
+  fmt: PhraseFormatter,
+): Explanation {
+  const incidents = findIncidents(node, reports)
+    .map((incident) => ({
+      incident,
+      verdict: diagnoseIncident(new Evidence(node, incident, reports), fmt),
+    }))
     .reverse();
-  return { episodes, rows: timelineOf(accounts).filter((row) => concerns(row, node, episodes)) };
+  return {
+    incidents,
+    rows: buildTimeline(reports).filter((row) => isRelevant(row, node, incidents)),
+  };
 }
 
-function concerns(
+function isRelevant(
   { at, deed, until }: TimelineRow,
   node: string,
-  episodes: readonly Explained[],
+  incidents: readonly ExplainedIncident[],
 ): boolean {
-  const passing = deed.kind === "stalled" || deed.kind === "health";
-  if (!passing && (!("node" in deed) || deed.node === node)) return true;
-  return episodes.some(
-    ({ episode }) => until >= episode.begin - around && at <= episode.end + around,
+  const isTransient = deed.kind === "stalled" || deed.kind === "health";
+  if (!isTransient && (!("node" in deed) || deed.node === node)) return true;
+  return incidents.some(
+    ({ incident }) =>
+      until >= incident.begin - timelineMargin && at <= incident.end + timelineMargin,
   );
 }
 
-function causeOf(evidence: Evidence, words: Words): Verdict {
-  const name = words.name(evidence.node);
-  const before = departureOf(evidence, words, name);
-  const found =
-    contested(evidence, words, name) ??
-    readdressed(evidence, words, name) ??
-    moved(evidence, words, name, before) ??
-    restarted(evidence, words, name, before) ??
-    joined(evidence, words, name) ??
-    before;
+function diagnoseIncident(evidence: Evidence, fmt: PhraseFormatter): Diagnosis {
+  const name = fmt.name(evidence.node);
+  const departure = diagnoseDeparture(evidence, fmt, name);
+  const match =
+    diagnoseNameConflict(evidence, fmt, name) ??
+    diagnoseAddressChange(evidence, fmt, name) ??
+    diagnoseRelocation(evidence, fmt, name, departure) ??
+    diagnoseRestart(evidence, fmt, name, departure) ??
+    diagnoseJoin(evidence, fmt, name) ??
+    departure;
   const summary = `What was seen of ${name} fits no cause that is known here.`;
-  const unknown: Ruling = { cause: "unknown", confidence: "possible", summary, because: [] };
-  const { cause, confidence, members = [], ...said } = found ?? unknown;
-  const because = said.because.filter((one) => one !== false);
-  return { cause, confidence, members, ...said, because };
+  const unknown: RuleResult = { cause: "unknown", confidence: "possible", summary, because: [] };
+  const { cause, confidence, members = [], ...details } = match ?? unknown;
+  const because = details.because.filter((reason) => reason !== false);
+  return { cause, confidence, members, ...details, because };
 }
 
-function departureOf(evidence: Evidence, words: Words, name: string): Ruling | undefined {
-  for (const rule of departures) {
-    const ruling = rule(evidence, words, name);
-    if (ruling !== undefined) return ruling;
+function diagnoseDeparture(
+  evidence: Evidence,
+  fmt: PhraseFormatter,
+  name: string,
+): RuleResult | undefined {
+  for (const rule of departureRules) {
+    const result = rule(evidence, fmt, name);
+    if (result !== undefined) return result;
   }
   return undefined;
 }

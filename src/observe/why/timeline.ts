@@ -1,9 +1,9 @@
 import { compareStrings } from "../../base/compare-texts.js";
 import type { WallTime } from "../chronicle.js";
-import type { Deed } from "../deed.js";
-import { type Account, type Testimony, tellers, testimoniesOf } from "./account.js";
-import { rowOf } from "./deed-rows.js";
-import type { Words } from "./verdict.js";
+import type { AgentEvent } from "../deed.js";
+import { getReporters, getSourcedFacts, type MemberReport, type SourcedFact } from "./account.js";
+import { getEventDescriptor } from "./deed-rows.js";
+import type { PhraseFormatter } from "./verdict.js";
 
 /** One event in the timeline, reported by one or more members. */
 export interface TimelineRow {
@@ -14,52 +14,54 @@ export interface TimelineRow {
   /** The reporting members, in the order in which they observed the event. */
   readonly who: readonly string[];
   /** The event as recorded by the member that detected it, or else by the first reporter. */
-  readonly deed: Deed;
+  readonly deed: AgentEvent;
   /** Number of repetitions, if a single member reports the event. */
   readonly times: number;
 }
 
 /** The reports of one event, oldest first. */
-type Group = [Testimony, ...Testimony[]];
+type FactGroup = [SourcedFact, ...SourcedFact[]];
 
 /** Gossip reaches every member within this time, so a later report starts a new row. */
-const sameWithin = 40_000;
+const mergeWindow = 40_000;
 
 /**
  * Merges all reports into one chronological timeline, with one row for an event that several
  * members observed.
  */
-export function timelineOf(accounts: readonly Account[]): TimelineRow[] {
-  const told = accounts.flatMap(testimoniesOf);
-  told.sort(
-    (one, other) =>
-      one.at - other.at || compareStrings(one.from, other.from) || one.seq - other.seq,
-  );
-  const groups: Group[] = [];
-  const latest = new Map<string, Group>();
-  for (const one of told) {
-    const shared = rowOf(one.deed).shared?.(one.deed);
-    const key = `${one.deed.kind} ${shared}`;
+export function buildTimeline(reports: readonly MemberReport[]): TimelineRow[] {
+  const facts = reports.flatMap(getSourcedFacts);
+  facts.sort((a, b) => a.at - b.at || compareStrings(a.from, b.from) || a.seq - b.seq);
+  const groups: FactGroup[] = [];
+  const latest = new Map<string, FactGroup>();
+  for (const fact of facts) {
+    const shared = getEventDescriptor(fact.deed).groupKey?.(fact.deed);
+    const key = `${fact.deed.kind} ${shared}`;
     const group = shared === undefined ? undefined : latest.get(key);
-    if (group === undefined || one.at - group[0].at > sameWithin) {
-      const begun: Group = [one];
-      groups.push(begun);
-      latest.set(key, begun);
-    } else group.push(one);
+    if (group === undefined || fact.at - group[0].at > mergeWindow) {
+      const newGroup: FactGroup = [fact];
+      groups.push(newGroup);
+      latest.set(key, newGroup);
+    } else group.push(fact);
   }
-  return groups.map(merged);
+  return groups.map(mergeGroup);
 }
 
-function merged(group: Group): TimelineRow {
+function mergeGroup(group: FactGroup): TimelineRow {
   const [first] = group;
   // The member that detected the event has more detail than one that learned of it through gossip.
   const { deed } = group.findLast(({ deed, from }) => "by" in deed && deed.by === from) ?? first;
-  const until = Math.max(...group.map((one) => one.until));
-  return { at: first.at, until, who: tellers(group), deed, times: first.times };
+  const until = Math.max(...group.map((fact) => fact.until));
+  return { at: first.at, until, who: getReporters(group), deed, times: first.times };
 }
 
 /** Describes a timeline row, without its reporters and start time. */
-export function sayRow({ deed, times, until }: TimelineRow, words: Words): string {
-  const said = rowOf(deed).say(deed, words);
-  return times === 1 ? said : `${said} (${words.times(times)}, until ${words.clock(until)})`;
+export function formatTimelineRow(
+  { deed, times, until }: TimelineRow,
+  fmt: PhraseFormatter,
+): string {
+  const description = getEventDescriptor(deed).describe(deed, fmt);
+  return times === 1
+    ? description
+    : `${description} (${fmt.times(times)}, until ${fmt.clock(until)})`;
 }

@@ -28,7 +28,7 @@ type CauseName =
  */
 type Confidence = "certain" | "likely" | "possible";
 
-export interface Verdict {
+export interface Diagnosis {
   readonly cause: CauseName;
   readonly confidence: Confidence;
   /**
@@ -48,7 +48,7 @@ export interface Verdict {
  * A diagnosis as returned by a rule. `members` defaults to empty, and `false` entries in `because`
  * are dropped.
  */
-export interface Ruling extends Omit<Verdict, "because" | "members"> {
+export interface RuleResult extends Omit<Diagnosis, "because" | "members"> {
   readonly members?: readonly string[];
   readonly because: readonly (string | false)[];
 }
@@ -57,7 +57,11 @@ export interface Ruling extends Omit<Verdict, "because" | "members"> {
  * Tests the evidence for one cause and returns undefined if it does not match. `name` is the
  * subject's name, already formatted by `fmt`.
  */
-export type Rule = (evidence: Evidence, words: Words, name: string) => Ruling | undefined;
+export type DiagnosisRule = (
+  evidence: Evidence,
+  fmt: PhraseFormatter,
+  name: string,
+) => RuleResult | undefined;
 
 /** Maximum number of names listed in a sentence. The rest are summarised as a count. */
 const maxNames = 5;
@@ -66,21 +70,21 @@ const maxNames = 5;
  * Formats names, counts and times for explanations. The output format supplies the `name` and
  * `clock` functions.
  */
-export class Words {
+export class PhraseFormatter {
   readonly name: (name: string) => string;
   readonly clock: (at: WallTime) => string;
 
-  constructor({ clock, name }: Pick<Words, "clock" | "name">) {
+  constructor({ clock, name }: Pick<PhraseFormatter, "clock" | "name">) {
     this.name = name;
     this.clock = clock;
   }
 
   /** Formats distinct names as `a, b and c`. */
   names(names: Iterable<string>): string {
-    const all = [...new Set(names)];
-    const shown = all.slice(0, all.length > maxNames ? maxNames - 1 : maxNames);
+    const unique = [...new Set(names)];
+    const shown = unique.slice(0, unique.length > maxNames ? maxNames - 1 : maxNames);
     const parts = shown.map((name) => this.name(name));
-    if (all.length > shown.length) parts.push(`${all.length - shown.length} others`);
+    if (unique.length > shown.length) parts.push(`${unique.length - shown.length} others`);
     const last = parts.pop() ?? "nobody";
     return parts.length === 0 ? last : `${parts.join(", ")} and ${last}`;
   }
@@ -92,11 +96,11 @@ export class Words {
   }
 
   /** Formats a duration as `0.4 ms`, `210 ms`, `3.2 s` or `12 min`. */
-  span(time: Millis): string {
-    if (time < 10) return `${time.toFixed(1)} ms`;
-    if (time < 1_000) return `${Math.round(time)} ms`;
-    if (time < 100_000) return `${(time / 1_000).toFixed(1)} s`;
-    if (time < 5_400_000) return `${Math.round(time / 60_000)} min`;
-    return `${(time / 3_600_000).toFixed(1)} h`;
+  duration(millis: Millis): string {
+    if (millis < 10) return `${millis.toFixed(1)} ms`;
+    if (millis < 1_000) return `${Math.round(millis)} ms`;
+    if (millis < 100_000) return `${(millis / 1_000).toFixed(1)} s`;
+    if (millis < 5_400_000) return `${Math.round(millis / 60_000)} min`;
+    return `${(millis / 3_600_000).toFixed(1)} h`;
   }
 }

@@ -50,7 +50,7 @@ function everything(): ScrapedMember {
     http: { figures: { connections: 0, streams: 0, streamsCut: 0, answers: { "2xx": 0 } } },
   });
   const run = { run: 1, event: "state", nodes: [], count: 0, took: 1 } as const;
-  member.chronicle.note({ kind: "handler", script: "h", ...run });
+  member.chronicle.record({ kind: "handler", script: "h", ...run });
   return member;
 }
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../../src/base/units.js";
 import { type BalancerStatus, type LbStatus, noCounts } from "../../../src/lb/report/status.js";
-import { Chronicle } from "../../../src/observe/chronicle.js";
-import type { Deed } from "../../../src/observe/deed.js";
+import { EventHistory } from "../../../src/observe/chronicle.js";
+import type { AgentEvent } from "../../../src/observe/deed.js";
 import type { HandlerRun, HandlerState } from "../../../src/observe/handler-run.js";
 import { SerfCounters } from "../../../src/serf/counters.js";
 import type { TrafficCounter } from "../../../src/swim/counters.js";
@@ -143,7 +143,7 @@ test("exports decode failures by reason", async () => {
 
 const node = "b";
 const trouble = { node, took: 9, helpers: [], nacks: 0, tcp: "untried", unheard: false } as const;
-const sightings: readonly (readonly [Deed, string])[] = [
+const sightings: readonly (readonly [AgentEvent, string])[] = [
   [{ ...trouble, kind: "probe", outcome: "late" }, 'gossipd_probe_troubles_total{outcome="late"}'],
   [
     { ...trouble, kind: "probe", outcome: "helped" },
@@ -193,16 +193,16 @@ const sightings: readonly (readonly [Deed, string])[] = [
 test.for(sightings)("counts the event %o in %s", async ([deed, name]) => {
   const member = alone();
   const before = await member.scrape();
-  member.chronicle.note(deed);
+  member.chronicle.record(deed);
   expect(before.get(name)).toBe(0);
   expect(rises(before, await member.scrape())).toEqual({ [name]: 1 });
 });
 
 test("counts events recorded before the exporter was created", async () => {
-  const chronicle = new Chronicle(() => 0);
-  chronicle.note({ kind: "stalled", node: "a", how: "busy", took: 400 });
+  const chronicle = new EventHistory(() => 0);
+  chronicle.record({ kind: "stalled", node: "a", how: "busy", took: 400 });
   const member = new ScrapedMember(new SerfCluster(), "a", { chronicle });
-  chronicle.note({ kind: "stalled", node: "a", how: "busy", took: 400 });
+  chronicle.record({ kind: "stalled", node: "a", how: "busy", took: 400 });
   expect((await member.scrape()).get('gossipd_stalls_total{how="busy"}')).toBe(2);
 });
 
@@ -210,7 +210,7 @@ test("does not count a graceful leave as a failure", async () => {
   const member = alone();
   const before = await member.scrape();
   const gone = { kind: "gone", node, by: node, why: "told", incarnation: 1 } as const;
-  member.chronicle.note({ ...gone, state: "left", confirmations: 0 });
+  member.chronicle.record({ ...gone, state: "left", confirmations: 0 });
   expect(rises(before, await member.scrape())).toEqual({});
 });
 
@@ -224,7 +224,7 @@ test("exports handler run times for at most 64 scripts and groups the rest", asy
       nodes: [],
       count: 0,
     } as const;
-    member.chronicle.note({ ...run, script: `"/bin/h ${number}"\n\\`, took: 80 });
+    member.chronicle.record({ ...run, script: `"/bin/h ${number}"\n\\`, took: 80 });
   }
   const scrape = await member.scrape();
   const counts = [...scrape].filter(([name]) =>

@@ -55,7 +55,7 @@ class Bench {
       },
       listen: async (to) => note(this.listened, to),
       chronicle: {
-        note: (deed) => {
+        record: (deed) => {
           if (deed.kind === "strayed") this.lost.push(`${deed.held} ${deed.seen}`);
         },
       },

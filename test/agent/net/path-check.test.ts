@@ -4,8 +4,8 @@ import type { ProbedPath } from "../../../src/agent/net/reach-probe.js";
 import { parseIp } from "../../../src/base/address.js";
 import type { Log, LogFields } from "../../../src/base/log.js";
 import type { Bytes } from "../../../src/base/units.js";
-import { Chronicle } from "../../../src/observe/chronicle.js";
-import type { Reached } from "../../../src/observe/reach.js";
+import { EventHistory } from "../../../src/observe/chronicle.js";
+import type { PingOutcome } from "../../../src/observe/reach.js";
 import type { ProbeReport } from "../../../src/swim/observation.js";
 import { SerfCluster } from "../../support/serf-cluster.js";
 
@@ -15,7 +15,7 @@ function ip(text: string): Bytes {
   return bytes;
 }
 
-function path(tcp: Reached, udp: Reached, seenAs?: string): ProbedPath {
+function path(tcp: PingOutcome, udp: PingOutcome, seenAs?: string): ProbedPath {
   const reach = { address: "10.0.0.2:7946", tcp, udp };
   return { reach, seenAs: seenAs === undefined ? undefined : ip(seenAs) };
 }
@@ -65,7 +65,7 @@ describe("diagnosePath", () => {
 /** Creates a path check that records its probes and warnings. */
 function check(probed: ProbedPath) {
   let now = 0;
-  const chronicle = new Chronicle(() => ++now);
+  const chronicle = new EventHistory(() => ++now);
   const warnings: { fields: LogFields; message: string }[] = [];
   const probes: number[] = [];
   const quiet = (): void => {};

@@ -7,13 +7,13 @@ import { answerDoctor } from "../../../src/agent/queries/doctor-answers.js";
 import { newInsight } from "../../../src/agent/queries/insight.js";
 import type { Address } from "../../../src/base/address.js";
 import { freshIp } from "../../../src/kit/loopback.js";
-import type { Reach, ReachAnswer } from "../../../src/observe/reach.js";
-import type { ApplicationState, Setup } from "../../../src/observe/setup.js";
+import type { Reachability, ReachResponse } from "../../../src/observe/reach.js";
+import type { AgentSetup, ApplicationState } from "../../../src/observe/setup.js";
 import { Keyring } from "../../../src/wire/keyring.js";
 import { closedPort } from "../../support/ports.js";
 import { ipOf, type LoopbackMember, startMember } from "../loopback-member.js";
 
-const setup: Setup = {
+const setup: AgentSetup = {
   name: "a",
   pid: 1,
   bound: "",
@@ -35,7 +35,7 @@ const key = (fill: number): Keyring => new Keyring([new Uint8Array(16).fill(fill
 /** A probe that gets no answer takes this long. One that is answered returns immediately. */
 const timeout = 2_000;
 
-function probe(address: Address, keyring?: Keyring): Promise<Reach> {
+function probe(address: Address, keyring?: Keyring): Promise<Reachability> {
   return probeReach({ address, keyring, timeout });
 }
 
@@ -119,9 +119,9 @@ function answersOf(members: readonly LoopbackMember[] = [], application?: Applic
   const peer = insight.peers.get("gossipd-reach");
   return {
     topics: insight.topics,
-    ask: async (question: unknown): Promise<ReachAnswer | undefined> => {
+    ask: async (question: unknown): Promise<ReachResponse | undefined> => {
       const answer = await peer?.(Buffer.from(JSON.stringify(question)), "b");
-      return answer && (JSON.parse(Buffer.from(answer).toString()) as ReachAnswer);
+      return answer && (JSON.parse(Buffer.from(answer).toString()) as ReachResponse);
     },
   };
 }

@@ -2,11 +2,11 @@ import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { answerWhy, type WhyAnswersParts } from "../../../src/agent/queries/why-answers.js";
-import { Chronicle } from "../../../src/observe/chronicle.js";
-import type { Deed } from "../../../src/observe/deed.js";
-import { maxPages } from "../../../src/observe/why/account.js";
-import { readWhyAnswer, whyDictionary } from "../../../src/observe/why/answer.js";
-import type { Item } from "../../../src/observe/why/telling.js";
+import { EventHistory } from "../../../src/observe/chronicle.js";
+import type { AgentEvent } from "../../../src/observe/deed.js";
+import { maxWhyPages } from "../../../src/observe/why/account.js";
+import { parseWhyResponse, whyDictionary } from "../../../src/observe/why/answer.js";
+import type { ReportItem } from "../../../src/observe/why/telling.js";
 import { packJson, unpackJson } from "../../../src/rpc/packed-json.js";
 import { encodeText } from "../../../src/wire/text.js";
 
@@ -15,7 +15,7 @@ const dictionary = encodeText(whyDictionary);
 /** An agent with its own clock that answers why-queries about `web`. */
 class Teller {
   now = 1_000_000;
-  readonly chronicle = new Chronicle(() => this.now);
+  readonly chronicle = new EventHistory(() => this.now);
   readonly #parts: WhyAnswersParts;
 
   constructor(responseLimit = 1_024) {
@@ -23,20 +23,23 @@ class Teller {
     this.#parts = { chronicle, wallClock: () => this.now, self: "a", responseLimit };
   }
 
-  tell(...deeds: readonly Deed[]): void {
+  tell(...deeds: readonly AgentEvent[]): void {
     for (const deed of deeds) {
       this.now += 10;
-      this.chronicle.note(deed);
+      this.chronicle.record(deed);
     }
   }
 
-  ask(page = 0, within = 3_600_000): { bytes: number; more: boolean; items: readonly Item[] } {
+  ask(
+    page = 0,
+    within = 3_600_000,
+  ): { bytes: number; more: boolean; items: readonly ReportItem[] } {
     const question = encodeText(JSON.stringify({ node: "web", within, page }));
     const bytes = answerWhy(this.#parts, question, "asker");
     const answer =
       bytes === undefined
         ? undefined
-        : readWhyAnswer(unpackJson(bytes, dictionary), "web", this.now + 500_000);
+        : parseWhyResponse(unpackJson(bytes, dictionary), "web", this.now + 500_000);
     return {
       bytes: bytes?.length ?? 0,
       more: answer?.more ?? false,
@@ -45,12 +48,12 @@ class Teller {
   }
 
   /** Fetches all pages and returns their items in order. */
-  askAll(): { pages: number; items: Item[] } {
-    const items: Item[] = [];
+  askAll(): { pages: number; items: ReportItem[] } {
+    const items: ReportItem[] = [];
     for (let page = 0; ; page += 1) {
       const answer = this.ask(page);
       items.push(...answer.items);
-      if (!answer.more || page >= maxPages) return { pages: page + 1, items };
+      if (!answer.more || page >= maxWhyPages) return { pages: page + 1, items };
     }
   }
 
@@ -59,10 +62,10 @@ class Teller {
   }
 }
 
-const deedsOf = (items: readonly Item[]): Deed[] =>
+const deedsOf = (items: readonly ReportItem[]): AgentEvent[] =>
   items.flatMap((item) => (item.kind === "fact" ? [item.fact.deed] : []));
 
-const probe = (node: string, outcome: "lost" | "tcp" | "helped"): Deed => ({
+const probe = (node: string, outcome: "lost" | "tcp" | "helped"): AgentEvent => ({
   kind: "probe",
   node,
   outcome,
@@ -73,9 +76,9 @@ const probe = (node: string, outcome: "lost" | "tcp" | "helped"): Deed => ({
   unheard: false,
 });
 
-const lost = (node: string): Deed => probe(node, "lost");
+const lost = (node: string): AgentEvent => probe(node, "lost");
 
-const suspected = (node: string, by: string, incarnation = 1): Deed => ({
+const suspected = (node: string, by: string, incarnation = 1): AgentEvent => ({
   kind: "suspected",
   node,
   by,
@@ -83,7 +86,7 @@ const suspected = (node: string, by: string, incarnation = 1): Deed => ({
   unheard: false,
 });
 
-const gone = (node: string, by: string, incarnation = 1): Deed => ({
+const gone = (node: string, by: string, incarnation = 1): AgentEvent => ({
   kind: "gone",
   node,
   state: "failed",
@@ -105,7 +108,7 @@ describe("gossipd-why responses", () => {
 
   test("includes events about the member and the responder, and other members it lost", () => {
     const teller = new Teller();
-    const stalled: Deed = { kind: "stalled", node: "a", how: "busy", took: 900 };
+    const stalled: AgentEvent = { kind: "stalled", node: "a", how: "busy", took: 900 };
     teller.tell(lost("db"), gone("db", "a"), stalled, lost("web"), suspected("web", "a"));
     const { items } = teller.ask();
     expect(deedsOf(items).map(({ kind }) => kind)).toEqual(["suspected", "probe", "stalled"]);
@@ -221,13 +224,13 @@ describe("parsing untrusted gossipd-why responses", () => {
       ["started", 1, age, { node: "web", address: "x" }],
       ["stalled", 2, 5, { node: "web", how: "paused", took: age }],
     ]);
-    expect(readWhyAnswer({ v: 1, reach: 1, items }, "web", Date.now())).toEqual({
+    expect(parseWhyResponse({ v: 1, reach: 1, items }, "web", Date.now())).toEqual({
       reach: 1,
       more: false,
       items: [],
     });
     const reach = Number.MAX_SAFE_INTEGER;
-    expect(readWhyAnswer({ v: 1, reach, items: [] }, "web", Date.now())).toBeUndefined();
+    expect(parseWhyResponse({ v: 1, reach, items: [] }, "web", Date.now())).toBeUndefined();
   });
 
   test("keeps the compression dictionary stable across releases", () => {
@@ -237,7 +240,7 @@ describe("parsing untrusted gossipd-why responses", () => {
 
   test("rejects a response whose first byte marks another dictionary", () => {
     const packed = packJson('{"v":1,"more":true,"reach":1,"items":[]}', dictionary);
-    expect(readWhyAnswer(unpackJson(packed, dictionary), "web", 0)).toBeDefined();
+    expect(parseWhyResponse(unpackJson(packed, dictionary), "web", 0)).toBeDefined();
     for (let number = 0; number < 32; number += 1) {
       const marked = Buffer.concat([Buffer.of((number << 3) | 0b110), packed]);
       expect(unpackJson(marked, dictionary)).toBeUndefined();
@@ -247,13 +250,13 @@ describe("parsing untrusted gossipd-why responses", () => {
   test("never throws on arbitrary input", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (junk) => {
-        expect(readWhyAnswer(unpackJson(junk, dictionary), "web", 0)).toBeUndefined();
+        expect(parseWhyResponse(unpackJson(junk, dictionary), "web", 0)).toBeUndefined();
       }),
     );
     fc.assert(
       fc.property(fc.json(), fc.array(fc.array(fc.jsonValue())), (json, items) => {
-        readWhyAnswer(JSON.parse(json), "web", 0);
-        readWhyAnswer({ v: 1, reach: 1, items }, "web", 0);
+        parseWhyResponse(JSON.parse(json), "web", 0);
+        parseWhyResponse({ v: 1, reach: 1, items }, "web", 0);
       }),
     );
   });
@@ -268,7 +271,7 @@ describe("parsing untrusted gossipd-why responses", () => {
       ["__proto__", 6, 5, {}],
       ["-", "x".repeat(500), 5, "lost"],
     ];
-    const answer = readWhyAnswer({ v: 1, reach: 1, items }, "web", 100);
+    const answer = parseWhyResponse({ v: 1, reach: 1, items }, "web", 100);
     expect(answer?.items).toHaveLength(1);
     expect(answer?.items).toMatchObject([{ fact: { at: 95, deed: suspected("web", "b") } }]);
   });

@@ -4,7 +4,7 @@ import { existsSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSyn
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { healthFile } from "../../../src/agent/services/health-file.js";
-import type { HealthFacts } from "../../../src/observe/health.js";
+import type { HealthInput } from "../../../src/observe/health.js";
 import { asOrdinaryUser } from "../ordinary-user.js";
 
 const launcher = fileURLToPath(new URL("../../../docker/image/gossipd.sh", import.meta.url));
@@ -16,8 +16,8 @@ const launcher = fileURLToPath(new URL("../../../docker/image/gossipd.sh", impor
 const asks = { status: 127, stdout: "" };
 
 /** Creates a health file component and a function that runs the image's launcher against it. */
-function agent(given: Partial<HealthFacts> = {}) {
-  let standing: HealthFacts = { name: "web", state: "", self: undefined, ...given };
+function agent(given: Partial<HealthInput> = {}) {
+  let standing: HealthInput = { name: "web", state: "", self: undefined, ...given };
   const address = `127.0.0.1:${randomInt(2 ** 40)}`;
   const path = `/dev/shm/gossipd-health-${address}`;
   const env: NodeJS.ProcessEnv = { GOSSIPD_HEALTH_FILE: path };

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { memberInfos } from "../../../src/agent/status/member-infos.js";
 import { OperatorError } from "../../../src/base/errors.js";
-import { Chronicle } from "../../../src/observe/chronicle.js";
+import { EventHistory } from "../../../src/observe/chronicle.js";
 import { type ClusterNode, SerfCluster } from "../../support/serf-cluster.js";
 
 /** The wall clock time at virtual time 0. */
@@ -14,7 +14,7 @@ const epoch = Date.UTC(2026, 0, 1);
 function group(coordinates = true) {
   const cluster = new SerfCluster();
   const wallClock = (): number => epoch + cluster.now;
-  const chronicle = new Chronicle(wallClock);
+  const chronicle = new EventHistory(wallClock);
   const first = cluster.add("a", { observe: (observation) => chronicle.observe(observation) });
   const others = ["b", "c", "d", "e"].map((name) =>
     cluster.add(name, { tags: new Map([["role", name < "d" ? "web" : "lb"]]) }),
@@ -82,7 +82,7 @@ describe("member info", () => {
     const { serf } = new SerfCluster().add("x", { tags: new Map([["__proto__", "y"]]) });
     const own = memberInfos({
       serf,
-      chronicle: new Chronicle(() => 0),
+      chronicle: new EventHistory(() => 0),
       now: () => 0,
       wallClock: () => 0,
       coordinates: true,

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../src/base/errors.js";
 import { parseJournalLine } from "../../../src/handlers/journal/journal-lines.js";
-import type { HandlerRan } from "../../../src/observe/deed.js";
+import type { HandlerFinished } from "../../../src/observe/deed.js";
 import { tempDir } from "../../agent/temp-dir.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 import { journalWith } from "./journal-fixture.js";
@@ -24,7 +24,7 @@ function journalPath(): string {
 }
 
 test("records a run's start, outcome and statistics", () => {
-  const deeds: HandlerRan[] = [];
+  const deeds: HandlerFinished[] = [];
   const { begin, clock, end, journal, runs } = journalWith({ note: (deed) => deeds.push(deed) });
   journal.setHandlers([
     { script: "a.sh", kind: "event", filters: ["member-join"], hearsAll: false },

@@ -3,7 +3,7 @@ import type { VirtualIpConfig } from "../../../src/lb/config/config.js";
 import type { LbMember, View } from "../../../src/lb/model.js";
 import type { MovingAddress } from "../../../src/lb/vip/interface-address.js";
 import { VirtualIp } from "../../../src/lb/vip/virtual-ip.js";
-import type { Applied } from "../../../src/observe/deed.js";
+import type { BalancerReconciled } from "../../../src/observe/deed.js";
 import { VirtualHost } from "./virtual-host.js";
 
 const shared = "192.0.2.100";
@@ -37,7 +37,7 @@ class Machine {
   refuses: string | undefined;
   tags = new Map<string, string>();
   virtualIp: VirtualIp | undefined;
-  readonly moves: Applied[] = [];
+  readonly moves: BalancerReconciled[] = [];
   /** Time at which each unreachable peer was lost. */
   readonly missed = new Map<string, number>();
   /** The peers' tags as known to this machine. */

@@ -6,7 +6,7 @@ import type { LbMember } from "../../../src/lb/model.js";
 import type { ProbeQuestion } from "../../../src/lb/policy/decision.js";
 import type { AuditEntry } from "../../../src/lb/report/audit.js";
 import type { BalancerStatus } from "../../../src/lb/report/status.js";
-import type { Applied } from "../../../src/observe/deed.js";
+import type { BalancerReconciled } from "../../../src/observe/deed.js";
 import { FakeProxy } from "./fake-proxy.js";
 import { MemoryFile } from "./memory-file.js";
 import { sampleBalancer } from "./samples.js";
@@ -23,7 +23,7 @@ export class VirtualBalancer {
   readonly file = new MemoryFile(firstText);
   readonly audit: AuditEntry[] = [];
   /** The applied events that the agent's event history would receive. */
-  readonly rounds: Applied[] = [];
+  readonly rounds: BalancerReconciled[] = [];
   readonly members = new Map<string, LbMember>();
   /** IP addresses whose health checks fail. */
   readonly silent = new Set<string>();
@@ -59,7 +59,7 @@ export class VirtualBalancer {
       now: () => this.host.now(),
       wallClock: () => this.host.wallClock(),
       after: (delay: Millis, run: () => void) => this.host.after(delay, run),
-      noteRound: (round: Applied) => this.rounds.push(round),
+      noteRound: (round: BalancerReconciled) => this.rounds.push(round),
       probe: async ({ ip }: ProbeQuestion) => {
         this.probed.push(ip);
         return this.silent.has(ip) ? undefined : "";

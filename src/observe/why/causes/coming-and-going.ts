@@ -1,62 +1,66 @@
 import type { WallTime } from "../../chronicle.js";
-import { type Testimony, tellers } from "../account.js";
-import { isArrival } from "../episode.js";
+import { getReporters, type SourcedFact } from "../account.js";
+import { isJoinFact } from "../episode.js";
 import type { Evidence } from "../evidence.js";
-import type { Rule, Ruling } from "../verdict.js";
+import type { DiagnosisRule, RuleResult } from "../verdict.js";
 
 /** A rule for a member that came back. `departure` is the diagnosis of why it went away. */
-type ReturnRule = (...given: [...Parameters<Rule>, before: Ruling | undefined]) => ReturnType<Rule>;
+type RejoinRule = (
+  ...args: [...Parameters<DiagnosisRule>, departure: RuleResult | undefined]
+) => ReturnType<DiagnosisRule>;
 
 /** Maximum expected error when comparing the timestamps of two members. */
-const clockFault = 300;
+const clockTolerance = 300;
 
 /** Time within which a new member and its peers learn of each other. */
-const arrival = 5_000;
+const joinPropagationTime = 5_000;
 
 /**
  * Matches a name conflict: two addresses ack under the same name, or the member flaps between two
  * addresses.
  */
-export const contested: Rule = (evidence, words, name) => {
-  const ruling = (one: string, other: string) => ({
+export const diagnoseNameConflict: DiagnosisRule = (evidence, fmt, name) => {
+  const result = (firstAddress: string, secondAddress: string) => ({
     cause: "contested" as const,
-    summary: `Two agents have the name ${name}: at ${one} and at ${other}.`,
+    summary: `Two agents have the name ${name}: at ${firstAddress} and at ${secondAddress}.`,
     advice: "Give each agent a name of its own (-node).",
   });
-  const found = evidence.all("contested");
-  if (found[0] !== undefined) {
-    const { claimed, held } = found[0].deed;
-    const reason = `${words.names(tellers(found))} asked at both addresses by that name, and both answered`;
-    return { ...ruling(held, claimed), confidence: "certain", because: [reason] };
+  const conflicts = evidence.all("contested");
+  if (conflicts[0] !== undefined) {
+    const { claimed, held } = conflicts[0].deed;
+    const reason = `${fmt.names(getReporters(conflicts))} asked at both addresses by that name, and both answered`;
+    return { ...result(held, claimed), confidence: "certain", because: [reason] };
   }
   const moves = evidence.all("moved");
-  const back = moves.find(({ at, deed }) =>
-    moves.some((other) => other.at < at && other.deed.from === deed.to),
+  const moveBack = moves.find(({ at, deed }) =>
+    moves.some((earlier) => earlier.at < at && earlier.deed.from === deed.to),
   );
-  if (back === undefined) return undefined;
-  const { from, to } = back.deed;
-  const reason = `it was seen to move to and fro between ${from} and ${to}, ${words.times(moves.length)}`;
-  return { ...ruling(from, to), confidence: "likely", because: [reason] };
+  if (moveBack === undefined) return undefined;
+  const { from, to } = moveBack.deed;
+  const reason = `it was seen to move to and fro between ${from} and ${to}, ${fmt.times(moves.length)}`;
+  return { ...result(from, to), confidence: "likely", because: [reason] };
 };
 
 /**
  * Matches a host whose address changed while the agent was running. This explains any other symptom
  * in the incident.
  */
-export const readdressed: Rule = (evidence, words, name) => {
+export const diagnoseAddressChange: DiagnosisRule = (evidence, fmt, name) => {
   const { node } = evidence;
-  const told = evidence.all("moved").findLast(({ from }) => from === node);
-  if (told !== undefined) {
-    const { from, to } = told.deed;
+  const selfReported = evidence.all("moved").findLast(({ from }) => from === node);
+  if (selfReported !== undefined) {
+    const { from, to } = selfReported.deed;
     const moves = [...evidence.all("moved"), ...evidence.all("appeared")];
-    const others = tellers(moves.filter((one) => one.from !== node && destinationOf(one) === to));
+    const observers = getReporters(
+      moves.filter((move) => move.from !== node && getNewAddress(move) === to),
+    );
     return {
       cause: "moved",
       confidence: "certain",
       summary: `${name} got another address while it ran: ${to} instead of ${from}.`,
       because: [
-        `it says so itself since ${words.clock(told.at)}`,
-        others.length > 0 && `${words.names(others)} saw it there`,
+        `it says so itself since ${fmt.clock(selfReported.at)}`,
+        observers.length > 0 && `${fmt.names(observers)} saw it there`,
       ],
     };
   }
@@ -64,16 +68,16 @@ export const readdressed: Rule = (evidence, words, name) => {
   const last = strayed.at(-1);
   if (last === undefined || evidence.all("moved").length > 0) return undefined;
   const { held, seen } = last.deed;
-  const who = tellers(strayed);
-  const isSure = who.includes(node);
+  const reporters = getReporters(strayed);
+  const isSelfReported = reporters.includes(node);
   return {
     cause: "moved",
-    confidence: isSure ? "certain" : "likely",
+    confidence: isSelfReported ? "certain" : "likely",
     summary: `${name} is at ${seen}, and the others look for it at ${held}.`,
     because: [
-      isSure
-        ? `its host has got another address, as it says itself since ${words.clock(last.at)}`
-        : `packets of it came to ${words.names(who)} from there: its host has got another address, or there is address translation on the way`,
+      isSelfReported
+        ? `its host has got another address, as it says itself since ${fmt.clock(last.at)}`
+        : `packets of it came to ${fmt.names(reporters)} from there: its host has got another address, or there is address translation on the way`,
       "it advertises the address that it was started with",
     ],
     advice: `On the host of ${name}: start the agent with the address at which others reach it (-bind, -advertise), or without any, and it follows its host.`,
@@ -81,108 +85,114 @@ export const readdressed: Rule = (evidence, words, name) => {
 };
 
 /** Matches an agent that restarted at a different address. */
-export const moved: ReturnRule = (evidence, words, name, before) => {
-  const came = evidence.all("appeared").filter(({ deed }) => deed.from !== undefined);
-  const moves = [...evidence.all("moved"), ...came];
-  const last = moves.toSorted((one, other) => one.at - other.at).at(-1);
+export const diagnoseRelocation: RejoinRule = (evidence, fmt, name, departure) => {
+  const reappearances = evidence.all("appeared").filter(({ deed }) => deed.from !== undefined);
+  const moves = [...evidence.all("moved"), ...reappearances];
+  const last = moves.toSorted((a, b) => a.at - b.at).at(-1);
   if (last === undefined) return undefined;
-  const to = destinationOf(last);
-  const who = tellers(moves.filter((move) => destinationOf(move) === to));
-  const how = came.length > 0 ? "after it was gone" : "before it was missed";
+  const to = getNewAddress(last);
+  const reporters = getReporters(moves.filter((move) => getNewAddress(move) === to));
+  const timing = reappearances.length > 0 ? "after it was gone" : "before it was missed";
   return {
     cause: "moved",
     confidence: "certain",
     summary: `${name} was started again elsewhere: at ${to} instead of ${last.deed.from}.`,
     because: [
-      `${words.names(who)} saw it at ${to} ${how}`,
-      before !== undefined && `before: ${before.summary.replace(/\.$/, "")}`,
-      ...(before?.because ?? []),
+      `${fmt.names(reporters)} saw it at ${to} ${timing}`,
+      departure !== undefined && `before: ${departure.summary.replace(/\.$/, "")}`,
+      ...(departure?.because ?? []),
     ],
   };
 };
 
 /** Matches an agent that restarted at the same address. */
-export const restarted: ReturnRule = (evidence, words, name, before) => {
-  const went = before?.cause === "left" ? "left on purpose" : "was stopped or killed";
-  const ruling = (confidence: Ruling["confidence"], reason: string): Ruling => ({
+export const diagnoseRestart: RejoinRule = (evidence, fmt, name, departure) => {
+  const stopReason = departure?.cause === "left" ? "left on purpose" : "was stopped or killed";
+  const result = (confidence: RuleResult["confidence"], reason: string): RuleResult => ({
     cause: "restarted",
     confidence,
-    summary: `${name} ${went} and was started again, at the same address.`,
-    because: [reason, ...(before?.because ?? [])],
+    summary: `${name} ${stopReason} and was started again, at the same address.`,
+    because: [reason, ...(departure?.because ?? [])],
   });
   const start = evidence.all("started").at(-1);
-  if (start !== undefined && wasThereBefore(evidence, start)) {
-    return ruling("certain", `its agent is new since ${words.clock(start.at)}`);
+  if (start !== undefined && wasKnownBeforeStart(evidence, start)) {
+    return result("certain", `its agent is new since ${fmt.clock(start.at)}`);
   }
   // A Serf agent does not report its own start, so infer the restart from its reappearance.
-  const back = evidence.all("appeared").filter(({ deed }) => deed.before !== undefined);
-  if (evidence.own !== undefined || back[0] === undefined) return undefined;
-  if (before?.cause !== "left" && before?.cause !== "process-gone") return undefined;
-  const who = words.names(tellers(back));
-  return ruling("likely", `it is back since ${words.clock(back[0].at)}, as ${who} saw`);
+  const reappearances = evidence.all("appeared").filter(({ deed }) => deed.before !== undefined);
+  if (evidence.selfReport !== undefined || reappearances[0] === undefined) return undefined;
+  if (departure?.cause !== "left" && departure?.cause !== "process-gone") return undefined;
+  const reporters = fmt.names(getReporters(reappearances));
+  return result(
+    "likely",
+    `it is back since ${fmt.clock(reappearances[0].at)}, as ${reporters} saw`,
+  );
 };
 
 /** Matches a graceful leave. */
-export const left: Rule = (evidence, words, name) => {
+export const diagnoseLeave: DiagnosisRule = (evidence, fmt, name) => {
   const { node } = evidence;
-  const heard = evidence
+  const observedLeaves = evidence
     .all("gone")
     .filter(({ deed }) => deed.state === "left" && deed.by === node);
-  const told = [...evidence.all("leaving"), ...heard];
-  const [first] = told;
+  const leaveFacts = [...evidence.all("leaving"), ...observedLeaves];
+  const [first] = leaveFacts;
   if (first === undefined) return undefined;
-  const hearers = new Set(tellers(told).filter((from) => from !== node));
+  const observers = new Set(getReporters(leaveFacts).filter((from) => from !== node));
   return {
     cause: "left",
     confidence: "certain",
     summary: `${name} left on purpose.`,
     because: [
-      hearers.size === 0
-        ? `it began to leave at ${words.clock(first.at)}`
-        : `it said so itself at ${words.clock(first.at)}, and ${words.names(hearers)} heard that`,
+      observers.size === 0
+        ? `it began to leave at ${fmt.clock(first.at)}`
+        : `it said so itself at ${fmt.clock(first.at)}, and ${fmt.names(observers)} heard that`,
     ],
   };
 };
 
 /** Matches a join without any other symptom. */
-export const joined: Rule = (evidence, words, name) => {
-  const { episode } = evidence;
-  if (!episode.seen.every(isArrival)) return undefined;
+export const diagnoseJoin: DiagnosisRule = (evidence, fmt, name) => {
+  const { incident } = evidence;
+  if (!incident.facts.every(isJoinFact)) return undefined;
   const arrivals = evidence.all("appeared");
-  const again = arrivals.some(({ deed }) => deed.before !== undefined);
-  const how =
+  const isRejoin = arrivals.some(({ deed }) => deed.before !== undefined);
+  const reason =
     arrivals.length === 0
       ? "its agent was started"
-      : `${words.names(tellers(arrivals))} saw it come`;
+      : `${fmt.names(getReporters(arrivals))} saw it come`;
   return {
     cause: "joined",
     confidence: "certain",
-    summary: `${name} ${again ? "came back" : "joined"}.`,
-    because: [`${how} at ${words.clock(episode.begin)}`],
+    summary: `${name} ${isRejoin ? "came back" : "joined"}.`,
+    because: [`${reason} at ${fmt.clock(incident.begin)}`],
   };
 };
 
-function destinationOf({ deed }: Testimony<"moved"> | Testimony<"appeared">): string {
+function getNewAddress({ deed }: SourcedFact<"moved"> | SourcedFact<"appeared">): string {
   return deed.kind === "moved" ? deed.to : deed.address;
 }
 
 /** Returns true if other members knew the subject before this start, which makes it a restart. */
-function wasThereBefore(evidence: Evidence, { at: start }: Testimony<"started">): boolean {
-  const { episode, node, others } = evidence;
-  const signs = episode.seen.some(({ at, from }) => from !== node && at < start - clockFault);
-  const answered = others.some(({ roundTrips }) =>
-    roundTrips.some(({ at }) => at < start - clockFault),
+function wasKnownBeforeStart(evidence: Evidence, { at: start }: SourcedFact<"started">): boolean {
+  const { incident, node, peerReports } = evidence;
+  const hasEarlierFacts = incident.facts.some(
+    ({ at, from }) => from !== node && at < start - clockTolerance,
   );
-  if (signs || answered) return true;
-  const soon = (at: WallTime): boolean => at >= start - clockFault && at <= start + arrival;
-  const arrivals = evidence.all("appeared").filter(({ at }) => soon(at));
+  const hasEarlierAcks = peerReports.some(({ roundTrips }) =>
+    roundTrips.some(({ at }) => at < start - clockTolerance),
+  );
+  if (hasEarlierFacts || hasEarlierAcks) return true;
+  const isNearStart = (at: WallTime): boolean =>
+    at >= start - clockTolerance && at <= start + joinPropagationTime;
+  const arrivals = evidence.all("appeared").filter(({ at }) => isNearStart(at));
   // Shortly after the start, a peer may see the subject join for the first time, lose it and see it
   // return. That is not evidence of a restart.
-  const newTo = new Set(
+  const firstTimeObservers = new Set(
     arrivals.flatMap(({ deed, from }) => (deed.before === undefined ? from : [])),
   );
-  if (arrivals.length > 0) return arrivals.some(({ from }) => !newTo.has(from));
+  if (arrivals.length > 0) return arrivals.some(({ from }) => !firstTimeObservers.has(from));
   // A restart resets the incarnation number, so peers that remember a higher one force the subject
   // to refute.
-  return evidence.all("accused").some(({ at }) => soon(at));
+  return evidence.all("accused").some(({ at }) => isNearStart(at));
 }
