@@ -2,7 +2,7 @@ import { withPrefixAsync } from "../base/errors.js";
 import type { Member } from "../base/member.js";
 import { type Bytes, seconds } from "../base/units.js";
 import type { MemberFilter } from "../rpc/api.js";
-import { askMembers, collectAnswers, type Inquiry } from "../rpc/ask-members.js";
+import { collectResponses, type QueryRequest, queryMembers } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
 
 /** Returns the agent's node name. */
@@ -21,15 +21,18 @@ export function aliveNames(members: readonly Member[]): string[] {
 }
 
 /** Calls {@link queryMembers} and adds Serf's error prefix on failure. */
-export function sendQuery(...asked: Parameters<typeof askMembers>): Promise<void> {
-  return withPrefixAsync("Error sending query", () => askMembers(...asked));
+export function sendQuery(...asked: Parameters<typeof queryMembers>): Promise<void> {
+  return withPrefixAsync("Error sending query", () => queryMembers(...asked));
 }
 
 /**
  * Queries gossipd members through a gossipd or Serf agent. Resolves with the responses, keyed by
  * node name.
  */
-export function askPeers(agent: RpcClient, inquiry: Inquiry): Promise<ReadonlyMap<string, Bytes>> {
+export function askPeers(
+  agent: RpcClient,
+  inquiry: QueryRequest,
+): Promise<ReadonlyMap<string, Bytes>> {
   const limited = { ...inquiry, timeout: seconds(3), afterAck: 500 };
-  return withPrefixAsync("Error sending query", () => collectAnswers(agent, limited));
+  return withPrefixAsync("Error sending query", () => collectResponses(agent, limited));
 }

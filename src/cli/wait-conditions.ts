@@ -57,7 +57,7 @@ export function hasSettled(now: () => number): Condition {
   return async (agent) => {
     if (knowsItself) {
       const self = await withPrefixAsync("Error querying agent", () =>
-        agent.askIfKnown("self", {}),
+        agent.askIfSupported("self", {}),
       );
       if (self !== undefined) return settledStateOf(self);
       knowsItself = false;

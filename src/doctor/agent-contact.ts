@@ -29,9 +29,9 @@ export async function reachAgent({ plan, target }: Examination): Promise<Contact
     // A Serf agent misparses everything after an unknown command, so test for support on a
     // throwaway connection.
     const spare = await connect();
-    const setup = await spare.askIfKnown("setup", {}).finally(() => spare.close());
-    const runs = setup && (await agent.askIfKnown("handlers", {}))?.handlers;
-    const own = setup && (await agent.askIfKnown("application", {}));
+    const setup = await spare.askIfSupported("setup", {}).finally(() => spare.close());
+    const runs = setup && (await agent.askIfSupported("handlers", {}))?.handlers;
+    const own = setup && (await agent.askIfSupported("application", {}));
     const application = own?.application ?? undefined;
     const self = stats.get("agent")?.get("name") ?? "";
     const peers = new Peers(agent, self, setup && connect);

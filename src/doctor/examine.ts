@@ -118,7 +118,7 @@ function* clusterParts(contact: Contact): Generator<ExaminedPart> {
   const matters = ({ check }: Finding) => check !== "reach" || setup?.successor === undefined;
   yield ["the cluster", examineCluster(contact).then((found) => found.filter(matters))];
   if (setup === undefined) return;
-  const asked = agent.askIfKnown("resolve", { name: `${self}.node` });
+  const asked = agent.askIfSupported("resolve", { name: `${self}.node` });
   yield ["names in DNS", asked.then(examineNames)];
 }
 

@@ -10,7 +10,7 @@ import {
 } from "../observe/reach.js";
 import type { ApplicationProblem, ApplicationReport } from "../observe/setup.js";
 import type { TopicName, Topics } from "../observe/topics.js";
-import { askMembers, collectAnswers } from "../rpc/ask-members.js";
+import { collectResponses, queryMembers } from "../rpc/ask-members.js";
 import type { RpcClient } from "../rpc/client.js";
 import { Findings, type Found } from "./finding.js";
 
@@ -68,7 +68,7 @@ export class Peers {
 
   /** Returns the status of the local agent's balancers. The agent must manage at least one. */
   async balancers(): Promise<readonly StatusAnswer[]> {
-    const answers = await collectAnswers(this.#agent, queryTo([this.#self], "lb-status"));
+    const answers = await collectResponses(this.#agent, queryTo([this.#self], "lb-status"));
     return [...answers.values()].flatMap(parseStatusAnswers);
   }
 
@@ -76,7 +76,7 @@ export class Peers {
   async silent(names: readonly string[]): Promise<readonly string[]> {
     const heard = new Set<string>();
     const ping = { name: "_serf_ping", timeout: patience, awaited: names };
-    await askMembers(this.#agent, ping, ({ from }) => heard.add(from));
+    await queryMembers(this.#agent, ping, ({ from }) => heard.add(from));
     return names.filter((name) => !heard.has(name));
   }
 
@@ -123,7 +123,7 @@ export class Peers {
     const answers = new Map<string, TimedAnswer>();
     const asked = { ...queryTo(names, reachQuery), payload: JSON.stringify(question) };
     const askedAt = Date.now();
-    await askMembers(this.#agent, asked, (given) => {
+    await queryMembers(this.#agent, asked, (given) => {
       const answer = given.kind === "response" ? readReachAnswer(given.payload) : undefined;
       if (answer !== undefined) answers.set(given.from, { answer, askedAt, heardAt: Date.now() });
     });

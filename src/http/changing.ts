@@ -1,5 +1,5 @@
-import type { RpcQuestion } from "../rpc/api.js";
-import { queryWithin } from "../rpc/ask-members.js";
+import type { RpcQueryParams } from "../rpc/api.js";
+import { queryInProcess } from "../rpc/ask-members.js";
 import { shownPayload } from "./event-log.js";
 import { byDefault, field, readFields, readJsonText } from "./inputs.js";
 import { askTopic, requireBalancer, withProgram } from "./reading.js";
@@ -126,7 +126,7 @@ function payloadOf(read: (key: "payload" | "payloadBase64") => string | undefine
 /** Runs a query and collects replies until it ends or the client disconnects. */
 async function runQuery(c: RouteContext): Promise<QueryResult> {
   const read = await readFields(c, queryFields);
-  const question: RpcQuestion = {
+  const question: RpcQueryParams = {
     timeout: read("timeoutMillis"),
     name: read("name"),
     payload: payloadOf(read),
@@ -139,7 +139,7 @@ async function runQuery(c: RouteContext): Promise<QueryResult> {
   const acks: string[] = [];
   const responses: QueryResponse[] = [];
   let room = maxAnswerBytes;
-  const { done, stop } = queryWithin(c.env.site.host.api, question, (answer) => {
+  const { done, stop } = queryInProcess(c.env.site.host.api, question, (answer) => {
     room -= answer.from.length + (answer.kind === "response" ? answer.payload.length : 0);
     if (room < 0) return;
     if (answer.kind === "ack") acks.push(answer.from);

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import type { IncomingHttpHeaders } from "node:http";
 import { isIP, type Socket } from "node:net";
 import { hostname } from "node:os";
-import { clientIp, tokenCheck } from "../rpc/listener.js";
+import { clientIp, createTokenVerifier } from "../rpc/listener.js";
 import { Refusal } from "./refusal.js";
 import type { HttpExchange } from "./route.js";
 
@@ -49,7 +49,7 @@ export function requireToken({ connection, incoming, site }: HttpExchange, path:
 }
 
 function checkToken({ authorization = "" }: IncomingHttpHeaders, token: string): void {
-  const isToken = tokenCheck(token);
+  const isToken = createTokenVerifier(token);
   if (isToken === undefined) {
     throw new Refusal(
       403,

@@ -3,7 +3,7 @@ import type { Agent as Embedded } from "../agent/agent.js";
 import type { KeyOperation } from "../base/key-report.js";
 import type { Resolution } from "../observe/resolution.js";
 import type { RpcApi } from "../rpc/api.js";
-import { queryWithin } from "../rpc/ask-members.js";
+import { queryInProcess } from "../rpc/ask-members.js";
 import type { AgentOptions } from "./agent-options.js";
 import { flagOf, type Payload, pairsOf, textOf, textsOf, userEventOf } from "./arguments.js";
 import { checkListener, type EventName, type EventOf, type Listener } from "./events.js";
@@ -230,7 +230,9 @@ export class Agent {
     return repliesTo(async (sink) => {
       this.#life.check();
       const question = questionOf(name, payload, options);
-      const { stop, done } = callWithRpcCode(() => queryWithin(this.#embedded.api, question, sink));
+      const { stop, done } = callWithRpcCode(() =>
+        queryInProcess(this.#embedded.api, question, sink),
+      );
       return { stop, done: this.#life.whileIt(() => done) };
     });
   }

@@ -8,7 +8,7 @@ import type { Member as ClusterMember } from "../base/member.js";
 import type * as rpc from "../rpc/api.js";
 import type { RemoteQuery } from "../rpc/client.js";
 import { parseJoinFailures, rpcErrorCode } from "../rpc/errors.js";
-import { longestQuery, maxRelays } from "../rpc/messages.js";
+import { maxQueryTimeout, maxRelayFactor } from "../rpc/messages.js";
 import { bytesOf, flagOf, type Payload, pairsOf, textOf, textsOf } from "./arguments.js";
 import { type ClusterEvent, isMemberEvent } from "./events.js";
 import type { Member, MemberFilter, Stats } from "./members.js";
@@ -63,11 +63,15 @@ export function clusterEvent(
 }
 
 /** Throws {@link OperatorError} if an option is out of range or has the wrong type. */
-export function questionOf(name: string, payload: Payload, options: QueryOptions): rpc.RpcQuestion {
+export function questionOf(
+  name: string,
+  payload: Payload,
+  options: QueryOptions,
+): rpc.RpcQueryParams {
   const { filterNodes = [], filterTags = {}, requestAck = false, timeout = 0 } = options;
   const { relayFactor = 0 } = options;
-  if (!Number.isInteger(relayFactor) || relayFactor < 0 || relayFactor > maxRelays) {
-    throw new OperatorError(`"relayFactor" must be 0 to ${maxRelays}, not ${relayFactor}`, {
+  if (!Number.isInteger(relayFactor) || relayFactor < 0 || relayFactor > maxRelayFactor) {
+    throw new OperatorError(`"relayFactor" must be 0 to ${maxRelayFactor}, not ${relayFactor}`, {
       code: "GOSSIPD_ERR_INVALID_ARGUMENT",
     });
   }
@@ -83,13 +87,13 @@ export function questionOf(name: string, payload: Payload, options: QueryOptions
     filterTags: pairsOf("filterTags", filterTags),
     requestAck: flagOf("requestAck", requestAck),
     relayFactor,
-    timeout: timeout === 0 ? undefined : Math.min(timeout, longestQuery),
+    timeout: timeout === 0 ? undefined : Math.min(timeout, maxQueryTimeout),
   };
 }
 
 /** Starts the query on first iteration and yields its replies until it ends. */
 export async function* repliesTo(
-  ask: (sink: (answer: rpc.QueryAnswer) => void) => Promise<RemoteQuery>,
+  ask: (sink: (answer: rpc.RpcQueryReply) => void) => Promise<RemoteQuery>,
 ): AsyncGenerator<QueryReply, void, undefined> {
   const query = new EventEmitter();
   /** Buffers at most one ack and one response per member. */
@@ -110,7 +114,7 @@ export async function* repliesTo(
   }
 }
 
-function replyOf(answer: rpc.QueryAnswer): QueryReply {
+function replyOf(answer: rpc.RpcQueryReply): QueryReply {
   const { kind, from } = answer;
   return kind === "ack" ? { type: kind, from } : { type: kind, from, payload: answer.payload };
 }

@@ -36,7 +36,7 @@ export interface MemberFilter {
 }
 
 /** The parameters of a cluster query. */
-export interface RpcQuestion {
+export interface RpcQueryParams {
   readonly name: string;
   readonly payload: Bytes;
   /** Names of the members that should respond. Empty means all. */
@@ -53,15 +53,15 @@ export interface RpcQuestion {
 }
 
 /** One member's ack or response to a query. */
-export type QueryAnswer =
+export type RpcQueryReply =
   | { readonly kind: "ack"; readonly from: string }
   | { readonly kind: "response"; readonly from: string; readonly payload: Bytes };
 
 /** A record in a query's result stream. `done` is always the last one. */
-export type QueryRecord = QueryAnswer | { readonly kind: "done" };
+export type QueryRecord = RpcQueryReply | { readonly kind: "done" };
 
 /** Returns the report for a key operation that was rejected before it was sent to any member. */
-export function refusedKeys(error: string): KeyReport {
+export function rejectedKeyReport(error: string): KeyReport {
   const counts = { numNodes: 0, numResponses: 0, numErrors: 0 };
   return { messages: new Map(), keys: new Map(), ...counts, error };
 }
@@ -104,17 +104,17 @@ export interface RpcApi {
    * Subscribes to events. `filter` is a comma-separated list as in `-event-handler`. Throws
    * `OperatorError("Invalid event filter")` if it is malformed.
    */
-  subscribe(filter: string, sink: (record: StreamRecord) => void): Unsubscribe;
+  subscribe(filter: string, listener: (record: StreamRecord) => void): Unsubscribe;
   /**
    * Replays the buffered log lines at or above `level`, then streams new ones. Throws
    * `OperatorError("Unknown log level: X")` for an invalid level.
    */
-  monitor(level: string, sink: (line: string) => void): Unsubscribe;
+  monitor(level: string, listener: (line: string) => void): Unsubscribe;
   /**
    * Sends a query to the cluster. The `done` record is emitted at the deadline, or immediately when
    * the returned function is called. Throws `OperatorError` if the name or size is not allowed.
    */
-  query(question: RpcQuestion, sink: (record: QueryRecord) => void): Unsubscribe;
+  query(params: RpcQueryParams, listener: (record: QueryRecord) => void): Unsubscribe;
   /**
    * Runs a keyring operation. `key` is base64, or empty for `list`. Errors are returned in the
    * report.

@@ -1,10 +1,10 @@
 import { deferred } from "../base/deferred.js";
 import type { Bytes, Millis } from "../base/units.js";
-import type { QueryAnswer, RpcApi, RpcQuestion } from "./api.js";
+import type { RpcApi, RpcQueryParams, RpcQueryReply } from "./api.js";
 import type { RemoteQuery, RpcClient } from "./client.js";
 
 /** A query plus the members to wait for. Omitted filters match all members. */
-export interface Inquiry extends Partial<Omit<RpcQuestion, "name" | "payload">> {
+export interface QueryRequest extends Partial<Omit<RpcQueryParams, "name" | "payload">> {
   readonly name: string;
   readonly payload?: Bytes | string;
   /**
@@ -26,46 +26,46 @@ const internalPrefix = "_serf_";
  * awaited members have replied or the query ends. `onStart` is called once when the agent has
  * accepted the query, always before the first `onReply`.
  */
-export async function askMembers(
+export async function queryMembers(
   agent: Pick<RpcClient, "query">,
-  { awaited, afterAck, payload = "", ...asked }: Inquiry,
-  take: (answer: QueryAnswer) => void,
-  begin: () => void = () => {},
+  { awaited, afterAck, payload = "", ...overrides }: QueryRequest,
+  onReply: (reply: RpcQueryReply) => void,
+  onStart: () => void = () => {},
 ): Promise<void> {
-  const last = asked.name.startsWith(internalPrefix) ? "ack" : "response";
-  const missing = new Set(awaited);
+  const finalReplyKind = overrides.name.startsWith(internalPrefix) ? "ack" : "response";
+  const pending = new Set(awaited);
   const timers = new Set<NodeJS.Timeout>();
-  const allSpoke = deferred();
-  const strike = (name: string): void => {
-    if (missing.delete(name) && missing.size === 0) allSpoke.resolve();
+  const allReplied = deferred();
+  const markReplied = (name: string): void => {
+    if (pending.delete(name) && pending.size === 0) allReplied.resolve();
   };
-  if (awaited?.length === 0) allSpoke.resolve();
-  const question: RpcQuestion = {
+  if (awaited?.length === 0) allReplied.resolve();
+  const params: RpcQueryParams = {
     filterNodes: [],
     filterTags: new Map(),
-    requestAck: last === "ack" || afterAck !== undefined,
+    requestAck: finalReplyKind === "ack" || afterAck !== undefined,
     relayFactor: 0,
     timeout: undefined,
-    ...asked,
+    ...overrides,
     payload: typeof payload === "string" ? new TextEncoder().encode(payload) : payload,
   };
-  let hasBegun = false;
-  const beginOnce = (): void => {
-    if (!hasBegun) begin();
-    hasBegun = true;
+  let hasStarted = false;
+  const notifyStart = (): void => {
+    if (!hasStarted) onStart();
+    hasStarted = true;
   };
-  const running = await agent.query(question, (answer) => {
+  const running = await agent.query(params, (reply) => {
     // The first replies can arrive before the agent's confirmation of the query is processed.
-    beginOnce();
-    take(answer);
-    if (answer.kind === last) strike(answer.from);
-    else if (afterAck !== undefined && missing.has(answer.from)) {
-      timers.add(setTimeout(strike, afterAck, answer.from));
+    notifyStart();
+    onReply(reply);
+    if (reply.kind === finalReplyKind) markReplied(reply.from);
+    else if (afterAck !== undefined && pending.has(reply.from)) {
+      timers.add(setTimeout(markReplied, afterAck, reply.from));
     }
   });
-  beginOnce();
-  await Promise.race([running.done, allSpoke.promise]);
-  missing.clear();
+  notifyStart();
+  await Promise.race([running.done, allReplied.promise]);
+  pending.clear();
   for (const timer of timers) clearTimeout(timer);
   // Stopping lets the agent free the query early. Errors are ignored because the connection may
   // already be closed.
@@ -73,27 +73,27 @@ export async function askMembers(
 }
 
 /** Runs {@link queryMembers} and returns the response payloads by member name. */
-export async function collectAnswers(
+export async function collectResponses(
   agent: Pick<RpcClient, "query">,
-  inquiry: Inquiry,
+  request: QueryRequest,
 ): Promise<ReadonlyMap<string, Bytes>> {
-  const answers = new Map<string, Bytes>();
-  await askMembers(agent, inquiry, (answer) => {
-    if (answer.kind === "response") answers.set(answer.from, answer.payload);
+  const responses = new Map<string, Bytes>();
+  await queryMembers(agent, request, (reply) => {
+    if (reply.kind === "response") responses.set(reply.from, reply.payload);
   });
-  return answers;
+  return responses;
 }
 
 /** The equivalent of {@link RpcClient.query} for an agent in the same process. */
-export function queryWithin(
+export function queryInProcess(
   api: Pick<RpcApi, "query">,
-  question: RpcQuestion,
-  sink: (answer: QueryAnswer) => void,
+  params: RpcQueryParams,
+  onReply: (reply: RpcQueryReply) => void,
 ): RemoteQuery {
   const done = deferred();
-  const end = api.query(question, (record) => {
+  const unsubscribe = api.query(params, (record) => {
     if (record.kind === "done") done.resolve();
-    else sink(record);
+    else onReply(record);
   });
-  return { stop: async () => end(), done: done.promise };
+  return { stop: async () => unsubscribe(), done: done.promise };
 }

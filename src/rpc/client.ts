@@ -6,10 +6,10 @@ import type { Bytes, Millis } from "../base/units.js";
 import type { TopicName, Topics } from "../observe/topics.js";
 import type {
   MemberFilter,
-  QueryAnswer,
   RpcCoordinate,
   RpcEvent,
-  RpcQuestion,
+  RpcQueryParams,
+  RpcQueryReply,
   Stats,
 } from "./api.js";
 import { RpcConnection, type RpcTarget } from "./connection.js";
@@ -68,8 +68,8 @@ export class RpcClient {
 
   /** Resolves with the number of addresses contacted successfully. */
   async join(existing: readonly string[], replay: boolean): Promise<number> {
-    const patience = this.#connection.timeouts.cluster * (1 + existing.length);
-    return await this.#connection.call("join", { existing, replay }, patience);
+    const timeout = this.#connection.timeouts.cluster * (1 + existing.length);
+    return await this.#connection.call("join", { existing, replay }, timeout);
   }
 
   async leave(): Promise<void> {
@@ -98,48 +98,51 @@ export class RpcClient {
    * Subscribes to the events that match `filter`. Resolves with the sequence number to pass to
    * {@link stop}.
    */
-  async stream(filter: string, sink: (event: RpcEvent) => void): Promise<number> {
-    const take = (record: unknown): void => sink(eventRecord.decode(record));
-    return await this.#connection.follow("stream", filter, { take });
+  async stream(filter: string, listener: (event: RpcEvent) => void): Promise<number> {
+    const onRecord = (record: unknown): void => listener(eventRecord.decode(record));
+    return await this.#connection.subscribe("stream", filter, { onRecord });
   }
 
   /** Streams the agent's log, starting with its buffered lines. */
-  async monitor(level: string, sink: (line: string) => void): Promise<number> {
-    const take = (record: unknown): void => sink(logRecord.decode(record));
-    return await this.#connection.follow("monitor", level, { take });
+  async monitor(level: string, listener: (line: string) => void): Promise<number> {
+    const onRecord = (record: unknown): void => listener(logRecord.decode(record));
+    return await this.#connection.subscribe("monitor", level, { onRecord });
   }
 
   /** Cancels a stream or monitor subscription. */
   async stop(seq: number): Promise<void> {
     await this.#connection.call("stop", seq);
-    this.#connection.forget(seq);
+    this.#connection.unsubscribe(seq);
   }
 
   /**
    * Sends a query and resolves once the agent has accepted it. `listener` receives the acks and
    * responses.
    */
-  async query(question: RpcQuestion, sink: (answer: QueryAnswer) => void): Promise<RemoteQuery> {
+  async query(
+    params: RpcQueryParams,
+    listener: (reply: RpcQueryReply) => void,
+  ): Promise<RemoteQuery> {
     const connection = this.#connection;
     const done = deferred();
     // Avoid an unhandled rejection: a caller that stops the query does not await `done`.
     const ended = done.promise.catch(() => {});
-    const take = (value: unknown, seq: number): void => {
+    const onRecord = (value: unknown, seq: number): void => {
       const record = queryRecord.decode(value);
       if (record.kind === "done") {
-        connection.forget(seq);
+        connection.unsubscribe(seq);
         done.resolve();
       } else if (record.from !== "") {
         // Serf can send a record without a sender when a response races with the deadline.
-        sink(record);
+        listener(record);
       }
     };
-    const end = (reason: string, code: OperatorErrorCode): void =>
+    const onClose = (reason: string, code: OperatorErrorCode): void =>
       done.reject(new OperatorError(reason, { code }));
-    const seq = await connection.follow("query", question, { take, end });
+    const seq = await connection.subscribe("query", params, { onRecord, onClose });
     const { answer, cluster } = connection.timeouts;
-    const patience = question.timeout === undefined ? cluster : question.timeout + answer;
-    const timer = connection.endAfter(patience, "the agent did not say that the query is over");
+    const timeout = params.timeout === undefined ? cluster : params.timeout + answer;
+    const timer = connection.endAfter(timeout, "the agent did not say that the query is over");
     void ended.then(() => clearTimeout(timer));
     return { stop: () => connection.call("stop", seq), done: done.promise };
   }
@@ -157,8 +160,8 @@ export class RpcClient {
     const { cluster } = this.#connection.timeouts;
     const { error, body } =
       operation === "list"
-        ? await this.#connection.exchange("list-keys", undefined, cluster)
-        : await this.#connection.exchange(`${operation}-key`, key, cluster);
+        ? await this.#connection.sendRequest("list-keys", undefined, cluster)
+        : await this.#connection.sendRequest(`${operation}-key`, key, cluster);
     if (body === undefined) throw toRpcError(error);
     return { ...body, error: error === "" ? undefined : error };
   }
@@ -175,28 +178,29 @@ export class RpcClient {
    */
   async ask<Name extends TopicName>(
     topic: Name,
-    ask: Topics[Name]["ask"],
-    patience: Millis = this.#connection.timeouts.answer,
+    request: Topics[Name]["ask"],
+    timeout: Millis = this.#connection.timeouts.answer,
   ): Promise<Topics[Name]["answer"]> {
     this.#isSerf ??= isSerf(await this.stats());
     if (this.#isSerf) throw new UnknownTopicError(topic);
-    const body = { body: JSON.stringify(ask), topic };
-    const { body: answer, error } = await this.#connection.exchange("ask", body, patience);
+    const body = { body: JSON.stringify(request), topic };
+    const { body: response, error } = await this.#connection.sendRequest("ask", body, timeout);
     if (error === rpcErrors.command) throw new UnknownTopicError(topic);
-    if (error !== "" || answer === undefined) throw toRpcError(error);
-    return JSON.parse(answer) as Topics[Name]["answer"];
+    if (error !== "" || response === undefined) throw toRpcError(error);
+    return JSON.parse(response) as Topics[Name]["answer"];
   }
 
   /** Like {@link ask}, but resolves with undefined if the agent does not support the topic. */
-  async askIfKnown<Name extends TopicName>(
+  async askIfSupported<Name extends TopicName>(
     topic: Name,
-    ask: Topics[Name]["ask"],
+    request: Topics[Name]["ask"],
   ): Promise<Topics[Name]["answer"] | undefined> {
     try {
-      return await this.ask(topic, ask);
-    } catch (thrown) {
-      const isOlder = thrown instanceof OperatorError && thrown.code === "GOSSIPD_ERR_UNSUPPORTED";
-      if (!isOlder) throw thrown;
+      return await this.ask(topic, request);
+    } catch (error) {
+      const isUnknownTopic =
+        error instanceof OperatorError && error.code === "GOSSIPD_ERR_UNSUPPORTED";
+      if (!isUnknownTopic) throw error;
       return undefined;
     }
   }

@@ -15,8 +15,8 @@ export interface Codec<T> {
   readonly wireName?: string;
 }
 
-export function expected(what: string, field?: string): never {
-  throw new FramingError(field === undefined ? `expected ${what}` : `${field}: expected ${what}`);
+export function throwExpected(type: string, field?: string): never {
+  throw new FramingError(field === undefined ? `expected ${type}` : `${field}: expected ${type}`);
 }
 
 /**
@@ -43,12 +43,12 @@ export function struct<T>(codecs: { readonly [Key in keyof T]: Codec<T[Key]> }):
   };
 }
 
-export function named<T>(wireName: string, codec: Codec<T>): Codec<T> {
+export function withWireName<T>(wireName: string, codec: Codec<T>): Codec<T> {
   return { ...codec, wireName };
 }
 
 /** Creates a codec that wraps its value in a map with a single key. */
-export function only<T>(name: string, codec: Codec<T>): Codec<T> {
+export function singleField<T>(name: string, codec: Codec<T>): Codec<T> {
   return {
     encode: (value) => ({ [name]: codec.encode(value) }),
     decode: (value) => codec.decode(asMap(value).get(name), name),
@@ -58,11 +58,13 @@ export function only<T>(name: string, codec: Codec<T>): Codec<T> {
 export function mapOf<T>(item: Codec<T>): Codec<ReadonlyMap<string, T>> {
   return {
     encode: (map) =>
-      new Map(sortedByKey(map).map(([key, value]) => [text.encode(key), item.encode(value)])),
+      new Map(
+        sortedByKey(map).map(([key, value]) => [stringCodec.encode(key), item.encode(value)]),
+      ),
     decode(value, field) {
       const map = new Map<string, T>();
-      for (const [key, one] of asMap(value, field))
-        map.set(asText(key, field), item.decode(one, field));
+      for (const [key, element] of asMap(value, field))
+        map.set(asString(key, field), item.decode(element, field));
       return map;
     },
   };
@@ -73,44 +75,44 @@ export function listOf<T>(item: Codec<T>): Codec<readonly T[]> {
     encode: (list) => list.map(item.encode),
     decode(value, field) {
       const list = value ?? [];
-      if (!Array.isArray(list)) expected("a list", field);
-      return list.map((one) => item.decode(one, field));
+      if (!Array.isArray(list)) throwExpected("a list", field);
+      return list.map((element) => item.decode(element, field));
     },
   };
 }
 
 /** Encodes a name's invalid UTF-8 bytes as U+FFFD, because other clients could not decode them. */
-export const text: Codec<string> = {
+export const stringCodec: Codec<string> = {
   encode: (value) => (/[\ud800-\udfff]/.test(value) ? Buffer.from(value).toString() : value),
-  decode: (value, field) => asText(value ?? "", field),
+  decode: (value, field) => asString(value ?? "", field),
 };
 
-export const texts: Codec<readonly string[]> = {
-  ...listOf(text),
-  encode: (list) => (list.length === 0 ? null : list.map(text.encode)),
+export const stringListCodec: Codec<readonly string[]> = {
+  ...listOf(stringCodec),
+  encode: (list) => (list.length === 0 ? null : list.map(stringCodec.encode)),
 };
 
-export const pairs = mapOf(text);
+export const stringMapCodec = mapOf(stringCodec);
 
 /** Also decodes a string or an array of small integers, which some peers send instead of binary. */
-export const bytes: Codec<Bytes> = {
+export const bytesCodec: Codec<Bytes> = {
   encode: (value) => (value.length === 0 ? null : value),
   decode(value, field) {
     if (value instanceof Uint8Array) return value;
     if (typeof value === "string") return Buffer.from(value);
     const list = value ?? [];
     const isByte = (item: number): boolean => Number.isInteger(item) && item >= 0 && item <= 255;
-    if (!Array.isArray(list) || !list.every(isByte)) expected("bytes", field);
+    if (!Array.isArray(list) || !list.every(isByte)) throwExpected("bytes", field);
     return Uint8Array.from(list);
   },
 };
 
-export const flag: Codec<boolean> = {
+export const booleanCodec: Codec<boolean> = {
   encode: (value) => value,
   decode(value, field) {
-    const given = value ?? false;
-    if (typeof given !== "boolean" && given !== 0 && given !== 1) expected("a boolean", field);
-    return Boolean(given);
+    const raw = value ?? false;
+    if (typeof raw !== "boolean" && raw !== 0 && raw !== 1) throwExpected("a boolean", field);
+    return Boolean(raw);
   },
 };
 
@@ -121,7 +123,7 @@ export const flag: Codec<boolean> = {
 export type Sequence = number | bigint;
 
 /** An integer codec that round-trips values of any size exactly. */
-export const sequence: Codec<Sequence> = {
+export const sequenceCodec: Codec<Sequence> = {
   // msgpackr encodes a number that needs 8 bytes as a float, which Serf rejects for an integer
   // field.
   encode: (value) => (value < 2 ** 32 && value >= -(2 ** 31) ? value : BigInt(value)),
@@ -129,30 +131,32 @@ export const sequence: Codec<Sequence> = {
 };
 
 /** An integer codec that rounds values above 2^53. */
-export const integer: Codec<number> = {
-  encode: sequence.encode,
+export const integerCodec: Codec<number> = {
+  encode: sequenceCodec.encode,
   decode: (value, field) => Number(asInteger(value ?? 0, field)),
 };
 
 /** A map from strings to integers. Nil values are rejected. */
-export const counts = mapOf({
-  ...integer,
+export const countMapCodec = mapOf({
+  ...integerCodec,
   decode: (value, field) => Number(asInteger(value, field)),
 });
 
 function asInteger(value: unknown, field?: string): Sequence {
   if (typeof value === "number" && Number.isInteger(value)) return value;
-  if (typeof value !== "bigint") expected("an integer", field);
+  if (typeof value !== "bigint") throwExpected("an integer", field);
   return Number.isSafeInteger(Number(value)) ? Number(value) : value;
 }
 
 /** Accepts a string or raw bytes, because old msgpack clients do not distinguish them. */
-function asText(value: unknown, field?: string): string {
+function asString(value: unknown, field?: string): string {
   if (typeof value === "string") return value;
-  return value instanceof Uint8Array ? Buffer.from(value).toString() : expected("a string", field);
+  return value instanceof Uint8Array
+    ? Buffer.from(value).toString()
+    : throwExpected("a string", field);
 }
 
 export function asMap(value: unknown, field?: string): ReadonlyMap<unknown, unknown> {
   const map = value ?? new Map();
-  return map instanceof Map ? map : expected("a map", field);
+  return map instanceof Map ? map : throwExpected("a map", field);
 }

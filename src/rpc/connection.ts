@@ -9,7 +9,7 @@ import { toRpcError } from "./errors.js";
 import { FramingError, ValueReader } from "./framing.js";
 import {
   commands,
-  none,
+  noBody,
   packMessage,
   type RequestBody,
   type ResponseBody,
@@ -49,17 +49,17 @@ export interface RpcTarget {
 }
 
 /** Maximum response size, enough for a member list with a few hundred thousand entries. */
-const maxAnswerBytes = 64 * 1024 * 1024;
+const maxResponseBytes = 64 * 1024 * 1024;
 
 /** Receives the stream records that follow a request's response. */
-interface RecordTaker {
+interface RecordSubscriber {
   /** Called for each record of request `seq`. Throws `FramingError` if the record is malformed. */
-  take(record: unknown, seq: number): void;
+  onRecord(record: unknown, seq: number): void;
   /** Called when the connection closes. */
-  end?(reason: string, code: OperatorErrorCode): void;
+  onClose?(reason: string, code: OperatorErrorCode): void;
 }
 
-interface RpcAnswer<C extends RpcCommand> {
+interface RpcResponse<C extends RpcCommand> {
   /** The agent's error message, or an empty string on success. */
   readonly error: string;
   /** The response body. After an error it is present only for commands that set `explains`. */
@@ -67,7 +67,7 @@ interface RpcAnswer<C extends RpcCommand> {
 }
 
 /** An in-flight request. Their number is bounded only by the caller's concurrency. */
-interface Pending {
+interface PendingRequest {
   readonly hasBody: boolean;
   /** Resolves the request. Throws `FramingError` if `body` does not match the command. */
   readonly settle: (error: string, body?: unknown) => void;
@@ -80,15 +80,15 @@ export class RpcConnection {
   /** Resolves with the reason when the connection closes. */
   readonly closed: Promise<string>;
   readonly #socket: Socket;
-  readonly #reader = new ValueReader(maxAnswerBytes);
+  readonly #reader = new ValueReader(maxResponseBytes);
   #lastSeq = 0;
-  readonly #pending = new Map<number, Pending>();
+  readonly #pending = new Map<number, PendingRequest>();
   /** Active subscriptions by request sequence number. Bounded by the caller. */
-  readonly #followers = new Map<number, RecordTaker>();
+  readonly #subscribers = new Map<number, RecordSubscriber>();
   /** A response header whose body has not arrived yet. */
   #header: { readonly error: string; readonly seq: number } | undefined;
-  #stalled: NodeJS.Timeout | undefined;
-  #reason: string | undefined;
+  #stallTimer: NodeJS.Timeout | undefined;
+  #closeReason: string | undefined;
   /** The code that belongs to `#reason`. */
   #closeCode: OperatorErrorCode = "GOSSIPD_ERR_CONNECTION_CLOSED";
 
@@ -100,9 +100,9 @@ export class RpcConnection {
     try {
       await connection.call("handshake", rpcVersion);
       if (target.authKey !== "") await connection.call("auth", target.authKey);
-    } catch (thrown) {
+    } catch (error) {
       connection.end("connection closed");
-      throw thrown;
+      throw error;
     }
     return connection;
   }
@@ -124,62 +124,62 @@ export class RpcConnection {
   async call<C extends RpcCommand>(
     command: C,
     body: RequestBody<C>,
-    patience = this.timeouts.answer,
+    timeout = this.timeouts.answer,
   ): Promise<ResponseBody<C>> {
-    const answer = await this.exchange(command, body, patience);
-    if (answer.error !== "") throw toRpcError(answer.error);
+    const response = await this.sendRequest(command, body, timeout);
+    if (response.error !== "") throw toRpcError(response.error);
     // A successful response always includes the body if the command has one.
-    return answer.body as ResponseBody<C>;
+    return response.body as ResponseBody<C>;
   }
 
   /**
    * Sends a request and returns the response, including any agent error. Throws `OperatorError`
    * only if there is no response.
    */
-  async exchange<C extends RpcCommand>(
+  async sendRequest<C extends RpcCommand>(
     command: C,
     body: RequestBody<C>,
-    patience: Millis,
-  ): Promise<RpcAnswer<C>> {
-    if (this.#reason !== undefined)
-      throw new OperatorError(this.#reason, { code: this.#closeCode });
+    timeout: Millis,
+  ): Promise<RpcResponse<C>> {
+    if (this.#closeReason !== undefined)
+      throw new OperatorError(this.#closeReason, { code: this.#closeCode });
     this.#lastSeq += 1;
     const seq = this.#lastSeq;
     const { explains, request, response } = commands[command];
     this.#socket.write(packMessage(requestHeader.encode({ command, seq }), request.encode(body)));
-    const { promise, reject, resolve } = deferred<RpcAnswer<C>>();
+    const { promise, reject, resolve } = deferred<RpcResponse<C>>();
     const settle = (error: string, value?: unknown): void => {
-      const isRead = value !== undefined && (error === "" || explains);
-      resolve({ error, body: isRead ? response.decode(value) : undefined });
+      const shouldDecode = value !== undefined && (error === "" || explains);
+      resolve({ error, body: shouldDecode ? response.decode(value) : undefined });
       this.#pending.delete(seq);
     };
-    this.#pending.set(seq, { hasBody: response !== none, settle, reject });
-    const timer = this.endAfter(patience, `no answer from the agent within ${patience / 1_000} s`);
+    this.#pending.set(seq, { hasBody: response !== noBody, settle, reject });
+    const timer = this.endAfter(timeout, `no answer from the agent within ${timeout / 1_000} s`);
     return await promise.finally(() => clearTimeout(timer));
   }
 
   /**
    * Sends a streaming request. Resolves with its sequence number once the agent has accepted it.
    */
-  async follow<C extends "stream" | "monitor" | "query">(
+  async subscribe<C extends "stream" | "monitor" | "query">(
     command: C,
     body: RequestBody<C>,
-    follower: RecordTaker,
+    subscriber: RecordSubscriber,
   ): Promise<number> {
     const seq = this.#lastSeq + 1;
-    this.#followers.set(seq, follower);
+    this.#subscribers.set(seq, subscriber);
     try {
       await this.call(command, body);
-    } catch (thrown) {
-      this.#followers.delete(seq);
-      throw thrown;
+    } catch (error) {
+      this.#subscribers.delete(seq);
+      throw error;
     }
     return seq;
   }
 
   /** Removes the subscriber of request `seq`. */
-  forget(seq: number): void {
-    this.#followers.delete(seq);
+  unsubscribe(seq: number): void {
+    this.#subscribers.delete(seq);
   }
 
   /**
@@ -187,26 +187,31 @@ export class RpcConnection {
    * given.
    */
   end(reason: string, code: OperatorErrorCode = "GOSSIPD_ERR_CONNECTION_CLOSED"): string {
-    if (this.#reason === undefined) this.#closeCode = code;
-    this.#reason ??= reason;
-    clearTimeout(this.#stalled);
+    if (this.#closeReason === undefined) this.#closeCode = code;
+    this.#closeReason ??= reason;
+    clearTimeout(this.#stallTimer);
     this.#socket.destroy();
     for (const [seq, { reject }] of this.#pending) {
       // An agent that closes the connection may first send its error in a header without a body.
-      const said = this.#header?.seq === seq ? this.#header.error : "";
-      reject(said ? toRpcError(said) : new OperatorError(this.#reason, { code: this.#closeCode }));
+      const agentError = this.#header?.seq === seq ? this.#header.error : "";
+      reject(
+        agentError
+          ? toRpcError(agentError)
+          : new OperatorError(this.#closeReason, { code: this.#closeCode }),
+      );
     }
     this.#pending.clear();
-    for (const follower of this.#followers.values()) follower.end?.(this.#reason, this.#closeCode);
-    this.#followers.clear();
-    return this.#reason;
+    for (const subscriber of this.#subscribers.values())
+      subscriber.onClose?.(this.#closeReason, this.#closeCode);
+    this.#subscribers.clear();
+    return this.#closeReason;
   }
 
   /** Closes the connection after `timeout` unless the caller clears the returned timer. */
-  endAfter(patience: Millis, reason: string): NodeJS.Timeout {
+  endAfter(timeout: Millis, reason: string): NodeJS.Timeout {
     return setTimeout(
       () => this.end(reason, "GOSSIPD_ERR_TIMEOUT"),
-      Math.min(patience, maxTimerDelay),
+      Math.min(timeout, maxTimerDelay),
     );
   }
 
@@ -214,39 +219,39 @@ export class RpcConnection {
     this.#reader.feed(chunk);
     try {
       for (let item = this.#reader.next(); item !== undefined; item = this.#reader.next()) {
-        this.#take(item.value);
+        this.#handleValue(item.value);
       }
-    } catch (thrown) {
-      if (!(thrown instanceof FramingError)) throw thrown;
-      this.end(`the agent sent what is no answer: ${thrown.message}`, "GOSSIPD_ERR_PROTOCOL");
+    } catch (error) {
+      if (!(error instanceof FramingError)) throw error;
+      this.end(`the agent sent what is no answer: ${error.message}`, "GOSSIPD_ERR_PROTOCOL");
     }
-    clearTimeout(this.#stalled);
-    if (this.#reason !== undefined || !(this.#reader.partial || this.#header)) return;
-    this.#stalled = this.endAfter(
+    clearTimeout(this.#stallTimer);
+    if (this.#closeReason !== undefined || !(this.#reader.hasPartialValue || this.#header)) return;
+    this.#stallTimer = this.endAfter(
       this.timeouts.answer,
       "the agent stopped in the middle of an answer",
     );
   }
 
   /** Handles one decoded value: a header, a response body or a stream record. */
-  #take(value: unknown): void {
+  #handleValue(value: unknown): void {
     if (this.#header !== undefined) {
       const { error, seq } = this.#header;
       this.#header = undefined;
       const pending = this.#pending.get(seq);
       if (pending !== undefined) pending.settle(error, value);
-      else this.#followers.get(seq)?.take(value, seq);
+      else this.#subscribers.get(seq)?.onRecord(value, seq);
       return;
     }
     const { error, seq: echoed } = responseHeader.decode(value);
     const seq = Number(echoed);
     const pending = this.#pending.get(seq);
-    if (pending === undefined && !this.#followers.has(seq)) {
+    if (pending === undefined && !this.#subscribers.has(seq)) {
       throw new FramingError(`nothing was asked as ${seq}`);
     }
     // After these errors the agent sends no body and closes the connection.
-    const isRefusal = error === rpcErrors.authRequired || error === rpcErrors.command;
-    if (pending !== undefined && (!pending.hasBody || isRefusal)) pending.settle(error);
+    const isRejection = error === rpcErrors.authRequired || error === rpcErrors.command;
+    if (pending !== undefined && (!pending.hasBody || isRejection)) pending.settle(error);
     else this.#header = { error, seq };
   }
 }
@@ -257,16 +262,16 @@ export class RpcConnection {
 async function dial(host: string, port: number, timeout: Millis): Promise<Socket> {
   const socket = connect({ host, port, ...socketOptions });
   const attempt = `dial tcp ${formatHostPort(host, port)}`;
-  const giveUp = () =>
+  const onTimeout = () =>
     socket.destroy(new OperatorError(`${attempt}: i/o timeout`, { code: "GOSSIPD_ERR_TIMEOUT" }));
-  const timer = setTimeout(giveUp, Math.min(timeout, maxTimerDelay));
+  const timer = setTimeout(onTimeout, Math.min(timeout, maxTimerDelay));
   try {
     await once(socket, "connect");
     return socket;
-  } catch (thrown) {
-    if (thrown instanceof OperatorError) throw thrown;
+  } catch (error) {
+    if (error instanceof OperatorError) throw error;
     // If the host has several addresses, there is one error per address.
-    const first: unknown = thrown instanceof AggregateError ? thrown.errors[0] : thrown;
+    const first: unknown = error instanceof AggregateError ? error.errors[0] : error;
     const code = errnoCode(first);
     if (code === "ENOTFOUND" || code === "EAI_AGAIN") {
       throw new OperatorError(`dial tcp: lookup ${host}: no such host`, {

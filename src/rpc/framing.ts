@@ -18,7 +18,7 @@ export class FramingError extends Error {
 const maxDepth = 16;
 
 /** Largest buffer that a {@link ValueReader} retains while it is empty. */
-const restingBytes = 16 * 1024;
+const idleBufferBytes = 16 * 1024;
 
 /**
  * msgpackr configured for Serf's decoder: no record extension, minimal map headers, and nil for
@@ -43,7 +43,9 @@ export class Packed {
 
   /** Concatenates the encodings of `values`. */
   static of(values: readonly unknown[]): Packed {
-    const parts = values.map((one) => (one instanceof Packed ? one.bytes : codec.pack(one)));
+    const parts = values.map((value) =>
+      value instanceof Packed ? value.bytes : codec.pack(value),
+    );
     return new Packed(Buffer.concat(parts));
   }
 }
@@ -53,19 +55,19 @@ export function packValues(...values: readonly unknown[]): Buffer {
 }
 
 /** Returns the msgpack header for an array of `length` elements. */
-export function arrayHead(values: number): Packed {
-  if (values < 0x10) return new Packed(Buffer.of(0x90 + values));
-  const head = values < 0x1_0000 ? Buffer.alloc(3, 0xdc) : Buffer.alloc(5, 0xdd);
-  head.writeUIntBE(values, 1, head.length - 1);
+export function packArrayHeader(length: number): Packed {
+  if (length < 0x10) return new Packed(Buffer.of(0x90 + length));
+  const head = length < 0x1_0000 ? Buffer.alloc(3, 0xdc) : Buffer.alloc(5, 0xdd);
+  head.writeUIntBE(length, 1, head.length - 1);
   return new Packed(head);
 }
 
 /** Returns the msgpack header for a map of at most 15 entries. */
-export function mapHead(entries: number): Packed {
+export function packMapHeader(entries: number): Packed {
   return new Packed(Buffer.of(0x80 + entries));
 }
 
-export function float64(value: number): Packed {
+export function packFloat64(value: number): Packed {
   const bytes = Buffer.alloc(9, 0xcb);
   bytes.writeDoubleBE(value, 1);
   return new Packed(bytes);
@@ -90,17 +92,17 @@ export class ValueReader {
    * received data.
    */
   #start = 0;
-  #walked = 0;
+  #scanned = 0;
   #end = 0;
   /**
    * Whether the current value is known to end at `#scanned`, which may lie beyond the received
    * data.
    */
-  #delimited = false;
+  #isEndKnown = false;
   /** Number of elements still missing in each open map or array, outermost first. */
-  readonly #open: number[] = [];
+  readonly #openContainers: number[] = [];
   /** Offsets of the type byte, body and end of each non-UTF-8 string, relative to `#start`. */
-  #foreign: { readonly type: number; readonly body: number; readonly end: number }[] = [];
+  #nonUtf8Strings: { readonly type: number; readonly body: number; readonly end: number }[] = [];
 
   /**
    * The reader throws {@link FramingError} as soon as a value is known to exceed `maxValueBytes`.
@@ -111,81 +113,83 @@ export class ValueReader {
   }
 
   /** Whether an incomplete value is buffered. */
-  get partial(): boolean {
+  get hasPartialValue(): boolean {
     return this.#end > this.#start;
   }
 
   /** Appends a copy of `chunk` to the buffer. */
   feed(chunk: Uint8Array): void {
-    this.#makeRoom(chunk.length);
+    this.#ensureCapacity(chunk.length);
     this.#buffer.set(chunk, this.#end);
     this.#end += chunk.length;
   }
 
   /** Returns the next complete value, or undefined if more bytes are needed. */
   next(): { readonly value: unknown } | undefined {
-    while (!this.#delimited && this.#walked < this.#end) {
-      if (!this.#walkToken()) return undefined;
+    while (!this.#isEndKnown && this.#scanned < this.#end) {
+      if (!this.#scanToken()) return undefined;
     }
-    if (!this.#delimited || this.#walked > this.#end) return undefined;
-    const value: unknown = codec.unpack(this.#complete());
-    this.#start = this.#walked;
-    this.#delimited = false;
-    if (!this.partial) this.#rest();
+    if (!this.#isEndKnown || this.#scanned > this.#end) return undefined;
+    const value: unknown = codec.unpack(this.#currentValueBytes());
+    this.#start = this.#scanned;
+    this.#isEndKnown = false;
+    if (!this.hasPartialValue) this.#reset();
     return { value };
   }
 
   /** Returns the bytes of the current value, with non-UTF-8 strings retagged as binary. */
-  #complete(): Buffer {
-    const value = this.#buffer.subarray(this.#start, this.#walked);
-    if (this.#foreign.length === 0) return value;
+  #currentValueBytes(): Buffer {
+    const value = this.#buffer.subarray(this.#start, this.#scanned);
+    if (this.#nonUtf8Strings.length === 0) return value;
     const parts: Buffer[] = [];
-    let taken = 0;
-    for (const { type, body, end } of this.#foreign) {
+    let offset = 0;
+    for (const { type, body, end } of this.#nonUtf8Strings) {
       const head = Buffer.alloc(5, 0xc6);
       head.writeUInt32BE(end - body, 1);
-      parts.push(value.subarray(taken, type), head, value.subarray(body, end));
-      taken = end;
+      parts.push(value.subarray(offset, type), head, value.subarray(body, end));
+      offset = end;
     }
-    this.#foreign = [];
-    return Buffer.concat([...parts, value.subarray(taken)]);
+    this.#nonUtf8Strings = [];
+    return Buffer.concat([...parts, value.subarray(offset)]);
   }
 
-  #rest(): void {
+  #reset(): void {
     this.#start = 0;
-    this.#walked = 0;
+    this.#scanned = 0;
     this.#end = 0;
-    if (this.#buffer.length > restingBytes) this.#buffer = Buffer.alloc(0);
+    if (this.#buffer.length > idleBufferBytes) this.#buffer = Buffer.alloc(0);
   }
 
-  #makeRoom(more: number): void {
-    if (this.#end + more <= this.#buffer.length) return;
-    const kept = this.#end - this.#start;
-    const fits = kept + more <= this.#buffer.length;
+  #ensureCapacity(extraBytes: number): void {
+    if (this.#end + extraBytes <= this.#buffer.length) return;
+    const pendingBytes = this.#end - this.#start;
+    const fits = pendingBytes + extraBytes <= this.#buffer.length;
     const target = fits
       ? this.#buffer
-      : Buffer.allocUnsafeSlow(Math.max(kept + more, restingBytes, 2 * kept));
+      : Buffer.allocUnsafeSlow(
+          Math.max(pendingBytes + extraBytes, idleBufferBytes, 2 * pendingBytes),
+        );
     this.#buffer.copy(target, 0, this.#start, this.#end);
     this.#buffer = target;
-    this.#walked -= this.#start;
+    this.#scanned -= this.#start;
     this.#start = 0;
-    this.#end = kept;
+    this.#end = pendingBytes;
   }
 
   /**
    * Scans one token. Returns false if more bytes are needed to determine its length or to validate
    * a string.
    */
-  #walkToken(): boolean {
-    const type = this.#buffer[this.#walked] as number;
+  #scanToken(): boolean {
+    const type = this.#buffer[this.#scanned] as number;
     // The protocol does not use msgpack extension types.
     if (type === unusedTag || isExtension(type)) {
       throw new FramingError(`a value of type 0x${type.toString(16)} is not allowed`);
     }
     const width = lengthWidth(type);
-    const body = this.#walked + 1 + width;
+    const body = this.#scanned + 1 + width;
     if (body > this.#end) return false;
-    const length = width === 0 ? 0 : this.#buffer.readUIntBE(this.#walked + 1, width);
+    const length = width === 0 ? 0 : this.#buffer.readUIntBE(this.#scanned + 1, width);
     const values = nestedValueCount(type, length);
     const end = body + bodyBytes(type, length);
     if (end + values - this.#start > this.#maxValueBytes) {
@@ -193,28 +197,32 @@ export class ValueReader {
     }
     if (isString(type)) {
       if (end > this.#end) return false;
-      if (!isUtf8(this.#buffer.subarray(body, end))) this.#noteForeign(body, end);
+      if (!isUtf8(this.#buffer.subarray(body, end))) this.#recordNonUtf8String(body, end);
     }
-    this.#walked = end;
-    this.#count(values);
+    this.#scanned = end;
+    this.#trackNesting(values);
     return true;
   }
 
-  #noteForeign(body: number, end: number): void {
+  #recordNonUtf8String(body: number, end: number): void {
     const start = this.#start;
-    this.#foreign.push({ type: this.#walked - start, body: body - start, end: end - start });
+    this.#nonUtf8Strings.push({
+      type: this.#scanned - start,
+      body: body - start,
+      end: end - start,
+    });
   }
 
   /**
    * Updates the stack of open containers after a token with `values` child elements (0 for a
    * scalar).
    */
-  #count(values: number): void {
-    const open = this.#open;
+  #trackNesting(values: number): void {
+    const open = this.#openContainers;
     if (open.length > 0) open[open.length - 1] = (open.at(-1) as number) - 1;
     if (values > 0) open.push(values);
     if (open.length > maxDepth) throw new FramingError("a value is nested too deeply");
     while (open.at(-1) === 0) open.pop();
-    this.#delimited = open.length === 0;
+    this.#isEndKnown = open.length === 0;
   }
 }

@@ -8,7 +8,7 @@ export interface RpcHost {
   readonly log: Log;
   readonly limits: RpcLimits;
   /** Validates an auth token. Undefined if no authentication is required. */
-  readonly isToken: ((text: string) => boolean) | undefined;
+  readonly verifyToken: ((text: string) => boolean) | undefined;
   readonly counters: RpcCounters;
   /**
    * Called when the agent should exit: the response to a client's `leave` has been flushed, or

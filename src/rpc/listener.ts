@@ -12,9 +12,12 @@ type ServerAddress = { readonly host: string; readonly port: number } | { readon
  * Starts listening and resolves with the bound port, or 0 for a Unix socket. Throws `OperatorError`
  * on failure.
  */
-export async function bind(server: Server, at: ServerAddress): Promise<number> {
-  await once(server.listen(at), "listening").catch((cause: unknown) => {
-    const name = "path" in at ? `unix ${at.path}` : `tcp ${formatHostPort(at.host, at.port)}`;
+export async function bind(server: Server, address: ServerAddress): Promise<number> {
+  await once(server.listen(address), "listening").catch((cause: unknown) => {
+    const name =
+      "path" in address
+        ? `unix ${address.path}`
+        : `tcp ${formatHostPort(address.host, address.port)}`;
     throw new OperatorError(`listen ${name}: bind: ${formatSystemError(cause)}`, {
       cause,
       code: listenErrorCode(cause),
@@ -32,9 +35,9 @@ export function clientIp({ remoteAddress = "" }: Socket): string {
  * Returns a constant-time token verifier, or undefined if `token` is empty. It compares SHA-256
  * digests so that timing reveals nothing about the token.
  */
-export function tokenCheck(token: string): ((text: string) => boolean) | undefined {
+export function createTokenVerifier(token: string): ((text: string) => boolean) | undefined {
   if (token === "") return undefined;
   const digest = (text: string): Buffer => createHash("sha256").update(text).digest();
-  const right = digest(token);
-  return (text) => timingSafeEqual(digest(text), right);
+  const expectedDigest = digest(token);
+  return (text) => timingSafeEqual(digest(text), expectedDigest);
 }

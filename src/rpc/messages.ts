@@ -2,41 +2,48 @@ import { weakMemoize } from "../base/collections.js";
 import { OperatorError } from "../base/errors.js";
 import { type Member, memberStatuses } from "../base/member.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
-import type { QueryRecord, RpcCoordinate, RpcEvent, RpcQuestion, Stats } from "./api.js";
+import type { QueryRecord, RpcCoordinate, RpcEvent, RpcQueryParams, Stats } from "./api.js";
 import {
   asMap,
-  bytes,
+  booleanCodec,
+  bytesCodec,
   type Codec,
-  counts,
-  expected,
-  flag,
-  integer,
+  countMapCodec,
+  integerCodec,
   listOf,
   mapOf,
-  named,
-  only,
-  pairs,
   type Sequence,
-  sequence,
+  sequenceCodec,
+  singleField,
+  stringCodec,
+  stringListCodec,
+  stringMapCodec,
   struct,
-  text,
-  texts,
+  throwExpected,
+  withWireName,
 } from "./codecs.js";
-import { arrayHead, FramingError, float64, mapHead, Packed, packValues } from "./framing.js";
+import {
+  FramingError,
+  Packed,
+  packArrayHeader,
+  packFloat64,
+  packMapHeader,
+  packValues,
+} from "./framing.js";
 
 /** The only existing version of the RPC protocol. */
 export const rpcVersion = 1;
 
 /** Maximum query timeout, about 104 days. Longer durations are not safe integers in nanoseconds. */
-export const longestQuery: Millis = Math.floor(Number.MAX_SAFE_INTEGER / nanosPerMilli);
+export const maxQueryTimeout: Millis = Math.floor(Number.MAX_SAFE_INTEGER / nanosPerMilli);
 
 /** Maximum relay factor of a query. The wire field is one byte. */
-export const maxRelays = 255;
+export const maxRelayFactor = 255;
 
 /** Throws an `OperatorError` with Serf's message if the relay factor is out of range. */
 export function checkRelayFactor(factor: number): void {
-  if (factor >= 0 && factor <= maxRelays) return;
-  throw new OperatorError(`Relay factor must be between 0 and ${maxRelays}`);
+  if (factor >= 0 && factor <= maxRelayFactor) return;
+  throw new OperatorError(`Relay factor must be between 0 and ${maxRelayFactor}`);
 }
 
 /** Socket options for both client and server. TCP keepalive starts after 30 s without traffic. */
@@ -55,8 +62,8 @@ export const rpcErrors = {
   query: "No pending queries matching ID",
 } as const;
 
-export const requestHeader = struct({ command: text, seq: sequence });
-export const responseHeader = struct({ error: text, seq: sequence });
+export const requestHeader = struct({ command: stringCodec, seq: sequenceCodec });
+export const responseHeader = struct({ error: stringCodec, seq: sequenceCodec });
 
 /**
  * Encodes a response or stream record, with a header that carries the request's sequence number.
@@ -70,20 +77,20 @@ export function packMessage(header: unknown, body: unknown): Uint8Array {
 }
 
 /** Codec for a message that has a header but no body. */
-export const none: Codec<undefined> = { encode: () => undefined, decode: () => undefined };
+export const noBody: Codec<undefined> = { encode: () => undefined, decode: () => undefined };
 
 const flatMember = struct({
-  addr: bytes,
-  delegateCur: integer,
-  delegateMax: integer,
-  delegateMin: integer,
-  name: text,
-  port: integer,
-  protocolCur: integer,
-  protocolMax: integer,
-  protocolMin: integer,
-  status: text,
-  tags: pairs,
+  addr: bytesCodec,
+  delegateCur: integerCodec,
+  delegateMax: integerCodec,
+  delegateMin: integerCodec,
+  name: stringCodec,
+  port: integerCodec,
+  protocolCur: integerCodec,
+  protocolMax: integerCodec,
+  protocolMin: integerCodec,
+  status: stringCodec,
+  tags: stringMapCodec,
 });
 
 const member: Codec<Member> = {
@@ -105,7 +112,7 @@ const member: Codec<Member> = {
       name: flat.name,
       address: { ip: flat.addr, port: flat.port },
       tags: flat.tags,
-      status: memberStatuses.find((one) => one === flat.status) ?? "none",
+      status: memberStatuses.find((status) => status === flat.status) ?? "none",
       protocol: { min: flat.protocolMin, max: flat.protocolMax, current: flat.protocolCur },
       delegate: { min: flat.delegateMin, max: flat.delegateMax, current: flat.delegateCur },
     };
@@ -113,24 +120,24 @@ const member: Codec<Member> = {
 };
 
 /** Memoised per member, because clients list members more often than members change. */
-const packMember = weakMemoize((one: Member) => Packed.of([member.encode(one)]));
+const packMember = weakMemoize((entry: Member) => Packed.of([member.encode(entry)]));
 
 /**
  * As in Serf, an empty list is never encoded as nil, because clients in other languages iterate it
  * without a check.
  */
 const members: Codec<readonly Member[]> = {
-  ...only("Members", listOf(member)),
-  encode: (all) =>
-    Packed.of([mapHead(1), "Members", arrayHead(all.length), ...all.map(packMember)]),
+  ...singleField("Members", listOf(member)),
+  encode: (list) =>
+    Packed.of([packMapHeader(1), "Members", packArrayHeader(list.length), ...list.map(packMember)]),
 };
 
-const sections = mapOf(pairs);
+const sections = mapOf(stringMapCodec);
 
 const stats: Codec<Stats> = {
   encode: sections.encode,
   decode: (value = new Map()) =>
-    value instanceof Map ? sections.decode(value, "section") : expected("a map of sections"),
+    value instanceof Map ? sections.decode(value, "section") : throwExpected("a map of sections"),
 };
 
 /**
@@ -138,25 +145,25 @@ const stats: Codec<Stats> = {
  * whole numbers as integers.
  */
 const coordinate: Codec<RpcCoordinate | undefined> = {
-  encode(known) {
-    const { adjustment = 0, error = 0, height = 0, vec } = known ?? {};
+  encode(coord) {
+    const { adjustment = 0, error = 0, height = 0, vec } = coord ?? {};
     const fields = {
-      Adjustment: float64(adjustment),
-      Error: float64(error),
-      Height: float64(height),
-      Vec: vec && Packed.of([arrayHead(vec.length), ...vec.map(float64)]),
+      Adjustment: packFloat64(adjustment),
+      Error: packFloat64(error),
+      Height: packFloat64(height),
+      Vec: vec && Packed.of([packArrayHeader(vec.length), ...vec.map(packFloat64)]),
     };
-    const point = Packed.of([mapHead(4), ...Object.entries(fields).flat()]);
-    return Packed.of([mapHead(2), "Coord", point, "Ok", known !== undefined]);
+    const point = Packed.of([packMapHeader(4), ...Object.entries(fields).flat()]);
+    return Packed.of([packMapHeader(2), "Coord", point, "Ok", coord !== undefined]);
   },
   decode(value) {
-    if (!only("Ok", flag).decode(value)) return undefined;
+    if (!singleField("Ok", booleanCodec).decode(value)) return undefined;
     const point = asMap(value).get("Coord");
-    if (!(point instanceof Map)) expected("a map", "Coord");
+    if (!(point instanceof Map)) throwExpected("a map", "Coord");
     const vec: unknown = point.get("Vec");
-    if (!Array.isArray(vec)) expected("a list", "Vec");
-    const float = (field: string, found: unknown = point.get(field)): number =>
-      typeof found === "number" ? found : expected("a number", field);
+    if (!Array.isArray(vec)) throwExpected("a list", "Vec");
+    const float = (field: string, raw: unknown = point.get(field)): number =>
+      typeof raw === "number" ? raw : throwExpected("a number", field);
     return {
       adjustment: float("Adjustment"),
       error: float("Error"),
@@ -170,67 +177,88 @@ const coordinate: Codec<RpcCoordinate | undefined> = {
  * Serf ends a query with a negative timeout immediately, so such timeouts are clamped to this
  * minimum.
  */
-const shortestQuery: Millis = 1;
+const minQueryTimeout: Millis = 1;
 
-const question = struct<RpcQuestion>({
-  filterNodes: texts,
-  filterTags: pairs,
-  name: text,
-  payload: bytes,
-  relayFactor: integer,
-  requestAck: flag,
+const queryParams = struct<RpcQueryParams>({
+  filterNodes: stringListCodec,
+  filterTags: stringMapCodec,
+  name: stringCodec,
+  payload: bytesCodec,
+  relayFactor: integerCodec,
+  requestAck: booleanCodec,
   timeout: {
-    encode: (millis = 0) => integer.encode(Math.round(millis * nanosPerMilli)),
+    encode: (millis = 0) => integerCodec.encode(Math.round(millis * nanosPerMilli)),
     decode(value, field) {
-      const millis = integer.decode(value, field) / nanosPerMilli;
-      return millis === 0 ? undefined : Math.min(Math.max(millis, shortestQuery), longestQuery);
+      const millis = integerCodec.decode(value, field) / nanosPerMilli;
+      return millis === 0
+        ? undefined
+        : Math.min(Math.max(millis, minQueryTimeout), maxQueryTimeout);
     },
   },
 });
 
-const keyOutcome = {
-  messages: pairs,
-  numErrors: named("NumErr", integer),
-  numNodes: integer,
-  numResponses: named("NumResp", integer),
+const keyResponseFields = {
+  messages: stringMapCodec,
+  numErrors: withWireName("NumErr", integerCodec),
+  numNodes: integerCodec,
+  numResponses: withWireName("NumResp", integerCodec),
 };
-const noKeys: typeof counts = { encode: () => null, decode: () => new Map() };
+const noKeys: typeof countMapCodec = { encode: () => null, decode: () => new Map() };
 const keyChange = {
-  request: only("Key", text),
-  response: struct({ keys: noKeys, ...keyOutcome }),
+  request: singleField("Key", stringCodec),
+  response: struct({ keys: noKeys, ...keyResponseFields }),
   explains: true,
 };
 
-const table = {
+const commandCodecs = {
   // A gossipd extension; Serf responds with "Unsupported command". Both bodies are JSON (see
   // observe/topics.ts).
-  ask: { request: struct({ body: text, topic: text }), response: only("Body", text) },
-  auth: { request: only("AuthKey", text), response: none },
-  event: { request: struct({ coalesce: flag, name: text, payload: bytes }), response: none },
-  "force-leave": { request: struct({ node: text, prune: flag }), response: none },
-  "get-coordinate": { request: only("Node", text), response: coordinate },
-  handshake: { request: only("Version", integer), response: none },
+  ask: {
+    request: struct({ body: stringCodec, topic: stringCodec }),
+    response: singleField("Body", stringCodec),
+  },
+  auth: { request: singleField("AuthKey", stringCodec), response: noBody },
+  event: {
+    request: struct({ coalesce: booleanCodec, name: stringCodec, payload: bytesCodec }),
+    response: noBody,
+  },
+  "force-leave": { request: struct({ node: stringCodec, prune: booleanCodec }), response: noBody },
+  "get-coordinate": { request: singleField("Node", stringCodec), response: coordinate },
+  handshake: { request: singleField("Version", integerCodec), response: noBody },
   "install-key": keyChange,
-  join: { request: struct({ existing: texts, replay: flag }), response: only("Num", integer) },
-  leave: { request: none, response: none },
-  "list-keys": { request: none, response: struct({ keys: counts, ...keyOutcome }), explains: true },
-  members: { request: none, response: members },
+  join: {
+    request: struct({ existing: stringListCodec, replay: booleanCodec }),
+    response: singleField("Num", integerCodec),
+  },
+  leave: { request: noBody, response: noBody },
+  "list-keys": {
+    request: noBody,
+    response: struct({ keys: countMapCodec, ...keyResponseFields }),
+    explains: true,
+  },
+  members: { request: noBody, response: members },
   "members-filtered": {
-    request: struct({ name: text, status: text, tags: pairs }),
+    request: struct({ name: stringCodec, status: stringCodec, tags: stringMapCodec }),
     response: members,
   },
-  monitor: { request: only("LogLevel", text), response: none },
-  query: { request: question, response: none },
+  monitor: { request: singleField("LogLevel", stringCodec), response: noBody },
+  query: { request: queryParams, response: noBody },
   "remove-key": keyChange,
-  respond: { request: struct({ id: named("ID", integer), payload: bytes }), response: none },
-  stats: { request: none, response: stats },
-  stop: { request: only("Stop", sequence), response: none },
-  stream: { request: only("Type", text), response: none },
-  tags: { request: struct({ deleteTags: texts, tags: pairs }), response: none },
+  respond: {
+    request: struct({ id: withWireName("ID", integerCodec), payload: bytesCodec }),
+    response: noBody,
+  },
+  stats: { request: noBody, response: stats },
+  stop: { request: singleField("Stop", sequenceCodec), response: noBody },
+  stream: { request: singleField("Type", stringCodec), response: noBody },
+  tags: {
+    request: struct({ deleteTags: stringListCodec, tags: stringMapCodec }),
+    response: noBody,
+  },
   "use-key": keyChange,
 };
 
-type Bodies = typeof table;
+type Bodies = typeof commandCodecs;
 export type RpcCommand = keyof Bodies;
 export type RequestBody<C extends RpcCommand> = ReturnType<Bodies[C]["request"]["decode"]>;
 export type ResponseBody<C extends RpcCommand> = ReturnType<Bodies[C]["response"]["decode"]>;
@@ -244,18 +272,30 @@ export const commands: {
     /** Whether the body of an error response carries details. */
     readonly explains?: boolean;
   };
-} = table;
+} = commandCodecs;
 
 export function isCommandName(name: string): name is RpcCommand {
   return Object.hasOwn(commands, name);
 }
 
-export const logRecord = only("Log", text);
+export const logRecord = singleField("Log", stringCodec);
 
-const broadcast = { ltime: named("LTime", integer), name: text, payload: bytes };
-const memberEvent = struct({ event: text, members: listOf(member) });
-const userEvent = struct({ coalesce: flag, kind: named("Event", text), ...broadcast });
-const queryEvent = struct({ kind: named("Event", text), id: named("ID", integer), ...broadcast });
+const broadcast = {
+  ltime: withWireName("LTime", integerCodec),
+  name: stringCodec,
+  payload: bytesCodec,
+};
+const memberEvent = struct({ event: stringCodec, members: listOf(member) });
+const userEvent = struct({
+  coalesce: booleanCodec,
+  kind: withWireName("Event", stringCodec),
+  ...broadcast,
+});
+const queryEvent = struct({
+  kind: withWireName("Event", stringCodec),
+  id: withWireName("ID", integerCodec),
+  ...broadcast,
+});
 
 export const eventRecord: Codec<RpcEvent> = {
   encode(event) {
@@ -270,13 +310,17 @@ export const eventRecord: Codec<RpcEvent> = {
   },
 };
 
-const answer = struct({ from: text, payload: bytes, kind: named("Type", text) });
+const replyRecord = struct({
+  from: stringCodec,
+  payload: bytesCodec,
+  kind: withWireName("Type", stringCodec),
+});
 const noPayload = new Uint8Array(0);
 
 export const queryRecord: Codec<QueryRecord> = {
-  encode: (record) => answer.encode({ from: "", payload: noPayload, ...record }),
+  encode: (record) => replyRecord.encode({ from: "", payload: noPayload, ...record }),
   decode(value) {
-    const { from, kind, payload } = answer.decode(value);
+    const { from, kind, payload } = replyRecord.decode(value);
     if (kind === "done") return { kind };
     if (kind === "ack") return { kind, from };
     if (kind === "response") return { kind, from, payload };

@@ -2,7 +2,7 @@ import type { Socket } from "node:net";
 import type { Millis } from "../base/units.js";
 
 /** Lazily encodes a record. Called only when the socket can accept it. */
-export type Encode = () => Uint8Array;
+export type RecordEncoder = () => Uint8Array;
 
 /**
  * The non-blocking write side of an RPC connection.
@@ -11,25 +11,25 @@ export type Encode = () => Uint8Array;
  * request until the socket has drained. Subscription records arrive at any time, so each {@link
  * RecordQueue} buffers a bounded number while the socket is full and drops the rest.
  */
-export class Outlet {
+export class ResponseWriter {
   readonly #socket: Socket;
   /** The open subscription queues. */
-  readonly feeds = new Set<OutletFeed>();
+  readonly queues = new Set<RecordQueue>();
   /** Whether the socket is corked until the end of the current tick. */
-  #holds = false;
+  #isCorked = false;
   /**
    * Resolves the pending {@link ready} call. There is at most one, because a session serves
    * requests sequentially.
    */
-  #wake: () => void = () => {};
+  #resolveReady: () => void = () => {};
 
   constructor(socket: Socket) {
     this.#socket = socket;
     socket.on("drain", () => {
-      this.#wake();
+      this.#resolveReady();
       this.pump();
     });
-    socket.on("close", () => this.#wake());
+    socket.on("close", () => this.#resolveReady());
   }
 
   send(bytes: Uint8Array): void {
@@ -40,15 +40,15 @@ export class Outlet {
   async ready(): Promise<void> {
     if (!this.#socket.writableNeedDrain || this.#socket.destroyed) return;
     await new Promise<void>((resolve) => {
-      this.#wake = resolve;
+      this.#resolveReady = resolve;
     });
   }
 
   /** Resolves when all written data has been flushed to the kernel, or after `timeout`. */
-  async flushed(limit: Millis): Promise<void> {
+  async flushed(timeout: Millis): Promise<void> {
     if (!this.#socket.writable) return;
     await new Promise<void>((resolve) => {
-      const timer = setTimeout(resolve, limit);
+      const timer = setTimeout(resolve, timeout);
       this.#socket.write("", () => {
         clearTimeout(timer);
         resolve();
@@ -58,13 +58,13 @@ export class Outlet {
 
   /** Writes queued records round-robin until the socket is full. */
   pump(): void {
-    this.#hold();
+    this.#corkUntilNextTick();
     let wrote = true;
     while (wrote) {
       wrote = false;
-      for (const feed of this.feeds) {
+      for (const queue of this.queues) {
         if (this.#socket.writableNeedDrain || !this.#socket.writable) break;
-        const encode = feed.take();
+        const encode = queue.dequeue();
         if (encode === undefined) continue;
         this.#write(encode());
         wrote = true;
@@ -76,12 +76,12 @@ export class Outlet {
    * Batches writes, because gossip delivers records in bursts and a system call costs more than a
    * record.
    */
-  #hold(): void {
-    if (this.#holds) return;
-    this.#holds = true;
+  #corkUntilNextTick(): void {
+    if (this.#isCorked) return;
+    this.#isCorked = true;
     this.#socket.cork();
     process.nextTick(() => {
-      this.#holds = false;
+      this.#isCorked = false;
       this.#socket.uncork();
     });
   }
@@ -98,23 +98,27 @@ export class Outlet {
 }
 
 /** A bounded queue of one subscription's records that wait to be written. */
-export class OutletFeed {
-  readonly #outlet: Outlet;
+export class RecordQueue {
+  readonly #writer: ResponseWriter;
   /**
    * Holds at most `capacity` records plus a final one. Records pushed while it is full are dropped.
    */
-  readonly #waiting: Encode[] = [];
+  readonly #records: RecordEncoder[] = [];
   readonly #capacity: number;
-  readonly #onDropped: (count: number, over: boolean) => void;
+  readonly #onDropped: (count: number, caughtUp: boolean) => void;
   #dropped = 0;
-  #concluded = false;
+  #isEnded = false;
 
   /**
    * `onDropped` is called when the queue starts dropping records, and again with the total and
    * `caughtUp` set once the client has caught up.
    */
-  constructor(outlet: Outlet, capacity: number, onDropped: (count: number, over: boolean) => void) {
-    this.#outlet = outlet;
+  constructor(
+    writer: ResponseWriter,
+    capacity: number,
+    onDropped: (count: number, caughtUp: boolean) => void,
+  ) {
+    this.#writer = writer;
     this.#capacity = capacity;
     this.#onDropped = onDropped;
   }
@@ -124,45 +128,45 @@ export class OutletFeed {
    * sending the response.
    */
   open(): void {
-    this.#outlet.feeds.add(this);
-    this.#outlet.pump();
+    this.#writer.queues.add(this);
+    this.#writer.pump();
   }
 
   close(): void {
-    this.#concluded = true;
-    this.#outlet.feeds.delete(this);
-    this.#waiting.length = 0;
-    this.#concludeDrops();
+    this.#isEnded = true;
+    this.#writer.queues.delete(this);
+    this.#records.length = 0;
+    this.#reportDrops();
   }
 
-  push(encode: Encode): void {
-    if (this.#concluded) return;
-    if (this.#waiting.length >= this.#capacity) {
+  push(encode: RecordEncoder): void {
+    if (this.#isEnded) return;
+    if (this.#records.length >= this.#capacity) {
       this.#dropped += 1;
       if (this.#dropped === 1) this.#onDropped(1, false);
       return;
     }
-    this.#waiting.push(encode);
-    this.#outlet.pump();
+    this.#records.push(encode);
+    this.#writer.pump();
   }
 
   /** Enqueues a final record regardless of capacity, and ignores all later ones. */
-  conclude(encode: Encode): void {
-    if (this.#concluded) return;
-    this.#concluded = true;
-    this.#waiting.push(encode);
-    this.#outlet.pump();
+  end(encode: RecordEncoder): void {
+    if (this.#isEnded) return;
+    this.#isEnded = true;
+    this.#records.push(encode);
+    this.#writer.pump();
   }
 
-  take(): Encode | undefined {
-    const encode = this.#waiting.shift();
-    if (this.#waiting.length > 0) return encode;
-    if (encode !== undefined) this.#concludeDrops();
-    if (this.#concluded) this.#outlet.feeds.delete(this);
+  dequeue(): RecordEncoder | undefined {
+    const encode = this.#records.shift();
+    if (this.#records.length > 0) return encode;
+    if (encode !== undefined) this.#reportDrops();
+    if (this.#isEnded) this.#writer.queues.delete(this);
     return encode;
   }
 
-  #concludeDrops(): void {
+  #reportDrops(): void {
     const count = this.#dropped;
     this.#dropped = 0;
     if (count > 0) this.#onDropped(count, true);

@@ -5,7 +5,7 @@ import { ConnectionLimiter } from "../base/places.js";
 import type { Millis } from "../base/units.js";
 import type { RpcApi } from "./api.js";
 import { type RpcCounters, type RpcHost, type RpcLimits, rpcLimits } from "./host.js";
-import { bind, clientIp, tokenCheck } from "./listener.js";
+import { bind, clientIp, createTokenVerifier } from "./listener.js";
 import { socketOptions } from "./messages.js";
 import { Session } from "./session.js";
 
@@ -13,8 +13,8 @@ import { Session } from "./session.js";
  * Token bucket for logging accepted clients at info level: a burst of this many, then one per
  * interval. The rest are logged at debug.
  */
-const maxLogCredit = 20;
-const logInterval: Millis = 60_000;
+const logBurst = 20;
+const logRefillInterval: Millis = 60_000;
 
 export interface RpcServerOptions extends Pick<RpcHost, "log" | "onLeft"> {
   /** The token that clients must send. An empty string disables authentication. */
@@ -33,26 +33,26 @@ export class RpcServer {
    * Evicts clients that have not completed the handshake and authentication when the limit is
    * reached.
    */
-  readonly #places: ConnectionLimiter<Socket>;
+  readonly #limiter: ConnectionLimiter<Socket>;
   /** Remaining tokens for info-level logging, at most {@link logBurst}. */
-  #logCredit = maxLogCredit;
-  #loggedAt = 0;
+  #logTokens = logBurst;
+  #lastRefillAt = 0;
 
   constructor(api: RpcApi, options: RpcServerOptions) {
     const { authKey, log, onLeft } = options;
     const limits = { ...rpcLimits, ...options.limits };
-    const isToken = tokenCheck(authKey);
-    this.#host = { api, log, limits, isToken, onLeft, counters: this.counters };
+    const verifyToken = createTokenVerifier(authKey);
+    this.#host = { api, log, limits, verifyToken, onLeft, counters: this.counters };
     // A client may half-close right after its request, as node-serf's `leave` does, and still
     // expect the response.
     this.#server = createServer({ allowHalfOpen: true, ...socketOptions });
-    this.#places = new ConnectionLimiter({
+    this.#limiter = new ConnectionLimiter({
       limit: limits.connections,
       canEvict: (socket) => this.#sessions.get(socket)?.isAdmitted !== true,
       evict: (socket) => socket.destroy(),
       onFull: () => {
-        const facts = { connections: limits.connections };
-        log.warn(facts, "too many rpc clients, refusing further ones");
+        const fields = { connections: limits.connections };
+        log.warn(fields, "too many rpc clients, refusing further ones");
       },
     });
     this.#server.on("connection", (socket) => this.#accept(socket));
@@ -85,7 +85,7 @@ export class RpcServer {
   }
 
   #accept(socket: Socket): void {
-    if (!this.#places.admit(socket)) {
+    if (!this.#limiter.admit(socket)) {
       this.counters.refused += 1;
       socket.on("error", () => {});
       socket.destroy();
@@ -98,7 +98,7 @@ export class RpcServer {
     this.#sessions.set(socket, session);
     socket.on("close", () => {
       this.#sessions.delete(socket);
-      this.#places.release(socket);
+      this.#limiter.release(socket);
     });
     void session.run();
   }
@@ -106,11 +106,11 @@ export class RpcServer {
   /** Logs an accepted client, rate-limited because health checks connect every few seconds. */
   #logClient(client: string): void {
     const now = performance.now();
-    const regained = (now - this.#loggedAt) / logInterval;
-    this.#logCredit = Math.min(this.#logCredit + regained, maxLogCredit);
-    this.#loggedAt = now;
-    const hasCredit = this.#logCredit >= 1;
-    if (hasCredit) this.#logCredit -= 1;
-    this.#host.log[hasCredit ? "info" : "debug"]({}, `Accepted client: ${client}`);
+    const refill = (now - this.#lastRefillAt) / logRefillInterval;
+    this.#logTokens = Math.min(this.#logTokens + refill, logBurst);
+    this.#lastRefillAt = now;
+    const hasToken = this.#logTokens >= 1;
+    if (hasToken) this.#logTokens -= 1;
+    this.#host.log[hasToken ? "info" : "debug"]({}, `Accepted client: ${client}`);
   }
 }

@@ -8,7 +8,7 @@ import type { RpcHost } from "./host.js";
 import {
   commands,
   isCommandName,
-  none,
+  noBody,
   packResponse,
   type RequestBody,
   type ResponseBody,
@@ -17,10 +17,10 @@ import {
   rpcErrors,
   rpcVersion,
 } from "./messages.js";
-import { Outlet, type OutletFeed } from "./outlet.js";
+import { type RecordQueue, ResponseWriter } from "./outlet.js";
 import { Subscriptions } from "./subscriptions.js";
 
-interface ActionResult<Body> {
+interface CommandResult<Body> {
   readonly error?: string | undefined;
   readonly body?: Body;
   /** Called after the response has been written. */
@@ -28,11 +28,11 @@ interface ActionResult<Body> {
 }
 
 /** The handler for each RPC command. The message of a thrown error becomes the response's error. */
-type Actions = {
+type CommandHandlers = {
   readonly [C in RpcCommand]: (
     body: RequestBody<C>,
     seq: Sequence,
-  ) => Promise<ActionResult<ResponseBody<C>>> | Promise<void>;
+  ) => Promise<CommandResult<ResponseBody<C>>> | Promise<void>;
 };
 
 /**
@@ -43,10 +43,10 @@ export class Session {
   readonly #host: RpcHost;
   readonly #client: string;
   readonly #reader: ValueReader;
-  readonly #outlet: Outlet;
+  readonly #writer: ResponseWriter;
   readonly #subscriptions: Subscriptions;
-  readonly #actions: Actions;
-  #shookHands = false;
+  readonly #handlers: CommandHandlers;
+  #handshakeDone = false;
   #authenticated: boolean;
   /** A request header whose body has not arrived yet. */
   #header: { readonly command: RpcCommand; readonly seq: Sequence } | undefined;
@@ -57,11 +57,11 @@ export class Session {
     this.#socket = socket;
     this.#client = client;
     this.#host = host;
-    this.#authenticated = host.isToken === undefined;
+    this.#authenticated = host.verifyToken === undefined;
     this.#reader = new ValueReader(host.limits.requestBytes);
-    this.#outlet = new Outlet(socket);
-    this.#subscriptions = new Subscriptions(this.#outlet, client, host);
-    this.#actions = this.#actionsOf(host);
+    this.#writer = new ResponseWriter(socket);
+    this.#subscriptions = new Subscriptions(this.#writer, client, host);
+    this.#handlers = this.#createHandlers(host);
     // A socket error is always followed by `close`, which does the cleanup.
     socket.on("error", () => {});
     socket.on("close", () => this.#subscriptions.close());
@@ -69,15 +69,15 @@ export class Session {
 
   /** Serves the client until it disconnects or violates the protocol. */
   async run(): Promise<void> {
-    this.#expect();
+    this.#startDeadline();
     try {
       await this.#read();
-    } catch (thrown) {
-      if (thrown instanceof FramingError) {
-        const facts = { client: this.#client, reason: thrown.message };
-        this.#host.log.warn(facts, "malformed rpc request, closing the connection");
+    } catch (error) {
+      if (error instanceof FramingError) {
+        const fields = { client: this.#client, reason: error.message };
+        this.#host.log.warn(fields, "malformed rpc request, closing the connection");
       } else if (!this.#socket.destroyed) {
-        throw thrown;
+        throw error;
       }
     }
     this.finish();
@@ -101,27 +101,27 @@ export class Session {
     for await (const chunk of this.#socket.iterator({ destroyOnReturn: false })) {
       this.#reader.feed(chunk as Buffer);
       for (let item = this.#reader.next(); item !== undefined; item = this.#reader.next()) {
-        if (!(await this.#take(item.value))) return;
+        if (!(await this.#handleValue(item.value))) return;
       }
-      if (this.#reader.partial || this.#header !== undefined) this.#expect();
+      if (this.#reader.hasPartialValue || this.#header !== undefined) this.#startDeadline();
     }
   }
 
-  #expect(): void {
+  #startDeadline(): void {
     this.#deadline ??= setTimeout(() => {
-      const facts = { client: this.#client, limit: this.#host.limits.requestTimeout };
-      this.#host.log.warn(facts, "rpc request not complete in time, closing the connection");
+      const fields = { client: this.#client, limit: this.#host.limits.requestTimeout };
+      this.#host.log.warn(fields, "rpc request not complete in time, closing the connection");
       this.#socket.destroy();
     }, this.#host.limits.requestTimeout);
   }
 
-  #relent(): void {
+  #clearDeadline(): void {
     clearTimeout(this.#deadline);
     this.#deadline = undefined;
   }
 
   /** Handles a request header or body. Returns false if the connection must be closed. */
-  async #take(value: unknown): Promise<boolean> {
+  async #handleValue(value: unknown): Promise<boolean> {
     if (this.#socket.destroyed) return false;
     if (this.#header !== undefined) {
       const { command, seq } = this.#header;
@@ -129,33 +129,33 @@ export class Session {
       return this.#serve(command, seq, value);
     }
     const { command, seq } = requestHeader.decode(value);
-    if (!this.#shookHands && command !== "handshake") {
-      this.#outlet.send(packResponse(seq, rpcErrors.handshakeRequired));
+    if (!this.#handshakeDone && command !== "handshake") {
+      this.#writer.send(packResponse(seq, rpcErrors.handshakeRequired));
       return false;
     }
     if (!isCommandName(command)) {
-      if (!this.#authenticated && command !== "") return await this.#turnDown(seq);
-      this.#outlet.send(packResponse(seq, rpcErrors.command));
+      if (!this.#authenticated && command !== "") return await this.#rejectUnauthenticated(seq);
+      this.#writer.send(packResponse(seq, rpcErrors.command));
       return false;
     }
-    if (commands[command].request === none) return this.#serve(command, seq, undefined);
+    if (commands[command].request === noBody) return this.#serve(command, seq, undefined);
     this.#header = { command, seq };
     return true;
   }
 
   async #serve(command: RpcCommand, seq: Sequence, value: unknown): Promise<boolean> {
-    if (this.isAdmitted) this.#relent();
+    if (this.isAdmitted) this.#clearDeadline();
     if (!this.#authenticated && command !== "handshake" && command !== "auth") {
       // Serf leaves the body in the stream and misreads it as the next header. We consume it
       // instead.
-      return await this.#turnDown(seq);
+      return await this.#rejectUnauthenticated(seq);
     }
     this.#host.counters.requests += 1;
-    const { error = "", body, after } = await this.#attempt(command, seq, value);
-    this.#outlet.send(packResponse(seq, error, body));
+    const { error = "", body, after } = await this.#runHandler(command, seq, value);
+    this.#writer.send(packResponse(seq, error, body));
     after?.();
-    if (this.isAdmitted) this.#relent();
-    await this.#outlet.ready();
+    if (this.isAdmitted) this.#clearDeadline();
+    await this.#writer.ready();
     return true;
   }
 
@@ -164,12 +164,12 @@ export class Session {
    * not extend the deadline, so unauthenticated clients cannot hold all connections.
    */
   get isAdmitted(): boolean {
-    return this.#shookHands && this.#authenticated;
+    return this.#handshakeDone && this.#authenticated;
   }
 
-  async #turnDown(seq: Sequence): Promise<boolean> {
-    this.#outlet.send(packResponse(seq, rpcErrors.authRequired));
-    await this.#outlet.ready();
+  async #rejectUnauthenticated(seq: Sequence): Promise<boolean> {
+    this.#writer.send(packResponse(seq, rpcErrors.authRequired));
+    await this.#writer.ready();
     return true;
   }
 
@@ -177,52 +177,53 @@ export class Session {
    * Runs a command and returns its result with the body encoded. Throws `FramingError` if `value`
    * is not a valid request body.
    */
-  async #attempt<C extends RpcCommand>(
+  async #runHandler<C extends RpcCommand>(
     command: C,
     seq: Sequence,
     value: unknown,
-  ): Promise<ActionResult<unknown>> {
+  ): Promise<CommandResult<unknown>> {
     const { request, response } = commands[command];
-    const asked = request.decode(value);
+    const params = request.decode(value);
     // Clients read a body even after an error, so send one with zero values.
     const encode = (body = response.decode(undefined)) => response.encode(body);
     try {
-      const answer = (await this.#actions[command](asked, seq)) ?? {};
-      return { ...answer, body: encode(answer.body) };
-    } catch (thrown) {
-      if (thrown instanceof InvariantError) throw thrown;
-      const reason = errorMessage(thrown);
-      if (!(thrown instanceof OperatorError)) {
+      const result = (await this.#handlers[command](params, seq)) ?? {};
+      return { ...result, body: encode(result.body) };
+    } catch (error) {
+      if (error instanceof InvariantError) throw error;
+      const reason = errorMessage(error);
+      if (!(error instanceof OperatorError)) {
         this.#host.log.error({ command, reason }, "rpc request failed");
       }
       return { error: reason, body: encode() };
     }
   }
 
-  #actionsOf({ api, isToken, limits, onLeft }: RpcHost): Actions {
+  #createHandlers({ api, verifyToken, limits, onLeft }: RpcHost): CommandHandlers {
     const subscriptions = this.#subscriptions;
-    const followedBy = (feed: OutletFeed) => ({ after: () => feed.open() });
-    const reporting = (report: KeyReport) => ({ error: report.error, body: report });
+    const openAfterResponse = (queue: RecordQueue) => ({ after: () => queue.open() });
+    const toKeyResult = (report: KeyReport) => ({ error: report.error, body: report });
     return {
       handshake: async (version) => {
         if (version !== rpcVersion) throw new OperatorError(rpcErrors.version);
-        if (this.#shookHands) throw new OperatorError(rpcErrors.handshakeRepeated);
-        this.#shookHands = true;
+        if (this.#handshakeDone) throw new OperatorError(rpcErrors.handshakeRepeated);
+        this.#handshakeDone = true;
       },
       auth: async (token) => {
-        const isRight = isToken?.(token) ?? token === "";
-        if (!isRight) throw new OperatorError(rpcErrors.authInvalid);
+        const isValid = verifyToken?.(token) ?? token === "";
+        if (!isValid) throw new OperatorError(rpcErrors.authInvalid);
         this.#authenticated = true;
       },
       ask: async ({ body, topic }) => {
-        const asked = parseObject(body);
-        if (asked === undefined) return { error: "the body of an ask has to be an object of JSON" };
-        return { body: JSON.stringify(await api.ask(topic, asked)) };
+        const params = parseObject(body);
+        if (params === undefined)
+          return { error: "the body of an ask has to be an object of JSON" };
+        return { body: JSON.stringify(await api.ask(topic, params)) };
       },
       join: async ({ existing, replay }) => ({ body: await api.join(existing, replay) }),
       leave: async () => {
         await api.leave();
-        return { after: () => void this.#outlet.flushed(limits.flushTimeout).then(onLeft) };
+        return { after: () => void this.#writer.flushed(limits.flushTimeout).then(onLeft) };
       },
       "force-leave": ({ node, prune }) => api.forceLeave(node, prune),
       event: async ({ coalesce, name, payload }) => api.userEvent(name, payload, coalesce),
@@ -231,15 +232,15 @@ export class Session {
       "members-filtered": async (filter) => ({ body: api.members(filter) }),
       stats: async () => ({ body: api.stats() }),
       "get-coordinate": async (node) => ({ body: api.coordinate(node) }),
-      stream: async (filter, seq) => followedBy(subscriptions.stream(seq, filter)),
-      monitor: async (level, seq) => followedBy(subscriptions.monitor(seq, level)),
-      query: async (question, seq) => followedBy(subscriptions.query(seq, question)),
+      stream: async (filter, seq) => openAfterResponse(subscriptions.stream(seq, filter)),
+      monitor: async (level, seq) => openAfterResponse(subscriptions.monitor(seq, level)),
+      query: async (params, seq) => openAfterResponse(subscriptions.query(seq, params)),
       stop: async (seq) => subscriptions.stop(seq),
       respond: async ({ id, payload }) => subscriptions.respond(id, payload),
-      "install-key": async (key) => reporting(await api.keys("install", key)),
-      "use-key": async (key) => reporting(await api.keys("use", key)),
-      "remove-key": async (key) => reporting(await api.keys("remove", key)),
-      "list-keys": async () => reporting(await api.keys("list", "")),
+      "install-key": async (key) => toKeyResult(await api.keys("install", key)),
+      "use-key": async (key) => toKeyResult(await api.keys("use", key)),
+      "remove-key": async (key) => toKeyResult(await api.keys("remove", key)),
+      "list-keys": async () => toKeyResult(await api.keys("list", "")),
     };
   }
 }

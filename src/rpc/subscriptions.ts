@@ -1,6 +1,6 @@
 import { OperatorError } from "../base/errors.js";
 import type { Bytes, Instant } from "../base/units.js";
-import type { RpcEvent, RpcQuestion, StreamRecord, Unsubscribe } from "./api.js";
+import type { RpcEvent, RpcQueryParams, StreamRecord, Unsubscribe } from "./api.js";
 import type { Sequence } from "./codecs.js";
 import type { RpcHost } from "./host.js";
 import {
@@ -11,39 +11,39 @@ import {
   queryRecord,
   rpcErrors,
 } from "./messages.js";
-import { type Outlet, OutletFeed } from "./outlet.js";
+import { RecordQueue, type ResponseWriter } from "./outlet.js";
 
 /** The active subscriptions of one kind, keyed by their record queue. */
-type Running = Map<OutletFeed, { readonly seq: Sequence; readonly end: Unsubscribe }>;
+type SubscriptionMap = Map<RecordQueue, { readonly seq: Sequence; readonly end: Unsubscribe }>;
 
 /**
  * One client's subscriptions: event streams, the log monitor and running queries. Each has a record
  * queue that the session opens after sending the response, so that records never precede it.
  */
 export class Subscriptions {
-  readonly #outlet: Outlet;
+  readonly #writer: ResponseWriter;
   readonly #client: string;
   readonly #host: RpcHost;
   /** Holds at most `limits.streams` entries. */
-  readonly #streams: Running = new Map();
+  readonly #streams: SubscriptionMap = new Map();
   /** Holds at most one entry. */
-  readonly #monitors: Running = new Map();
+  readonly #monitors: SubscriptionMap = new Map();
   /** Holds at most `limits.runningQueries` entries. */
-  readonly #queries: Running = new Map();
+  readonly #queries: SubscriptionMap = new Map();
   /**
    * Queries that the client can respond to, by per-connection ID. Holds at most
    * `limits.pendingQueries` entries.
    */
-  readonly #answerable = new Map<number, { readonly id: number; readonly until: Instant }>();
+  readonly #pendingQueries = new Map<number, { readonly id: number; readonly until: Instant }>();
   #lastId = 0;
 
-  constructor(outlet: Outlet, client: string, host: RpcHost) {
-    this.#outlet = outlet;
+  constructor(writer: ResponseWriter, client: string, host: RpcHost) {
+    this.#writer = writer;
     this.#client = client;
     this.#host = host;
   }
 
-  stream(seq: Sequence, filter: string): OutletFeed {
+  stream(seq: Sequence, filter: string): RecordQueue {
     const { api, limits } = this.#host;
     for (const stream of this.#streams.values()) {
       if (stream.seq === seq) throw new OperatorError(rpcErrors.streamExists);
@@ -51,42 +51,42 @@ export class Subscriptions {
     if (this.#streams.size >= limits.streams) {
       throw new OperatorError(`a connection can have ${limits.streams} streams`);
     }
-    const feed = this.#feed(seq);
+    const queue = this.#createQueue(seq);
     const end = api.subscribe(filter, (event) => {
       const now = performance.now();
-      feed.push(() => packResponse(seq, "", eventRecord.encode(this.#renumber(event, now))));
+      queue.push(() => packResponse(seq, "", eventRecord.encode(this.#assignQueryId(event, now))));
     });
-    this.#streams.set(feed, { seq, end });
-    return feed;
+    this.#streams.set(queue, { seq, end });
+    return queue;
   }
 
-  monitor(seq: Sequence, level: string): OutletFeed {
+  monitor(seq: Sequence, level: string): RecordQueue {
     if (this.#monitors.size > 0) throw new OperatorError(rpcErrors.monitorExists);
-    const feed = this.#feed(seq);
+    const queue = this.#createQueue(seq);
     const end = this.#host.api.monitor(level, (line) => {
-      feed.push(() => packResponse(seq, "", logRecord.encode(line)));
+      queue.push(() => packResponse(seq, "", logRecord.encode(line)));
     });
-    this.#monitors.set(feed, { seq, end });
-    return feed;
+    this.#monitors.set(queue, { seq, end });
+    return queue;
   }
 
-  query(seq: Sequence, question: RpcQuestion): OutletFeed {
+  query(seq: Sequence, params: RpcQueryParams): RecordQueue {
     const { api, limits } = this.#host;
-    checkRelayFactor(question.relayFactor);
+    checkRelayFactor(params.relayFactor);
     if (this.#queries.size >= limits.runningQueries) {
       throw new OperatorError(`a connection can have ${limits.runningQueries} queries at a time`);
     }
-    const feed = this.#feed(seq);
-    let isOver = false;
-    const end = api.query(question, (record) => {
+    const queue = this.#createQueue(seq);
+    let isDone = false;
+    const end = api.query(params, (record) => {
       const encode = (): Uint8Array => packResponse(seq, "", queryRecord.encode(record));
-      if (record.kind !== "done") return feed.push(encode);
-      isOver = true;
-      this.#queries.delete(feed);
-      feed.conclude(encode);
+      if (record.kind !== "done") return queue.push(encode);
+      isDone = true;
+      this.#queries.delete(queue);
+      queue.end(encode);
     });
-    if (!isOver) this.#queries.set(feed, { seq, end });
-    return feed;
+    if (!isDone) this.#queries.set(queue, { seq, end });
+    return queue;
   }
 
   /**
@@ -95,15 +95,15 @@ export class Subscriptions {
    */
   stop(seq: Sequence): void {
     for (const query of this.#queries.values()) if (query.seq === seq) query.end();
-    cutOff(this.#streams, seq);
-    cutOff(this.#monitors, seq);
+    cancelSubscriptions(this.#streams, seq);
+    cancelSubscriptions(this.#monitors, seq);
   }
 
   /** Responds to the query with the per-connection ID `id`. */
   respond(id: number, payload: Bytes): void {
-    const query = this.#answerable.get(id);
+    const query = this.#pendingQueries.get(id);
     if (query === undefined || query.until < performance.now()) {
-      this.#answerable.delete(id);
+      this.#pendingQueries.delete(id);
       throw new OperatorError(rpcErrors.query);
     }
     this.#host.api.respond(query.id, payload);
@@ -114,30 +114,31 @@ export class Subscriptions {
    * results for complete ones.
    */
   close(): void {
-    for (const running of [this.#queries, this.#streams, this.#monitors]) cutOff(running);
-    this.#answerable.clear();
+    for (const subscriptions of [this.#queries, this.#streams, this.#monitors])
+      cancelSubscriptions(subscriptions);
+    this.#pendingQueries.clear();
   }
 
-  #feed(seq: Sequence): OutletFeed {
+  #createQueue(seq: Sequence): RecordQueue {
     const { counters, limits, log } = this.#host;
-    return new OutletFeed(this.#outlet, limits.queuedRecords, (dropped, over) => {
-      const facts = { client: this.#client, seq, dropped };
-      if (!over) return log.warn(facts, "rpc client is too slow, dropping records");
+    return new RecordQueue(this.#writer, limits.queuedRecords, (dropped, caughtUp) => {
+      const fields = { client: this.#client, seq, dropped };
+      if (!caughtUp) return log.warn(fields, "rpc client is too slow, dropping records");
       counters.droppedRecords += dropped;
-      log.warn(facts, "rpc client was too slow, records dropped");
+      log.warn(fields, "rpc client was too slow, records dropped");
     });
   }
 
   /** Replaces the ID of a query event with a per-connection ID, starting at 1. */
-  #renumber(event: StreamRecord, since: Instant): RpcEvent {
+  #assignQueryId(event: StreamRecord, receivedAt: Instant): RpcEvent {
     if (event.kind !== "query") return event;
-    for (const [oldest, { until }] of this.#answerable) {
-      const isFull = this.#answerable.size >= this.#host.limits.pendingQueries;
+    for (const [oldest, { until }] of this.#pendingQueries) {
+      const isFull = this.#pendingQueries.size >= this.#host.limits.pendingQueries;
       if (!isFull && until > performance.now()) break;
-      this.#answerable.delete(oldest);
+      this.#pendingQueries.delete(oldest);
     }
     this.#lastId += 1;
-    this.#answerable.set(this.#lastId, { id: event.id, until: since + event.expiresIn });
+    this.#pendingQueries.set(this.#lastId, { id: event.id, until: receivedAt + event.expiresIn });
     return { ...event, id: this.#lastId };
   }
 }
@@ -146,11 +147,11 @@ export class Subscriptions {
  * Cancels the subscription with sequence number `onlySeq`, or all of them, without sending further
  * records.
  */
-function cutOff(running: Running, only?: Sequence): void {
-  for (const [feed, { end, seq }] of running) {
-    if (only !== undefined && seq !== only) continue;
-    running.delete(feed);
-    feed.close();
+function cancelSubscriptions(subscriptions: SubscriptionMap, onlySeq?: Sequence): void {
+  for (const [queue, { end, seq }] of subscriptions) {
+    if (onlySeq !== undefined && seq !== onlySeq) continue;
+    subscriptions.delete(queue);
+    queue.close();
     end();
   }
 }

@@ -4,7 +4,7 @@ import type { Member } from "../../src/base/member.js";
 import { until } from "../../src/kit/waiting.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { handleViewRequest, viewQuery } from "../../src/observe/view/view-exchange.js";
-import type { QueryRecord, RpcQuestion } from "../../src/rpc/api.js";
+import type { QueryRecord, RpcQueryParams } from "../../src/rpc/api.js";
 import { embed, gossipOf } from "../lib/embedding.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
@@ -23,7 +23,7 @@ async function cluster(views: Readonly<Record<string, readonly Member[] | "serf"
 function answersOf(
   from: string,
   view: readonly Member[] | "serf",
-  { filterNodes, name, payload }: RpcQuestion,
+  { filterNodes, name, payload }: RpcQueryParams,
 ): QueryRecord[] {
   if (filterNodes.length > 0 && !filterNodes.includes(from)) return [];
   if (view === "serf" || name !== viewQuery) return [{ kind: "ack", from }];

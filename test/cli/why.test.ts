@@ -3,7 +3,7 @@ import { answerWhy } from "../../src/agent/queries/why-answers.js";
 import type { MemberStatus } from "../../src/base/member.js";
 import { EventHistory } from "../../src/observe/chronicle.js";
 import type { AgentEvent } from "../../src/observe/deed.js";
-import type { RpcQuestion } from "../../src/rpc/api.js";
+import type { RpcQueryParams } from "../../src/rpc/api.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { run } from "./run-command.js";
@@ -13,7 +13,7 @@ import { run } from "./run-command.js";
  */
 class Group {
   readonly bench: Bench;
-  readonly asked: RpcQuestion[] = [];
+  readonly asked: RpcQueryParams[] = [];
   readonly #tellers = new Map<string, EventHistory>();
   readonly #recordless = new Set<string>();
 

@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
 import { OperatorError, type QueryReply } from "../../src/lib/index.js";
 import { repliesTo } from "../../src/lib/translation.js";
-import type { QueryAnswer } from "../../src/rpc/api.js";
+import type { RpcQueryReply } from "../../src/rpc/api.js";
 
 /** A fake query whose replies and completion the test controls. */
 class ScriptedQuery {
   asked = 0;
   stopped = 0;
-  answer: (answer: QueryAnswer) => void = () => {};
+  answer: (answer: RpcQueryReply) => void = () => {};
   end: () => void = () => {};
   fail: (error: Error) => void = () => {};
   readonly replies = repliesTo(async (sink) => {
@@ -24,8 +24,8 @@ class ScriptedQuery {
   });
 }
 
-const ack: QueryAnswer = { kind: "ack", from: "a" };
-const response: QueryAnswer = { kind: "response", from: "a", payload: Uint8Array.of(1) };
+const ack: RpcQueryReply = { kind: "ack", from: "a" };
+const response: RpcQueryReply = { kind: "response", from: "a", payload: Uint8Array.of(1) };
 const reply: QueryReply = { type: "response", from: "a", payload: Uint8Array.of(1) };
 
 test("does not send the query until the first reply is requested", async () => {

@@ -12,7 +12,7 @@ import {
 import { type Explanation, explainMember } from "../../src/observe/why/explain.js";
 import type { ReportItem } from "../../src/observe/why/telling.js";
 import { type Diagnosis, PhraseFormatter } from "../../src/observe/why/verdict.js";
-import { unpackJson } from "../../src/rpc/packed-json.js";
+import { decompressJson } from "../../src/rpc/packed-json.js";
 import { encodeText } from "../../src/wire/text.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
@@ -93,7 +93,7 @@ export class Witnesses {
       for (let page = 0; ; page += 1) {
         const question = encodeText(JSON.stringify({ node, within: 3_600_000, page }));
         const bytes = answerWhy(parts, question, "asker") ?? new Uint8Array(0);
-        const answer = parseWhyResponse(unpackJson(bytes, dictionary), node, this.cluster.now);
+        const answer = parseWhyResponse(decompressJson(bytes, dictionary), node, this.cluster.now);
         if (answer === undefined) throw new Error(`${name} gave no answer`);
         if (page === 0) reach = this.cluster.now - answer.reach;
         items.push(...answer.items);

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import type { QueryAnswer, QueryRecord, RpcQuestion } from "../../src/rpc/api.js";
-import { askMembers, collectAnswers, queryWithin } from "../../src/rpc/ask-members.js";
+import type { QueryRecord, RpcQueryParams, RpcQueryReply } from "../../src/rpc/api.js";
+import { collectResponses, queryInProcess, queryMembers } from "../../src/rpc/ask-members.js";
 
 const ack = (from: string): QueryRecord => ({ kind: "ack", from });
 const says = (from: string): QueryRecord => ({
@@ -13,14 +13,14 @@ const says = (from: string): QueryRecord => ({
  * Creates a fake agent that emits `records` immediately for every query and counts calls to `stop`.
  */
 function agent(...records: readonly QueryRecord[]) {
-  const asked: RpcQuestion[] = [];
+  const asked: RpcQueryParams[] = [];
   let stopped = 0;
   return {
     asked,
     stops: () => stopped,
-    query: async (question: RpcQuestion, sink: (answer: QueryAnswer) => void) => {
+    query: async (question: RpcQueryParams, sink: (answer: RpcQueryReply) => void) => {
       asked.push(question);
-      return queryWithin(
+      return queryInProcess(
         {
           query: (_question, take) => {
             for (const record of records) take(record);
@@ -38,7 +38,7 @@ function agent(...records: readonly QueryRecord[]) {
 
 test("resolves and stops the query once all awaited members have responded", async () => {
   const told = agent(says("a"), ack("b"), says("b"), says("c"));
-  const answers = await collectAnswers(told, { name: "load", awaited: ["a", "b"] });
+  const answers = await collectResponses(told, { name: "load", awaited: ["a", "b"] });
   expect([...answers.keys()]).toEqual(["a", "b", "c"]);
   expect(told.stops()).toBe(1);
   expect(told.asked).toMatchObject([{ name: "load", requestAck: false, filterNodes: [] }]);
@@ -46,7 +46,7 @@ test("resolves and stops the query once all awaited members have responded", asy
 
 test("stops waiting after the afterAck timeout for a member that acks but never responds", async () => {
   const told = agent(says("ours"), ack("serf"));
-  const answers = await collectAnswers(told, {
+  const answers = await collectResponses(told, {
     name: "load",
     awaited: ["ours", "serf"],
     afterAck: 1,
@@ -58,12 +58,12 @@ test("stops waiting after the afterAck timeout for a member that acks but never 
 test("treats acks as final replies for Serf's internal queries", async () => {
   const heard: string[] = [];
   const ping = { name: "_serf_ping", awaited: ["a", "b"] };
-  await askMembers(agent(ack("a"), ack("b")), ping, ({ from }) => heard.push(from));
+  await queryMembers(agent(ack("a"), ack("b")), ping, ({ from }) => heard.push(from));
   expect(heard).toEqual(["a", "b"]);
 });
 
 test("waits until the query ends when no members are awaited", async () => {
-  const answers = await collectAnswers(agent(says("a"), says("b"), { kind: "done" }), {
+  const answers = await collectResponses(agent(says("a"), says("b"), { kind: "done" }), {
     name: "load",
   });
   expect(answers.size).toBe(2);

@@ -3,7 +3,7 @@ import { createServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { until } from "../../src/kit/waiting.js";
-import type { QueryAnswer, RpcEvent, RpcQuestion } from "../../src/rpc/api.js";
+import type { RpcEvent, RpcQueryParams, RpcQueryReply } from "../../src/rpc/api.js";
 import { RpcClient, UnknownTopicError } from "../../src/rpc/client.js";
 import type { RpcTimeouts } from "../../src/rpc/connection.js";
 import { packValues } from "../../src/rpc/framing.js";
@@ -12,7 +12,7 @@ import { member } from "./scripted-api.js";
 
 const short: RpcTimeouts = { connect: 5_000, answer: 40, cluster: 40 };
 
-const question: RpcQuestion = {
+const question: RpcQueryParams = {
   name: "load",
   payload: new Uint8Array(0),
   filterNodes: [],
@@ -118,8 +118,8 @@ describe("RpcClient.query", () => {
   test("delivers acks and responses and resolves done at the end", async () => {
     const bench = await Bench.start();
     const client = await connect(bench.port);
-    const answers: QueryAnswer[] = [];
-    const full: RpcQuestion = {
+    const answers: RpcQueryReply[] = [];
+    const full: RpcQueryParams = {
       name: "load",
       payload: Buffer.from("p"),
       filterNodes: ["a"],
@@ -148,7 +148,7 @@ describe("RpcClient.query", () => {
     const bench = await Bench.start();
     bench.api.replies = [{ kind: "ack", from: "a" }, { kind: "done" }];
     const client = await connect(bench.port);
-    const answers: QueryAnswer[] = [];
+    const answers: RpcQueryReply[] = [];
     await (await client.query(question, (answer) => answers.push(answer))).done;
     expect(answers).toEqual([{ kind: "ack", from: "a" }]);
   });
@@ -201,7 +201,7 @@ describe("RpcClient.query", () => {
     const port = await fakeAgent((socket) => {
       socket.write(packValues(header, header, record, header, last));
     });
-    const taken: QueryAnswer[] = [];
+    const taken: RpcQueryReply[] = [];
     const client = await connect(port);
     await (await client.query(question, (answer) => taken.push(answer))).done;
     expect(taken).toHaveLength(answers);

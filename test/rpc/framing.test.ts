@@ -44,7 +44,7 @@ test("round-trips values regardless of chunk boundaries", () => {
           at += size;
         }
         expect(seen).toEqual(values);
-        expect(reader.partial).toBe(false);
+        expect(reader.hasPartialValue).toBe(false);
       },
     ),
   );

@@ -6,7 +6,7 @@ import type {
   QueryRecord,
   RpcApi,
   RpcCoordinate,
-  RpcQuestion,
+  RpcQueryParams,
   Stats,
   StreamRecord,
 } from "../../src/rpc/api.js";
@@ -25,11 +25,11 @@ export class ScriptedApi implements RpcApi {
   readonly streams = new Map<string, Set<(record: StreamRecord) => void>>();
   readonly monitors = new Set<(line: string) => void>();
   /** The running queries and their listeners. */
-  readonly asked: { question: RpcQuestion; sink: (record: QueryRecord) => void }[] = [];
+  readonly asked: { question: RpcQueryParams; sink: (record: QueryRecord) => void }[] = [];
   /** Records emitted immediately for every query. */
   replies: readonly QueryRecord[] = [];
   /** Computes the records for a query, overriding `replies`. */
-  answering: ((question: RpcQuestion) => readonly QueryRecord[]) | undefined;
+  answering: ((question: RpcQueryParams) => readonly QueryRecord[]) | undefined;
   /** The response for each topic. Set to undefined to act as a Serf agent, which supports none. */
   topics: ReadonlyMap<string, unknown> | undefined = new Map();
   report: KeyReport = {
@@ -107,7 +107,7 @@ export class ScriptedApi implements RpcApi {
     return () => this.monitors.delete(sink);
   }
 
-  query(question: RpcQuestion, sink: (record: QueryRecord) => void): () => void {
+  query(question: RpcQueryParams, sink: (record: QueryRecord) => void): () => void {
     const { filterNodes, filterTags, name, relayFactor, requestAck, timeout } = question;
     const payload = Buffer.from(question.payload).toString("hex");
     const filters = JSON.stringify([filterNodes, [...filterTags]]);

@@ -275,7 +275,7 @@ test("applies backpressure to an unauthenticated client that does not read its r
     api: new ScriptedApi(),
     log: new RecordedLog(),
     limits: rpcLimits,
-    isToken: () => false,
+    verifyToken: () => false,
     counters,
     onLeft: () => {},
   });

@@ -3,7 +3,7 @@ import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
 import type { Log } from "../../base/log.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
-import { type RpcApi, refusedKeys, type Stats, type StreamRecord } from "../../rpc/api.js";
+import { type RpcApi, rejectedKeyReport, type Stats, type StreamRecord } from "../../rpc/api.js";
 import type { SerfEvent } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import { decodeKey } from "../disk/keyring-file.js";
@@ -86,7 +86,7 @@ export function agentApi(context: ApiContext, leave: () => Promise<unknown>): Rp
           driver.feed((at) => serf.keys(at, operation, key, resolve));
         });
       } catch (thrown) {
-        return refusedKeys(asOperatorError(thrown).message);
+        return rejectedKeyReport(asOperatorError(thrown).message);
       }
     },
   };

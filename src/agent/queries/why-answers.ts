@@ -4,7 +4,7 @@ import type { Bytes } from "../../base/units.js";
 import type { EventHistory, WallTime } from "../../observe/chronicle.js";
 import { encodeWhyResponse, parseWhyRequest, whyDictionary } from "../../observe/why/answer.js";
 import { type ReportItem, selectFacts } from "../../observe/why/telling.js";
-import { packJson } from "../../rpc/packed-json.js";
+import { compressJson } from "../../rpc/packed-json.js";
 import { decodeText, encodeText } from "../../wire/text.js";
 import { type Responder, roomFor } from "./insight.js";
 
@@ -34,7 +34,7 @@ export function answerWhy(parts: WhyAnswersParts, payload: Bytes, from: string):
   const room = roomFor(from, parts);
   const reach = Math.min(within, now - (chronicle.since(0)[0]?.at ?? now));
   const pack = (items: readonly ReportItem[], more: boolean): Bytes =>
-    packJson(encodeWhyResponse({ reach, more, items }, node, now), dictionary);
+    compressJson(encodeWhyResponse({ reach, more, items }, node, now), dictionary);
   const fits = (some: readonly ReportItem[]): boolean => pack(some, true).length <= room;
   if (!fits([])) return undefined;
   let rest = selectFacts(node, self, chronicle, now - within);

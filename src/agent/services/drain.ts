@@ -5,7 +5,7 @@ import { balancerTag, isOutOfService, stateTag } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
 import type { Acknowledgement } from "../../lb/acknowledgement.js";
 import type { RpcApi } from "../../rpc/api.js";
-import { askMembers, queryWithin } from "../../rpc/ask-members.js";
+import { queryInProcess, queryMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { Serf } from "../../serf/serf.js";
 import { schedule } from "../../system/timers.js";
@@ -100,7 +100,7 @@ export class Drain {
   async #askBalancers(limit: Millis): Promise<readonly Acknowledgement[]> {
     const { untilAcknowledged } = await this.#acknowledgement;
     const query: RpcClient["query"] = async (question, sink) => {
-      const running = queryWithin(this.#api, question, sink);
+      const running = queryInProcess(this.#api, question, sink);
       this.#cancelWait = running.stop;
       return running;
     };
@@ -111,7 +111,7 @@ export class Drain {
           this.#cancelWait = schedule(delay, resolve);
         }),
       balancers: () => this.#balancers(),
-      ask: (question, take) => askMembers({ query }, question, take),
+      ask: (question, take) => queryMembers({ query }, question, take),
     });
   }
 }

@@ -35,5 +35,5 @@ async function lookAt(agent: RpcClient): Promise<HealthInput> {
   const stats = await agent.stats();
   const name = stats.get("agent")?.get("name") ?? "";
   const state = stats.get("tags")?.get("state") ?? "";
-  return { name, state, self: await agent.askIfKnown("self", {}) };
+  return { name, state, self: await agent.askIfSupported("self", {}) };
 }

@@ -1,7 +1,7 @@
 import { sortedByKey } from "../../base/compare-texts.js";
 import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
-import { refusedKeys } from "../../rpc/api.js";
+import { rejectedKeyReport } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
 import type { Arguments, Command } from "../command.js";
 import { escapeControls, escapeField, layOut } from "../output.js";
@@ -51,7 +51,7 @@ export const keysCommand: Command = {
       terminal.out(`==> ${begins}\n`);
       const { error, keys, messages, numNodes } = await agent
         .keys(operation, key)
-        .catch((thrown: unknown) => refusedKeys(asOperatorError(thrown).message));
+        .catch((thrown: unknown) => rejectedKeyReport(asOperatorError(thrown).message));
       if (error !== undefined) {
         terminal.out(failureText(messages));
         throw new OperatorError(`${fails}: ${error}`);

@@ -1,6 +1,6 @@
 import { OperatorError } from "../../base/errors.js";
-import type { QueryAnswer, RpcQuestion } from "../../rpc/api.js";
-import type { Inquiry } from "../../rpc/ask-members.js";
+import type { RpcQueryParams, RpcQueryReply } from "../../rpc/api.js";
+import type { QueryRequest } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { checkRelayFactor } from "../../rpc/messages.js";
 import { parseTagPairs } from "../argv.js";
@@ -35,7 +35,7 @@ export const queryCommand: Command = {
     const { name, payload } = await nameAndPayload(queryCommand, args, terminal);
     const relayFactor = args.integer("relay-factor") ?? 0;
     checkRelayFactor(relayFactor);
-    const question: RpcQuestion = {
+    const question: RpcQueryParams = {
       name,
       payload,
       filterNodes: args.texts("node"),
@@ -58,7 +58,7 @@ export const queryCommand: Command = {
 };
 
 /** Returns the names of the alive members that match the query's filters. */
-async function namesOfAsked(agent: RpcClient, question: RpcQuestion): Promise<string[]> {
+async function namesOfAsked(agent: RpcClient, question: RpcQueryParams): Promise<string[]> {
   // Member filters are anchored but query filters are not, so pad each pattern.
   const tags = new Map(
     [...question.filterTags].map(([key, pattern]) => [key, `[\\s\\S]*(?:${pattern})[\\s\\S]*`]),
@@ -69,10 +69,14 @@ async function namesOfAsked(agent: RpcClient, question: RpcQuestion): Promise<st
 }
 
 /** Prints each ack and response as it arrives, followed by the totals. */
-async function askForText(agent: RpcClient, inquiry: Inquiry, terminal: Terminal): Promise<void> {
+async function askForText(
+  agent: RpcClient,
+  inquiry: QueryRequest,
+  terminal: Terminal,
+): Promise<void> {
   const counts = { ack: 0, response: 0 };
   const begin = (): void => terminal.out(`Query '${inquiry.name}' dispatched\n`);
-  const take = (answer: QueryAnswer): void => {
+  const take = (answer: RpcQueryReply): void => {
     counts[answer.kind] += 1;
     terminal.out(answerLine(answer));
   };
@@ -82,7 +86,7 @@ async function askForText(agent: RpcClient, inquiry: Inquiry, terminal: Terminal
 }
 
 /** Formats a reply. The payload is printed verbatim, with a newline appended if it has none. */
-function answerLine(answer: QueryAnswer): string | Buffer {
+function answerLine(answer: RpcQueryReply): string | Buffer {
   const from = escapeControls(answer.from);
   if (answer.kind === "ack") return `Ack from '${from}'\n`;
   const end = Buffer.from(answer.payload.at(-1) === newline ? "" : "\n");
@@ -92,7 +96,11 @@ function answerLine(answer: QueryAnswer): string | Buffer {
 /**
  * Buffers the replies, which are bounded by the cluster size, and prints them as one JSON object.
  */
-async function askForJson(agent: RpcClient, inquiry: Inquiry, terminal: Terminal): Promise<void> {
+async function askForJson(
+  agent: RpcClient,
+  inquiry: QueryRequest,
+  terminal: Terminal,
+): Promise<void> {
   const acks: string[] = [];
   const responses = new Map<string, string>();
   await sendQuery(agent, inquiry, (answer) => {

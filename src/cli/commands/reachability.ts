@@ -1,6 +1,6 @@
 import { compareStrings } from "../../base/compare-texts.js";
 import { withPrefixAsync } from "../../base/errors.js";
-import type { QueryAnswer } from "../../rpc/api.js";
+import type { RpcQueryReply } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, sendQuery } from "../asking.js";
 import type { Arguments, Command, Terminal } from "../command.js";
@@ -48,7 +48,7 @@ async function pingAll(agent: RpcClient, args: Arguments, terminal: Terminal): P
     terminal.out("Starting reachability test...\n");
     begunAt = performance.now();
   };
-  const take = ({ from }: QueryAnswer): void => {
+  const take = ({ from }: RpcQueryReply): void => {
     if (args.isOn("verbose")) terminal.out(`\tAck from '${escapeControls(from)}'\n`);
     if (acked.has(from)) terminal.out(`Duplicate response from '${escapeControls(from)}'\n`);
     acked.add(from);

@@ -11,7 +11,7 @@ import {
   untilAcknowledged,
   type Wanted,
 } from "../../lb/acknowledgement.js";
-import { askMembers, collectAnswers } from "../../rpc/ask-members.js";
+import { collectResponses, queryMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import { ownName } from "../asking.js";
@@ -126,7 +126,7 @@ async function setStateOf(agent: RpcClient, node: string, state: string): Promis
     );
   }
   const answers = await withPrefixAsync("Error sending query", () =>
-    collectAnswers(agent, {
+    collectResponses(agent, {
       name: "lb-state",
       payload: `${node} ${state}`,
       filterNodes: [node],
@@ -152,7 +152,7 @@ function groupOf(agent: RpcClient): BalancerGroup {
     now: () => performance.now(),
     pause: sleep,
     balancers: () => agent.members(isBalancer),
-    ask: (question, take) => askMembers(agent, question, take),
+    ask: (question, take) => queryMembers(agent, question, take),
   };
 }
 

@@ -3,7 +3,7 @@ import { OperatorError, withPrefixAsync } from "../../base/errors.js";
 import { balancerTag } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
 import type { lbQuestions } from "../../lb/questions.js";
-import { collectAnswers } from "../../rpc/ask-members.js";
+import { collectResponses } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, membersOf } from "../asking.js";
 import { type Arguments, flags } from "../command.js";
@@ -36,7 +36,7 @@ export async function askBalancers(
   const balancers = (await membersOf(agent)).filter(({ tags }) => tags.has(balancerTag));
   const known = aliveNames(balancers).filter((node) => nodes.length === 0 || nodes.includes(node));
   const answers = await withPrefixAsync("Error sending query", () =>
-    collectAnswers(agent, {
+    collectResponses(agent, {
       name,
       payload,
       filterNodes: nodes,

@@ -15,7 +15,7 @@ import {
   type ViewRequest,
   viewQuery,
 } from "../../observe/view/view-exchange.js";
-import type { Inquiry } from "../../rpc/ask-members.js";
+import type { QueryRequest } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, askPeers, membersOf, ownName } from "../asking.js";
 
@@ -79,7 +79,7 @@ export function viewOf(members: readonly Member[]): ViewDigest {
 /** Queries members for the digest of their view, keyed by node name. Serf agents do not respond. */
 export async function askDigests(
   agent: RpcClient,
-  whom: Pick<Inquiry, "awaited" | "filterTags">,
+  whom: Pick<QueryRequest, "awaited" | "filterTags">,
 ): Promise<Map<string, DigestResponse>> {
   const payload = encodeViewRequest({ ask: "digest" });
   const digests = new Map<string, DigestResponse>();

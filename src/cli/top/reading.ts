@@ -55,7 +55,7 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<T
   return async (agent) => {
     const stats = await withPrefixAsync("Error querying agent", () => agent.stats());
     const node = stats.get("agent")?.get("name") ?? "";
-    const self = await agent.askIfKnown("self", {});
+    const self = await agent.askIfSupported("self", {});
     const health = Number(stats.get("serf")?.get("health_score"));
     return {
       at: new Date().toISOString(),
@@ -64,7 +64,7 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<T
       health: Number.isNaN(health) ? null : health,
       encrypted: stats.get("serf")?.get("encrypted") === "true",
       members: await (self === undefined ? serfMembers(agent, node) : ourMembers(agent, filter)),
-      handlers: (self && (await agent.askIfKnown("handlers", {})))?.handlers ?? null,
+      handlers: (self && (await agent.askIfSupported("handlers", {})))?.handlers ?? null,
       balancers: balancersIn(stats),
     };
   };

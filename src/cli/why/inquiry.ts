@@ -4,9 +4,9 @@ import type { WallTime } from "../../observe/chronicle.js";
 import { type MemberReport, maxWhyPages, whyQuery } from "../../observe/why/account.js";
 import { buildMemberReport, parseWhyResponse, whyDictionary } from "../../observe/why/answer.js";
 import type { ReportItem } from "../../observe/why/telling.js";
-import { askMembers } from "../../rpc/ask-members.js";
+import { queryMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { unpackJson } from "../../rpc/packed-json.js";
+import { decompressJson } from "../../rpc/packed-json.js";
 
 /** The reports that members returned, and the members that returned none. */
 export interface Hearing {
@@ -81,7 +81,7 @@ export async function hearMembers(
       awaited,
       afterAck: answerWithin,
     };
-    await askMembers(agent, question, (answer) => {
+    await queryMembers(agent, question, (answer) => {
       reached.add(answer.from);
       if (answer.kind === "response") take(page, answer.from, answer.payload);
     });
@@ -89,7 +89,7 @@ export async function hearMembers(
 
   function take(page: number, from: string, payload: Uint8Array): void {
     const now = Date.now();
-    const answer = parseWhyResponse(unpackJson(payload, dictionary), node, now);
+    const answer = parseWhyResponse(decompressJson(payload, dictionary), node, now);
     if (answer === undefined) return;
     const { items, more, reach } = answer;
     const teller = tellers.get(from);

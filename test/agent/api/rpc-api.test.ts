@@ -12,7 +12,7 @@ import { OperatorError } from "../../../src/base/errors.js";
 import { EventHub } from "../../../src/handlers/dispatch/event-hub.js";
 import { parseHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
 import { until } from "../../../src/kit/waiting.js";
-import type { QueryRecord, RpcApi, RpcQuestion, StreamRecord } from "../../../src/rpc/api.js";
+import type { QueryRecord, RpcApi, RpcQueryParams, StreamRecord } from "../../../src/rpc/api.js";
 import { memberOf } from "../../support/members.js";
 import { type LoopbackMember, startMember } from "../loopback-member.js";
 import { tempDir } from "../temp-dir.js";
@@ -328,7 +328,7 @@ test("includes the remaining response time in a streamed query", async () => {
 });
 
 describe("RPC query", () => {
-  const question: RpcQuestion = {
+  const question: RpcQueryParams = {
     name: "load",
     payload: new Uint8Array(0),
     filterNodes: [],

@@ -7,7 +7,7 @@ import type { AgentEvent } from "../../../src/observe/deed.js";
 import { maxWhyPages } from "../../../src/observe/why/account.js";
 import { parseWhyResponse, whyDictionary } from "../../../src/observe/why/answer.js";
 import type { ReportItem } from "../../../src/observe/why/telling.js";
-import { packJson, unpackJson } from "../../../src/rpc/packed-json.js";
+import { compressJson, decompressJson } from "../../../src/rpc/packed-json.js";
 import { encodeText } from "../../../src/wire/text.js";
 
 const dictionary = encodeText(whyDictionary);
@@ -39,7 +39,7 @@ class Teller {
     const answer =
       bytes === undefined
         ? undefined
-        : parseWhyResponse(unpackJson(bytes, dictionary), "web", this.now + 500_000);
+        : parseWhyResponse(decompressJson(bytes, dictionary), "web", this.now + 500_000);
     return {
       bytes: bytes?.length ?? 0,
       more: answer?.more ?? false,
@@ -239,18 +239,18 @@ describe("parsing untrusted gossipd-why responses", () => {
   });
 
   test("rejects a response whose first byte marks another dictionary", () => {
-    const packed = packJson('{"v":1,"more":true,"reach":1,"items":[]}', dictionary);
-    expect(parseWhyResponse(unpackJson(packed, dictionary), "web", 0)).toBeDefined();
+    const packed = compressJson('{"v":1,"more":true,"reach":1,"items":[]}', dictionary);
+    expect(parseWhyResponse(decompressJson(packed, dictionary), "web", 0)).toBeDefined();
     for (let number = 0; number < 32; number += 1) {
       const marked = Buffer.concat([Buffer.of((number << 3) | 0b110), packed]);
-      expect(unpackJson(marked, dictionary)).toBeUndefined();
+      expect(decompressJson(marked, dictionary)).toBeUndefined();
     }
   });
 
   test("never throws on arbitrary input", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (junk) => {
-        expect(parseWhyResponse(unpackJson(junk, dictionary), "web", 0)).toBeUndefined();
+        expect(parseWhyResponse(decompressJson(junk, dictionary), "web", 0)).toBeUndefined();
       }),
     );
     fc.assert(
