@@ -248,7 +248,7 @@ function connect(member: Unconnected): ConnectedStage {
     ...view,
     log: logs.of("agent.lb"),
     tags,
-    noteRound: (round) => chronicle.record(round),
+    onReconciled: (round) => chronicle.record(round),
   });
   const takeQuery = ownAnswers({ log, self, tags, respond, balancing, peers: member.peers });
   return { ...member, served, environment, members, hub, driver, tags, names, balancing };

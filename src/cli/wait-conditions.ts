@@ -3,7 +3,7 @@ import { withPrefixAsync } from "../base/errors.js";
 import { balancerTag, type Member } from "../base/member.js";
 import { formatTruncatedList } from "../base/phrases.js";
 import { type Millis, seconds } from "../base/units.js";
-import { parseStatusAnswers, type StatusAnswer } from "../lb/questions.js";
+import { parseStatusResponses, type StatusResponse } from "../lb/questions.js";
 import type { SelfInfo } from "../observe/member-info.js";
 import type { DigestResponse } from "../observe/view/view-exchange.js";
 import type { MemberFilter } from "../rpc/api.js";
@@ -128,7 +128,7 @@ export async function balancersApplied(agent: RpcClient): Promise<ConditionState
     return { holds: false, words: `no answer from the load balancers on ${firstNames(silent)}` };
   }
   const balancers = [...answers].flatMap(([member, payload]) =>
-    parseStatusAnswers(payload).map((answer) => ({ member, answer })),
+    parseStatusResponses(payload).map((answer) => ({ member, answer })),
   );
   const waiting = balancers.flatMap(({ member, answer }) => {
     const why = whyNotApplied(answer);
@@ -141,7 +141,13 @@ export async function balancersApplied(agent: RpcClient): Promise<ConditionState
 }
 
 /** Returns why a balancer is not in sync, or undefined if it is. */
-function whyNotApplied({ applied, holds, ok, reason, version }: StatusAnswer): string | undefined {
+function whyNotApplied({
+  applied,
+  holds,
+  ok,
+  reason,
+  version,
+}: StatusResponse): string | undefined {
   if (!ok) return reason ?? "failed";
   if (holds > 0) return `${holds} held`;
   if (version === null) return "it does not know the members yet";

@@ -3,8 +3,8 @@ import { groupBy } from "../base/collections.js";
 import { balancerTag } from "../base/member.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
-import { type Selector, selects } from "../lb/selector.js";
-import { claimTag, isHolding, parseClaim } from "../lb/vip-claim.js";
+import { matchesSelector, type Selector } from "../lb/selector.js";
+import { holdsVirtualIp, parseVipClaim, vipClaimTag } from "../lb/vip-claim.js";
 import {
   type DnsPlace,
   defaultWeight,
@@ -171,7 +171,7 @@ export class Directory {
   #role(name: string): FoundGroup | undefined {
     const selector = this.#naming.services.get(name);
     if (selector === undefined) return this.#group(name, this.#byRole.get(name));
-    const isMeant = ({ tags }: LbMember): boolean => selects(selector, tags);
+    const isMeant = ({ tags }: LbMember): boolean => matchesSelector(selector, tags);
     return this.#groups.get(name) ?? this.#group(name, this.#view.members.filter(isMeant));
   }
 
@@ -288,8 +288,8 @@ export class Directory {
 
 /** Returns the virtual IP that the member currently holds, if any. */
 function heldBy({ status, tags }: LbMember): Bytes | undefined {
-  const claim = status === "alive" ? parseClaim(tags.get(claimTag)) : undefined;
-  const ip = claim && isHolding(claim.stand) ? parseIp(claim.address) : undefined;
+  const claim = status === "alive" ? parseVipClaim(tags.get(vipClaimTag)) : undefined;
+  const ip = claim && holdsVirtualIp(claim.state) ? parseIp(claim.address) : undefined;
   return ip && toUnmappedIp(ip);
 }
 

@@ -2,8 +2,8 @@ import { formatIp, parseIp, toUnmappedIp } from "../base/address.js";
 import { hash32 } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
 import type { LbMember } from "../lb/model.js";
-import { wishOf } from "../lb/policy/backends.js";
-import { type Checked, readIp, readPort, readWeight } from "../lb/values.js";
+import { getRequestedState } from "../lb/policy/backends.js";
+import { type Validated, validateIp, validatePort, validateWeight } from "../lb/values.js";
 
 /** An endpoint that a DNS name resolves to. */
 export interface DnsPlace {
@@ -42,21 +42,21 @@ export function nameStandingOf(
 ): NameStanding {
   const faults: string[] = [];
   const { name, suspected, tags } = member;
-  const read = <T>(tag: string, check: (text: string) => Checked<T>): T | undefined => {
+  const read = <T>(tag: string, check: (text: string) => Validated<T>): T | undefined => {
     const text = tags.get(tag);
     if (text === undefined) return undefined;
     const checked = check(text);
-    if (checked.fault === undefined) return checked.value;
-    faults.push(`tag ${tag}: ${checked.fault}`);
+    if (checked.error === undefined) return checked.value;
+    faults.push(`tag ${tag}: ${checked.error}`);
     return undefined;
   };
-  const addressed = read("lb_addr", readIp);
-  const port = read("port", readPort);
-  const weight = read("weight", readWeight) ?? defaultWeight;
-  const own = readIp(member.ip);
-  if (own.fault !== undefined) faults.push(`address ${own.fault}`);
+  const addressed = read("lb_addr", validateIp);
+  const port = read("port", validatePort);
+  const weight = read("weight", validateWeight) ?? defaultWeight;
+  const own = validateIp(member.ip);
+  if (own.error !== undefined) faults.push(`address ${own.error}`);
   const ip = parseIp(addressed ?? member.ip);
-  const wish = wishOf(member, weight);
+  const wish = getRequestedState(member, weight);
   const isOut = (words: string): NameStanding => ({ place: undefined, words });
   if (wish !== "ready") return isOut(weight === 0 && wish === "draining" ? "weight 0" : wish);
   if (faults.length > 0 || ip === undefined) return isOut(faults.join("; "));

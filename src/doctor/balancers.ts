@@ -2,13 +2,13 @@ import { dirname } from "node:path";
 import { formatDuration } from "../base/duration.js";
 import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { BalancerConfig, LbConfig, PoolConfig } from "../lb/config/config.js";
-import type { View } from "../lb/model.js";
-import { type Candidate, Candidates, rosterOf } from "../lb/policy/backends.js";
-import type { StatusAnswer } from "../lb/questions.js";
-import { processRuns, staleness } from "../lb/report/read-status.js";
+import type { ClusterView } from "../lb/model.js";
+import { buildRoster, type Candidate, PoolCandidates } from "../lb/policy/backends.js";
+import type { StatusResponse } from "../lb/questions.js";
+import { describeStaleness, isPidRunning } from "../lb/report/read-status.js";
 import type { BalancerStatus, LbStatus } from "../lb/report/status.js";
-import { unservedIn } from "../lb/report/unserved.js";
-import { selects } from "../lb/selector.js";
+import { findUnservedMembers } from "../lb/report/unserved.js";
+import { matchesSelector } from "../lb/selector.js";
 import { getPathKind } from "../system/paths.js";
 import {
   type CheckName,
@@ -30,11 +30,11 @@ export interface BalancersQuestion {
   /** PATH of the process that manages the balancers. */
   readonly path: string;
   /** Undefined if no agent was reachable. */
-  readonly view: View | undefined;
+  readonly view: ClusterView | undefined;
   readonly deps: ServerDeps;
   readonly status: LbStatus | undefined;
   /** Balancer status as reported by the agent. Empty if there is no agent or it reports none. */
-  readonly told: readonly StatusAnswer[];
+  readonly told: readonly StatusResponse[];
   /** Whether doctor has the same file system view and permissions as the agent. */
   readonly isOurs: boolean;
   /** Path of the agent's load balancer configuration file, if known. */
@@ -89,7 +89,7 @@ function examineKeeper({ config, file, status, told }: BalancersQuestion): Found
     const cause = "no agent and no lb watch keeps these balancers, or another user does";
     return findings.warn(`nobody has written a status into ${config.stateDir}`, { cause, remedy });
   }
-  const stale = staleness(status, new Date(), processRuns);
+  const stale = describeStaleness(status, new Date(), isPidRunning);
   if (stale !== undefined) return findings.fail(`nobody does: ${stale}`, { remedy });
   const { keeper } = status;
   return findings.ok(keeper === null ? "a single pass did" : `process ${keeper.pid} does`);
@@ -137,9 +137,9 @@ async function examinePool(
 ): Promise<Found> {
   if (view === undefined) return [];
   const findings = new Findings("pool-members", `pool ${pool.name} of balancer ${balancer.name}`);
-  const candidates = new Candidates(pool, rosterOf(view));
+  const candidates = new PoolCandidates(pool, buildRoster(view));
   const found = [...candidates.byKey.values()];
-  const ready = found.filter(({ wish }) => wish === "ready");
+  const ready = found.filter(({ requestedState }) => requestedState === "ready");
   for (const { node, reason } of candidates.refused.slice(0, 10)) {
     const remedy = candidates.portRejections.has(node)
       ? `on ${node}: gossipd tags -set ${pool.portTag}=PORT, or give the pool "port": PORT`
@@ -147,10 +147,12 @@ async function examinePool(
     findings.fail(`member ${node} becomes no server: ${reason}`, { remedy });
   }
   if (found.length === 0) return explainNoMembers(pool, view, findings);
-  const starting = found.filter(({ wish }) => wish === "starting");
+  const starting = found.filter(({ requestedState }) => requestedState === "starting");
   const told = await Promise.all(starting.map(({ node }) => deps.applications.tell(node)));
   if (ready.length === 0) {
-    const states = found.map(({ node, wish }) => `${node} is ${wish}`).join(", ");
+    const states = found
+      .map(({ node, requestedState }) => `${node} is ${requestedState}`)
+      .join(", ");
     findings.fail(`no member of it is ready: ${states}`, notReady(found, told));
   }
   return [...told.flat(), ...findings.orOk(`${ready.length} members are ready`)];
@@ -161,11 +163,13 @@ async function examinePool(
  * the members that are still starting.
  */
 function notReady(found: readonly Candidate[], told: readonly Found[]): Details {
-  const away = found.filter(({ wish }) => wish === "draining" || wish === "maintenance");
+  const away = found.filter(
+    ({ requestedState }) => requestedState === "draining" || requestedState === "maintenance",
+  );
   if (away.length > 0) {
     return { remedy: away.slice(0, 5).map(({ node }) => `gossipd ready ${operand(node)}`) };
   }
-  const starting = found.filter(({ wish }) => wish === "starting");
+  const starting = found.filter(({ requestedState }) => requestedState === "starting");
   if (starting.length > 0) {
     const cause = "their applications do not run, or have not passed their checks";
     if (told.flat().length > 0) {
@@ -179,9 +183,11 @@ function notReady(found: readonly Candidate[], told: readonly Found[]): Details 
   };
 }
 
-function explainNoMembers(pool: PoolConfig, view: View, findings: Findings): Found {
+function explainNoMembers(pool: PoolConfig, view: ClusterView, findings: Findings): Found {
   const { select } = pool;
-  const gone = view.members.filter((one) => one.status === "left" && selects(select, one.tags));
+  const gone = view.members.filter(
+    (one) => one.status === "left" && matchesSelector(select, one.tags),
+  );
   if (gone.length > 0) {
     return findings.fail(`all members of it have left: ${nameList(gone, 8)}`, {
       cause: "they were stopped on purpose: who is stopped leaves",
@@ -200,7 +206,7 @@ function explainNoMembers(pool: PoolConfig, view: View, findings: Findings): Fou
   });
 }
 
-function tagsOf({ members, self }: View, { includeSelf, select }: PoolConfig): string {
+function tagsOf({ members, self }: ClusterView, { includeSelf, select }: PoolConfig): string {
   const own = members.filter(({ name }) => name === self);
   const others = members.filter(({ name, status }) => name !== self && status === "alive");
   if (others.length === 0)
@@ -214,7 +220,7 @@ function tagsOf({ members, self }: View, { includeSelf, select }: PoolConfig): s
 }
 
 /** Reports the agent's summary of a balancer whose status file cannot be read from here. */
-export function examineTold({ balancer, ok, reason }: StatusAnswer): Found {
+export function examineTold({ balancer, ok, reason }: StatusResponse): Found {
   const findings = new Findings("balancer", `balancer ${balancer}`);
   if (ok) return findings.ok("the agent says that it is well");
   const remedy = "on the machine of the agent, as its user: gossipd lb status";
@@ -246,7 +252,10 @@ function examineStatus(status: BalancerStatus): Found {
       findings.warn(`holds ${nodes} in pool ${hold.pool}: ${hold.reason}`, { remedy });
     }
   }
-  for (const { node, pool, reason: why, remedy } of unservedIn(status.pools).slice(0, 10)) {
+  for (const { node, pool, reason: why, remedy } of findUnservedMembers(status.pools).slice(
+    0,
+    10,
+  )) {
     findings.warn(`member ${node} gets no requests in pool ${pool}: ${why}`, { remedy });
   }
   for (const { node, until } of status.damped) {

@@ -1,14 +1,14 @@
 import { stat } from "node:fs/promises";
 import { canonicalIp } from "../base/address.js";
 import { asOperatorError } from "../base/errors.js";
-import { statRows } from "../lb/haproxy/answers.js";
-import { bindAddresses } from "../lb/haproxy/binds.js";
-import { checkHaproxy } from "../lb/haproxy/check.js";
-import { type ConfigServer, serversOf } from "../lb/haproxy/config-servers.js";
-import { ConfigText, type Section } from "../lb/haproxy/config-text.js";
-import { isHaproxy } from "../lb/haproxy/process-table.js";
+import { parseStatRows } from "../lb/haproxy/answers.js";
+import { parseBindAddresses } from "../lb/haproxy/binds.js";
+import { validateHaproxyConfig } from "../lb/haproxy/check.js";
+import { type ConfigServer, listConfigServers } from "../lb/haproxy/config-servers.js";
+import { ParsedConfig, type Section } from "../lb/haproxy/config-text.js";
+import { isHaproxyProcess } from "../lb/haproxy/process-table.js";
 import { MasterSocket, RuntimeSocket } from "../lb/haproxy/sockets.js";
-import { AroundHaproxy, readCommandLine } from "../lb/haproxy/start.js";
+import { HaproxyLaunchWatcher, parseHaproxyArgs } from "../lb/haproxy/start.js";
 import { findSocketOwner, readListeningSockets, type SocketOwner } from "../system/listeners.js";
 import { readProcessArgs, readProcessStartTime } from "../system/processes.js";
 import { Findings, type Found } from "./finding.js";
@@ -24,15 +24,15 @@ const loadTolerance = 2_000;
 
 export async function inspectHaproxy(question: ProxyQuestion, text: string): Promise<Inspection> {
   const { checkTimeout: timeout, file, pools, proxy } = question;
-  const around = new AroundHaproxy(file, () => performance.now());
-  await around.look();
-  const { start } = around;
-  const parsed = new ConfigText(text, around.surroundings);
-  const masterSocket = proxy.masterSocket ?? (start.process && start.masterSocket);
+  const around = new HaproxyLaunchWatcher(file, () => performance.now());
+  await around.refresh();
+  const { launch } = around;
+  const parsed = new ParsedConfig(text, around.context);
+  const masterSocket = proxy.masterSocket ?? (launch.process && launch.masterSocket);
   return {
-    program: start.program,
-    check: (binary) => checkHaproxy(around, binary, file, timeout),
-    findPlaces: () => void parsed.places(pools, file),
+    program: launch.program,
+    check: (binary) => validateHaproxyConfig(around, binary, file, timeout),
+    findPlaces: () => void parsed.locatePools(pools, file),
     examineRunning: () =>
       examineRunning({ ...question, proxy: { ...proxy, masterSocket } }, parsed),
     groups: serverGroupsOf(parsed),
@@ -40,10 +40,10 @@ export async function inspectHaproxy(question: ProxyQuestion, text: string): Pro
 }
 
 /** Returns the servers of each backend, omitting backends that legitimately have none. */
-function serverGroupsOf(parsed: ConfigText): readonly ServerGroup[] {
-  const all = serversOf(parsed);
+function serverGroupsOf(parsed: ParsedConfig): readonly ServerGroup[] {
+  const all = listConfigServers(parsed);
   return parsed.backends
-    .filter(({ isOwn }) => isOwn)
+    .filter(({ isInManagedFile }) => isInManagedFile)
     .flatMap((section) => {
       const { keyword, name } = section;
       const own = all.filter(({ backend }) => backend === name);
@@ -64,7 +64,7 @@ function answersItself({ directives }: Section): boolean {
 }
 
 /** Checks that HAProxy is running and has loaded the current config file. */
-async function examineRunning(question: ProxyQuestion, parsed: ConfigText): Promise<Found> {
+async function examineRunning(question: ProxyQuestion, parsed: ParsedConfig): Promise<Found> {
   const { masterSocket, socket = parsed.statsSocket } = question.proxy;
   const running = new Findings("proxy-process", "HAProxy's process");
   const loaded = running.about(`what HAProxy has loaded of ${question.file}`, "reload");
@@ -75,7 +75,7 @@ async function examineRunning(question: ProxyQuestion, parsed: ConfigText): Prom
 }
 
 interface ProcessLook extends ProxyQuestion {
-  readonly parsed: ConfigText;
+  readonly parsed: ParsedConfig;
   readonly running: Findings;
   readonly loaded: Findings;
 }
@@ -85,7 +85,7 @@ const columns = ["type", "pxname", "svname", "status", "check_status", "last_chk
 async function askWorker(look: ProcessLook, path: string): Promise<Found> {
   const { parsed, running } = look;
   const answers = await new RuntimeSocket(path, socketTimeout)
-    .ask(["show stat"])
+    .send(["show stat"])
     .catch(asOperatorError);
   if (answers instanceof Error) {
     const { code, message } = answers;
@@ -98,7 +98,7 @@ async function askWorker(look: ProcessLook, path: string): Promise<Found> {
     });
   }
   running.ok(`it runs, and answers at ${path}`);
-  const rows = statRows(answers[0] ?? "", columns).filter(({ type }) => type === "2");
+  const rows = parseStatRows(answers[0] ?? "", columns).filter(({ type }) => type === "2");
   compare(look, new Map(rows.map((row) => [`${row.pxname}/${row.svname}`, row.addr])));
   return running.include(rows.flatMap(examineHealth));
 }
@@ -109,7 +109,9 @@ async function askWorker(look: ProcessLook, path: string): Promise<Found> {
  */
 function compare(look: ProcessLook, served: Map<string, string>): Found {
   const { file, loaded, parsed, reload } = look;
-  const written = new Map(serversOf(parsed).map((one) => [`${one.backend}/${one.name}`, one]));
+  const written = new Map(
+    listConfigServers(parsed).map((one) => [`${one.backend}/${one.name}`, one]),
+  );
   const backends = new Set(parsed.backends.map(({ name }) => name));
   const differences = [
     ...[...written.keys()]
@@ -153,7 +155,7 @@ async function lookFromOutside(look: ProcessLook): Promise<void> {
   const { file, isServed, loaded, parsed, reload, running } = look;
   const holders = await holdersOf(parsed);
   const hint = socketLine("/run/haproxy.sock");
-  const proxies = holders?.filter(isHaproxy) ?? [];
+  const proxies = holders?.filter(isHaproxyProcess) ?? [];
   if (holders === undefined) {
     running.skip("the file has no stats socket, so HAProxy cannot be asked", { remedy: hint });
   } else if (proxies[0] !== undefined) {
@@ -220,8 +222,8 @@ function heldBy({ name, pid, port }: Holder): string {
 /**
  * Returns the processes that listen on the `bind` ports, or undefined if that cannot be determined.
  */
-async function holdersOf({ binds }: ConfigText): Promise<readonly Holder[] | undefined> {
-  const ports = new Set(binds.flatMap(bindAddresses).map(({ port }) => port));
+async function holdersOf({ binds }: ParsedConfig): Promise<readonly Holder[] | undefined> {
+  const ports = new Set(binds.flatMap(parseBindAddresses).map(({ port }) => port));
   const listeners = await readListeningSockets();
   if (listeners === undefined || ports.size === 0) return undefined;
   const own = listeners.filter(({ port }) => ports.has(port));
@@ -231,13 +233,13 @@ async function holdersOf({ binds }: ConfigText): Promise<readonly Holder[] | und
   return own.length > 0 && seen.length === 0 ? undefined : seen;
 }
 
-async function whoServes(parsed: ConfigText): Promise<string> {
+async function whoServes(parsed: ParsedConfig): Promise<string> {
   const holders = (await holdersOf(parsed)) ?? [];
   if (holders[0] === undefined) return "nobody listens at its bind lines: it is not running";
-  const proxy = holders.find(isHaproxy);
+  const proxy = holders.find(isHaproxyProcess);
   if (proxy === undefined) return heldBy(holders[0]);
   const [, ...words] = (await readProcessArgs(proxy.pid)) ?? [];
-  const [file] = readCommandLine(words).configurations;
+  const [file] = parseHaproxyArgs(words).configurations;
   const started = file === undefined ? "" : `, with ${file}`;
   return `HAProxy runs as process ${proxy.pid}${started}, but not with this socket`;
 }

@@ -1,27 +1,27 @@
 import { readFile } from "node:fs/promises";
 import { ignoreOperatorError } from "../base/errors.js";
 import { findBlocks } from "../lb/file/marker.js";
-import { checkNginx } from "../lb/nginx/check.js";
+import { validateNginxConfig } from "../lb/nginx/check.js";
 import {
   findInstallation,
-  findNginx,
-  type Installation,
-  nginxProcesses,
+  findNginxLaunch,
+  findNginxProcesses,
+  type NginxInstallation,
 } from "../lb/nginx/installation.js";
-import { upstreamsOf } from "../lb/nginx/lines.js";
+import { parseUpstreams } from "../lb/nginx/lines.js";
 import { Findings, type Found } from "./finding.js";
 import type { Inspection, ProxyQuestion } from "./inspection.js";
 
 export async function inspectNginx(question: ProxyQuestion, text: string): Promise<Inspection> {
   const { checkTimeout: timeout, file, pools, proxy } = question;
-  const start = await findNginx(file, timeout);
+  const start = await findNginxLaunch(file, timeout);
   const find = (binary?: string) =>
     findInstallation({ ...proxy, binary }, file, text, start, timeout);
   return {
     program: start.program,
     check: async (binary) => {
       const { mainFile } = await find(binary);
-      await checkNginx({ binary, file, staged: file, mainFile, timeout });
+      await validateNginxConfig({ binary, file, staged: file, mainFile, timeout });
     },
     findPlaces: () => void findBlocks(text, pools, { file }),
     examineRunning: async (binary) => {
@@ -29,16 +29,16 @@ export async function inspectNginx(question: ProxyQuestion, text: string): Promi
       const found = await find(binary).catch(ignoreOperatorError);
       return found === undefined ? [] : examineProcess(found);
     },
-    groups: upstreamsOf(text).map((one) => ({ ...one, instead: "no server that is not down" })),
+    groups: parseUpstreams(text).map((one) => ({ ...one, instead: "no server that is not down" })),
   };
 }
 
-async function examineProcess({ mainFile, master }: Installation): Promise<Found> {
+async function examineProcess({ mainFile, master }: NginxInstallation): Promise<Found> {
   const findings = new Findings("proxy-process", "nginx's process");
   const text =
     typeof master === "number" ? `${master}` : await readFile(master, "utf8").catch(() => "");
   const pid = Number(text.trim());
-  const found = pid > 0 ? await nginxProcesses(pid) : undefined;
+  const found = pid > 0 ? await findNginxProcesses(pid) : undefined;
   if (found !== undefined) return findings.ok(`it runs, as process ${pid}`);
   const what = text
     ? `process ${text.trim()} of ${master} is none of nginx`

@@ -1,6 +1,6 @@
 import { ignoreOperatorError } from "../base/errors.js";
 import { isObject, parseObject } from "../base/json-object.js";
-import { parseStatusAnswers, type StatusAnswer } from "../lb/questions.js";
+import { parseStatusResponses, type StatusResponse } from "../lb/questions.js";
 import {
   type PortState,
   type Reachability,
@@ -67,9 +67,9 @@ export class Peers {
   }
 
   /** Returns the status of the local agent's balancers. The agent must manage at least one. */
-  async balancers(): Promise<readonly StatusAnswer[]> {
+  async balancers(): Promise<readonly StatusResponse[]> {
     const answers = await collectResponses(this.#agent, queryTo([this.#self], "lb-status"));
-    return [...answers.values()].flatMap(parseStatusAnswers);
+    return [...answers.values()].flatMap(parseStatusResponses);
   }
 
   /** Returns the members that do not ack a ping query. */

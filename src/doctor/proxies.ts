@@ -6,11 +6,11 @@ import { balancerTag, getMemberState, type Member } from "../base/member.js";
 import { parseFirstCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
 import { readTextAnyEncoding } from "../files/read-text.js";
 import type { LbConfig } from "../lb/config/config.js";
-import { guessKind, readLbConfig } from "../lb/config/config-file.js";
-import { serversOf } from "../lb/haproxy/config-servers.js";
-import { ConfigText } from "../lb/haproxy/config-text.js";
-import { lbMember } from "../lb/model.js";
-import { readStatus, statusFileIn } from "../lb/report/read-status.js";
+import { detectProxyKind, readLbConfig } from "../lb/config/config-file.js";
+import { listConfigServers } from "../lb/haproxy/config-servers.js";
+import { ParsedConfig } from "../lb/haproxy/config-text.js";
+import { toLbMember } from "../lb/model.js";
+import { readLbStatus, statusFilePath } from "../lb/report/read-status.js";
 import type { AgentSetup } from "../observe/setup.js";
 import { listProcessTreeListeners } from "../system/listeners.js";
 import { getPathKind } from "../system/paths.js";
@@ -69,9 +69,9 @@ async function examineLb(config: LbConfig | Error, scene: Scene, deps: ServerDep
     return findings.include(told.flatMap(examineTold));
   }
   const health = { isolated: false, awareness: 0 };
-  const view = contact && { self, members: members.map(lbMember), health, joined: true };
+  const view = contact && { self, members: members.map(toLbMember), health, joined: true };
   const isOurs = setup === undefined || (await isSeenHere(setup));
-  const status = tryOrUndefined(() => readStatus(statusFileIn(config.stateDir)));
+  const status = tryOrUndefined(() => readLbStatus(statusFilePath(config.stateDir)));
   return examineBalancers({ config, path, view, deps, status, told, isOurs, file: setup?.lbFile });
 }
 
@@ -124,7 +124,7 @@ async function examineKeptFile(
   hasLb: boolean,
 ): Promise<Found> {
   const { contact, variables, handlers, path } = scene;
-  const kind = guessKind(file) === "nginx" ? "nginx" : "haproxy";
+  const kind = detectProxyKind(file) === "nginx" ? "nginx" : "haproxy";
   const findings = new Findings("handler", `who keeps ${file}`);
   const isOfMembers = (filter: string): boolean => /^(\*|member-|state|retry)/.test(filter);
   const handler = handlers.find(({ filters }) => filters.some(isOfMembers))?.script;
@@ -159,7 +159,7 @@ async function examineListed(file: string, scene: Scene, handler?: string): Prom
   if (contact === undefined) return [];
   const text = await readTextAnyEncoding(file).catch(() => undefined);
   if (text === undefined) return [];
-  const listed = new Set(serversOf(new ConfigText(text)).map(({ ip }) => ip));
+  const listed = new Set(listConfigServers(new ParsedConfig(text)).map(({ ip }) => ip));
   const isListed = ({ address }: Member): boolean => listed.has(formatIp(address.ip));
   const others = contact.members.filter(({ name }) => name !== contact.self);
   const alive = others.filter(({ status }) => status === "alive");

@@ -1,11 +1,11 @@
 import { networkInterfaces } from "node:os";
 import { parseFirstCommand, shellQuoteIfNeeded } from "../base/shell-words.js";
 import { readTextAnyEncoding } from "../files/read-text.js";
-import { ipOf, type LbConfig } from "../lb/config/config.js";
-import type { View } from "../lb/model.js";
+import { type LbConfig, stripPrefixLength } from "../lb/config/config.js";
+import type { ClusterView } from "../lb/model.js";
 import type { LbStatus } from "../lb/report/status.js";
 import { runProgram } from "../lb/run-program.js";
-import { claimTag, parseClaim } from "../lb/vip-claim.js";
+import { parseVipClaim, vipClaimTag } from "../lb/vip-claim.js";
 import { getPathKind } from "../system/paths.js";
 import { Findings, type Found } from "./finding.js";
 import { isReadableFile } from "./paths.js";
@@ -15,11 +15,11 @@ import { findProgram, howToInstall } from "./programs.js";
 export function examineVirtualIp(
   { virtualIp: config }: LbConfig,
   path: string,
-  view: View | undefined,
+  view: ClusterView | undefined,
   status: LbStatus | undefined,
 ): Found {
   if (config === undefined) return [];
-  const ip = ipOf(config);
+  const ip = stripPrefixLength(config);
   const findings = new Findings("virtual-ip", `address ${config.address}`);
   if (findProgram("ip", path) === undefined) {
     findings.fail("there is no program ip to put it on an interface", {
@@ -52,13 +52,13 @@ export function examineVirtualIp(
 
 function examineClaims(
   ip: string,
-  { members, self }: View,
+  { members, self }: ClusterView,
   reason: string | undefined,
   findings: Findings,
 ): void {
   const claims = members.flatMap(({ name, status, tags }) => {
-    const claim = status === "alive" ? parseClaim(tags.get(claimTag)) : undefined;
-    return claim?.address === ip ? [{ name, stand: claim.stand }] : [];
+    const claim = status === "alive" ? parseVipClaim(tags.get(vipClaimTag)) : undefined;
+    return claim?.address === ip ? [{ name, stand: claim.state }] : [];
   });
   const holders = claims.filter(({ stand }) => stand === "holds" || stand === "yields");
   if (holders.length === 0) {

@@ -1,6 +1,6 @@
 import { memberEvents, memberStatuses } from "../base/member.js";
-import { admissions } from "../lb/model.js";
-import { conditions, noCounts } from "../lb/report/status.js";
+import { adminStates } from "../lb/model.js";
+import { balancerConditions, createBalancerCounters } from "../lb/report/status.js";
 import { agentEventKinds } from "../observe/why/deed-rows.js";
 import { eventFields, queryFields, rerunFields } from "./changing.js";
 import { refusalCodes } from "./refusal.js";
@@ -283,7 +283,7 @@ const schemas = {
     ip: text,
     port: integer,
     weight: number,
-    desired: recordOrNull({ admission: oneOf(...admissions), cause: text }),
+    desired: recordOrNull({ admission: oneOf(...adminStates), cause: text }),
     inFile: flag,
     served: recordOrNull({
       name: text,
@@ -299,7 +299,7 @@ const schemas = {
     kind: text,
     file: text,
     dryRun: flag,
-    condition: oneOf(...conditions),
+    condition: oneOf(...balancerConditions),
     since: time,
     ok: flag,
     reason: orNull(text),
@@ -327,7 +327,7 @@ const schemas = {
     damped: list(record({ node: text, penalty: number, until: orNull(time) })),
     process: orNull(text),
     lingering: integer,
-    counters: integers(...Object.keys(noCounts())),
+    counters: integers(...Object.keys(createBalancerCounters())),
   }),
   LbStatus: record({
     at: time,
@@ -358,7 +358,7 @@ const schemas = {
     "balancer?": said("Only this one; all without it.", text),
     "pool?": said("For accept.", text),
     "node?": said("For forgive, override and prefer.", text),
-    "admission?": said("For override.", oneOf(...admissions, "none")),
+    "admission?": said("For override.", oneOf(...adminStates, "none")),
     "for?": said("How long an override holds, as in 10m.", text),
   }),
   UserEventRequest: bodyOf(eventFields),

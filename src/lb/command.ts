@@ -6,33 +6,33 @@ import type { BalancerConfig, CommandConfig } from "./config/config.js";
 import { findBlocks, replaceBlocks } from "./file/marker.js";
 import { renderTemplate } from "./file/template.js";
 import {
-  type Desired,
-  getsRequests,
+  type DesiredState,
+  type LiveServer,
   type ProxyObservation,
-  type ServedServer,
+  receivesTraffic,
   type Server,
 } from "./model.js";
-import { FileRefused, type Proxy, type ProxyDeps } from "./proxy.js";
+import { ConfigRejectedError, type ProxyDeps, type ProxyDriver } from "./proxy.js";
 import { runProgram } from "./run-program.js";
 import { shortHash } from "./text-hash.js";
 
 /** State store key that records what the last reload loaded. */
-const key = "command";
+const lastLoadKey = "command";
 
 interface LastLoad {
   readonly version?: string;
-  readonly servers: readonly ServedServer[];
+  readonly servers: readonly LiveServer[];
 }
 
 /**
  * Creates a driver for any program that reads a configuration file. The driver assumes that the
  * program serves the last file it was asked to load, unless the `confirm` command fails.
  */
-export function openCommand(
+export function createCommandProxy(
   config: BalancerConfig,
   command: CommandConfig,
   deps: ProxyDeps,
-): Proxy {
+): ProxyDriver {
   const { checkTimeout, file, reloadTimeout, template } = config;
   const { check, confirm, reload } = command;
   const names = config.pools.map(({ name }) => name);
@@ -43,20 +43,20 @@ export function openCommand(
   let beforeFailure: LastLoad | undefined;
   return {
     async observe(): Promise<ProxyObservation> {
-      const { version, servers } = readLoaded(deps.notes.read(key));
-      const known = { process: version ?? "", servers, lingering: 0, trouble: undefined };
-      if (confirm === undefined || version === undefined) return known;
-      const denial = await run(confirm, reloadTimeout).catch(asOperatorError);
-      if (denial === undefined) return known;
+      const { version, servers } = parseLastLoad(deps.stateStore.read(lastLoadKey));
+      const observation = { process: version ?? "", servers, oldWorkers: 0, error: undefined };
+      if (confirm === undefined || version === undefined) return observation;
+      const confirmError = await runCommand(confirm, reloadTimeout).catch(asOperatorError);
+      if (confirmError === undefined) return observation;
       // The program restarted or serves a different configuration. This is not an error; it
       // triggers a reload.
-      deps.log.debug({ reason: denial.message }, "not confirmed");
-      return { ...known, process: "", servers: [] };
+      deps.log.debug({ reason: confirmError.message }, "not confirmed");
+      return { ...observation, process: "", servers: [] };
     },
 
-    async render(current: string | undefined, desired: Desired): Promise<string> {
+    async render(current: string | undefined, desired: DesiredState): Promise<string> {
       const lines = new Map(
-        desired.pools.map(({ name, servers }) => [name, linesOfServers(command, servers)]),
+        desired.pools.map(({ name, servers }) => [name, renderServerLines(command, servers)]),
       );
       if (template !== undefined) return renderTemplate({ template, desired, lines });
       if (current === undefined) {
@@ -65,7 +65,7 @@ export function openCommand(
       return replaceBlocks(current, lines, { file });
     },
 
-    populated(text: string): ReadonlySet<string> {
+    populatedPools(text: string): ReadonlySet<string> {
       if (template !== undefined) return new Set();
       const isServer = (line: string): boolean =>
         !["", command.emptyLine.trim()].includes(line.trim());
@@ -76,59 +76,62 @@ export function openCommand(
     shape: (text) => text,
 
     async check(staged) {
-      if (check !== undefined) await run(withFileName(check, staged), checkTimeout);
+      if (check !== undefined) await runCommand(withFileName(check, staged), checkTimeout);
     },
 
     plan(_now, _desired, text, observed) {
       const isLoaded = observed.process === shortHash(text);
       const reason = isLoaded ? undefined : "the program was not told of this content";
-      return { steps: [], reload: reason, waits: [], lookAgain: undefined };
+      return { steps: [], reload: reason, waits: [], recheckAfter: undefined };
     },
 
-    async reload(desired: Desired, text: string): Promise<void> {
+    async reload(desired: DesiredState, text: string): Promise<void> {
       const version = shortHash(text);
       const servers =
-        beforeFailure?.version === version ? beforeFailure.servers : servedBy(desired);
-      beforeFailure ??= readLoaded(deps.notes.read(key));
+        beforeFailure?.version === version ? beforeFailure.servers : toLiveServers(desired);
+      beforeFailure ??= parseLastLoad(deps.stateStore.read(lastLoadKey));
       // The live state is unknown until the reload and confirm commands succeed.
-      deps.notes.write(key, undefined);
-      await run(withFileName(reload, file), reloadTimeout);
-      if (confirm !== undefined) await run(confirm, reloadTimeout);
-      deps.notes.write(key, { version, servers });
+      deps.stateStore.write(lastLoadKey, undefined);
+      await runCommand(withFileName(reload, file), reloadTimeout);
+      if (confirm !== undefined) await runCommand(confirm, reloadTimeout);
+      deps.stateStore.write(lastLoadKey, { version, servers });
       beforeFailure = undefined;
     },
   };
 }
 
-function linesOfServers({ line, emptyLine }: CommandConfig, servers: readonly Server[]): string[] {
-  const lines = servers.filter(getsRequests).map((server) => fill(line, server));
+function renderServerLines(
+  { line, emptyLine }: CommandConfig,
+  servers: readonly Server[],
+): string[] {
+  const lines = servers.filter(receivesTraffic).map((server) => expandLineFormat(line, server));
   return lines.length > 0 || emptyLine === "" ? lines : [emptyLine];
 }
 
 function withFileName(argv: readonly string[], file: string): string[] {
-  return argv.map((word) => word.replaceAll("%f", () => file));
+  return argv.map((arg) => arg.replaceAll("%f", () => file));
 }
 
 /**
  * Runs a command. A non-zero exit status means that the program rejected the file. A timeout or a
  * missing exit status says nothing about the file.
  */
-async function run(argv: readonly string[], timeout: Millis): Promise<undefined> {
+async function runCommand(argv: readonly string[], timeout: Millis): Promise<undefined> {
   const { code, failure, timedOut } = await runProgram(argv, { timeout });
   if (failure === undefined) return;
-  const hasSpoken = code !== undefined && !timedOut;
-  throw hasSpoken ? new FileRefused(failure) : new OperatorError(failure);
+  const hasExitStatus = code !== undefined && !timedOut;
+  throw hasExitStatus ? new ConfigRejectedError(failure) : new OperatorError(failure);
 }
 
-function fill(line: string, { node, ip, port, weight }: Server): string {
+function expandLineFormat(line: string, { node, ip, port, weight }: Server): string {
   const h = formatHostPort(ip, port);
   const values: Record<string, unknown> = { n: node, a: ip, p: port, w: weight, h, "%": "%" };
   return line.replace(/%([napwh%])/g, (_, letter: string) => String(values[letter]));
 }
 
-function servedBy({ pools }: Desired): readonly ServedServer[] {
+function toLiveServers({ pools }: DesiredState): readonly LiveServer[] {
   return pools.flatMap(({ name: pool, servers }) =>
-    servers.filter(getsRequests).map(({ node, ip, port, weight }) => {
+    servers.filter(receivesTraffic).map(({ node, ip, port, weight }) => {
       const name = formatHostPort(ip, port);
       return { pool, name, node, ip, port, weight, state: "ready", up: true, inUse: 0 } as const;
     }),
@@ -139,14 +142,14 @@ function servedBy({ pools }: Desired): readonly ServedServer[] {
  * Parses the stored record, which another version may have written. An unreadable record costs one
  * extra reload.
  */
-function readLoaded(value: unknown): LastLoad {
+function parseLastLoad(value: unknown): LastLoad {
   const { version, servers } = isObject(value) ? value : {};
   if (typeof version !== "string" || !Array.isArray(servers)) return { servers: [] };
-  return { version, servers: servers.filter(isServed) };
+  return { version, servers: servers.filter(isLiveServer) };
 }
 
-function isServed(value: unknown): value is ServedServer {
+function isLiveServer(value: unknown): value is LiveServer {
   const { pool, name, node, ip, port } = isObject(value) ? value : {};
-  const words = [pool, name, node, ip].every((word) => typeof word === "string");
-  return words && typeof port === "number";
+  const hasStrings = [pool, name, node, ip].every((field) => typeof field === "string");
+  return hasStrings && typeof port === "number";
 }

@@ -4,24 +4,24 @@ import { type Millis, seconds } from "../base/units.js";
 import { raceTimeout } from "../system/timers.js";
 import type { BalancerConfig } from "./config/config.js";
 import type { ConfigStore } from "./file/config-store.js";
-import { diskError, KnownText, realDisk, replaceOwn } from "./file/disk.js";
-import { withBlocksOf } from "./file/marker.js";
+import { CachedFile, realDisk, toDiskError, writePrivateFile } from "./file/disk.js";
+import { copyBlocks } from "./file/marker.js";
 import type { LbHost } from "./host.js";
-import type { CarryOut, Tasks } from "./machine/work.js";
-import { unobserved } from "./model.js";
-import { askService } from "./probe.js";
-import type { Proxy } from "./proxy.js";
-import { reasonLine } from "./values.js";
+import type { TaskExecutor, Tasks } from "./machine/work.js";
+import { failedObservation } from "./model.js";
+import { runHealthCheck } from "./probe.js";
+import type { ProxyDriver } from "./proxy.js";
+import { formatErrorLine } from "./values.js";
 
 /**
  * Outer timeouts, on top of those of the drivers and their programs, so that no task can hang
  * forever.
  */
-const askLimit: Millis = seconds(10);
-const checkSlack: Millis = seconds(5);
+const proxyTimeout: Millis = seconds(10);
+const validationSlack: Millis = seconds(5);
 
 /** Maximum time to wait for another balancer in this process to finish its reload. */
-const turnLimit: Millis = seconds(2);
+const reloadQueueTimeout: Millis = seconds(2);
 
 /** The subset of {@link ConfigStore} that the executor uses. */
 export type FileStore = Pick<
@@ -29,14 +29,14 @@ export type FileStore = Pick<
   "read" | "stage" | "discard" | "commit" | "confirm" | "lastGood" | "restore"
 >;
 
-type Hands = {
+type TaskHandlers = {
   readonly [Name in keyof Tasks]: (
-    ...given: Parameters<Tasks[Name]>
+    ...args: Parameters<Tasks[Name]>
   ) => Promise<ReturnType<Tasks[Name]>>;
 };
 
 /** Serialises the reloads of all balancers in this process. */
-export class ReloadTurns {
+export class ReloadQueue {
   readonly #host: Pick<LbHost, "after">;
   #last: Promise<unknown> = Promise.resolve();
 
@@ -45,72 +45,77 @@ export class ReloadTurns {
   }
 
   run(reload: () => Promise<void>): Promise<void> {
-    const before = limited(this.#last, turnLimit, "another reload", this.#host);
-    const result = before.catch(() => {}).then(reload);
+    const previous = withTimeout(this.#last, reloadQueueTimeout, "another reload", this.#host);
+    const result = previous.catch(() => {}).then(reload);
     this.#last = result.catch(() => {});
     return result;
   }
 }
 
 /** The resources that a balancer needs to modify the configuration file and reload the proxy. */
-export interface Keeping {
+export interface WriteAccess {
   readonly store: FileStore;
   /** State directory that is private to this balancer. */
-  readonly folder: string;
-  readonly reloads: ReloadTurns;
+  readonly directory: string;
+  readonly reloads: ReloadQueue;
 }
 
 /**
  * Creates the executor that runs a balancer's tasks against the proxy and the disk. All of the
  * balancer's I/O goes through it. Without `writeAccess`, the executor is read-only.
  */
-export function handsOf(
+export function createExecutor(
   config: BalancerConfig,
-  proxy: Proxy,
-  keeping: Keeping | undefined,
+  proxy: ProxyDriver,
+  writeAccess: WriteAccess | undefined,
   host: LbHost,
-): CarryOut {
-  const known = new KnownText(config.file);
-  const { probe = askService } = host;
-  const hands: Partial<Hands> & Pick<Hands, "observe" | "read" | "render" | "probe"> = {
+): TaskExecutor {
+  const cachedFile = new CachedFile(config.file);
+  const { probe = runHealthCheck } = host;
+  const handlers: Partial<TaskHandlers> &
+    Pick<TaskHandlers, "observe" | "read" | "render" | "probe"> = {
     observe: async (only) => {
       try {
-        return await limited(proxy.observe(only), askLimit, "asking the proxy", host);
+        return await withTimeout(proxy.observe(only), proxyTimeout, "asking the proxy", host);
       } catch (error) {
-        return unobserved(reasonLine(error));
+        return failedObservation(formatErrorLine(error));
       }
     },
-    read: async () => (await known.read())?.text,
-    render: async (...given) => await proxy.render(...given),
-    probe: async (question) => await probe(question, proxy.mannerOf?.(question.pool ?? "")),
-    ...(keeping && changingHands(config, proxy, keeping, host)),
+    read: async () => (await cachedFile.read())?.text,
+    render: async (...args) => await proxy.render(...args),
+    probe: async (target) => await probe(target, proxy.checkTransport?.(target.pool ?? "")),
+    ...(writeAccess && createWriteHandlers(config, proxy, writeAccess, host)),
   };
   return (task, done) => {
-    const hand = hands[task.do] as ((...given: readonly unknown[]) => Promise<unknown>) | undefined;
-    const work =
-      hand?.(...task.given) ??
+    const handler = handlers[task.do] as
+      | ((...args: readonly unknown[]) => Promise<unknown>)
+      | undefined;
+    const pending =
+      handler?.(...task.args) ??
       Promise.reject(new OperatorError(`${config.file} is only looked at`));
-    const end = (): void => host.checkpoint?.(`${config.name}: ${task.do}`);
-    work.finally(end).then(
+    const checkpoint = (): void => host.checkpoint?.(`${config.name}: ${task.do}`);
+    pending.finally(checkpoint).then(
       (value) => done({ value }),
       (error: unknown) => done({ error }),
     );
   };
 }
 
-function changingHands(
+function createWriteHandlers(
   { checkTimeout, file, pools, reloadTimeout, template }: BalancerConfig,
-  proxy: Proxy,
-  { folder, reloads, store }: Keeping,
+  proxy: ProxyDriver,
+  { directory, reloads, store }: WriteAccess,
   host: LbHost,
-): Omit<Hands, "observe" | "render" | "probe"> {
+): Omit<TaskHandlers, "observe" | "render" | "probe"> {
   return {
     perform: async (steps) =>
       proxy.perform &&
-      (await limited(proxy.perform(steps), askLimit, "a change of the proxy", host)),
+      (await withTimeout(proxy.perform(steps), proxyTimeout, "a change of the proxy", host)),
     reload: async (desired, text) => {
-      const limit = 2 * reloadTimeout + askLimit;
-      await reloads.run(() => limited(proxy.reload(desired, text), limit, "the reload", host));
+      const timeout = 2 * reloadTimeout + proxyTimeout;
+      await reloads.run(() =>
+        withTimeout(proxy.reload(desired, text), timeout, "the reload", host),
+      );
     },
     read: async () => await store.read(),
     stage: async (text) => await store.stage(text),
@@ -118,30 +123,33 @@ function changingHands(
       // Compare against the last known good text. Manual edits are on disk, but the proxy has not
       // loaded them yet.
       const live = store.lastGood() ?? current;
-      const limit = 2 * checkTimeout + checkSlack;
-      await limited(proxy.check(staged, text, live), limit, "the check", host);
+      const timeout = 2 * checkTimeout + validationSlack;
+      await withTimeout(proxy.check(staged, text, live), timeout, "the check", host);
     },
     discard: async () => await store.discard().catch(() => {}),
     write: async () => await store.commit(),
     confirm: async () => await store.confirm(),
     restore: async () => {
       let good: string | undefined;
-      const text = await store.restore((found, before) => {
-        good = before;
+      const text = await store.restore((current, lastGood) => {
+        good = lastGood;
         // A file that is rendered from a template is fully managed, so restore all of it.
-        if (template !== undefined) return before;
+        if (template !== undefined) return lastGood;
         const names = pools.map(({ name }) => name);
-        return proxy.withPartsOf?.(found, before) ?? withBlocksOf(found, before, names, { file });
+        return (
+          proxy.copyManagedBlocks?.(current, lastGood) ??
+          copyBlocks(current, lastGood, names, { file })
+        );
       });
       if (text === undefined) throw new OperatorError("there is no earlier file to restore");
       return { text, isWhole: good === undefined || text === good };
     },
     keep: async (text) => {
-      const path = join(folder, "edited");
+      const path = join(directory, "edited");
       try {
-        await replaceOwn(realDisk, path, Buffer.from(text));
+        await writePrivateFile(realDisk, path, Buffer.from(text));
       } catch (error) {
-        throw diskError(`cannot keep a copy in ${path}`, error);
+        throw toDiskError(`cannot keep a copy in ${path}`, error);
       }
       return path;
     },
@@ -152,14 +160,14 @@ function changingHands(
  * Returns the result of `promise`, or throws OperatorError after `timeout`. This is a backstop for
  * operations whose own timeouts fail.
  */
-async function limited<T>(
-  work: Promise<T>,
-  limit: Millis,
-  what: string,
+async function withTimeout<T>(
+  promise: Promise<T>,
+  timeout: Millis,
+  operation: string,
   host: Pick<LbHost, "after">,
 ): Promise<T> {
-  const ending = work.then((value) => ({ value }));
-  const ended = await raceTimeout(limit, ending, (delay, run) => host.after(delay, run));
-  if (ended === undefined) throw new OperatorError(`${what} took longer than ${limit} ms`);
-  return ended.value;
+  const wrapped = promise.then((value) => ({ value }));
+  const result = await raceTimeout(timeout, wrapped, (delay, run) => host.after(delay, run));
+  if (result === undefined) throw new OperatorError(`${operation} took longer than ${timeout} ms`);
+  return result.value;
 }

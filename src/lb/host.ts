@@ -2,10 +2,10 @@ import type { Log } from "../base/log.js";
 import type { Instant, Millis } from "../base/units.js";
 import type { BalancerReconciled } from "../observe/deed.js";
 import type { BalancerConfig } from "./config/config.js";
-import type { Desired, ProxyObservation, ProxyPlan } from "./model.js";
-import type { PolicyOrder } from "./policy/decision.js";
-import type { askService } from "./probe.js";
-import type { Proxy, ProxyDeps } from "./proxy.js";
+import type { DesiredState, ProxyObservation, ProxyPlan } from "./model.js";
+import type { PolicyCommand } from "./policy/decision.js";
+import type { runHealthCheck } from "./probe.js";
+import type { ProxyDeps, ProxyDriver } from "./proxy.js";
 
 /** The services that the load balancer needs from its host process. */
 export interface LbHost {
@@ -18,38 +18,40 @@ export interface LbHost {
   /**
    * Called after each reconciliation that changed something, failed with a new error, or recovered.
    */
-  readonly noteRound?: (round: BalancerReconciled) => void;
+  readonly onReconciled?: (event: BalancerReconciled) => void;
   /**
    * Publishes this node's virtual IP claim in its `vip` tag. If absent, the virtual IP is disabled.
    */
-  readonly claim?: (text: string) => void;
+  readonly publishClaim?: (text: string) => void;
   /** Replaces {@link openProxy} in tests. */
-  readonly proxies?: (config: BalancerConfig, deps: ProxyDeps) => Proxy;
+  readonly proxies?: (config: BalancerConfig, deps: ProxyDeps) => ProxyDriver;
   /** Replaces {@link runHealthCheck} in tests. */
-  readonly probe?: typeof askService;
+  readonly probe?: typeof runHealthCheck;
   /** Called after each task, so that crash tests can kill the process between tasks. */
   readonly checkpoint?: (name: string) => void;
 }
 
 /** An operator command for one balancer. */
-export type BalancerOrder = PolicyOrder | { readonly kind: "pause" | "resume" | "apply" };
+export type BalancerCommand = PolicyCommand | { readonly kind: "pause" | "resume" | "apply" };
 
 /** Selects the node that should hold the virtual IP. An undefined `node` clears the preference. */
-type Preference = { readonly kind: "prefer"; readonly node: string | undefined };
+type PreferCommand = { readonly kind: "prefer"; readonly node: string | undefined };
 
 /**
  * An operator command. It applies to the named `balancer`, or to all balancers if none is named.
  */
-export type LbOrder = (BalancerOrder | Preference) & { readonly balancer?: string | undefined };
+export type LbCommand = (BalancerCommand | PreferCommand) & {
+  readonly balancer?: string | undefined;
+};
 
 /** The changes that a reconciliation would make for a cluster view, without applying them. */
-export interface Preview {
+export interface ReconcilePreview {
   readonly balancer: string;
   readonly file: string;
   /** Current contents of the file, or undefined if it does not exist. */
   readonly before: string | undefined;
   readonly after: string;
-  readonly desired: Desired;
+  readonly desired: DesiredState;
   readonly plan: ProxyPlan;
   readonly observation: ProxyObservation;
 }
@@ -58,7 +60,7 @@ export interface Preview {
  * One balancer's drain state for a node that wants to stop. The state is `unknown` if the proxy is
  * unreachable.
  */
-export interface DrainAnswer {
+export interface DrainResponse {
   readonly balancer: string;
   readonly node: string;
   readonly state: "out" | "draining" | "serving" | "unknown";

@@ -11,9 +11,9 @@ export interface Ipv4Network {
  * unless it is valid IPv4.
  */
 export function parseNetwork(text: string): Ipv4Network | undefined {
-  const [address = "", length = "", ...more] = text.split("/");
+  const [address = "", length = "", ...extra] = text.split("/");
   const ip = parseIp(address);
-  if (ip?.length !== 4 || more.length > 0 || !/^\d{1,2}$/.test(length)) return undefined;
+  if (ip?.length !== 4 || extra.length > 0 || !/^\d{1,2}$/.test(length)) return undefined;
   const prefix = Number(length);
   if (prefix < 1 || prefix > 32) return undefined;
   const number = ip.reduce((sum, byte) => sum * 256 + byte, 0);
@@ -28,9 +28,9 @@ export function isInNetwork(ip: string, { base, prefix }: Ipv4Network): boolean 
  * Returns the host address at `fraction` (from 0 up to but excluding 1) of the network's host
  * range.
  */
-export function hostIn({ base, prefix }: Ipv4Network, share: number): string {
+export function pickHost({ base, prefix }: Ipv4Network, fraction: number): string {
   const size = 2 ** (32 - prefix);
   const hosts = Math.max(1, size - 2);
-  const number = base + (size > 2 ? 1 : 0) + Math.floor(hosts * share);
+  const number = base + (size > 2 ? 1 : 0) + Math.floor(hosts * fraction);
   return [24, 16, 8, 0].map((shift) => Math.floor(number / 2 ** shift) % 256).join(".");
 }

@@ -6,16 +6,16 @@ import type { Instant, Millis } from "../base/units.js";
 import type { BalancerConfig, LbConfig } from "./config/config.js";
 import { ConfigStore } from "./file/config-store.js";
 import { StateDir, StateInUseError } from "./file/state-dir.js";
-import { handsOf, ReloadTurns } from "./hands.js";
-import type { DrainAnswer, LbHost, LbOrder, Preview } from "./host.js";
-import { Balancer, type Own } from "./machine/balancer.js";
-import type { LbMember, View } from "./model.js";
-import type { Proxy, ProxyDeps } from "./proxy.js";
-import { Audit } from "./report/audit.js";
-import { statusFileIn } from "./report/read-status.js";
+import { createExecutor, ReloadQueue } from "./hands.js";
+import type { DrainResponse, LbCommand, LbHost, ReconcilePreview } from "./host.js";
+import { Balancer, type BalancerResources } from "./machine/balancer.js";
+import type { ClusterView, LbMember } from "./model.js";
+import type { ProxyDeps, ProxyDriver } from "./proxy.js";
+import { AuditLog } from "./report/audit.js";
+import { statusFilePath } from "./report/read-status.js";
 import type { BalancerStatus, LbStatus } from "./report/status.js";
 import { StatusFile } from "./report/status-file.js";
-import { canServe, TrackFile, trackValue } from "./report/track-file.js";
+import { areProxiesReachable, computeTrackValue, TrackFile } from "./report/track-file.js";
 import { InterfaceAddress } from "./vip/interface-address.js";
 import { VirtualIp } from "./vip/virtual-ip.js";
 
@@ -23,49 +23,58 @@ import { VirtualIp } from "./vip/virtual-ip.js";
 const staggerStep: Millis = 500;
 
 /** Polling interval while waiting for the state directory lock at startup. */
-const folderLook: Millis = 50;
+const lockRetryInterval: Millis = 50;
 
 /** Number of distinct stagger delays. Additional balancers share them, which bounds the delay. */
-const maxTurns = 4;
+const maxStaggerSlots = 4;
 
 /** Keeps the proxies of one configuration in sync with cluster membership. */
 export class LoadBalancer {
   readonly #config: LbConfig;
   readonly #host: LbHost;
-  readonly #folder: StateDir;
-  readonly #audit: Audit;
+  readonly #stateDir: StateDir;
+  readonly #audit: AuditLog;
   readonly #statusFile: StatusFile | undefined;
   readonly #balancers: readonly Balancer[];
   readonly #trackFile: TrackFile | undefined;
   readonly #virtualIp: VirtualIp | undefined;
   /** The member that the operator prefers as the holder of the virtual IP. */
   #preferred: string | undefined;
-  #view: View | undefined;
+  #view: ClusterView | undefined;
 
   private constructor(
     config: LbConfig,
     host: LbHost,
-    purpose: "keep" | "look",
-    folder: StateDir,
-    opened: ReadonlyMap<BalancerConfig, Own>,
+    mode: "keep" | "look",
+    directory: StateDir,
+    opened: ReadonlyMap<BalancerConfig, BalancerResources>,
   ) {
     this.#config = config;
     this.#host = host;
-    this.#folder = folder;
-    this.#audit = new Audit(join(folder.path, "audit.jsonl"), host.log);
+    this.#stateDir = directory;
+    this.#audit = new AuditLog(join(directory.path, "audit.jsonl"), host.log);
     const { settleTime, stateDir, trackFile, virtualIp } = config;
     if (trackFile !== undefined) this.#trackFile = new TrackFile(trackFile, host.log);
-    const shared = { config, host, purpose, audit: this.#audit, changed: () => this.#changed() };
-    this.#balancers = Array.from(opened, ([one, own]) => new Balancer(one, shared, own));
-    if (purpose === "look") return;
-    this.#statusFile = new StatusFile(statusFileIn(stateDir), host, () => this.status());
-    if (virtualIp === undefined || host.claim === undefined) return;
+    const shared = {
+      config,
+      host,
+      mode,
+      audit: this.#audit,
+      onStatusChange: () => this.#onStatusChange(),
+    };
+    this.#balancers = Array.from(
+      opened,
+      ([balancerConfig, resources]) => new Balancer(balancerConfig, shared, resources),
+    );
+    if (mode === "look") return;
+    this.#statusFile = new StatusFile(statusFilePath(stateDir), host, () => this.status());
+    if (virtualIp === undefined || host.publishClaim === undefined) return;
     this.#virtualIp = new VirtualIp({
       config: { ...virtualIp, settleTime },
       address: new InterfaceAddress(virtualIp, host.log),
       host,
-      isFit: () => canServe(this.#statuses()),
-      changed: () => this.#statusFile?.touch(),
+      isProxyReachable: () => areProxiesReachable(this.#statuses()),
+      onStatusChange: () => this.#statusFile?.touch(),
     });
   }
 
@@ -80,22 +89,25 @@ export class LoadBalancer {
   static async open(
     config: LbConfig,
     host: LbHost,
-    purpose: "keep" | "look" = "keep",
-    patience: Millis = 0,
+    mode: "keep" | "look" = "keep",
+    lockTimeout: Millis = 0,
   ): Promise<LoadBalancer> {
     const { stateDir } = config;
-    const keeps = purpose === "keep";
-    const folder = keeps
-      ? await takeFolder(stateDir, host, host.now() + patience)
-      : StateDir.look(stateDir, host.log);
+    const isManaging = mode === "keep";
+    const directory = isManaging
+      ? await lockStateDir(stateDir, host, host.now() + lockTimeout)
+      : StateDir.openReadOnly(stateDir, host.log);
     try {
-      const opened = new Map<BalancerConfig, Own>();
-      const reloads = keeps ? new ReloadTurns(host) : undefined;
-      for (const one of config.balancers)
-        opened.set(one, await openOwn(one, host, folder, reloads));
-      return new LoadBalancer(config, host, purpose, folder, opened);
+      const opened = new Map<BalancerConfig, BalancerResources>();
+      const reloads = isManaging ? new ReloadQueue(host) : undefined;
+      for (const balancerConfig of config.balancers)
+        opened.set(
+          balancerConfig,
+          await openBalancerResources(balancerConfig, host, directory, reloads),
+        );
+      return new LoadBalancer(config, host, mode, directory, opened);
     } catch (error) {
-      await folder.close();
+      await directory.close();
       throw error;
     }
   }
@@ -105,26 +117,26 @@ export class LoadBalancer {
    * needs to wait for them.
    */
   get names(): readonly string[] {
-    const working = this.#config.balancers.filter(({ dryRun }) => !dryRun);
-    return working.map(({ name }) => name);
+    const active = this.#config.balancers.filter(({ dryRun }) => !dryRun);
+    return active.map(({ name }) => name);
   }
 
   /**
    * Whether any pool can include the local member, in which case a single node counts as a cluster.
    */
-  get mayServeItself(): boolean {
+  get includesSelf(): boolean {
     return this.#config.balancers.some(({ pools }) => pools.some((pool) => pool.includeSelf));
   }
 
   /** Passes the current cluster view to all balancers. Does not wait for them to reconcile. */
-  update(view: View): void {
+  update(view: ClusterView): void {
     this.#view = view;
     const names = this.#config.balancers.map(({ name }) => name);
     for (const balancer of this.#balancers) {
-      const turn = turnOf(view, names, balancer.config.name);
-      balancer.update(view, (turn % maxTurns) * staggerStep);
+      const rank = staggerRank(view, names, balancer.config.name);
+      balancer.update(view, (rank % maxStaggerSlots) * staggerStep);
     }
-    this.#track();
+    this.#updateTrackFile();
     this.#virtualIp?.update(view);
   }
 
@@ -132,14 +144,19 @@ export class LoadBalancer {
    * Reconciles every balancer with `view` once, skipping the warm-up. Resolves when all are in sync
    * or have failed, or after `timeout`. `ok` is true if every balancer is in sync.
    */
-  async once(view: View, limit: Millis): Promise<{ ok: boolean } & Pick<LbStatus, "balancers">> {
+  async reconcileOnce(
+    view: ClusterView,
+    timeout: Millis,
+  ): Promise<{ ok: boolean } & Pick<LbStatus, "balancers">> {
     this.#view = view;
-    const until = this.#host.now() + limit;
-    await Promise.all(this.#balancers.map((balancer) => balancer.once(view, until)));
+    const deadline = this.#host.now() + timeout;
+    await Promise.all(this.#balancers.map((balancer) => balancer.reconcileOnce(view, deadline)));
     await this.#statusFile?.write();
     const { balancers } = this.status();
     const ok = balancers.every(
-      (one) => one.ok && (one.dryRun || (one.applied !== null && one.applied === one.version)),
+      (balancer) =>
+        balancer.ok &&
+        (balancer.dryRun || (balancer.applied !== null && balancer.applied === balancer.version)),
     );
     return { ok, balancers };
   }
@@ -148,7 +165,7 @@ export class LoadBalancer {
    * Returns the changes that would be made for `view`. Throws OperatorError if a file cannot be
    * rendered.
    */
-  async preview(view: View): Promise<readonly Preview[]> {
+  async preview(view: ClusterView): Promise<readonly ReconcilePreview[]> {
     this.#view = view;
     const previews = [];
     for (const balancer of this.#balancers) previews.push(await balancer.preview(view));
@@ -159,28 +176,30 @@ export class LoadBalancer {
    * Returns each balancer's drain state for `node`. A peer balancer is reported as "serving" while
    * it holds the virtual IP that this node is about to take over.
    */
-  drained(node: string): readonly DrainAnswer[] {
-    const answers = this.#balancers.map((balancer) => balancer.drained(node));
-    if (this.#virtualIp?.isToTakeFrom(node) !== true) return answers;
-    return answers.map((answer) => ({ ...answer, state: "serving" }));
+  drainStatus(node: string): readonly DrainResponse[] {
+    const responses = this.#balancers.map((balancer) => balancer.drainStatus(node));
+    if (this.#virtualIp?.isTakingOverFrom(node) !== true) return responses;
+    return responses.map((response) => ({ ...response, state: "serving" }));
   }
 
   /** Executes an operator command and returns a one-line result. Throws OperatorError. */
-  order(order: LbOrder): string {
-    if (order.kind === "prefer") return this.#prefer(order.node);
-    const named = this.#balancers.filter(
-      ({ config }) => order.balancer === undefined || config.name === order.balancer,
+  execute(execute: LbCommand): string {
+    if (execute.kind === "prefer") return this.#prefer(execute.node);
+    const targets = this.#balancers.filter(
+      ({ config }) => execute.balancer === undefined || config.name === execute.balancer,
     );
-    if (named.length === 0) {
+    if (targets.length === 0) {
       const names = this.#balancers.map(({ config }) => config.name).join(", ");
-      throw new OperatorError(`there is no balancer ${order.balancer}, but ${names}`);
+      throw new OperatorError(`there is no balancer ${execute.balancer}, but ${names}`);
     }
-    const answers = named.map((balancer) => catchOperatorError(() => balancer.order(order)));
-    const done = answers.filter((answer) => typeof answer === "string");
+    const responses = targets.map((balancer) =>
+      catchOperatorError(() => balancer.execute(execute)),
+    );
+    const messages = responses.filter((response) => typeof response === "string");
     // A command can name a pool that only one balancer has, so fail only if every balancer rejects
     // it.
-    if (done.length === 0) throw answers[0];
-    return done.join("; ");
+    if (messages.length === 0) throw responses[0];
+    return messages.join("; ");
   }
 
   #prefer(node: string | undefined): string {
@@ -191,22 +210,28 @@ export class LoadBalancer {
       );
     }
     this.#preferred = node;
-    this.#track();
+    this.#updateTrackFile();
     if (node === undefined) return "nobody is preferred as the holder of the address";
     return node === this.#view?.self ? "takes the address" : `leaves the address to ${node}`;
   }
 
-  #changed(): void {
+  #onStatusChange(): void {
     this.#statusFile?.touch();
-    this.#track();
-    this.#virtualIp?.reconsider();
+    this.#updateTrackFile();
+    this.#virtualIp?.evaluate();
   }
 
-  #track(): void {
+  #updateTrackFile(): void {
     if (this.#trackFile === undefined) return;
     const isPreferred = this.#preferred !== undefined && this.#preferred === this.#view?.self;
-    const own = this.#view?.members.find(({ name }) => name === this.#view?.self);
-    this.#trackFile.set(trackValue(this.#statuses(), isPreferred, own && isOutOfService(own.tags)));
+    const localMember = this.#view?.members.find(({ name }) => name === this.#view?.self);
+    this.#trackFile.set(
+      computeTrackValue(
+        this.#statuses(),
+        isPreferred,
+        localMember && isOutOfService(localMember.tags),
+      ),
+    );
   }
 
   #statuses(): readonly BalancerStatus[] {
@@ -229,29 +254,29 @@ export class LoadBalancer {
    * configuration.
    */
   async stop(): Promise<void> {
-    await Promise.all([this.#virtualIp, ...this.#balancers].map((part) => part?.stop()));
+    await Promise.all([this.#virtualIp, ...this.#balancers].map((component) => component?.stop()));
     await this.#statusFile?.stop();
-    await this.#audit.written();
+    await this.#audit.flush();
     try {
-      await this.#folder.close();
+      await this.#stateDir.close();
     } catch (error) {
       // A full disk must not block shutdown. The next process ignores a lock whose owner has
       // exited.
-      const fields = { folder: this.#folder.path, error: errorMessage(error) };
+      const fields = { folder: this.#stateDir.path, error: errorMessage(error) };
       this.#host.log.warn(fields, "lock not released");
     }
   }
 }
 
-async function takeFolder(path: string, host: LbHost, end: Instant): Promise<StateDir> {
+async function lockStateDir(path: string, host: LbHost, deadline: Instant): Promise<StateDir> {
   for (;;) {
     try {
       return await StateDir.open(path, host.log);
     } catch (error) {
-      if (!(error instanceof StateInUseError) || host.now() >= end) throw error;
+      if (!(error instanceof StateInUseError) || host.now() >= deadline) throw error;
     }
     await new Promise<void>((resolve) => {
-      host.after(folderLook, resolve);
+      host.after(lockRetryInterval, resolve);
     });
   }
 }
@@ -260,22 +285,22 @@ async function takeFolder(path: string, host: LbHost, end: Instant): Promise<Sta
  * Opens the driver, state store and executor of one balancer. Without `reloads`, the balancer is
  * read-only.
  */
-async function openOwn(
+async function openBalancerResources(
   config: BalancerConfig,
   host: LbHost,
   state: StateDir,
-  reloads: ReloadTurns | undefined,
-): Promise<Own> {
+  reloads: ReloadQueue | undefined,
+): Promise<BalancerResources> {
   const { file, backups } = config;
-  const { folder, notes } = await state.balancer(config.name, file);
-  const deps: ProxyDeps = { log: host.log, now: () => host.now(), notes };
+  const { directory, stateStore } = await state.openBalancerState(config.name, file);
+  const deps: ProxyDeps = { log: host.log, now: () => host.now(), stateStore };
   const proxy = host.proxies?.(config, deps) ?? (await openProxy(config, deps));
-  const store = reloads && (await ConfigStore.open({ file, folder, backups }));
+  const store = reloads && (await ConfigStore.open({ file, directory, backups }));
   if (store?.recovered !== undefined) {
     host.log.warn({ balancer: config.name, recovered: store.recovered }, "file was repaired");
   }
-  const keeping = reloads && store && { store, folder, reloads };
-  return { proxy, notes, carryOut: handsOf(config, proxy, keeping, host) };
+  const writeAccess = reloads && store && { store, directory, reloads };
+  return { proxy, stateStore, execute: createExecutor(config, proxy, writeAccess, host) };
 }
 
 /**
@@ -283,30 +308,30 @@ async function openOwn(
  * Every node derives the same order from the member names and `balancer` tags. Staggering avoids
  * disrupting all proxies together, and the first balancer acts as a canary for a bad file.
  */
-function turnOf(view: View, own: readonly string[], name: string): number {
+function staggerRank(view: ClusterView, localNames: readonly string[], name: string): number {
   const known = view.members
     .filter(({ status, tags }) => status === "alive" && tags.has(balancerTag))
-    .flatMap((member) => balancersOn(member).map((one) => `${member.name}\n${one}`));
-  const all = new Set([...known, ...own.map((one) => `${view.self}\n${one}`)]);
-  const mine = `${view.self}\n${name}`;
-  return [...all].filter((one) => one < mine).length;
+    .flatMap((member) => parseBalancerTag(member).map((balancer) => `${member.name}\n${balancer}`));
+  const all = new Set([...known, ...localNames.map((balancer) => `${view.self}\n${balancer}`)]);
+  const localKey = `${view.self}\n${name}`;
+  return [...all].filter((key) => key < localKey).length;
 }
 
-function balancersOn(member: LbMember): readonly string[] {
-  return (member.tags.get(balancerTag) ?? "").split(",").slice(0, maxTurns);
+function parseBalancerTag(member: LbMember): readonly string[] {
+  return (member.tags.get(balancerTag) ?? "").split(",").slice(0, maxStaggerSlots);
 }
 
 /** Opens the driver for a balancer's proxy. Each driver module is loaded on demand. */
-export async function openProxy(config: BalancerConfig, deps: ProxyDeps): Promise<Proxy> {
+export async function openProxy(config: BalancerConfig, deps: ProxyDeps): Promise<ProxyDriver> {
   const { proxy } = config;
   if (proxy.kind === "haproxy") {
-    const { Haproxy } = await lazyImport(() => import("./haproxy/haproxy.js"));
-    return new Haproxy(config, proxy, deps);
+    const { HaproxyDriver } = await lazyImport(() => import("./haproxy/haproxy.js"));
+    return new HaproxyDriver(config, proxy, deps);
   }
   if (proxy.kind === "nginx") {
-    const { Nginx } = await lazyImport(() => import("./nginx/nginx.js"));
-    return new Nginx(config, proxy, deps);
+    const { NginxDriver } = await lazyImport(() => import("./nginx/nginx.js"));
+    return new NginxDriver(config, proxy, deps);
   }
-  const { openCommand } = await lazyImport(() => import("./command.js"));
-  return openCommand(config, proxy, deps);
+  const { createCommandProxy } = await lazyImport(() => import("./command.js"));
+  return createCommandProxy(config, proxy, deps);
 }

@@ -16,7 +16,7 @@ export interface LbMember extends Pick<Member, "name" | "status" | "tags"> {
 }
 
 /** A snapshot of cluster membership. */
-export interface View {
+export interface ClusterView {
   /** Name of the local member, or an empty string if unknown. */
   readonly self: string;
   /** All known members, in no particular order. */
@@ -44,12 +44,12 @@ export interface View {
  * once its in-flight requests finish. A server that is `out` is removed immediately and its
  * sessions are closed, so that they can be retried elsewhere.
  */
-export type Admission = (typeof admissions)[number];
-export const admissions = ["ready", "drain", "out"] as const;
+export type AdminState = (typeof adminStates)[number];
+export const adminStates = ["ready", "drain", "out"] as const;
 
 /** The reason for a server's admin state, shown in `lb status` and in the log. */
-export type Cause = (typeof causes)[number];
-export const causes = [
+export type AdminStateCause = (typeof adminStateCauses)[number];
+export const adminStateCauses = [
   "alive",
   "suspected",
   "failed",
@@ -77,8 +77,8 @@ export interface Server {
   readonly port: number;
   /** 0 to 256. For a server that is not ready, this is the weight it would have when ready. */
   readonly weight: number;
-  readonly admission: Admission;
-  readonly cause: Cause;
+  readonly admission: AdminState;
+  readonly cause: AdminStateCause;
   /** Validated tags that templates may render. */
   readonly tags: ReadonlyMap<string, string>;
 }
@@ -95,7 +95,7 @@ export interface Pool {
 }
 
 /** A member that matches a pool's selector but was rejected from the pool. */
-export interface MemberRefusal {
+export interface MemberRejection {
   readonly pool: string;
   readonly node: string;
   /** One-line description of the problem and how to fix it. */
@@ -103,7 +103,7 @@ export interface MemberRefusal {
 }
 
 /** A safeguard that temporarily keeps a pool from following cluster membership. */
-export interface Hold {
+export interface PoolHold {
   readonly pool: string;
   readonly kind:
     | "warm-up"
@@ -125,13 +125,13 @@ export interface Hold {
 }
 
 /** The state that a balancer should serve. Equal cluster views produce equal desired states. */
-export interface Desired {
+export interface DesiredState {
   /** The pools, in configuration order. */
   readonly pools: readonly Pool[];
   /** Hash of {@link pools} as 12 hex digits. Equal pools have the same version on every node. */
   readonly version: string;
-  readonly refused: readonly MemberRefusal[];
-  readonly holds: readonly Hold[];
+  readonly refused: readonly MemberRejection[];
+  readonly holds: readonly PoolHold[];
   /**
    * True during warm-up, when there is no stable cluster view and nothing may be written or
    * applied.
@@ -140,7 +140,7 @@ export interface Desired {
 }
 
 /** A server as it exists in the running proxy. */
-export interface ServedServer {
+export interface LiveServer {
   readonly pool: string;
   /** The server's name in the proxy, such as `s01`. */
   readonly name: string;
@@ -163,7 +163,7 @@ export interface ServedServer {
 /** The live state reported by the proxy. */
 export interface ProxyObservation {
   /** One-line error if the proxy is unreachable, in which case all other fields are empty. */
-  readonly trouble: string | undefined;
+  readonly error: string | undefined;
   /** Identifies the serving process and changes with every restart and reload. Empty if unknown. */
   readonly process: string;
   /**
@@ -172,17 +172,17 @@ export interface ProxyObservation {
    */
   readonly isOutdated?: boolean;
   /** True if the proxy cannot list its servers, such as HAProxy without a runtime socket. */
-  readonly isBlind?: boolean;
+  readonly cannotListServers?: boolean;
   /** Sorted by pool and name. */
-  readonly servers: readonly ServedServer[];
+  readonly servers: readonly LiveServer[];
   /** Number of workers from earlier configurations that are still finishing their connections. */
-  readonly lingering: number;
+  readonly oldWorkers: number;
 }
 
 /** A single change to a running proxy. */
-export interface Step {
+export interface RuntimeStep {
   /** One-line description, such as `web/s03: drain (web3, suspected)`. */
-  readonly words: string;
+  readonly description: string;
   /**
    * Whether the step diverts traffic from a dead or suspect server. Urgent steps run before the
    * file is written.
@@ -195,7 +195,7 @@ export interface Step {
 /** The actions that bring the live state to the desired state. */
 export interface ProxyPlan {
   /** The steps in execution order, with urgent steps first. */
-  readonly steps: readonly Step[];
+  readonly steps: readonly RuntimeStep[];
   /** One-line reason why a reload is required, or undefined if none is. */
   readonly reload: string | undefined;
   /**
@@ -203,40 +203,40 @@ export interface ProxyPlan {
    */
   readonly waits: readonly string[];
   /** Delay after which to check on {@link waits} again. */
-  readonly lookAgain: Millis | undefined;
+  readonly recheckAfter: Millis | undefined;
 }
 
 /** Returns the observation for an unreachable proxy. */
-export function unobserved(trouble: string): ProxyObservation {
-  return { trouble, process: "", servers: [], lingering: 0 };
+export function failedObservation(error: string): ProxyObservation {
+  return { error, process: "", servers: [], oldWorkers: 0 };
 }
 
 /** Comparator for the servers in an observation. */
-export function byPoolAndName(one: ServedServer, other: ServedServer): number {
-  return compareStrings(one.pool, other.pool) || compareStrings(one.name, other.name);
+export function compareByPoolAndName(a: LiveServer, b: LiveServer): number {
+  return compareStrings(a.pool, b.pool) || compareStrings(a.name, b.name);
 }
 
 /**
  * Returns the key that identifies a server within a pool. No component of the key can contain a
  * space.
  */
-export function serverKey({ node, ip, port }: Pick<ServedServer, "node" | "ip" | "port">): string {
+export function serverKey({ node, ip, port }: Pick<LiveServer, "node" | "ip" | "port">): string {
   return `${node} ${ip} ${port}`;
 }
 
-export function getsRequests({ admission, weight }: Server): boolean {
+export function receivesTraffic({ admission, weight }: Server): boolean {
   return admission === "ready" && weight > 0;
 }
 
 /** Returns true if `a` has a more restrictive admin state than `b`. */
-export function getsLess(one: Server, other: Server): boolean {
-  return admissions.indexOf(one.admission) > admissions.indexOf(other.admission);
+export function isMoreRestricted(a: Server, b: Server): boolean {
+  return adminStates.indexOf(a.admission) > adminStates.indexOf(b.admission);
 }
 
 /**
  * Indexes a pool's servers by {@link serverKey}. Returns an empty map if the pool does not exist.
  */
-export function serversIn(desired: Desired, pool: string): Map<string, Server> {
+export function indexPoolServers(desired: DesiredState, pool: string): Map<string, Server> {
   const servers = desired.pools.find(({ name }) => name === pool)?.servers ?? [];
   return new Map(servers.map((server) => [serverKey(server), server]));
 }
@@ -245,7 +245,7 @@ export function serversIn(desired: Desired, pool: string): Map<string, Server> {
  * Converts a member for the load balancer. `suspected` is always false, because RPC does not expose
  * suspicion.
  */
-export function lbMember({ address, name, status, tags }: Member): LbMember {
+export function toLbMember({ address, name, status, tags }: Member): LbMember {
   const { ip, port: gossipPort } = address;
   return { name, ip: formatIp(ip), gossipPort, tags, status, suspected: false };
 }

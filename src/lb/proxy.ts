@@ -1,8 +1,8 @@
 import { OperatorError } from "../base/errors.js";
 import type { Log } from "../base/log.js";
 import type { Instant } from "../base/units.js";
-import type { Desired, ProxyObservation, ProxyPlan, Step } from "./model.js";
-import type { Manner } from "./probe.js";
+import type { DesiredState, ProxyObservation, ProxyPlan, RuntimeStep } from "./model.js";
+import type { CheckTransport } from "./probe.js";
 
 /**
  * Thrown when the proxy itself rejects the configuration file on reload. This is the only error
@@ -11,10 +11,10 @@ import type { Manner } from "./probe.js";
  * The proxy keeps serving its previous configuration but may not survive the exit of its current
  * process, so a valid file is restored immediately.
  */
-export class FileRefused extends OperatorError {}
+export class ConfigRejectedError extends OperatorError {}
 
 /** Thrown when a reload is already in progress, whoever started it. The reload is retried later. */
-export class ProxyBusy extends OperatorError {}
+export class ProxyBusyError extends OperatorError {}
 
 /**
  * Driver for one kind of proxy and one configuration file. It encapsulates all differences between
@@ -31,7 +31,7 @@ export class ProxyBusy extends OperatorError {}
  * A configured pool that is missing from `desired.pools` is left untouched, both in the file and in
  * the running proxy.
  */
-export interface Proxy {
+export interface ProxyDriver {
   /**
    * Returns the proxy's live state. An unreachable proxy is reported in the result and never
    * throws. If `only` is "process", the servers may be omitted.
@@ -42,7 +42,7 @@ export interface Proxy {
    * Returns the transport that the proxy uses for a pool, based on the latest observation. Plain
    * TCP is assumed if the driver lacks this method.
    */
-  mannerOf?(pool: string): Manner;
+  checkTransport?(pool: string): CheckTransport;
 
   /**
    * Renders the complete configuration file, as a cold start should load it. `current` is the text
@@ -51,7 +51,7 @@ export interface Proxy {
    */
   render(
     current: string | undefined,
-    desired: Desired,
+    desired: DesiredState,
     observed: ProxyObservation,
   ): Promise<string>;
 
@@ -59,13 +59,13 @@ export interface Proxy {
    * Returns the pools whose managed block in `text` contains enabled servers, regardless of who
    * wrote them. Returns an empty set in template mode. Throws OperatorError if a pool has no block.
    */
-  populated(text: string): ReadonlySet<string>;
+  populatedPools(text: string): ReadonlySet<string>;
 
   /**
    * Returns `text` with its managed blocks copied from `source`. Only needed by drivers that manage
    * blocks other than those of their pools.
    */
-  withPartsOf?(text: string, other: string): string;
+  copyManagedBlocks?(text: string, source: string): string;
 
   /**
    * Returns `text` without the already validated values that come from members. Texts with the same
@@ -84,13 +84,13 @@ export interface Proxy {
    * Computes the actions that bring `observed` to `desired`, without applying them. `text` is the
    * desired file contents.
    */
-  plan(now: Instant, desired: Desired, text: string, observed: ProxyObservation): ProxyPlan;
+  plan(now: Instant, desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan;
 
   /**
    * Applies runtime steps in order. Throws OperatorError if the proxy rejects a step or is
    * unreachable.
    */
-  perform?(steps: readonly Step[]): Promise<void>;
+  perform?(steps: readonly RuntimeStep[]): Promise<void>;
 
   /**
    * Reloads the proxy without dropping connections, and verifies the result from its processes
@@ -100,13 +100,13 @@ export interface Proxy {
    * another reload is in progress. Any other OperatorError means that the reload could not be
    * triggered or verified; the file is then kept and the reload is retried.
    */
-  reload(desired: Desired, text: string): Promise<void>;
+  reload(desired: DesiredState, text: string): Promise<void>;
 }
 
 /**
  * Key-value store that persists across restarts. Losing it costs at most one unnecessary reload.
  */
-export interface Notes {
+export interface StateStore {
   /** Returns the value last written under `key`, or undefined. */
   read(key: string): unknown;
   /** Stores `value`, which must be JSON-serialisable. Never throws. */
@@ -117,5 +117,5 @@ export interface Notes {
 export interface ProxyDeps {
   readonly log: Log;
   now(): Instant;
-  readonly notes: Notes;
+  readonly stateStore: StateStore;
 }

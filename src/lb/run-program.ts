@@ -8,7 +8,7 @@ import type { Environment } from "../system/process-group.js";
 import { raceTimeout } from "../system/timers.js";
 import { oneLine } from "./values.js";
 
-export interface ProgramLimits {
+export interface RunProgramOptions {
   /** Time after which the program's whole process group is killed with SIGKILL. */
   readonly timeout: Millis;
   readonly cwd?: string;
@@ -33,7 +33,7 @@ export interface ProgramResult {
 }
 
 /** Number of bytes kept from each end of a program's output. */
-const keptBytes = 8 * 1024;
+const outputLimitBytes = 8 * 1024;
 
 /**
  * How long the pipes may stay open after the program exits. Its child processes may still hold
@@ -47,7 +47,7 @@ const pipeGrace: Millis = 250;
  */
 export async function runProgram(
   argv: readonly string[],
-  { cwd, env = process.env, timeout }: ProgramLimits,
+  { cwd, env = process.env, timeout }: RunProgramOptions,
 ): Promise<ProgramResult> {
   const output = new CappedOutput();
   const child = new Child(argv, {
@@ -56,16 +56,16 @@ export async function runProgram(
     onOutput: (chunk) => output.write(chunk),
   });
   void child.exited.then(() => setTimeout(() => child.closeOutput(), pipeGrace).unref());
-  const end = await raceTimeout(timeout, child.closed);
-  const { spawnError, signal, status } = end ?? (await kill(child));
+  const exit = await raceTimeout(timeout, child.closed);
+  const { spawnError, signal, status } = exit ?? (await kill(child));
   const result = {
     code: status ?? undefined,
     signal: signal ?? undefined,
-    timedOut: end === undefined,
+    timedOut: exit === undefined,
     output: spawnError === undefined ? output.text() : formatSystemError(spawnError),
     missing: errnoCode(spawnError) === "ENOENT",
   };
-  return { ...result, failure: runFailure(argv[0] ?? "", timeout, result) };
+  return { ...result, failure: describeFailure(argv[0] ?? "", timeout, result) };
 }
 
 /**
@@ -73,9 +73,9 @@ export async function runProgram(
  */
 async function kill(child: Child): Promise<ChildExit> {
   child.signal("SIGKILL");
-  const end = await raceTimeout(pipeGrace, child.closed);
+  const exit = await raceTimeout(pipeGrace, child.closed);
   child.closeOutput();
-  return end ?? { status: null, signal: null };
+  return exit ?? { status: null, signal: null };
 }
 
 /**
@@ -91,37 +91,37 @@ function searchPath(): string {
  * summary in the tail.
  */
 class CappedOutput {
-  readonly #head = new OutputTail(keptBytes);
-  readonly #tail = new OutputTail(keptBytes);
+  readonly #head = new OutputTail(outputLimitBytes);
+  readonly #tail = new OutputTail(outputLimitBytes);
 
   write(chunk: Bytes): void {
-    const room = keptBytes - this.#head.total;
-    this.#head.write(chunk.subarray(0, room));
-    this.#tail.write(chunk.subarray(room));
+    const remaining = outputLimitBytes - this.#head.total;
+    this.#head.write(chunk.subarray(0, remaining));
+    this.#tail.write(chunk.subarray(remaining));
   }
 
   text(): string {
-    const left = this.#tail.total - keptBytes;
+    const omitted = this.#tail.total - outputLimitBytes;
     const parts = [this.#head, this.#tail].map((part) => Buffer.from(part.bytes()).toString());
-    return parts.join(left > 0 ? `\n[${left} bytes left out]\n` : "");
+    return parts.join(omitted > 0 ? `\n[${omitted} bytes left out]\n` : "");
   }
 }
 
-function runFailure(program: string, timeout: Millis, result: Omit<ProgramResult, "failure">) {
+function describeFailure(program: string, timeout: Millis, result: Omit<ProgramResult, "failure">) {
   if (result.code === 0 && !result.timedOut) return undefined;
   const name = oneLine(basename(program), 60);
   if (result.missing) return `there is no program ${oneLine(program)}`;
-  const words = tellingLines(result.output);
-  const said = words === "" ? "" : `: ${words}`;
-  if (result.timedOut) return `${name} did not end within ${timeout} ms and was killed${said}`;
-  if (result.signal !== undefined) return `${name} was ended by ${result.signal}${said}`;
-  if (result.code === undefined) return `${name} could not be started${said}`;
-  return `${name} ended with status ${result.code}${said}`;
+  const summary = summarizeOutput(result.output);
+  const suffix = summary === "" ? "" : `: ${summary}`;
+  if (result.timedOut) return `${name} did not end within ${timeout} ms and was killed${suffix}`;
+  if (result.signal !== undefined) return `${name} was ended by ${result.signal}${suffix}`;
+  if (result.code === undefined) return `${name} could not be started${suffix}`;
+  return `${name} ended with status ${result.code}${suffix}`;
 }
 
 /** Joins the lines that look like errors into one line, or all lines if none does. */
-function tellingLines(output: string): string {
+function summarizeOutput(output: string): string {
   const lines = output.split("\n").filter((line) => line.trim() !== "");
-  const faults = lines.filter((line) => /\b(alert|emerg|crit|error|fatal)\b/i.test(line));
-  return oneLine((faults.length > 0 ? faults : lines).join(" | "), 600);
+  const errorLines = lines.filter((line) => /\b(alert|emerg|crit|error|fatal)\b/i.test(line));
+  return oneLine((errorLines.length > 0 ? errorLines : lines).join(" | "), 600);
 }

@@ -23,15 +23,15 @@ interface SelectorTerm {
  * `,|()"=` must be quoted. Throws OperatorError with the column of a syntax error.
  */
 export function parseSelector(text: string): Selector {
-  return new SelectorReader(text).read();
+  return new SelectorParser(text).parse();
 }
 
 /** Returns true if `tags` satisfy every term of the selector. */
-export function selects(selector: Selector, tags: ReadonlyMap<string, string>): boolean {
+export function matchesSelector(selector: Selector, tags: ReadonlyMap<string, string>): boolean {
   return selector.terms.every(({ tag, values, negated }) => {
     const value = tags.get(tag);
-    const holds = value !== undefined && (values === undefined || values.has(value));
-    return holds !== negated;
+    const matches = value !== undefined && (values === undefined || values.has(value));
+    return matches !== negated;
   });
 }
 
@@ -43,55 +43,57 @@ const quotedValuePattern = /"((?:[^"\\]|\\["\\])*)"/y;
  * Recursive-descent parser for selectors. Whitespace is skipped after each token, so the position
  * is always at a token or at the end of the input.
  */
-class SelectorReader {
+class SelectorParser {
   readonly #text: string;
-  #at = 0;
+  #position = 0;
 
   constructor(text: string) {
     this.#text = text;
   }
 
-  read(): Selector {
-    this.#pass(0);
-    if (this.#take("*")) {
-      if (this.#at < this.#text.length) this.#fail('"*" means every member and stands alone');
+  parse(): Selector {
+    this.#advance(0);
+    if (this.#consume("*")) {
+      if (this.#position < this.#text.length) this.#fail('"*" means every member and stands alone');
       return { terms: [], text: this.#text };
     }
-    const terms = [this.#term()];
-    while (this.#at < this.#text.length) {
-      if (!this.#take(",")) this.#fail('expected "," between two terms');
-      terms.push(this.#term());
+    const terms = [this.#parseTerm()];
+    while (this.#position < this.#text.length) {
+      if (!this.#consume(",")) this.#fail('expected "," between two terms');
+      terms.push(this.#parseTerm());
     }
     return { terms, text: this.#text };
   }
 
-  #term(): SelectorTerm {
-    const negated = this.#take("!");
+  #parseTerm(): SelectorTerm {
+    const negated = this.#consume("!");
     const tag = this.#match(tagPattern)?.[0] ?? this.#fail("expected the name of a tag");
-    if (this.#take("!=")) return { tag, values: this.#single(), negated: !negated };
-    if (this.#take("=")) return { tag, values: this.#single(), negated };
-    if (this.#match(/in(?=[\s(]|$)/y) !== undefined) return { tag, values: this.#list(), negated };
+    if (this.#consume("!=")) return { tag, values: this.#parseSingleValue(), negated: !negated };
+    if (this.#consume("=")) return { tag, values: this.#parseSingleValue(), negated };
+    if (this.#match(/in(?=[\s(]|$)/y) !== undefined)
+      return { tag, values: this.#parseValueList(), negated };
     return { tag, values: undefined, negated };
   }
 
-  #single(): ReadonlySet<string> {
-    const value = this.#value();
-    if (this.#text[this.#at] === "|")
+  #parseSingleValue(): ReadonlySet<string> {
+    const value = this.#parseValue();
+    if (this.#text[this.#position] === "|")
       this.#fail('several values are written "tag in (one|another)"');
     return new Set([value]);
   }
 
-  #list(): ReadonlySet<string> {
-    if (!this.#take("(")) this.#fail('expected "(" after "in"');
-    const values = new Set([this.#value()]);
-    while (!this.#take(")")) {
-      if (!this.#take("|") && !this.#take(",")) this.#fail('expected "|" or ")" after a value');
-      values.add(this.#value());
+  #parseValueList(): ReadonlySet<string> {
+    if (!this.#consume("(")) this.#fail('expected "(" after "in"');
+    const values = new Set([this.#parseValue()]);
+    while (!this.#consume(")")) {
+      if (!this.#consume("|") && !this.#consume(","))
+        this.#fail('expected "|" or ")" after a value');
+      values.add(this.#parseValue());
     }
     return values;
   }
 
-  #value(): string {
+  #parseValue(): string {
     const quoted = this.#match(quotedValuePattern)?.[1]?.replaceAll(/\\(.)/g, "$1");
     return (
       quoted ??
@@ -100,30 +102,30 @@ class SelectorReader {
     );
   }
 
-  #take(token: string): boolean {
-    if (!this.#text.startsWith(token, this.#at)) return false;
-    this.#pass(token.length);
+  #consume(token: string): boolean {
+    if (!this.#text.startsWith(token, this.#position)) return false;
+    this.#advance(token.length);
     return true;
   }
 
   #match(pattern: RegExp): RegExpExecArray | undefined {
-    pattern.lastIndex = this.#at;
+    pattern.lastIndex = this.#position;
     const found = pattern.exec(this.#text);
     if (found === null) return undefined;
-    this.#pass(found[0].length);
+    this.#advance(found[0].length);
     return found;
   }
 
-  #pass(length: number): void {
-    this.#at += length;
-    while (/\s/.test(this.#text.charAt(this.#at))) this.#at += 1;
+  #advance(length: number): void {
+    this.#position += length;
+    while (/\s/.test(this.#text.charAt(this.#position))) this.#position += 1;
   }
 
   #fail(problem: string): never {
-    const rest = this.#text.slice(this.#at, this.#at + 20);
+    const rest = this.#text.slice(this.#position, this.#position + 20);
     const found = rest === "" ? "the end" : JSON.stringify(rest);
     throw new OperatorError(
-      `selector ${JSON.stringify(this.#text)}, column ${this.#at + 1}: ${problem}, found ${found}; a selector looks like role=web,zone in (a|b),!lb=off`,
+      `selector ${JSON.stringify(this.#text)}, column ${this.#position + 1}: ${problem}, found ${found}; a selector looks like role=web,zone in (a|b),!lb=off`,
     );
   }
 }

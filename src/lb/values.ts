@@ -2,9 +2,9 @@ import { formatIp, parseIp, toUnmappedIp } from "../base/address.js";
 import { errorMessage } from "../base/errors.js";
 
 /** Either a validated value or a one-line validation error. */
-export type Checked<T> =
-  | { readonly fault: undefined; readonly value: T }
-  | { readonly fault: string; readonly value?: undefined };
+export type Validated<T> =
+  | { readonly error: undefined; readonly value: T }
+  | { readonly error: string; readonly value?: undefined };
 
 /**
  * Node names that are safe in a config comment, a runtime API command and a path. This excludes
@@ -17,22 +17,23 @@ const nodeNamePattern = /^[A-Za-z0-9_][A-Za-z0-9._:-]{0,127}$/;
  * Matches what JavaScript prints for a missing value. Members may not use these strings, because a
  * correct template would then fail the output check (see file/template.ts).
  */
-export const nothing = /\bundefined\b|\[object \w+\]|\bNaN\b/;
+export const missingValuePattern = /\bundefined\b|\[object \w+\]|\bNaN\b/;
 
-export function readNodeName(text: string): Checked<string> {
+export function validateNodeName(text: string): Validated<string> {
   if (nodeNamePattern.test(text)) {
-    if (nothing.test(text)) return { fault: `the name ${quoted(text)} stands for no value` };
-    return { fault: undefined, value: text };
+    if (missingValuePattern.test(text))
+      return { error: `the name ${quoteUntrusted(text)} stands for no value` };
+    return { error: undefined, value: text };
   }
   return {
-    fault: `the name ${quoted(text)} must be 1 to 128 letters, digits, ".", "_", ":" or "-"`,
+    error: `the name ${quoteUntrusted(text)} must be 1 to 128 letters, digits, ".", "_", ":" or "-"`,
   };
 }
 
 /** Validates a unicast IP address and returns its canonical form, without brackets. */
-export function readIp(text: string): Checked<string> {
+export function validateIp(text: string): Validated<string> {
   const ip = text.length > 64 ? undefined : parseIp(text);
-  if (ip === undefined) return { fault: `${quoted(text)} is not an IP address` };
+  if (ip === undefined) return { error: `${quoteUntrusted(text)} is not an IP address` };
   const value = formatIp(ip);
   // Reject the unspecified address too. It connects to the local host or, in HAProxy, to the
   // client's original destination.
@@ -40,44 +41,44 @@ export function readIp(text: string): Checked<string> {
   const [first = 0] = bytes;
   const multicast = bytes.length === 4 ? first >= 224 : first === 0xff;
   if (multicast || bytes.every((byte) => byte === 0)) {
-    return { fault: `${value} is not the address of one host` };
+    return { error: `${value} is not the address of one host` };
   }
-  return { fault: undefined, value };
+  return { error: undefined, value };
 }
 
 /** Parses a decimal port number from 1 to 65535. */
-export function readPort(text: string): Checked<number> {
-  return readNumber(text, "port", 1, 65_535);
+export function validatePort(text: string): Validated<number> {
+  return validateInteger(text, "port", 1, 65_535);
 }
 
 /** Parses a decimal weight from 0 to 256. */
-export function readWeight(text: string): Checked<number> {
-  return readNumber(text, "weight", 0, 256);
+export function validateWeight(text: string): Validated<number> {
+  return validateInteger(text, "weight", 0, 256);
 }
 
 /**
  * Parses a server's address, port and weight from a config file or saved state. Returns undefined
  * if any of them is invalid.
  */
-export function readServerValues(values: Readonly<Record<string, unknown>>) {
-  const ip = readIp(String(values.ip)).value;
-  const port = readPort(String(values.port)).value;
-  const weight = readWeight(String(values.weight)).value;
+export function parseServerValues(values: Readonly<Record<string, unknown>>) {
+  const ip = validateIp(String(values.ip)).value;
+  const port = validatePort(String(values.port)).value;
+  const weight = validateWeight(String(values.weight)).value;
   if (ip === undefined || port === undefined || weight === undefined) return undefined;
   return { ip, port, weight };
 }
 
-function readNumber(text: string, what: string, least: number, most: number): Checked<number> {
+function validateInteger(text: string, label: string, min: number, max: number): Validated<number> {
   const value = /^(0|[1-9]\d{0,5})$/.test(text) ? Number(text) : Number.NaN;
-  if (value >= least && value <= most) return { fault: undefined, value };
-  return { fault: `the ${what} ${quoted(text)} must be a number from ${least} to ${most}` };
+  if (value >= min && value <= max) return { error: undefined, value };
+  return { error: `the ${label} ${quoteUntrusted(text)} must be a number from ${min} to ${max}` };
 }
 
 /**
  * Matches non-printable characters, whitespace, and the metacharacters of proxy configs and
  * templates.
  */
-const unfit = /[\p{C}\p{Z}"'`#;\\{}$]/u;
+const unsafeCharacter = /[\p{C}\p{Z}"'`#;\\{}$]/u;
 
 /** Maximum length of a tag value that a template may render. */
 const maxTagLength = 256;
@@ -86,31 +87,32 @@ const maxTagLength = 256;
  * Validates a tag value for use in templates. It must be a single printable token, so that it
  * cannot inject configuration.
  */
-export function readTag(text: string): Checked<string> {
+export function validateTagValue(text: string): Validated<string> {
   if (text.length > maxTagLength) {
-    return { fault: `the value ${quoted(text)} is longer than ${maxTagLength} characters` };
+    return { error: `the value ${quoteUntrusted(text)} is longer than ${maxTagLength} characters` };
   }
-  if (nothing.test(text)) return { fault: `the value ${quoted(text)} stands for no value` };
-  const [found] = unfit.exec(text) ?? [];
-  if (found === undefined) return { fault: undefined, value: text };
-  return { fault: `the value ${quoted(text)} must not contain ${quoted(found)}` };
+  if (missingValuePattern.test(text))
+    return { error: `the value ${quoteUntrusted(text)} stands for no value` };
+  const [found] = unsafeCharacter.exec(text) ?? [];
+  if (found === undefined) return { error: undefined, value: text };
+  return { error: `the value ${quoteUntrusted(text)} must not contain ${quoteUntrusted(found)}` };
 }
 
 /** Tag names that a template can reference. */
 const tagNamePattern = /^[A-Za-z_][A-Za-z0-9_.-]{0,63}$/;
 
 /** Returns only the tags that are safe to render. Other tags never reach a config file. */
-export function templateTags(tags: ReadonlyMap<string, string>): ReadonlyMap<string, string> {
+export function filterTemplateTags(tags: ReadonlyMap<string, string>): ReadonlyMap<string, string> {
   return new Map(
     [...tags].filter(
-      ([name, value]) => tagNamePattern.test(name) && readTag(value).fault === undefined,
+      ([name, value]) => tagNamePattern.test(name) && validateTagValue(value).error === undefined,
     ),
   );
 }
 
 /** Returns an error's message as one truncated line, because it may contain long program output. */
-export function reasonLine(thrown: unknown): string {
-  const line = errorMessage(thrown)
+export function formatErrorLine(error: unknown): string {
+  const line = errorMessage(error)
     .replace(/\s*\n\s*/g, "; ")
     .trim();
   return line.length > 1_000 ? `${line.slice(0, 1_000)}...` : line;
@@ -124,11 +126,11 @@ export function oneLine(text: string, limit = 200): string {
   // Slice first, so that the cost does not depend on the size of untrusted input.
   const start = text.slice(0, 4 * limit).trim();
   const line = start.replace(/[\r\n\t ]+/g, " ").replace(/[\p{C}\p{Zl}\p{Zp}]/gu, "?");
-  const cut = [...line].slice(0, limit).join("");
-  return cut.length < line.length || text.length > 4 * limit ? `${cut}...` : cut;
+  const truncated = [...line].slice(0, limit).join("");
+  return truncated.length < line.length || text.length > 4 * limit ? `${truncated}...` : truncated;
 }
 
 /** Sanitises and quotes untrusted text for use in a message. */
-export function quoted(text: string): string {
+export function quoteUntrusted(text: string): string {
   return JSON.stringify(oneLine(text, 40));
 }

@@ -3,8 +3,8 @@ import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { Sidecar, type SidecarParts } from "../../src/cli/lb/watch.js";
 import { until } from "../../src/kit/waiting.js";
-import type { LbOrder } from "../../src/lb/host.js";
-import type { View } from "../../src/lb/model.js";
+import type { LbCommand } from "../../src/lb/host.js";
+import type { ClusterView } from "../../src/lb/model.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
@@ -24,8 +24,8 @@ async function agentWith(...known: readonly ReturnType<typeof member>[]): Promis
 
 /** Runs a sidecar with a stub load balancer that records its views and commands. */
 class Watched {
-  readonly views: View[] = [];
-  readonly orders: LbOrder[] = [];
+  readonly views: ClusterView[] = [];
+  readonly orders: LbCommand[] = [];
   readonly log = new RecordedLog();
   /** The agent that the sidecar reaches on its next connection attempt. */
   agent: Bench;
@@ -35,7 +35,7 @@ class Watched {
   constructor(
     agent: Bench,
     parts: Partial<SidecarParts> = {},
-    kept = { names: ["edge", "api"], mayServeItself: false },
+    kept = { names: ["edge", "api"], includesSelf: false },
   ) {
     this.agent = agent;
     const stopped = new Promise<void>((resolve) => {
@@ -46,12 +46,12 @@ class Watched {
       balancer: {
         ...kept,
         update: (view) => void this.views.push(view),
-        drained: (node) => {
+        drainStatus: (node) => {
           const known = this.last?.members.find(({ name }) => name === node);
           const state = known?.tags.get("state") === "draining" ? "draining" : "serving";
           return [{ balancer: "edge", node, state, inUse: 1 }];
         },
-        order: (order) => {
+        execute: (order) => {
           this.orders.push(order);
           return "paused";
         },
@@ -82,7 +82,7 @@ class Watched {
     });
   }
 
-  get last(): View | undefined {
+  get last(): ClusterView | undefined {
     return this.views.at(-1);
   }
 
@@ -92,7 +92,7 @@ class Watched {
   }
 
   /** Waits until the latest view satisfies `predicate`. */
-  async sees(what: string, probe: (view: View) => boolean): Promise<View> {
+  async sees(what: string, probe: (view: ClusterView) => boolean): Promise<ClusterView> {
     return await until(
       what,
       () => (this.last !== undefined && probe(this.last) ? this.last : undefined),
@@ -152,7 +152,7 @@ test("detects a change without an event by polling", async () => {
 describe("balancer tag", () => {
   test("does not touch the tag when it manages no balancers", async () => {
     const agent = await agentWith(lb, web1);
-    const watched = new Watched(agent, {}, { names: [], mayServeItself: false });
+    const watched = new Watched(agent, {}, { names: [], includesSelf: false });
     await until("it follows", () => watched.names.includes("web1"));
     watched.stop();
     await watched.ended;
@@ -320,7 +320,7 @@ describe("sidecar with an agent that has no peers", () => {
   });
 
   test("reports the view as joined when the local node can be a server", async () => {
-    const watched = new Watched(await agentWith(lb), {}, { names: ["edge"], mayServeItself: true });
+    const watched = new Watched(await agentWith(lb), {}, { names: ["edge"], includesSelf: true });
     expect(await watched.sees("a view", () => true)).toMatchObject({ joined: true });
   });
 });

@@ -3,11 +3,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
-import { staleness } from "../../src/lb/report/read-status.js";
+import { describeStaleness } from "../../src/lb/report/read-status.js";
 import {
   type BalancerStatus,
+  createBalancerCounters,
   type LbStatus,
-  noCounts,
   type ServerStatus,
 } from "../../src/lb/report/status.js";
 import { Bench } from "../rpc/bench.js";
@@ -22,7 +22,7 @@ const other = "ba9876543210";
 /** Creates the status of a balancer that is in sync. */
 function balancer(name: string, more: Partial<BalancerStatus> = {}): BalancerStatus {
   const since = "2026-01-01T12:00:00.000Z";
-  const counters = { ...noCounts(), passes: 1 };
+  const counters = { ...createBalancerCounters(), passes: 1 };
   const versions = { version, applied: version, written: version };
   return balancerStatus({
     name,
@@ -160,7 +160,7 @@ test.for([
   "staleness of a status from PID $pid, valid until $renewedBy, running: $runs, is: $said",
   ({ pid, renewedBy, runs, said }) => {
     const status = statusOf([], { at: "2026-01-01T12:00:00Z", keeper: { pid, renewedBy } });
-    expect(staleness(status, new Date("2026-01-01T12:00:20Z"), () => runs)).toBe(said);
+    expect(describeStaleness(status, new Date("2026-01-01T12:00:20Z"), () => runs)).toBe(said);
   },
 );
 

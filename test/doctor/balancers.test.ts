@@ -3,11 +3,11 @@ import { expect, test } from "vitest";
 import { examineBalancers } from "../../src/doctor/balancers.js";
 import { Applications } from "../../src/doctor/peers.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
-import type { StatusAnswer } from "../../src/lb/questions.js";
+import type { StatusResponse } from "../../src/lb/questions.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { told, words } from "./files.js";
 
-const served: StatusAnswer = {
+const served: StatusResponse = {
   balancer: "haproxy",
   version: "1",
   applied: "1",
@@ -17,7 +17,7 @@ const served: StatusAnswer = {
 };
 
 /** Checks a balancer whose HAProxy binary and config file do not exist on this machine. */
-async function examined(answers: readonly StatusAnswer[], isOurs: boolean): Promise<string> {
+async function examined(answers: readonly StatusResponse[], isOurs: boolean): Promise<string> {
   const folder = tempDir({});
   const pools = [{ members: "role=web", port: 80 }];
   const binary = join(folder, "haproxy");

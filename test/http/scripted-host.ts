@@ -4,7 +4,7 @@ import { OperatorError } from "../../src/base/errors.js";
 import type { Member } from "../../src/base/member.js";
 import type { HttpHost, HttpLimits } from "../../src/http/host.js";
 import { HttpServer } from "../../src/http/server.js";
-import { type LbStatus, noCounts } from "../../src/lb/report/status.js";
+import { createBalancerCounters, type LbStatus } from "../../src/lb/report/status.js";
 import type { HistoryEntry } from "../../src/observe/chronicle.js";
 import type { AgentEvent } from "../../src/observe/deed.js";
 import type { HandlerRun } from "../../src/observe/handler-run.js";
@@ -179,7 +179,7 @@ const balanced: LbStatus = {
       damped: [{ node: "web5", penalty: 2.5, until: at }],
       process: "4711",
       lingering: 0,
-      counters: { ...noCounts(), passes: 1, changes: 1, runtimeSteps: 1 },
+      counters: { ...createBalancerCounters(), passes: 1, changes: 1, runtimeSteps: 1 },
     },
   ],
 };

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 import type { Instant } from "../../src/base/units.js";
 import {
-  type Acknowledgement,
-  type BalancerGroup,
-  untilAcknowledged,
-  type Wanted,
+  type BalancerAck,
+  type BalancerCluster,
+  type DrainTarget,
+  waitForBalancerAcks,
 } from "../../src/lb/acknowledgement.js";
 
 type State = "out" | "draining" | "serving" | "unknown";
@@ -18,7 +18,7 @@ interface Script {
   readonly members: (now: Instant) => Readonly<Record<string, string>>;
   /** Returns a member's response, or undefined if it does not respond. */
   readonly says: (member: string, now: Instant) => string | undefined;
-  readonly wanted?: Wanted;
+  readonly wanted?: DrainTarget;
 }
 
 /** Runs the scenario to completion in virtual time. Each response takes 50 ms. */
@@ -27,13 +27,13 @@ async function ask({ members, says, wanted = "out" }: Script) {
   const asked: Instant[] = [];
   const news: string[] = [];
   const present = () => Object.entries(members(now - 1_000));
-  const group: BalancerGroup = {
+  const group: BalancerCluster = {
     now: () => now,
-    pause: async (delay) => {
+    sleep: async (delay) => {
       now += delay;
     },
     balancers: () => present().map(([name, tag]) => ({ name, tags: new Map([["balancer", tag]]) })),
-    ask: async ({ awaited, timeout }, take) => {
+    query: async ({ awaited, timeout }, take) => {
       asked.push(now - 1_000);
       const answers = present().map(([name]) => ({ name, text: says(name, now - 1_000) }));
       const missing = answers.filter(
@@ -45,13 +45,13 @@ async function ask({ members, says, wanted = "out" }: Script) {
       }
     },
   };
-  const answers = await untilAcknowledged("web1", wanted, 10_000, group, (state) =>
+  const answers = await waitForBalancerAcks("web1", wanted, 10_000, group, (state) =>
     news.push(state.map(words).join(" ")),
   );
   return { took: now - 1_000, asked, news, answers: answers.map(words) };
 }
 
-const words = ({ balancer, done, inUse, member, state }: Acknowledgement): string =>
+const words = ({ balancer, done, inUse, member, state }: BalancerAck): string =>
   `${balancer}@${member}:${state}${inUse > 0 ? `(${inUse})` : ""}${done ? "!" : ""}`;
 
 const one = () => ({ lb1: "edge" });

@@ -1,15 +1,16 @@
 import { describe, expect, test } from "vitest";
 import type { PoolConfig } from "../../src/lb/config/config.js";
-import type { LbMember, MemberRefusal } from "../../src/lb/model.js";
-import { Candidates, rosterOf } from "../../src/lb/policy/backends.js";
+import type { LbMember, MemberRejection } from "../../src/lb/model.js";
+import { buildRoster, PoolCandidates } from "../../src/lb/policy/backends.js";
 import { type MemberTraits, member, viewOf, webPool, webs } from "./support/policy.js";
 
-function candidates(members: readonly LbMember[], pool: Partial<PoolConfig> = {}): Candidates {
-  return new Candidates({ ...webPool, ...pool }, rosterOf(viewOf(members)));
+function candidates(members: readonly LbMember[], pool: Partial<PoolConfig> = {}): PoolCandidates {
+  return new PoolCandidates({ ...webPool, ...pool }, buildRoster(viewOf(members)));
 }
 
-const nodes = (found: Candidates): string[] => [...found.byKey.values()].map(({ node }) => node);
-const told = (refused: readonly MemberRefusal[]): string[] =>
+const nodes = (found: PoolCandidates): string[] =>
+  [...found.byKey.values()].map(({ node }) => node);
+const told = (refused: readonly MemberRejection[]): string[] =>
   refused.map(({ node, reason }) => `${node}: ${reason}`);
 
 const hostile = [
@@ -180,7 +181,7 @@ describe("PoolCandidates", () => {
       member("web6", { tags: { port: "x" }, status: "failed" }),
     ]);
     const names = ["web1", "web2", "web3", "web4", "web5", "web6", "web7"];
-    expect(names.map((name) => found.whereabouts(name))).toEqual([
+    expect(names.map((name) => found.absenceReason(name))).toEqual([
       "moved",
       "left",
       "unmatched",

@@ -143,7 +143,7 @@ test("keeps existing static servers until the first member is ready", async () =
 describe("Balancer: drain status", () => {
   test("reports serving, then draining with the in-flight count, then out", async () => {
     const world = await servingBalancer(["web1", "web2"]);
-    const answer = () => world.balancer.drained("web2");
+    const answer = () => world.balancer.drainStatus("web2");
     expect(answer()).toEqual({ balancer: "edge", node: "web2", state: "serving", inUse: 0 });
     world.proxy.server("web2").inUse = 2;
     world.set("web2", { tag: ["state", "draining"] });
@@ -166,10 +166,10 @@ describe("Balancer: drain status", () => {
     world.proxy.server("web2").inUse = 1;
     world.set("web2", { tag: ["state", "draining"] });
     await world.host.advance(500);
-    expect(world.balancer.drained("web2")).toMatchObject({ state: "draining", inUse: 1 });
+    expect(world.balancer.drainStatus("web2")).toMatchObject({ state: "draining", inUse: 1 });
     world.proxy.server("web2").inUse = 0;
     await world.host.advance(500);
-    expect(world.balancer.drained("web2")).toMatchObject({ state: "out" });
+    expect(world.balancer.drainStatus("web2")).toMatchObject({ state: "out" });
     const { failures } = world.status.counters;
     await world.host.advance(10_000);
     expect(world.status.counters.failures - failures).toBeLessThanOrEqual(2);
@@ -183,10 +183,10 @@ describe("Balancer: drain status", () => {
     world.set("web2", { tag: ["state", "draining"] });
     await world.host.advance(500);
     expect(world.proxy.calls).toContain("check");
-    expect(world.balancer.drained("web2")).toMatchObject({ state: "draining", inUse: 1 });
+    expect(world.balancer.drainStatus("web2")).toMatchObject({ state: "draining", inUse: 1 });
     world.proxy.server("web2").inUse = 0;
     await world.host.advance(500);
-    expect(world.balancer.drained("web2")).toMatchObject({ state: "out" });
+    expect(world.balancer.drainStatus("web2")).toMatchObject({ state: "out" });
   });
 
   test.for([
@@ -198,7 +198,7 @@ describe("Balancer: drain status", () => {
       const world = await servingBalancer(["web1"], {}, runtime);
       await world.host.advance(20_000);
       world.proxy.taking.set("observe", 100);
-      const state = () => world.balancer.drained("web2").state;
+      const state = () => world.balancer.drainStatus("web2").state;
       let first: string | undefined;
       world.proxy.onChange = () => {
         first ??= state();
@@ -214,14 +214,14 @@ describe("Balancer: drain status", () => {
 
   test("reports an unknown node as out", async () => {
     const world = await servingBalancer(["web1"]);
-    expect(world.balancer.drained("web9")).toMatchObject({ state: "out" });
+    expect(world.balancer.drainStatus("web9")).toMatchObject({ state: "out" });
   });
 
   test("reports unknown while the proxy is unreachable", async () => {
     const world = await servingBalancer(["web1"]);
     world.proxy.isAway = true;
     await world.host.advance(2_500);
-    expect(world.balancer.drained("web1")).toMatchObject({ state: "unknown" });
+    expect(world.balancer.drainStatus("web1")).toMatchObject({ state: "unknown" });
   });
 
   test("reports draining until the old workers have exited", async () => {
@@ -231,10 +231,10 @@ describe("Balancer: drain status", () => {
     world.set("web2", { tag: ["state", "draining"] });
     await world.host.advance(atOnce);
     expect(world.proxy.ready).toEqual(["web1"]);
-    expect(world.balancer.drained("web2")).toMatchObject({ state: "draining", inUse: 1 });
+    expect(world.balancer.drainStatus("web2")).toMatchObject({ state: "draining", inUse: 1 });
     world.proxy.lingering = 0;
     await world.host.advance(2_500);
-    expect(world.balancer.drained("web2")).toMatchObject({ state: "out", inUse: 0 });
+    expect(world.balancer.drainStatus("web2")).toMatchObject({ state: "out", inUse: 0 });
   });
 });
 
@@ -353,15 +353,17 @@ describe("Balancer: steady state", () => {
 describe("Balancer: operator commands", () => {
   test("leaves the proxy unchanged while paused and catches up on resume", async () => {
     const world = await servingBalancer(["web1", "web2", "web3"]);
-    expect(world.balancer.order({ kind: "pause" })).toBe(
+    expect(world.balancer.execute({ kind: "pause" })).toBe(
       "edge: paused, the proxy is left as it is",
     );
     world.set("web2", { status: "failed" });
     await world.host.advance(60_000);
     expect(world.proxy.ready).toEqual(["web1", "web2", "web3"]);
     expect(world.status.condition).toBe("paused");
-    expect(world.balancer.order({ kind: "apply" })).toBe("edge: a round begins when it is resumed");
-    world.balancer.order({ kind: "resume" });
+    expect(world.balancer.execute({ kind: "apply" })).toBe(
+      "edge: a round begins when it is resumed",
+    );
+    world.balancer.execute({ kind: "resume" });
     await world.host.advance(atOnce);
     expect(world.proxy.ready).toEqual(["web1", "web3"]);
   });
@@ -373,14 +375,14 @@ describe("Balancer: operator commands", () => {
     world.set("web2");
     await world.host.advance(20_000);
     world.proxy.failing.clear();
-    world.balancer.order({ kind: "apply" });
+    world.balancer.execute({ kind: "apply" });
     await world.host.advance(100);
     expect(world.proxy.ready).toEqual(["web1", "web2"]);
   });
 
   test("applies an override immediately", async () => {
     const world = await servingBalancer(["web1", "web2"]);
-    world.balancer.order({ kind: "override", node: "web2", admission: "out" });
+    world.balancer.execute({ kind: "override", node: "web2", admission: "out" });
     await world.host.advance(atOnce);
     expect(world.proxy.ready).toEqual(["web1"]);
   });
@@ -397,7 +399,7 @@ describe("Balancer: one-shot mode", () => {
       joined: true,
     };
     let isOver = false;
-    void world.balancer.once(view, world.host.now() + 30_000).then(() => {
+    void world.balancer.reconcileOnce(view, world.host.now() + 30_000).then(() => {
       isOver = true;
     });
     const took = await world.host.until("the end", () => isOver);
@@ -414,7 +416,7 @@ describe("Balancer: one-shot mode", () => {
       const view = viewOf(webs(2));
       let text: string | undefined;
       const pass = async (): Promise<void> => {
-        if (how === "once") await world.balancer.once(view, world.host.now() + 30_000);
+        if (how === "once") await world.balancer.reconcileOnce(view, world.host.now() + 30_000);
         text = how === "once" ? world.file.text : (await world.balancer.preview(view)).after;
       };
       void pass();
@@ -429,7 +431,7 @@ describe("Balancer: one-shot mode", () => {
     const health = { isolated: false, awareness: 0 };
     let isOver = false;
     const view = { self: "lb1", members: [], health, joined: true };
-    void world.balancer.once(view, world.host.now() + 30_000).then(() => {
+    void world.balancer.reconcileOnce(view, world.host.now() + 30_000).then(() => {
       isOver = true;
     });
     expect(await world.host.until("the end", () => isOver)).toBeLessThan(100);

@@ -1,11 +1,11 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { openCommand } from "../../src/lb/command.js";
+import { createCommandProxy } from "../../src/lb/command.js";
 import type { CommandConfig } from "../../src/lb/config/config.js";
-import { takingOver } from "../../src/lb/machine/file-change.js";
-import type { Desired, Server } from "../../src/lb/model.js";
-import type { Notes, Proxy } from "../../src/lb/proxy.js";
+import { applyTakeoverHolds } from "../../src/lb/machine/file-change.js";
+import type { DesiredState, Server } from "../../src/lb/model.js";
+import type { ProxyDriver, StateStore } from "../../src/lb/proxy.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { noted, sampleBalancer } from "./support/samples.js";
@@ -15,14 +15,18 @@ function server(node: string, ip: string, more: Partial<Server> = {}): Server {
   return { node, ip, tags: new Map(), ...usual, ...more };
 }
 
-function desiredOf(...servers: Server[]): Desired {
+function desiredOf(...servers: Server[]): DesiredState {
   const pools = [{ name: "web", servers }];
   return { pools, version: "0123456789ab", refused: [], holds: [], frozen: false };
 }
 
 const marked = "# by hand\n  # gossipd begin web\n  # gossipd end web\n";
 
-function opened(folder: string, changes: Partial<CommandConfig>, notes: Notes = noted()): Proxy {
+function opened(
+  folder: string,
+  changes: Partial<CommandConfig>,
+  notes: StateStore = noted(),
+): ProxyDriver {
   const proxy: CommandConfig = {
     kind: "command",
     check: undefined,
@@ -33,7 +37,11 @@ function opened(folder: string, changes: Partial<CommandConfig>, notes: Notes = 
     ...changes,
   };
   const config = sampleBalancer({ file: join(folder, "some.conf"), proxy });
-  return openCommand(config, proxy, { log: new RecordedLog(), now: () => 0, notes });
+  return createCommandProxy(config, proxy, {
+    log: new RecordedLog(),
+    now: () => 0,
+    stateStore: notes,
+  });
 }
 
 const web1 = server("web1", "10.0.0.1");
@@ -106,7 +114,7 @@ test("passes the staged file name to the check command without shell expansion",
 test("applies no takeover hold to a file without markers, and fails on render instead", async () => {
   const proxy = opened(tempDir(), {});
   const desired = { ...desiredOf(), pools: [{ name: "web", servers: [], awaited: true }] };
-  expect(takingOver(desired, "# by hand\n", proxy, noted())).toBe(desired);
+  expect(applyTakeoverHolds(desired, "# by hand\n", proxy, noted())).toBe(desired);
   await expect(proxy.render("# by hand\n", desired, await proxy.observe())).rejects.toThrow(
     /has no place for the servers of web/,
   );

@@ -5,7 +5,11 @@ import fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import type { LbConfig } from "../../src/lb/config/config.js";
-import { decodeLbConfig, kindOfText, readLbConfig } from "../../src/lb/config/config-file.js";
+import {
+  decodeLbConfig,
+  detectKindFromContent,
+  readLbConfig,
+} from "../../src/lb/config/config-file.js";
 import { parseSelector } from "../../src/lb/selector.js";
 
 const folder = mkdtempSync(join(tmpdir(), "gossipd-lb-config-"));
@@ -455,7 +459,7 @@ describe("proxy kind detection", () => {
     { text: "vrrp_instance x {\n}\n", kind: undefined },
     { text: "", kind: undefined },
   ])("detects the kind of $text as $kind", ({ text, kind }) => {
-    expect(kindOfText(text)).toBe(kind);
+    expect(detectKindFromContent(text)).toBe(kind);
   });
 
   test("prefers the file's content over its name", () => {

@@ -9,15 +9,15 @@ import {
   poolKeys,
   probeKeys,
   proxyKeys,
-  topKeys,
+  topLevelKeys,
   virtualIpKeys,
 } from "../../src/lb/config/config-keys.js";
-import { type ConfigKey, keyName, type Shape } from "../../src/lb/config/decode.js";
+import { type ConfigKey, type ConfigSchema, keyName } from "../../src/lb/config/decode.js";
 
 /** Renders the reference of all config keys as Markdown, with one table per object. */
 export function configReference(): string {
   return [
-    table("The whole", "", topKeys, ["`balancers`", "required", "The proxies, one or more."]),
+    table("The whole", "", topLevelKeys, ["`balancers`", "required", "The proxies, one or more."]),
     table(
       "`virtual_ip`",
       "An address that one of several balancers has, elected by gossip.",
@@ -47,12 +47,12 @@ export function configReference(): string {
 function table<T>(
   title: string,
   about: string,
-  shape: Shape<T>,
+  shape: ConfigSchema<T>,
   ...first: readonly string[][]
 ): string {
   const rows = Object.entries<ConfigKey<unknown>>(shape).map(([field, key]) => {
-    const expects = key.kind.expects === "an object" ? "" : `; ${key.kind.expects}`;
-    return [`\`${keyName(field, key)}\``, shownDefault(key), `${key.meaning}${note(expects)}`];
+    const expects = key.decoder.expects === "an object" ? "" : `; ${key.decoder.expects}`;
+    return [`\`${keyName(field, key)}\``, shownDefault(key), `${key.description}${note(expects)}`];
   });
   const all = [["key", "default", "meaning"], ["---", "---", "---"], ...first, ...rows];
   const lines = all.map(
@@ -69,12 +69,12 @@ function note(expects: string): string {
 }
 
 /** Formats a key's default as it would be written in the config file. */
-function shownDefault({ fallback, kind, otherwise }: ConfigKey<unknown>): string {
+function shownDefault({ fallback, decoder, whenOmitted }: ConfigKey<unknown>): string {
   if (fallback === undefined) return "required";
-  if (otherwise !== undefined) return otherwise;
+  if (whenOmitted !== undefined) return whenOmitted;
   const value = fallback() ?? false;
   if (isObject(value)) return "see below";
   const written = (_key: string, one: unknown): unknown =>
-    typeof one === "number" && kind.expects.includes("duration") ? formatDuration(one) : one;
+    typeof one === "number" && decoder.expects.includes("duration") ? formatDuration(one) : one;
   return `\`${JSON.stringify(value, written)}\``;
 }

@@ -35,7 +35,7 @@ function place(text: string | undefined = "old\n", backups = 3): Place {
   return {
     file,
     folder,
-    open: (disk) => ConfigStore.open({ file, folder, backups, ...(disk && { disk }) }),
+    open: (disk) => ConfigStore.open({ file, directory: folder, backups, ...(disk && { disk }) }),
     text: () => readFileSync(file, "utf8"),
   };
 }
@@ -76,7 +76,7 @@ test("preserves a byte order mark and excludes it from the text", async () => {
 test("creates a missing file with mode 0600", async () => {
   const root = tempDir();
   const file = join(root, "new.cfg");
-  const store = await ConfigStore.open({ file, folder: join(root, "state"), backups: 3 });
+  const store = await ConfigStore.open({ file, directory: join(root, "state"), backups: 3 });
   expect(await store.read()).toBeUndefined();
   await replace(store, "new\n");
   expect(statSync(file).mode & 0o777).toBe(0o600);
@@ -87,7 +87,7 @@ test("replaces the target of a symlink and keeps the link", async () => {
   const { file, folder } = place();
   const link = join(tempDir(), "link.cfg");
   symlinkSync(file, link);
-  const store = await ConfigStore.open({ file: link, folder, backups: 3 });
+  const store = await ConfigStore.open({ file: link, directory: folder, backups: 3 });
   await replace(store, "new\n");
   expect(lstatSync(link).isSymbolicLink()).toBe(true);
   expect(readFileSync(file, "utf8")).toBe("new\n");
@@ -185,7 +185,7 @@ test("preserves bytes that are not valid UTF-8", async () => {
 
 test("rejects a path that is not a regular file", async () => {
   const root = tempDir();
-  const store = await ConfigStore.open({ file: root, folder: join(root, "state"), backups: 1 });
+  const store = await ConfigStore.open({ file: root, directory: join(root, "state"), backups: 1 });
   await expect(store.read()).rejects.toThrow(`${root} is not an ordinary file`);
 });
 

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember } from "../../src/lb/model.js";
-import type { Decision } from "../../src/lb/policy/decision.js";
+import type { PolicyDecision } from "../../src/lb/policy/decision.js";
 import {
   Bench,
   edge,
@@ -31,7 +31,7 @@ function primary(name: string, epoch?: string, traits: MemberTraits = {}): LbMem
 
 const replica = (name: string): LbMember => member(name, { tags: { role: "replica" } });
 
-const said = (decision: Decision): readonly string[] => told(decision, "primary");
+const said = (decision: PolicyDecision): readonly string[] => told(decision, "primary");
 
 describe("ExclusivePool", () => {
   test.for<[string, readonly LbMember[], readonly string[], boolean]>([

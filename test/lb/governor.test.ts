@@ -1,11 +1,11 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Instant } from "../../src/base/units.js";
-import type { GovernorConfig } from "../../src/lb/config/config.js";
-import { Governor } from "../../src/lb/machine/governor.js";
+import type { ReloadThrottleConfig } from "../../src/lb/config/config.js";
+import { ReloadThrottle } from "../../src/lb/machine/governor.js";
 import "../support/seed.js";
 
-const config: GovernorConfig = {
+const config: ReloadThrottleConfig = {
   quiet: 50,
   maxDelay: 500,
   reloadGap: 2_000,
@@ -14,20 +14,20 @@ const config: GovernorConfig = {
   retry: [1_000, 30_000],
 };
 
-function governor(name = "edge"): Governor {
-  return new Governor(config, name);
+function governor(name = "edge"): ReloadThrottle {
+  return new ReloadThrottle(config, name);
 }
 
 describe("ReloadThrottle: debounce", () => {
   test("schedules nothing without changes", () => {
-    expect(governor().next(100)).toBeUndefined();
+    expect(governor().nextRunAt(100)).toBeUndefined();
   });
 
   test("runs the first change after a quiet period immediately, even if more follow", () => {
     const one = governor();
-    one.changed(1_000);
-    one.changed(1_001);
-    expect(one.next(1_001)).toBe(1_001);
+    one.recordChange(1_000);
+    one.recordChange(1_001);
+    expect(one.nextRunAt(1_001)).toBe(1_001);
   });
 
   test.for([
@@ -40,41 +40,41 @@ describe("ReloadThrottle: debounce", () => {
     },
   ])("debounces after a reconciliation: $why", ({ changes, due }) => {
     const one = governor();
-    one.changed(1_000);
-    one.begin();
-    one.end(1_010, true);
-    for (const at of changes) one.changed(at);
-    expect(one.next(0)).toBe(due);
+    one.recordChange(1_000);
+    one.onRunStart();
+    one.onRunEnd(1_010, true);
+    for (const at of changes) one.recordChange(at);
+    expect(one.nextRunAt(0)).toBe(due);
   });
 
   test("schedules another reconciliation for a change made during one", () => {
     const one = governor();
-    one.changed(1_000);
-    one.begin();
-    one.changed(1_005);
-    one.end(1_030, true);
-    expect(one.next(1_030)).toBe(1_055);
+    one.recordChange(1_000);
+    one.onRunStart();
+    one.recordChange(1_005);
+    one.onRunEnd(1_030, true);
+    expect(one.nextRunAt(1_030)).toBe(1_055);
   });
 
   test("retries a failed reconciliation with capped exponential backoff", () => {
     const one = governor();
     const pauses = Array.from({ length: 7 }, () => {
-      one.begin();
-      one.end(0, false);
-      return one.next(0);
+      one.onRunStart();
+      one.onRunEnd(0, false);
+      return one.nextRunAt(0);
     });
     expect(pauses).toEqual([1_000, 2_000, 4_000, 8_000, 16_000, 30_000, 30_000]);
-    one.begin();
-    one.end(0, true);
-    expect(one.next(0)).toBeUndefined();
+    one.onRunStart();
+    one.onRunEnd(0, true);
+    expect(one.nextRunAt(0)).toBeUndefined();
   });
 
   test("does not delay a new change by the failure backoff", () => {
     const one = governor();
-    one.begin();
-    one.end(0, false);
-    one.changed(10);
-    expect(one.next(10)).toBe(60);
+    one.onRunStart();
+    one.onRunEnd(0, false);
+    one.recordChange(10);
+    expect(one.nextRunAt(10)).toBe(60);
   });
 });
 
@@ -86,8 +86,8 @@ describe("ReloadThrottle: reloads", () => {
   test("delays the next reload by reloadGap plus up to 20% of jitter derived from the name", () => {
     const gaps = ["edge", "inner", "a", "b", "c"].map((name) => {
       const one = governor(name);
-      one.reloading(0);
-      one.reloaded(true);
+      one.onReloadStart(0);
+      one.onReloadEnd(true);
       const delay = one.reloadDelay(10, 0);
       return delay === undefined ? 0 : delay.at;
     });
@@ -99,8 +99,8 @@ describe("ReloadThrottle: reloads", () => {
   test("doubles the reload gap after each failure, up to the maximum backoff", () => {
     const one = governor();
     const gaps = Array.from({ length: 6 }, () => {
-      one.reloading(0);
-      one.reloaded(false);
+      one.onReloadStart(0);
+      one.onReloadEnd(false);
       const delay = one.reloadDelay(10, 0);
       return delay === undefined ? 0 : Math.floor(delay.at / 2_000);
     });
@@ -111,7 +111,7 @@ describe("ReloadThrottle: reloads", () => {
     const one = governor();
     expect(one.reloadDelay(0, 2)).toBeUndefined();
     const delay = one.reloadDelay(100, 3);
-    expect(delay).toEqual({ at: 600, because: "3 old workers still serve" });
+    expect(delay).toEqual({ at: 600, reason: "3 old workers still serve" });
     expect(one.reloadDelay(30_000, 3)).toBeUndefined();
   });
 
@@ -119,10 +119,10 @@ describe("ReloadThrottle: reloads", () => {
     const one = governor();
     one.stagger = 500;
     expect(one.reloadDelay(100, 99, true)).toBeUndefined();
-    one.reloading(100);
-    one.reloaded(true);
+    one.onReloadStart(100);
+    one.onReloadEnd(true);
     expect(one.reloadDelay(200, 99, true)).toMatchObject({
-      because: "gap between reloads",
+      reason: "gap between reloads",
     });
   });
 
@@ -138,7 +138,7 @@ describe("ReloadThrottle: reloads", () => {
  * Simulates a balancer in which every change needs a reload. Returns the start times of the
  * reloads.
  */
-function reloadsOf(one: Governor, changes: readonly Instant[], took: number): Instant[] {
+function reloadsOf(one: ReloadThrottle, changes: readonly Instant[], took: number): Instant[] {
   const reloads: Instant[] = [];
   const waiting = [...changes];
   let isDirty = false;
@@ -146,20 +146,20 @@ function reloadsOf(one: Governor, changes: readonly Instant[], took: number): In
   for (let now = 0; now < 60_000; now += 1) {
     while ((waiting[0] ?? Number.POSITIVE_INFINITY) <= now) {
       waiting.shift();
-      one.changed(now);
+      one.recordChange(now);
       isDirty = true;
     }
-    const isDue = (one.next(now) ?? Number.POSITIVE_INFINITY) <= now;
+    const isDue = (one.nextRunAt(now) ?? Number.POSITIVE_INFINITY) <= now;
     if (!isDue && !pending) continue;
-    if (isDue) one.begin();
+    if (isDue) one.onRunStart();
     pending = isDirty && one.reloadDelay(now, 0) !== undefined;
     if (isDirty && !pending) {
-      one.reloading(now);
-      one.reloaded(true);
+      one.onReloadStart(now);
+      one.onReloadEnd(true);
       reloads.push(now);
       isDirty = false;
     }
-    if (isDue) one.end(now + took, true);
+    if (isDue) one.onRunEnd(now + took, true);
   }
   expect(isDirty).toBe(false);
   return reloads;

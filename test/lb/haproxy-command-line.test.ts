@@ -1,5 +1,9 @@
 import { expect, test } from "vitest";
-import { debianCommandLine, readCommandLine, readSettings } from "../../src/lb/haproxy/start.js";
+import {
+  debianCommandLine,
+  parseEnvironmentFile,
+  parseHaproxyArgs,
+} from "../../src/lb/haproxy/start.js";
 
 test.for([
   {
@@ -33,7 +37,7 @@ test.for([
   { title: "cut off", line: "-W -f", read: { configurations: [] } },
 ])("parses an HAProxy command line ($title)", ({ line, read }) => {
   const nothing = { folder: undefined, masterSocket: undefined, pidFile: undefined };
-  expect(readCommandLine(line.split(" "))).toEqual({ ...nothing, ...read });
+  expect(parseHaproxyArgs(line.split(" "))).toEqual({ ...nothing, ...read });
 });
 
 test("applies /etc/default/haproxy to Debian's command line", () => {
@@ -42,7 +46,7 @@ test("applies /etc/default/haproxy to Debian's command line", () => {
 export CONFIG='/srv/haproxy.cfg'
 EXTRAOPTS="-de  -m 16"
 `;
-  expect(debianCommandLine(readSettings(text))).toEqual([
+  expect(debianCommandLine(parseEnvironmentFile(text))).toEqual([
     "-f",
     "/srv/haproxy.cfg",
     "-p",

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { serversOf } from "../../src/lb/haproxy/config-servers.js";
-import { ConfigText, expandWords, settingOf } from "../../src/lb/haproxy/config-text.js";
+import { listConfigServers } from "../../src/lb/haproxy/config-servers.js";
+import { findSetting, ParsedConfig, tokenizeLine } from "../../src/lb/haproxy/config-text.js";
 
 describe("tokenizeLine", () => {
   const variables = { HOST: "10.0.0.1", EMPTY: "" };
@@ -24,7 +24,7 @@ describe("tokenizeLine", () => {
     ["bind :80\r", ["bind", ":80"]],
     ['a"b"c ""', ["abc", ""]],
   ] as const)("tokenises %j as %j", ([line, words]) => {
-    expect(expandWords(line, variables)).toEqual(words);
+    expect(tokenizeLine(line, variables)).toEqual(words);
   });
 });
 
@@ -64,7 +64,7 @@ listen db from other
 `;
 
 describe("ParsedConfig", () => {
-  const config = new ConfigText(sample, { variables: {} });
+  const config = new ParsedConfig(sample, { variables: {} });
 
   test("finds the admin socket, the state file and maxconn", () => {
     expect(config.statsSocket).toBe("/run/haproxy/admin.sock");
@@ -74,7 +74,7 @@ describe("ParsedConfig", () => {
 
   test("expands environment variables in bind directives", () => {
     const binds = (variables: Record<string, string>): string[] =>
-      new ConfigText(sample, { variables }).binds.map(({ words }) => words[1] ?? "");
+      new ParsedConfig(sample, { variables }).binds.map(({ words }) => words[1] ?? "");
     expect(binds({})).toEqual([":80", ":443", "127.0.0.1:5432"]);
     expect(binds({ BIND: "10.0.0.5:8080" })[0]).toBe("10.0.0.5:8080");
   });
@@ -83,17 +83,20 @@ describe("ParsedConfig", () => {
     const text = "backend web\n    # gossipd begin web\n    # gossipd end web\n";
     const before = ["global\n    stats socket /run/one\ndefaults\n    http-reuse never\n"];
     const after = ["frontend users\n    bind :80\nbackend web\n    server a 10.0.0.1:80\n"];
-    const one = new ConfigText(text, { before, after });
+    const one = new ParsedConfig(text, { before, after });
     expect(one.statsSocket).toBe("/run/one");
     expect(one.binds).toEqual([]);
-    const [place] = one.places(["web"], "web.cfg");
+    const [place] = one.locatePools(["web"], "web.cfg");
     expect(place?.section.line).toBe(1);
-    expect(place && settingOf(place.section, "http-reuse")?.words).toEqual(["http-reuse", "never"]);
-    expect(serversOf(one).map(({ name }) => name)).toEqual(["a"]);
+    expect(place && findSetting(place.section, "http-reuse")?.words).toEqual([
+      "http-reuse",
+      "never",
+    ]);
+    expect(listConfigServers(one).map(({ name }) => name)).toEqual(["a"]);
   });
 
   test("locates each pool in the section that contains its markers", () => {
-    const places = config.places(["db", "web"], "haproxy.cfg");
+    const places = config.locatePools(["db", "web"], "haproxy.cfg");
     expect(places.map(({ pool, section }) => [pool, section.keyword, section.name])).toEqual([
       ["db", "listen", "db"],
       ["web", "backend", "web"],
@@ -102,22 +105,21 @@ describe("ParsedConfig", () => {
       ["s01", "web1"],
       ["s02", undefined],
     ]);
-    expect([...(places[1]?.numbers ?? [])].map((line) => sample.split("\n")[line - 1])).toEqual([
-      "    server s01 10.0.0.1:80 weight 100 check # web1",
-      "    server s02 127.0.0.1:1 disabled",
-    ]);
+    expect([...(places[1]?.lineNumbers ?? [])].map((line) => sample.split("\n")[line - 1])).toEqual(
+      ["    server s01 10.0.0.1:80 weight 100 check # web1", "    server s02 127.0.0.1:1 disabled"],
+    );
   });
 
   test("looks up a setting in the section, then in its defaults", () => {
     const [web, db] = config.backends;
-    expect(web && settingOf(web, "http-reuse")?.words[1]).toBe("never");
-    expect(db && settingOf(db, "http-reuse")?.words[1]).toBe("safe");
-    expect(web && settingOf(web, "balance")).toBeUndefined();
+    expect(web && findSetting(web, "http-reuse")?.words[1]).toBe("never");
+    expect(db && findSetting(db, "http-reuse")?.words[1]).toBe("safe");
+    expect(web && findSetting(web, "balance")).toBeUndefined();
   });
 
   test("applies default-server options to servers", () => {
     expect(
-      serversOf(config).map(({ name, ip, weight, checked, disabled }) => ({
+      listConfigServers(config).map(({ name, ip, weight, checked, disabled }) => ({
         name,
         ip,
         weight,
@@ -134,7 +136,7 @@ describe("ParsedConfig", () => {
 });
 
 test("parses host names, IPv6 addresses, missing ports and server-template", () => {
-  const config = new ConfigText(
+  const config = new ParsedConfig(
     `backend b
     server a web.example:80
     default-server no-check agent-check
@@ -145,7 +147,9 @@ test("parses host names, IPv6 addresses, missing ports and server-template", () 
 `,
     {},
   );
-  expect(serversOf(config).map(({ name, host, ip, port }) => [name, host, ip, port])).toEqual([
+  expect(
+    listConfigServers(config).map(({ name, host, ip, port }) => [name, host, ip, port]),
+  ).toEqual([
     ["a", "web.example", undefined, 80],
     ["b", "2001:DB8::1", "2001:db8::1", 80],
     ["c", "2001:db8::2", "2001:db8::2", 80],
@@ -153,7 +157,9 @@ test("parses host names, IPv6 addresses, missing ports and server-template", () 
     ["t2", "srv.example", undefined, 90],
     ["t3", "srv.example", undefined, 90],
   ]);
-  expect(serversOf(config).map(({ checked, agentChecked }) => [checked, agentChecked])).toEqual([
+  expect(
+    listConfigServers(config).map(({ checked, agentChecked }) => [checked, agentChecked]),
+  ).toEqual([
     [false, false],
     [true, true],
     [false, true],
@@ -164,12 +170,12 @@ test("parses host names, IPv6 addresses, missing ports and server-template", () 
 });
 
 test("locates a pool by backend name in a file without markers", () => {
-  const config = new ConfigText("backend web\n  balance random\n  server a 10.0.0.1:80\r\n", {
+  const config = new ParsedConfig("backend web\n  balance random\n  server a 10.0.0.1:80\r\n", {
     variables: {},
   });
-  const [place] = config.places(["web"], "haproxy.cfg");
+  const [place] = config.locatePools(["web"], "haproxy.cfg");
   expect(place?.lines.map(({ name }) => name)).toEqual(["a"]);
-  expect([...(place?.numbers ?? [])]).toEqual([3]);
+  expect([...(place?.lineNumbers ?? [])]).toEqual([3]);
 });
 
 test.for([
@@ -186,7 +192,7 @@ test.for([
     'haproxy.cfg has neither markers of the pool web nor a backend of that name: add the lines "# gossipd begin web" and "# gossipd end web" around its servers',
   ],
 ] as const)("reports a pool that is not in a backend: %j", ([text, words]) => {
-  expect(() => new ConfigText(text, { variables: {} }).places(["web"], "haproxy.cfg")).toThrow(
-    new OperatorError(words),
-  );
+  expect(() =>
+    new ParsedConfig(text, { variables: {} }).locatePools(["web"], "haproxy.cfg"),
+  ).toThrow(new OperatorError(words));
 });

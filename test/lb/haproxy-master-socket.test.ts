@@ -1,7 +1,7 @@
 import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { MasterSocket, parseProcesses } from "../../src/lb/haproxy/sockets.js";
+import { MasterSocket, parseShowProc } from "../../src/lb/haproxy/sockets.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 /** Output of `show proc` captured from HAProxy 2.6.12, with its original whitespace. */
@@ -16,18 +16,18 @@ const answer = `#<PID>          <type>          <reloads>       <uptime>        
 `;
 
 test("parses the workers and reload counts from show proc", () => {
-  expect(parseProcesses(answer)).toEqual({
+  expect(parseShowProc(answer)).toEqual({
     master: 17336,
     reloads: 5,
     failed: 1,
     worker: 30132,
-    lingering: [22436, 22296],
+    oldWorkers: [22436, 22296],
   });
 });
 
 test("parses pre-2.5 output that has no worker and no failure count", () => {
   expect(
-    parseProcesses(
+    parseShowProc(
       "#<PID> <type> <relative PID> <reloads> <uptime> <version>\n7 master 0 3 0d00h00m08s 2.4.0\n# workers\n# programs",
     ),
   ).toMatchObject({ master: 7, reloads: 3, failed: 0, worker: undefined });
@@ -36,7 +36,7 @@ test("parses pre-2.5 output that has no worker and no failure count", () => {
 test.for(["", "Unknown command: 'show proc'", "# workers\n17 worker 0 0d00h00m01s 2.6"])(
   "returns undefined for output without a master: %j",
   (text) => {
-    expect(parseProcesses(text)).toBeUndefined();
+    expect(parseShowProc(text)).toBeUndefined();
   },
 );
 

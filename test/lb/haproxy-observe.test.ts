@@ -1,6 +1,10 @@
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { questionsAbout, type RuntimePool, readObservation } from "../../src/lb/haproxy/observe.js";
+import {
+  observationCommands,
+  parseObservation,
+  type RuntimePool,
+} from "../../src/lb/haproxy/observe.js";
 import { parseServerLines } from "../../src/lb/haproxy/server-lines.js";
 
 const info =
@@ -27,18 +31,20 @@ const pool: RuntimePool = {
 
 function read(states: readonly string[], stats: readonly string[] = [], pools = [pool]) {
   const answers = [info, [stateHead, ...states].join("\n"), [statHead, ...stats].join("\n")];
-  return readObservation(pools, answers);
+  return parseObservation(pools, answers);
 }
 
 test("queries process info once and each distinct backend once", () => {
-  expect(questionsAbout([pool, { ...pool, pool: "others" }, { ...pool, backend: "b" }])).toEqual([
+  expect(
+    observationCommands([pool, { ...pool, pool: "others" }, { ...pool, backend: "b" }]),
+  ).toEqual([
     ...["show info", "show servers state web", "show stat web 4 -1"],
     ...["show servers state b", "show stat b 4 -1"],
   ]);
 });
 
 test("identifies the process by PID and start time", () => {
-  expect(read([])).toMatchObject({ process: "17500@1795294210", trouble: undefined });
+  expect(read([])).toMatchObject({ process: "17500@1795294210", error: undefined });
 });
 
 test.for([
@@ -85,7 +91,7 @@ describe("parseObservation: servers", () => {
   test("omits unmanaged servers outside the markers", () => {
     const foreign = new Set(["sorry"]);
     const states = [stateOf("sorry", "10.0.0.9", 2, 0), stateOf("s01", "10.0.0.1", 2, 0)];
-    const { servers } = read(states, [], [{ ...pool, foreign }]);
+    const { servers } = read(states, [], [{ ...pool, unmanaged: foreign }]);
     expect(servers.map(({ name }) => name)).toEqual(["s01"]);
   });
 
@@ -101,7 +107,7 @@ describe("parseObservation: servers", () => {
 });
 
 test("returns no servers for a backend that the running process lacks", () => {
-  expect(readObservation([pool], [info, "Can't find backend.", ""]).servers).toEqual([]);
+  expect(parseObservation([pool], [info, "Can't find backend.", ""]).servers).toEqual([]);
 });
 
 test.for([
@@ -109,5 +115,5 @@ test.for([
   ["a state of a later kind", [info, "2\n# a b", statHead]],
   ["a refusal", [info, "Permission denied", "Permission denied"]],
 ] as const)("throws OperatorError for %s", ([, answers]) => {
-  expect(() => readObservation([pool], answers)).toThrow(OperatorError);
+  expect(() => parseObservation([pool], answers)).toThrow(OperatorError);
 });

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { ConfigText } from "../../src/lb/haproxy/config-text.js";
+import { ParsedConfig } from "../../src/lb/haproxy/config-text.js";
 import {
-  type LineKind,
-  linesOfPool,
-  refuseSharedBackends,
+  buildPoolLines,
+  rejectSharedBackends,
+  type ServerLineMode,
 } from "../../src/lb/haproxy/pool-text.js";
 import { renderServerLine } from "../../src/lb/haproxy/server-lines.js";
 import { desired, noted, sampleBalancer } from "./support/samples.js";
@@ -11,7 +11,10 @@ import { desired, noted, sampleBalancer } from "./support/samples.js";
 const markers = (pool: string): string => `# gossipd begin ${pool}\n# gossipd end ${pool}\n`;
 
 function judge(text: string): void {
-  refuseSharedBackends(new ConfigText(text).places(["web", "api"], "proxy.cfg"), "proxy.cfg");
+  rejectSharedBackends(
+    new ParsedConfig(text).locatePools(["web", "api"], "proxy.cfg"),
+    "proxy.cfg",
+  );
 }
 
 test("rejects two slot pools in one backend and suggests a fix", () => {
@@ -27,17 +30,25 @@ test("rejects two slot pools in one backend and suggests a fix", () => {
  */
 function lineIn(
   lines: readonly string[],
-  kind: LineKind,
+  kind: ServerLineMode,
   serverOptions?: string,
   notes = noted(),
 ): string {
   const text = ["backend web", ...lines].join("\n");
   const sample = sampleBalancer();
   const pools = sample.pools.map((pool) => ({ ...pool, serverOptions }));
-  const places = new ConfigText(text).places(["web"], "proxy.cfg");
+  const places = new ParsedConfig(text).locatePools(["web"], "proxy.cfg");
   const config = { ...sample, pools };
-  const question = { config, places, kind, served: undefined, slots: 1, mayShrink: false, notes };
-  const all = desired({ web1: "ready" }).pools.flatMap((pool) => linesOfPool(pool, question));
+  const question = {
+    config,
+    locations: places,
+    kind,
+    served: undefined,
+    slots: 1,
+    canShrink: false,
+    stateStore: notes,
+  };
+  const all = desired({ web1: "ready" }).pools.flatMap((pool) => buildPoolLines(pool, question));
   const [line = ""] = all.map(renderServerLine);
   return line.replace(/^server \S+ \S+ weight \d+ ?/, "");
 }

@@ -2,19 +2,23 @@ import { createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { until } from "../../src/kit/waiting.js";
 import {
-  bindAddresses,
-  bindsInForce,
-  formOf,
-  notAmong,
-  refuseBindChanges,
-  tryBinds,
+  effectiveBinds,
+  formatBind,
+  parseBindAddresses,
+  rejectBindChanges,
+  subtractBinds,
+  testNewBinds,
 } from "../../src/lb/haproxy/binds.js";
-import { alertsIn, checkDescriptors, neededDescriptors } from "../../src/lb/haproxy/check.js";
-import { ConfigText } from "../../src/lb/haproxy/config-text.js";
+import {
+  checkDescriptors,
+  estimateFileDescriptors,
+  summarizeAlerts,
+} from "../../src/lb/haproxy/check.js";
+import { ParsedConfig } from "../../src/lb/haproxy/config-text.js";
 
 const file = "/etc/haproxy/haproxy.cfg";
-const withBinds = (...binds: string[]): ConfigText =>
-  new ConfigText(`frontend f\n${binds.map((bind) => `  bind ${bind}\n`).join("")}`, {});
+const withBinds = (...binds: string[]): ParsedConfig =>
+  new ParsedConfig(`frontend f\n${binds.map((bind) => `  bind ${bind}\n`).join("")}`, {});
 
 describe("bind directives", () => {
   test.for<[string, string[]]>([
@@ -36,35 +40,38 @@ describe("bind directives", () => {
     [":0", []],
   ])("parses bind %s as %j", ([bind, addresses]) => {
     const [line] = withBinds(bind).binds;
-    const found = line === undefined ? [] : bindAddresses(line);
+    const found = line === undefined ? [] : parseBindAddresses(line);
     expect(found.map(({ host, port }) => `${host} ${port}`)).toEqual(addresses);
   });
 
   test("subtracts duplicate bind directives as a multiset", () => {
     const { binds } = withBinds(":80", ":80", ":81");
-    expect(notAmong(binds, withBinds(":80").binds).map(formOf)).toEqual(["bind :80", "bind :81"]);
+    expect(subtractBinds(binds, withBinds(":80").binds).map(formatBind)).toEqual([
+      "bind :80",
+      "bind :81",
+    ]);
   });
 
   test("rejects added and removed bind directives", () => {
     const live = withBinds(":80", ":81").binds;
-    expect(() => refuseBindChanges(withBinds(":81", ":80").binds, live, file)).not.toThrow();
-    expect(() => refuseBindChanges(withBinds(":80", ":81", ":82 ssl").binds, live, file)).toThrow(
+    expect(() => rejectBindChanges(withBinds(":81", ":80").binds, live, file)).not.toThrow();
+    expect(() => rejectBindChanges(withBinds(":80", ":81", ":82 ssl").binds, live, file)).toThrow(
       `${file}, line 4: "bind :82 ssl" is new: bind lines are not changed unless "allow_bind_changes" is true`,
     );
-    expect(() => refuseBindChanges(withBinds(":80").binds, live, file)).toThrow(
+    expect(() => rejectBindChanges(withBinds(":80").binds, live, file)).toThrow(
       `"bind :81" is gone`,
     );
   });
 
   test("treats new bind directives as effective if HAProxy already listens on them", () => {
-    const inForce = (next: ConfigText, ...ports: number[]): string[] =>
-      bindsInForce(withBinds(":80", ":81").binds, next.binds, new Set(ports)).map(formOf);
+    const inForce = (next: ParsedConfig, ...ports: number[]): string[] =>
+      effectiveBinds(withBinds(":80", ":81").binds, next.binds, new Set(ports)).map(formatBind);
     const next = withBinds(":80", ":82");
     expect(inForce(next, 80, 82)).toEqual(["bind :80", "bind :82"]);
     expect(inForce(next, 80, 81)).toEqual(["bind :80", "bind :81"]);
     // A change of options is not visible in the listening ports.
     expect(inForce(withBinds(":80 ssl", ":81"), 80, 81)).toEqual(["bind :80", "bind :81"]);
-    expect(bindsInForce(next.binds, [], undefined)).toEqual(next.binds);
+    expect(effectiveBinds(next.binds, [], undefined)).toEqual(next.binds);
   });
 
   test("rejects a new address that is occupied or not local", async () => {
@@ -73,17 +80,17 @@ describe("bind directives", () => {
     const address = await until("it listens", () => server.address() ?? undefined);
     const port = typeof address === "string" ? 0 : address.port;
     const { binds } = withBinds(`127.0.0.1:${port}`);
-    await expect(tryBinds(binds, [], file)).rejects.toThrow(
+    await expect(testNewBinds(binds, [], file)).rejects.toThrow(
       `${file}, line 2: cannot listen on 127.0.0.1:${port}: another program has it`,
     );
-    await expect(tryBinds(withBinds("192.0.2.1:80").binds, [], file)).rejects.toThrow(
+    await expect(testNewBinds(withBinds("192.0.2.1:80").binds, [], file)).rejects.toThrow(
       "cannot listen on 192.0.2.1:80: this machine has no such address",
     );
     // An address that HAProxy itself holds is fine, because the new process shares it.
-    await tryBinds(binds, withBinds(`:${port}`).binds, file);
+    await testNewBinds(binds, withBinds(`:${port}`).binds, file);
     server.close();
     await until("it is free", async () =>
-      tryBinds(binds, [], file).then(
+      testNewBinds(binds, [], file).then(
         () => true,
         () => false,
       ),
@@ -92,8 +99,8 @@ describe("bind directives", () => {
 });
 
 describe("file descriptor estimate", () => {
-  const text = (maxconn: string, servers: number, more = ""): ConfigText =>
-    new ConfigText(
+  const text = (maxconn: string, servers: number, more = ""): ParsedConfig =>
+    new ParsedConfig(
       `global\n${maxconn}\n${more}\nbackend b\n${Array.from({ length: servers }, (_, index) => `  server s${index} 10.0.0.1:80 check\n`).join("")}`,
       {},
     );
@@ -101,12 +108,12 @@ describe("file descriptor estimate", () => {
   test("adds the config difference to the running process's Ulimit-n", () => {
     const running = "Name: HAProxy\nUlimit-n: 441\nMaxsock: 441\nMaxconn: 200\n";
     const live = text("maxconn 200", 3);
-    expect(neededDescriptors(running, live, live)).toBe(441);
-    expect(neededDescriptors(running, live, text("maxconn 300", 3))).toBe(641);
-    expect(neededDescriptors(running, live, text("maxconn 200", 13))).toBe(451);
-    expect(neededDescriptors(running, live, text("", 13))).toBeUndefined();
+    expect(estimateFileDescriptors(running, live, live)).toBe(441);
+    expect(estimateFileDescriptors(running, live, text("maxconn 300", 3))).toBe(641);
+    expect(estimateFileDescriptors(running, live, text("maxconn 200", 13))).toBe(451);
+    expect(estimateFileDescriptors(running, live, text("", 13))).toBeUndefined();
     expect(
-      neededDescriptors(running, live, text("maxconn 900", 3, "no strict-limits")),
+      estimateFileDescriptors(running, live, text("maxconn 900", 3, "no strict-limits")),
     ).toBeUndefined();
   });
 
@@ -120,7 +127,7 @@ describe("file descriptor estimate", () => {
 
   test("returns undefined if show info lacks the values", () => {
     const live = text("maxconn 200", 3);
-    expect(neededDescriptors("Permission denied", live, live)).toBeUndefined();
+    expect(estimateFileDescriptors("Permission denied", live, live)).toBeUndefined();
   });
 });
 
@@ -132,11 +139,11 @@ test("summarizeAlerts keeps the alert lines and substitutes the real file name",
 [ALERT]    (17) : config : Error(s) found in configuration file : /etc/haproxy/.staged
 [ALERT]    (17) : config : Fatal errors found in configuration.
 `;
-  expect(alertsIn(output, "/etc/haproxy/.staged", file)).toBe(
+  expect(summarizeAlerts(output, "/etc/haproxy/.staged", file)).toBe(
     `parsing [${file}:20] : unknown keyword 'garbage' in 'backend' section`,
   );
-  expect(alertsIn("", "x", file)).toBe("it says nothing");
-  expect(alertsIn("Segmentation fault\n", "x", file)).toBe("Segmentation fault");
+  expect(summarizeAlerts("", "x", file)).toBe("it says nothing");
+  expect(summarizeAlerts("Segmentation fault\n", "x", file)).toBe("Segmentation fault");
   const many = Array.from({ length: 9 }, (_, index) => `[ALERT] (1) : config : fault ${index}`);
-  expect(alertsIn(many.join("\n"), "x", file)).toBe("fault 0; fault 1; fault 2; and 6 more");
+  expect(summarizeAlerts(many.join("\n"), "x", file)).toBe("fault 0; fault 1; fault 2; and 6 more");
 });

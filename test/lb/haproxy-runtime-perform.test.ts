@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { performSteps } from "../../src/lb/haproxy/runtime-perform.js";
-import type { Step } from "../../src/lb/model.js";
+import type { RuntimeStep } from "../../src/lb/model.js";
 
-const step = (name: string, ...commands: string[]): Step => ({
-  words: name,
+const step = (name: string, ...commands: string[]): RuntimeStep => ({
+  description: name,
   urgent: false,
   commands: commands.map((command) => `set server web/${name} ${command}`),
 });
@@ -35,7 +35,7 @@ function haproxy(version: string, looks: number) {
     if (commands.length > 0) asked.push([...commands]);
     return commands.map(answerTo);
   };
-  return { socket: { path: "/socket", ask }, asked, readyAt };
+  return { socket: { path: "/socket", send: ask }, asked, readyAt };
 }
 
 test.for(["2.9.1", "3.0.11-1+deb13u4", "3.2.26-1"])(

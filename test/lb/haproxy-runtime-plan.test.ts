@@ -2,22 +2,22 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
-import { type Drains, planSlots } from "../../src/lb/haproxy/runtime-plan.js";
+import { type DrainStartTimes, planSlots } from "../../src/lb/haproxy/runtime-plan.js";
 import type { PlannedPool } from "../../src/lb/haproxy/runtime-slot.js";
 import {
-  namedLines,
+  buildNamedLines,
   parseServerLines,
   type ServerLine,
 } from "../../src/lb/haproxy/server-lines.js";
 import { assignSlots } from "../../src/lb/haproxy/slots.js";
 import { openProxy } from "../../src/lb/load-balancer.js";
 import {
-  type Admission,
-  type Cause,
-  type ServedServer,
+  type AdminState,
+  type AdminStateCause,
+  failedObservation,
+  type LiveServer,
   type Server,
   serverKey,
-  unobserved,
 } from "../../src/lb/model.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -31,13 +31,13 @@ function member(text: string): Server {
     text.split(" ");
   return {
     ...{ node, ip, port: 80, weight: Number(weight), tags: new Map() },
-    admission: admission as Admission,
-    cause: cause as Cause,
+    admission: admission as AdminState,
+    cause: cause as AdminStateCause,
   };
 }
 
 /** Parses a live server such as `s01 10.0.0.1 ready 3 1` (name, IP, state, in use, idle). */
-function running(text: string): ServedServer {
+function running(text: string): LiveServer {
   const [name = "", ip = "", state = "ready", inUse = "0", idle = "0"] = text.split(" ");
   return {
     ...{ pool: "web", name, node: undefined, ip, port: ip === "127.0.0.1" ? 1 : 80, weight: 100 },
@@ -50,7 +50,7 @@ interface Situation {
   readonly lines?: readonly string[];
   readonly served?: readonly string[];
   readonly exclusive?: boolean;
-  readonly drains?: Drains;
+  readonly drains?: DrainStartTimes;
   readonly now?: number;
 }
 
@@ -175,17 +175,17 @@ describe("planSlots: draining", () => {
   const draining = { lines: [gone1], served: ["s01 10.0.0.1 drain 3"] };
 
   test("waits for in-flight requests and rechecks after 20 ms", () => {
-    const { steps, waits, lookAgain } = plan(draining);
+    const { steps, waits, recheckAfter } = plan(draining);
     expect(steps).toEqual([]);
     expect(waits).toEqual(["web/s01: 3 requests under way"]);
-    expect(lookAgain).toBe(20);
+    expect(recheckAfter).toBe(20);
   });
 
   test("polls less often as a drain ages, and again at the drain limit", () => {
     const drains = plan(draining).drains;
-    expect(plan({ ...draining, drains, now: 1_000 }).lookAgain).toBe(50);
-    expect(plan({ ...draining, drains, now: 9_000 }).lookAgain).toBe(250);
-    expect(plan({ ...draining, drains, now: 9_990 }).lookAgain).toBe(10);
+    expect(plan({ ...draining, drains, now: 1_000 }).recheckAfter).toBe(50);
+    expect(plan({ ...draining, drains, now: 9_000 }).recheckAfter).toBe(250);
+    expect(plan({ ...draining, drains, now: 9_990 }).recheckAfter).toBe(10);
   });
 
   test("closes the sessions at the drain limit", () => {
@@ -209,7 +209,7 @@ describe("planSlots: draining", () => {
     const second = plan({ ...stuck, drains: first.drains, now: 20 });
     expect(second.steps).toEqual([]);
     const third = plan({ ...stuck, drains: second.drains, now: 1_000 });
-    expect(third.steps.map(({ words }) => words)).toEqual([
+    expect(third.steps.map(({ description }) => description)).toEqual([
       "web/s01: end sessions (web1, 2 requests under way)",
     ]);
     expect(plan({ ...stuck, drains: third.drains, now: 1_020 }).steps).toEqual([]);
@@ -225,7 +225,7 @@ describe("planSlots: step order", () => {
   };
 
   test("adds servers before removing others", () => {
-    expect(plan(swap).steps.map(({ words }) => words)).toEqual([
+    expect(plan(swap).steps.map(({ description }) => description)).toEqual([
       "web/s02: ready (web2, alive)",
       "web/s01: drain (web1, gone)",
     ]);
@@ -268,7 +268,7 @@ describe("planSlots: step order", () => {
       lines: [gone1, web2, "server s03 10.0.0.3:80 weight 5 # web3"],
       served: ["s01 10.0.0.1 ready 1", "s02 10.0.0.2", "s03 10.0.0.3"],
     });
-    expect(steps.map(({ words, urgent }) => `${urgent} ${words}`)).toEqual([
+    expect(steps.map(({ description, urgent }) => `${urgent} ${description}`)).toEqual([
       "true web/s01: drain (web1, suspected)",
       "false web/s03: weight 5 (web3, alive)",
     ]);
@@ -277,7 +277,7 @@ describe("planSlots: step order", () => {
   test("makes the replacement urgent too when the failed server is the last one", () => {
     const members = ["web1 10.0.0.1 out failed", "web2 10.0.0.2"];
     expect(
-      plan({ ...swap, members }).steps.map(({ words, urgent }) => `${urgent} ${words}`),
+      plan({ ...swap, members }).steps.map(({ description, urgent }) => `${urgent} ${description}`),
     ).toEqual(["true web/s02: ready (web2, alive)", "true web/s01: out (web1, failed)"]);
   });
 });
@@ -326,14 +326,16 @@ test("plans no changes for an unreachable proxy", async () => {
   const trouble = "runtime socket /run/s: not there";
   const balancers = [{ config: "haproxy.cfg", pools: [{ members: "role=web", port: 80 }] }];
   const file = join(tempDir({ "lb.json": JSON.stringify({ balancers }) }), "lb.json");
-  const deps = { log: new RecordedLog(), now: () => 0, notes: noted() };
+  const deps = { log: new RecordedLog(), now: () => 0, stateStore: noted() };
   const proxies = await Promise.all(
     readLbConfig(file).balancers.map((one) => openProxy(one, deps)),
   );
   const plans = proxies.map((proxy) =>
-    proxy.plan(0, desired({ web1: "ready" }), "", unobserved(trouble)),
+    proxy.plan(0, desired({ web1: "ready" }), "", failedObservation(trouble)),
   );
-  expect(plans).toEqual([{ steps: [], reload: undefined, waits: [trouble], lookAgain: undefined }]);
+  expect(plans).toEqual([
+    { steps: [], reload: undefined, waits: [trouble], recheckAfter: undefined },
+  ]);
 });
 
 /**
@@ -346,7 +348,7 @@ class Balancer {
   readonly gaps: string[] = [];
   readonly #exclusive: boolean;
   readonly #dynamic: boolean;
-  #drains: Drains = new Map();
+  #drains: DrainStartTimes = new Map();
   reloads = 0;
 
   constructor({ exclusive = false, dynamic = false } = {}) {
@@ -361,10 +363,10 @@ class Balancer {
     const desired = { name: "web", servers };
     const before = this.model.observed("web", this.lines);
     const assigned = this.#dynamic
-      ? namedLines(servers, "check", true, this.lines)
+      ? buildNamedLines(servers, "check", true, this.lines)
       : assignSlots({
           ...{ pool: desired, lines: this.lines, served: before, slots: 2, options: "" },
-          ...{ mayShrink: false, rest: 0 },
+          ...{ canShrink: false, cooldown: 0 },
         });
     const same = JSON.stringify(assigned) === JSON.stringify(this.lines);
     this.lines = assigned;
@@ -390,7 +392,7 @@ class Balancer {
     const wanted = servers.some(({ admission, weight }) => admission === "ready" && weight > 0);
     const some = from > 0 && (to > 0 || (wanted && !forced));
     if (some && !this.#exclusive && this.model.ready.includes(0)) {
-      this.gaps.push(steps.map(({ words }) => words).join(", "));
+      this.gaps.push(steps.map(({ description }) => description).join(", "));
     }
     if (this.#exclusive && this.model.ready.some((count) => count > 1))
       this.gaps.push("two at once");
@@ -406,7 +408,7 @@ const anyMembers = fc.uniqueArray(
   fc.record({
     node: fc.constantFrom("a", "b", "c", "d", "e", "f"),
     last: fc.integer({ min: 1, max: 3 }),
-    admission: fc.constantFrom<Admission>("ready", "ready", "ready", "drain", "out"),
+    admission: fc.constantFrom<AdminState>("ready", "ready", "ready", "drain", "out"),
     weight: fc.constantFrom("100", "100", "5", "0"),
   }),
   { selector: ({ node, last }) => `${node} ${last}` },

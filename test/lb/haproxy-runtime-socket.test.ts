@@ -47,7 +47,7 @@ describe("RuntimeSocket: responses", () => {
       answering({ "show info": "Name: HAProxy\nPid: 7\n", "del server a/b": "Server deleted." }),
     );
     const commands = ["set server a/b state ready", "show info", "del server a/b", "show info", ""];
-    expect(await new RuntimeSocket(path, 5_000).ask(commands.slice(0, 4))).toEqual([
+    expect(await new RuntimeSocket(path, 5_000).send(commands.slice(0, 4))).toEqual([
       ...["", "Name: HAProxy\nPid: 7", "Server deleted.", "Name: HAProxy\nPid: 7"],
     ]);
   });
@@ -59,11 +59,11 @@ describe("RuntimeSocket: responses", () => {
         setTimeout(() => client.write(sign), 2 * index);
       }
     });
-    expect(await new RuntimeSocket(path, 5_000).ask(["a", "b"])).toEqual(["one\ntwo", ""]);
+    expect(await new RuntimeSocket(path, 5_000).send(["a", "b"])).toEqual(["one\ntwo", ""]);
   });
 
   test("does not connect for an empty batch", async () => {
-    expect(await new RuntimeSocket("/nowhere", 10).ask([])).toEqual([]);
+    expect(await new RuntimeSocket("/nowhere", 10).send([])).toEqual([]);
   });
 
   test("opens a new connection for each batch", async () => {
@@ -73,15 +73,15 @@ describe("RuntimeSocket: responses", () => {
       answering({})(client);
     });
     const socket = new RuntimeSocket(path, 5_000);
-    await socket.ask(["a"]);
-    await socket.ask(["b", "c"]);
+    await socket.send(["a"]);
+    await socket.send(["b", "c"]);
     expect(connections).toBe(2);
   });
 });
 
 describe("RuntimeSocket: errors", () => {
   const ask = (path: string, timeout = 5_000): Promise<readonly string[]> =>
-    new RuntimeSocket(path, timeout).ask(["show info", "show stat"]);
+    new RuntimeSocket(path, timeout).send(["show info", "show stat"]);
 
   test("reports a missing socket with its path and a hint", async () => {
     const path = freshPath();
@@ -148,7 +148,7 @@ test.for([
     connected = true;
     answering({})(client);
   });
-  await expect(new RuntimeSocket(path, 1_000).ask(["show info", command])).rejects.toThrow(
+  await expect(new RuntimeSocket(path, 1_000).send(["show info", command])).rejects.toThrow(
     InvariantError,
   );
   expect(connected).toBe(false);

@@ -1,13 +1,13 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
-  namedLines,
-  namePattern,
+  buildNamedLines,
+  computeSlotShape,
+  generatedNamePattern,
   parseServerLine,
   parseServerLines,
   renderServerLine,
   type ServerLine,
-  shapeOfSlot,
 } from "../../src/lb/haproxy/server-lines.js";
 import { type Server, serverKey } from "../../src/lb/model.js";
 import "../support/seed.js";
@@ -87,8 +87,8 @@ test("parseServerLine never throws on arbitrary input", () => {
 
 test("the slot shape ignores address, weight, state and owner, but not options", () => {
   const other = { ...web1, ip: "10.0.0.2", port: 81, weight: 3, disabled: true, node: "web2" };
-  expect(shapeOfSlot(other)).toBe(shapeOfSlot(web1));
-  expect(shapeOfSlot({ ...web1, options: "check" })).not.toBe(shapeOfSlot(web1));
+  expect(computeSlotShape(other)).toBe(computeSlotShape(web1));
+  expect(computeSlotShape({ ...web1, options: "check" })).not.toBe(computeSlotShape(web1));
 });
 
 describe("buildNamedLines", () => {
@@ -97,7 +97,7 @@ describe("buildNamedLines", () => {
   };
 
   test("names a server after its node and gives each address its own name and ID", () => {
-    const [one, other] = namedLines(
+    const [one, other] = buildNamedLines(
       [server("web1", "10.0.0.1"), server("web1", "10.0.0.2")],
       "",
       true,
@@ -109,11 +109,11 @@ describe("buildNamedLines", () => {
 
   test("derives the same names and IDs on every balancer", () => {
     const servers = ["web1", "web2", "web3"].map((node, index) => server(node, `10.0.0.${index}`));
-    expect(namedLines(servers, "", true)).toEqual(
-      namedLines(servers, "check", true).map((line) => ({ ...line, options: "" })),
+    expect(buildNamedLines(servers, "", true)).toEqual(
+      buildNamedLines(servers, "check", true).map((line) => ({ ...line, options: "" })),
     );
-    const [alone] = namedLines(servers.slice(1, 2), "", true);
-    expect(namedLines(servers, "", true)[1]).toEqual(alone);
+    const [alone] = buildNamedLines(servers.slice(1, 2), "", true);
+    expect(buildNamedLines(servers, "", true)[1]).toEqual(alone);
   });
 
   test("never duplicates a name or ID, or reuses the ID of an existing server", () => {
@@ -126,13 +126,13 @@ describe("buildNamedLines", () => {
     );
     fc.assert(
       fc.property(servers, servers, (before, after) => {
-        const taken = namedLines(before, "", true);
-        const lines = namedLines(after, "", true, taken);
+        const taken = buildNamedLines(before, "", true);
+        const lines = buildNamedLines(after, "", true, taken);
         const used = new Map(taken.map((line) => [line.id, serverKey(line)]));
         expect(new Set(lines.map(({ name }) => name)).size).toBe(after.length);
         expect(new Set(lines.map(({ id }) => id)).size).toBe(after.length);
         for (const line of lines) {
-          expect(line.name).toMatch(namePattern);
+          expect(line.name).toMatch(generatedNamePattern);
           expect(used.get(line.id) ?? serverKey(line)).toBe(serverKey(line));
         }
       }),

@@ -5,19 +5,19 @@ import {
   renderServerLine,
   type ServerLine,
 } from "../../src/lb/haproxy/server-lines.js";
-import { assignSlots, type SlotQuestion, withoutSlot } from "../../src/lb/haproxy/slots.js";
-import { type Admission, type ServedServer, type Server, serverKey } from "../../src/lb/model.js";
+import { assignSlots, findNodesWithoutSlot, type SlotRequest } from "../../src/lb/haproxy/slots.js";
+import { type AdminState, type LiveServer, type Server, serverKey } from "../../src/lb/model.js";
 import "../support/seed.js";
 
 /** Parses a desired server on port 80, such as `web1 10.0.0.1` or `web1 10.0.0.1 drain`. */
 function member(text: string): Server {
   const [node = "", ip = "", admission = "ready"] = text.split(" ");
   const rest = { port: 80, weight: 100, cause: "alive", tags: new Map() } as const;
-  return { node, ip, admission: admission as Admission, ...rest };
+  return { node, ip, admission: admission as AdminState, ...rest };
 }
 
 /** Parses a live server such as `s01 10.0.0.1 ready 3` (name, IP, state, in use). */
-function running(text: string): ServedServer {
+function running(text: string): LiveServer {
   const [name = "", ip = "", state = "ready", inUse = "0"] = text.split(" ");
   const port = ip === "127.0.0.1" ? 1 : 80;
   const rest = { pool: "web", node: undefined, weight: 100, up: true, unchangedFor: 90_000 };
@@ -28,7 +28,7 @@ function assign(
   members: readonly string[],
   lines: readonly string[],
   served: readonly string[] | undefined,
-  more: Partial<SlotQuestion> = {},
+  more: Partial<SlotRequest> = {},
 ): readonly ServerLine[] {
   return assignSlots({
     pool: { name: "web", servers: members.map(member) },
@@ -36,8 +36,8 @@ function assign(
     served: served?.map(running),
     slots: 2,
     options: "",
-    mayShrink: false,
-    rest: 0,
+    canShrink: false,
+    cooldown: 0,
     ...more,
   });
 }
@@ -133,12 +133,12 @@ describe("assignSlots", () => {
     }));
     const question = {
       pool: { name: "web", servers: [member("web1 10.0.0.1")] },
-      ...{ lines: parseServerLines(lines), served, slots: 2, options: "", mayShrink: false },
+      ...{ lines: parseServerLines(lines), served, slots: 2, options: "", canShrink: false },
     };
-    const [, second] = assignSlots({ ...question, rest: 0 });
+    const [, second] = assignSlots({ ...question, cooldown: 0 });
     expect(second?.node).toBe("web1");
     // With a two-minute cooldown no slot is available, so new slots are added.
-    const more = assignSlots({ ...question, rest: 120_000 });
+    const more = assignSlots({ ...question, cooldown: 120_000 });
     expect(more.find(({ node }) => node === "web1")?.name).toBe("s04");
   });
 
@@ -157,9 +157,9 @@ describe("assignSlots", () => {
   test("removes slots only when a reload is pending, and never slots in use", () => {
     const lines = assign([], [], undefined, { slots: 40 }).map(renderServerLine);
     expect(assign(["web1 10.0.0.1"], lines, [])).toHaveLength(40);
-    expect(assign(["web1 10.0.0.1"], lines, [], { mayShrink: true })).toHaveLength(5);
+    expect(assign(["web1 10.0.0.1"], lines, [], { canShrink: true })).toHaveLength(5);
     const busy = ["s30 10.0.0.7 drain 1"];
-    expect(assign(["web1 10.0.0.1"], lines, busy, { mayShrink: true })).toHaveLength(30);
+    expect(assign(["web1 10.0.0.1"], lines, busy, { canShrink: true })).toHaveLength(30);
   });
 
   test("reuses the slots of removed servers before adding slots when HAProxy is unreachable", () => {
@@ -201,10 +201,18 @@ describe("assignSlots", () => {
     );
     const pool = { name: "web", servers: members };
     const lines = assignSlots({
-      ...{ pool, lines: [], served: undefined, slots: 8, options: "", mayShrink: false, rest: 0 },
+      ...{
+        pool,
+        lines: [],
+        served: undefined,
+        slots: 8,
+        options: "",
+        canShrink: false,
+        cooldown: 0,
+      },
     });
     expect(lines).toHaveLength(5_000);
-    expect(withoutSlot(pool, lines)).toEqual(["w5000"]);
+    expect(findNodesWithoutSlot(pool, lines)).toEqual(["w5000"]);
   });
 });
 
@@ -214,7 +222,7 @@ test("gives every server exactly one stable slot and never reassigns a busy one 
       fc.record({
         node: fc.constantFrom("a", "b", "c", "d", "e"),
         last: fc.integer({ min: 1, max: 4 }),
-        admission: fc.constantFrom<Admission>("ready", "drain", "out"),
+        admission: fc.constantFrom<AdminState>("ready", "drain", "out"),
       }),
       { selector: ({ node, last }) => `${node} ${last}` },
     ),
@@ -229,7 +237,7 @@ test("gives every server exactly one stable slot and never reassigns a busy one 
           member(`${node} 10.0.${node.charCodeAt(0)}.${last} ${admission}`),
         );
         // Give the existing slots a random number of in-flight requests.
-        const served = lines.map(({ name, ip, port, disabled }): ServedServer => {
+        const served = lines.map(({ name, ip, port, disabled }): LiveServer => {
           const inUse = uses[use++ % uses.length] ?? 0;
           const state = disabled ? "maint" : "ready";
           return { ...running(`${name} ${ip}`), port, state, inUse };
@@ -242,10 +250,10 @@ test("gives every server exactly one stable slot and never reassigns a busy one 
         );
         const pool = { name: "web", servers };
         lines = assignSlots({
-          ...{ pool, lines, served, slots: 2, options: "", mayShrink: false, rest: 0 },
+          ...{ pool, lines, served, slots: 2, options: "", canShrink: false, cooldown: 0 },
         });
         const owned = lines.filter(({ node, disabled }) => node !== undefined && !disabled);
-        expect(withoutSlot(pool, lines)).toEqual([]);
+        expect(findNodesWithoutSlot(pool, lines)).toEqual([]);
         expect(new Set(owned.map(serverKey)).size).toBe(owned.length);
         expect(owned.map(serverKey).sort()).toEqual(
           servers

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { findStart } from "../../src/lb/haproxy/start.js";
+import { findHaproxyLaunch } from "../../src/lb/haproxy/start.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 /** Spawns an idle process that looks like HAProxy started with `args`. */
@@ -23,9 +23,9 @@ test("finds the HAProxy that serves a file and ignores a haproxy -c process", as
   const file = join(folder, "some.cfg");
   writeFileSync(file, "");
   await haproxy(folder, "-c", "-f", file);
-  expect((await findStart(file)).process).toBeUndefined();
+  expect((await findHaproxyLaunch(file)).process).toBeUndefined();
   const pid = await haproxy(folder, "-W", "-S", "/run/some.sock,mode,600", "-f", file);
-  expect(await findStart(file)).toMatchObject({
+  expect(await findHaproxyLaunch(file)).toMatchObject({
     process: { pid },
     masterSocket: "/run/some.sock",
   });

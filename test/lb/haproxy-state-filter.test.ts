@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { serversOf } from "../../src/lb/haproxy/config-servers.js";
-import { ConfigText } from "../../src/lb/haproxy/config-text.js";
-import { filterStates } from "../../src/lb/haproxy/state-filter.js";
-import type { Admission } from "../../src/lb/model.js";
+import { listConfigServers } from "../../src/lb/haproxy/config-servers.js";
+import { ParsedConfig } from "../../src/lb/haproxy/config-text.js";
+import { filterServerStates } from "../../src/lb/haproxy/state-filter.js";
+import type { AdminState } from "../../src/lb/model.js";
 
 /** The column header of HAProxy 2.6. */
 const header =
@@ -23,10 +23,10 @@ function rowOf({ name = "s01", addr = "10.0.0.1", port = 80, op = 2, ...more }: 
   return `3 web 1 ${name} ${addr} ${op} ${admin} ${weights} 10 6 3 4 6 0 0 0 ${fqdn} ${port} - 0 0 - - 0`;
 }
 
-function filtered(line: string, admission: Admission | undefined, ...states: State[]) {
-  const config = new ConfigText(`backend web\n  ${line}\n`, { variables: {} });
-  const targets = serversOf(config).map((server) => ({ ...server, admission }));
-  const text = filterStates(["1", header, ...states.map(rowOf), ""].join("\n"), targets);
+function filtered(line: string, admission: AdminState | undefined, ...states: State[]) {
+  const config = new ParsedConfig(`backend web\n  ${line}\n`, { variables: {} });
+  const targets = listConfigServers(config).map((server) => ({ ...server, admission }));
+  const text = filterServerStates(["1", header, ...states.map(rowOf), ""].join("\n"), targets);
   return text?.split("\n").slice(2, -1);
 }
 
@@ -35,7 +35,7 @@ const disabled = "server s01 10.0.0.1:80 weight 100 check disabled";
 const unchecked = "server s01 10.0.0.1:80 weight 100";
 
 describe("filterServerStates: managed servers", () => {
-  test.for<[string, string, Admission, State, State | undefined]>([
+  test.for<[string, string, AdminState, State, State | undefined]>([
     ["what is as it should be passes", ready, "ready", {}, {}],
     ["what is down stays down", ready, "ready", { op: 0 }, { op: 0 }],
     ["another address begins anew", ready, "ready", { addr: "10.0.0.2" }, undefined],
@@ -85,7 +85,7 @@ test("drops servers that are not in the new config and returns undefined if none
 });
 
 test("returns undefined for output that is not a version 1 state dump", () => {
-  expect(filterStates("", [])).toBeUndefined();
-  expect(filterStates("Permission denied", [])).toBeUndefined();
-  expect(filterStates(`2\n${header}\n${rowOf({})}\n`, [])).toBeUndefined();
+  expect(filterServerStates("", [])).toBeUndefined();
+  expect(filterServerStates("Permission denied", [])).toBeUndefined();
+  expect(filterServerStates(`2\n${header}\n${rowOf({})}\n`, [])).toBeUndefined();
 });

@@ -7,8 +7,8 @@ import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { findBlocks } from "../../src/lb/file/marker.js";
 import { parseServerLines } from "../../src/lb/haproxy/server-lines.js";
 import { openProxy } from "../../src/lb/load-balancer.js";
-import type { Desired, LbMember } from "../../src/lb/model.js";
-import { parseLines } from "../../src/lb/nginx/lines.js";
+import type { DesiredState, LbMember } from "../../src/lb/model.js";
+import { parseUpstreamServers } from "../../src/lb/nginx/lines.js";
 import { Policy } from "../../src/lb/policy/policy.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { hostileMembers, otherMembers } from "../bundled-handlers/hostile.js";
@@ -104,7 +104,7 @@ const member: fc.Arbitrary<LbMember> = fc
 
 const members = fc.array(member, { maxLength: 12 });
 
-const none = { trouble: "nobody is asked", process: "", servers: [], lingering: 0 };
+const none = { error: "nobody is asked", process: "", servers: [], oldWorkers: 0 };
 
 const foreign = ["before \t\u0301 é\r", "  # stays ", "after \u202e"] as const;
 
@@ -125,11 +125,11 @@ function configOf(kind: string, folder: string, more: object): BalancerConfig {
   return config;
 }
 
-function decided(config: BalancerConfig, view: readonly LbMember[]): Desired {
+function decided(config: BalancerConfig, view: readonly LbMember[]): DesiredState {
   const policy = new Policy(config, { settleTime: 0, settleLimit: 0 });
   const health = { isolated: false, awareness: 0 };
   const seen = { self: "edge", members: view, health, joined: true };
-  const { desired } = policy.decide(1, seen, { answer: () => "unknown" });
+  const { desired } = policy.decide(1, seen, { result: () => "unknown" });
   for (const refusal of desired.refused) {
     expect(`${refusal.node}${refusal.reason}`).not.toMatch(/[\p{C}\p{Zl}\p{Zp}]/u);
     expect(refusal.node.length).toBeLessThanOrEqual(140);
@@ -138,16 +138,24 @@ function decided(config: BalancerConfig, view: readonly LbMember[]): Desired {
   return desired;
 }
 
-async function render(config: BalancerConfig, current: string, desired: Desired): Promise<string> {
+async function render(
+  config: BalancerConfig,
+  current: string,
+  desired: DesiredState,
+): Promise<string> {
   const notes = { read: () => undefined, write: () => {} };
-  const proxy = await openProxy(config, { log: new RecordedLog(), now: () => 0, notes });
+  const proxy = await openProxy(config, {
+    log: new RecordedLog(),
+    now: () => 0,
+    stateStore: notes,
+  });
   return proxy.render(current, desired, none);
 }
 
 /**
  * Checks every accepted server against validation rules that are independent of the implementation.
  */
-function expectSorted(desired: Desired, view: readonly LbMember[]): void {
+function expectSorted(desired: DesiredState, view: readonly LbMember[]): void {
   for (const { node, ip: address, port, weight, tags } of desired.pools[0]?.servers ?? []) {
     expect(node).toMatch(/^\w[\w.:-]{0,127}$/);
     expect(address).toMatch(/^[0-9a-f.:]+$/);
@@ -160,7 +168,7 @@ function expectSorted(desired: Desired, view: readonly LbMember[]): void {
 
 const settings = { seed: 1, numRuns: 400 };
 
-function wanted(desired: Desired, ready: boolean): string[] {
+function wanted(desired: DesiredState, ready: boolean): string[] {
   const servers = (desired.pools[0]?.servers ?? []).filter(
     ({ admission, weight }) => !ready || (admission === "ready" && weight > 0),
   );
@@ -205,7 +213,7 @@ describe("rendering with malicious member names and tags", () => {
         const desired = decided(config, view);
         const rendered = await render(config, marked, desired);
         const own = findBlocks(rendered, ["web"])[0]?.lines ?? [];
-        const parsed = parseLines("web", own).map(
+        const parsed = parseUpstreamServers("web", own).map(
           (one) => `${one.node} ${one.ip} ${one.port} ${one.weight}`,
         );
         expect(parsed.sort()).toEqual(wanted(desired, true));

@@ -1,41 +1,41 @@
 import { createServer as createHttp } from "node:http";
 import { createServer as createTcp } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { mannerWith } from "../../src/lb/haproxy/config-servers.js";
-import { mannerIn } from "../../src/lb/nginx/lines.js";
-import { askService, type Manner, plainly } from "../../src/lb/probe.js";
+import { parseCheckTransport } from "../../src/lb/haproxy/config-servers.js";
+import { detectCheckTransport } from "../../src/lb/nginx/lines.js";
+import { type CheckTransport, plainTransport, runHealthCheck } from "../../src/lb/probe.js";
 
-const tls = (name?: string): Manner => ({ ...plainly, tls: { name } });
+const tls = (name?: string): CheckTransport => ({ ...plainTransport, tls: { name } });
 
 test.for([
-  { options: "check inter 1s", manner: plainly },
+  { options: "check inter 1s", manner: plainTransport },
   { options: "ssl verify none check", manner: tls() },
-  { options: "ssl no-ssl", manner: plainly },
+  { options: "ssl no-ssl", manner: plainTransport },
   { options: "ssl verify required ca-file x sni str(web.example)", manner: tls("web.example") },
   { options: "ssl sni req.hdr(host) check-sni other.example", manner: tls("other.example") },
-  { options: "send-proxy", manner: { ...plainly, proxyHeader: 1 } },
+  { options: "send-proxy", manner: { ...plainTransport, proxyHeader: 1 } },
   { options: "ssl send-proxy-v2-ssl-cn", manner: { tls: { name: undefined }, proxyHeader: 2 } },
-  { options: "send-proxy-v2 no-send-proxy-v2", manner: plainly },
+  { options: "send-proxy-v2 no-send-proxy-v2", manner: plainTransport },
 ] as const)(
   "derives the check transport from the HAProxy options $options",
   ({ options, manner }) => {
-    expect(mannerWith(options)).toEqual(manner);
+    expect(parseCheckTransport(options)).toEqual(manner);
   },
 );
 
 const upstream = "upstream app {\n  # gossipd begin web\n  # gossipd end web\n}\n";
 
 test.for([
-  { rest: "location / { proxy_pass http://app; }", manner: plainly },
+  { rest: "location / { proxy_pass http://app; }", manner: plainTransport },
   { rest: "location / {\n  proxy_pass https://app/x;\n}", manner: tls() },
-  { rest: "location / {\n  proxy_pass https://application;\n}", manner: plainly },
+  { rest: "location / {\n  proxy_pass https://application;\n}", manner: plainTransport },
   { rest: "server {\n proxy_pass app;\n proxy_ssl on;\n}", manner: tls() },
   {
     rest: "server {\n proxy_protocol on;\n proxy_pass app;\n}",
-    manner: { ...plainly, proxyHeader: 1 },
+    manner: { ...plainTransport, proxyHeader: 1 },
   },
 ] as const)("derives the check transport from the nginx config $rest", ({ rest, manner }) => {
-  expect(mannerIn(upstream + rest, "web")).toEqual(manner);
+  expect(detectCheckTransport(upstream + rest, "web")).toEqual(manner);
 });
 
 describe("runHealthCheck", () => {
@@ -59,9 +59,9 @@ describe("runHealthCheck", () => {
       const { port } = behind.address() as { port: number };
       const question = { ip: "127.0.0.1", port, probe: { path: "/", timeout: 2_000, tries: 1 } };
       expect(
-        await askService(question, { ...plainly, proxyHeader: one.proxyHeader }),
+        await runHealthCheck(question, { ...plainTransport, proxyHeader: one.proxyHeader }),
       ).toBeDefined();
-      expect(await askService(question)).toBeUndefined();
+      expect(await runHealthCheck(question)).toBeUndefined();
     },
   );
 });

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { findBlocks, replaceBlocks, withBlocksOf } from "../../src/lb/file/marker.js";
+import { copyBlocks, findBlocks, replaceBlocks } from "../../src/lb/file/marker.js";
 import { anyCharacter } from "../support/seed.js";
 
 const file = `backend web
@@ -153,8 +153,8 @@ test("replaceBlocks preserves unmanaged bytes and is idempotent", () => {
 test("copyBlocks copies blocks from another text and keeps the unmanaged lines", () => {
   const text = "mine\n  # gossipd begin web\n  server b\n  # gossipd end web\nnew\n";
   const other = "old\n# gossipd begin web\nserver a\n\n  # why\n# gossipd end web\n";
-  expect(withBlocksOf(text, other, ["web"])).toBe(
+  expect(copyBlocks(text, other, ["web"])).toBe(
     "mine\n  # gossipd begin web\n  server a\n\n    # why\n  # gossipd end web\nnew\n",
   );
-  expect(withBlocksOf(text, text, ["web"])).toBe(text);
+  expect(copyBlocks(text, text, ["web"])).toBe(text);
 });

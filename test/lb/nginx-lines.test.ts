@@ -1,6 +1,10 @@
 import { expect, test } from "vitest";
 import type { Server } from "../../src/lb/model.js";
-import { generationOf, parseLines, poolLines } from "../../src/lb/nginx/lines.js";
+import {
+  computeGeneration,
+  parseUpstreamServers,
+  renderUpstreamLines,
+} from "../../src/lb/nginx/lines.js";
 
 function server(node: string, more: Partial<Server> = {}): Server {
   const usual = {
@@ -20,11 +24,13 @@ test("renders a server line with weight, options and owner", () => {
     server("web1"),
     server("web2", { ip: "2001:db8::1", port: 8080, weight: 3 }),
   );
-  expect(poolLines(servers, "")).toEqual([
+  expect(renderUpstreamLines(servers, "")).toEqual([
     "server 10.0.0.1:80 max_fails=1 fail_timeout=2s; # web1",
     "server [2001:db8::1]:8080 weight=3 max_fails=1 fail_timeout=2s; # web2",
   ]);
-  expect(poolLines(servers, "max_conns=5")).toContain("server 10.0.0.1:80 max_conns=5; # web1");
+  expect(renderUpstreamLines(servers, "max_conns=5")).toContain(
+    "server 10.0.0.1:80 max_conns=5; # web1",
+  );
 });
 
 test("omits servers without traffic and renders a placeholder for an empty pool", () => {
@@ -33,13 +39,13 @@ test("omits servers without traffic and renders a placeholder for an empty pool"
     server("web2", { admission: "out" }),
     server("web3", { weight: 0 }),
   );
-  expect(poolLines(nobody, "")).toEqual(["server 127.0.0.1:1 down;"]);
-  expect(parseLines("web", poolLines(nobody, ""))).toEqual([]);
+  expect(renderUpstreamLines(nobody, "")).toEqual(["server 127.0.0.1:1 down;"]);
+  expect(parseUpstreamServers("web", renderUpstreamLines(nobody, ""))).toEqual([]);
 });
 
 test("parses rendered lines back into the same servers", () => {
   const servers = [server("web1"), server("web2", { ip: "2001:db8::1", weight: 256 })];
-  expect(parseLines("web", poolLines(pool(...servers), ""))).toEqual(
+  expect(parseUpstreamServers("web", renderUpstreamLines(pool(...servers), ""))).toEqual(
     servers.map(({ node, ip, port, weight }) => ({
       pool: "web",
       name: ip.includes(":") ? `[${ip}]:${port}` : `${ip}:${port}`,
@@ -64,7 +70,7 @@ test.for([
   ["# server 10.0.0.1:80;", undefined],
   ["keepalive 32;", undefined],
 ] as const)("parses or skips the upstream line %s", ([line, read]) => {
-  const [found] = parseLines("web", [line]);
+  const [found] = parseUpstreamServers("web", [line]);
   if (read === undefined) expect(found).toBeUndefined();
   else expect(found).toMatchObject(read);
 });
@@ -75,7 +81,7 @@ test("the generation depends only on the lines, not on the pool order", () => {
     ["api", ["b"]],
   ]);
   const same = new Map([...one].reverse());
-  expect(generationOf(one)).toMatch(/^[0-9a-f]{12}$/);
-  expect(generationOf(same)).toBe(generationOf(one));
-  expect(generationOf(new Map([["web", ["a", "b"]]]))).not.toBe(generationOf(one));
+  expect(computeGeneration(one)).toMatch(/^[0-9a-f]{12}$/);
+  expect(computeGeneration(same)).toBe(computeGeneration(one));
+  expect(computeGeneration(new Map([["web", ["a", "b"]]]))).not.toBe(computeGeneration(one));
 });

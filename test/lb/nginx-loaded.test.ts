@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import type { ServedServer } from "../../src/lb/model.js";
-import type { Worker } from "../../src/lb/nginx/installation.js";
-import { LoadedByWorkers } from "../../src/lb/nginx/loaded.js";
-import type { Notes } from "../../src/lb/proxy.js";
+import type { LiveServer } from "../../src/lb/model.js";
+import type { NginxWorker } from "../../src/lb/nginx/installation.js";
+import { WorkerConfigTracker } from "../../src/lb/nginx/loaded.js";
+import type { StateStore } from "../../src/lb/proxy.js";
 
-function noted(): Notes {
+function noted(): StateStore {
   const kept = new Map<string, string>();
   return {
     read: (key) => JSON.parse(kept.get(key) ?? "null") as unknown,
@@ -12,38 +12,42 @@ function noted(): Notes {
   };
 }
 
-function served(node: string): ServedServer {
+function served(node: string): LiveServer {
   const ip = `10.0.0.${node.slice(3)}`;
   const usual = { pool: "web", port: 80, weight: 1, state: "ready", up: true, inUse: 0 } as const;
   return { ...usual, name: `${ip}:80`, node, ip };
 }
 
-const worker = (pid: number, finishes = false): Worker => ({ pid, id: `${pid}-1`, finishes });
+const worker = (pid: number, finishes = false): NginxWorker => ({
+  pid,
+  id: `${pid}-1`,
+  isShuttingDown: finishes,
+});
 
-function loaded(generation: string, workers: readonly Worker[], ...nodes: string[]) {
+function loaded(generation: string, workers: readonly NginxWorker[], ...nodes: string[]) {
   return { generation, workers: workers.map(({ id }) => id), servers: nodes.map(served) };
 }
 
 test("finds the loaded config after a gossipd restart while one recorded worker is active", () => {
   const notes = noted();
-  new LoadedByWorkers(notes).note(loaded("one", [worker(1), worker(2)], "web1"));
-  const later = new LoadedByWorkers(notes);
+  new WorkerConfigTracker(notes).record(loaded("one", [worker(1), worker(2)], "web1"));
+  const later = new WorkerConfigTracker(notes);
   // A worker that replaces a crashed one has the same configuration.
-  expect(later.of([worker(2), worker(3)])).toEqual(loaded("one", [worker(1), worker(2)], "web1"));
-  expect(later.of([worker(2, true), worker(3)])).toBeUndefined();
-  expect(later.of([{ ...worker(1), id: "1-99" }])).toBeUndefined();
+  expect(later.find([worker(2), worker(3)])).toEqual(loaded("one", [worker(1), worker(2)], "web1"));
+  expect(later.find([worker(2, true), worker(3)])).toBeUndefined();
+  expect(later.find([{ ...worker(1), id: "1-99" }])).toBeUndefined();
 });
 
 test("reports servers of old workers as draining until those workers exit", () => {
   const notes = noted();
-  const noting = new LoadedByWorkers(notes);
-  noting.note(loaded("one", [worker(1), worker(2)], "web1", "web2"));
-  noting.note(loaded("two", [worker(3)], "web2", "web3"));
-  noting.note(loaded("three", [worker(4)], "web3"));
+  const noting = new WorkerConfigTracker(notes);
+  noting.record(loaded("one", [worker(1), worker(2)], "web1", "web2"));
+  noting.record(loaded("two", [worker(3)], "web2", "web3"));
+  noting.record(loaded("three", [worker(4)], "web3"));
   const current = [served("web3")];
-  const drained = (...workers: Worker[]) =>
-    new LoadedByWorkers(notes)
-      .lingering(workers, current)
+  const drained = (...workers: NginxWorker[]) =>
+    new WorkerConfigTracker(notes)
+      .drainingServers(workers, current)
       .map(({ node, state, inUse }) => `${node} ${state} ${inUse}`);
   expect(drained(worker(1, true), worker(2, true), worker(3, true), worker(4))).toEqual([
     "web1 drain 2",
@@ -56,8 +60,8 @@ test("reports servers of old workers as draining until those workers exit", () =
 
 test("tracks at most 32 old worker generations", () => {
   const notes = noted();
-  const noting = new LoadedByWorkers(notes);
-  for (let pid = 1; pid <= 100; pid += 1) noting.note(loaded("one", [worker(pid)], "web1"));
+  const noting = new WorkerConfigTracker(notes);
+  for (let pid = 1; pid <= 100; pid += 1) noting.record(loaded("one", [worker(pid)], "web1"));
   const { earlier } = notes.read("nginx") as { earlier: unknown[] };
   expect(earlier).toHaveLength(32);
 });
@@ -69,7 +73,7 @@ test.for([
   { current: { workers: ["1-1"], servers: 7 }, earlier: [7, null, {}] },
   { current: { workers: ["1-1"], servers: [{ pool: "web", ip: "0.0.0.0" }, null] } },
 ])("ignores the corrupt stored state %j", (kept) => {
-  const noting = new LoadedByWorkers({ read: () => kept, write: () => {} });
-  expect(noting.of([worker(1)])?.servers ?? []).toEqual([]);
-  expect(noting.lingering([worker(1, true)], [])).toEqual([]);
+  const noting = new WorkerConfigTracker({ read: () => kept, write: () => {} });
+  expect(noting.find([worker(1)])?.servers ?? []).toEqual([]);
+  expect(noting.drainingServers([worker(1, true)], [])).toEqual([]);
 });

@@ -2,7 +2,7 @@ import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { checkNginx } from "../../src/lb/nginx/check.js";
+import { validateNginxConfig } from "../../src/lb/nginx/check.js";
 import { findInstallation } from "../../src/lb/nginx/installation.js";
 import { tempDir } from "../agent/temp-dir.js";
 
@@ -27,7 +27,7 @@ test("throws OperatorError for an unreadable main file", async () => {
 
 test("throws OperatorError for an unreadable included file", async () => {
   const { file, loop, mainFile } = files();
-  const checked = checkNginx({ binary, file, staged: file, mainFile, timeout });
+  const checked = validateNginxConfig({ binary, file, staged: file, mainFile, timeout });
   await expect(checked).rejects.toThrow(OperatorError);
   await expect(checked).rejects.toThrow(
     `cannot check ${file}: too many levels of symbolic links (${loop})`,

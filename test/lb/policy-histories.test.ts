@@ -3,8 +3,8 @@ import { describe, expect, test } from "vitest";
 import { type Random, randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember, Server } from "../../src/lb/model.js";
-import { mostSuspects } from "../../src/lb/policy/admissions.js";
-import type { Decision } from "../../src/lb/policy/decision.js";
+import { maxSuspendedServers } from "../../src/lb/policy/admissions.js";
+import type { PolicyDecision } from "../../src/lb/policy/decision.js";
 import { eligible, Group, plannedKinds, type Step } from "./support/histories.js";
 import {
   Bench,
@@ -27,7 +27,7 @@ class History {
   readonly group = new Group(size);
   /** Whether services keep passing health checks after gossip reports their members as failed. */
   readonly answering: boolean;
-  #before: Decision | undefined;
+  #before: PolicyDecision | undefined;
   /** The kinds of step since the last decision outside the warm-up. */
   #since: Step["kind"][] = [];
 
@@ -49,7 +49,7 @@ class History {
   }
 
   /** Heals the cluster and advances time until the policy has converged. */
-  settle(): Decision {
+  settle(): PolicyDecision {
     this.group.heal();
     this.#since.push("leave");
     this.#decide();
@@ -81,7 +81,7 @@ class History {
     expect(JSON.stringify(this.bench.decide().desired)).toBe(JSON.stringify(desired));
   }
 
-  #decide(): Decision {
+  #decide(): PolicyDecision {
     this.#answer();
     const { members, isolated } = this.group;
     const health = { isolated, awareness: 0 };
@@ -110,7 +110,7 @@ class History {
     }
   }
 
-  #check(decision: Decision): void {
+  #check(decision: PolicyDecision): void {
     const servers = serversOf(decision);
     const told = JSON.stringify(servers.map((one) => [one.node, one.admission, one.cause]));
     const endpoints = servers.map(({ ip, port }) => `${ip} ${port}`);
@@ -125,7 +125,7 @@ class History {
   }
 
   /** Asserts that failures, suspicion, invalid tags, restarts and time never empty a pool. */
-  #expectNotEmptied(decision: Decision, told: string): void {
+  #expectNotEmptied(decision: PolicyDecision, told: string): void {
     if (this.#before === undefined || ready(this.#before).length === 0) return;
     if (this.#since.some((kind) => plannedKinds.has(kind))) return;
     // A member that returns or takes over a served address may immediately ask to be out of
@@ -174,7 +174,7 @@ class History {
     const there = servers.filter(
       ({ admission, cause }) => admission === "ready" || cause === "suspected",
     );
-    const most = mostSuspects(there.length, pool.maxSuspects);
+    const most = maxSuspendedServers(there.length, pool.maxSuspects);
     expect(suspected, `suspected: ${told}`).toBeLessThanOrEqual(most);
   }
 }

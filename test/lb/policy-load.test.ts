@@ -107,7 +107,7 @@ describe("Policy at scale", () => {
     expect(damped.length).toBeLessThanOrEqual(4_096);
     expect(serversOf(bench.decide()).length).toBeLessThanOrEqual(2_000);
     bench.pass(3_600_000);
-    expect(JSON.stringify(bench.policy.memory()).length).toBeLessThan(2_000);
+    expect(JSON.stringify(bench.policy.serialize()).length).toBeLessThan(2_000);
     expect(bench.decide().damped).toEqual([]);
   });
 });

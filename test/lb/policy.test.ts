@@ -260,7 +260,9 @@ describe("Policy: suspect members", () => {
     bench.answers.clear();
     const asked = bench.see(suspected(1));
     expect(ready(asked)).toHaveLength(8);
-    expect(asked.questions).toEqual([{ pool: "web", ip: "10.0.0.1", port: 80, probe: tcpProbe }]);
+    expect(asked.checkTargets).toEqual([
+      { pool: "web", ip: "10.0.0.1", port: 80, probe: tcpProbe },
+    ]);
     bench.answers.set("10.0.0.1:80", "no");
     expect(told(bench.decide())).toContain("web1 drain suspected");
     bench.answers.clear();
@@ -562,7 +564,7 @@ describe("Policy: health checks", () => {
     bench.answers.delete("10.0.0.1:80");
     const decision = bench.see(but(members, { web1: { status: "failed" } }));
     expect(told(decision)).toContain("web1 drain failed");
-    expect(decision.questions).toEqual([
+    expect(decision.checkTargets).toEqual([
       { pool: "web", ip: "10.0.0.1", port: 80, probe: tcpProbe },
     ]);
     answer(bench, "no", 1, 1);
@@ -684,14 +686,14 @@ describe("Policy: warm-up", () => {
   test("ignores invalid saved state", () => {
     for (const junk of [null, 7, "x", [], { version: 1, pools: { web: [{ node: "$(x)" }, 3] } }]) {
       const policy = new Policy(edge, { settleTime: 0, settleLimit: 0 }, junk);
-      const decision = policy.decide(0, viewOf(webs(2)), { answer: () => "unknown" });
+      const decision = policy.decide(0, viewOf(webs(2)), { result: () => "unknown" });
       expect(told(decision)).toEqual(["web1 ready alive", "web2 ready alive"]);
     }
   });
 
   test("skips the warm-up when both settle times are 0", () => {
     const policy = new Policy(edge, { settleTime: 0, settleLimit: 0 });
-    const decision = policy.decide(0, viewOf(webs(2)), { answer: () => "unknown" });
+    const decision = policy.decide(0, viewOf(webs(2)), { result: () => "unknown" });
     expect(decision.desired.frozen).toBe(false);
   });
 });

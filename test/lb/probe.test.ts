@@ -2,29 +2,29 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { type AddressInfo, createServer as createTcpServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { ServiceProber } from "../../src/lb/machine/prober.js";
-import type { ProbeQuestion } from "../../src/lb/policy/decision.js";
-import { askService } from "../../src/lb/probe.js";
+import { HealthChecker } from "../../src/lb/machine/prober.js";
+import type { HealthCheckTarget } from "../../src/lb/policy/decision.js";
+import { runHealthCheck } from "../../src/lb/probe.js";
 import { VirtualHost } from "./support/virtual-host.js";
 
 const probe = { path: undefined, timeout: 200, tries: 3 };
 
-function question(port: number, path?: string): ProbeQuestion {
+function question(port: number, path?: string): HealthCheckTarget {
   return { ip: "127.0.0.1", port, probe: { ...probe, path } };
 }
 
 /** Creates a health checker that runs on virtual time. */
 function proberOf(
   host: VirtualHost,
-  ask: (question: ProbeQuestion) => Promise<boolean>,
+  ask: (question: HealthCheckTarget) => Promise<boolean>,
   onChange = () => {},
-): ServiceProber {
-  return new ServiceProber({
+): HealthChecker {
+  return new HealthChecker({
     now: () => host.now(),
     timers: { at: (when, run) => host.after(when - host.now(), () => run(host.now())) },
-    carryOut: (task, done) => {
+    execute: (task, done) => {
       if (task.do === "probe")
-        void ask(...task.given).then((value) => done({ value: value ? "" : undefined }));
+        void ask(...task.args).then((value) => done({ value: value ? "" : undefined }));
     },
     onChange,
   });
@@ -49,31 +49,31 @@ function bench() {
   return { host, asked, answering, prober, changes: () => changes };
 }
 
-const one: ProbeQuestion = { ip: "10.0.0.1", port: 80, probe };
+const one: HealthCheckTarget = { ip: "10.0.0.1", port: 80, probe };
 
 describe("HealthChecker", () => {
   test("reports unknown until the first result, then calls onChange", async () => {
     const { host, answering, prober, changes } = bench();
     answering.add("10.0.0.1");
-    expect(prober.answer(one)).toBe("unknown");
-    prober.ask([one]);
-    expect(prober.isOpen).toBe(true);
+    expect(prober.result(one)).toBe("unknown");
+    prober.setTargets([one]);
+    expect(prober.hasPendingChecks).toBe(true);
     await host.advance(1);
-    expect(prober.answer(one)).toBe("yes");
-    expect(prober.isOpen).toBe(false);
+    expect(prober.result(one)).toBe("yes");
+    expect(prober.hasPendingChecks).toBe(false);
     expect(changes()).toBe(1);
   });
 
   test("rechecks an unhealthy service with backoff until it is no longer watched", async () => {
     const { host, asked, answering, prober, changes } = bench();
-    prober.ask([one]);
+    prober.setTargets([one]);
     await host.advance(1_000);
     expect(asked).toHaveLength(3);
     answering.add("10.0.0.1");
     await host.advance(1_000);
-    expect(prober.answer(one)).toBe("yes");
+    expect(prober.result(one)).toBe("yes");
     expect(changes()).toBe(2);
-    prober.ask([]);
+    prober.setTargets([]);
     const { length } = asked;
     await host.advance(60_000);
     expect(asked).toHaveLength(length);
@@ -82,30 +82,30 @@ describe("HealthChecker", () => {
   test("does not reuse a stale result when a target is watched again", async () => {
     const { host, answering, prober } = bench();
     answering.add("10.0.0.1");
-    prober.ask([one]);
+    prober.setTargets([one]);
     await host.advance(1);
-    prober.ask([]);
+    prober.setTargets([]);
     await host.advance(600);
     answering.clear();
     // A decision reads the results before it sets the targets.
-    expect(prober.answer(one)).toBe("unknown");
-    prober.ask([one]);
-    expect(prober.answer(one)).toBe("unknown");
+    expect(prober.result(one)).toBe("unknown");
+    prober.setTargets([one]);
+    expect(prober.result(one)).toBe("unknown");
     await host.advance(1);
-    expect(prober.answer(one)).toBe("no");
+    expect(prober.result(one)).toBe("no");
   });
 
   test("reuses a fresh result that arrived while the target was unwatched", async () => {
     const host = new VirtualHost();
     let answers = true;
     const prober = proberOf(host, () => host.sleep(10).then(() => answers));
-    prober.ask([one]);
+    prober.setTargets([one]);
     await host.advance(2_015);
     answers = false;
-    prober.ask([]);
+    prober.setTargets([]);
     await host.advance(10);
-    prober.ask([one]);
-    expect(prober.answer(one)).toBe("no");
+    prober.setTargets([one]);
+    expect(prober.result(one)).toBe("no");
   });
 
   test("runs at most 50 checks concurrently and completes all of them", async () => {
@@ -120,10 +120,10 @@ describe("HealthChecker", () => {
       return true;
     };
     const prober = proberOf(host, slow);
-    prober.ask(Array.from({ length: 200 }, (_, index) => ({ ...one, port: index + 1 })));
+    prober.setTargets(Array.from({ length: 200 }, (_, index) => ({ ...one, port: index + 1 })));
     await host.advance(100);
     expect(most).toBe(50);
-    expect(prober.isOpen).toBe(false);
+    expect(prober.hasPendingChecks).toBe(false);
   });
 });
 
@@ -132,29 +132,29 @@ test("queued checks of unwatched targets do not delay other checks", async () =>
   const probeSlowly = () => host.sleep(10).then(() => true);
   const prober = proberOf(host, probeSlowly);
   const questions = Array.from({ length: 200 }, (_, index) => ({ ...one, port: index + 1 }));
-  prober.ask(questions);
+  prober.setTargets(questions);
   const wanted = questions.slice(-20);
-  prober.ask(wanted);
+  prober.setTargets(wanted);
   await host.advance(100);
-  expect(wanted.map((question) => prober.answer(question))).toEqual(wanted.map(() => "yes"));
+  expect(wanted.map((question) => prober.result(question))).toEqual(wanted.map(() => "yes"));
 });
 
 test("tracks different paths on the same service separately", async () => {
   const host = new VirtualHost();
-  const probePath = async (question: ProbeQuestion) => question.probe.path === "/well";
+  const probePath = async (question: HealthCheckTarget) => question.probe.path === "/well";
   const prober = proberOf(host, probePath);
   const [well, ill] = [
     { ...one, probe: { ...probe, path: "/well" } },
     { ...one, probe: { ...probe, path: "/ill" } },
   ];
-  prober.ask([well, ill]);
+  prober.setTargets([well, ill]);
   await host.advance(10);
-  expect([prober.answer(well), prober.answer(ill)]).toEqual(["yes", "no"]);
+  expect([prober.result(well), prober.result(ill)]).toEqual(["yes", "no"]);
 });
 
 describe("runHealthCheck", () => {
   /** These tests use real sockets and timers, so the timeout must allow for a loaded machine. */
-  function realQuestion(port: number, path?: string): ProbeQuestion {
+  function realQuestion(port: number, path?: string): HealthCheckTarget {
     return { ...question(port), probe: { ...probe, path, timeout: 60_000 } };
   }
 
@@ -178,14 +178,14 @@ describe("runHealthCheck", () => {
     { path: "/", status: 404, answers: true },
     { path: "/health", status: 503, answers: false },
   ])("path $path with status $status is healthy: $answers", async ({ path, status, answers }) => {
-    expect((await askService(realQuestion(await service(status), path))) !== undefined).toBe(
+    expect((await runHealthCheck(realQuestion(await service(status), path))) !== undefined).toBe(
       answers,
     );
   });
 
   test("returns the HTTP status as the fingerprint, and an empty one for TCP checks", async () => {
-    expect(await askService(realQuestion(await service(404), "/"))).toBe("404");
-    expect(await askService(realQuestion(await service(404)))).toBe("");
+    expect(await runHealthCheck(realQuestion(await service(404), "/"))).toBe("404");
+    expect(await runHealthCheck(realQuestion(await service(404)))).toBe("");
   });
 
   test("passes for a service that responds in another protocol", async () => {
@@ -196,11 +196,11 @@ describe("runHealthCheck", () => {
       server.close();
     });
     const { port } = server.address() as AddressInfo;
-    expect(await askService(realQuestion(port, "/"))).toBeDefined();
+    expect(await runHealthCheck(realQuestion(port, "/"))).toBeDefined();
   });
 
   test("fails when nothing listens on the port", async () => {
-    expect(await askService(realQuestion(1))).toBeUndefined();
-    expect(await askService(realQuestion(1, "/"))).toBeUndefined();
+    expect(await runHealthCheck(realQuestion(1))).toBeUndefined();
+    expect(await runHealthCheck(realQuestion(1, "/"))).toBeUndefined();
   });
 });

@@ -1,12 +1,12 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import type { DrainAnswer, LbOrder } from "../../src/lb/host.js";
+import type { DrainResponse, LbCommand } from "../../src/lb/host.js";
 import {
-  answerQuestion,
-  parseDrainAnswers,
-  parseOrder,
-  parseStatusAnswers,
+  handleLbQuery,
+  parseDrainResponses,
+  parseLbCommand,
+  parseStatusResponses,
 } from "../../src/lb/questions.js";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
 
@@ -27,19 +27,19 @@ function statusOf(name: string, more: Partial<BalancerStatus> = {}): BalancerSta
 
 /** A fake load balancer that records the commands it receives. */
 class Balancers {
-  readonly orders: LbOrder[] = [];
-  readonly answers: DrainAnswer[] = [];
+  readonly orders: LbCommand[] = [];
+  readonly answers: DrainResponse[] = [];
   readonly names: readonly BalancerStatus[];
 
   constructor(...statuses: readonly BalancerStatus[]) {
     this.names = statuses;
   }
 
-  drained(node: string): readonly DrainAnswer[] {
+  drainStatus(node: string): readonly DrainResponse[] {
     return this.answers.map((answer) => ({ ...answer, node }));
   }
 
-  order(order: LbOrder): string {
+  execute(order: LbCommand): string {
     if (order.kind === "forgive" && order.node === "nobody")
       throw new OperatorError("nobody is not damped");
     this.orders.push(order);
@@ -58,7 +58,7 @@ class Balancers {
   }
 
   ask(name: string, payload: string | Buffer): string | undefined {
-    return answerQuestion(this, name, Buffer.from(payload), 1_000);
+    return handleLbQuery(this, name, Buffer.from(payload), 1_000);
   }
 }
 
@@ -82,7 +82,7 @@ test("keeps the balancers that are still draining when the response is too long"
   }
   const answer = balancers.ask("lb-drained", "web1") ?? "";
   expect(Buffer.byteLength(answer)).toBeLessThanOrEqual(1_000);
-  expect(parseDrainAnswers(bytes(answer))[0]).toMatchObject({ balancer: "balancer-29" });
+  expect(parseDrainResponses(bytes(answer))[0]).toMatchObject({ balancer: "balancer-29" });
 });
 
 test("does not respond without balancers or to an unknown query", () => {
@@ -95,7 +95,7 @@ test("round-trips lb-status and truncates long reasons", () => {
   const failed = statusOf("edge", { ok: false, applied: null, reason: "x".repeat(5_000) });
   const answer = new Balancers(statusOf("api"), failed).ask("lb-status", "") ?? "";
   expect(Buffer.byteLength(answer)).toBeLessThanOrEqual(1_000);
-  const [first, second] = parseStatusAnswers(bytes(answer));
+  const [first, second] = parseStatusResponses(bytes(answer));
   expect(first).toMatchObject({ balancer: "edge", ok: false, applied: null });
   expect(second).toEqual({
     balancer: "api",
@@ -108,7 +108,7 @@ test("round-trips lb-status and truncates long reasons", () => {
 });
 
 describe("lb-order", () => {
-  test.for<[string, LbOrder]>([
+  test.for<[string, LbCommand]>([
     ['{"kind":"pause"}', { kind: "pause" }],
     ['{"kind":"resume","balancer":"edge"}', { kind: "resume", balancer: "edge" }],
     ['{"kind":"accept"}', { kind: "accept" }],
@@ -123,7 +123,7 @@ describe("lb-order", () => {
       { kind: "override", node: "web1", admission: "none", until: 61_000 },
     ],
   ])("parses %s", ([text, order]) => {
-    expect(parseOrder(text, 1_000)).toEqual(order);
+    expect(parseLbCommand(text, 1_000)).toEqual(order);
   });
 
   test.for([
@@ -144,7 +144,7 @@ describe("lb-order", () => {
       fault: 'time: invalid duration "soon"',
     },
   ])("rejects $text with: $fault", ({ text, fault }) => {
-    expect(() => parseOrder(text, 0)).toThrow(new OperatorError(fault));
+    expect(() => parseLbCommand(text, 0)).toThrow(new OperatorError(fault));
   });
 
   test("executes a command only on the named balancer and returns the result", () => {
@@ -172,8 +172,8 @@ test("handles arbitrary payloads without throwing or exceeding the response limi
   fc.assert(
     fc.property(fc.constantFrom("lb-drained", "lb-status", "lb-order"), payload, (name, raw) => {
       expect(Buffer.byteLength(balancers.ask(name, raw) ?? "")).toBeLessThanOrEqual(1_000);
-      parseDrainAnswers(raw);
-      parseStatusAnswers(raw);
+      parseDrainResponses(raw);
+      parseStatusResponses(raw);
     }),
   );
 });

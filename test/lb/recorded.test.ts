@@ -16,7 +16,7 @@ function record(world: VirtualBalancer): string[] {
   const { file, proxy } = world;
   const perform = proxy.perform.bind(proxy);
   proxy.perform = async (steps) => {
-    for (const { words } of steps) note(`  step ${words}`);
+    for (const { description } of steps) note(`  step ${description}`);
     await perform(steps);
   };
   const reload = proxy.reload.bind(proxy);

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { parseSelector, selects } from "../../src/lb/selector.js";
+import { matchesSelector, parseSelector } from "../../src/lb/selector.js";
 
 const web = { role: "web", zone: "b", app: "" };
 
@@ -30,7 +30,7 @@ describe("selectors", () => {
     ["*", {}, true],
   ])("matches %s against %o as %s", ([text, tags, expected]) => {
     const selector = parseSelector(text);
-    expect(selects(selector, new Map(Object.entries(tags)))).toBe(expected);
+    expect(matchesSelector(selector, new Map(Object.entries(tags)))).toBe(expected);
     expect(selector.text).toBe(text);
   });
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ServiceRecord } from "../../src/lb/machine/service-record.js";
+import { DrainTracker } from "../../src/lb/machine/service-record.js";
 import { FakeProxy } from "./support/fake-proxy.js";
 import { servingBalancer } from "./support/virtual-balancer.js";
 import { VirtualHost } from "./support/virtual-host.js";
@@ -10,18 +10,18 @@ const serving = new FakeProxy(
 ).observeNow();
 
 test("ignores an observation that completes after a later one", () => {
-  const record = new ServiceRecord();
-  const slow = record.begin();
-  record.note(record.begin(), serving);
-  record.note(slow, { ...serving, servers: [] });
-  expect(record.drained("web1").state).toBe("serving");
+  const record = new DrainTracker();
+  const slow = record.startObservation();
+  record.recordObservation(record.startObservation(), serving);
+  record.recordObservation(slow, { ...serving, servers: [] });
+  expect(record.drainStatus("web1").state).toBe("serving");
 });
 
 test("reports unknown when the proxy's loaded configuration is unknown", () => {
-  const record = new ServiceRecord();
-  record.note(record.begin(), serving);
-  record.note(record.begin(), { ...serving, process: "", servers: [] });
-  expect(record.drained("web1").state).toBe("unknown");
+  const record = new DrainTracker();
+  record.recordObservation(record.startObservation(), serving);
+  record.recordObservation(record.startObservation(), { ...serving, process: "", servers: [] });
+  expect(record.drainStatus("web1").state).toBe("unknown");
 });
 
 test("counts old workers from the first observation after a reload", async () => {
@@ -32,14 +32,14 @@ test("counts old workers from the first observation after a reload", async () =>
   world.set("web2", { tag: ["state", "draining"] });
   await world.host.advance(100);
   expect(world.proxy.ready).toEqual(["web1"]);
-  expect(world.balancer.drained("web2")).toMatchObject({ state: "draining", inUse: 1 });
+  expect(world.balancer.drainStatus("web2")).toMatchObject({ state: "draining", inUse: 1 });
 });
 
 test("uses the loaded file for a proxy that cannot list its servers", async () => {
   const world = await servingBalancer(["web1"], {}, false);
   const { host, proxy } = world;
-  const state = () => world.balancer.drained("web2").state;
-  proxy.observe = async () => ({ ...proxy.observeNow(), isBlind: true, servers: [] });
+  const state = () => world.balancer.drainStatus("web2").state;
+  proxy.observe = async () => ({ ...proxy.observeNow(), cannotListServers: true, servers: [] });
   await host.advance(2_500);
   expect(state()).toBe("unknown");
   world.set("web2");
@@ -59,18 +59,18 @@ test("uses the loaded file for a proxy that cannot list its servers", async () =
 test("reports draining after a failed reload and out after a drain, for a proxy that cannot list its servers", async () => {
   const world = await servingBalancer(["web1"], {}, false);
   const { host, proxy } = world;
-  proxy.observe = async () => ({ ...proxy.observeNow(), isBlind: true, servers: [] });
+  proxy.observe = async () => ({ ...proxy.observeNow(), cannotListServers: true, servers: [] });
   world.set("web2", { tag: ["state", "draining"] });
   world.set("web3");
   await host.advance(20_000);
   proxy.failing.set("reload", "no");
   world.set("web2", { tag: ["state", "ready"] });
   await host.advance(1_000);
-  expect(world.balancer.drained("web2").state).toBe("draining");
+  expect(world.balancer.drainStatus("web2").state).toBe("draining");
   world.set("web2", { tag: ["state", "draining"] });
   proxy.failing.clear();
   await host.advance(20_000);
-  expect(world.balancer.drained("web2").state).toBe("out");
+  expect(world.balancer.drainStatus("web2").state).toBe("out");
 });
 
 test("reports neither old nor new servers as out during a slow reload", async () => {
@@ -82,6 +82,6 @@ test("reports neither old nor new servers as out during a slow reload", async ()
   await host.advance(100);
   proxy.observe = async () => ({ ...proxy.observeNow(), process: "", servers: [] });
   await host.advance(3_000);
-  const states = ["web1", "web2"].map((node) => world.balancer.drained(node).state);
+  const states = ["web1", "web2"].map((node) => world.balancer.drainStatus(node).state);
   expect(states).toEqual(["serving", "draining"]);
 });

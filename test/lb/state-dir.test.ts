@@ -55,30 +55,30 @@ test.for(["", "{", '{"pid":"1"}', "null"])(
 test("persists stored values across runs", async () => {
   const path = tempDir();
   const first = await open(path);
-  (await first.notes("policy")).write("penalties", { web1: 2 });
-  const notes = await first.notes("edge");
+  (await first.openStore("policy")).write("penalties", { web1: 2 });
+  const notes = await first.openStore("edge");
   notes.write("slots", { s01: "web1" });
   notes.write("slots", { s01: "web2" });
   expect(notes.read("slots")).toEqual({ s01: "web2" });
   await first.close();
   const second = await open(path);
-  expect((await second.notes("policy")).read("penalties")).toEqual({ web1: 2 });
-  expect((await second.notes("edge")).read("slots")).toEqual({ s01: "web2" });
-  expect((await second.notes("other")).read("slots")).toBeUndefined();
+  expect((await second.openStore("policy")).read("penalties")).toEqual({ web1: 2 });
+  expect((await second.openStore("edge")).read("slots")).toEqual({ s01: "web2" });
+  expect((await second.openStore("other")).read("slots")).toBeUndefined();
 });
 
 test("keeps separate state for the same balancer name with a different file", async () => {
   const path = tempDir();
   const first = await open(path);
-  const old = await first.balancer("edge", "/etc/old.cfg");
-  old.notes.write("a", 1);
+  const old = await first.openBalancerState("edge", "/etc/old.cfg");
+  old.stateStore.write("a", 1);
   await first.close();
   const second = await open(path);
-  const other = await second.balancer("edge", "/etc/new.cfg");
-  expect(other.notes.read("a")).toBeUndefined();
-  expect(other.folder).not.toBe(old.folder);
-  const again = await second.balancer("edge", "/etc/old.cfg");
-  expect([again.notes.read("a"), again.folder]).toEqual([1, old.folder]);
+  const other = await second.openBalancerState("edge", "/etc/new.cfg");
+  expect(other.stateStore.read("a")).toBeUndefined();
+  expect(other.directory).not.toBe(old.directory);
+  const again = await second.openBalancerState("edge", "/etc/old.cfg");
+  expect([again.stateStore.read("a"), again.directory]).toEqual([1, old.directory]);
 });
 
 test.for(["", "{", "null", "7", '{"format":2,"value":{"a":1}}'])(
@@ -86,7 +86,7 @@ test.for(["", "{", "null", "7", '{"format":2,"value":{"a":1}}'])(
   async (text) => {
     const log = new RecordedLog();
     const dir = await open(tempDir({ "policy.json": text }), log);
-    expect((await dir.notes("policy")).read("a")).toBeUndefined();
+    expect((await dir.openStore("policy")).read("a")).toBeUndefined();
   },
 );
 
@@ -105,7 +105,7 @@ test("only logs a warning when the state cannot be written", async () => {
   // Block the state file with a non-empty directory, which cannot be replaced.
   mkdirSync(join(path, "edge.json"));
   writeFileSync(join(path, "edge.json", "x"), "");
-  const notes = await dir.notes("edge");
+  const notes = await dir.openStore("edge");
   notes.write("a", 1);
   await dir.close();
   expect(notes.read("a")).toBe(1);
@@ -115,7 +115,7 @@ test("only logs a warning when the state cannot be written", async () => {
 test("writes the state file as versioned JSON with mode 0600", async () => {
   const path = tempDir();
   const dir = await open(path);
-  (await dir.notes("edge")).write("a", 1);
+  (await dir.openStore("edge")).write("a", 1);
   await dir.close();
   expect(readFileSync(join(path, "edge.json"), "utf8")).toBe('{"format":1,"value":{"a":1}}\n');
   expect(statSync(join(path, "edge.json")).mode & 0o777).toBe(0o600);

@@ -1,12 +1,16 @@
 import { describe, expect, test } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
-import { handsOf, ReloadTurns } from "../../src/lb/hands.js";
-import { Governor } from "../../src/lb/machine/governor.js";
-import { Round, type RoundResult, type SyncParts } from "../../src/lb/machine/round.js";
-import { Sync } from "../../src/lb/machine/sync.js";
-import { begin, type Work } from "../../src/lb/machine/work.js";
-import type { Desired } from "../../src/lb/model.js";
-import { noCounts } from "../../src/lb/report/status.js";
+import { createExecutor, ReloadQueue } from "../../src/lb/hands.js";
+import { ReloadThrottle } from "../../src/lb/machine/governor.js";
+import {
+  type ReconcileResult,
+  ReconcileRun,
+  type ReconcilerContext,
+} from "../../src/lb/machine/round.js";
+import { Reconciler } from "../../src/lb/machine/sync.js";
+import { type Coroutine, startCoroutine } from "../../src/lb/machine/work.js";
+import type { DesiredState } from "../../src/lb/model.js";
+import { createBalancerCounters } from "../../src/lb/report/status.js";
 import { FakeProxy } from "./support/fake-proxy.js";
 import { MemoryFile } from "./support/memory-file.js";
 import { desired, sampleBalancer } from "./support/samples.js";
@@ -19,11 +23,11 @@ class Bench {
   readonly host = new VirtualHost();
   readonly proxy: FakeProxy;
   readonly file: MemoryFile;
-  readonly counters = noCounts();
+  readonly counters = createBalancerCounters();
   readonly copies: string[] = [];
-  readonly #sync: Sync;
-  readonly #run: <T>(work: Work<T>) => Promise<T>;
-  readonly #parts: SyncParts;
+  readonly #sync: Reconciler;
+  readonly #run: <T>(work: Coroutine<T>) => Promise<T>;
+  readonly #parts: ReconcilerContext;
 
   constructor(changes: Partial<BalancerConfig> = {}, runtime = true) {
     const config = sampleBalancer(changes);
@@ -33,28 +37,28 @@ class Bench {
     this.#parts = {
       config,
       proxy: this.proxy,
-      governor: new Governor(config.governor, config.name),
+      throttle: new ReloadThrottle(config.governor, config.name),
       counters: this.counters,
       host: this.host,
-      notes: { read: (key) => notes.get(key), write: (key, value) => notes.set(key, value) },
+      stateStore: { read: (key) => notes.get(key), write: (key, value) => notes.set(key, value) },
       desired: desired({ web1: "ready" }),
     };
-    this.#sync = new Sync(this.#parts);
+    this.#sync = new Reconciler(this.#parts);
     const host = {
       log: this.host.log,
       now: () => this.host.now(),
       wallClock: () => this.host.wallClock(),
       after: (delay: number, run: () => void) => this.host.after(delay, run),
     };
-    const keeping = { store: this.file, folder: "/state", reloads: new ReloadTurns(host) };
-    const carryOut = handsOf(config, this.proxy, keeping, host);
+    const keeping = { store: this.file, directory: "/state", reloads: new ReloadQueue(host) };
+    const carryOut = createExecutor(config, this.proxy, keeping, host);
     this.#run = (work) =>
       new Promise((resolve) => {
-        begin(
+        startCoroutine(
           work,
           (task, done) => {
             if (task.do !== "keep") return carryOut(task, done);
-            this.copies.push(...task.given);
+            this.copies.push(...task.args);
             done({ value: "/copy" });
           },
           resolve,
@@ -62,38 +66,38 @@ class Bench {
       });
   }
 
-  get wanted(): Desired {
+  get wanted(): DesiredState {
     return this.#parts.desired;
   }
 
-  set wanted(wanted: Desired) {
+  set wanted(wanted: DesiredState) {
     this.#parts.desired = wanted;
   }
 
   get sync() {
-    const { applied, file, steering } = this.#sync;
+    const { applied, file, updater } = this.#sync;
     return {
       applied,
-      holds: file.allowed().holds,
-      rescue: () => this.#run(steering.rescue()),
-      look: () => this.#run(this.#sync.look()),
+      holds: file.effectiveDesired().holds,
+      rescue: () => this.#run(updater.evictDeadServers()),
+      look: () => this.#run(this.#sync.detectDrift()),
     };
   }
 
   /** Starts a reconciliation, which proceeds as virtual time advances. */
-  begin(wanted: Desired): Promise<RoundResult> {
+  begin(wanted: DesiredState): Promise<ReconcileResult> {
     this.wanted = wanted;
-    return this.#run(this.#sync.pass(new Round("test")));
+    return this.#run(this.#sync.reconcile(new ReconcileRun("test")));
   }
 
   /** Runs one reconciliation to completion, advancing virtual time as needed. */
-  async pass(wanted = this.wanted): Promise<RoundResult> {
-    let result: RoundResult | undefined;
+  async pass(wanted = this.wanted): Promise<ReconcileResult> {
+    let result: ReconcileResult | undefined;
     void this.begin(wanted).then((ended) => {
       result = ended;
     });
     await this.host.until("the end of the round", () => result !== undefined, 200_000);
-    return result as unknown as RoundResult;
+    return result as unknown as ReconcileResult;
   }
 }
 
@@ -150,7 +154,7 @@ describe("Reconciler", () => {
     const result = await bench.pass(grown);
     expect(result).toEqual({
       kind: "dry run",
-      what: ["write the file", "web web2 10.0.0.2 80: add 100"],
+      action: ["write the file", "web web2 10.0.0.2 80: add 100"],
     });
     expect(bench.file.history).toEqual([]);
     expect(bench.proxy.ready).toEqual(["web1"]);
@@ -161,8 +165,8 @@ describe("Reconciler", () => {
     expect(await bench.pass(grown)).toMatchObject({ kind: "confirmed" });
     expect(await bench.pass(desired({ web1: "ready" }))).toMatchObject({
       kind: "waiting",
-      what: "reload: the file is another",
-      because: "gap between reloads",
+      action: "reload: the file is another",
+      reason: "gap between reloads",
     });
     await bench.host.advance(2_500);
     expect(await bench.pass()).toMatchObject({ kind: "confirmed" });
@@ -175,7 +179,11 @@ describe("Reconciler", () => {
     bench.proxy.server("web1").inUse = 3;
     const waits = ["web web1 10.0.0.1 80: 3 requests under way"];
     const draining = desired({ web1: "drain" });
-    expect(await bench.pass(draining)).toMatchObject({ kind: "confirmed", waits, lookAgain: 20 });
+    expect(await bench.pass(draining)).toMatchObject({
+      kind: "confirmed",
+      waits,
+      recheckAfter: 20,
+    });
     expect(bench.proxy.served).toEqual(["web1 drain"]);
     bench.proxy.server("web1").inUse = 0;
     expect(await bench.pass()).toMatchObject({ kind: "confirmed", waits: [] });
@@ -197,7 +205,7 @@ describe("Reconciler", () => {
 });
 
 describe("Reconciler: takeover", () => {
-  const awaited = (servers: Parameters<typeof desired>[0]): Desired => {
+  const awaited = (servers: Parameters<typeof desired>[0]): DesiredState => {
     const wanted = desired(servers);
     return { ...wanted, pools: wanted.pools.map((pool) => ({ ...pool, awaited: true })) };
   };
@@ -401,7 +409,7 @@ describe("Reconciler: failed reloads", () => {
     bench.proxy.isLoading = true;
     expect(await bench.pass(grown)).toMatchObject({
       kind: "waiting",
-      because: "it loads its file already",
+      reason: "it loads its file already",
     });
     expect(bench.counters).toMatchObject({ reloadFailures: 0, rollbacks: 0 });
     bench.proxy.isLoading = false;

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { renderTemplate } from "../../src/lb/file/template.js";
-import type { Desired, Server } from "../../src/lb/model.js";
+import type { DesiredState, Server } from "../../src/lb/model.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 function server(node: string, ip: string, more: Partial<Server> = {}): Server {
@@ -23,7 +23,7 @@ const servers = [
   server("web3", "10.0.0.3", { admission: "drain", tags: new Map([["zone", "a"]]) }),
 ];
 
-function desired(web: readonly Server[] = servers): Desired {
+function desired(web: readonly Server[] = servers): DesiredState {
   const pools = [
     { name: "web", servers: web },
     { name: "api", servers: [] },

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
-import { TrackFile, trackValue } from "../../src/lb/report/track-file.js";
+import { computeTrackValue, TrackFile } from "../../src/lb/report/track-file.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 const balancer = (condition: BalancerStatus["condition"], process: string | null): BalancerStatus =>
@@ -31,13 +31,13 @@ test.for([
   },
   { what: "a start", of: [balancer("warming up", null)], value: 0, preferred: 20 },
 ])("tracks $what as $value, or $preferred when preferred", ({ of, value, preferred }) => {
-  expect(trackValue(of, false)).toBe(value);
-  expect(trackValue(of, true)).toBe(preferred);
+  expect(computeTrackValue(of, false)).toBe(value);
+  expect(computeTrackValue(of, true)).toBe(preferred);
 });
 
 test("ranks a draining node below normal nodes and above unfit ones", () => {
-  expect(trackValue([balancer("in step", "1@2")], true, true)).toBe(-20);
-  expect(trackValue([balancer("failed", null)], false, true)).toBe(-254);
+  expect(computeTrackValue([balancer("in step", "1@2")], true, true)).toBe(-20);
+  expect(computeTrackValue([balancer("failed", null)], false, true)).toBe(-254);
 });
 
 test("writes only changed values and retries after a failure", () => {

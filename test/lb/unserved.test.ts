@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import type { Cause } from "../../src/lb/model.js";
-import { unservedIn } from "../../src/lb/report/unserved.js";
+import type { AdminStateCause } from "../../src/lb/model.js";
+import { findUnservedMembers } from "../../src/lb/report/unserved.js";
 import { serverStatus } from "../support/balancer-status.js";
 
-test.for<[cause: Cause, reason: string | undefined]>([
+test.for<[cause: AdminStateCause, reason: string | undefined]>([
   ["pending", "nothing answers at 10.0.0.1:80"],
   ["suspected", "it is suspected, and nothing answers at 10.0.0.1:80"],
   ["starting", "its application is starting, and has not passed its checks yet"],
@@ -11,14 +11,14 @@ test.for<[cause: Cause, reason: string | undefined]>([
   ["overridden", undefined],
 ])("gives a member with cause %s the waiting reason: %s", ([cause, reason]) => {
   const server = serverStatus("web2", { desired: { admission: "drain", cause } });
-  const told = unservedIn([{ name: "web", servers: [server], free: 0 }]);
+  const told = findUnservedMembers([{ name: "web", servers: [server], free: 0 }]);
   expect(told.map((one) => one.reason)).toEqual(reason === undefined ? [] : [reason]);
 });
 
 test("lists a ready member that fails the proxy's own health checks", () => {
   const served = { name: "s01", state: "ready", weight: 1, up: false, inUse: 0 } as const;
   const servers = [serverStatus("web1"), serverStatus("web2", { served })];
-  expect(unservedIn([{ name: "web", servers, free: 0 }])).toMatchObject([
+  expect(findUnservedMembers([{ name: "web", servers, free: 0 }])).toMatchObject([
     { pool: "web", node: "web2", reason: "the proxy's own checks fail at 10.0.0.1:80" },
   ]);
 });

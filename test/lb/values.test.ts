@@ -1,13 +1,13 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
+  filterTemplateTags,
   oneLine,
-  readIp,
-  readNodeName,
-  readPort,
-  readTag,
-  readWeight,
-  templateTags,
+  validateIp,
+  validateNodeName,
+  validatePort,
+  validateTagValue,
+  validateWeight,
 } from "../../src/lb/values.js";
 import { anyCharacter } from "../support/seed.js";
 
@@ -15,7 +15,7 @@ describe("validateNodeName", () => {
   test.for(["web1", "web-1.example.com", "_a", "10.0.0.1:80", "a".repeat(128)])(
     "accepts %s",
     (name) => {
-      expect(readNodeName(name)).toEqual({ fault: undefined, value: name });
+      expect(validateNodeName(name)).toEqual({ error: undefined, value: name });
     },
   );
   const hostile = [
@@ -40,18 +40,18 @@ describe("validateNodeName", () => {
     "a".repeat(10_000),
   ];
   test.for(hostile)("rejects %j with a short one-line error", (name) => {
-    const { fault } = readNodeName(name);
-    expect(fault).toMatch(/^the name ".*" must be 1 to 128/);
-    expect(fault?.length).toBeLessThan(200);
-    expect(fault).not.toMatch(/[\p{Cc}]/u);
+    const { error } = validateNodeName(name);
+    expect(error).toMatch(/^the name ".*" must be 1 to 128/);
+    expect(error?.length).toBeLessThan(200);
+    expect(error).not.toMatch(/[\p{Cc}]/u);
   });
 });
 
 test.for(["undefined", "web.NaN", "undefined-1"])(
   "rejects %s as a node name and as a tag value",
   (word) => {
-    expect(readNodeName(word).fault).toMatch(/stands for no value$/);
-    expect(readTag(word).fault).toMatch(/stands for no value$/);
+    expect(validateNodeName(word).error).toMatch(/stands for no value$/);
+    expect(validateTagValue(word).error).toMatch(/stands for no value$/);
   },
 );
 
@@ -62,7 +62,7 @@ describe("validateIp", () => {
     ["::ffff:10.0.0.1", "10.0.0.1"],
     ["::1", "::1"],
   ])("canonicalises %s to %s", ([text, value]) => {
-    expect(readIp(text as string)).toEqual({ fault: undefined, value });
+    expect(validateIp(text as string)).toEqual({ error: undefined, value });
   });
   test.for([
     "",
@@ -81,7 +81,7 @@ describe("validateIp", () => {
     "1;2",
     "1".repeat(10_000),
   ])("rejects %s", (text) => {
-    expect(readIp(text).fault?.length).toBeLessThan(120);
+    expect(validateIp(text).error?.length).toBeLessThan(120);
   });
 });
 
@@ -96,8 +96,8 @@ test.for([
   ["8e1", undefined],
   ["", undefined],
 ])("parses the port %j as %s", ([text, value]) => {
-  const read = readPort(text as string);
-  expect(read.fault === undefined ? read.value : undefined).toBe(value);
+  const read = validatePort(text as string);
+  expect(read.error === undefined ? read.value : undefined).toBe(value);
 });
 
 test.for([
@@ -107,27 +107,27 @@ test.for([
   ["-1", undefined],
   ["1.5", undefined],
 ])("parses the weight %j as %s", ([text, value]) => {
-  const read = readWeight(text as string);
-  expect(read.fault === undefined ? read.value : undefined).toBe(value);
+  const read = validateWeight(text as string);
+  expect(read.error === undefined ? read.value : undefined).toBe(value);
 });
 
 test("accepts only single printable tokens as template tag values", () => {
   for (const good of ["eu-west-1", "", "a/b:c@d,e=f+g", "zürich"]) {
-    expect(readTag(good).fault).toBeUndefined();
+    expect(validateTagValue(good).error).toBeUndefined();
   }
   const characters = ["\n", "\r", "\t", " ", "\0", '"', "'", "`", "#", ";", "\\", "{", "}", "$"];
   for (const bad of [...characters, "\u2028", "\u0085", "\u202e", "\ud800", "\u00a0"]) {
-    expect(readTag(`a${bad}b`).fault, JSON.stringify(bad)).toMatch(
+    expect(validateTagValue(`a${bad}b`).error, JSON.stringify(bad)).toMatch(
       /^the value .* must not contain/,
     );
   }
-  expect(readTag("a".repeat(257)).fault).toContain("longer than 256");
+  expect(validateTagValue("a".repeat(257)).error).toContain("longer than 256");
   const tags = new Map([
     ["zone", "a"],
     ["note", "server evil 1.2.3.4:80"],
     ["__proto__; x", "a"],
   ]);
-  expect([...templateTags(tags)]).toEqual([["zone", "a"]]);
+  expect([...filterTemplateTags(tags)]).toEqual([["zone", "a"]]);
 });
 
 test("oneLine turns arbitrary text into one printable line of bounded length", () => {

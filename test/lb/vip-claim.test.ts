@@ -1,12 +1,12 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { hostIn, isInNetwork, parseNetwork } from "../../src/lb/ipv4-network.js";
-import { formatClaim, parseClaim, termAfter } from "../../src/lb/vip-claim.js";
+import { isInNetwork, parseNetwork, pickHost } from "../../src/lb/ipv4-network.js";
+import { formatVipClaim, nextTerm, parseVipClaim } from "../../src/lb/vip-claim.js";
 
 test("round-trips a claim through format and parse", () => {
-  const claim = { address: "192.0.2.10", stand: "yields", term: 7 } as const;
-  expect(formatClaim(claim)).toBe("192.0.2.10 yields 7");
-  expect(parseClaim(formatClaim(claim))).toEqual(claim);
+  const claim = { address: "192.0.2.10", state: "yields", term: 7 } as const;
+  expect(formatVipClaim(claim)).toBe("192.0.2.10 yields 7");
+  expect(parseVipClaim(formatVipClaim(claim))).toEqual(claim);
 });
 
 test.for([
@@ -20,21 +20,21 @@ test.for([
   "192.0.2.10 holds 9999999999999",
   "192.0.2.10 holds 1 more",
 ])("does not parse %j as a claim", (text) => {
-  expect(parseClaim(text)).toBeUndefined();
+  expect(parseVipClaim(text)).toBeUndefined();
 });
 
 test("yields a valid next term for arbitrary tag values", () => {
   fc.assert(
     fc.property(fc.string(), (text) => {
-      const term = parseClaim(text)?.term ?? 0;
+      const term = parseVipClaim(text)?.term ?? 0;
       expect(
-        parseClaim(formatClaim({ address: "a", stand: "holds", term: termAfter([term]) })),
+        parseVipClaim(formatVipClaim({ address: "a", state: "holds", term: nextTerm([term]) })),
       ).toBeDefined();
     }),
   );
-  expect(termAfter([])).toBe(1);
-  expect(termAfter([3, 9, 4])).toBe(10);
-  expect(termAfter([2 ** 40])).toBe(2 ** 40);
+  expect(nextTerm([])).toBe(1);
+  expect(nextTerm([3, 9, 4])).toBe(10);
+  expect(nextTerm([2 ** 40])).toBe(2 ** 40);
 });
 
 test("parses a CIDR network and picks hosts between its network and broadcast addresses", () => {
@@ -43,7 +43,10 @@ test("parses a CIDR network and picks hosts between its network and broadcast ad
   if (network === undefined) return;
   expect(isInNetwork("172.31.72.1", network)).toBe(true);
   expect(isInNetwork("172.31.73.1", network)).toBe(false);
-  expect([hostIn(network, 0), hostIn(network, 0.999_99)]).toEqual(["172.31.72.1", "172.31.72.254"]);
+  expect([pickHost(network, 0), pickHost(network, 0.999_99)]).toEqual([
+    "172.31.72.1",
+    "172.31.72.254",
+  ]);
   for (const text of [
     "172.31.72.100",
     "172.31.72/24",

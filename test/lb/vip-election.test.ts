@@ -82,14 +82,14 @@ test.for(["draining", "maint", "starting"])(
     const group = await settled();
     group.setTag("lb1", "state", state);
     await group.advance(100);
-    expect(group.machine("lb2").virtualIp?.isToTakeFrom("lb1")).toBe(true);
+    expect(group.machine("lb2").virtualIp?.isTakingOverFrom("lb1")).toBe(true);
     expect(await group.downtime(5_000)).toBe(0);
     expect(group.holders).toBe("lb2");
-    expect(group.machine("lb2").virtualIp?.isToTakeFrom("lb1")).toBe(false);
+    expect(group.machine("lb2").virtualIp?.isTakingOverFrom("lb1")).toBe(false);
     group.setTag("lb2", "state", state);
     expect(await group.downtime(5_000)).toBe(0);
     expect(group.holders).toBe("lb2");
-    expect(group.machine("lb1").virtualIp?.isToTakeFrom("lb2")).toBe(false);
+    expect(group.machine("lb1").virtualIp?.isTakingOverFrom("lb2")).toBe(false);
   },
 );
 

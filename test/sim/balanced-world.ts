@@ -171,17 +171,17 @@ export class BalancedWorld {
         virtualIp: undefined,
         balancers: [this.#config],
       },
-      purpose: "keep" as const,
+      mode: "keep" as const,
       audit: { add: () => {} },
-      changed: () => {},
+      onStatusChange: () => {},
     };
     this.#balancer = new Balancer(this.#config, shared, {
       proxy: this.proxy,
-      notes: {
+      stateStore: {
         read: (key) => this.#notes.get(key),
         write: (key, value) => void this.#notes.set(key, structuredClone(value)),
       },
-      carryOut: (task, done) => this.#carryOut(life, task, done),
+      execute: (task, done) => this.#carryOut(life, task, done),
     });
     this.#told = "";
     if (this.#agent.process !== undefined) this.#tell(this.#agent.process);
@@ -326,18 +326,18 @@ export class BalancedWorld {
       case "observe":
         return proxy.observeNow();
       case "perform":
-        return proxy.performNow(...task.given);
+        return proxy.performNow(...task.args);
       case "reload":
-        return proxy.reloadNow(task.given[1]);
+        return proxy.reloadNow(task.args[1]);
       case "render":
-        return proxy.renderNow(task.given[0], task.given[1]);
+        return proxy.renderNow(task.args[0], task.args[1]);
       case "check":
-        return proxy.checkNow(task.given[1]);
+        return proxy.checkNow(task.args[1]);
       case "read":
         this.#read = this.text;
         return this.text;
       case "stage":
-        [this.#staged] = task.given;
+        [this.#staged] = task.args;
         return "/staged";
       case "discard":
       case "keep":
@@ -352,16 +352,16 @@ export class BalancedWorld {
         return undefined;
       case "restore": {
         const good = this.#good ?? this.text;
-        this.text = proxy.withPartsOf(this.text, good);
+        this.text = proxy.copyManagedBlocks(this.text, good);
         this.#read = this.text;
         return { text: this.text, isWhole: this.text === good };
       }
       case "probe": {
-        const [{ ip, refusal }] = task.given;
+        const [{ ip, failOnlyIfRefused }] = task.args;
         const there = this.containers.get(ip);
         if (typeof there === "object" && this.#unreachable.has(there.process.node))
           return undefined;
-        if (refusal === true) return there === "stranger" ? undefined : "";
+        if (failOnlyIfRefused === true) return there === "stranger" ? undefined : "";
         if (there === undefined) return undefined;
         return there === "stranger" ? "404 database" : "200 web";
       }

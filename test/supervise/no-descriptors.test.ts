@@ -65,7 +65,7 @@ test("fails each host lookup with EAI_AGAIN when file descriptors are exhausted"
 test("keeps the last known virtual IP state when file descriptors are exhausted", () => {
   const config = { address: "127.0.0.1/8", interface: undefined };
   const address = new InterfaceAddress(config as VirtualIpConfig, new RecordedLog());
-  expect([address.isHere(), address.isHere()]).toEqual([true, true]);
+  expect([address.isAssigned(), address.isAssigned()]).toEqual([true, true]);
 });
 
 test("throws OperatorError when host addresses cannot be read for lack of file descriptors", () => {

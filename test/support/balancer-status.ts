@@ -1,4 +1,8 @@
-import { type BalancerStatus, noCounts, type ServerStatus } from "../../src/lb/report/status.js";
+import {
+  type BalancerStatus,
+  createBalancerCounters,
+  type ServerStatus,
+} from "../../src/lb/report/status.js";
 
 /** Builds the status of a server that is ready in both the desired and the live state. */
 export function serverStatus(node: string, parts: Partial<ServerStatus> = {}): ServerStatus {
@@ -39,7 +43,7 @@ export function balancerStatus(parts: Partial<BalancerStatus> = {}): BalancerSta
     damped: [],
     process: "100",
     lingering: 0,
-    counters: noCounts(),
+    counters: createBalancerCounters(),
     ...parts,
   };
 }

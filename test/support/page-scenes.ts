@@ -1,7 +1,7 @@
 import {
   type BalancerStatus,
+  createBalancerCounters,
   type LbStatus,
-  noCounts,
   type ServerStatus,
 } from "../../src/lb/report/status.js";
 import type { AgentEvent } from "../../src/observe/deed.js";
@@ -277,7 +277,7 @@ function scene(now: number, traits: Partial<BalancerStatus>): BalancerStatus {
     pools: [],
     process: "4712",
     counters: {
-      ...noCounts(),
+      ...createBalancerCounters(),
       passes: 40,
       changes: 4,
       runtimeSteps: 3,

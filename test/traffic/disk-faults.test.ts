@@ -50,7 +50,7 @@ describe.skipIf(!mayMount())("ConfigStore with disk faults", () => {
     const file = join(disk, "proxy.cfg");
     writeFileSync(file, short);
     const filler = fill(disk);
-    const store = await ConfigStore.open({ file, folder: tempDir(), backups: 3 });
+    const store = await ConfigStore.open({ file, directory: tempDir(), backups: 3 });
     await expect(replace(store, long)).rejects.toThrow(
       `cannot write ${file}: no space left on device; it stays as it is`,
     );
@@ -68,7 +68,7 @@ describe.skipIf(!mayMount())("ConfigStore with disk faults", () => {
     const file = join(tempDir({ "proxy.cfg": "" }), "proxy.cfg");
     bind(source, file);
     const { ino } = statSync(file);
-    const store = await ConfigStore.open({ file, folder: tempDir(), backups: 3 });
+    const store = await ConfigStore.open({ file, directory: tempDir(), backups: 3 });
     await replace(store, "second\n");
     expect(readFileSync(source, "utf8")).toBe("second\n");
     const filler = fill(disk);
@@ -87,7 +87,7 @@ describe.skipIf(!mayMount())("ConfigStore with disk faults", () => {
     const file = join(disk, "proxy.cfg");
     writeFileSync(file, short);
     remount(disk, "ro");
-    const store = await ConfigStore.open({ file, folder: tempDir(), backups: 3 });
+    const store = await ConfigStore.open({ file, directory: tempDir(), backups: 3 });
     await expect(replace(store, long)).rejects.toThrow(
       `cannot replace ${file}: read-only file system; it stays as it is`,
     );
@@ -103,7 +103,7 @@ describe.skipIf(!mayMount())("ConfigStore with disk faults", () => {
     writeFileSync(source, short);
     remount(disk, "ro");
     bind(source, file);
-    const store = await ConfigStore.open({ file, folder: tempDir(), backups: 3 });
+    const store = await ConfigStore.open({ file, directory: tempDir(), backups: 3 });
     await replace(store, long);
     expect(readFileSync(source, "utf8")).toBe(long);
   });
@@ -112,7 +112,7 @@ describe.skipIf(!mayMount())("ConfigStore with disk faults", () => {
     const disk = smallDisk(64);
     const folder = join(disk, "state");
     const file = join(tempDir({ "proxy.cfg": short }), "proxy.cfg");
-    const store = await ConfigStore.open({ file, folder, backups: 3 });
+    const store = await ConfigStore.open({ file, directory: folder, backups: 3 });
     const filler = fill(disk);
     await expect(replace(store, long)).rejects.toThrow(`cannot replace ${file}: no space left`);
     expect(readFileSync(file, "utf8")).toBe(short);

@@ -115,7 +115,7 @@ real("does not reload because of non-UTF-8 comments", async () => {
   writeFileSync(file, `# M\xfcller\n${rig.text}`, "latin1");
   await secondOfFileOver(haproxy.place);
   await reloadedByOther(haproxy.place, (await haproxy.master()).worker);
-  const store = await ConfigStore.open({ file, folder: join(folder, "state"), backups: 1 });
+  const store = await ConfigStore.open({ file, directory: join(folder, "state"), backups: 1 });
   const text = (await store.read()) ?? "";
   expect(text).toContain("M\xfcller");
   expect(await rig.plan(desired, text)).toMatchObject({ steps: [], reload: undefined });
@@ -145,14 +145,14 @@ real(
     process.kill((await haproxy.master()).worker, "SIGKILL");
     await haproxy.child.ended;
     const gone = await rig.observe();
-    expect(gone.trouble).toMatch(/runtime socket .*: (nobody listens|not there)/);
+    expect(gone.error).toMatch(/runtime socket .*: (nobody listens|not there)/);
     await expect(rig.proxy.reload(desired, rig.text)).rejects.toThrow(
       /master socket .*: nobody listens/,
     );
     await secondOfFileOver(haproxy.place);
     await haproxy.run();
     const after = await rig.observe();
-    expect(after.trouble).toBeUndefined();
+    expect(after.error).toBeUndefined();
     expect(after.process).not.toBe(before);
     expect(await rig.settle(desired)).toEqual([]);
   },
@@ -190,14 +190,14 @@ real("counts old workers until their last connection closes", async () => {
     await rig.proxy.reload(desired, rig.text);
     await until(
       `${round} old workers remain`,
-      async () => (await rig.observe()).lingering === round,
+      async () => (await rig.observe()).oldWorkers === round,
     );
-    expect((await bySystem.observe()).lingering).toBe(round);
+    expect((await bySystem.observe()).oldWorkers).toBe(round);
   }
   await web.release();
   for (const { lost } of await Promise.all(reports)) expect(lost).toEqual([]);
-  await until("all are gone", async () => (await rig.observe()).lingering === 0);
-  expect((await bySystem.observe()).lingering).toBe(0);
+  await until("all are gone", async () => (await rig.observe()).oldWorkers === 0);
+  expect((await bySystem.observe()).oldWorkers).toBe(0);
 });
 
 real("reloads by signal without a master socket and detects success or failure", async () => {
@@ -282,7 +282,7 @@ real.for([
     rig.write(text);
     await rig.settle(desiredOf([memberOf(one)]));
     expect(rig.text).toMatch(/server web1-[0-9a-f]{4} /);
-    expect((await rig.observe()).trouble).toBeUndefined();
+    expect((await rig.observe()).error).toBeUndefined();
     const desired = desiredOf([one, two].map(memberOf));
     await withoutLoss(haproxy, async (load) => {
       await rig.settle(desired);

@@ -1,9 +1,9 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { fieldOf } from "../../src/lb/haproxy/answers.js";
-import { neededDescriptors } from "../../src/lb/haproxy/check.js";
-import { ConfigText } from "../../src/lb/haproxy/config-text.js";
+import { getInfoField } from "../../src/lb/haproxy/answers.js";
+import { estimateFileDescriptors } from "../../src/lb/haproxy/check.js";
+import { ParsedConfig } from "../../src/lb/haproxy/config-text.js";
 import { missingPrograms } from "../support/programs.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, print, running, webServer, withoutLoss } from "./haproxy-stage.js";
@@ -161,10 +161,14 @@ real("estimates the file descriptor limit to within 20 of what HAProxy uses", as
       "\nbackend web\n",
       "\nbackend web\n    server a 127.0.0.1:9\n    server b 127.0.0.1:9\n",
     );
-  const needed = neededDescriptors(await info(), new ConfigText(before), new ConfigText(text));
+  const needed = estimateFileDescriptors(
+    await info(),
+    new ParsedConfig(before),
+    new ParsedConfig(text),
+  );
   rig.write(text);
   await rig.settle(desired);
-  const used = Number(fieldOf(await info(), "Ulimit-n"));
+  const used = Number(getInfoField(await info(), "Ulimit-n"));
   print(`file descriptors: ${needed} foreseen, ${used} needed`);
   expect(Math.abs((needed ?? 0) - used)).toBeLessThan(20);
 });

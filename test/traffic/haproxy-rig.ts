@@ -3,15 +3,15 @@ import { OperatorError } from "../../src/base/errors.js";
 import { pause } from "../../src/kit/waiting.js";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import { Haproxy as HaproxyDriver } from "../../src/lb/haproxy/haproxy.js";
+import { HaproxyDriver } from "../../src/lb/haproxy/haproxy.js";
 import type {
-  Admission,
-  Desired,
+  AdminState,
+  DesiredState,
   ProxyObservation,
   ProxyPlan,
   Server,
 } from "../../src/lb/model.js";
-import type { Notes } from "../../src/lb/proxy.js";
+import type { StateStore } from "../../src/lb/proxy.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import type { HaproxyPlace } from "./support/haproxy.js";
 
@@ -19,12 +19,12 @@ export interface Member {
   readonly node: string;
   readonly ip: string;
   readonly port: number;
-  readonly admission?: Admission;
+  readonly admission?: AdminState;
   readonly weight?: number;
 }
 
 /** Builds a desired state with a single pool, `web`. */
-export function desiredOf(members: readonly Member[]): Desired {
+export function desiredOf(members: readonly Member[]): DesiredState {
   const servers = members
     .map(({ node, ip, port, admission = "ready", weight = 100 }): Server => {
       const cause = admission === "ready" ? "alive" : admission === "drain" ? "draining" : "failed";
@@ -41,7 +41,7 @@ export function desiredOf(members: readonly Member[]): Desired {
 }
 
 /** An in-memory state store that can be shared by successive drivers. */
-export class KeptNotes implements Notes {
+export class KeptNotes implements StateStore {
   readonly #values = new Map<string, string>();
 
   read(key: string): unknown {
@@ -98,7 +98,7 @@ export class Rig {
     this.config = config;
     this.notes = notes;
     if (config.proxy.kind !== "haproxy") throw new Error("no balancer of HAProxy");
-    const deps = { log: this.log, now: () => performance.now(), notes };
+    const deps = { log: this.log, now: () => performance.now(), stateStore: notes };
     this.proxy = new HaproxyDriver(config, config.proxy, deps);
   }
 
@@ -117,7 +117,7 @@ export class Rig {
     return await this.proxy.observe();
   }
 
-  async render(desired: Desired): Promise<string> {
+  async render(desired: DesiredState): Promise<string> {
     return await this.proxy.render(this.text, desired, await this.observe());
   }
 
@@ -129,18 +129,18 @@ export class Rig {
     renameSync(staged, this.#place.config);
   }
 
-  async plan(desired: Desired, text = this.text): Promise<ProxyPlan> {
+  async plan(desired: DesiredState, text = this.text): Promise<ProxyPlan> {
     return this.proxy.plan(performance.now(), desired, text, await this.observe());
   }
 
   /** Reconciles until the plan is empty. Returns a description of each action taken. */
-  async settle(desired: Desired): Promise<readonly string[]> {
+  async settle(desired: DesiredState): Promise<readonly string[]> {
     const done: string[] = [];
     const text = await this.render(desired);
     if (text !== this.text) await this.put(text);
     for (let look = 0; look < 500; look += 1) {
       const observed = await this.observe();
-      if (observed.trouble !== undefined) throw new OperatorError(observed.trouble);
+      if (observed.error !== undefined) throw new OperatorError(observed.error);
       const plan = this.proxy.plan(performance.now(), desired, text, observed);
       if (plan.steps.length === 0 && plan.reload === undefined && plan.waits.length === 0) {
         return done;
@@ -148,13 +148,13 @@ export class Rig {
       for (const wait of plan.waits) this.waits.add(wait);
       await this.proxy.perform(plan.steps);
       this.steps += plan.steps.length;
-      done.push(...plan.steps.map(({ words }) => words));
+      done.push(...plan.steps.map(({ description }) => description));
       if (plan.reload !== undefined) {
         await this.proxy.reload(desired, text);
         this.reloads += 1;
         done.push(`reload: ${plan.reload}`);
       }
-      if (plan.lookAgain !== undefined) await pause(plan.lookAgain);
+      if (plan.recheckAfter !== undefined) await pause(plan.recheckAfter);
     }
     throw new Error(`not settled: ${done.slice(-5).join("; ")}`);
   }

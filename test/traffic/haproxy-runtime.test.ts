@@ -3,7 +3,7 @@ import { connect } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshNet } from "../../src/kit/loopback.js";
 import { waitUntil } from "../../src/kit/waiting.js";
-import { isConsent } from "../../src/lb/haproxy/runtime-perform.js";
+import { isSuccessReply } from "../../src/lb/haproxy/runtime-perform.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
 import type { Server } from "../../src/lb/model.js";
 import { missingPrograms } from "../support/programs.js";
@@ -115,7 +115,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy runtime socket",
     );
     commands[700] = "set server web/nobody weight 1";
     const began = performance.now();
-    const answers = await runner.socket.ask(commands);
+    const answers = await runner.socket.send(commands);
     say(`2,000 commands: ${(performance.now() - began).toFixed(1)} ms`);
     const told = answers.flatMap((answer, index) => (answer === "" ? [] : [[index, answer]]));
     expect(told).toEqual([[700, "No such server."]]);
@@ -123,7 +123,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy runtime socket",
     const times: number[] = [];
     for (let index = 0; index < 50; index += 1) {
       const start = performance.now();
-      await runner.socket.ask(["set server web/s01 state maint"]);
+      await runner.socket.send(["set server web/s01 state maint"]);
       times.push(performance.now() - start);
     }
     say(`one command on a connection of its own: ${middle(times)}`);
@@ -143,12 +143,14 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy runtime socket",
       "get weight web/s01": /^1 \(initial 1\)$/,
       "set server web/s01 state maint": /^$/,
     };
-    const answers = await runner.socket.ask(Object.keys(commands));
+    const answers = await runner.socket.send(Object.keys(commands));
     for (const [index, [command, expected]] of Object.entries(commands).entries()) {
       expect(answers[index], command).toMatch(expected);
     }
     // The commands whose replies count as success.
-    const consents = Object.keys(commands).filter((one, at) => isConsent(one, answers[at] ?? "?"));
+    const consents = Object.keys(commands).filter((one, at) =>
+      isSuccessReply(one, answers[at] ?? "?"),
+    );
     expect(consents).toEqual([
       "set server web/s01 addr 127.0.0.9 port 80",
       "set server web/s01 addr 127.0.0.9 port 81",
@@ -164,11 +166,11 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy runtime socket",
     process.kill(worker, "SIGSTOP");
     try {
       const socket = new RuntimeSocket(haproxy.place.statsSocket, 200);
-      await expect(socket.ask(["show info"])).rejects.toThrow("within 200 ms");
+      await expect(socket.send(["show info"])).rejects.toThrow("within 200 ms");
     } finally {
       process.kill(worker, "SIGCONT");
     }
-    expect((await runner.observe()).trouble).toBeUndefined();
+    expect((await runner.observe()).error).toBeUndefined();
   });
 });
 
@@ -256,7 +258,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
     await load.more(24);
     const { name } = runner.lines.find(({ node }) => node === old.name) ?? { name: "" };
     // Disabling a server with requests in flight leaves their connections open.
-    await runner.socket.ask([`set server web/${name} state maint`]);
+    await runner.socket.send([`set server web/${name} state maint`]);
     await waitUntil("they are idle", async () => {
       const server = (await runner.observe()).servers.find((one) => one.name === name);
       return server?.inUse === 0 && (server.idle ?? 0) > 0;
@@ -334,7 +336,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
       expect(await stateOfTwo()).toBe("ready");
       held.close();
       // The next batch reaches the current worker.
-      await runner.socket.ask([`set server web/${slot} state drain`]);
+      await runner.socket.send([`set server web/${slot} state drain`]);
       expect(await stateOfTwo()).toBe("drain");
       await runner.settle([...pool, ...(round % 2 === 0 ? [wanted(three)] : [])]);
       const ready = (await servedState(haproxy)).filter((text) => text.includes("ready"));

@@ -59,7 +59,7 @@ real("a template with its own server lines reloads for a join but not for a fail
   });
   // The current file is enough to take a server out, before a new one is written.
   const { steps, reload } = await rig.plan(desiredOf([first, { ...second, admission: "out" }]));
-  expect(steps).toMatchObject([{ words: "web/web2: out (web2, failed)", urgent: true }]);
+  expect(steps).toMatchObject([{ description: "web/web2: out (web2, failed)", urgent: true }]);
   expect(reload).toBeUndefined();
   await rig.proxy.perform(steps);
   const states = async (): Promise<readonly string[]> =>

@@ -5,9 +5,9 @@ import { onTestFinished } from "vitest";
 import type { BalancerConfig } from "../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
-import type { Desired, Pool, ProxyObservation, Server } from "../../src/lb/model.js";
-import { Nginx as NginxDriver } from "../../src/lb/nginx/nginx.js";
-import type { Notes, Proxy } from "../../src/lb/proxy.js";
+import type { DesiredState, Pool, ProxyObservation, Server } from "../../src/lb/model.js";
+import { NginxDriver } from "../../src/lb/nginx/nginx.js";
+import type { ProxyDriver, StateStore } from "../../src/lb/proxy.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { Nginx, type NginxPlace, recommendedNginx } from "./support/nginx.js";
 
@@ -39,7 +39,7 @@ export interface KeptOptions {
 }
 
 /** Returns an in-memory state store that serialises values like the on-disk one. */
-function memoryNotes(): Notes {
+function memoryNotes(): StateStore {
   const kept = new Map<string, string>();
   return {
     read: (key) => {
@@ -56,16 +56,16 @@ function memoryNotes(): Notes {
 export class KeptNginx {
   readonly nginx: Nginx;
   readonly config: BalancerConfig;
-  readonly proxy: Proxy;
+  readonly proxy: ProxyDriver;
   readonly store: ConfigStore;
-  readonly notes: Notes;
+  readonly notes: StateStore;
 
   private constructor(
     nginx: Nginx,
     config: BalancerConfig,
-    proxy: Proxy,
+    proxy: ProxyDriver,
     store: ConfigStore,
-    notes: Notes,
+    notes: StateStore,
   ) {
     this.nginx = nginx;
     this.config = config;
@@ -92,9 +92,9 @@ export class KeptNginx {
     const [config] = balancers;
     if (config?.proxy.kind !== "nginx") throw new Error("no balancer of nginx");
     const notes = memoryNotes();
-    const deps = { log: new RecordedLog(), now: () => performance.now(), notes };
+    const deps = { log: new RecordedLog(), now: () => performance.now(), stateStore: notes };
     const proxy = new NginxDriver(config, config.proxy, deps);
-    const store = await ConfigStore.open({ file: config.file, folder: state, backups: 3 });
+    const store = await ConfigStore.open({ file: config.file, directory: state, backups: 3 });
     return new KeptNginx(nginx, config, proxy, store, notes);
   }
 
@@ -146,7 +146,7 @@ export function serverAt(
   return { node, ip, port, ...usual, ...more };
 }
 
-function desiredOf(servers: readonly Server[], name = "web"): Desired {
+function desiredOf(servers: readonly Server[], name = "web"): DesiredState {
   const pools: Pool[] = [{ name, servers }];
   return { pools, version: "0123456789ab", refused: [], holds: [], frozen: false };
 }

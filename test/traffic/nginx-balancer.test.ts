@@ -60,8 +60,8 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
       const began = performance.now();
       await waitUntil(
         `${leaver.name} is out`,
-        () => kept.balancer.drained(leaver.name).every(({ state }) => state === "out"),
-        { last: () => [kept.balancer.drained(leaver.name), kept.status] },
+        () => kept.balancer.drainStatus(leaver.name).every(({ state }) => state === "out"),
+        { last: () => [kept.balancer.drainStatus(leaver.name), kept.status] },
       );
       waits.push(Math.round(performance.now() - began));
       await leaver.child.kill();

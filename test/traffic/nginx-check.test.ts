@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { packageRoot } from "../../src/kit/agent-program.js";
-import { checkNginx } from "../../src/lb/nginx/check.js";
+import { validateNginxConfig } from "../../src/lb/nginx/check.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -44,7 +44,7 @@ async function check(
   writeFileSync(path, staged);
   const before = new Set(readdirSync(tmpdir()).filter((name) => name.startsWith("gossipd-nginx-")));
   try {
-    await checkNginx({
+    await validateNginxConfig({
       binary: "nginx",
       file: join(folder, file),
       staged: path,
@@ -145,9 +145,9 @@ test("kills a validation that hangs and reports a missing binary", async () => {
   writeFileSync(staged, "events { }");
   const question = { file, mainFile: file, staged };
   await expect(
-    checkNginx({ ...question, binary: join(folder, "hangs"), timeout: 300 }),
+    validateNginxConfig({ ...question, binary: join(folder, "hangs"), timeout: 300 }),
   ).rejects.toThrow("nginx refuses the file: hangs did not end within 300 ms and was killed");
-  await expect(checkNginx({ ...question, binary: "/no/nginx", timeout })).rejects.toThrow(
+  await expect(validateNginxConfig({ ...question, binary: "/no/nginx", timeout })).rejects.toThrow(
     "there is no program /no/nginx",
   );
 });

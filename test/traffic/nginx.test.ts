@@ -7,7 +7,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { waitUntil } from "../../src/kit/waiting.js";
 import type { Server } from "../../src/lb/model.js";
-import { nginxProcesses } from "../../src/lb/nginx/installation.js";
+import { findNginxProcesses } from "../../src/lb/nginx/installation.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
 import { KeptNginx, nginxWithGeneration, serverAt } from "./kept-nginx.js";
@@ -34,7 +34,7 @@ async function answerOf(kept: KeptNginx): Promise<string> {
 }
 
 async function workersOf(kept: KeptNginx): Promise<number[]> {
-  const found = await nginxProcesses(kept.nginx.child.pid);
+  const found = await findNginxProcesses(kept.nginx.child.pid);
   return (found?.workers ?? []).map(({ pid }) => pid);
 }
 
@@ -65,7 +65,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     kept.nginx.child.signal("SIGHUP");
     await waitUntil("an operator's reload is done", async () => {
       const observed = await kept.proxy.observe();
-      return observed.process !== process && observed.lingering === 0;
+      return observed.process !== process && observed.oldWorkers === 0;
     });
     expect(await kept.reasonToReload([of(one)])).toBeUndefined();
   });
@@ -80,7 +80,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
       return workers.length === 2 && !workers.includes(first ?? 0);
     });
     const observed = await kept.apply([]);
-    expect(observed).toMatchObject({ process: before, lingering: 0 });
+    expect(observed).toMatchObject({ process: before, oldWorkers: 0 });
   });
 
   test("reloads when it cannot tell which config a manual reload loaded", async () => {

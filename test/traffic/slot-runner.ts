@@ -4,7 +4,11 @@ import { waitUntil } from "../../src/kit/waiting.js";
 import { findBlocks, replaceBlocks } from "../../src/lb/file/marker.js";
 import { observeHaproxy, type RuntimePool } from "../../src/lb/haproxy/observe.js";
 import { performSteps } from "../../src/lb/haproxy/runtime-perform.js";
-import { type Drains, planSlots, type RuntimePlan } from "../../src/lb/haproxy/runtime-plan.js";
+import {
+  type DrainStartTimes,
+  planSlots,
+  type RuntimePlan,
+} from "../../src/lb/haproxy/runtime-plan.js";
 import type { PlannedPool } from "../../src/lb/haproxy/runtime-slot.js";
 import {
   parseServerLines,
@@ -13,7 +17,7 @@ import {
 } from "../../src/lb/haproxy/server-lines.js";
 import { assignSlots } from "../../src/lb/haproxy/slots.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
-import type { Admission, Cause, ProxyObservation, Server } from "../../src/lb/model.js";
+import type { AdminState, AdminStateCause, ProxyObservation, Server } from "../../src/lb/model.js";
 import { ask, type Haproxy, readMaster } from "./support/haproxy.js";
 
 export interface SlotRunnerOptions {
@@ -32,7 +36,7 @@ export class SlotRunner {
   readonly socket: RuntimeSocket;
   readonly done: string[] = [];
   reloads = 0;
-  #drains: Drains = new Map();
+  #drains: DrainStartTimes = new Map();
   readonly #options: Required<SlotRunnerOptions>;
 
   constructor(haproxy: Haproxy, options: SlotRunnerOptions = {}) {
@@ -59,22 +63,30 @@ export class SlotRunner {
     const { pool, slots, rest, exclusive, drainLimit } = this.#options;
     const desired = { name: pool, servers };
     const observed = await this.observe();
-    const served = observed.trouble === undefined ? observed.servers : undefined;
+    const served = observed.error === undefined ? observed.servers : undefined;
     const before = this.lines;
     const lines = assignSlots({
-      ...{ pool: desired, lines: before, served, slots, options: "", mayShrink: false, rest },
+      ...{
+        pool: desired,
+        lines: before,
+        served,
+        slots,
+        options: "",
+        canShrink: false,
+        cooldown: rest,
+      },
     });
     const changed = JSON.stringify(lines) !== JSON.stringify(before);
     if (changed) this.#write(lines);
     const planned: PlannedPool = { ...this.#pool(), lines, desired, exclusive, drainLimit };
-    if (observed.trouble !== undefined) {
-      const waits = [observed.trouble];
-      return { steps: [], reload: undefined, waits, lookAgain: undefined, drains: this.#drains };
+    if (observed.error !== undefined) {
+      const waits = [observed.error];
+      return { steps: [], reload: undefined, waits, recheckAfter: undefined, drains: this.#drains };
     }
     const plan = planSlots(performance.now(), [planned], observed.servers, this.#drains);
     this.#drains = plan.drains;
     await performSteps(this.socket, plan.steps);
-    this.done.push(...plan.steps.map(({ words }) => words));
+    this.done.push(...plan.steps.map(({ description: words }) => words));
     if (plan.reload !== undefined) await this.reload();
     return plan;
   }
@@ -82,9 +94,9 @@ export class SlotRunner {
   /** Reconciles until the plan is empty. */
   async settle(servers: readonly Server[]): Promise<void> {
     for (let rounds = 0; rounds < 2_000; rounds += 1) {
-      const { steps, waits, reload, lookAgain } = await this.round(servers);
+      const { steps, waits, reload, recheckAfter } = await this.round(servers);
       if (steps.length === 0 && waits.length === 0 && reload === undefined) return;
-      if (lookAgain !== undefined) await sleep(lookAgain);
+      if (recheckAfter !== undefined) await sleep(recheckAfter);
     }
     throw new Error(`never settles: ${this.done.slice(-20).join("; ")}`);
   }
@@ -121,8 +133,8 @@ export class SlotRunner {
 /** Builds the desired state of one server. */
 export function wanted(
   web: { readonly name: string; readonly ip: string; readonly port: number },
-  admission: Admission = "ready",
-  cause: Cause = "alive",
+  admission: AdminState = "ready",
+  cause: AdminStateCause = "alive",
   weight = 100,
 ): Server {
   const { name, ip, port } = web;

@@ -1,7 +1,7 @@
-import { admissions, causes } from "../../lb/model.js";
+import { adminStateCauses, adminStates } from "../../lb/model.js";
 import {
   type BalancerStatus,
-  conditions,
+  balancerConditions,
   type PoolStatus,
   type ServerStatus,
   type VirtualIpStatus,
@@ -22,11 +22,11 @@ const servedStates = ["ready", "drain", "maint", "down"] as const;
 const ofPool: Families<PoolStatus> = {
   "gossipd_balancer_servers_wanted{admission}": {
     help: "Servers that a pool should have, by what they should get",
-    read: ({ servers }) => countsOf(admissions, servers, ({ desired }) => desired?.admission),
+    read: ({ servers }) => countsOf(adminStates, servers, ({ desired }) => desired?.admission),
   },
   "gossipd_balancer_servers_by_cause{cause}": {
     help: "Servers that a pool should have, by why they should get what they get",
-    read: ({ servers }) => countsOf(causes, servers, ({ desired }) => desired?.cause),
+    read: ({ servers }) => countsOf(adminStateCauses, servers, ({ desired }) => desired?.cause),
   },
   "gossipd_balancer_servers_served{state}": {
     help: "Servers of a pool as the proxy has them",
@@ -57,7 +57,7 @@ const ofBalancer: Families<BalancerStatus> = {
   },
   "gossipd_balancer_condition{condition}": {
     help: "1 of the condition that the balancer is in, 0 of the others",
-    read: ({ condition }) => conditions.map((one) => [one, one === condition]),
+    read: ({ condition }) => balancerConditions.map((one) => [one, one === condition]),
   },
   ...fieldFamilies(({ counters }: BalancerStatus) => counters, {
     passes:

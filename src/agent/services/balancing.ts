@@ -27,7 +27,7 @@ const openLimit: Millis = seconds(3);
  */
 const stopLimit: Millis = seconds(5);
 
-export interface BalancingParts extends Pick<LbHost, "log" | "now" | "noteRound" | "proxies"> {
+export interface BalancingParts extends Pick<LbHost, "log" | "now" | "onReconciled" | "proxies"> {
   readonly schedule: typeof schedule;
   readonly serf: Pick<Serf, "health" | "local" | "members" | "isSuspected">;
   /** Returns false while the member list may be incomplete. */
@@ -113,22 +113,24 @@ export class Balancing {
    */
   answer(name: string, payload: Bytes): string | undefined {
     const open = this.#upToDate();
-    return open?.questions.answerQuestion(open.loadBalancer, name, payload, this.#parts.now());
+    return open?.questions.handleLbQuery(open.loadBalancer, name, payload, this.#parts.now());
   }
 
   /** Executes a JSON-encoded command and returns a one-line summary. Throws `OperatorError`. */
   order(text: string): string {
     const open = this.#upToDate();
     if (open === undefined) throw new OperatorError("no load balancer is kept here");
-    return open.loadBalancer.order(open.questions.parseOrder(text, this.#parts.now()));
+    return open.loadBalancer.execute(open.questions.parseLbCommand(text, this.#parts.now()));
   }
 
   /** Whether one of this agent's balancers routes requests to the local member. */
   get servesItself(): boolean {
     if (this.#open === undefined || this.#stopped !== undefined) return false;
     const { loadBalancer } = this.#open;
-    if (!loadBalancer.mayServeItself) return false;
-    return loadBalancer.drained(this.#parts.serf.local.name).some(({ state }) => state !== "out");
+    if (!loadBalancer.includesSelf) return false;
+    return loadBalancer
+      .drainStatus(this.#parts.serf.local.name)
+      .some(({ state }) => state !== "out");
   }
 
   /** Names of the managed balancers, excluding those in dry-run mode. */
@@ -183,7 +185,7 @@ export class Balancing {
       ...this.#parts,
       wallClock: () => new Date().toISOString(),
       after: this.#parts.schedule,
-      claim: (text) => this.#claim(text),
+      publishClaim: (text) => this.#claim(text),
     };
     const loadBalancer = await LoadBalancer.open(config, host, "keep", openLimit);
     return { config, loadBalancer, questions };
@@ -271,7 +273,7 @@ export class Balancing {
     const members = lbMembers(serf);
     // A lone member may be joined to a cluster later, so keep the existing servers until then. The
     // exception is a member that balances to itself.
-    const joined = (members.length > 1 || loadBalancer.mayServeItself) && isJoined();
+    const joined = (members.length > 1 || loadBalancer.includesSelf) && isJoined();
     loadBalancer.update({ self: serf.local.name, members, health: serf.health(now()), joined });
   }
 }

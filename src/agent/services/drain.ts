@@ -3,7 +3,7 @@ import { lazyImport } from "../../base/late-module.js";
 import type { Log } from "../../base/log.js";
 import { balancerTag, isOutOfService, stateTag } from "../../base/member.js";
 import type { Millis } from "../../base/units.js";
-import type { Acknowledgement } from "../../lb/acknowledgement.js";
+import type { BalancerAck } from "../../lb/acknowledgement.js";
 import type { RpcApi } from "../../rpc/api.js";
 import { queryInProcess, queryMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -97,21 +97,21 @@ export class Drain {
       .filter(({ name }) => name !== serf.local.name || balancing.servesItself);
   }
 
-  async #askBalancers(limit: Millis): Promise<readonly Acknowledgement[]> {
-    const { untilAcknowledged } = await this.#acknowledgement;
+  async #askBalancers(limit: Millis): Promise<readonly BalancerAck[]> {
+    const { waitForBalancerAcks } = await this.#acknowledgement;
     const query: RpcClient["query"] = async (question, sink) => {
       const running = queryInProcess(this.#api, question, sink);
       this.#cancelWait = running.stop;
       return running;
     };
-    return await untilAcknowledged(this.#context.serf.local.name, "out", limit, {
+    return await waitForBalancerAcks(this.#context.serf.local.name, "out", limit, {
       now,
-      pause: (delay) =>
+      sleep: (delay) =>
         new Promise((resolve) => {
           this.#cancelWait = schedule(delay, resolve);
         }),
       balancers: () => this.#balancers(),
-      ask: (question, take) => queryMembers({ query }, question, take),
+      query: (question, take) => queryMembers({ query }, question, take),
     });
   }
 }

@@ -6,10 +6,10 @@ import { balancerTag, stateTag } from "../../base/member.js";
 import { pluralize } from "../../base/phrases.js";
 import { type Millis, seconds } from "../../base/units.js";
 import {
-  type Acknowledgement,
-  type BalancerGroup,
-  untilAcknowledged,
-  type Wanted,
+  type BalancerAck,
+  type BalancerCluster,
+  type DrainTarget,
+  waitForBalancerAcks,
 } from "../../lb/acknowledgement.js";
 import { collectResponses, queryMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
@@ -84,7 +84,7 @@ async function carryOut(
   const limit = args.duration("timeout") ?? defaultTimeout;
   const progress = new StatusLine(terminal);
   const answers = await withPrefixAsync("Error", () =>
-    untilAcknowledged(node, wanted, limit, groupOf(agent), (news) => {
+    waitForBalancerAcks(node, wanted, limit, groupOf(agent), (news) => {
       const waiting = news.filter(({ done }) => !done);
       const texts = waiting.map((one) => `${nameOf(one)} (${describeAcknowledgement(one, "out")})`);
       if (texts.length > 0) progress.show(`Waiting for ${texts.join(", ")}`);
@@ -146,22 +146,22 @@ async function setStateOf(agent: RpcClient, node: string, state: string): Promis
 }
 
 /** Adapts an RPC client to the interface used to wait for balancer acknowledgements. */
-function groupOf(agent: RpcClient): BalancerGroup {
+function groupOf(agent: RpcClient): BalancerCluster {
   const isBalancer = { name: "", status: "alive", tags: new Map([[balancerTag, "[\\s\\S]+"]]) };
   return {
     now: () => performance.now(),
-    pause: sleep,
+    sleep,
     balancers: () => agent.members(isBalancer),
-    ask: (question, take) => queryMembers(agent, question, take),
+    query: (question, take) => queryMembers(agent, question, take),
   };
 }
 
 /** Formats a balancer's name, such as `edge on lb1`. */
-function nameOf({ balancer, member }: Acknowledgement): string {
+function nameOf({ balancer, member }: BalancerAck): string {
   return escapeControls(balancer === "" ? member : `${balancer} on ${member}`);
 }
 
-function describeAcknowledgement({ done, inUse, state }: Acknowledgement, wanted: Wanted): string {
+function describeAcknowledgement({ done, inUse, state }: BalancerAck, wanted: DrainTarget): string {
   if (state === undefined) return "no answer";
   if (state === "unknown") return "unknown, its proxy cannot be asked";
   if (state === "out" && wanted === "serving" && done) return "out, as it is not in its pools";

@@ -1,5 +1,5 @@
 import { formatDuration } from "../../base/duration.js";
-import { ageOf } from "../../lb/report/read-status.js";
+import { formatStatusAge } from "../../lb/report/read-status.js";
 import type { HandlerRun, HandlerState, RerunResult } from "../../observe/handler-run.js";
 import type { Topics } from "../../observe/topics.js";
 import { clockText, escapeControls, escapeField, layOut, troubleFirst } from "../output.js";
@@ -123,5 +123,5 @@ function whatText({ count, event, nodes }: HandlerRun | RerunResult): string {
 }
 
 function ago(at: string, now: number): string {
-  return `${ageOf(at, new Date(now))} ago`;
+  return `${formatStatusAge(at, new Date(now))} ago`;
 }

@@ -5,7 +5,7 @@ import type { Millis } from "../../base/units.js";
 import type { LbConfig } from "../../lb/config/config.js";
 import type { LbHost } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
-import { lbMember, type View } from "../../lb/model.js";
+import { type ClusterView, toLbMember } from "../../lb/model.js";
 import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { formatLocalTime, schedule } from "../../system/timers.js";
@@ -26,18 +26,18 @@ export async function openBalancer(
   log: Log,
   purpose: "keep" | "look",
   patience: Millis = 0,
-  more: Pick<LbHost, "claim"> = {},
+  more: Pick<LbHost, "publishClaim"> = {},
 ): Promise<LoadBalancer> {
   const { LoadBalancer } = await import("../../lb/load-balancer.js");
   return await LoadBalancer.open(config, { log, ...processClock, ...more }, purpose, patience);
 }
 
 /** Fetches the agent's current view of the cluster. The agent is assumed to have joined. */
-export async function readView(agent: RpcClient): Promise<View> {
+export async function readView(agent: RpcClient): Promise<ClusterView> {
   const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
   return {
     self: selfOf(stats),
-    members: members.map(lbMember),
+    members: members.map(toLbMember),
     health: { isolated: false, awareness: 0 },
     joined: true,
   };

@@ -1,7 +1,7 @@
 import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import { escapeControls, escapeField } from "../../base/escape-controls.js";
-import { isOverride, orderFailure, type SentOrder } from "../../lb/questions.js";
+import { commandErrorPrefix, isOverrideValue, type WireLbCommand } from "../../lb/questions.js";
 import { UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Subcommand, type Terminal } from "../command.js";
 import { rpcOptions, withAgent } from "../rpc-options.js";
@@ -18,7 +18,7 @@ interface OrderSpec extends Pick<Command, "name" | "about"> {
    * Builds the command from the arguments. Throws `UsageError` or `OperatorError` if they are
    * invalid.
    */
-  readonly read: (args: Arguments) => SentOrder;
+  readonly read: (args: Arguments) => WireLbCommand;
 }
 
 const orders: readonly OrderSpec[] = [
@@ -50,7 +50,7 @@ const orders: readonly OrderSpec[] = [
       if (node === undefined || args.positionals.length !== 2) {
         throw new UsageError("Say which member, and ready, drain, out or none.");
       }
-      if (!isOverride(admission)) {
+      if (!isOverrideValue(admission)) {
         throw new UsageError(`There is no state ${admission}, but ready, drain, out and none.`);
       }
       if (length !== undefined && length <= 0) throw new OperatorError("-for must be above 0");
@@ -109,14 +109,14 @@ function onlyMember({ positionals: [node, ...others] }: Arguments): string {
 }
 
 /** Sends a control command to the balancers and prints each response. */
-async function send(args: Arguments, terminal: Terminal, order: SentOrder): Promise<number> {
+async function send(args: Arguments, terminal: Terminal, order: WireLbCommand): Promise<number> {
   const { answers, silent } = await withAgent(args, terminal, (agent) =>
     askBalancers(agent, args, "lb-order", JSON.stringify(order)),
   );
   let code = 0;
   for (const [from, payload] of answers) {
     const text = new TextDecoder().decode(payload);
-    if (text.startsWith(orderFailure)) code = 1;
+    if (text.startsWith(commandErrorPrefix)) code = 1;
     terminal.out(`${escapeField(from)}: ${escapeControls(text.trimEnd())}\n`);
   }
   if (answers.length === 0) throw nobodyAnswers;

@@ -2,9 +2,9 @@ import { formatDuration } from "../../base/duration.js";
 import { OperatorError } from "../../base/errors.js";
 import { escapeControls, escapeField } from "../../base/escape-controls.js";
 import { seconds } from "../../base/units.js";
-import type { Preview } from "../../lb/host.js";
-import type { Hold } from "../../lb/model.js";
-import { statusOf } from "../../lb/report/read-status.js";
+import type { ReconcilePreview } from "../../lb/host.js";
+import type { PoolHold } from "../../lb/model.js";
+import { readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
@@ -44,7 +44,10 @@ export const applyCommand: Command = {
       // Read the members only after acquiring the lock, because a concurrent run may have applied a
       // newer list in the meantime.
       const view = await withAgent(args, terminal, readView);
-      const { ok, balancers } = await balancer.once(view, Math.max(0, end - performance.now()));
+      const { ok, balancers } = await balancer.reconcileOnce(
+        view,
+        Math.max(0, end - performance.now()),
+      );
       for (const status of balancers) {
         if (!status.ok) terminal.err(passText(status));
         else if (!isQuiet) terminal.out(passText(status));
@@ -80,11 +83,11 @@ export const diffCommand: Command = {
     const all = await previews(args, terminal);
     for (const preview of all) terminal.out(await previewText(preview));
     if (all.some(differs)) return 1;
-    return all.some(({ observation }) => observation.trouble !== undefined) ? 2 : 0;
+    return all.some(({ observation }) => observation.error !== undefined) ? 2 : 0;
   }),
 };
 
-async function previews(args: Arguments, terminal: Terminal): Promise<readonly Preview[]> {
+async function previews(args: Arguments, terminal: Terminal): Promise<readonly ReconcilePreview[]> {
   const file = lbFile(args, terminal) ?? (await withAgent(args, terminal, ownFile));
   const config = await lbConfig(args, terminal, file);
   const log = lineLog("warn", (line) => terminal.err(line));
@@ -102,14 +105,14 @@ async function previews(args: Arguments, terminal: Terminal): Promise<readonly P
  * it has none.
  */
 async function ownFile(agent: RpcClient): Promise<string> {
-  if (statusOf(await agent.stats()) === undefined) throw noBalancer;
+  if (readAgentLbStatus(await agent.stats()) === undefined) throw noBalancer;
   const { lbFile: file } = await agent.ask("setup", {});
   if (file !== null) return file;
   throw new OperatorError("The agent's load balancer is configured in no file. Give -lb FILE.");
 }
 
 /** Whether reconciling would change the config file or the running proxy. */
-function differs({ before, after, plan }: Preview): boolean {
+function differs({ before, after, plan }: ReconcilePreview): boolean {
   return before !== after || plan.steps.length > 0 || plan.reload !== undefined;
 }
 
@@ -117,11 +120,13 @@ function differs({ before, after, plan }: Preview): boolean {
  * Renders a preview: a unified diff of the config file, the planned proxy operations, and any
  * unresolved differences.
  */
-async function previewText(preview: Preview): Promise<string> {
+async function previewText(preview: ReconcilePreview): Promise<string> {
   const { balancer, desired, observation, plan } = preview;
   const lines = [
-    ...(observation.trouble === undefined ? [] : [`proxy: ${observation.trouble}`]),
-    ...plan.steps.map(({ words, urgent }) => `step: ${words}${urgent ? " (before the file)" : ""}`),
+    ...(observation.error === undefined ? [] : [`proxy: ${observation.error}`]),
+    ...plan.steps.map(
+      ({ description, urgent }) => `step: ${description}${urgent ? " (before the file)" : ""}`,
+    ),
     ...(plan.reload === undefined ? [] : [`reload: ${plan.reload}`]),
   ];
   const said = withLeftovers(balancer, lines, { ...desired, waits: plan.waits });
@@ -129,7 +134,7 @@ async function previewText(preview: Preview): Promise<string> {
 }
 
 /** Returns a unified diff of the config file, or an empty string if it is unchanged. */
-async function fileDifference({ file, before, after }: Preview): Promise<string> {
+async function fileDifference({ file, before, after }: ReconcilePreview): Promise<string> {
   if (before === after) return "";
   // Imported lazily because only `lb diff` needs it.
   const { createTwoFilesPatch, FILE_HEADERS_ONLY } = await import("diff");
@@ -158,7 +163,7 @@ function passText(status: BalancerStatus): string {
 
 /** The ways in which the proxy still differs from cluster membership after a reconciliation. */
 interface Leftovers extends Pick<BalancerStatus, "waits" | "refused"> {
-  readonly holds: readonly Omit<Hold, "until">[];
+  readonly holds: readonly Omit<PoolHold, "until">[];
 }
 
 /**

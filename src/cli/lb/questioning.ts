@@ -2,7 +2,7 @@ import { compareStrings, sortedByKey } from "../../base/compare-texts.js";
 import { OperatorError, withPrefixAsync } from "../../base/errors.js";
 import { balancerTag } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
-import type { lbQuestions } from "../../lb/questions.js";
+import type { lbQueryNames } from "../../lb/questions.js";
 import { collectResponses } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { aliveNames, membersOf } from "../asking.js";
@@ -29,7 +29,7 @@ export interface Answers {
 export async function askBalancers(
   agent: RpcClient,
   args: Arguments,
-  name: (typeof lbQuestions)[number],
+  name: (typeof lbQueryNames)[number],
   payload: string,
 ): Promise<Answers> {
   const nodes = args.texts("node");

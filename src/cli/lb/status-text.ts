@@ -2,10 +2,10 @@ import { formatHostPort } from "../../base/address.js";
 import { formatDuration } from "../../base/duration.js";
 import { escapeControls } from "../../base/escape-controls.js";
 import { formatTruncatedList } from "../../base/phrases.js";
-import { isWell } from "../../lb/report/read-status.js";
+import { isBalancerHealthy } from "../../lb/report/read-status.js";
 import type {
   BalancerStatus,
-  LastRound,
+  LastReconcile,
   LbStatus,
   NextAction,
   PoolStatus,
@@ -22,7 +22,7 @@ import { troubleFirst } from "../output.js";
  */
 export function statusText(status: LbStatus, now: string, width: number): string {
   if (status.balancers.length === 0) return "There are no balancers.\n";
-  const balancers = troubleFirst(status.balancers, isWell).map((balancer) =>
+  const balancers = troubleFirst(status.balancers, isBalancerHealthy).map((balancer) =>
     balancerText(balancer, now, width),
   );
   // Status files written by earlier versions have no `virtualIp` field.
@@ -91,13 +91,13 @@ function versionText(
   return `${version} wanted, ${written ?? "none"} in the file, ${applied ?? "none"} served wholly`;
 }
 
-function lastText(last: LastRound, now: string): string {
+function lastText(last: LastReconcile, now: string): string {
   const way = last.way === "none" ? "" : ` by ${last.way}`;
   const took = formatDuration(last.tookMillis);
   return `${last.cause}: ${last.result}${way} in ${took}, ${timeSpan(last.at, now)} ago`;
 }
 
-function earlierError(last: LastRound, now: string): string | null {
+function earlierError(last: LastReconcile, now: string): string | null {
   if (last.lastError === null || last.failedAt === null) return null;
   return `${last.lastError}, ${timeSpan(last.failedAt, now)} ago`;
 }

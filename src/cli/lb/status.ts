@@ -1,15 +1,19 @@
 import { countOccurrences, groupBy } from "../../base/collections.js";
 import { sortedByKey } from "../../base/compare-texts.js";
 import { escapeControls, escapeField } from "../../base/escape-controls.js";
-import { parseAddressAnswer, parseStatusAnswers, type StatusAnswer } from "../../lb/questions.js";
 import {
-  ageOf,
-  isWell,
-  processRuns,
-  readStatus,
-  staleness,
-  statusFileIn,
-  statusOf,
+  parseStatusResponses,
+  parseVirtualIpResponse,
+  type StatusResponse,
+} from "../../lb/questions.js";
+import {
+  describeStaleness,
+  formatStatusAge,
+  isBalancerHealthy,
+  isPidRunning,
+  readAgentLbStatus,
+  readLbStatus,
+  statusFilePath,
 } from "../../lb/report/read-status.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
@@ -42,7 +46,7 @@ async function statusHere(args: Arguments, terminal: Terminal): Promise<number> 
   const format = outputFormat(args);
   const status = await statusThere(args, terminal);
   const now = new Date();
-  const stale = staleness(status, now, processRuns);
+  const stale = describeStaleness(status, now, isPidRunning);
   if (format === "json") terminal.out(`${toJson({ ...status, stale: stale ?? null })}\n`);
   else {
     // Truncate only on a TTY. Files and pipes get full names.
@@ -50,27 +54,27 @@ async function statusHere(args: Arguments, terminal: Terminal): Promise<number> 
     terminal.out(statusText(status, now.toISOString(), width));
     if (stale !== undefined) terminal.out(`\nThis may not be so now: ${stale}.\n`);
     else if (status.keeper === null) {
-      const age = ageOf(status.at, now);
+      const age = formatStatusAge(status.at, now);
       terminal.out(`\nNobody keeps this in step between passes; the last was ${age} ago.\n`);
     }
   }
   if (stale !== undefined) return 2;
-  return status.balancers.every(isWell) ? 0 : 1;
+  return status.balancers.every(isBalancerHealthy) ? 0 : 1;
 }
 
 async function statusThere(args: Arguments, terminal: Terminal): Promise<LbStatus> {
   if (lbFile(args, terminal) !== undefined) {
     const { stateDir } = await lbConfig(args, terminal);
-    return readStatus(statusFileIn(stateDir));
+    return readLbStatus(statusFilePath(stateDir));
   }
   const stats = await askAgent(args, terminal, "Error querying agent", (agent) => agent.stats());
-  const status = statusOf(stats);
+  const status = readAgentLbStatus(stats);
   if (status !== undefined) return status;
   throw noBalancer;
 }
 
 /** The status that one member reported for one of its balancers. */
-interface BalancerRow extends StatusAnswer {
+interface BalancerRow extends StatusResponse {
   readonly member: string;
 }
 
@@ -80,7 +84,7 @@ async function statusOfAll(args: Arguments, terminal: Terminal): Promise<number>
     askBalancers(agent, args, "lb-status", ""),
   );
   const rows = answers.flatMap(([from, payload]) =>
-    parseStatusAnswers(payload).map((answer): BalancerRow => ({ member: from, ...answer })),
+    parseStatusResponses(payload).map((answer): BalancerRow => ({ member: from, ...answer })),
   );
   if (rows.length === 0) throw nobodyAnswers;
   const groups = namesakesIn(rows);
@@ -130,7 +134,7 @@ interface SharedAddress {
 
 function addressesOf(answers: Answers["answers"]): SharedAddress[] {
   const stands = answers.flatMap(([member, payload]) => {
-    const answer = parseAddressAnswer(payload);
+    const answer = parseVirtualIpResponse(payload);
     return answer === undefined ? [] : [{ member, ...answer }];
   });
   return sortedByKey(groupBy(stands, ({ address }) => address)).map(([address, own]) => {

@@ -3,10 +3,10 @@ import { balancerTag, memberEvents } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { LbHost } from "../../lb/host.js";
 import type { LoadBalancer } from "../../lb/load-balancer.js";
-import { type LbMember, lbMember } from "../../lb/model.js";
+import { type LbMember, toLbMember } from "../../lb/model.js";
 import { type SettleConfig, WarmUp } from "../../lb/policy/warm-up.js";
-import { answerQuestion, lbQuestions } from "../../lb/questions.js";
-import { claimTag } from "../../lb/vip-claim.js";
+import { handleLbQuery, lbQueryNames } from "../../lb/questions.js";
+import { vipClaimTag } from "../../lb/vip-claim.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { raceTimeout } from "../../system/timers.js";
@@ -52,7 +52,7 @@ async function watch(args: Arguments, terminal: Terminal): Promise<number> {
   // The balancer makes no claim until the sidecar has supplied a member list, so `sidecar` is
   // initialised by then.
   const claim = (text: string): void => void sidecar.claim(text);
-  const balancer = await openBalancer(config, log, "keep", startLimit, { claim });
+  const balancer = await openBalancer(config, log, "keep", startLimit, { publishClaim: claim });
   const connect = () => connectAgent(args, terminal);
   const sidecar = new Sidecar({ ...config, ...processClock, balancer, connect, log, poll });
   try {
@@ -74,7 +74,7 @@ function levelOf(args: Arguments): LogLevel {
  * Member events only trigger a re-read. The member list is the source of truth, because an agent
  * may coalesce or drop events.
  */
-const eventFilter = [...memberEvents, ...lbQuestions.map((name) => `query:${name}`)].join(",");
+const eventFilter = [...memberEvents, ...lbQueryNames.map((name) => `query:${name}`)].join(",");
 
 /** Initial and maximum delay of the exponential backoff between reconnect attempts. */
 const reconnectWaits: readonly [Millis, Millis] = [250, 5_000];
@@ -86,7 +86,7 @@ export interface SidecarParts extends SettleConfig, Pick<LbHost, "after" | "log"
   readonly connect: () => Promise<RpcClient>;
   readonly balancer: Pick<
     LoadBalancer,
-    "drained" | "mayServeItself" | "names" | "order" | "status" | "update"
+    "drainStatus" | "includesSelf" | "names" | "execute" | "status" | "update"
   >;
   /**
    * Interval at which members are polled. Polling is needed because Serf delivers events up to 3 s
@@ -147,7 +147,7 @@ export class Sidecar {
    */
   async claim(text: string): Promise<void> {
     this.#claim = text;
-    await this.#setTag(claimTag, text);
+    await this.#setTag(vipClaimTag, text);
   }
 
   /** Connects and follows the agent until the connection is lost. Resolves with the reason. */
@@ -167,7 +167,7 @@ export class Sidecar {
       // A failure to set this tag only means that drains are not acknowledged.
       const names = balancer.names.join(",");
       if (stats.get("tags")?.get(balancerTag) !== names) await this.#setTag(balancerTag, names);
-      await this.#setTag(claimTag, this.#claim);
+      await this.#setTag(vipClaimTag, this.#claim);
       const unpoll = this.#poll(agent);
       return await agent.closed.finally(unpoll);
     } finally {
@@ -206,7 +206,7 @@ export class Sidecar {
     // Refresh for queries too, because the sender has usually just changed its tags.
     await this.#read(agent);
     if (event.kind !== "query") return;
-    const answer = answerQuestion(balancer, event.name, event.payload, now());
+    const answer = handleLbQuery(balancer, event.name, event.payload, now());
     if (answer === undefined) return;
     await agent.respond(event.id, Buffer.from(answer)).catch((thrown: unknown) => {
       log.warn({ query: event.name, reason: troubleOf(thrown) }, "query cannot be answered");
@@ -231,7 +231,7 @@ export class Sidecar {
       try {
         const members = await agent.members();
         if (agent !== this.#agent) return;
-        this.#take(members.map(lbMember));
+        this.#take(members.map(toLbMember));
       } catch (thrown) {
         ignoreOperatorError(thrown);
         agent.close();
@@ -241,10 +241,10 @@ export class Sidecar {
   }
 
   #take(members: readonly LbMember[]): void {
-    this.#warmUp?.look(this.#parts.now(), { members, joined: true });
+    this.#warmUp?.update(this.#parts.now(), { members, joined: true });
     if (this.#warmUp?.endedAt !== undefined) this.#warmUp = undefined;
     if (this.#warmUp !== undefined) return;
-    if (this.#parts.balancer.mayServeItself || members.length > 1) {
+    if (this.#parts.balancer.includesSelf || members.length > 1) {
       this.#believed = members;
       this.#warnedOfSolitude = false;
       this.#update(members, { isolated: false, joined: true });
@@ -270,7 +270,7 @@ export class Sidecar {
     this.#agent = undefined;
     if (agent === undefined) return;
     if (this.#parts.balancer.names.length === 0) return agent.close();
-    const own = this.#claim === "" ? [balancerTag] : [balancerTag, claimTag];
+    const own = this.#claim === "" ? [balancerTag] : [balancerTag, vipClaimTag];
     await raceTimeout(farewell, agent.setTags(new Map(), own).catch(troubleOf), this.#parts.after);
     agent.close();
   }

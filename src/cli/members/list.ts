@@ -2,7 +2,7 @@ import { formatAddress } from "../../base/address.js";
 import { compareByName, sortedByKey } from "../../base/compare-texts.js";
 import { ignoreOperatorError } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
-import { statusOf } from "../../lb/report/read-status.js";
+import { readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { membersOf } from "../asking.js";
@@ -88,7 +88,7 @@ export function memberObject(member: Member, { held }: Pick<MemberListing, "held
  * the agent has no balancer or its status file cannot be read from this machine.
  */
 async function heldOut(agent: RpcClient): Promise<Map<string, HeldOut[]>> {
-  const status = await agent.stats().then(statusOf).catch(ignoreOperatorError);
+  const status = await agent.stats().then(readAgentLbStatus).catch(ignoreOperatorError);
   const held = new Map<string, HeldOut[]>();
   for (const { name, damped } of status?.balancers ?? []) {
     for (const { node, penalty, until } of damped) {

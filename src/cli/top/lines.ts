@@ -1,5 +1,5 @@
 import type { Millis } from "../../base/units.js";
-import { ageOf } from "../../lb/report/read-status.js";
+import { formatStatusAge } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerRun, HandlerState } from "../../observe/handler-run.js";
 import { lastRunWasWell } from "../handlers/text.js";
@@ -91,7 +91,7 @@ function suspicionCell({ suspectedBy, suspectedSince }: MemberReading, now: Date
   if (suspectedBy.length === 0) return { text: "" };
   const [first = "", ...others] = suspectedBy.map(escapeField);
   const more = others.length === 0 ? "" : ` +${others.length}`;
-  const age = suspectedSince === null ? "" : ` ${ageOf(suspectedSince, now)}`;
+  const age = suspectedSince === null ? "" : ` ${formatStatusAge(suspectedSince, now)}`;
   return { text: `${first}${more}${age}`, styles: ["yellow"] };
 }
 
@@ -104,7 +104,7 @@ function agentLine({ encrypted, node, self }: TopReading, now: Date): string {
     escapeField(node),
     self.address,
     `gossipd ${escapeControls(self.version)}`,
-    `up ${ageOf(self.startedAt, now)}`,
+    `up ${formatStatusAge(self.startedAt, now)}`,
     escapeControls(self.profile),
     secret,
     self.isolated ? "hears nobody" : state,
@@ -142,7 +142,7 @@ function balancerCells({ condition, name, ok, pools, reason }: BalancerStatus): 
 function handlerCells(state: HandlerState, now: Date): Cell[] {
   const { counts, lastRun, resting, running, script, waiting } = state;
   const pause = resting === null ? "idle" : `retry ${resting.attempt}`;
-  const doing = running === null ? pause : `runs for ${ageOf(running.startedAt, now)}`;
+  const doing = running === null ? pause : `runs for ${formatStatusAge(running.startedAt, now)}`;
   const queue = waiting === 0 ? "" : `, ${waiting} waiting`;
   const failed = counts.failures === 0 ? "" : `, ${counts.failures} failed`;
   return [
@@ -155,7 +155,7 @@ function handlerCells(state: HandlerState, now: Date): Cell[] {
 
 function lastCell(run: HandlerRun | null, now: Date): Cell {
   if (run === null) return { text: "" };
-  const words = `last ${run.result} ${ageOf(run.startedAt, now)} ago`;
+  const words = `last ${run.result} ${formatStatusAge(run.startedAt, now)} ago`;
   if (run.failure === null) return { text: words };
   return { text: `${words}: ${escapeControls(run.failure)}`, styles: ["red"] };
 }

@@ -4,7 +4,7 @@ import { distanceNanos } from "../../base/coordinate-distance.js";
 import { ignoreOperatorError, tryOrUndefined, withPrefixAsync } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { type Millis, nanosPerMilli, seconds } from "../../base/units.js";
-import { processRuns, staleness, statusOf } from "../../lb/report/read-status.js";
+import { describeStaleness, isPidRunning, readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { BalancerStatus } from "../../lb/report/status.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import type { MemberInfo, SelfInfo } from "../../observe/member-info.js";
@@ -118,7 +118,8 @@ async function estimateRtts(agent: RpcClient, node: string, members: readonly Me
 }
 
 function balancersIn(stats: Stats): readonly BalancerStatus[] | null {
-  const status = tryOrUndefined(() => statusOf(stats));
-  const isFresh = status !== undefined && staleness(status, new Date(), processRuns) === undefined;
+  const status = tryOrUndefined(() => readAgentLbStatus(stats));
+  const isFresh =
+    status !== undefined && describeStaleness(status, new Date(), isPidRunning) === undefined;
   return isFresh ? status.balancers : null;
 }

@@ -7,32 +7,38 @@ import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { decodeLossless } from "../../files/file-text.js";
 import { readTextFile } from "../../files/read-text.js";
 import type { BalancerConfig, LbConfig, PoolConfig, ProxyConfig, ProxyKind } from "./config.js";
-import { balancerKeys, maxBalancers, type poolKeys, proxyKeys, topKeys } from "./config-keys.js";
-import { isWord, oneOf } from "./config-kinds.js";
 import {
-  brief,
-  ConfigPlace,
+  balancerKeys,
+  maxBalancers,
+  type poolKeys,
+  proxyKeys,
+  topLevelKeys,
+} from "./config-keys.js";
+import { isIdentifier, oneOf } from "./config-kinds.js";
+import {
+  ConfigLocation,
   type Decoded,
   type DecodedKeys,
+  type Decoder,
+  decodeFields,
+  describeValue,
+  invalid,
   type JsonObject,
   keyNames,
   list,
-  readShape,
-  refuseUnknown,
-  type ValueKind,
-  wrong,
+  rejectUnknownKeys,
 } from "./decode.js";
 
 /** Maximum number of errors that are reported at once. */
-const maxFaults = 50;
+const maxErrors = 50;
 
 type PoolKeys = DecodedKeys<typeof poolKeys>;
 type CommonKeys = DecodedKeys<typeof balancerKeys>;
 
-const kinds = Object.keys(proxyKeys) as ProxyKind[];
+const proxyKinds = Object.keys(proxyKeys) as ProxyKind[];
 
 /** The key that holds the load balancer configuration in an agent config file. */
-const section = "load_balancer";
+const agentSectionKey = "load_balancer";
 
 /**
  * Reads the file passed to `-lb`. It contains one JSON object, either on its own or as the
@@ -41,16 +47,16 @@ const section = "load_balancer";
  * Throws {@link OperatorError} with one line per error.
  */
 export function readLbConfig(path: string, warn?: Warn): LbConfig {
-  const unread = `The load balancer's configuration ${path} cannot be read`;
-  const text = withPrefix(unread, () => readTextFile(path));
-  const knownKeys = new Set([...keyNames(topKeys), "balancers", section]);
+  const errorPrefix = `The load balancer's configuration ${path} cannot be read`;
+  const text = withPrefix(errorPrefix, () => readTextFile(path));
+  const knownKeys = new Set([...keyNames(topLevelKeys), "balancers", agentSectionKey]);
   warnOfTrailingData({ path, text, knownKeys }, warn);
   const value = withPrefix(path, () => parseFirstJson(text));
-  const folder = dirname(resolve(path));
-  const isOfAgent = isObject(value) && getJsonField(value, "balancers") === undefined;
-  const inside = isOfAgent ? getJsonField(value, section) : undefined;
-  if (inside !== undefined) return decodeLbConfig(inside, `${path}: ${section}`, folder);
-  return decodeLbConfig(value, path, folder);
+  const baseDir = dirname(resolve(path));
+  const isAgentConfig = isObject(value) && getJsonField(value, "balancers") === undefined;
+  const section = isAgentConfig ? getJsonField(value, agentSectionKey) : undefined;
+  if (section !== undefined) return decodeLbConfig(section, `${path}: ${agentSectionKey}`, baseDir);
+  return decodeLbConfig(value, path, baseDir);
 }
 
 /**
@@ -59,32 +65,32 @@ export function readLbConfig(path: string, warn?: Warn): LbConfig {
  * Relative paths are resolved against `baseDir`. Throws {@link OperatorError} with one line per
  * error, each prefixed with `source` and the JSON path.
  */
-export function decodeLbConfig(value: unknown, where: string, folder = process.cwd()): LbConfig {
-  const faults: string[] = [];
-  const config = readConfig(value, new ConfigPlace("", folder, faults));
-  if (config !== wrong && faults.length === 0) return config;
-  const lines = faults.slice(0, maxFaults).map((fault) => `${where}: ${fault}`);
-  if (faults.length > maxFaults)
-    lines.push(`${where}: and ${faults.length - maxFaults} faults more`);
+export function decodeLbConfig(value: unknown, source: string, baseDir = process.cwd()): LbConfig {
+  const errors: string[] = [];
+  const config = decodeTopLevel(value, new ConfigLocation("", baseDir, errors));
+  if (config !== invalid && errors.length === 0) return config;
+  const lines = errors.slice(0, maxErrors).map((message) => `${source}: ${message}`);
+  if (errors.length > maxErrors)
+    lines.push(`${source}: and ${errors.length - maxErrors} faults more`);
   throw new OperatorError(lines.join("\n"));
 }
 
-function readConfig(value: unknown, place: ConfigPlace): Decoded<LbConfig> {
+function decodeTopLevel(value: unknown, location: ConfigLocation): Decoded<LbConfig> {
   if (!isObject(value))
-    return place.refuse(`${brief(value)} is no object, {"balancers": [...]} is one`);
-  refuseUnknown(value, [...keyNames(topKeys), "balancers"], place);
-  const top = readShape(topKeys, value, place);
-  const given = getJsonField(value, "balancers");
-  const balancersPlace = place.key("balancers");
-  if (given === undefined)
-    return balancersPlace.refuse("is missing; a list of one or more would be right");
-  const balancers = list(balancerKind, 1, maxBalancers).read(given, balancersPlace);
-  if (top === wrong || balancers === wrong) return wrong;
+    return location.reject(`${describeValue(value)} is no object, {"balancers": [...]} is one`);
+  rejectUnknownKeys(value, [...keyNames(topLevelKeys), "balancers"], location);
+  const top = decodeFields(topLevelKeys, value, location);
+  const raw = getJsonField(value, "balancers");
+  const balancersLocation = location.key("balancers");
+  if (raw === undefined)
+    return balancersLocation.reject("is missing; a list of one or more would be right");
+  const balancers = list(balancerDecoder, 1, maxBalancers).decode(raw, balancersLocation);
+  if (top === invalid || balancers === invalid) return invalid;
   if (top.settleTime > top.settleLimit) {
-    return place.key("settle_time").refuse("is longer than settle_limit");
+    return location.key("settle_time").reject("is longer than settle_limit");
   }
-  refuseDoubles(balancers, "name", balancersPlace);
-  refuseDoubles(balancers, "file", balancersPlace);
+  rejectDuplicates(balancers, "name", balancersLocation);
+  rejectDuplicates(balancers, "file", balancersLocation);
   return { ...top, balancers };
 }
 
@@ -92,110 +98,117 @@ function readConfig(value: unknown, place: ConfigPlace): Decoded<LbConfig> {
  * Reports items that share a value of `field`. Balancer names, config files and a balancer's pool
  * names must be unique.
  */
-function refuseDoubles<Field extends string>(
+function rejectDuplicates<Field extends string>(
   items: readonly Readonly<Record<Field, string>>[],
   field: Field,
-  place: ConfigPlace,
+  location: ConfigLocation,
 ): void {
   for (const [index, item] of items.entries()) {
-    const first = items.findIndex((other) => other[field] === item[field]);
-    const at = place.item(index).key(field === "file" ? "config" : field);
+    const first = items.findIndex((candidate) => candidate[field] === item[field]);
+    const fieldLocation = location.item(index).key(field === "file" ? "config" : field);
     if (first < index)
-      at.refuse(`${brief(item[field])} is that of ${place.item(first).path} as well`);
+      fieldLocation.reject(
+        `${describeValue(item[field])} is that of ${location.item(first).path} as well`,
+      );
   }
 }
 
-const balancerKind: ValueKind<BalancerConfig> = {
+const balancerDecoder: Decoder<BalancerConfig> = {
   expects:
     'an object such as {"config": "/etc/haproxy/haproxy.cfg", "pools": [{"members": "role=web"}]}',
-  read: (value, place) => {
-    if (!isObject(value)) return place.refuse(`${brief(value)} is no object`);
-    const common = readShape(balancerKeys, value, place);
-    const kind = kindOf(value, place);
-    if (kind === wrong) {
-      const all = kinds.flatMap((one) => keyNames<unknown>(proxyKeys[one]));
-      refuseUnknown(value, ["kind", ...keyNames(balancerKeys), ...all], place);
-      return wrong;
+  decode: (value, location) => {
+    if (!isObject(value)) return location.reject(`${describeValue(value)} is no object`);
+    const common = decodeFields(balancerKeys, value, location);
+    const kind = resolveProxyKind(value, location);
+    if (kind === invalid) {
+      const all = proxyKinds.flatMap((proxyKind) => keyNames<unknown>(proxyKeys[proxyKind]));
+      rejectUnknownKeys(value, ["kind", ...keyNames(balancerKeys), ...all], location);
+      return invalid;
     }
-    refuseForeign(value, kind, place);
-    const own = readShape<object>(proxyKeys[kind], value, place);
-    if (common === wrong || own === wrong) return wrong;
-    return balancerOf(common, { ...own, kind } as ProxyConfig, place);
+    rejectInvalidKeys(value, kind, location);
+    const specific = decodeFields<object>(proxyKeys[kind], value, location);
+    if (common === invalid || specific === invalid) return invalid;
+    return buildBalancerConfig(common, { ...specific, kind } as ProxyConfig, location);
   },
 };
 
 /**
  * Returns the explicit `kind`, or infers it from the presence of `reload` or from the config file.
  */
-function kindOf(value: JsonObject, place: ConfigPlace): Decoded<ProxyKind> {
-  const given = getJsonField(value, "kind");
-  if (given !== undefined) return oneOf(...kinds).read(given, place.key("kind"));
+function resolveProxyKind(value: JsonObject, location: ConfigLocation): Decoded<ProxyKind> {
+  const raw = getJsonField(value, "kind");
+  if (raw !== undefined) return oneOf(...proxyKinds).decode(raw, location.key("kind"));
   if (getJsonField(value, "reload") !== undefined) return "command";
   const file = getJsonField(value, "config");
-  if (typeof file !== "string") return wrong;
-  const choice = kinds.map((kind) => `"${kind}"`).join(", ");
-  const fault = `is missing, and ${brief(file)} does not tell by name or content; one of ${choice} would be right`;
-  return guessKind(resolve(place.folder, file)) ?? place.key("kind").refuse(fault);
+  if (typeof file !== "string") return invalid;
+  const choice = proxyKinds.map((kind) => `"${kind}"`).join(", ");
+  const message = `is missing, and ${describeValue(file)} does not tell by name or content; one of ${choice} would be right`;
+  return detectProxyKind(resolve(location.baseDir, file)) ?? location.key("kind").reject(message);
 }
 
 /** Reports unknown keys and keys that belong to another kind of proxy. */
-function refuseForeign(value: JsonObject, kind: ProxyKind, place: ConfigPlace): void {
-  const own = ["kind", ...keyNames(balancerKeys), ...keyNames<unknown>(proxyKeys[kind])];
+function rejectInvalidKeys(value: JsonObject, kind: ProxyKind, location: ConfigLocation): void {
+  const allowed = ["kind", ...keyNames(balancerKeys), ...keyNames<unknown>(proxyKeys[kind])];
   const rest: Record<string, unknown> = {};
-  for (const [key, one] of Object.entries(value)) {
-    const owners = kinds.filter((other) => keyNames<unknown>(proxyKeys[other]).includes(key));
-    if (own.includes(key) || owners.length === 0) rest[key] = one;
-    else if (one !== null)
-      place.key(key).refuse(`is for the kind ${owners.join(" and ")}, this one is ${kind}`);
+  for (const [key, item] of Object.entries(value)) {
+    const owners = proxyKinds.filter((candidate) =>
+      keyNames<unknown>(proxyKeys[candidate]).includes(key),
+    );
+    if (allowed.includes(key) || owners.length === 0) rest[key] = item;
+    else if (item !== null)
+      location.key(key).reject(`is for the kind ${owners.join(" and ")}, this one is ${kind}`);
   }
-  refuseUnknown(rest, own, place);
+  rejectUnknownKeys(rest, allowed, location);
 }
 
-function balancerOf(
+function buildBalancerConfig(
   common: CommonKeys,
   proxy: ProxyConfig,
-  place: ConfigPlace,
+  location: ConfigLocation,
 ): Decoded<BalancerConfig> {
   const { governor, damping } = common;
-  const poolsPlace = place.key("pools");
-  const pools = common.pools.map((pool, index) => poolOf(pool, poolsPlace.item(index)));
+  const poolsLocation = location.key("pools");
+  const pools = common.pools.map((pool, index) => buildPoolConfig(pool, poolsLocation.item(index)));
   if (governor.quiet > governor.maxDelay) {
-    place.key("governor").key("quiet").refuse("is longer than max_delay");
+    location.key("governor").key("quiet").reject("is longer than max_delay");
   }
   if (damping !== undefined) {
     const { reuse, suppress, ceiling } = damping;
-    const at = place.key("damping");
-    if (reuse >= suppress) at.key("reuse").refuse(`${reuse} is not below suppress, ${suppress}`);
-    if (suppress > ceiling) at.key("suppress").refuse(`${suppress} is above ceiling, ${ceiling}`);
+    const dampingLocation = location.key("damping");
+    if (reuse >= suppress)
+      dampingLocation.key("reuse").reject(`${reuse} is not below suppress, ${suppress}`);
+    if (suppress > ceiling)
+      dampingLocation.key("suppress").reject(`${suppress} is above ceiling, ${ceiling}`);
   }
-  if (!pools.every((pool) => pool !== wrong)) return wrong;
-  refuseDoubles(pools, "name", poolsPlace);
+  if (!pools.every((pool) => pool !== invalid)) return invalid;
+  rejectDuplicates(pools, "name", poolsLocation);
   return { ...common, name: common.name ?? proxy.kind, proxy, pools };
 }
 
-function poolOf(pool: PoolKeys, place: ConfigPlace): Decoded<PoolConfig> {
+function buildPoolConfig(pool: PoolKeys, location: ConfigLocation): Decoded<PoolConfig> {
   const { probe, select } = pool;
   // The default name comes from the first non-negated selector term: its value, or its tag if it
   // has no value.
   const terms = select.terms.filter(({ negated }) => !negated);
-  const name = pool.name ?? terms.flatMap(({ tag, values }) => [...(values ?? [tag])]).find(isWord);
+  const name =
+    pool.name ?? terms.flatMap(({ tag, values }) => [...(values ?? [tag])]).find(isIdentifier);
   if (name === undefined) {
-    const fault = `is missing, and members ${brief(select.text)} gives none; a word would be right`;
-    return place.key("name").refuse(fault);
+    const message = `is missing, and members ${describeValue(select.text)} gives none; a word would be right`;
+    return location.key("name").reject(message);
   }
   const path = probe?.type === "tcp" ? undefined : probe?.path;
   return { ...pool, name, probe: probe && { path, timeout: probe.timeout, tries: probe.tries } };
 }
 
 /** The same size limit as for all proxy config files. */
-const mostBytes = 16 * 1024 * 1024;
+const maxFileBytes = 16 * 1024 * 1024;
 
 /**
  * Detects which proxy a config file is for, by its content or else by its name. Returns undefined
  * if neither is conclusive.
  */
-export function guessKind(file: string): ProxyKind | undefined {
-  const kind = kindOfText(textIfReadable(file));
+export function detectProxyKind(file: string): ProxyKind | undefined {
+  const kind = detectKindFromContent(readTextOrEmpty(file));
   if (kind !== undefined) return kind;
   const name = basename(file).toLowerCase();
   if (name.includes("haproxy")) return "haproxy";
@@ -205,16 +218,16 @@ export function guessKind(file: string): ProxyKind | undefined {
 /**
  * Matches an HAProxy section header (captured in group 1) or the opening line of an nginx block.
  */
-const headers =
+const sectionHeaderPattern =
   /^[ \t]*(?:(global|defaults|(?:frontend|backend|listen)[ \t]+[^\s{;]+)[^{;\n]*$|(?:events|http|stream|server|upstream[ \t]+[^\s{;]+)\s*\{)/gm;
 
 /**
  * Detects the proxy kind from the section that contains the first marker or, without markers, from
  * the first section.
  */
-export function kindOfText(text: string): ProxyKind | undefined {
+export function detectKindFromContent(text: string): ProxyKind | undefined {
   const marker = text.search(/^[ \t]*# gossipd begin\b/m);
-  const found = [...text.slice(0, marker < 0 ? undefined : marker).matchAll(headers)];
+  const found = [...text.slice(0, marker < 0 ? undefined : marker).matchAll(sectionHeaderPattern)];
   const header = marker < 0 ? found[0] : found.at(-1);
   if (header === undefined) return undefined;
   return header[1] === undefined ? "nginx" : "haproxy";
@@ -224,11 +237,13 @@ export function kindOfText(text: string): ProxyKind | undefined {
  * Returns an empty string if the file is unreadable. The balancer reports that error when it opens
  * the file.
  */
-function textIfReadable(path: string): string {
+function readTextOrEmpty(path: string): string {
   try {
     const stats = statSync(path);
     // Reading a FIFO would block.
-    return stats.isFile() && stats.size <= mostBytes ? decodeLossless(readFileSync(path)).text : "";
+    return stats.isFile() && stats.size <= maxFileBytes
+      ? decodeLossless(readFileSync(path)).text
+      : "";
   } catch {
     return "";
   }

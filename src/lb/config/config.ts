@@ -6,7 +6,7 @@ import type {
   poolKeys,
   probeKeys,
   proxyKeys,
-  topKeys,
+  topLevelKeys,
   virtualIpKeys,
 } from "./config-keys.js";
 import type { DecodedKeys } from "./decode.js";
@@ -16,7 +16,7 @@ import type { DecodedKeys } from "./decode.js";
 /**
  * The validated contents of the `load_balancer` section or the `-lb` file, with defaults applied.
  */
-export type LbConfig = DecodedKeys<typeof topKeys> & {
+export type LbConfig = DecodedKeys<typeof topLevelKeys> & {
   readonly balancers: readonly BalancerConfig[];
 };
 
@@ -24,7 +24,7 @@ export type LbConfig = DecodedKeys<typeof topKeys> & {
 export type VirtualIpConfig = DecodedKeys<typeof virtualIpKeys>;
 
 /** Returns the virtual IP without its prefix length. */
-export function ipOf({ address }: Pick<VirtualIpConfig, "address">): string {
+export function stripPrefixLength({ address }: Pick<VirtualIpConfig, "address">): string {
   return address.split("/")[0] ?? address;
 }
 
@@ -36,13 +36,13 @@ export type BalancerConfig = Omit<DecodedKeys<typeof balancerKeys>, "name" | "po
 };
 
 export type ProxyKind = keyof typeof proxyKeys;
-type ProxyOf<Kind extends ProxyKind> = DecodedKeys<(typeof proxyKeys)[Kind]> & {
+type ProxyConfigOfKind<Kind extends ProxyKind> = DecodedKeys<(typeof proxyKeys)[Kind]> & {
   readonly kind: Kind;
 };
-export type HaproxyConfig = ProxyOf<"haproxy">;
-export type NginxConfig = ProxyOf<"nginx">;
+export type HaproxyConfig = ProxyConfigOfKind<"haproxy">;
+export type NginxConfig = ProxyConfigOfKind<"nginx">;
 /** Configuration of a generic proxy, whose file is validated and reloaded by external commands. */
-export type CommandConfig = ProxyOf<"command">;
+export type CommandConfig = ProxyConfigOfKind<"command">;
 export type ProxyConfig = HaproxyConfig | NginxConfig | CommandConfig;
 
 export type PoolConfig = Omit<DecodedKeys<typeof poolKeys>, "name" | "probe"> & {
@@ -55,6 +55,6 @@ export type ProbeConfig = Omit<DecodedKeys<typeof probeKeys>, "path" | "type"> &
   readonly path: string | undefined;
 };
 
-export type GovernorConfig = DecodedKeys<typeof governorKeys>;
+export type ReloadThrottleConfig = DecodedKeys<typeof governorKeys>;
 export type GuardConfig = DecodedKeys<typeof guardKeys>;
 export type DampingConfig = DecodedKeys<typeof dampingKeys>;

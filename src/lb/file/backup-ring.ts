@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { type Disk, readBytes, replaceOwn } from "./disk.js";
+import { type Disk, readBytes, writePrivateFile } from "./disk.js";
 
 /**
  * Keeps earlier versions of a file in a dedicated directory. Versions that the proxy loaded are
@@ -10,7 +10,7 @@ import { type Disk, readBytes, replaceOwn } from "./disk.js";
  * version or, if there is none, the oldest.
  */
 export class BackupRing {
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #capacity: number;
   readonly #disk: Disk;
   /** File names of the backups, oldest first. */
@@ -18,41 +18,41 @@ export class BackupRing {
   /** The last confirmed contents. They are cached, because every reconciliation reads them. */
   lastGood: Buffer | undefined;
 
-  private constructor(folder: string, capacity: number, disk: Disk, names: readonly string[]) {
-    this.#folder = folder;
+  private constructor(directory: string, capacity: number, disk: Disk, names: readonly string[]) {
+    this.#directory = directory;
     this.#capacity = Math.max(1, capacity);
     this.#disk = disk;
     this.#names = names;
   }
 
-  static async open(folder: string, capacity: number, disk: Disk): Promise<BackupRing> {
-    await disk.mkdir(folder, { recursive: true, mode: 0o700 });
-    const entries = await disk.readdir(folder);
-    for (const entry of entries.filter((one) => one.endsWith(".tmp"))) {
-      await disk.rm(join(folder, entry), { force: true });
+  static async open(directory: string, capacity: number, disk: Disk): Promise<BackupRing> {
+    await disk.mkdir(directory, { recursive: true, mode: 0o700 });
+    const entries = await disk.readdir(directory);
+    for (const entry of entries.filter((name) => name.endsWith(".tmp"))) {
+      await disk.rm(join(directory, entry), { force: true });
     }
     const names = entries.filter((entry) => /^\d{6,}-(good|found)$/.test(entry));
-    names.sort((one, other) => Number.parseInt(one, 10) - Number.parseInt(other, 10));
-    const ring = new BackupRing(folder, capacity, disk, names);
-    ring.lastGood = await ring.#readOne(names.findLast(isGood));
+    names.sort((a, b) => Number.parseInt(a, 10) - Number.parseInt(b, 10));
+    const ring = new BackupRing(directory, capacity, disk, names);
+    ring.lastGood = await ring.#readBackup(names.findLast(isGood));
     return ring;
   }
 
   /** Returns the most recent backup, confirmed or not. */
   newest(): Promise<Buffer | undefined> {
-    return this.#readOne(this.#names.at(-1));
+    return this.#readBackup(this.#names.at(-1));
   }
 
   /**
    * Returns the contents to roll back to: the last good version, or the oldest backup if none was
    * confirmed.
    */
-  async refuge(): Promise<Buffer | undefined> {
-    return this.lastGood ?? (await this.#readOne(this.#names[0]));
+  async rollbackTarget(): Promise<Buffer | undefined> {
+    return this.lastGood ?? (await this.#readBackup(this.#names[0]));
   }
 
   /** Backs up contents that are about to be overwritten, unless they equal the newest backup. */
-  async keep(bytes: Buffer): Promise<void> {
+  async backUp(bytes: Buffer): Promise<void> {
     if ((await this.newest())?.equals(bytes)) return;
     await this.#add(bytes, "found");
   }
@@ -67,16 +67,16 @@ export class BackupRing {
   async #add(bytes: Buffer, kind: "good" | "found"): Promise<void> {
     const number = Number.parseInt(this.#names.at(-1) ?? "0", 10) + 1;
     const name = `${String(number).padStart(6, "0")}-${kind}`;
-    await replaceOwn(this.#disk, join(this.#folder, name), bytes);
+    await writePrivateFile(this.#disk, join(this.#directory, name), bytes);
     this.#names = [...this.#names, name];
-    const refuge = this.#names.findLast(isGood) ?? this.#names[0];
-    const old = this.#names.slice(0, -this.#capacity).filter((one) => one !== refuge);
-    for (const one of old) await this.#disk.rm(join(this.#folder, one), { force: true });
-    this.#names = this.#names.filter((one) => !old.includes(one));
+    const rollbackName = this.#names.findLast(isGood) ?? this.#names[0];
+    const expired = this.#names.slice(0, -this.#capacity).filter((entry) => entry !== rollbackName);
+    for (const entry of expired) await this.#disk.rm(join(this.#directory, entry), { force: true });
+    this.#names = this.#names.filter((entry) => !expired.includes(entry));
   }
 
-  async #readOne(name: string | undefined): Promise<Buffer | undefined> {
-    return name === undefined ? undefined : readBytes(this.#disk, join(this.#folder, name));
+  async #readBackup(name: string | undefined): Promise<Buffer | undefined> {
+    return name === undefined ? undefined : readBytes(this.#disk, join(this.#directory, name));
   }
 }
 

@@ -6,30 +6,30 @@ import { decodeLossless, type Encoding, encodeFileText } from "../../files/file-
 import { planInPlaceWrites, requiresInPlaceWrite } from "../../files/in-place.js";
 import { BackupRing } from "./backup-ring.js";
 import {
-  behindLinks,
+  changeStamp,
   type Disk,
-  diskError,
   ignoreMissing,
   readBytes,
   realDisk,
-  replaceOwn,
-  stampOf,
-  syncFolder,
-  temporaryOf,
-  writeNew,
+  resolveSymlinks,
+  syncDirectory,
+  temporaryPath,
+  toDiskError,
+  writeNewFile,
+  writePrivateFile,
 } from "./disk.js";
 
-export interface StoreOptions {
+export interface ConfigStoreOptions {
   /** The proxy's configuration file. */
   readonly file: string;
   /** Directory for this file's backups and journal. It is created if missing. */
-  readonly folder: string;
+  readonly directory: string;
   /** Number of backups to keep. */
   readonly backups: number;
   readonly disk?: Disk;
 }
 
-interface Staged {
+interface StagedFile {
   readonly path: string;
   readonly bytes: Buffer;
   /**
@@ -52,63 +52,67 @@ export class ConfigStore {
   /** One-line log message if an interrupted write was repaired, otherwise undefined. */
   recovered: string | undefined;
   readonly #file: string;
-  readonly #folder: string;
-  readonly #stagedAway: string;
+  readonly #directory: string;
+  readonly #fallbackStagingPath: string;
   readonly #journal: string;
   readonly #disk: Disk;
   readonly #ring: BackupRing;
-  #staged: Staged | undefined;
+  #staged: StagedFile | undefined;
   /** Contents at the last read, on which the staged text is based. */
-  #read: Buffer | undefined;
+  #lastRead: Buffer | undefined;
   /** Cached contents, which are valid until the file's change stamp differs. */
-  #known: Readonly<{ stamp: string | undefined; bytes: Buffer; text: string }> | undefined;
+  #cache: Readonly<{ stamp: string | undefined; bytes: Buffer; text: string }> | undefined;
   /** The contents that we last wrote. Only contents written by others need a backup. */
-  #written: Buffer | undefined;
+  #lastWritten: Buffer | undefined;
   /** Encoding detected at the last read, which writes preserve. */
   #encoding: Encoding = "utf8";
 
-  private constructor(options: StoreOptions, disk: Disk, ring: BackupRing) {
+  private constructor(options: ConfigStoreOptions, disk: Disk, ring: BackupRing) {
     this.#file = options.file;
-    this.#folder = options.folder;
-    this.#stagedAway = join(options.folder, basename(options.file));
-    this.#journal = join(options.folder, "rewrite");
+    this.#directory = options.directory;
+    this.#fallbackStagingPath = join(options.directory, basename(options.file));
+    this.#journal = join(options.directory, "rewrite");
     this.#disk = disk;
     this.#ring = ring;
   }
 
   /** Creates the directory, removes stale temporary files and finishes an interrupted write. */
-  static async open(options: StoreOptions): Promise<ConfigStore> {
-    const { disk = realDisk, folder, file, backups } = options;
+  static async open(options: ConfigStoreOptions): Promise<ConfigStore> {
+    const { disk = realDisk, directory, file, backups } = options;
     try {
-      await disk.mkdir(folder, { recursive: true, mode: 0o700 });
-      const ring = await BackupRing.open(join(folder, "backups"), backups, disk);
+      await disk.mkdir(directory, { recursive: true, mode: 0o700 });
+      const ring = await BackupRing.open(join(directory, "backups"), backups, disk);
       const store = new ConfigStore(options, disk, ring);
       await store.#removeLeftovers();
       // If the replay fails now, every read retries it.
-      await store.#completeRewrite().catch(() => {});
+      await store.#replayJournal().catch(() => {});
       return store;
     } catch (error) {
-      throw diskError(`cannot keep earlier contents of ${file} in ${folder}`, error);
+      throw toDiskError(`cannot keep earlier contents of ${file} in ${directory}`, error);
     }
   }
 
   /** Returns the file's contents, or undefined if it does not exist. */
   async read(): Promise<string | undefined> {
     try {
-      await this.#completeRewrite();
-      const target = await this.#target();
-      const stamp = stampOf(await this.#disk.stat(target).catch(ignoreMissing));
-      if (stamp !== undefined && stamp === this.#known?.stamp && this.#read === this.#known.bytes) {
-        return this.#known.text;
+      await this.#replayJournal();
+      const target = await this.#resolveTarget();
+      const stamp = changeStamp(await this.#disk.stat(target).catch(ignoreMissing));
+      if (
+        stamp !== undefined &&
+        stamp === this.#cache?.stamp &&
+        this.#lastRead === this.#cache.bytes
+      ) {
+        return this.#cache.text;
       }
-      this.#read = await readBytes(this.#disk, target);
-      if (this.#read === undefined) return undefined;
-      const { text, encoding } = decodeLossless(this.#read);
+      this.#lastRead = await readBytes(this.#disk, target);
+      if (this.#lastRead === undefined) return undefined;
+      const { text, encoding } = decodeLossless(this.#lastRead);
       this.#encoding = encoding;
-      this.#known = { stamp, bytes: this.#read, text };
+      this.#cache = { stamp, bytes: this.#lastRead, text };
       return text;
     } catch (error) {
-      throw diskError(`cannot read ${this.#file}`, error);
+      throw toDiskError(`cannot read ${this.#file}`, error);
     }
   }
 
@@ -120,23 +124,24 @@ export class ConfigStore {
   async stage(text: string): Promise<string> {
     const bytes = encodeFileText({ text, encoding: this.#encoding });
     try {
-      const target = await this.#target();
+      const target = await this.#resolveTarget();
       const owner = await this.#disk.stat(target).catch(ignoreMissing);
       const mode = owner === undefined ? 0o600 : owner.mode & 0o777;
-      const path = stagedBeside(target);
+      const path = stagingPath(target);
       try {
-        const owned = await writeNew(this.#disk, path, bytes, mode, owner);
+        const owned = await writeNewFile(this.#disk, path, bytes, mode, owner);
         this.#staged = { path, bytes, inPlace: !owned };
       } catch (error) {
         await this.#disk.rm(path, { force: true }).catch(() => {});
-        if (!folderIsNotOurs.has(errnoCode(error) ?? "") || owner === undefined) throw error;
-        await writeNew(this.#disk, this.#stagedAway, bytes, 0o600, undefined);
-        this.#staged = { path: this.#stagedAway, bytes, inPlace: true };
+        if (!unwritableDirectoryCodes.has(errnoCode(error) ?? "") || owner === undefined)
+          throw error;
+        await writeNewFile(this.#disk, this.#fallbackStagingPath, bytes, 0o600, undefined);
+        this.#staged = { path: this.#fallbackStagingPath, bytes, inPlace: true };
       }
       return this.#staged.path;
     } catch (error) {
       await this.discard();
-      throw diskError(`cannot write ${this.#file}`, error, "; it stays as it is");
+      throw toDiskError(`cannot write ${this.#file}`, error, "; it stays as it is");
     }
   }
 
@@ -154,20 +159,20 @@ export class ConfigStore {
     const staged = this.#staged;
     assert(staged !== undefined, "nothing was staged");
     try {
-      const target = await this.#target();
+      const target = await this.#resolveTarget();
       const before = await readBytes(this.#disk, target);
-      if (!same(before, this.#read)) {
+      if (!buffersEqual(before, this.#lastRead)) {
         throw new OperatorError(
           `${this.#file} was changed by another program just now; it stays as it is and is read again`,
         );
       }
-      if (before !== undefined) await this.#ring.keep(before);
-      await this.#put(staged, target, before);
+      if (before !== undefined) await this.#ring.backUp(before);
+      await this.#install(staged, target, before);
     } catch (error) {
       await this.discard();
-      throw diskError(`cannot replace ${this.#file}`, error, "; it stays as it is");
+      throw toDiskError(`cannot replace ${this.#file}`, error, "; it stays as it is");
     }
-    this.#read = staged.bytes;
+    this.#lastRead = staged.bytes;
     this.#staged = undefined;
   }
 
@@ -177,9 +182,9 @@ export class ConfigStore {
    */
   async confirm(): Promise<void> {
     try {
-      if (this.#read !== undefined) await this.#ring.confirm(this.#read);
+      if (this.#lastRead !== undefined) await this.#ring.confirm(this.#lastRead);
     } catch (error) {
-      throw diskError(`cannot keep a copy of ${this.#file} in ${this.#folder}`, error);
+      throw toDiskError(`cannot keep a copy of ${this.#file} in ${this.#directory}`, error);
     }
   }
 
@@ -199,59 +204,64 @@ export class ConfigStore {
   async restore(
     merge = (_text: string, good: string): string => good,
   ): Promise<string | undefined> {
-    const bytes = await this.#ring.refuge();
+    const bytes = await this.#ring.rollbackTarget();
     if (bytes === undefined) return undefined;
     try {
-      const target = await this.#target();
+      const target = await this.#resolveTarget();
       const before = await readBytes(this.#disk, target);
       const good = decodeLossless(bytes);
       const found = before === undefined ? undefined : decodeLossless(before);
-      this.#read = before;
+      this.#lastRead = before;
       const text = found === undefined ? good.text : merge(found.text, good.text);
       this.#encoding = (text === good.text ? good : (found ?? good)).encoding;
       if (text === found?.text) return text;
-      if (before !== undefined && !same(before, this.#written)) await this.#ring.keep(before);
+      if (before !== undefined && !buffersEqual(before, this.#lastWritten))
+        await this.#ring.backUp(before);
       await this.stage(text);
       assert(this.#staged !== undefined, "it was staged just now");
       const { bytes: restored } = this.#staged;
-      await this.#put(this.#staged, target, before);
+      await this.#install(this.#staged, target, before);
       this.#staged = undefined;
-      this.#read = restored;
+      this.#lastRead = restored;
       return text;
     } catch (error) {
       await this.discard();
-      throw diskError(`cannot restore ${this.#file}`, error);
+      throw toDiskError(`cannot restore ${this.#file}`, error);
     }
   }
 
   /** Resolves symlinks on every call, because they can change at any time. */
-  #target(): Promise<string> {
-    return behindLinks(this.#disk, this.#file);
+  #resolveTarget(): Promise<string> {
+    return resolveSymlinks(this.#disk, this.#file);
   }
 
   async #removeLeftovers(): Promise<void> {
-    const target = await this.#target().catch(() => this.#file);
-    for (const path of [stagedBeside(target), this.#stagedAway, temporaryOf(this.#journal)]) {
+    const target = await this.#resolveTarget().catch(() => this.#file);
+    for (const path of [
+      stagingPath(target),
+      this.#fallbackStagingPath,
+      temporaryPath(this.#journal),
+    ]) {
       // Ignore errors: a read-only directory contains no leftovers.
       await this.#disk.rm(path, { force: true }).catch(() => {});
     }
   }
 
-  async #put(staged: Staged, target: string, before: Buffer | undefined): Promise<void> {
+  async #install(staged: StagedFile, target: string, before: Buffer | undefined): Promise<void> {
     if (!staged.inPlace || before === undefined) {
       try {
         await this.#disk.rename(staged.path, target);
-        this.#written = staged.bytes;
-        await syncFolder(this.#disk, dirname(target));
+        this.#lastWritten = staged.bytes;
+        await syncDirectory(this.#disk, dirname(target));
         return;
       } catch (error) {
         if (!requiresInPlaceWrite(errnoCode(error)) || before === undefined) throw error;
       }
     }
-    await replaceOwn(this.#disk, this.#journal, staged.bytes);
-    await this.#rewrite(target, staged.bytes, before);
-    this.#written = staged.bytes;
-    await this.#endRewrite();
+    await writePrivateFile(this.#disk, this.#journal, staged.bytes);
+    await this.#rewriteInPlace(target, staged.bytes, before);
+    this.#lastWritten = staged.bytes;
+    await this.#clearJournal();
     await this.#removeLeftovers();
   }
 
@@ -259,48 +269,51 @@ export class ConfigStore {
    * Overwrites the file in place. On failure, either `before` is restored or the journal remains
    * for a later replay.
    */
-  async #rewrite(target: string, bytes: Buffer, before: Buffer): Promise<void> {
+  async #rewriteInPlace(target: string, bytes: Buffer, before: Buffer): Promise<void> {
     const file = await this.#disk.open(target, "r+").catch(async (error) => {
-      await this.#endRewrite();
+      await this.#clearJournal();
       throw error;
     });
     try {
       await overwrite(file, bytes, before.length);
     } catch (error) {
-      await overwrite(file, before, before.length).catch((again) => {
-        throw diskError(`${this.#file} is half written and completed at the next try`, again);
+      await overwrite(file, before, before.length).catch((restoreError) => {
+        throw toDiskError(
+          `${this.#file} is half written and completed at the next try`,
+          restoreError,
+        );
       });
-      await this.#endRewrite();
+      await this.#clearJournal();
       throw error;
     } finally {
       await file.close();
     }
   }
 
-  async #endRewrite(): Promise<void> {
+  async #clearJournal(): Promise<void> {
     await this.#disk.rm(this.#journal, { force: true });
-    await syncFolder(this.#disk, this.#folder);
+    await syncDirectory(this.#disk, this.#directory);
   }
 
   /** Finishes an in-place write that a crash or an I/O error interrupted. */
-  async #completeRewrite(): Promise<void> {
+  async #replayJournal(): Promise<void> {
     const intended = await readBytes(this.#disk, this.#journal);
     if (intended === undefined) return;
-    const target = await this.#target();
+    const target = await this.#resolveTarget();
     const found = await readBytes(this.#disk, target);
     const before = await this.#ring.newest();
-    if (found !== undefined && !found.equals(intended) && !same(found, before)) {
-      const torn = join(this.#folder, "torn");
-      await replaceOwn(this.#disk, torn, found);
+    if (found !== undefined && !found.equals(intended) && !buffersEqual(found, before)) {
+      const torn = join(this.#directory, "torn");
+      await writePrivateFile(this.#disk, torn, found);
       const file = await this.#disk.open(target, "r+");
       await overwrite(file, intended, found.length).finally(() => file.close());
       this.recovered = `${this.#file} was half written; it was completed, and what was found is kept in ${torn}`;
     }
-    await this.#endRewrite();
+    await this.#clearJournal();
   }
 }
 
-function stagedBeside(target: string): string {
+function stagingPath(target: string): string {
   return join(dirname(target), `.${basename(target)}.gossipd-staged`);
 }
 
@@ -308,12 +321,13 @@ function stagedBeside(target: string): string {
  * Error codes for a directory in which we cannot create files. The existing file may still be
  * writable.
  */
-const folderIsNotOurs: ReadonlySet<string> = new Set(["EACCES", "EPERM", "EROFS"]);
+const unwritableDirectoryCodes: ReadonlySet<string> = new Set(["EACCES", "EPERM", "EROFS"]);
 
 async function overwrite(file: FileHandle, content: Buffer, oldLength: number): Promise<void> {
   for (const { bytes, position } of planInPlaceWrites(content, oldLength)) {
-    for (let done = 0; done < bytes.length; ) {
-      done += (await file.write(bytes, done, bytes.length - done, position + done)).bytesWritten;
+    for (let offset = 0; offset < bytes.length; ) {
+      offset += (await file.write(bytes, offset, bytes.length - offset, position + offset))
+        .bytesWritten;
     }
     await file.sync();
   }
@@ -321,6 +335,6 @@ async function overwrite(file: FileHandle, content: Buffer, oldLength: number): 
   await file.sync();
 }
 
-function same(one: Buffer | undefined, other: Buffer | undefined): boolean {
-  return one === undefined || other === undefined ? one === other : one.equals(other);
+function buffersEqual(a: Buffer | undefined, b: Buffer | undefined): boolean {
+  return a === undefined || b === undefined ? a === b : a.equals(b);
 }

@@ -20,9 +20,9 @@ const maxFileBytes = 16 * 1024 * 1024;
  * Returns a `catch` handler that maps the system error `code` to undefined and rethrows all other
  * errors.
  */
-export function ignoreCode(code: string): (thrown: unknown) => undefined {
-  return (thrown) => {
-    if (errnoCode(thrown) !== code) throw thrown;
+export function ignoreCode(code: string): (error: unknown) => undefined {
+  return (error) => {
+    if (errnoCode(error) !== code) throw error;
   };
 }
 
@@ -31,10 +31,10 @@ export const ignoreMissing = ignoreCode("ENOENT");
 /**
  * Wraps a system error in an OperatorError, such as `cannot write FILE: no space left on device`.
  */
-export function diskError(what: string, thrown: unknown, more = ""): OperatorError {
-  if (thrown instanceof OperatorError) return thrown;
-  if (errnoCode(thrown) === undefined) throw thrown;
-  return new OperatorError(`${what}: ${formatSystemError(thrown)}${more}`, { cause: thrown });
+export function toDiskError(prefix: string, error: unknown, suffix = ""): OperatorError {
+  if (error instanceof OperatorError) return error;
+  if (errnoCode(error) === undefined) throw error;
+  return new OperatorError(`${prefix}: ${formatSystemError(error)}${suffix}`, { cause: error });
 }
 
 /**
@@ -52,20 +52,20 @@ export async function readBytes(disk: Disk, path: string): Promise<Buffer | unde
 }
 
 /** Upper bound on the granularity of file timestamps, in milliseconds. */
-const stepOfTimes = 100;
+const timestampGranularity = 100;
 
 /**
  * Returns a stamp that changes whenever the file does. Returns undefined if the file changed so
  * recently that another change could get the same timestamp.
  */
-export function stampOf(stats: Stats | undefined): string | undefined {
-  if (stats === undefined || Date.now() - stats.ctimeMs < stepOfTimes) return undefined;
+export function changeStamp(stats: Stats | undefined): string | undefined {
+  if (stats === undefined || Date.now() - stats.ctimeMs < timestampGranularity) return undefined;
   const { dev, ino, size, ctimeMs } = stats;
   return `${dev} ${ino} ${size} ${ctimeMs}`;
 }
 
 /** Resolves a symlink, even a dangling one, so that writes replace the target and not the link. */
-export async function behindLinks(disk: Disk, path: string): Promise<string> {
+export async function resolveSymlinks(disk: Disk, path: string): Promise<string> {
   const real = await disk.realpath(path).catch(ignoreMissing);
   if (real !== undefined) return real;
   const link = await disk.readlink(path).catch(() => undefined);
@@ -76,7 +76,7 @@ export async function behindLinks(disk: Disk, path: string): Promise<string> {
  * Creates and fsyncs a file, removing any existing file first. Returns false if its ownership could
  * not be changed to `owner`.
  */
-export async function writeNew(
+export async function writeNewFile(
   disk: Disk,
   path: string,
   bytes: Uint8Array,
@@ -87,10 +87,10 @@ export async function writeNew(
   const file = await disk.open(path, "wx", 0o600);
   try {
     await file.writeFile(bytes);
-    const own = await file.stat();
-    const { uid, gid } = owner ?? own;
-    const handOver = () => file.chown(uid, gid).then(() => true, ignoreCode("EPERM"));
-    const owned = (uid === own.uid && gid === own.gid) || (await handOver());
+    const created = await file.stat();
+    const { uid, gid } = owner ?? created;
+    const changeOwner = () => file.chown(uid, gid).then(() => true, ignoreCode("EPERM"));
+    const owned = (uid === created.uid && gid === created.gid) || (await changeOwner());
     await file.chmod(mode);
     await file.sync();
     return owned === true;
@@ -103,23 +103,23 @@ export async function writeNew(
  * Atomically replaces a private file (mode 0600). A crash leaves either the old or the new
  * contents.
  */
-export async function replaceOwn(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
-  const temporary = temporaryOf(path);
+export async function writePrivateFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
+  const temporary = temporaryPath(path);
   try {
-    await writeNew(disk, temporary, bytes, 0o600, undefined);
+    await writeNewFile(disk, temporary, bytes, 0o600, undefined);
     await disk.rename(temporary, path);
   } catch (error) {
     await disk.rm(temporary, { force: true }).catch(() => {});
     throw error;
   }
-  await syncFolder(disk, dirname(path));
+  await syncDirectory(disk, dirname(path));
 }
 
 /**
  * Returns the temporary path that {@link writePrivateFile} uses. A file left there by a crash can
  * be deleted.
  */
-export function temporaryOf(path: string): string {
+export function temporaryPath(path: string): string {
   return resolve(dirname(path), `.${basename(path)}.tmp`);
 }
 
@@ -127,48 +127,48 @@ export function temporaryOf(path: string): string {
  * Fsyncs a directory so that a rename survives a crash. This is best effort, because some systems
  * cannot open or sync directories.
  */
-export async function syncFolder(disk: Disk, path: string): Promise<void> {
+export async function syncDirectory(disk: Disk, path: string): Promise<void> {
   try {
-    const folder = await disk.open(path, "r");
-    await folder.sync().finally(() => folder.close());
+    const handle = await disk.open(path, "r");
+    await handle.sync().finally(() => handle.close());
   } catch (error) {
     if (errnoCode(error) === undefined) throw error;
   }
 }
 
 /** The contents and modification time of a file at the time it was read. */
-export interface SeenText {
+export interface FileSnapshot {
   readonly text: string;
   /** Wall-clock time at which the file was last modified or moved into place. */
   readonly modified: number;
 }
 
 /** A frequently polled file that is re-read only when it has changed. */
-export class KnownText {
+export class CachedFile {
   readonly path: string;
   #stamp: string | undefined;
-  #seen: SeenText | undefined;
+  #snapshot: FileSnapshot | undefined;
 
   constructor(path: string) {
     this.path = path;
   }
 
   /** Returns undefined if the file does not exist. Throws OperatorError if it is unreadable. */
-  async read(): Promise<SeenText | undefined> {
+  async read(): Promise<FileSnapshot | undefined> {
     try {
       const stats = await realDisk.stat(this.path);
-      const stamp = stampOf(stats);
-      if (stamp !== undefined && stamp === this.#stamp) return this.#seen;
+      const stamp = changeStamp(stats);
+      if (stamp !== undefined && stamp === this.#stamp) return this.#snapshot;
       const bytes = await readBytes(realDisk, this.path);
       this.#stamp = stamp;
       // A copy can preserve the source's mtime, but not its ctime.
       const modified = Math.max(stats.mtimeMs, stats.ctimeMs);
-      this.#seen = bytes && { text: decodeLossless(bytes).text, modified };
-      return this.#seen;
+      this.#snapshot = bytes && { text: decodeLossless(bytes).text, modified };
+      return this.#snapshot;
     } catch (error) {
       this.#stamp = undefined;
       if (errnoCode(error) === "ENOENT") return undefined;
-      throw diskError(`cannot read ${this.path}`, error);
+      throw toDiskError(`cannot read ${this.path}`, error);
     }
   }
 }

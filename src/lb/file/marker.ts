@@ -1,7 +1,7 @@
 import { OperatorError } from "../../base/errors.js";
 
 /** The lines between a begin and an end marker, which gossipd manages. */
-export interface MarkedBlock {
+export interface ManagedBlock {
   /** Name of the pool, or of another managed block such as `generation`. */
   readonly name: string;
   /** 1-based line number of the begin marker. */
@@ -20,7 +20,7 @@ export interface MarkerOptions {
 }
 
 /** Returns the begin and end marker lines for a block. */
-export function markersOf(name: string): readonly [begin: string, end: string] {
+export function formatMarkers(name: string): readonly [begin: string, end: string] {
   return [`# gossipd begin ${name}`, `# gossipd end ${name}`];
 }
 
@@ -33,8 +33,8 @@ export function findBlocks(
   text: string,
   pools: readonly string[],
   options: MarkerOptions = {},
-): readonly MarkedBlock[] {
-  return locate(text, pools, options).map(({ name, begin, end }) => {
+): readonly ManagedBlock[] {
+  return locateBlocks(text, pools, options).map(({ name, begin, end }) => {
     const lines = text.slice(begin.next, end.start).split(/\r?\n/).slice(0, -1);
     return { name, line: begin.line, indent: begin.indent, lines };
   });
@@ -53,34 +53,36 @@ export function replaceBlocks(
   const optional = options.optional ?? [];
   const pools = [...blocks.keys()].filter((name) => !optional.includes(name));
   const parts: string[] = [];
-  let kept = 0;
-  for (const { name, begin, end } of locate(text, pools, options)) {
+  let offset = 0;
+  for (const { name, begin, end } of locateBlocks(text, pools, options)) {
     const content = blocks.get(name);
     if (content === undefined) continue;
     const lineEnd = text[begin.next - 2] === "\r" ? "\r\n" : "\n";
-    parts.push(text.slice(kept, begin.next));
+    parts.push(text.slice(offset, begin.next));
     for (const line of content) {
-      refuseMarker(name, line);
+      validateBlockLine(name, line);
       parts.push(line === "" ? lineEnd : `${begin.indent}${line}${lineEnd}`);
     }
-    kept = end.start;
+    offset = end.start;
   }
-  return [...parts, text.slice(kept)].join("");
+  return [...parts, text.slice(offset)].join("");
 }
 
 /**
  * Returns `text` with the blocks of `pools` copied from `source`. Throws in the same cases as
  * {@link findBlocks}.
  */
-export function withBlocksOf(
+export function copyBlocks(
   text: string,
-  other: string,
+  source: string,
   pools: readonly string[],
   options: MarkerOptions = {},
 ): string {
-  const blocks = findBlocks(other, pools, options).map(({ name, indent, lines }) => {
-    const bare = lines.map((line) => (line.startsWith(indent) ? line.slice(indent.length) : line));
-    return [name, bare] as const;
+  const blocks = findBlocks(source, pools, options).map(({ name, indent, lines }) => {
+    const dedented = lines.map((line) =>
+      line.startsWith(indent) ? line.slice(indent.length) : line,
+    );
+    return [name, dedented] as const;
   });
   return replaceBlocks(text, new Map(blocks), options);
 }
@@ -98,7 +100,7 @@ interface Marker {
   readonly next: number;
 }
 
-interface Located {
+interface MarkerPair {
   readonly name: string;
   readonly begin: Marker;
   readonly end: Marker;
@@ -110,8 +112,8 @@ const markerLine = /^([ \t]*)# gossipd (begin|end)(?:[ \t]+(\S+))?[ \t]*$/;
  * Yields the markers in `text`. Only candidate lines are parsed, because a file can be megabytes
  * long.
  */
-function* markersIn(text: string): Generator<Marker> {
-  let number = 1;
+function* scanMarkers(text: string): Generator<Marker> {
+  let lineNumber = 1;
   let counted = 0;
   for (let next = 0; ; ) {
     const at = text.indexOf("# gossipd ", next);
@@ -122,24 +124,24 @@ function* markersIn(text: string): Generator<Marker> {
     const found = markerLine.exec(text.slice(start, next).replace(/\r?\n$/, ""));
     if (found === null) continue;
     const [, indent = "", kind, name = ""] = found;
-    for (; counted < start; number += 1) counted = text.indexOf("\n", counted) + 1;
-    yield { isBegin: kind === "begin", name, indent, line: number, start, next };
+    for (; counted < start; lineNumber += 1) counted = text.indexOf("\n", counted) + 1;
+    yield { isBegin: kind === "begin", name, indent, line: lineNumber, start, next };
   }
 }
 
 /** Pairs the begin and end markers in `text` and returns the pairs by name. */
-function pairsIn(text: string, file: string): ReadonlyMap<string, Located> {
-  const found = new Map<string, Located>();
+function pairMarkers(text: string, file: string): ReadonlyMap<string, MarkerPair> {
+  const found = new Map<string, MarkerPair>();
   let open: Marker | undefined;
-  for (const marker of markersIn(text)) {
+  for (const marker of scanMarkers(text)) {
     const { name, line } = marker;
-    const fault = whyMisplaced(marker, open, found.get(name));
-    if (fault !== undefined) throw new OperatorError(`${file}, line ${line}: ${fault}`);
+    const problem = checkMarkerPosition(marker, open, found.get(name));
+    if (problem !== undefined) throw new OperatorError(`${file}, line ${line}: ${problem}`);
     if (open !== undefined) found.set(name, { name, begin: open, end: marker });
     open = marker.isBegin ? marker : undefined;
   }
   if (open === undefined) return found;
-  const [begin, end] = quotedMarkers(open.name);
+  const [begin, end] = quoteMarkers(open.name);
   throw new OperatorError(`${file}, line ${open.line}: ${begin} without ${end} after it`);
 }
 
@@ -147,62 +149,66 @@ function pairsIn(text: string, file: string): ReadonlyMap<string, Located> {
  * Returns an error message if the marker is misplaced. `open` is the begin marker of the enclosing
  * block, and `earlier` is a previous block with the same name.
  */
-function whyMisplaced(
+function checkMarkerPosition(
   { isBegin, name }: Marker,
   open?: Marker,
-  earlier?: Located,
+  earlier?: MarkerPair,
 ): string | undefined {
-  const [begin, end] = quotedMarkers(name);
+  const [begin, end] = quoteMarkers(name);
   if (open === undefined) {
     if (!isBegin) return `${end} without ${begin} before it`;
     if (earlier === undefined) return undefined;
     return `a second ${begin}, the first is on line ${earlier.begin.line}: remove one of the blocks`;
   }
-  const [itsBegin, itsEnd] = quotedMarkers(open.name);
+  const [openBegin, openEnd] = quoteMarkers(open.name);
   const block = `the block that began on line ${open.line}`;
-  if (isBegin) return `${begin} stands inside ${block}: ${itsEnd} must come before it`;
-  return open.name === name ? undefined : `${end} does not end ${block} with ${itsBegin}`;
+  if (isBegin) return `${begin} stands inside ${block}: ${openEnd} must come before it`;
+  return open.name === name ? undefined : `${end} does not end ${block} with ${openBegin}`;
 }
 
-function quotedMarkers(name: string): readonly [begin: string, end: string] {
-  const [begin, end] = markersOf(name);
+function quoteMarkers(name: string): readonly [begin: string, end: string] {
+  const [begin, end] = formatMarkers(name);
   return [`"${begin.trim()}"`, `"${end.trim()}"`];
 }
 
 /** Returns the marker pairs of the requested blocks, in file order. */
-function locate(text: string, pools: readonly string[], options: MarkerOptions): Located[] {
+function locateBlocks(
+  text: string,
+  pools: readonly string[],
+  options: MarkerOptions,
+): MarkerPair[] {
   const { file = "the file", optional = [] } = options;
-  const found = pairsIn(text, file);
-  const picked: Located[] = [];
+  const found = pairMarkers(text, file);
+  const picked: MarkerPair[] = [];
   const missing: string[] = [];
   for (const name of pools) {
     const named = found.get(name);
-    const plain = pools.length === 1 ? found.get("") : undefined;
-    if (named !== undefined && plain !== undefined) {
+    const unnamed = pools.length === 1 ? found.get("") : undefined;
+    if (named !== undefined && unnamed !== undefined) {
       throw new OperatorError(
-        `${file} has two blocks for the pool ${name}, on the lines ${named.begin.line} and ${plain.begin.line}, one of them without its name: remove one`,
+        `${file} has two blocks for the pool ${name}, on the lines ${named.begin.line} and ${unnamed.begin.line}, one of them without its name: remove one`,
       );
     }
-    const block = named ?? plain;
+    const block = named ?? unnamed;
     if (block === undefined) missing.push(name);
     else picked.push({ ...block, name });
   }
   if (missing.length > 0) {
-    const pairs = missing.map((name) => quotedMarkers(name).join(" and "));
+    const pairs = missing.map((name) => quoteMarkers(name).join(" and "));
     throw new OperatorError(
       `${file} has no place for the servers of ${missing.join(", ")}: add the lines ${pairs.join(", then ")} where they belong`,
     );
   }
-  const parts = optional.filter((name) => !pools.includes(name));
-  picked.push(...parts.flatMap((name) => found.get(name) ?? []));
-  return picked.sort((one, other) => one.begin.start - other.begin.start);
+  const optionalNames = optional.filter((name) => !pools.includes(name));
+  picked.push(...optionalNames.flatMap((name) => found.get(name) ?? []));
+  return picked.sort((a, b) => a.begin.start - b.begin.start);
 }
 
 /**
  * Rejects generated lines that contain a newline or a marker. They would shift the block
  * boundaries, so the next update would overwrite unmanaged lines.
  */
-function refuseMarker(name: string, line: string): void {
+function validateBlockLine(name: string, line: string): void {
   if (!/[\r\n]/.test(line) && !markerLine.test(line)) return;
   throw new OperatorError(
     `the lines for ${name} must each be one line and no marker: ${JSON.stringify(line.slice(0, 100))}`,

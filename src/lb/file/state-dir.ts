@@ -5,10 +5,17 @@ import { isNonNegativeInteger, isObject, parseObject } from "../../base/json-obj
 import type { Log } from "../../base/log.js";
 import { formatSystemError } from "../../base/system-texts.js";
 import { readProcessStartId } from "../../system/processes.js";
-import type { Notes } from "../proxy.js";
-import { processRuns } from "../report/read-status.js";
+import type { StateStore } from "../proxy.js";
+import { isPidRunning } from "../report/read-status.js";
 import { shortHash } from "../text-hash.js";
-import { diskError, ignoreCode, ignoreMissing, readBytes, realDisk, replaceOwn } from "./disk.js";
+import {
+  ignoreCode,
+  ignoreMissing,
+  readBytes,
+  realDisk,
+  toDiskError,
+  writePrivateFile,
+} from "./disk.js";
 
 /** Format version of the state files. Files in any other format are discarded and rebuilt. */
 const format = 1;
@@ -23,7 +30,7 @@ export class StateDir {
   readonly #unlock: (() => Promise<void>) | undefined;
   readonly #log: Log;
   /** Pending writes, at most one per state store. */
-  readonly #writing = new Map<Notes, Promise<void>>();
+  readonly #writing = new Map<StateStore, Promise<void>>();
 
   private constructor(path: string, log: Log, unlock?: () => Promise<void>) {
     this.path = path;
@@ -38,15 +45,15 @@ export class StateDir {
   static async open(path: string, log: Log): Promise<StateDir> {
     try {
       await mkdir(path, { recursive: true, mode: 0o700 });
-      return new StateDir(path, log, await lockFolder(path));
+      return new StateDir(path, log, await lockDirectory(path));
     } catch (error) {
-      const what = `cannot use the folder ${path} (state_dir)`;
-      throw diskError(what, error, "; name another one in the configuration");
+      const prefix = `cannot use the folder ${path} (state_dir)`;
+      throw toDiskError(prefix, error, "; name another one in the configuration");
     }
   }
 
   /** Opens the directory without locking it. Nothing is written to disk. */
-  static look(path: string, log: Log): StateDir {
+  static openReadOnly(path: string, log: Log): StateDir {
     return new StateDir(path, log);
   }
 
@@ -55,29 +62,33 @@ export class StateDir {
    * the same name but a different file gets separate state, because the old state does not apply to
    * the new file.
    */
-  async balancer(name: string, file: string): Promise<{ notes: Notes; folder: string }> {
+  async openBalancerState(
+    name: string,
+    file: string,
+  ): Promise<{ stateStore: StateStore; directory: string }> {
     // Balancer names come from the configuration, never from the network.
-    const kept = async (key: string) => ({
-      notes: await this.notes(`notes-${encodeURIComponent(key)}`),
-      folder: join(this.path, `file-${encodeURIComponent(key)}`),
+    const openState = async (key: string) => ({
+      stateStore: await this.openStore(`notes-${encodeURIComponent(key)}`),
+      directory: join(this.path, `file-${encodeURIComponent(key)}`),
     });
-    const first = await kept(name);
-    const known = first.notes.read("file");
+    const first = await openState(name);
+    const storedFile = first.stateStore.read("file");
     // This key cannot collide with a balancer name, because names cannot contain spaces.
-    if (known !== undefined && known !== file) return kept(`${name} ${shortHash(file)}`);
-    first.notes.write("file", file);
+    if (storedFile !== undefined && storedFile !== file)
+      return openState(`${name} ${shortHash(file)}`);
+    first.stateStore.write("file", file);
     return first;
   }
 
   /**
    * Loads a value saved by an earlier run. Returns undefined if the file is missing or unreadable.
    */
-  async #recall(path: string): Promise<unknown> {
+  async #load(path: string): Promise<unknown> {
     try {
       const bytes = await readBytes(realDisk, path);
       if (bytes === undefined) return undefined;
-      const kept: unknown = JSON.parse(bytes.toString("utf8"));
-      if (isObject(kept) && kept.format === format) return kept.value;
+      const stored: unknown = JSON.parse(bytes.toString("utf8"));
+      if (isObject(stored) && stored.format === format) return stored.value;
       this.#log.warn({ path }, "kept in another form, made anew");
     } catch (error) {
       this.#log.warn({ path, error: errorMessage(error) }, "cannot be read, made anew");
@@ -86,10 +97,10 @@ export class StateDir {
   }
 
   /** Saves a JSON value for the next run. Failures are only logged. */
-  async #remember(path: string, value: unknown): Promise<void> {
+  async #save(path: string, value: unknown): Promise<void> {
     const bytes = Buffer.from(`${JSON.stringify({ format, value })}\n`);
-    await replaceOwn(realDisk, path, bytes).catch((thrown: unknown) => {
-      const error = `cannot write ${path}: ${formatSystemError(thrown)}`;
+    await writePrivateFile(realDisk, path, bytes).catch((cause: unknown) => {
+      const error = `cannot write ${path}: ${formatSystemError(cause)}`;
       this.#log.warn({ error }, "notes are not kept");
     });
   }
@@ -98,28 +109,30 @@ export class StateDir {
    * Opens a write-behind state store. One write is in flight at a time, and changes made during it
    * are coalesced into the next write.
    */
-  async notes(name: string): Promise<Notes> {
+  async openStore(name: string): Promise<StateStore> {
     const path = join(this.path, `${name}.json`);
-    const kept = await this.#recall(path);
-    const values = new Map(typeof kept === "object" && kept !== null ? Object.entries(kept) : []);
-    let hasNews = false;
-    const writeNews = async (): Promise<void> => {
-      while (hasNews) {
-        hasNews = false;
-        await this.#remember(path, Object.fromEntries(values));
+    const stored = await this.#load(path);
+    const values = new Map(
+      typeof stored === "object" && stored !== null ? Object.entries(stored) : [],
+    );
+    let isDirty = false;
+    const flush = async (): Promise<void> => {
+      while (isDirty) {
+        isDirty = false;
+        await this.#save(path, Object.fromEntries(values));
       }
-      this.#writing.delete(notes);
+      this.#writing.delete(store);
     };
-    const notes: Notes = {
+    const store: StateStore = {
       read: (key) => values.get(key),
       write: (key, value) => {
         if (JSON.stringify(values.get(key)) === JSON.stringify(value)) return;
         values.set(key, value);
-        hasNews = true;
-        if (this.#unlock && !this.#writing.has(notes)) this.#writing.set(notes, writeNews());
+        isDirty = true;
+        if (this.#unlock && !this.#writing.has(store)) this.#writing.set(store, flush());
       },
     };
-    return notes;
+    return store;
   }
 
   /** Flushes pending writes and releases the lock. */
@@ -133,10 +146,10 @@ export class StateDir {
 export class StateInUseError extends OperatorError {}
 
 /** Maximum number of lock attempts. Each concurrent contender can make one attempt fail. */
-const maxTries = 100;
+const maxLockAttempts = 100;
 
 /** Gives each lock in this process a unique temporary file name. */
-let drafts = 0;
+let lockCounter = 0;
 
 /**
  * Locks a directory for this process. A stale lock is taken over, even if its PID has been reused.
@@ -148,54 +161,55 @@ let drafts = 0;
  * Returns a function that releases the lock. Throws {@link StateInUseError} if a running process
  * holds it.
  */
-async function lockFolder(folder: string): Promise<() => Promise<void>> {
-  drafts += 1;
+async function lockDirectory(directory: string): Promise<() => Promise<void>> {
+  lockCounter += 1;
   // Write the contents first and hard-link the file into place, because an empty lock file would
   // look released.
-  const draft = join(folder, `.lock-${process.pid}-${drafts}`);
+  const tempPath = join(directory, `.lock-${process.pid}-${lockCounter}`);
   const started = (await readProcessStartId(process.pid)) ?? "";
-  await writeFile(draft, JSON.stringify({ pid: process.pid, started }), { mode: 0o600 });
+  await writeFile(tempPath, JSON.stringify({ pid: process.pid, started }), { mode: 0o600 });
   try {
-    for (let tries = 0; tries < maxTries; tries += 1) {
-      const number = await freeNumber(folder);
-      const path = join(folder, `lock-${number}`);
-      const isLinked = await link(draft, path).then(() => true, ignoreCode("EEXIST"));
+    for (let attempt = 0; attempt < maxLockAttempts; attempt += 1) {
+      const number = await nextLockNumber(directory);
+      const path = join(directory, `lock-${number}`);
+      const isLinked = await link(tempPath, path).then(() => true, ignoreCode("EEXIST"));
       if (!isLinked) continue;
-      const others = await numbersIn(folder);
-      if (Math.max(...others) > number) {
+      const lockNumbers = await listLockNumbers(directory);
+      if (Math.max(...lockNumbers) > number) {
         await rm(path, { force: true });
         continue;
       }
-      for (const other of others.filter((one) => one < number)) {
-        await rm(join(folder, `lock-${other}`), { force: true });
+      for (const older of lockNumbers.filter((candidate) => candidate < number)) {
+        await rm(join(directory, `lock-${older}`), { force: true });
       }
       return async () => {
         // Keep the file, so that its number is never reused.
-        await writeFile(draft, "{}", { mode: 0o600 });
-        await rename(draft, path);
+        await writeFile(tempPath, "{}", { mode: 0o600 });
+        await rename(tempPath, path);
       };
     }
   } finally {
-    await rm(draft, { force: true });
+    await rm(tempPath, { force: true });
   }
-  throw new OperatorError(`cannot take ${folder}: others take it all the time`);
+  throw new OperatorError(`cannot take ${directory}: others take it all the time`);
 }
 
 /**
  * Returns the next lock number. Throws StateInUseError if the owner of the newest lock is still
  * running.
  */
-async function freeNumber(folder: string): Promise<number> {
-  const newest = Math.max(0, ...(await numbersIn(folder)));
-  const text = await readFile(join(folder, `lock-${newest}`), "utf8").catch(ignoreMissing);
+async function nextLockNumber(directory: string): Promise<number> {
+  const newest = Math.max(0, ...(await listLockNumbers(directory)));
+  const text = await readFile(join(directory, `lock-${newest}`), "utf8").catch(ignoreMissing);
   const { pid, started } = parseObject(text ?? "") ?? {};
-  if (!isNonNegativeInteger(pid) || pid === 0 || !(await runs(pid, started))) return newest + 1;
-  const fault = `${folder} is in use by process ${pid}: give each process a state_dir of its own`;
-  throw new StateInUseError(fault);
+  if (!isNonNegativeInteger(pid) || pid === 0 || !(await isOwnerRunning(pid, started)))
+    return newest + 1;
+  const message = `${directory} is in use by process ${pid}: give each process a state_dir of its own`;
+  throw new StateInUseError(message);
 }
 
-async function numbersIn(folder: string): Promise<number[]> {
-  const names = await readdir(folder);
+async function listLockNumbers(directory: string): Promise<number[]> {
+  const names = await readdir(directory);
   return names.filter((name) => /^lock-\d{1,15}$/.test(name)).map((name) => Number(name.slice(5)));
 }
 
@@ -203,8 +217,8 @@ async function numbersIn(folder: string): Promise<number[]> {
  * Returns true if the lock owner is still running. `started` guards against PID reuse, and is empty
  * on systems that do not report start times.
  */
-async function runs(pid: number, started: unknown): Promise<boolean> {
+async function isOwnerRunning(pid: number, started: unknown): Promise<boolean> {
   const start = await readProcessStartId(pid);
   if (start !== undefined) return start === started;
-  return started === "" && processRuns(pid);
+  return started === "" && isPidRunning(pid);
 }

@@ -8,15 +8,21 @@ import { isObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/late-module.js";
 import { formatTruncatedList } from "../../base/phrases.js";
 import { decodeLossless } from "../../files/file-text.js";
-import type { Desired, Pool, Server } from "../model.js";
-import { nothing, oneLine, readIp, readPort, templateTags } from "../values.js";
-import { diskError } from "./disk.js";
-import { markersOf } from "./marker.js";
+import type { DesiredState, Pool, Server } from "../model.js";
+import {
+  filterTemplateTags,
+  missingValuePattern,
+  oneLine,
+  validateIp,
+  validatePort,
+} from "../values.js";
+import { toDiskError } from "./disk.js";
+import { formatMarkers } from "./marker.js";
 
-export interface TemplateQuestion {
+export interface RenderRequest {
   /** Path of the template file. */
   readonly template: string;
-  readonly desired: Desired;
+  readonly desired: DesiredState;
   /** The driver's server lines for each pool, which `{% servers "web" %}` outputs. */
   readonly lines: ReadonlyMap<string, readonly string[]>;
   /** A hash that changes whenever a server line changes. */
@@ -53,26 +59,26 @@ const maxTags = 10_000;
  *
  * Throws OperatorError with the line number in the template.
  */
-export async function renderTemplate(question: TemplateQuestion): Promise<string> {
-  const { template } = question;
+export async function renderTemplate(request: RenderRequest): Promise<string> {
+  const { template } = request;
   const text = readTemplate(template);
   const files = new Map([[text, template]]);
-  const engine = await makeEngine(question, files);
+  const engine = await createEngine(request, files);
   let output: unknown;
   try {
     // The asynchronous renderer is six times slower, and partials are small local files.
-    output = engine.renderSync(engine.parse(text, template), modelOf(question));
+    output = engine.renderSync(engine.parse(text, template), createTemplateContext(request));
   } catch (error) {
-    const fault = faultIn(template, files, error).replace(
+    const problem = formatTemplateError(template, files, error).replace(
       "Maximum call stack size exceeded",
       "it is nested too deeply, or in itself",
     );
-    throw new OperatorError(`${fault}${lackOf(question.desired, liquidMessage(error))}`, {
+    throw new OperatorError(`${problem}${missingTagHint(request.desired, liquidMessage(error))}`, {
       cause: error,
     });
   }
   const rendered = String(output);
-  refuseOutput(rendered, template);
+  validateOutput(rendered, template);
   return rendered;
 }
 
@@ -89,7 +95,7 @@ function readTemplate(path: string): string {
     if ((text.match(/\{[{%]/g)?.length ?? 0) <= maxTags) return text;
     throw new OperatorError(`the template ${path} has more than ${maxTags} tags and outputs`);
   } catch (error) {
-    throw diskError(`cannot read the template ${path}`, error);
+    throw toDiskError(`cannot read the template ${path}`, error);
   }
 }
 
@@ -97,12 +103,12 @@ function readTemplate(path: string): string {
  * Creates the Liquid engine. It records each partial that it reads in `files`, which maps contents
  * to path.
  */
-async function makeEngine({ template, lines }: TemplateQuestion, files: Map<string, string>) {
+async function createEngine({ template, lines }: RenderRequest, files: Map<string, string>) {
   const { Liquid, Value } = await lazyImport(() => import("liquidjs"));
-  const folder = dirname(resolve(template));
+  const directory = dirname(resolve(template));
   const engine = new Liquid({
-    root: [folder],
-    fs: templatesOf(folder, files),
+    root: [directory],
+    fs: createTemplateFs(directory, files),
     strictVariables: true,
     strictFilters: true,
     lenientIf: true,
@@ -116,7 +122,7 @@ async function makeEngine({ template, lines }: TemplateQuestion, files: Map<stri
     if (/^date|sample/.test(filter)) delete engine.filters[filter];
   }
   engine.registerFilter("bracket", (ip: unknown) => {
-    const address = printableWord("bracket", ip);
+    const address = requirePrintable("bracket", ip);
     return address.includes(":") ? `[${address}]` : address;
   });
   engine.registerFilter("host_port", (server: unknown) => {
@@ -124,8 +130,8 @@ async function makeEngine({ template, lines }: TemplateQuestion, files: Map<stri
     if (typeof addr === "string" && typeof port === "number") return formatHostPort(addr, port);
     throw new Error("host_port stands behind a server: {{ s | host_port }}");
   });
-  engine.registerFilter("quote", (word: unknown) => {
-    return `"${printableWord("quote", word).replace(/[\\"]/g, "\\$&")}"`;
+  engine.registerFilter("quote", (value: unknown) => {
+    return `"${requirePrintable("quote", value).replace(/[\\"]/g, "\\$&")}"`;
   });
   const names = new WeakMap<object, InstanceType<typeof Value>>();
   engine.registerTag("servers", {
@@ -134,14 +140,14 @@ async function makeEngine({ template, lines }: TemplateQuestion, files: Map<stri
     },
     *render(context) {
       const name: unknown = yield names.get(this)?.value(context);
-      const own = lines.get(String(name));
-      if (own === undefined) {
+      const poolLines = lines.get(String(name));
+      if (poolLines === undefined) {
         throw new Error(
           `there is no pool ${oneLine(String(name), 40)}: ${[...lines.keys()].join(", ")}`,
         );
       }
-      const [begin, end] = markersOf(String(name));
-      return [begin, ...own, end].join(`\n${indentBefore(this.token)}`);
+      const [begin, end] = formatMarkers(String(name));
+      return [begin, ...poolLines, end].join(`\n${indentBefore(this.token)}`);
     },
   });
   return engine;
@@ -156,7 +162,7 @@ function indentBefore(token: TagToken): string {
   return /(?:^|\n)([ \t]*)$/.exec(before)?.[1] ?? "";
 }
 
-function printableWord(filter: string, value: unknown): string {
+function requirePrintable(filter: string, value: unknown): string {
   if (typeof value === "number" || (typeof value === "string" && value !== "")) {
     const text = String(value);
     if (!/[\p{Cc}\p{Zl}\p{Zp}]/u.test(text)) return text;
@@ -170,13 +176,13 @@ function printableWord(filter: string, value: unknown): string {
  * Returns a Liquid file system that is confined to the template's directory, including through
  * symlinks.
  */
-function templatesOf(folder: string, files: Map<string, string>) {
-  const never = (): never => {
+function createTemplateFs(directory: string, files: Map<string, string>) {
+  const unsupported = (): never => {
     throw new InvariantError("templates are rendered without waiting");
   };
   return {
-    exists: never,
-    readFile: never,
+    exists: unsupported,
+    readFile: unsupported,
     existsSync,
     readFileSync: (path: string) => {
       const text = readTemplate(path);
@@ -187,12 +193,12 @@ function templatesOf(folder: string, files: Map<string, string>) {
     dirname,
     sep,
     containsSync: (_root: string, path: string) =>
-      existsSync(path) && realpathSync(path).startsWith(realpathSync(folder) + sep),
+      existsSync(path) && realpathSync(path).startsWith(realpathSync(directory) + sep),
   };
 }
 
-function modelOf({ desired, generation }: TemplateQuestion): object {
-  const pools = desired.pools.map(poolModel);
+function createTemplateContext({ desired, generation }: RenderRequest): object {
+  const pools = desired.pools.map(toTemplatePool);
   return {
     pools,
     addresses: pools.flatMap(({ servers }) =>
@@ -204,8 +210,8 @@ function modelOf({ desired, generation }: TemplateQuestion): object {
   };
 }
 
-function poolModel({ name, servers }: Pool) {
-  const models = servers.map(serverModel);
+function toTemplatePool({ name, servers }: Pool) {
+  const models = servers.map(toTemplateServer);
   return {
     name,
     servers: models.filter(({ state }) => state === "ready"),
@@ -213,9 +219,9 @@ function poolModel({ name, servers }: Pool) {
   };
 }
 
-function serverModel({ node, ip: addr, port, weight, admission, tags: all }: Server) {
+function toTemplateServer({ node, ip: addr, port, weight, admission, tags: all }: Server) {
   const state = admission === "out" ? "maint" : admission;
-  const tags = Object.fromEntries(templateTags(all));
+  const tags = Object.fromEntries(filterTemplateTags(all));
   return { name: node, node, addr, port, weight, state, tags };
 }
 
@@ -223,11 +229,11 @@ function serverModel({ node, ip: addr, port, weight, admission, tags: all }: Ser
  * Returns a hint that names a member without the tag that the template references. One such member
  * breaks rendering for all.
  */
-function lackOf({ pools }: Desired, fault: string): string {
-  const [, tag] = /undefined variable: .*?\btags\.([A-Za-z_][\w.-]*)$/.exec(fault) ?? [];
+function missingTagHint({ pools }: DesiredState, problem: string): string {
+  const [, tag] = /undefined variable: .*?\btags\.([A-Za-z_][\w.-]*)$/.exec(problem) ?? [];
   if (tag === undefined) return "";
   const nodes = pools.flatMap(({ servers }) =>
-    servers.filter(({ tags }) => !templateTags(tags).has(tag)).map(({ node }) => node),
+    servers.filter(({ tags }) => !filterTemplateTags(tags).has(tag)).map(({ node }) => node),
   );
   if (nodes.length === 0) return "";
   return `: ${formatTruncatedList(nodes, 1)} has no tag ${tag} that can be printed; "required_tags": ["${tag}"] in the pool refuses such members, and {{ ... | default: "" }} does without`;
@@ -240,16 +246,20 @@ function liquidMessage(thrown: unknown): string {
 }
 
 /** Formats a template error with its file and line, without Liquid's source excerpt. */
-function faultIn(template: string, files: ReadonlyMap<string, string>, thrown: unknown): string {
-  if (!(thrown instanceof Error) || !("token" in thrown)) {
-    return `the template ${template}: ${oneLine(errorMessage(thrown))}`;
+function formatTemplateError(
+  template: string,
+  files: ReadonlyMap<string, string>,
+  error: unknown,
+): string {
+  if (!(error instanceof Error) || !("token" in error)) {
+    return `the template ${template}: ${oneLine(errorMessage(error))}`;
   }
-  const { token } = thrown as LiquidError;
+  const { token } = error as LiquidError;
   const [line] = token.getPosition();
-  const words = liquidMessage(thrown);
+  const detail = liquidMessage(error);
   // Some Liquid tokens lack a file name, but all carry their source text.
   const file = files.get(token.input) ?? token.file ?? template;
-  return `${file === template ? template : `${template} (in ${basename(file)})`}, line ${line}: ${words}`;
+  return `${file === template ? template : `${template} (in ${basename(file)})`}, line ${line}: ${detail}`;
 }
 
 /**
@@ -257,30 +267,30 @@ function faultIn(template: string, files: ReadonlyMap<string, string>, thrown: u
  * placeholders, and every server line needs a valid address. Throws OperatorError with the line
  * number.
  */
-function refuseOutput(text: string, template: string): void {
+function validateOutput(text: string, template: string): void {
   for (const [index, line] of text.split("\n").entries()) {
-    const fault = faultOfLine(line);
-    if (fault === undefined) continue;
+    const problem = findLineProblem(line);
+    if (problem === undefined) continue;
     throw new OperatorError(
-      `${template} makes a wrong line ${index + 1}: ${fault}: ${JSON.stringify(oneLine(line, 120))}`,
+      `${template} makes a wrong line ${index + 1}: ${problem}: ${JSON.stringify(oneLine(line, 120))}`,
     );
   }
   if (text.trim() === "") throw new OperatorError(`${template} makes an empty file`);
 }
 
-function faultOfLine(line: string): string | undefined {
+function findLineProblem(line: string): string | undefined {
   if (/[^\P{Cc}\t\r]|[\p{Zl}\p{Zp}\ufffe\uffff]|\r(?!$)/u.test(line)) return "a control character";
   const code = line.replace(/(^|\s)#.*$/, "");
-  if (nothing.test(code)) return "a value that is not there";
-  const address = serverAddressIn(code.trim());
-  return address === undefined ? undefined : addressFault(address);
+  if (missingValuePattern.test(code)) return "a value that is not there";
+  const address = extractServerAddress(code.trim());
+  return address === undefined ? undefined : findAddressProblem(address);
 }
 
 /**
  * Extracts the address from nginx's `server ADDRESS ...;` or HAProxy's `server NAME ADDRESS ...`.
  * Returns undefined for other lines.
  */
-function serverAddressIn(code: string): string | undefined {
+function extractServerAddress(code: string): string | undefined {
   if (!/^server(\s|;|$)/.test(code) || /^server\s*\{/.test(code)) return undefined;
   const [, first = "", second = ""] = code.replace(/;$/, "").trim().split(/\s+/);
   return code.endsWith(";") ? first : second;
@@ -290,15 +300,15 @@ function serverAddressIn(code: string): string | undefined {
  * Validates a server address. Members always have literal IPs, but operators may also use host
  * names, socket paths or variables.
  */
-function addressFault(address: string): string | undefined {
+function findAddressProblem(address: string): string | undefined {
   const bare = address.replace(/^(ipv[46]|tcp[46]?|udp[46]?|stream\+\w+)@/, "");
   if (/^(unix:|unix@|uxst@|abns@|fd@|sockpair@|\/|\$|"\$)/.test(bare)) return undefined;
-  const { host, port } = split(bare);
+  const { host, port } = splitHostPort(bare);
   if (host === "") return "a server without an address";
-  const isPort = port === undefined || /^[+-]\d{1,5}$/.test(port) || !readPort(port).fault;
+  const isPort = port === undefined || /^[+-]\d{1,5}$/.test(port) || !validatePort(port).error;
   if (!isPort) return "a port that is none";
   const literal = host.includes(":") || /^[\d.]+$/.test(host);
-  if (literal && readIp(host).fault !== undefined) return "an address that is none";
+  if (literal && validateIp(host).error !== undefined) return "an address that is none";
   return /^[\w.:-]+$/.test(host) ? undefined : "an address that is none";
 }
 
@@ -306,7 +316,10 @@ function addressFault(address: string): string | undefined {
  * Splits an address into host and port. HAProxy also accepts IPv6 without brackets, with the port
  * after the last colon.
  */
-function split(address: string): { readonly host: string; readonly port: string | undefined } {
+function splitHostPort(address: string): {
+  readonly host: string;
+  readonly port: string | undefined;
+} {
   const [, bracketed, port] = /^\[([^\]]*)\](?::(.*))?$/.exec(address) ?? [];
   if (bracketed !== undefined) return { host: bracketed, port };
   const colon = address.lastIndexOf(":");

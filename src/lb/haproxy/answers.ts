@@ -2,7 +2,7 @@ import { canonicalIp } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 
 /** Returns a field from the output of `show info`. */
-export function fieldOf(info: string, name: string): string | undefined {
+export function getInfoField(info: string, name: string): string | undefined {
   return new RegExp(`^${name}: (.*)$`, "m").exec(info)?.[1];
 }
 
@@ -10,13 +10,13 @@ export function fieldOf(info: string, name: string): string | undefined {
  * Returns `pid@start` from the output of `show info`. The value changes with every restart and
  * reload. The start time distinguishes processes in containers, where the same low PIDs recur.
  */
-export function processOf(info: string): string {
-  const pid = fieldOf(info, "Pid");
+export function parseProcessId(info: string): string {
+  const pid = getInfoField(info, "Pid");
   if (pid === undefined) {
     throw new OperatorError(`no answer of HAProxy's to "show info": ${info.slice(0, 80)}`);
   }
   // HAProxy before 2.5 reports no start time, so the PID alone identifies the process.
-  return `${pid}@${fieldOf(info, "Start_time_sec") ?? ""}`;
+  return `${pid}@${getInfoField(info, "Start_time_sec") ?? ""}`;
 }
 
 /**
@@ -30,27 +30,29 @@ export const maintenanceBits = 0x01 | 0x02 | 0x20;
 export const drainBits = 0x08 | 0x10;
 
 /** Parses the server addresses from `show servers state`. Each `name` is `BACKEND/NAME`. */
-export function serverPlacesIn(answer: string) {
-  return stateRows(answer, ["be_name", "srv_name", "srv_addr", "srv_port"]).map((row) => ({
-    backend: row.be_name,
-    name: `${row.be_name}/${row.srv_name}`,
-    ip: canonicalIp(row.srv_addr) ?? "",
-    port: Number(row.srv_port),
-  }));
+export function parseServerAddresses(response: string) {
+  return parseServerStateRows(response, ["be_name", "srv_name", "srv_addr", "srv_port"]).map(
+    (row) => ({
+      backend: row.be_name,
+      name: `${row.be_name}/${row.srv_name}`,
+      ip: canonicalIp(row.srv_addr) ?? "",
+      port: Number(row.srv_port),
+    }),
+  );
 }
 
 /**
  * Parses `show servers state`: a version line, a `#` header and space-separated rows. Throws
  * OperatorError for any other output.
  */
-export function stateRows<Column extends string>(
-  answer: string,
+export function parseServerStateRows<Column extends string>(
+  response: string,
   wanted: readonly Column[],
-): readonly AnswerRow<Column>[] {
-  const [version, header = "", ...lines] = answer.split("\n");
+): readonly ResponseRow<Column>[] {
+  const [version, header = "", ...lines] = response.split("\n");
   if (version?.trim() !== "1" || !header.startsWith("# ")) {
     throw new OperatorError(
-      `not the state of servers, as HAProxy tells it: ${answer.slice(0, 80)}`,
+      `not the state of servers, as HAProxy tells it: ${response.slice(0, 80)}`,
     );
   }
   return pickColumns(lines, header.slice(2), " ", wanted);
@@ -60,25 +62,25 @@ export function stateRows<Column extends string>(
  * Parses the CSV output of `show stat`, which has a `#` header and may have quoted cells. Returns
  * no rows for any other output.
  */
-export function statRows<Column extends string>(
-  answer: string,
+export function parseStatRows<Column extends string>(
+  response: string,
   wanted: readonly Column[],
-): readonly AnswerRow<Column>[] {
-  const [header = "", ...lines] = answer.split("\n");
+): readonly ResponseRow<Column>[] {
+  const [header = "", ...lines] = response.split("\n");
   if (!header.startsWith("# ")) return [];
-  return pickColumns(lines.map(withoutQuotes), header.slice(2), ",", wanted);
+  return pickColumns(lines.map(unquoteCells), header.slice(2), ",", wanted);
 }
 
 /** Removes CSV quoting. Quoted commas become NUL until the line has been split. */
-function withoutQuotes(line: string): string {
+function unquoteCells(line: string): string {
   if (!line.includes('"')) return line;
-  return line.replace(/"((?:[^"]|"")*)"/g, (_, words: string) =>
-    words.replaceAll('""', '"').replaceAll(",", "\0"),
+  return line.replace(/"((?:[^"]|"")*)"/g, (_, cell: string) =>
+    cell.replaceAll('""', '"').replaceAll(",", "\0"),
   );
 }
 
 /** A row's cells by column name. Missing cells are empty strings. */
-type AnswerRow<Column extends string> = Readonly<Record<Column, string>>;
+type ResponseRow<Column extends string> = Readonly<Record<Column, string>>;
 
 /**
  * Extracts the wanted columns. Rows have up to a hundred cells and each poll needs only a few, so
@@ -89,8 +91,8 @@ function pickColumns<Column extends string>(
   header: string,
   separator: string,
   wanted: readonly Column[],
-): readonly AnswerRow<Column>[] {
-  const columns = header.split(separator).map((name) => wanted.find((one) => one === name));
+): readonly ResponseRow<Column>[] {
+  const columns = header.split(separator).map((name) => wanted.find((column) => column === name));
   const middle = columns.length >> 1;
   const last = columns.findLastIndex((name, column) => name !== undefined && column < middle);
   const first = columns.findIndex((name, column) => name !== undefined && column >= middle);
@@ -101,20 +103,20 @@ function pickColumns<Column extends string>(
       const next = line.indexOf(separator, start);
       if (next < 0) break;
       const name = columns[column];
-      if (name !== undefined) row[name] = cellOf(line.slice(start, next));
+      if (name !== undefined) row[name] = restoreCommas(line.slice(start, next));
       start = next + 1;
     }
     for (let column = columns.length - 1, end = line.length; column >= first; column -= 1) {
       if (first < 0 || end <= 0) break;
       const start = line.lastIndexOf(separator, end - 1) + 1;
       const name = columns[column];
-      if (name !== undefined) row[name] = cellOf(line.slice(start, end));
+      if (name !== undefined) row[name] = restoreCommas(line.slice(start, end));
       end = start - 1;
     }
     return row;
   });
 }
 
-function cellOf(text: string): string {
+function restoreCommas(text: string): string {
   return text.replaceAll("\0", ",");
 }

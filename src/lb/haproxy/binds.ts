@@ -17,28 +17,28 @@ export interface ListenAddress {
 }
 
 /** Maximum number of ports that are tested per port range. */
-const mostOfRange = 256;
+const maxPortsPerRange = 256;
 
 /** Address families and `bind` options that cannot be tested with a plain TCP listen. */
-const untried = /^(unix|abns|abnsz|fd|sockpair|udp[46]?|quic[46]|uxst|rhttp)@|^\//;
-const elsewhere = ["transparent", "interface", "namespace"];
+const nonTcpAddress = /^(unix|abns|abnsz|fd|sockpair|udp[46]?|quic[46]|uxst|rhttp)@|^\//;
+const untestableOptions = ["transparent", "interface", "namespace"];
 
 /** Returns the testable TCP addresses of a `bind` directive. */
-export function bindAddresses({ words, line }: Directive): readonly ListenAddress[] {
-  if (words.slice(2).some((word) => elsewhere.includes(word))) return [];
+export function parseBindAddresses({ words, line }: Directive): readonly ListenAddress[] {
+  if (words.slice(2).some((word) => untestableOptions.includes(word))) return [];
   const ipv6Only = !words.includes("v4v6");
-  return (words[1] ?? "").split(",").flatMap((written) => {
-    if (written === "" || untried.test(written)) return [];
-    const isIpv6 = /^(ipv6|tcp6)@/.test(written);
-    const text = written.replace(/^(ipv4|ipv6|tcp|tcp4|tcp6)@/, "");
+  return (words[1] ?? "").split(",").flatMap((spec) => {
+    if (spec === "" || nonTcpAddress.test(spec)) return [];
+    const isIpv6 = /^(ipv6|tcp6)@/.test(spec);
+    const text = spec.replace(/^(ipv4|ipv6|tcp|tcp4|tcp6)@/, "");
     const end = text.lastIndexOf(":");
     const range = text.slice(end + 1);
     const [first = Number.NaN, last = first] = range.split("-").map(Number);
     if (end < 0 || !(first >= 1 && last >= first && last <= 65_535)) return [];
     const named = text.slice(0, end);
-    const all = isIpv6 ? "::" : "0.0.0.0";
-    const host = named === "" || named === "*" ? all : (canonicalIp(named) ?? named);
-    const length = Math.min(last - first + 1, mostOfRange);
+    const wildcard = isIpv6 ? "::" : "0.0.0.0";
+    const host = named === "" || named === "*" ? wildcard : (canonicalIp(named) ?? named);
+    const length = Math.min(last - first + 1, maxPortsPerRange);
     return Array.from({ length }, (_, index) => ({ host, port: first + index, line, ipv6Only }));
   });
 }
@@ -47,21 +47,21 @@ export function bindAddresses({ words, line }: Directive): readonly ListenAddres
  * Returns a position-independent key for a `bind` directive. Directives with equal keys listen
  * identically.
  */
-export function formOf({ words }: Directive): string {
+export function formatBind({ words }: Directive): string {
   return words.join(" ");
 }
 
 /** Inverse of {@link formatBind}. The line number is lost. */
-export function parseForm(form: string): Directive {
-  return { line: 0, words: form.split(" ") };
+export function parseBind(key: string): Directive {
+  return { line: 0, words: key.split(" ") };
 }
 
 /** Returns the multiset difference of `lines` and `excluded`. */
-export function notAmong(lines: Binds, others: Binds): Binds {
-  const left = others.map(formOf);
+export function subtractBinds(lines: Binds, excluded: Binds): Binds {
+  const remaining = excluded.map(formatBind);
   return lines.filter((line) => {
-    const index = left.indexOf(formOf(line));
-    if (index >= 0) left.splice(index, 1);
+    const index = remaining.indexOf(formatBind(line));
+    if (index >= 0) remaining.splice(index, 1);
     return index < 0;
   });
 }
@@ -71,17 +71,21 @@ export function notAmong(lines: Binds, others: Binds): Binds {
  * to be loaded), plus those in `next` that the operator has loaded since. The process's
  * `listeningPorts`, if available, show which ones those are.
  */
-export function bindsInForce(live: Binds, next: Binds, listens?: ReadonlySet<number>): Binds {
-  const portsOf = (bind: Directive): readonly number[] =>
-    bindAddresses(bind).map(({ port }) => port);
-  const before = new Set(live.flatMap(portsOf));
-  const isEach = (bind: Directive, is: (port: number) => boolean): boolean =>
-    portsOf(bind).length > 0 && portsOf(bind).every(is);
+export function effectiveBinds(
+  live: Binds,
+  next: Binds,
+  listeningPorts?: ReadonlySet<number>,
+): Binds {
+  const listPorts = (bind: Directive): readonly number[] =>
+    parseBindAddresses(bind).map(({ port }) => port);
+  const before = new Set(live.flatMap(listPorts));
+  const allPortsMatch = (bind: Directive, predicate: (port: number) => boolean): boolean =>
+    listPorts(bind).length > 0 && listPorts(bind).every(predicate);
   return [
-    ...live.filter((bind) => !isEach(bind, (port) => listens?.has(port) === false)),
+    ...live.filter((bind) => !allPortsMatch(bind, (port) => listeningPorts?.has(port) === false)),
     // Listening ports cannot reveal a change that affects only the options of a directive.
     ...next.filter((bind) =>
-      isEach(bind, (port) => listens?.has(port) === true && !before.has(port)),
+      allPortsMatch(bind, (port) => listeningPorts?.has(port) === true && !before.has(port)),
     ),
   ];
 }
@@ -90,10 +94,10 @@ export function bindsInForce(live: Binds, next: Binds, listens?: ReadonlySet<num
  * Rejects a configuration whose `bind` directives differ from the live ones. Membership never
  * changes them, so a difference indicates a costly template error.
  */
-export function refuseBindChanges(next: Binds, live: Binds, file: string): void {
+export function rejectBindChanges(next: Binds, live: Binds, file: string): void {
   const [change] = [
-    ...notAmong(next, live).map((bind) => `line ${bind.line}: ${quotedBind(bind)} is new`),
-    ...notAmong(live, next).map((bind) => `${quotedBind(bind)} is gone`),
+    ...subtractBinds(next, live).map((bind) => `line ${bind.line}: ${quoteBind(bind)} is new`),
+    ...subtractBinds(live, next).map((bind) => `${quoteBind(bind)} is gone`),
   ];
   if (change === undefined) return;
   throw new OperatorError(
@@ -101,8 +105,8 @@ export function refuseBindChanges(next: Binds, live: Binds, file: string): void 
   );
 }
 
-function quotedBind(bind: Directive): string {
-  return JSON.stringify(formOf(bind).slice(0, 120));
+function quoteBind(bind: Directive): string {
+  return JSON.stringify(formatBind(bind).slice(0, 120));
 }
 
 /**
@@ -110,15 +114,15 @@ function quotedBind(bind: Directive): string {
  * bind it. `haproxy -c` does not test this, and a reload with an occupied address refuses all
  * connections for 2 s. Throws OperatorError.
  */
-export async function tryBinds(next: Binds, live: Binds, file: string): Promise<void> {
-  const held = live.flatMap(bindAddresses);
-  for (const address of notAmong(next, live).flatMap(bindAddresses)) {
-    if (held.some((other) => overlaps(address, other))) continue;
+export async function testNewBinds(next: Binds, live: Binds, file: string): Promise<void> {
+  const bound = live.flatMap(parseBindAddresses);
+  for (const address of subtractBinds(next, live).flatMap(parseBindAddresses)) {
+    if (bound.some((existing) => overlaps(address, existing))) continue;
     const code = await tryListen(address);
-    const what = faultTexts[code ?? ""];
-    if (what === undefined) continue;
+    const problem = listenErrorMessages[code ?? ""];
+    if (problem === undefined) continue;
     throw new OperatorError(
-      `${file}, line ${address.line}: cannot listen on ${formatHostPort(address.host, address.port)}: ${what}; it was not loaded, since all connections would be refused while HAProxy tries`,
+      `${file}, line ${address.line}: cannot listen on ${formatHostPort(address.host, address.port)}: ${problem}; it was not loaded, since all connections would be refused while HAProxy tries`,
     );
   }
 }
@@ -127,7 +131,7 @@ export async function tryBinds(next: Binds, live: Binds, file: string): Promise<
  * Listen errors that HAProxy would also hit. Permission errors (ports below 1024) are excluded,
  * because its master may be privileged.
  */
-const faultTexts: Readonly<Record<string, string>> = {
+const listenErrorMessages: Readonly<Record<string, string>> = {
   EADDRINUSE: "another program has it",
   EADDRNOTAVAIL: "this machine has no such address",
   EAFNOSUPPORT: "this machine has no such kind of address",
@@ -139,9 +143,7 @@ const faultTexts: Readonly<Record<string, string>> = {
  * Returns true if the addresses overlap. A new HAProxy process can share such an address with the
  * old one.
  */
-function overlaps(one: ListenAddress, other: ListenAddress): boolean {
-  const isAny = (host: string): boolean => host === "0.0.0.0" || host === "::";
-  return (
-    one.port === other.port && (one.host === other.host || isAny(one.host) || isAny(other.host))
-  );
+function overlaps(a: ListenAddress, b: ListenAddress): boolean {
+  const isWildcard = (host: string): boolean => host === "0.0.0.0" || host === "::";
+  return a.port === b.port && (a.host === b.host || isWildcard(a.host) || isWildcard(b.host));
 }

@@ -3,70 +3,70 @@ import type { Millis } from "../../base/units.js";
 import { readOpenFilesLimit, readProcFile, readStatusMask } from "../../system/processes.js";
 import { runProgram } from "../run-program.js";
 import { oneLine } from "../values.js";
-import { fieldOf } from "./answers.js";
-import { serversOf } from "./config-servers.js";
-import type { ConfigText } from "./config-text.js";
+import { getInfoField } from "./answers.js";
+import { listConfigServers } from "./config-servers.js";
+import type { ParsedConfig } from "./config-text.js";
 import { configCheckErrorCode } from "./replies.js";
-import type { AroundHaproxy } from "./start.js";
+import type { HaproxyLaunchWatcher } from "./start.js";
 
 /**
  * Maximum number of validator lines to include in an error. Later lines are usually repetitions.
  */
-const mostLines = 3;
+const maxErrorLines = 3;
 
 /** Validates the `staged` file with `haproxy -c`. Throws OperatorError with HAProxy's output. */
-export async function checkHaproxy(
-  around: AroundHaproxy,
+export async function validateHaproxyConfig(
+  watcher: HaproxyLaunchWatcher,
   binary: string,
   staged: string,
   timeout: Millis,
 ): Promise<void> {
-  const { file } = around;
-  const { folder: cwd, variables: env } = around.start;
-  const argv = [binary, "-c", ...around.filesWith(staged).flatMap((path) => ["-f", path])];
+  const { file } = watcher;
+  const { directory: cwd, variables: env } = watcher.launch;
+  const argv = [binary, "-c", ...watcher.filesWith(staged).flatMap((path) => ["-f", path])];
   const result = await runProgram(argv, { timeout, cwd, env });
   if (result.missing) {
     throw new OperatorError(
       `cannot check ${file}: there is no program ${binary}; install HAProxy or give its path as "binary"`,
     );
   }
-  const words = alertsIn(result.output, staged, file);
+  const alerts = summarizeAlerts(result.output, staged, file);
   if (result.timedOut) {
     throw new OperatorError(
-      `cannot check ${file}: ${binary} -c did not end within ${timeout} ms (names that are looked up?); ${words}`,
-      { code: configCheckErrorCode(words) },
+      `cannot check ${file}: ${binary} -c did not end within ${timeout} ms (names that are looked up?); ${alerts}`,
+      { code: configCheckErrorCode(alerts) },
     );
   }
   if (result.code === 0) return;
-  const how =
+  const exitReason =
     result.code === undefined ? (result.signal ?? "could not be started") : `status ${result.code}`;
-  throw new OperatorError(`HAProxy refuses ${file} (${how}): ${words}`, {
-    code: configCheckErrorCode(words),
+  throw new OperatorError(`HAProxy refuses ${file} (${exitReason}): ${alerts}`, {
+    code: configCheckErrorCode(alerts),
   });
 }
 
 /** Matches summary lines that add no detail. */
-const verdicts =
+const summaryLinePattern =
   /^config : (Error\(s\) found in configuration file|Fatal errors found in configuration)/;
 
 /**
  * Summarises the alerts in the validator's output, replacing the staging path with the real file
  * name.
  */
-export function alertsIn(output: string, staged: string, file: string): string {
+export function summarizeAlerts(output: string, staged: string, file: string): string {
   const lines = output.split("\n").filter((line) => line.trim() !== "");
   const alerts = lines.flatMap((line) => {
-    const words = /^\[ALERT\]\s*\([^)]*\)\s*:\s*(.*)$/.exec(line)?.[1];
-    return words === undefined || verdicts.test(words) ? [] : [words];
+    const message = /^\[ALERT\]\s*\([^)]*\)\s*:\s*(.*)$/.exec(line)?.[1];
+    return message === undefined || summaryLinePattern.test(message) ? [] : [message];
   });
-  const telling = alerts.length > 0 ? alerts : lines;
-  if (telling.length === 0) return "it says nothing";
-  const shown = telling.slice(0, mostLines).map((line) => {
+  const relevant = alerts.length > 0 ? alerts : lines;
+  if (relevant.length === 0) return "it says nothing";
+  const shown = relevant.slice(0, maxErrorLines).map((line) => {
     const plain = line.replaceAll(staged, file).replace(/^config : /, "");
     return oneLine(plain, 300);
   });
-  const more = telling.length - shown.length;
-  return shown.join("; ") + (more > 0 ? `; and ${more} more` : "");
+  const omitted = relevant.length - shown.length;
+  return shown.join("; ") + (omitted > 0 ? `; and ${omitted} more` : "");
 }
 
 /**
@@ -76,31 +76,35 @@ export function alertsIn(output: string, staged: string, file: string): string {
  *
  * Returns undefined if `info` lacks the values, or if HAProxy will adapt to the available limit.
  */
-export function neededDescriptors(info: string, live: ConfigText, next: ConfigText) {
+export function estimateFileDescriptors(info: string, live: ParsedConfig, next: ParsedConfig) {
   const { maxconn } = next;
   const isStrict = !next.global("no").some(({ words }) => words[1] === "strict-limits");
   if (maxconn === undefined || maxconn === 0 || !isStrict) return undefined;
-  const used = Number(fieldOf(info, "Ulimit-n"));
-  const moreConnections = maxconn - Number(fieldOf(info, "Maxconn"));
-  const needed = used + 2 * moreConnections + fixedPart(next) - fixedPart(live);
+  const used = Number(getInfoField(info, "Ulimit-n"));
+  const moreConnections = maxconn - Number(getInfoField(info, "Maxconn"));
+  const needed =
+    used + 2 * moreConnections + countFixedDescriptors(next) - countFixedDescriptors(live);
   return Number.isNaN(needed) ? undefined : needed;
 }
 
-function fixedPart(text: ConfigText): number {
-  const checks = serversOf(text).flatMap(({ checked, agentChecked }) => [checked, agentChecked]);
+function countFixedDescriptors(text: ParsedConfig): number {
+  const checks = listConfigServers(text).flatMap(({ checked, agentChecked }) => [
+    checked,
+    agentChecked,
+  ]);
   return checks.filter(Boolean).length + text.binds.length;
 }
 
 /** Bit mask of CAP_SYS_RESOURCE, which allows raising the hard limit up to the kernel maximum. */
-const raiseLimits = 1n << 24n;
+const capSysResource = 1n << 24n;
 
 /** Returns the maximum number of files that the master may open, or undefined if unknown. */
-export async function descriptorsAllowed(master: number): Promise<number | undefined> {
-  if (((readStatusMask(master, "CapEff") ?? 0n) & raiseLimits) === 0n)
+export async function getFileDescriptorLimit(master: number): Promise<number | undefined> {
+  if (((readStatusMask(master, "CapEff") ?? 0n) & capSysResource) === 0n)
     return readOpenFilesLimit(master)?.hard;
   // If the kernel limit is unknown, HAProxy detects a shortage itself on reload.
-  const most = await readProcFile("sys/fs/nr_open");
-  return most === undefined ? undefined : Number(most);
+  const kernelLimit = await readProcFile("sys/fs/nr_open");
+  return kernelLimit === undefined ? undefined : Number(kernelLimit);
 }
 
 /**

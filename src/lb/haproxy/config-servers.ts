@@ -1,6 +1,6 @@
 import { canonicalIp } from "../../base/address.js";
-import type { Manner } from "../probe.js";
-import { type ConfigText, type Directive, directivesOf, type Section } from "./config-text.js";
+import type { CheckTransport } from "../probe.js";
+import { type Directive, findDirectives, type ParsedConfig, type Section } from "./config-text.js";
 
 /** A server declared in the config file, whether managed or not. */
 export interface ConfigServer {
@@ -22,31 +22,35 @@ export interface ConfigServer {
 }
 
 /** Maximum number of servers that are expanded from one `server-template`. */
-const mostOfTemplate = 10_000;
+const maxTemplateServers = 10_000;
 
 /** Returns all servers in the configuration, with preceding `default-server` options applied. */
-export function serversOf(config: ConfigText): readonly ConfigServer[] {
+export function listConfigServers(config: ParsedConfig): readonly ConfigServer[] {
   return config.backends.flatMap((section) => {
-    let defaults = defaultServerWords(section.defaults);
+    let defaults = defaultServerOptions(section.defaults);
     return section.directives.flatMap((directive) => {
       const [keyword, ...words] = directive.words;
       if (keyword === "default-server") defaults = [...defaults, ...words];
-      return serversOfLine(section, directive, defaults);
+      return parseServerDirective(section, directive, defaults);
     });
   });
 }
 
 /** Returns the options from a section's `default-server` lines. */
-export function defaultServerWords(section: Section | undefined): readonly string[] {
-  return directivesOf(section, "default-server").flatMap(({ words }) => words.slice(1));
+export function defaultServerOptions(section: Section | undefined): readonly string[] {
+  return findDirectives(section, "default-server").flatMap(({ words }) => words.slice(1));
 }
 
 /** Returns true if an option is enabled. The last of `KEYWORD` and `no-KEYWORD` wins. */
-function isOn(words: readonly string[], keyword: string, opposite = `no-${keyword}`): boolean {
+function isOptionEnabled(
+  words: readonly string[],
+  keyword: string,
+  opposite = `no-${keyword}`,
+): boolean {
   return words.lastIndexOf(keyword) > words.lastIndexOf(opposite);
 }
 
-function serversOfLine(
+function parseServerDirective(
   section: Section,
   { line, words }: Directive,
   defaults: readonly string[],
@@ -58,21 +62,21 @@ function serversOfLine(
   const weight = options.lastIndexOf("weight");
   const server = {
     ...{ line, backend: section.name, name: first },
-    ...readWhere(isTemplate ? third : second),
+    ...parseAddress(isTemplate ? third : second),
     weight: weight < 0 ? undefined : Number(options[weight + 1]),
-    checked: isOn(options, "check"),
-    agentChecked: isOn(options, "agent-check"),
-    disabled: isOn(options, "disabled", "enabled"),
+    checked: isOptionEnabled(options, "check"),
+    agentChecked: isOptionEnabled(options, "agent-check"),
+    disabled: isOptionEnabled(options, "disabled", "enabled"),
   };
   if (!isTemplate) return [server];
   const [from = 1, to = from] = second.split("-").map(Number);
   const start = second.includes("-") ? from : 1;
-  const length = Math.min(to - start + 1, mostOfTemplate);
+  const length = Math.min(to - start + 1, maxTemplateServers);
   return Array.from({ length }, (_, index) => ({ ...server, name: `${first}${start + index}` }));
 }
 
-function readWhere(where: string): Pick<ConfigServer, "host" | "ip" | "port"> {
-  const plain = where.replace(/^(ipv4|ipv6|tcp|tcp4|tcp6)@/, "");
+function parseAddress(address: string): Pick<ConfigServer, "host" | "ip" | "port"> {
+  const plain = address.replace(/^(ipv4|ipv6|tcp|tcp4|tcp6)@/, "");
   const [, bracketed, bare, port = "0"] =
     /^(?:\[([^\]]*)\]|(.*?))(?::\+?(\d+))?$/.exec(plain) ?? [];
   const host = bracketed ?? bare ?? "";
@@ -83,15 +87,17 @@ function readWhere(where: string): Pick<ConfigServer, "host" | "ip" | "port"> {
  * Derives the health check transport from a server's options. The last of any conflicting options
  * wins.
  */
-export function mannerWith(options: string): Manner {
+export function parseCheckTransport(options: string): CheckTransport {
   const words = options.split(/\s+/);
   // Only a constant SNI name can be used, because a health check has no client request to derive
   // one from.
   const [, name] =
     /(?:^| )(?:check-sni (\S+)|sni str\(([^)]+)\))/.exec(options)?.filter(Boolean) ?? [];
-  const isSecond = words.some((word) => word.startsWith("send-proxy-v2") && isOn(words, word));
+  const isProxyV2 = words.some(
+    (word) => word.startsWith("send-proxy-v2") && isOptionEnabled(words, word),
+  );
   return {
-    tls: isOn(words, "ssl") ? { name } : undefined,
-    proxyHeader: isSecond ? 2 : isOn(words, "send-proxy") ? 1 : undefined,
+    tls: isOptionEnabled(words, "ssl") ? { name } : undefined,
+    proxyHeader: isProxyV2 ? 2 : isOptionEnabled(words, "send-proxy") ? 1 : undefined,
   };
 }

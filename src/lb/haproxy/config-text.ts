@@ -16,7 +16,7 @@ export interface Section {
   readonly keyword: string;
   readonly name: string;
   /** Whether the section is in the managed file. If not, its line numbers refer to another file. */
-  readonly isOwn: boolean;
+  readonly isInManagedFile: boolean;
   /** 1-based line number of the section header. */
   readonly line: number;
   readonly directives: readonly Directive[];
@@ -25,12 +25,12 @@ export interface Section {
 }
 
 /** The location of a pool's servers in the config file. */
-export interface PoolPlace {
+export interface PoolLocation {
   readonly pool: string;
   readonly section: Section;
   readonly lines: readonly ServerLine[];
   /** 1-based numbers of the lines that belong to the pool. */
-  readonly numbers: ReadonlySet<number>;
+  readonly lineNumbers: ReadonlySet<number>;
   /** Whether the pool is delimited by markers, in which case all of its lines are managed. */
   readonly marked: boolean;
 }
@@ -42,7 +42,7 @@ const sectionKeywords: ReadonlySet<string> = new Set(
 );
 
 /** The other files and the environment that affect how HAProxy interprets a config file. */
-export interface ConfigSurroundings {
+export interface ConfigContext {
   /** Contents of the files that HAProxy loads before and after this one. */
   readonly before: readonly string[];
   readonly after: readonly string[];
@@ -57,20 +57,22 @@ export interface ConfigSurroundings {
  * This is not a full parser. Conditionals (`.if`) are ignored, so all branches count, and
  * validation is left to `haproxy -c`.
  */
-export class ConfigText {
+export class ParsedConfig {
   readonly text: string;
-  readonly surroundings: Partial<ConfigSurroundings>;
+  readonly context: Partial<ConfigContext>;
   readonly sections: readonly Section[];
   /** Memoises the last call to `locatePools`. */
-  #places: { readonly pools: readonly string[]; readonly found: readonly PoolPlace[] } | undefined;
+  #poolCache:
+    | { readonly pools: readonly string[]; readonly found: readonly PoolLocation[] }
+    | undefined;
 
   /**
    * By default, assumes that HAProxy loads only this text, with the environment of this process.
    */
-  constructor(text: string, surroundings: Partial<ConfigSurroundings> = {}) {
+  constructor(text: string, context: Partial<ConfigContext> = {}) {
     this.text = text;
-    this.surroundings = surroundings;
-    this.sections = readSections(text, surroundings);
+    this.context = context;
+    this.sections = parseSections(text, context);
   }
 
   /** Path of the first admin-level runtime socket, or else of the first runtime socket. */
@@ -78,7 +80,7 @@ export class ConfigText {
     const sockets = this.global("stats")
       .filter(({ words }) => words[1] === "socket")
       .flatMap(({ words }) => {
-        const path = unixPath(words[2] ?? "");
+        const path = parseUnixPath(words[2] ?? "");
         return path === undefined ? [] : [{ path, level: words[words.indexOf("level") + 1] }];
       });
     return (sockets.find(({ level }) => level === "admin") ?? sockets[0])?.path;
@@ -108,8 +110,11 @@ export class ConfigText {
   /** The `bind` directives of the managed file, in order. */
   get binds(): readonly Directive[] {
     return this.sections
-      .filter(({ isOwn, keyword }) => isOwn && (keyword === "frontend" || keyword === "listen"))
-      .flatMap((section) => directivesOf(section, "bind"));
+      .filter(
+        ({ isInManagedFile, keyword }) =>
+          isInManagedFile && (keyword === "frontend" || keyword === "listen"),
+      )
+      .flatMap((section) => findDirectives(section, "bind"));
   }
 
   /** The `backend` and `listen` sections. */
@@ -121,94 +126,107 @@ export class ConfigText {
    * Locates each pool by its markers or, in a file without markers, as the whole backend of the
    * same name. Throws OperatorError if a pool is missing or lies outside a backend.
    */
-  places(pools: readonly string[], file: string): readonly PoolPlace[] {
-    if (this.#places?.pools !== pools) this.#places = { pools, found: this.#find(pools, file) };
-    return this.#places.found;
+  locatePools(pools: readonly string[], file: string): readonly PoolLocation[] {
+    if (this.#poolCache?.pools !== pools)
+      this.#poolCache = { pools, found: this.#findPools(pools, file) };
+    return this.#poolCache.found;
   }
 
-  #find(pools: readonly string[], file: string): readonly PoolPlace[] {
+  #findPools(pools: readonly string[], file: string): readonly PoolLocation[] {
     const hasMarkers = /^[ \t]*# gossipd begin\b/m.test(this.text);
-    if (!hasMarkers) return pools.map((pool) => this.#namedPlace(pool, file));
-    const places = findBlocks(this.text, pools, { file }).map(({ name, line, lines }) => ({
+    if (!hasMarkers) return pools.map((pool) => this.#locateByBackendName(pool, file));
+    const locations = findBlocks(this.text, pools, { file }).map(({ name, line, lines }) => ({
       pool: name,
       section: this.#sectionAt(line, name, file),
       lines: parseServerLines(lines),
-      numbers: new Set(lines.map((_, index) => line + 1 + index)),
+      lineNumbers: new Set(lines.map((_, index) => line + 1 + index)),
       marked: true,
     }));
-    return places.sort((one, other) => pools.indexOf(one.pool) - pools.indexOf(other.pool));
+    return locations.sort((a, b) => pools.indexOf(a.pool) - pools.indexOf(b.pool));
   }
 
   /** Returns the directives in the `global` sections that start with `keyword`. */
   global(keyword: string): readonly Directive[] {
     const globals = this.sections.filter((section) => section.keyword === "global");
-    return globals.flatMap((section) => directivesOf(section, keyword));
+    return globals.flatMap((section) => findDirectives(section, keyword));
   }
 
   #sectionAt(line: number, pool: string, file: string): Section {
-    const section = this.sections.findLast((one) => one.isOwn && one.line < line);
+    const section = this.sections.findLast(
+      (candidate) => candidate.isInManagedFile && candidate.line < line,
+    );
     if (section !== undefined && this.backends.includes(section)) return section;
-    const where = section === undefined ? "before every section" : `in "${headerOf(section)}"`;
+    const where =
+      section === undefined ? "before every section" : `in "${formatSectionHeader(section)}"`;
     throw new OperatorError(
       `${file}, line ${line}: the markers of the pool ${pool} stand ${where}: move them into a backend or listen section`,
     );
   }
 
-  #namedPlace(pool: string, file: string): PoolPlace {
-    const section = this.backends.find(({ isOwn, name }) => isOwn && name === pool);
+  #locateByBackendName(pool: string, file: string): PoolLocation {
+    const section = this.backends.find(
+      ({ isInManagedFile, name }) => isInManagedFile && name === pool,
+    );
     if (section === undefined) {
       throw new OperatorError(
         `${file} has neither markers of the pool ${pool} nor a backend of that name: add the lines "# gossipd begin ${pool}" and "# gossipd end ${pool}" around its servers`,
       );
     }
-    const all = this.text.split("\n");
-    const numbers = directivesOf(section, "server").map(({ line }) => line);
-    const lines = parseServerLines(numbers.map((line) => (all[line - 1] ?? "").replace(/\r$/, "")));
-    return { pool, section, lines, numbers: new Set(numbers), marked: false };
+    const textLines = this.text.split("\n");
+    const numbers = findDirectives(section, "server").map(({ line }) => line);
+    const lines = parseServerLines(
+      numbers.map((line) => (textLines[line - 1] ?? "").replace(/\r$/, "")),
+    );
+    return { pool, section, lines, lineNumbers: new Set(numbers), marked: false };
   }
 }
 
 /** Returns the directives in a section that start with `keyword`. */
-export function directivesOf(section: Section | undefined, keyword: string): readonly Directive[] {
+export function findDirectives(
+  section: Section | undefined,
+  keyword: string,
+): readonly Directive[] {
   return section?.directives.filter(({ words }) => words[0] === keyword) ?? [];
 }
 
 /**
  * Returns the last directive with `keyword` in a section, falling back to its `defaults` section.
  */
-export function settingOf(section: Section, keyword: string): Directive | undefined {
-  return directivesOf(section, keyword).at(-1) ?? directivesOf(section.defaults, keyword).at(-1);
+export function findSetting(section: Section, keyword: string): Directive | undefined {
+  return (
+    findDirectives(section, keyword).at(-1) ?? findDirectives(section.defaults, keyword).at(-1)
+  );
 }
 
-export function headerOf({ keyword, name }: Section): string {
+export function formatSectionHeader({ keyword, name }: Section): string {
   return `${keyword} ${name}`.trimEnd();
 }
 
 /** Returns the file system path of a UNIX socket address, or undefined for other address types. */
-export function unixPath(address: string): string | undefined {
+export function parseUnixPath(address: string): string | undefined {
   const path = address.replace(/^unix@/, "");
   return path.startsWith("/") || path !== address ? path : undefined;
 }
 
 /** Parses all files in load order, because definitions in one file apply to the later files. */
-function readSections(own: string, surroundings: Partial<ConfigSurroundings>): Section[] {
-  const { before = [], after = [], variables = process.env } = surroundings;
+function parseSections(managedText: string, context: Partial<ConfigContext>): Section[] {
+  const { before = [], after = [], variables = process.env } = context;
   const sections: Section[] = [];
-  const known = { ...variables };
-  for (const [place, text] of [...before, own, ...after].entries()) {
-    const isOwn = place === before.length;
+  const env = { ...variables };
+  for (const [fileIndex, text] of [...before, managedText, ...after].entries()) {
+    const isInManagedFile = fileIndex === before.length;
     let directives: Directive[] | undefined;
     for (const [index, line] of text.split("\n").entries()) {
-      const words = expandWords(line, known);
+      const words = tokenizeLine(line, env);
       const [keyword, name = "", ...rest] = words;
       if (keyword === undefined) continue;
       if (sectionKeywords.has(keyword)) {
-        const defaults = keyword === "defaults" ? undefined : defaultsOf(sections, rest);
+        const defaults = keyword === "defaults" ? undefined : findDefaultsSection(sections, rest);
         directives = [];
-        sections.push({ keyword, name, isOwn, line: index + 1, directives, defaults });
+        sections.push({ keyword, name, isInManagedFile, line: index + 1, directives, defaults });
       } else if (directives !== undefined) {
         directives.push({ line: index + 1, words });
-        if (sections.at(-1)?.keyword === "global") setVariable(words, known);
+        if (sections.at(-1)?.keyword === "global") setVariable(words, env);
       }
     }
   }
@@ -216,23 +234,26 @@ function readSections(own: string, surroundings: Partial<ConfigSurroundings>): S
 }
 
 /** Returns the `defaults` section named by `from`, or else the most recent one. */
-function defaultsOf(sections: readonly Section[], rest: readonly string[]): Section | undefined {
+function findDefaultsSection(
+  sections: readonly Section[],
+  rest: readonly string[],
+): Section | undefined {
   const all = sections.filter(({ keyword }) => keyword === "defaults");
   const from = rest[0] === "from" ? rest[1] : undefined;
   return from === undefined ? all.at(-1) : all.findLast(({ name }) => name === from);
 }
 
-function setVariable(words: readonly string[], known: Record<string, string | undefined>): void {
+function setVariable(words: readonly string[], env: Record<string, string | undefined>): void {
   const [keyword, name = "", value = ""] = words;
-  if (keyword === "setenv" || (keyword === "presetenv" && known[name] === undefined)) {
-    known[name] = value;
+  if (keyword === "setenv" || (keyword === "presetenv" && env[name] === undefined)) {
+    env[name] = value;
   } else if (keyword === "unsetenv") {
-    for (const one of words.slice(1)) known[one] = undefined;
+    for (const unsetName of words.slice(1)) env[unsetName] = undefined;
   }
 }
 
 /** Longer lines are truncated, which bounds the parsing cost. */
-const longestLine = 64 * 1024;
+const maxLineLength = 64 * 1024;
 
 /** Matches `$NAME`, `${NAME}` and, as in HAProxy 2.4 and later, `${NAME-default}`. */
 const variable = /\$(?:([A-Za-z_]\w*)|\{([A-Za-z_.]\w*)(?:\[\*\])?(?:-([^}]*))?\})/.source;
@@ -254,14 +275,14 @@ const escapes: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t" };
  * escapes, strips comments, and expands variables only inside double quotes. An unterminated quote
  * ends at the end of the line. `${LIST[*]}` stays a single token.
  */
-export function expandWords(line: string, variables: Environment): readonly string[] {
-  const expand = (_: string, sign?: string, bare?: string, braced = "", otherwise = ""): string =>
-    sign ?? variables[bare ?? braced] ?? otherwise;
-  const unquote = (_: string, sign?: string, single?: string, double = ""): string => {
-    if (sign !== undefined) return escapes[sign] ?? sign;
+export function tokenizeLine(line: string, variables: Environment): readonly string[] {
+  const expand = (_: string, escaped?: string, bare?: string, braced = "", fallback = ""): string =>
+    escaped ?? variables[bare ?? braced] ?? fallback;
+  const unquote = (_: string, escaped?: string, single?: string, double = ""): string => {
+    if (escaped !== undefined) return escapes[escaped] ?? escaped;
     return single ?? double.replace(inDoubleQuotes, expand);
   };
-  const all = line.slice(0, longestLine).match(wordOrComment) ?? [];
+  const all = line.slice(0, maxLineLength).match(wordOrComment) ?? [];
   const words = all.filter((word) => !word.startsWith("#"));
   // Fast path: very few of a file's thousands of lines contain quotes or escapes.
   return /['"\\]/.test(line) ? words.map((word) => word.replace(quoting, unquote)) : words;

@@ -5,40 +5,45 @@ import { lazyImport } from "../../base/late-module.js";
 import type { Instant } from "../../base/units.js";
 import { listProcessTreeListeners } from "../../system/listeners.js";
 import type { BalancerConfig, HaproxyConfig } from "../config/config.js";
-import { KnownText } from "../file/disk.js";
+import { CachedFile } from "../file/disk.js";
 import { replaceBlocks } from "../file/marker.js";
 import {
-  type Desired,
+  type DesiredState,
+  failedObservation,
   type ProxyObservation,
   type ProxyPlan,
-  type Step,
-  unobserved,
+  type RuntimeStep,
 } from "../model.js";
-import type { Manner } from "../probe.js";
-import type { Proxy, ProxyDeps } from "../proxy.js";
-import { textHash } from "../text-hash.js";
-import { bindsInForce, formOf, parseForm, refuseBindChanges, tryBinds } from "./binds.js";
-import { checkHaproxy } from "./check.js";
-import { mannerWith, serversOf } from "./config-servers.js";
-import { ConfigText, type PoolPlace } from "./config-text.js";
+import type { CheckTransport } from "../probe.js";
+import type { ProxyDeps, ProxyDriver } from "../proxy.js";
+import { hashText } from "../text-hash.js";
+import { effectiveBinds, formatBind, parseBind, rejectBindChanges, testNewBinds } from "./binds.js";
+import { validateHaproxyConfig } from "./check.js";
+import { listConfigServers, parseCheckTransport } from "./config-servers.js";
+import { ParsedConfig, type PoolLocation } from "./config-text.js";
 import {
-  type LineKind,
-  linesOfPool,
-  optionsIn,
-  ownedLines,
-  refuseSharedBackends,
-  serverDefaultsOf,
-  shapeOf,
+  buildPoolLines,
+  computeConfigShape,
+  poolServerDefaults,
+  rejectSharedBackends,
+  resolveLineOwners,
+  resolveServerOptions,
+  type ServerLineMode,
 } from "./pool-text.js";
 import { planReload, reloadHaproxy } from "./reload.js";
-import { noSocket, RunningHaproxy } from "./running.js";
+import { noSocketError, RunningHaproxy } from "./running.js";
 import { performSteps } from "./runtime-perform.js";
-import { type Drains, planSlots } from "./runtime-plan.js";
+import { type DrainStartTimes, planSlots } from "./runtime-plan.js";
 import type { PlannedPool } from "./runtime-slot.js";
 import { renderServerLine } from "./server-lines.js";
-import { withoutSlot } from "./slots.js";
-import { AroundHaproxy } from "./start.js";
-import { discardStates, filterStates, stateTargets, writeStates } from "./state-filter.js";
+import { findNodesWithoutSlot } from "./slots.js";
+import { HaproxyLaunchWatcher } from "./start.js";
+import {
+  buildStateTargets,
+  filterServerStates,
+  removeServerStateFile,
+  writeServerStateFile,
+} from "./state-filter.js";
 
 /**
  * State store key that records what the serving process has loaded, which HAProxy cannot report. It
@@ -49,230 +54,251 @@ const loadedKey = "haproxy loaded";
 /**
  * Size of the parse and validation caches. A reconciliation uses two texts, the old and the new.
  */
-const keptTexts = 4;
+const maxCachedTexts = 4;
 
 /** Proxy driver for HAProxy, managing one configuration file. */
-export class Haproxy implements Proxy {
+export class HaproxyDriver implements ProxyDriver {
   readonly #config: BalancerConfig;
   readonly #settings: HaproxyConfig;
   readonly #deps: ProxyDeps;
   readonly #pools: readonly string[];
-  readonly #file: KnownText;
-  readonly #around: AroundHaproxy;
+  readonly #file: CachedFile;
+  readonly #launchWatcher: HaproxyLaunchWatcher;
   readonly #running: RunningHaproxy;
   /** LRU cache of parsed texts, with at most {@link maxCachedTexts} entries. */
-  readonly #parsed = new Map<string, ConfigText>();
+  readonly #parsed = new Map<string, ParsedConfig>();
   /** Cache of shape hashes, which every poll needs. */
-  readonly #shapes = new WeakMap<ConfigText, string>();
+  readonly #shapes = new WeakMap<ParsedConfig, string>();
   /** Hashes of the shapes that passed validation, at most {@link maxCachedTexts}. */
-  #checked: readonly string[] = [];
+  #validatedShapes: readonly string[] = [];
   /** The config file as last read from disk. */
-  #disk: ConfigText | undefined;
+  #diskConfig: ParsedConfig | undefined;
   /** The last known locations of the pools. */
-  #seen: readonly PoolPlace[] = [];
+  #poolLocations: readonly PoolLocation[] = [];
   /** Memoised, because every health check of every member needs the transport. */
-  readonly #mannerAt = weakMemoize((place: PoolPlace) => {
-    const options = optionsIn(this.#config, place.pool, place, this.#deps.notes);
-    return mannerWith(`${serverDefaultsOf(place)} ${options}`);
+  readonly #transportForPool = weakMemoize((location: PoolLocation) => {
+    const options = resolveServerOptions(
+      this.#config,
+      location.pool,
+      location,
+      this.#deps.stateStore,
+    );
+    return parseCheckTransport(`${poolServerDefaults(location)} ${options}`);
   });
   /** ID of the last observed serving process. */
   #process = "";
-  #drains: Drains = new Map();
+  #drains: DrainStartTimes = new Map();
 
   constructor(config: BalancerConfig, settings: HaproxyConfig, deps: ProxyDeps) {
     this.#config = config;
     this.#settings = settings;
     this.#deps = deps;
     this.#pools = config.pools.map(({ name }) => name);
-    this.#file = new KnownText(config.file);
-    this.#around = new AroundHaproxy(config.file, deps.now);
-    this.#running = new RunningHaproxy(settings, deps.log, this.#around);
+    this.#file = new CachedFile(config.file);
+    this.#launchWatcher = new HaproxyLaunchWatcher(config.file, deps.now);
+    this.#running = new RunningHaproxy(settings, deps.log, this.#launchWatcher);
   }
 
   async observe(only?: "process"): Promise<ProxyObservation> {
     try {
-      await this.#around.look();
-      const seen = await this.#file.read();
-      const config = seen && this.#parse(seen.text);
-      this.#disk = config;
-      const places = this.#placesIn(config);
+      await this.#launchWatcher.refresh();
+      const snapshot = await this.#file.read();
+      const config = snapshot && this.#parse(snapshot.text);
+      this.#diskConfig = config;
+      const locations = this.#locatePools(config);
       // If the markers were removed from the file, HAProxy still serves what it loaded, so keep the
       // previous locations.
-      if (places.length > 0) this.#seen = places;
-      const observed = await this.#running.observe(config, only === "process" ? [] : this.#seen);
-      if (observed.process !== this.#process) this.#around.lookAnew();
+      if (locations.length > 0) this.#poolLocations = locations;
+      const observed = await this.#running.observe(
+        config,
+        only === "process" ? [] : this.#poolLocations,
+      );
+      if (observed.process !== this.#process) this.#launchWatcher.resetBackoff();
       this.#process = observed.process;
-      if (observed.trouble !== undefined || config === undefined) return observed;
-      return { ...observed, isOutdated: this.#isNewer(config, seen?.modified ?? 0, observed) };
+      if (observed.error !== undefined || config === undefined) return observed;
+      return {
+        ...observed,
+        isOutdated: this.#isFileNewer(config, snapshot?.modified ?? 0, observed),
+      };
     } catch (error) {
-      return unobserved(asOperatorError(error).message);
+      return failedObservation(asOperatorError(error).message);
     }
   }
 
-  mannerOf(pool: string): Manner {
-    const place = this.#seen.find((one) => one.pool === pool);
-    if (place !== undefined) return this.#mannerAt(place);
-    return mannerWith(optionsIn(this.#config, pool, undefined, this.#deps.notes));
+  checkTransport(pool: string): CheckTransport {
+    const location = this.#poolLocations.find((candidate) => candidate.pool === pool);
+    if (location !== undefined) return this.#transportForPool(location);
+    return parseCheckTransport(
+      resolveServerOptions(this.#config, pool, undefined, this.#deps.stateStore),
+    );
   }
 
   async render(
     current: string | undefined,
-    desired: Desired,
+    desired: DesiredState,
     observed: ProxyObservation,
   ): Promise<string> {
     const { file, template } = this.#config;
     const config = current === undefined ? undefined : this.#parse(current);
-    const question = {
+    const request = {
       config: this.#config,
-      places: this.#placesIn(config),
-      served: observed.trouble === undefined ? observed.servers : undefined,
-      kind: this.#kindOf(config),
+      locations: this.#locatePools(config),
+      served: observed.error === undefined ? observed.servers : undefined,
+      kind: this.#lineMode(config),
       slots: this.#settings.slots,
-      mayShrink: config !== undefined && this.#staleness(config, observed) !== undefined,
-      notes: this.#deps.notes,
+      canShrink: config !== undefined && this.#reloadReason(config, observed) !== undefined,
+      stateStore: this.#deps.stateStore,
     };
-    const texts = new Map<string, readonly string[]>();
+    const blocks = new Map<string, readonly string[]>();
     for (const pool of desired.pools) {
-      const lines = linesOfPool(pool, question);
-      const nodes = withoutSlot(pool, lines);
+      const lines = buildPoolLines(pool, request);
+      const nodes = findNodesWithoutSlot(pool, lines);
       if (nodes.length > 0) this.#deps.log.warn({ pool: pool.name, nodes }, "no slot for servers");
-      texts.set(pool.name, lines.map(renderServerLine));
+      blocks.set(pool.name, lines.map(renderServerLine));
     }
     if (template !== undefined) {
       const { renderTemplate } = await lazyImport(() => import("../file/template.js"));
-      return await renderTemplate({ template, desired, lines: texts });
+      return await renderTemplate({ template, desired, lines: blocks });
     }
     if (config === undefined) {
       throw new OperatorError(
         `there is no file ${file}: write one for HAProxy with the lines "# gossipd begin ${this.#pools[0]}" and "# gossipd end ${this.#pools[0]}" in a backend, or give "template"`,
       );
     }
-    const text = replaceBlocks(config.text, texts, { file });
+    const text = replaceBlocks(config.text, blocks, { file });
     // `locatePools` throws unless the markers are inside backends.
-    const places = config.places(this.#pools, file);
-    if (this.#kindOf(config) === "slots") refuseSharedBackends(places, file);
+    const locations = config.locatePools(this.#pools, file);
+    if (this.#lineMode(config) === "slots") rejectSharedBackends(locations, file);
     return text;
   }
 
-  populated(text: string): ReadonlySet<string> {
+  populatedPools(text: string): ReadonlySet<string> {
     if (this.#config.template !== undefined) return new Set();
     const config = this.#parse(text);
-    const servers = serversOf(config).filter(({ disabled }) => !disabled);
-    const places = this.#placesIn(config).filter(({ numbers, section }) =>
-      servers.some(({ backend, line }) => backend === section.name && numbers.has(line)),
+    const servers = listConfigServers(config).filter(({ disabled }) => !disabled);
+    const locations = this.#locatePools(config).filter(({ lineNumbers, section }) =>
+      servers.some(({ backend, line }) => backend === section.name && lineNumbers.has(line)),
     );
-    return new Set(places.map(({ pool }) => pool));
+    return new Set(locations.map(({ pool }) => pool));
   }
 
   shape(text: string): string {
     const config = this.#parse(text);
-    const kind = this.#kindOf(config);
-    return kind === "named" ? text : shapeOf(text, this.#placesIn(config), kind);
+    const kind = this.#lineMode(config);
+    return kind === "named" ? text : computeConfigShape(text, this.#locatePools(config), kind);
   }
 
-  #shapeHash(config: ConfigText): string {
-    const known = this.#shapes.get(config) ?? textHash(this.shape(config.text));
-    this.#shapes.set(config, known);
-    return known;
+  #shapeHash(config: ParsedConfig): string {
+    const cached = this.#shapes.get(config) ?? hashText(this.shape(config.text));
+    this.#shapes.set(config, cached);
+    return cached;
   }
 
   async check(staged: string, text: string, live: string | undefined): Promise<void> {
     const { file } = this.#config;
-    await this.#around.look();
+    await this.#launchWatcher.refresh();
     const next = this.#parse(text);
-    next.places(this.#pools, file);
-    if (live === undefined) return await this.#checkWords(staged, next);
+    next.locatePools(this.#pools, file);
+    if (live === undefined) return await this.#validateSyntax(staged, next);
     const before = this.#parse(live);
     const listeners = await listProcessTreeListeners(Number.parseInt(this.#process, 10));
     const ports = listeners && new Set(listeners.map(({ port }) => port));
-    const binds = bindsInForce(before.binds, next.binds, ports);
-    if (!this.#settings.allowBindChanges) refuseBindChanges(next.binds, binds, file);
-    await this.#checkWords(staged, next);
-    await tryBinds(next.binds, binds, file);
+    const binds = effectiveBinds(before.binds, next.binds, ports);
+    if (!this.#settings.allowBindChanges) rejectBindChanges(next.binds, binds, file);
+    await this.#validateSyntax(staged, next);
+    await testNewBinds(next.binds, binds, file);
     await this.#running.checkDescriptors(before, next);
   }
 
-  plan(now: Instant, desired: Desired, text: string, observed: ProxyObservation): ProxyPlan {
-    if (observed.trouble !== undefined) {
-      return { steps: [], reload: undefined, waits: [observed.trouble], lookAgain: undefined };
+  plan(now: Instant, desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
+    if (observed.error !== undefined) {
+      return { steps: [], reload: undefined, waits: [observed.error], recheckAfter: undefined };
     }
     const config = this.#parse(text);
-    const stale = this.#staleness(config, observed);
-    const pools = this.#planned(config, config.places(this.#pools, this.#config.file), desired);
-    if (this.#kindOf(config) === "named") return planReload(pools, observed, stale);
+    const stale = this.#reloadReason(config, observed);
+    const pools = this.#planPools(
+      config,
+      config.locatePools(this.#pools, this.#config.file),
+      desired,
+    );
+    if (this.#lineMode(config) === "named") return planReload(pools, observed, stale);
     const { drains, ...plan } = planSlots(now, pools, observed.servers, this.#drains);
     this.#drains = drains;
     return { ...plan, reload: stale ?? plan.reload };
   }
 
-  async perform(steps: readonly Step[]): Promise<void> {
+  async perform(steps: readonly RuntimeStep[]): Promise<void> {
     if (steps.length === 0) return;
-    const stats = this.#running.stats(this.#disk);
-    if (stats === undefined) throw noSocket(this.#config.file);
+    const stats = this.#running.runtimeSocket(this.#diskConfig);
+    if (stats === undefined) throw noSocketError(this.#config.file);
     await performSteps(stats, steps, this.#process);
   }
 
-  async reload(desired: Desired, text: string): Promise<void> {
+  async reload(desired: DesiredState, text: string): Promise<void> {
     const { file, reloadTimeout } = this.#config;
-    await this.#around.look();
+    await this.#launchWatcher.refresh();
     const next = this.#parse(text);
-    await this.#reexamine(next);
-    const states = this.#settings.stateFile ?? next.stateFile;
+    await this.#revalidate(next);
+    const stateFile = this.#settings.stateFile ?? next.stateFile;
     try {
-      if (states !== undefined) await this.#handStatesOver(states, next, desired);
+      if (stateFile !== undefined) await this.#saveServerStates(stateFile, next, desired);
       await reloadHaproxy({
         file,
-        master: this.#running.master ?? (await this.#running.masterProcess(next)),
-        stats: this.#running.stats(next),
+        master: this.#running.master ?? (await this.#running.findMasterPid(next)),
+        stats: this.#running.runtimeSocket(next),
         timeout: reloadTimeout,
         now: this.#deps.now,
       });
     } finally {
       const complain = (error: unknown) =>
         this.#deps.log.error({ error: errorMessage(error) }, "states of servers left behind");
-      if (states !== undefined) await discardStates(states).catch(complain);
+      if (stateFile !== undefined) await removeServerStateFile(stateFile).catch(complain);
     }
     const { process } = await this.#running.observe(next, []);
-    this.#remember(next, process);
+    this.#recordLoaded(next, process);
   }
 
-  #parse(text: string): ConfigText {
-    const { surroundings } = this.#around;
-    const known = this.#parsed.get(text);
-    const config =
-      known?.surroundings === surroundings ? known : new ConfigText(text, surroundings);
-    lruSet(this.#parsed, text, config, keptTexts);
+  #parse(text: string): ParsedConfig {
+    const { context } = this.#launchWatcher;
+    const cached = this.#parsed.get(text);
+    const config = cached?.context === context ? cached : new ParsedConfig(text, context);
+    lruSet(this.#parsed, text, config, maxCachedTexts);
     return config;
   }
 
   /** Returns the locations of all pools, or an empty array if any pool is missing from the file. */
-  #placesIn(config: ConfigText | undefined): readonly PoolPlace[] {
-    return tryOrUndefined(() => config?.places(this.#pools, this.#config.file)) ?? [];
+  #locatePools(config: ParsedConfig | undefined): readonly PoolLocation[] {
+    return tryOrUndefined(() => config?.locatePools(this.#pools, this.#config.file)) ?? [];
   }
 
   /** Returns how servers are updated: in slots, dynamically, or ("named") only by a reload. */
-  #kindOf(config: ConfigText | undefined): LineKind {
+  #lineMode(config: ParsedConfig | undefined): ServerLineMode {
     const { mode, socket } = this.#settings;
     if (mode === "reload") return "named";
     if (mode !== "auto") return mode;
-    const asks = socket !== undefined || config === undefined || config.statsSocket !== undefined;
-    return asks ? "slots" : "named";
+    const hasRuntimeApi =
+      socket !== undefined || config === undefined || config.statsSocket !== undefined;
+    return hasRuntimeApi ? "slots" : "named";
   }
 
-  #planned(config: ConfigText, places: readonly PoolPlace[], desired: Desired): PlannedPool[] {
-    const dynamic = this.#kindOf(config) === "dynamic";
-    return places.flatMap((place) => {
-      const pool = desired.pools.find(({ name }) => name === place.pool);
-      const settings = this.#config.pools.find(({ name }) => name === place.pool);
+  #planPools(
+    config: ParsedConfig,
+    locations: readonly PoolLocation[],
+    desired: DesiredState,
+  ): PlannedPool[] {
+    const dynamic = this.#lineMode(config) === "dynamic";
+    return locations.flatMap((location) => {
+      const pool = desired.pools.find(({ name }) => name === location.pool);
+      const settings = this.#config.pools.find(({ name }) => name === location.pool);
       if (pool === undefined || settings === undefined) return [];
       return {
-        pool: place.pool,
-        backend: place.section.name,
-        lines: ownedLines(place, pool),
+        pool: location.pool,
+        backend: location.section.name,
+        lines: resolveLineOwners(location, pool),
         desired: pool,
         exclusive: settings.exclusive !== undefined,
         drainLimit: settings.drainLimit,
-        ...(dynamic ? { dynamic: { defaults: serverDefaultsOf(place) } } : {}),
+        ...(dynamic ? { dynamic: { defaults: poolServerDefaults(location) } } : {}),
       };
     });
   }
@@ -281,12 +307,12 @@ export class Haproxy implements Proxy {
    * Returns why the serving process needs a reload, or undefined if it has already loaded this
    * configuration.
    */
-  #staleness(config: ConfigText, { process }: ProxyObservation): string | undefined {
+  #reloadReason(config: ParsedConfig, { process }: ProxyObservation): string | undefined {
     const { failedReloads } = this.#running;
     if (failedReloads > 0) {
       return `the last reload failed (${failedReloads} in a row), and HAProxy would end with its process`;
     }
-    const loaded = this.#loadedBy(process);
+    const loaded = this.#getLoaded(process);
     if (loaded === undefined)
       return `it is not known whether process ${process} has loaded the file`;
     if (loaded.shape === this.#shapeHash(config)) return undefined;
@@ -298,34 +324,36 @@ export class Haproxy implements Proxy {
    * process that started after the last write is recorded as having loaded the file, whoever
    * started it.
    */
-  #isNewer(config: ConfigText, modified: number, { process }: ProxyObservation): boolean {
-    if (this.#loadedBy(process) !== undefined) return false;
+  #isFileNewer(config: ParsedConfig, modified: number, { process }: ProxyObservation): boolean {
+    if (this.#getLoaded(process) !== undefined) return false;
     // The start time has one-second resolution, so the order is ambiguous within that second.
     const started = 1_000 * Number(process.split("@")[1] || Number.NaN);
-    if (modified < started) this.#remember(config, process);
+    if (modified < started) this.#recordLoaded(config, process);
     return modified >= started + 1_000;
   }
 
   /**
    * Returns the shape hash and `bind` directives that `process` has loaded, if they were recorded.
    */
-  #loadedBy(process: string): { shape: string; binds: readonly string[] } | undefined {
-    const note = this.#deps.notes.read(loadedKey);
-    const { shape, binds } = isObject(note) && note.process === process ? note : {};
+  #getLoaded(process: string): { shape: string; binds: readonly string[] } | undefined {
+    const record = this.#deps.stateStore.read(loadedKey);
+    const { shape, binds } = isObject(record) && record.process === process ? record : {};
     if (typeof shape !== "string" || !Array.isArray(binds)) return undefined;
     return { shape, binds: binds.map(String) };
   }
 
-  #remember(config: ConfigText, process: string): void {
+  #recordLoaded(config: ParsedConfig, process: string): void {
     const shape = this.#shapeHash(config);
-    this.#deps.notes.write(loadedKey, { process, shape, binds: config.binds.map(formOf) });
+    this.#deps.stateStore.write(loadedKey, { process, shape, binds: config.binds.map(formatBind) });
   }
 
   /** Validates the `staged` file with `haproxy -c` and caches the result by shape. */
-  async #checkWords(staged: string, next: ConfigText): Promise<void> {
-    const binary = this.#settings.binary ?? this.#around.start.program ?? "haproxy";
-    await checkHaproxy(this.#around, binary, staged, this.#config.checkTimeout);
-    this.#checked = [...this.#checked, this.#shapeHash(next)].slice(-keptTexts);
+  async #validateSyntax(staged: string, next: ParsedConfig): Promise<void> {
+    const binary = this.#settings.binary ?? this.#launchWatcher.launch.program ?? "haproxy";
+    await validateHaproxyConfig(this.#launchWatcher, binary, staged, this.#config.checkTimeout);
+    this.#validatedShapes = [...this.#validatedShapes, this.#shapeHash(next)].slice(
+      -maxCachedTexts,
+    );
   }
 
   /**
@@ -333,28 +361,34 @@ export class Haproxy implements Proxy {
    * against what the process loaded, because the changed file no longer shows where HAProxy
    * listens.
    */
-  async #reexamine(next: ConfigText): Promise<void> {
+  async #revalidate(next: ParsedConfig): Promise<void> {
     const { file } = this.#config;
-    if (!this.#checked.includes(this.#shapeHash(next))) await this.#checkWords(file, next);
-    const binds = this.#loadedBy(this.#process)?.binds;
-    if (binds !== undefined) await tryBinds(next.binds, binds.map(parseForm), file);
+    if (!this.#validatedShapes.includes(this.#shapeHash(next)))
+      await this.#validateSyntax(file, next);
+    const binds = this.#getLoaded(this.#process)?.binds;
+    if (binds !== undefined) await testNewBinds(next.binds, binds.map(parseBind), file);
   }
 
   /**
    * Writes the server state file for the new process. A failure does not block the reload; the new
    * process then assumes that all servers are up.
    */
-  async #handStatesOver(path: string, next: ConfigText, desired: Desired): Promise<void> {
+  async #saveServerStates(path: string, next: ParsedConfig, desired: DesiredState): Promise<void> {
     try {
-      const answers = await this.#running.stats(this.#disk)?.ask(["show servers state"]);
-      const targets = stateTargets(next, this.#planned(next, this.#placesIn(next), desired));
-      await writeStates(path, filterStates(answers?.[0] ?? "", targets));
+      const responses = await this.#running
+        .runtimeSocket(this.#diskConfig)
+        ?.send(["show servers state"]);
+      const targets = buildStateTargets(
+        next,
+        this.#planPools(next, this.#locatePools(next), desired),
+      );
+      await writeServerStateFile(path, filterServerStates(responses?.[0] ?? "", targets));
     } catch (error) {
       this.#deps.log.warn(
         { error: asOperatorError(error).message },
         "states of servers not handed over",
       );
-      await discardStates(path);
+      await removeServerStateFile(path);
     }
   }
 }

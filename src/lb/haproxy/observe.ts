@@ -1,13 +1,18 @@
 import { canonicalIp } from "../../base/address.js";
 import { asOperatorError, ignoreOperatorError } from "../../base/errors.js";
-import { byPoolAndName, type ProxyObservation, type ServedServer, unobserved } from "../model.js";
+import {
+  compareByPoolAndName,
+  failedObservation,
+  type LiveServer,
+  type ProxyObservation,
+} from "../model.js";
 import {
   drainBits,
   maintenanceBits,
-  processOf,
-  serverPlacesIn,
-  stateRows,
-  statRows,
+  parseProcessId,
+  parseServerAddresses,
+  parseServerStateRows,
+  parseStatRows,
 } from "./answers.js";
 import { classifyReply } from "./replies.js";
 import type { ServerLine } from "./server-lines.js";
@@ -21,7 +26,7 @@ export interface RuntimePool {
   /** The pool's server lines in the file, which record the owner of each slot. */
   readonly lines: readonly ServerLine[];
   /** Names of the backend's unmanaged servers, which are outside the pool's markers. */
-  readonly foreign?: ReadonlySet<string>;
+  readonly unmanaged?: ReadonlySet<string>;
 }
 
 /**
@@ -32,39 +37,42 @@ export async function observeHaproxy(
   pools: readonly RuntimePool[],
 ): Promise<ProxyObservation> {
   try {
-    return readObservation(pools, await socket.ask(questionsAbout(pools)));
+    return parseObservation(pools, await socket.send(observationCommands(pools)));
   } catch (error) {
-    return unobserved(asOperatorError(error).message);
+    return failedObservation(asOperatorError(error).message);
   }
 }
 
 /** Returns the runtime API commands whose responses {@link parseObservation} expects. */
-export function questionsAbout(pools: readonly RuntimePool[]): readonly string[] {
-  const about = (name: string) => [`show servers state ${name}`, `show stat ${name} 4 -1`];
-  return ["show info", ...backendsOf(pools).flatMap(about)];
+export function observationCommands(pools: readonly RuntimePool[]): readonly string[] {
+  const backendCommands = (name: string) => [
+    `show servers state ${name}`,
+    `show stat ${name} 4 -1`,
+  ];
+  return ["show info", ...listBackends(pools).flatMap(backendCommands)];
 }
 
 /** Builds an observation from runtime API responses. Throws OperatorError if they are malformed. */
-export function readObservation(
+export function parseObservation(
   pools: readonly RuntimePool[],
-  answers: readonly string[],
+  responses: readonly string[],
 ): ProxyObservation {
-  const backends = backendsOf(pools);
+  const backends = listBackends(pools);
   const byBackend = new Map(
     backends.map((name, index) => [
       name,
-      servedInBackend(name, answers[1 + 2 * index] ?? "", answers[2 + 2 * index] ?? ""),
+      parseBackendServers(name, responses[1 + 2 * index] ?? "", responses[2 + 2 * index] ?? ""),
     ]),
   );
   const servers = pools.flatMap((pool) => {
     const lines = new Map(pool.lines.map((line) => [line.name, line]));
-    const elsewhere = new Set(
+    const otherPoolServers = new Set(
       pools
-        .filter((other) => other !== pool && other.backend === pool.backend)
-        .flatMap((other) => other.lines.map((line) => line.name)),
+        .filter((sibling) => sibling !== pool && sibling.backend === pool.backend)
+        .flatMap((sibling) => sibling.lines.map((line) => line.name)),
     );
     return (byBackend.get(pool.backend) ?? [])
-      .filter(({ name }) => !elsewhere.has(name) && pool.foreign?.has(name) !== true)
+      .filter(({ name }) => !otherPoolServers.has(name) && pool.unmanaged?.has(name) !== true)
       .map((server) => {
         // The file determines a slot's owner, unless the live address differs from the file's.
         const line = lines.get(server.name);
@@ -72,22 +80,22 @@ export function readObservation(
         return { ...server, pool: pool.pool, node };
       });
   });
-  const process = processOf(answers[0] ?? "");
-  return { trouble: undefined, process, servers: servers.sort(byPoolAndName), lingering: 0 };
+  const process = parseProcessId(responses[0] ?? "");
+  return { error: undefined, process, servers: servers.sort(compareByPoolAndName), oldWorkers: 0 };
 }
 
 /**
  * Cache of canonical IP addresses, which rarely change between polls. Bounded by {@link
  * maxCachedAddresses}.
  */
-const addresses = new Map<string, string | undefined>();
-const mostAddresses = 10_000;
+const addressCache = new Map<string, string | undefined>();
+const maxCachedAddresses = 10_000;
 
 function cachedIp(text: string): string | undefined {
-  if (addresses.has(text)) return addresses.get(text);
-  if (addresses.size >= mostAddresses) addresses.clear();
+  if (addressCache.has(text)) return addressCache.get(text);
+  if (addressCache.size >= maxCachedAddresses) addressCache.clear();
   const ip = canonicalIp(text);
-  addresses.set(text, ip);
+  addressCache.set(text, ip);
   return ip;
 }
 
@@ -107,10 +115,10 @@ const statColumns = ["svname", "scur", "qcur", "used_conn_cur", "srv_icur"] as c
  * Parses a backend's servers from `show servers state` and `show stat`. Returns none if the backend
  * does not exist.
  */
-function servedInBackend(backend: string, state: string, stat: string): readonly ServedServer[] {
+function parseBackendServers(backend: string, state: string, stat: string): readonly LiveServer[] {
   if (classifyReply(state) === "backend-not-found") return [];
-  const stats = new Map(statRows(stat, statColumns).map((row) => [row.svname, row]));
-  return stateRows(state, stateColumns).flatMap((row): ServedServer | [] => {
+  const stats = new Map(parseStatRows(stat, statColumns).map((row) => [row.svname, row]));
+  return parseServerStateRows(state, stateColumns).flatMap((row): LiveServer | [] => {
     const name = row.srv_name;
     const ip = cachedIp(row.srv_addr);
     if (name === "" || ip === undefined) return [];
@@ -137,14 +145,14 @@ function servedInBackend(backend: string, state: string, stat: string): readonly
   });
 }
 
-function backendsOf(pools: readonly RuntimePool[]): readonly string[] {
+function listBackends(pools: readonly RuntimePool[]): readonly string[] {
   return [...new Set(pools.map(({ backend }) => backend))];
 }
 
 /**
  * Only this many of the newest old workers are queried. The reload throttle keeps their number low.
  */
-const mostAsked = 8;
+const maxQueriedWorkers = 8;
 
 /**
  * Adds the in-flight sessions of old workers to the servers that are not ready, querying the
@@ -153,39 +161,43 @@ const mostAsked = 8;
  *
  * Old workers cannot be drained: they only reply `Proxy is disabled.` (measured on 2.6).
  */
-export async function withOldWorkers(
-  seen: ProxyObservation,
+export async function addOldWorkerSessions(
+  observation: ProxyObservation,
   master: MasterSocket,
   pids: readonly number[],
   backends: ReadonlyMap<string, string>,
 ): Promise<ProxyObservation> {
-  const isLeaving = ({ state }: ServedServer): boolean => state !== "ready";
-  if (pids.length === 0 || !seen.servers.some(isLeaving)) return seen;
+  const isLeaving = ({ state }: LiveServer): boolean => state !== "ready";
+  if (pids.length === 0 || !observation.servers.some(isLeaving)) return observation;
   const counts = new Map<string, number>();
-  for (const pid of pids.slice(-mostAsked)) {
+  for (const pid of pids.slice(-maxQueriedWorkers)) {
     // The worker may have exited since the master listed it.
-    const keys = (await sessionsOf(master, pid).catch(ignoreOperatorError)) ?? [];
+    const keys = (await listWorkerSessions(master, pid).catch(ignoreOperatorError)) ?? [];
     for (const key of keys) counts.set(key, (counts.get(key) ?? 0) + 1);
   }
-  if (counts.size === 0) return seen;
-  const servers = seen.servers.map((server) => {
+  if (counts.size === 0) return observation;
+  const servers = observation.servers.map((server) => {
     const backend = backends.get(server.pool) ?? server.pool;
-    const more = counts.get(sessionKey(backend, server.ip, server.port)) ?? 0;
-    return isLeaving(server) && more > 0 ? { ...server, inUse: server.inUse + more } : server;
+    const oldSessions = counts.get(sessionKey(backend, server.ip, server.port)) ?? 0;
+    return isLeaving(server) && oldSessions > 0
+      ? { ...server, inUse: server.inUse + oldSessions }
+      : server;
   });
-  return { ...seen, servers };
+  return { ...observation, servers };
 }
 
 /**
  * Returns the backend and server address of each session in a worker. Server names are not used,
  * because they can differ between workers.
  */
-async function sessionsOf(master: MasterSocket, pid: number): Promise<readonly string[]> {
-  const sessions = await master.ask(`@!${pid} show sess`);
+async function listWorkerSessions(master: MasterSocket, pid: number): Promise<readonly string[]> {
+  const sessions = await master.send(`@!${pid} show sess`);
   const busy = [...sessions.matchAll(/ be=(\S+) srv=(?!<none> )(\S+) /g)];
   if (busy.length === 0) return [];
-  const servers = serverPlacesIn(await master.ask(`@!${pid} show servers state`));
-  const keys = new Map(servers.map((one) => [one.name, sessionKey(one.backend, one.ip, one.port)]));
+  const servers = parseServerAddresses(await master.send(`@!${pid} show servers state`));
+  const keys = new Map(
+    servers.map((server) => [server.name, sessionKey(server.backend, server.ip, server.port)]),
+  );
   return busy.flatMap(([, backend, name]) => keys.get(`${backend}/${name}`) ?? []);
 }
 

@@ -1,10 +1,20 @@
 import { OperatorError } from "../../base/errors.js";
 import type { BalancerConfig } from "../config/config.js";
-import type { Pool, ServedServer } from "../model.js";
-import type { Notes } from "../proxy.js";
-import { defaultServerWords } from "./config-servers.js";
-import { directivesOf, headerOf, type PoolPlace, settingOf } from "./config-text.js";
-import { namedLines, parseServerLine, type ServerLine, shapeOfSlot } from "./server-lines.js";
+import type { LiveServer, Pool } from "../model.js";
+import type { StateStore } from "../proxy.js";
+import { defaultServerOptions } from "./config-servers.js";
+import {
+  findDirectives,
+  findSetting,
+  formatSectionHeader,
+  type PoolLocation,
+} from "./config-text.js";
+import {
+  buildNamedLines,
+  computeSlotShape,
+  parseServerLine,
+  type ServerLine,
+} from "./server-lines.js";
 import { assignSlots } from "./slots.js";
 
 /**
@@ -12,45 +22,45 @@ import { assignSlots } from "./slots.js";
  * `dynamic` server's name changes with its options, so a matching name implies matching options. A
  * `named` server's name does not.
  */
-export type LineKind = "slots" | "dynamic" | "named";
+export type ServerLineMode = "slots" | "dynamic" | "named";
 
-export interface LinesQuestion {
+export interface PoolLinesRequest {
   readonly config: BalancerConfig;
   /** Current locations of the pools. Pools that are not in the file yet are omitted. */
-  readonly places: readonly PoolPlace[];
+  readonly locations: readonly PoolLocation[];
   /** The live servers, or undefined if HAProxy is unreachable. */
-  readonly served: readonly ServedServer[] | undefined;
-  readonly kind: LineKind;
+  readonly served: readonly LiveServer[] | undefined;
+  readonly kind: ServerLineMode;
   readonly slots: number;
   /** Whether a reload is pending anyway, so that surplus slots can be removed. */
-  readonly mayShrink: boolean;
-  readonly notes: Notes;
+  readonly canShrink: boolean;
+  readonly stateStore: StateStore;
 }
 
 /** Approximate time for which client sessions may keep connections to a slot's previous address. */
-const slotRest = 60_000;
+const slotCooldown = 60_000;
 
 /** Returns the server lines for a pool's managed block. */
-export function linesOfPool(pool: Pool, question: LinesQuestion): readonly ServerLine[] {
-  const { config, kind, notes, places, slots, mayShrink } = question;
-  const place = places.find((one) => one.pool === pool.name);
-  const setting = (keyword: string) => place && settingOf(place.section, keyword)?.words;
-  const lines = place?.lines ?? [];
-  const options = optionsIn(config, pool.name, place, notes);
+export function buildPoolLines(pool: Pool, request: PoolLinesRequest): readonly ServerLine[] {
+  const { config, kind, stateStore, locations, slots, canShrink } = request;
+  const location = locations.find((candidate) => candidate.pool === pool.name);
+  const setting = (keyword: string) => location && findSetting(location.section, keyword)?.words;
+  const lines = location?.lines ?? [];
+  const options = resolveServerOptions(config, pool.name, location, stateStore);
   // Servers added at run time cannot have a cookie, so cookies would force a reload for every
   // member.
-  if (kind === "dynamic") return namedLines(pool.servers, options, true, lines, options);
+  if (kind === "dynamic") return buildNamedLines(pool.servers, options, true, lines, options);
   // With cookie persistence, each server line needs its own cookie value.
   const sticky =
     setting("cookie")?.includes("dynamic") === false && !/(^|\s)cookie\s/.test(options);
   if (kind === "named") {
     // Consistent hashing uses server IDs, so stable IDs give every balancer the same ring.
     const withIds = setting("hash-type")?.[1] === "consistent";
-    return namedLines(pool.servers, options, withIds, lines, "", sticky);
+    return buildNamedLines(pool.servers, options, withIds, lines, "", sticky);
   }
-  const served = question.served?.filter((server) => server.pool === pool.name);
-  const rest = setting("http-reuse")?.[1] === "never" ? slotRest : 0;
-  return assignSlots({ pool, lines, served, slots, options, mayShrink, rest, sticky });
+  const served = request.served?.filter((server) => server.pool === pool.name);
+  const cooldown = setting("http-reuse")?.[1] === "never" ? slotCooldown : 0;
+  return assignSlots({ pool, lines, served, slots, options, canShrink, cooldown, sticky });
 }
 
 /**
@@ -58,23 +68,23 @@ export function linesOfPool(pool: Pool, question: LinesQuestion): readonly Serve
  * the block's current lines, from its lines before it became empty, or from the section's other
  * servers. New servers thus inherit settings such as TLS or the PROXY protocol.
  */
-export function optionsIn(
+export function resolveServerOptions(
   config: BalancerConfig,
   pool: string,
-  place: PoolPlace | undefined,
-  notes: Notes,
+  location: PoolLocation | undefined,
+  stateStore: StateStore,
 ): string {
-  const given = config.pools.find(({ name }) => name === pool)?.serverOptions;
+  const configured = config.pools.find(({ name }) => name === pool)?.serverOptions;
   // In template mode, the template supplies any other options.
-  if (given !== undefined || config.template !== undefined || place === undefined)
-    return given ?? "";
+  if (configured !== undefined || config.template !== undefined || location === undefined)
+    return configured ?? "";
   const key = `options of ${pool}`;
-  const kept = notes.read(key);
-  if (place.lines.length === 0) {
-    return typeof kept === "string" ? kept : commonOptions(othersIn(place));
+  const stored = stateStore.read(key);
+  if (location.lines.length === 0) {
+    return typeof stored === "string" ? stored : commonOptions(listUnmanagedServers(location));
   }
-  const options = commonOptions(place.lines);
-  if (options !== kept) notes.write(key, options);
+  const options = commonOptions(location.lines);
+  if (options !== stored) stateStore.write(key, options);
   return options;
 }
 
@@ -86,29 +96,29 @@ function commonOptions(lines: readonly ServerLine[]): string {
 }
 
 /** Returns the section's non-backup servers that are outside the pool. */
-function othersIn({ section, numbers }: PoolPlace): readonly ServerLine[] {
+function listUnmanagedServers({ section, lineNumbers }: PoolLocation): readonly ServerLine[] {
   const needsQuotes = (word: string): boolean => /[\s"'#\\$]/.test(word);
-  return directivesOf(section, "server")
-    .filter(({ line, words }) => !numbers.has(line) && !words.some(needsQuotes))
+  return findDirectives(section, "server")
+    .filter(({ line, words }) => !lineNumbers.has(line) && !words.some(needsQuotes))
     .flatMap(({ words }) => parseServerLine(words.join(" ")) ?? [])
     .filter(({ options }) => !/(^| )backup\b/.test(options));
 }
 
 /** Returns the `default-server` options that apply to a pool. */
-export function serverDefaultsOf({ section }: PoolPlace): string {
-  return [section.defaults, section].flatMap(defaultServerWords).join(" ");
+export function poolServerDefaults({ section }: PoolLocation): string {
+  return [section.defaults, section].flatMap(defaultServerOptions).join(" ");
 }
 
 /**
  * Rejects pools that share a backend in slot mode. All pools use the same slot names, and HAProxy
  * requires unique names within a backend.
  */
-export function refuseSharedBackends(places: readonly PoolPlace[], file: string): void {
-  for (const [index, { pool, section }] of places.entries()) {
-    const other = places.slice(0, index).find((one) => one.section === section);
-    if (other === undefined) continue;
+export function rejectSharedBackends(locations: readonly PoolLocation[], file: string): void {
+  for (const [index, { pool, section }] of locations.entries()) {
+    const earlier = locations.slice(0, index).find((candidate) => candidate.section === section);
+    if (earlier === undefined) continue;
     throw new OperatorError(
-      `${file}: the pools ${other.pool} and ${pool} stand in "${headerOf(section)}": give each a backend of its own, or set mode to "dynamic"`,
+      `${file}: the pools ${earlier.pool} and ${pool} stand in "${formatSectionHeader(section)}": give each a backend of its own, or set mode to "dynamic"`,
     );
   }
 }
@@ -117,15 +127,19 @@ export function refuseSharedBackends(places: readonly PoolPlace[], file: string)
  * Returns `text` without the values that the runtime API can change. Texts with the same shape need
  * no reload.
  */
-export function shapeOf(text: string, places: readonly PoolPlace[], kind: LineKind): string {
-  const numbers = new Set(places.flatMap((place) => [...place.numbers]));
+export function computeConfigShape(
+  text: string,
+  locations: readonly PoolLocation[],
+  kind: ServerLineMode,
+): string {
+  const numbers = new Set(locations.flatMap((location) => [...location.lineNumbers]));
   return text
     .split("\n")
     .flatMap((line, index) => {
       const server = numbers.has(index + 1) ? parseServerLine(line) : undefined;
       if (server === undefined) return [line];
       // Dynamic servers can be added and deleted at run time, so they are not part of the shape.
-      return kind === "slots" ? [shapeOfSlot(server)] : [];
+      return kind === "slots" ? [computeSlotShape(server)] : [];
     })
     .join("\n");
 }
@@ -135,9 +149,9 @@ export function shapeOf(text: string, places: readonly PoolPlace[], kind: LineKi
  * that do not are matched to a member by address, and lines without a match are unmanaged and
  * omitted.
  */
-export function ownedLines(place: PoolPlace, pool: Pool): readonly ServerLine[] {
-  if (place.marked) return place.lines;
-  return place.lines.flatMap((line) => {
+export function resolveLineOwners(location: PoolLocation, pool: Pool): readonly ServerLine[] {
+  if (location.marked) return location.lines;
+  return location.lines.flatMap((line) => {
     if (line.node !== undefined) return [line];
     const owner = pool.servers.find(({ ip, port }) => ip === line.ip && port === line.port);
     return owner === undefined ? [] : [{ ...line, node: owner.node }];

@@ -6,7 +6,7 @@ import { listChildProcesses, type ProcessEntry, readProcessEntry } from "../../s
  * An HAProxy master and its workers according to the process table. Used when there is no master
  * socket.
  */
-export interface ProcessFamily {
+export interface HaproxyProcessTree {
   readonly master: number;
   /**
    * Worker PIDs, newest first. The newest worker is the serving one, except during a failing
@@ -19,12 +19,12 @@ export interface ProcessFamily {
  * Returns the process tree that contains `pid`, or undefined if it is unavailable or HAProxy runs
  * without a master.
  */
-export async function haproxyFamilyOf(pid: number): Promise<ProcessFamily | undefined> {
-  const own = await readProcessEntry(pid);
-  if (own === undefined || !isHaproxy(own)) return undefined;
-  const parent = await readProcessEntry(own.ppid);
-  const master = parent !== undefined && isHaproxy(parent) ? own.ppid : pid;
-  const workers = await workersOf(master);
+export async function findProcessTree(pid: number): Promise<HaproxyProcessTree | undefined> {
+  const entry = await readProcessEntry(pid);
+  if (entry === undefined || !isHaproxyProcess(entry)) return undefined;
+  const parent = await readProcessEntry(entry.ppid);
+  const master = parent !== undefined && isHaproxyProcess(parent) ? entry.ppid : pid;
+  const workers = await listWorkers(master);
   return workers.length === 0 ? undefined : { master, workers };
 }
 
@@ -32,7 +32,7 @@ export async function haproxyFamilyOf(pid: number): Promise<ProcessFamily | unde
  * Returns the PID in a PID file. Throws OperatorError unless it is an HAProxy master, because the
  * reload signal would terminate any other process.
  */
-export async function masterOf(pidFile: string): Promise<number> {
+export async function readMasterPid(pidFile: string): Promise<number> {
   const text = await readFile(pidFile, "utf8").catch((error: NodeJS.ErrnoException) => {
     throw new OperatorError(
       `cannot read the process id of HAProxy from ${pidFile}: ${error.code === "ENOENT" ? "there is no such file; start HAProxy with -W -p and this path" : error.message}`,
@@ -45,18 +45,18 @@ export async function masterOf(pidFile: string): Promise<number> {
       `${pidFile} must hold one process id, that of the master of haproxy -W -p: ${JSON.stringify(text.slice(0, 40))}`,
     );
   }
-  return await masterAt(Number(pid), `${pidFile} names`);
+  return await requireMaster(Number(pid), `${pidFile} names`);
 }
 
 /** Returns `pid` if it is an HAProxy master, and throws OperatorError otherwise. */
-export async function masterAt(pid: number, source = "HAProxy runs as"): Promise<number> {
-  const own = await readProcessEntry(pid);
-  if (own !== undefined && !isHaproxy(own)) {
+export async function requireMaster(pid: number, source = "HAProxy runs as"): Promise<number> {
+  const entry = await readProcessEntry(pid);
+  if (entry !== undefined && !isHaproxyProcess(entry)) {
     throw new OperatorError(
-      `${source} process ${pid}, which is no HAProxy but ${JSON.stringify(own.name)}: it is an old file, start HAProxy with -W -p and this path`,
+      `${source} process ${pid}, which is no HAProxy but ${JSON.stringify(entry.name)}: it is an old file, start HAProxy with -W -p and this path`,
     );
   }
-  if (own === undefined || (await workersOf(pid)).length === 0) {
+  if (entry === undefined || (await listWorkers(pid)).length === 0) {
     throw new OperatorError(
       `${source} process ${pid}, which is no master with workers, so that it cannot load a file: start HAProxy with -W`,
     );
@@ -65,12 +65,12 @@ export async function masterAt(pid: number, source = "HAProxy runs as"): Promise
 }
 
 /** Returns the PIDs of a master's workers, newest first. */
-async function workersOf(master: number): Promise<readonly number[]> {
-  const workers = (await listChildProcesses(master)).filter(isHaproxy);
+async function listWorkers(master: number): Promise<readonly number[]> {
+  const workers = (await listChildProcesses(master)).filter(isHaproxyProcess);
   return workers.map(({ pid }) => pid).reverse();
 }
 
 /** Also matches versioned names such as `haproxy-2.8`. */
-export function isHaproxy({ name }: Pick<ProcessEntry, "name">): boolean {
+export function isHaproxyProcess({ name }: Pick<ProcessEntry, "name">): boolean {
   return name.startsWith("haproxy");
 }

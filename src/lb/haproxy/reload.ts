@@ -4,18 +4,18 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import { isListening } from "../../system/listeners.js";
 import { ignoresSignal } from "../../system/process-group.js";
 import { readProcessEnvironment, readProcessStartTime } from "../../system/processes.js";
-import type { ProxyObservation, ProxyPlan, ServedServer } from "../model.js";
-import { FileRefused, ProxyBusy } from "../proxy.js";
-import { alertsIn } from "./check.js";
+import type { LiveServer, ProxyObservation, ProxyPlan } from "../model.js";
+import { ConfigRejectedError, ProxyBusyError } from "../proxy.js";
+import { summarizeAlerts } from "./check.js";
 import { observeHaproxy } from "./observe.js";
-import { haproxyFamilyOf } from "./process-table.js";
+import { findProcessTree } from "./process-table.js";
 import { classifyReply } from "./replies.js";
 import type { PlannedPool } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
 import type { MasterSocket, MasterState, RuntimeSocket } from "./sockets.js";
 
 /** Options for reloading HAProxy. */
-interface ReloadPaths {
+interface ReloadOptions {
   /** File name to use in error messages. */
   readonly file: string;
   /** The master socket, or the master's PID. */
@@ -36,75 +36,90 @@ const masterGrace: Millis = 500;
  * Timeout of one master socket request. The master does not respond during a reload, so one request
  * must not use up the whole reload timeout.
  */
-const questionTimeout: Millis = 500;
+const requestTimeout: Millis = 500;
 
 /** Polling interval for drains that no command can speed up. */
-const lookAgain: Millis = 250;
+const drainPollInterval: Millis = 250;
 
 /**
  * Reloads HAProxy and verifies that a new worker is serving. Throws OperatorError otherwise. After
  * a failed reload the master exits when its worker does, so the caller must load a valid file
  * immediately.
  */
-export async function reloadHaproxy(paths: ReloadPaths): Promise<void> {
-  const { master, now, stats, timeout } = paths;
-  const end = now() + timeout;
+export async function reloadHaproxy(options: ReloadOptions): Promise<void> {
+  const { master, now, stats, timeout } = options;
+  const deadline = now() + timeout;
   const worker =
     typeof master === "number"
-      ? await bySignal(paths, master, end)
-      : await byMaster(paths, master, end);
+      ? await reloadViaSignal(options, master, deadline)
+      : await reloadViaMasterSocket(options, master, deadline);
   if (stats === undefined) return;
   // Wait until the new worker responds on the runtime socket, which may briefly still reach the old
   // worker.
   for (;;) {
-    const { process, trouble } = await observeHaproxy(stats, []);
+    const { process, error } = await observeHaproxy(stats, []);
     if (process.startsWith(`${worker}@`)) return;
-    if (now() >= end) {
-      const what = trouble ?? `process ${process} answers there`;
-      throw unseen(paths, `the new process ${worker} is not reached at ${stats.path}: ${what}`);
+    if (now() >= deadline) {
+      const detail = error ?? `process ${process} answers there`;
+      throw unverifiedError(
+        options,
+        `the new process ${worker} is not reached at ${stats.path}: ${detail}`,
+      );
     }
     await sleep(pollInterval);
   }
 }
 
-async function byMaster(paths: ReloadPaths, master: MasterSocket, end: Instant): Promise<number> {
-  const before = await awaitMasterState(paths, master, Math.min(end, paths.now() + masterGrace));
+async function reloadViaMasterSocket(
+  options: ReloadOptions,
+  master: MasterSocket,
+  deadline: Instant,
+): Promise<number> {
+  const before = await awaitMasterState(
+    options,
+    master,
+    Math.min(deadline, options.now() + masterGrace),
+  );
   // Before 2.7 the master sends no response and may reset the connection, so rely on the polling
   // below.
-  const answer = await master.ask("reload", paths.timeout).catch(() => "");
-  const reply = classifyReply(answer);
+  const response = await master.send("reload", options.timeout).catch(() => "");
+  const reply = classifyReply(response);
   if (reply === "reload-in-progress") {
-    throw new ProxyBusy(`HAProxy is loading its file already: ${paths.file} is loaded after that`);
+    throw new ProxyBusyError(
+      `HAProxy is loading its file already: ${options.file} is loaded after that`,
+    );
   }
-  if (reply === "reload-failed") throw refused(paths, alertsIn(answer, paths.file, paths.file));
-  let seen: MasterState | undefined;
-  let trouble = "";
+  if (reply === "reload-failed")
+    throw rejectedError(options, summarizeAlerts(response, options.file, options.file));
+  let lastState: MasterState | undefined;
+  let lastError = "";
   do {
-    const state = await master.state(Math.min(questionTimeout, paths.timeout)).catch(errorMessage);
-    if (typeof state === "string") trouble = state;
+    const state = await master.state(Math.min(requestTimeout, options.timeout)).catch(errorMessage);
+    if (typeof state === "string") lastError = state;
     else {
-      seen = state;
+      lastState = state;
       if (state.reloads !== before.reloads || state.master !== before.master) {
-        if (state.failed > 0) throw refused(paths, waitMode(state));
+        if (state.failed > 0) throw rejectedError(options, describeWaitMode(state));
         if (state.worker !== undefined && state.worker !== before.worker) return state.worker;
       }
     }
     await sleep(pollInterval);
-  } while (paths.now() < end);
-  const what = seen === undefined ? trouble : `process ${seen.worker ?? "?"} still serves`;
-  throw unseen(paths, `no new process within ${paths.timeout} ms: ${what}`);
+  } while (options.now() < deadline);
+  const detail =
+    lastState === undefined ? lastError : `process ${lastState.worker ?? "?"} still serves`;
+  throw unverifiedError(options, `no new process within ${options.timeout} ms: ${detail}`);
 }
 
 /**
  * Retries until `deadline`, because the master is briefly unreachable after every reload, including
  * external ones.
  */
-async function awaitMasterState(paths: ReloadPaths, master: MasterSocket, end: Instant) {
+async function awaitMasterState(options: ReloadOptions, master: MasterSocket, deadline: Instant) {
   for (;;) {
     try {
       return await master.state();
     } catch (error) {
-      if (paths.now() >= end) throw error;
+      if (options.now() >= deadline) throw error;
     }
     await sleep(pollInterval);
   }
@@ -115,12 +130,16 @@ async function awaitMasterState(paths: ReloadPaths, master: MasterSocket, end: I
  * so its existence does not prove success. The reload has succeeded once the old workers stop
  * listening.
  */
-async function bySignal(paths: ReloadPaths, master: number, end: Instant): Promise<number> {
+async function reloadViaSignal(
+  options: ReloadOptions,
+  master: number,
+  deadline: Instant,
+): Promise<number> {
   // The master ignores the signal while it re-executes, for example when a rollback follows a
   // failed reload.
-  while (ignoresSignal(master, "SIGUSR2") && paths.now() < end) await sleep(pollInterval);
-  const before = (await haproxyFamilyOf(master))?.workers ?? [];
-  const past = await waitingWith(master);
+  while (ignoresSignal(master, "SIGUSR2") && options.now() < deadline) await sleep(pollInterval);
+  const before = (await findProcessTree(master))?.workers ?? [];
+  const initialWaitState = await readWaitState(master);
   try {
     process.kill(master, "SIGUSR2");
   } catch (error) {
@@ -129,33 +148,37 @@ async function bySignal(paths: ReloadPaths, master: number, end: Instant): Promi
       { cause: error },
     );
   }
-  let tried: number | undefined;
-  while (paths.now() < end) {
+  let previousCandidate: number | undefined;
+  while (options.now() < deadline) {
     await sleep(pollInterval);
     // Read the wait state before the workers. A master that is waiting again has already forked any
     // new worker.
-    const waiting = await waitingWith(master);
-    const workers = (await haproxyFamilyOf(master))?.workers ?? [];
-    const fresh = workers.find((pid) => !before.includes(pid));
+    const waiting = await readWaitState(master);
+    const workers = (await findProcessTree(master))?.workers ?? [];
+    const newWorker = workers.find((pid) => !before.includes(pid));
     const old = workers.filter((pid) => before.includes(pid));
-    if (fresh !== undefined && (await haveStopped(old, fresh))) return fresh;
-    const isOver = tried !== undefined || (waiting !== undefined && waiting !== past);
-    if (fresh === undefined && isOver) {
-      throw refused(paths, waitMode({ master, worker: before[0], failed: 1 }));
+    if (newWorker !== undefined && (await haveStoppedListening(old, newWorker))) return newWorker;
+    const isFinished =
+      previousCandidate !== undefined || (waiting !== undefined && waiting !== initialWaitState);
+    if (newWorker === undefined && isFinished) {
+      throw rejectedError(options, describeWaitMode({ master, worker: before[0], failed: 1 }));
     }
-    tried = fresh;
+    previousCandidate = newWorker;
   }
-  throw unseen(paths, `process ${before[0] ?? "?"} still serves after ${paths.timeout} ms`);
+  throw unverifiedError(
+    options,
+    `process ${before[0] ?? "?"} still serves after ${options.timeout} ms`,
+  );
 }
 
 /** Returns true if no old worker accepts connections any more. */
-async function haveStopped(old: readonly number[], fresh: number): Promise<boolean> {
+async function haveStoppedListening(old: readonly number[], newWorker: number): Promise<boolean> {
   const listening = await Promise.all(old.map(isListening));
   if (listening.includes(true)) return false;
   if (!listening.includes(undefined)) return true;
   // Their sockets are not visible to us. A new worker that cannot load the file exits within a
   // second, so use its age instead.
-  const started = await readProcessStartTime(fresh);
+  const started = await readProcessStartTime(newWorker);
   return started !== undefined && Date.now() - started > seconds(1);
 }
 
@@ -164,25 +187,25 @@ async function haveStopped(old: readonly number[], fresh: number): Promise<boole
  * whether or not parsing succeeded. Returns the process list that it passed to itself, which
  * differs after each reload, or undefined if it is not in wait mode.
  */
-async function waitingWith(master: number): Promise<string | undefined> {
+async function readWaitState(master: number): Promise<string | undefined> {
   const { HAPROXY_MWORKER_WAIT_ONLY: waits, HAPROXY_PROCESSES: processes = "" } =
     (await readProcessEnvironment(master)) ?? {};
   return waits === "1" ? processes : undefined;
 }
 
-function refused({ file }: ReloadPaths, what: string): FileRefused {
-  return new FileRefused(`HAProxy did not load ${file}: ${what}`);
+function rejectedError({ file }: ReloadOptions, detail: string): ConfigRejectedError {
+  return new ConfigRejectedError(`HAProxy did not load ${file}: ${detail}`);
 }
 
 /**
  * Creates the error for an unverified reload. HAProxy may still load the file or may have loaded
  * it, so this does not trigger a rollback.
  */
-function unseen({ file }: ReloadPaths, what: string): OperatorError {
-  return new OperatorError(`HAProxy has not been seen to load ${file}: ${what}`);
+function unverifiedError({ file }: ReloadOptions, detail: string): OperatorError {
+  return new OperatorError(`HAProxy has not been seen to load ${file}: ${detail}`);
 }
 
-function waitMode(state: Pick<MasterState, "master" | "worker" | "failed">): string {
+function describeWaitMode(state: Pick<MasterState, "master" | "worker" | "failed">): string {
   const { master, worker, failed } = state;
   return `process ${worker ?? "?"} goes on with the old one (${failed} failed in a row), and if it ended now, so would the master ${master}; HAProxy's own log says why: mostly a port that is taken, or too few file descriptors`;
 }
@@ -196,22 +219,29 @@ export function planReload(
   observed: ProxyObservation,
   stale: string | undefined,
 ): ProxyPlan {
-  const served = new Map(observed.servers.map((one) => [`${one.pool}/${one.name}`, one]));
+  const served = new Map(
+    observed.servers.map((server) => [`${server.pool}/${server.name}`, server]),
+  );
   const different = pools.flatMap(({ pool, lines }) =>
     lines.flatMap((line) => {
       const server = served.get(`${pool}/${line.name}`);
-      const fault = server === undefined ? undefined : differenceOf(line, server);
-      return fault === undefined ? [] : [`${pool}/${line.name} ${fault}`];
+      const difference = server === undefined ? undefined : describeDifference(line, server);
+      return difference === undefined ? [] : [`${pool}/${line.name} ${difference}`];
     }),
   );
   const waits = observed.servers
     .filter(({ state, inUse }) => state !== "ready" && inUse > 0)
     .map(({ pool, name, inUse }) => `${pool}/${name}: ${inUse} under way`);
   const reload = stale ?? different[0];
-  return { steps: [], reload, waits, lookAgain: waits.length > 0 ? lookAgain : undefined };
+  return {
+    steps: [],
+    reload,
+    waits,
+    recheckAfter: waits.length > 0 ? drainPollInterval : undefined,
+  };
 }
 
-function differenceOf(line: ServerLine, server: ServedServer): string | undefined {
+function describeDifference(line: ServerLine, server: LiveServer): string | undefined {
   if (server.ip !== line.ip || server.port !== line.port) {
     return `is ${server.ip}:${server.port} in HAProxy, ${line.ip}:${line.port} in the file`;
   }

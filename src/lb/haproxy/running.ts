@@ -1,14 +1,14 @@
 import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { HaproxyConfig } from "../config/config.js";
-import { type ProxyObservation, unobserved } from "../model.js";
-import { fieldOf } from "./answers.js";
-import { checkDescriptors, descriptorsAllowed, neededDescriptors } from "./check.js";
-import { type ConfigText, directivesOf, type PoolPlace } from "./config-text.js";
-import { observeHaproxy, type RuntimePool, withOldWorkers } from "./observe.js";
-import { haproxyFamilyOf, masterAt, masterOf } from "./process-table.js";
+import { failedObservation, type ProxyObservation } from "../model.js";
+import { getInfoField } from "./answers.js";
+import { checkDescriptors, estimateFileDescriptors, getFileDescriptorLimit } from "./check.js";
+import { findDirectives, type ParsedConfig, type PoolLocation } from "./config-text.js";
+import { addOldWorkerSessions, observeHaproxy, type RuntimePool } from "./observe.js";
+import { findProcessTree, readMasterPid, requireMaster } from "./process-table.js";
 import { MasterSocket, type MasterState, RuntimeSocket } from "./sockets.js";
-import type { AroundHaproxy } from "./start.js";
+import type { HaproxyLaunchWatcher } from "./start.js";
 
 /**
  * Inspects a running HAProxy through its runtime socket, master socket or the process table. Keeps
@@ -17,21 +17,21 @@ import type { AroundHaproxy } from "./start.js";
 export class RunningHaproxy {
   readonly #settings: HaproxyConfig;
   readonly #log: Log;
-  readonly #around: AroundHaproxy;
+  readonly #launchWatcher: HaproxyLaunchWatcher;
   #masterState: MasterState | undefined;
   /** Number of consecutive failed requests to the master. */
-  #silences = 0;
+  #masterFailures = 0;
 
-  constructor(settings: HaproxyConfig, log: Log, around: AroundHaproxy) {
+  constructor(settings: HaproxyConfig, log: Log, launchWatcher: HaproxyLaunchWatcher) {
     this.#settings = settings;
     this.#log = log;
-    this.#around = around;
+    this.#launchWatcher = launchWatcher;
   }
 
   /** The master socket, or undefined if none is known. */
   get master(): MasterSocket | undefined {
     const { masterSocket, pidFile } = this.#settings;
-    const found = pidFile === undefined ? this.#around.start.masterSocket : undefined;
+    const found = pidFile === undefined ? this.#launchWatcher.launch.masterSocket : undefined;
     const path = masterSocket ?? found;
     return path === undefined ? undefined : new MasterSocket(path, this.#settings.socketTimeout);
   }
@@ -44,72 +44,80 @@ export class RunningHaproxy {
   }
 
   /** Returns the runtime socket for a configuration, or undefined if it has none. */
-  stats(config: ConfigText | undefined): RuntimeSocket | undefined {
+  runtimeSocket(config: ParsedConfig | undefined): RuntimeSocket | undefined {
     const path = this.#settings.socket ?? config?.statsSocket;
     return path === undefined ? undefined : new RuntimeSocket(path, this.#settings.socketTimeout);
   }
 
   /** Returns the PID of the master to signal. Throws OperatorError if it cannot be found. */
-  async masterProcess(config: ConfigText | undefined): Promise<number> {
-    const { pidFile, process } = this.#around.start;
+  async findMasterPid(config: ParsedConfig | undefined): Promise<number> {
+    const { pidFile, process } = this.#launchWatcher.launch;
     const named = this.#settings.pidFile;
-    if (named === undefined && process !== undefined) return await masterAt(process.pid);
+    if (named === undefined && process !== undefined) return await requireMaster(process.pid);
     const path = named ?? config?.pidFile ?? pidFile;
-    if (path !== undefined) return await masterOf(path);
+    if (path !== undefined) return await readMasterPid(path);
     throw new OperatorError(
-      `no HAProxy is seen that was started with ${this.#around.file}: start it with -W -S PATH and give that as "master_socket", or give the file of -p as "pid_file"`,
+      `no HAProxy is seen that was started with ${this.#launchWatcher.file}: start it with -W -S PATH and give that as "master_socket", or give the file of -p as "pid_file"`,
     );
   }
 
   /** Returns the live state, or an observation with an error if HAProxy is unreachable. */
   async observe(
-    config: ConfigText | undefined,
-    places: readonly PoolPlace[],
+    config: ParsedConfig | undefined,
+    locations: readonly PoolLocation[],
   ): Promise<ProxyObservation> {
     try {
-      const [seen, master] = await Promise.all([this.#ask(config, places), this.#askMaster()]);
+      const [observation, master] = await Promise.all([
+        this.#observeWorker(config, locations),
+        this.#queryMaster(),
+      ]);
       this.#masterState = master;
-      if (seen.trouble !== undefined) return seen;
-      const lingering = await this.#lingering(seen.process);
-      if (this.master === undefined || master === undefined) return { ...seen, lingering };
-      const backends = new Map(places.map(({ pool, section }) => [pool, section.name]));
-      const whole = await withOldWorkers(seen, this.master, master.lingering, backends);
-      return { ...whole, lingering };
+      if (observation.error !== undefined) return observation;
+      const oldWorkers = await this.#countOldWorkers(observation.process);
+      if (this.master === undefined || master === undefined) return { ...observation, oldWorkers };
+      const backends = new Map(locations.map(({ pool, section }) => [pool, section.name]));
+      const combined = await addOldWorkerSessions(
+        observation,
+        this.master,
+        master.oldWorkers,
+        backends,
+      );
+      return { ...combined, oldWorkers };
     } catch (error) {
-      return unobserved(asOperatorError(error).message);
+      return failedObservation(asOperatorError(error).message);
     }
   }
 
   /** Throws OperatorError if the `next` configuration would exceed the file descriptor limit. */
-  async checkDescriptors(live: ConfigText, next: ConfigText): Promise<void> {
-    const asked = this.stats(live)?.ask(["show info"]);
-    const [info = ""] = (await asked?.catch(() => undefined)) ?? [];
-    const family = await haproxyFamilyOf(Number(fieldOf(info, "Pid")));
-    const limit = family && (await descriptorsAllowed(family.master));
-    checkDescriptors(neededDescriptors(info, live, next), limit, this.#around.file);
+  async checkDescriptors(live: ParsedConfig, next: ParsedConfig): Promise<void> {
+    const request = this.runtimeSocket(live)?.send(["show info"]);
+    const [info = ""] = (await request?.catch(() => undefined)) ?? [];
+    const tree = await findProcessTree(Number(getInfoField(info, "Pid")));
+    const limit = tree && (await getFileDescriptorLimit(tree.master));
+    checkDescriptors(estimateFileDescriptors(info, live, next), limit, this.#launchWatcher.file);
   }
 
   /**
    * Observes through the runtime socket. Without one, only the serving process can be identified.
    */
-  async #ask(
-    config: ConfigText | undefined,
-    places: readonly PoolPlace[],
+  async #observeWorker(
+    config: ParsedConfig | undefined,
+    locations: readonly PoolLocation[],
   ): Promise<ProxyObservation> {
-    const stats = this.stats(config);
-    if (stats !== undefined) return observeHaproxy(stats, places.map(runtimePool));
+    const stats = this.runtimeSocket(config);
+    if (stats !== undefined) return observeHaproxy(stats, locations.map(toRuntimePool));
     const process = await this.#processWithoutSocket(config);
-    return { trouble: undefined, process, isBlind: true, servers: [], lingering: 0 };
+    return { error: undefined, process, cannotListServers: true, servers: [], oldWorkers: 0 };
   }
 
-  async #processWithoutSocket(config: ConfigText | undefined): Promise<string> {
+  async #processWithoutSocket(config: ParsedConfig | undefined): Promise<string> {
     if (this.master !== undefined) {
       const { worker, reloads } = await this.master.state();
       return `${worker ?? ""}@reload ${reloads}`;
     }
-    const family = await haproxyFamilyOf(await this.masterProcess(config));
-    if (family === undefined) throw noSocket(this.#around.file);
-    return `${family.workers[0] ?? ""}@`;
+    const tree = await findProcessTree(await this.findMasterPid(config));
+    if (tree === undefined) throw noSocketError(this.#launchWatcher.file);
+    return `${tree.workers[0] ?? ""}@`;
   }
 
   /**
@@ -117,35 +125,38 @@ export class RunningHaproxy {
    * The first failure returns the previous state, because the master is briefly unreachable after
    * each reload.
    */
-  async #askMaster(): Promise<MasterState | undefined> {
+  async #queryMaster(): Promise<MasterState | undefined> {
     try {
       const state = await this.master?.state();
-      this.#silences = 0;
+      this.#masterFailures = 0;
       return state;
     } catch (error) {
       const { message: reason } = asOperatorError(error);
-      this.#silences += 1;
-      if (this.#silences === 1) return this.#masterState;
-      if (this.#silences === 2) this.#log.warn({ reason }, "master of haproxy does not answer");
+      this.#masterFailures += 1;
+      if (this.#masterFailures === 1) return this.#masterState;
+      if (this.#masterFailures === 2)
+        this.#log.warn({ reason }, "master of haproxy does not answer");
       return undefined;
     }
   }
 
-  async #lingering(process: string): Promise<number> {
-    if (this.#masterState !== undefined) return this.#masterState.lingering.length;
-    const family = await haproxyFamilyOf(Number.parseInt(process, 10));
-    return family === undefined ? 0 : Math.max(0, family.workers.length - 1);
+  async #countOldWorkers(process: string): Promise<number> {
+    if (this.#masterState !== undefined) return this.#masterState.oldWorkers.length;
+    const tree = await findProcessTree(Number.parseInt(process, 10));
+    return tree === undefined ? 0 : Math.max(0, tree.workers.length - 1);
   }
 }
 
-export function noSocket(file: string): OperatorError {
+export function noSocketError(file: string): OperatorError {
   return new OperatorError(
     `there is no way to ask HAProxy what it serves: add "stats socket PATH mode 600 level admin" to the section global of ${file}, or give "socket" or "master_socket"`,
   );
 }
 
-function runtimePool({ pool, section, lines }: PoolPlace): RuntimePool {
-  const foreign = new Set(directivesOf(section, "server").flatMap(({ words }) => words[1] ?? []));
-  for (const { name } of lines) foreign.delete(name);
-  return { pool, backend: section.name, lines, foreign };
+function toRuntimePool({ pool, section, lines }: PoolLocation): RuntimePool {
+  const unmanaged = new Set(
+    findDirectives(section, "server").flatMap(({ words }) => words[1] ?? []),
+  );
+  for (const { name } of lines) unmanaged.delete(name);
+  return { pool, backend: section.name, lines, unmanaged };
 }

@@ -1,25 +1,25 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import type { Step } from "../model.js";
-import { fieldOf, processOf, serverPlacesIn } from "./answers.js";
+import type { RuntimeStep } from "../model.js";
+import { getInfoField, parseProcessId, parseServerAddresses } from "./answers.js";
 import { classifyReply, isNotFoundReply } from "./replies.js";
 import type { RuntimeSocket } from "./sockets.js";
 
-type Socket = Pick<RuntimeSocket, "ask" | "path">;
+type Socket = Pick<RuntimeSocket, "send" | "path">;
 
 /** Returns the command that changes the address of the server `name`, given as `BACKEND/NAME`. */
-export function addressCommand(name: string, ip: string, port: number): string {
+export function formatSetAddress(name: string, ip: string, port: number): string {
   return `set server ${name} addr ${ip} port ${port}`;
 }
 
-const isAddress = (command: string): boolean => /^set server \S+ addr /.test(command);
+const isSetAddress = (command: string): boolean => /^set server \S+ addr /.test(command);
 
 /**
  * Maximum time to wait for an address change to take effect. After that, the server waits for the
  * next reconciliation.
  */
-const longestMove: Millis = 500;
+const addressChangeTimeout: Millis = 500;
 
 /**
  * Runs `steps` in one batch. `process` is the worker that they were planned for, because slot names
@@ -33,39 +33,39 @@ const longestMove: Millis = 500;
  */
 export async function performSteps(
   socket: Socket,
-  steps: readonly Step[],
+  steps: readonly RuntimeStep[],
   process?: string,
 ): Promise<void> {
-  const [info = ""] = await socket.ask(["show info"]);
-  const present = processOf(info);
-  if (process !== undefined && present !== process) {
+  const [info = ""] = await socket.send(["show info"]);
+  const current = parseProcessId(info);
+  if (process !== undefined && current !== process) {
     throw new OperatorError(
-      `HAProxy was started or reloaded by another program just now (process ${present}, before ${process})`,
+      `HAProxy was started or reloaded by another program just now (process ${current}, before ${process})`,
     );
   }
   const all = steps.flatMap(({ commands }) => commands);
-  const first = movesLate(info) ? all.filter(isAddress) : [];
-  const { refused, waiting } = await move(socket, first);
+  const addressCommands = setsAddressAsync(info) ? all.filter(isSetAddress) : [];
+  const { refused, waiting } = await applyAddressChanges(socket, addressCommands);
   const rest = steps
     .filter(({ commands }) => !commands.some((command) => waiting.includes(command)))
-    .flatMap(({ commands }) => commands.filter((command) => !first.includes(command)));
-  refused.push(...refusalsIn(rest, await socket.ask(rest)));
+    .flatMap(({ commands }) => commands.filter((command) => !addressCommands.includes(command)));
+  refused.push(...collectRejections(rest, await socket.send(rest)));
   if (refused.length === 0) return;
-  const others = refused.length === 1 ? "" : ` (and ${refused.length - 1} more)`;
-  throw new OperatorError(`runtime socket ${socket.path} refused ${refused[0]}${others}`);
+  const suffix = refused.length === 1 ? "" : ` (and ${refused.length - 1} more)`;
+  throw new OperatorError(`runtime socket ${socket.path} refused ${refused[0]}${suffix}`);
 }
 
 /** Returns the rejected commands, each with the first line of HAProxy's response. */
-function refusalsIn(commands: readonly string[], answers: readonly string[]): string[] {
+function collectRejections(commands: readonly string[], responses: readonly string[]): string[] {
   return commands.flatMap((command, index) => {
-    const answer = answers[index] ?? "";
-    const [line = ""] = answer.split("\n", 1);
-    return isConsent(command, answer) ? [] : [`"${command}": ${line.slice(0, 200)}`];
+    const response = responses[index] ?? "";
+    const [line = ""] = response.split("\n", 1);
+    return isSuccessReply(command, response) ? [] : [`"${command}": ${line.slice(0, 200)}`];
   });
 }
 
-function movesLate(info: string): boolean {
-  const [major = 0, minor = 0] = (fieldOf(info, "Version") ?? "").split(/[.-]/).map(Number);
+function setsAddressAsync(info: string): boolean {
+  const [major = 0, minor = 0] = (getInfoField(info, "Version") ?? "").split(/[.-]/).map(Number);
   return major > 2 || (major === 2 && minor >= 9);
 }
 
@@ -73,23 +73,25 @@ function movesLate(info: string): boolean {
  * Sets server addresses and polls until they take effect. `waiting` lists the commands that have
  * not taken effect by the timeout.
  */
-async function move(
+async function applyAddressChanges(
   socket: Socket,
   commands: readonly string[],
 ): Promise<{ readonly refused: string[]; readonly waiting: readonly string[] }> {
   const backends = new Set(commands.map((command) => /^set server ([^/]+)/.exec(command)?.[1]));
-  const questions = [...backends].map((backend) => `show servers state ${backend}`);
-  const end = performance.now() + longestMove;
-  let answers = await socket.ask([...commands, ...questions]);
-  const refused = refusalsIn(commands, answers);
-  answers = answers.slice(commands.length);
+  const stateCommands = [...backends].map((backend) => `show servers state ${backend}`);
+  const deadline = performance.now() + addressChangeTimeout;
+  let responses = await socket.send([...commands, ...stateCommands]);
+  const refused = collectRejections(commands, responses);
+  responses = responses.slice(commands.length);
   for (;;) {
-    const servers = answers.filter((one) => !isNotFoundReply(one)).flatMap(serverPlacesIn);
-    const there = new Set(servers.map(({ ip, name, port }) => addressCommand(name, ip, port)));
-    const waiting = commands.filter((command) => !there.has(command));
-    if (waiting.length === 0 || performance.now() > end) return { refused, waiting };
+    const servers = responses
+      .filter((response) => !isNotFoundReply(response))
+      .flatMap(parseServerAddresses);
+    const applied = new Set(servers.map(({ ip, name, port }) => formatSetAddress(name, ip, port)));
+    const waiting = commands.filter((command) => !applied.has(command));
+    if (waiting.length === 0 || performance.now() > deadline) return { refused, waiting };
     await sleep(1);
-    answers = await socket.ask(questions);
+    responses = await socket.send(stateCommands);
   }
 }
 
@@ -97,14 +99,15 @@ async function move(
  * Returns true if `response` indicates success. Most commands succeed with an empty response, and a
  * few print a confirmation.
  */
-export function isConsent(command: string, answer: string): boolean {
-  if (answer === "") return true;
-  if (isAddress(command)) return answer.split(", ").every((words) => addressNews.test(words));
-  if (command.startsWith("add server ")) return classifyReply(answer) === "server-added";
+export function isSuccessReply(command: string, response: string): boolean {
+  if (response === "") return true;
+  if (isSetAddress(command))
+    return response.split(", ").every((clause) => addressReplyPattern.test(clause));
+  if (command.startsWith("add server ")) return classifyReply(response) === "server-added";
   // A server that still has connections is not an error. The deletion is retried for as long as the
   // server exists.
   if (command.startsWith("del server ")) {
-    const code = classifyReply(answer);
+    const code = classifyReply(response);
     return code === "server-deleted" || code === "server-busy";
   }
   return false;
@@ -115,5 +118,5 @@ export function isConsent(command: string, answer: string): boolean {
  * port, and later versions report only what changed: `IP changed from '10.0.0.1' to '10.0.0.2', no
  * need to change the port by 'stats socket command'`. A no-op returns `nothing changed`.
  */
-const addressNews =
+const addressReplyPattern =
   /^(IP changed from|port changed from|no need to change the (addr|port)|nothing changed)\b/;

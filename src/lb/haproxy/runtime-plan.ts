@@ -1,16 +1,16 @@
 import { pluralize } from "../../base/phrases.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { getsRequests, type ProxyPlan, type ServedServer } from "../model.js";
+import { type LiveServer, type ProxyPlan, receivesTraffic } from "../model.js";
 import {
-  endAgainAfter,
-  isEmptying,
-  nextFor,
+  buildSlots,
+  findUnsupportedOption,
+  isDraining,
+  nextSlotAction,
   type PlannedPool,
-  patienceWith,
-  refusedOption,
   type Slot,
   type SlotAction,
-  slotsOf,
+  shutdownRetryDelay,
+  slotDrainTimeout,
 } from "./runtime-slot.js";
 import type { ServerLine } from "./server-lines.js";
 
@@ -18,11 +18,11 @@ import type { ServerLine } from "./server-lines.js";
  * The time at which each server started draining, keyed by pool, name and address. At most one
  * entry per server.
  */
-export type Drains = ReadonlyMap<string, Instant>;
+export type DrainStartTimes = ReadonlyMap<string, Instant>;
 
 export interface RuntimePlan extends ProxyPlan {
   /** Pass this to the next `planSlots` call if the plan is applied. */
-  readonly drains: Drains;
+  readonly drains: DrainStartTimes;
 }
 
 /**
@@ -37,18 +37,18 @@ export interface RuntimePlan extends ProxyPlan {
 export function planSlots(
   now: Instant,
   pools: readonly PlannedPool[],
-  servers: readonly ServedServer[],
-  drains: Drains,
+  servers: readonly LiveServer[],
+  drains: DrainStartTimes,
 ): RuntimePlan {
   const plans = pools.map((pool) => planPool(now, pool, servers, drains));
   const steps = plans.flatMap((plan) => plan.steps);
-  const lookAgain = Math.min(...plans.map((plan) => plan.lookAgain));
+  const recheckAfter = Math.min(...plans.map((plan) => plan.recheckAfter));
   const reasons = plans.flatMap(({ reload }) => reload ?? []);
   return {
     steps: [...steps.filter((step) => step.urgent), ...steps.filter((step) => !step.urgent)],
     reload: reasons.length === 0 ? undefined : reasons.join("; "),
     waits: plans.flatMap((plan) => plan.waits),
-    lookAgain: lookAgain === Number.POSITIVE_INFINITY ? undefined : lookAgain,
+    recheckAfter: recheckAfter === Number.POSITIVE_INFINITY ? undefined : recheckAfter,
     drains: new Map(plans.flatMap((plan) => plan.drains)),
   };
 }
@@ -57,57 +57,63 @@ export function planSlots(
 function planPool(
   now: Instant,
   pool: PlannedPool,
-  servers: readonly ServedServer[],
-  drains: Drains,
+  servers: readonly LiveServer[],
+  drains: DrainStartTimes,
 ) {
   const served = servers.filter((server) => server.pool === pool.pool);
-  const slots = slotsOf(pool, served);
+  const slots = buildSlots(pool, served);
   const actions: SlotAction[] = [];
   const waits: string[] = [];
-  const clocks = new Map<string, Instant>();
-  let lookAgain = Number.POSITIVE_INFINITY;
+  const drainStarts = new Map<string, Instant>();
+  let recheckAfter = Number.POSITIVE_INFINITY;
   for (const slot of slots) {
-    const key = clockKey(slot.served);
-    const known = drains.get(key);
-    const since = known ?? now;
-    const verdict = nextFor(pool, slot, now - since, known !== undefined);
-    if (isEmptying(slot)) clocks.set(key, since);
-    if (verdict.kind === "delete") clocks.set(key, now);
-    if (verdict.kind === "end") clocks.set(key, now - patienceWith(pool, slot) + endAgainAfter);
-    if (verdict.kind === "wait") {
-      waits.push(`${pool.pool}/${slot.served.name}: ${verdict.why}`);
-      lookAgain = Math.min(lookAgain, pollAfter(now - since, pool.drainLimit));
-    } else if (verdict.kind !== "done") actions.push(verdict);
+    const key = drainKey(slot.live);
+    const startedAt = drains.get(key);
+    const since = startedAt ?? now;
+    const decision = nextSlotAction(pool, slot, now - since, startedAt !== undefined);
+    if (isDraining(slot)) drainStarts.set(key, since);
+    if (decision.kind === "delete") drainStarts.set(key, now);
+    if (decision.kind === "end")
+      drainStarts.set(key, now - slotDrainTimeout(pool, slot) + shutdownRetryDelay);
+    if (decision.kind === "wait") {
+      waits.push(`${pool.pool}/${slot.live.name}: ${decision.reason}`);
+      recheckAfter = Math.min(recheckAfter, drainPollDelay(now - since, pool.drainLimit));
+    } else if (decision.kind !== "done") actions.push(decision);
   }
-  const held = pool.exclusive ? [] : heldBack(pool, slots, actions);
-  for (const { slot } of held) {
-    waits.push(`${pool.pool}/${slot.served.name}: drains once another server is ready`);
+  const deferred = pool.exclusive ? [] : findDeferredDrains(pool, slots, actions);
+  for (const { slot } of deferred) {
+    waits.push(`${pool.pool}/${slot.live.name}: drains once another server is ready`);
   }
-  const doable = actions.filter((action) => !held.includes(action));
-  for (const { slot } of doable.filter(isRemoval)) clocks.set(clockKey(slot.served), now);
-  const steps = inOrder(pool, slots, doable).map(({ slot, what, urgent, commands }) => {
-    return { words: `${pool.pool}/${slot.served.name}: ${what}`, urgent, commands };
-  });
+  const runnable = actions.filter((action) => !deferred.includes(action));
+  for (const { slot } of runnable.filter(isRemoval)) drainStarts.set(drainKey(slot.live), now);
+  const steps = orderActions(pool, slots, runnable).map(
+    ({ slot, description, urgent, commands }) => {
+      return { description: `${pool.pool}/${slot.live.name}: ${description}`, urgent, commands };
+    },
+  );
   const running = new Set(served.map((server) => server.name));
   const missing = pool.lines.filter((line) => !running.has(line.name));
-  const lack = pool.dynamic === undefined ? lackOf(pool, missing) : whyNotAdded(pool, missing);
-  const reload = lack ?? (held.length > 0 ? deadlockOf(pool, slots) : undefined);
-  return { steps, reload, waits, lookAgain, drains: [...clocks] };
+  const missingReason =
+    pool.dynamic === undefined
+      ? describeMissingSlots(pool, missing)
+      : describeUnsupportedOption(pool, missing);
+  const reload = missingReason ?? (deferred.length > 0 ? describeDeadlock(pool, slots) : undefined);
+  return { steps, reload, waits, recheckAfter, drains: [...drainStarts] };
 }
 
 /**
  * Returns the drains to defer because they would leave the pool without a serving server although
  * it should have one. Immediate removals are never deferred.
  */
-function heldBack(
+function findDeferredDrains(
   pool: PlannedPool,
   slots: readonly Slot[],
   actions: readonly SlotAction[],
 ): readonly SlotAction[] {
-  const wanted = pool.desired.servers.some(getsRequests);
-  if (!wanted || actions.some(isUsefulAdmission)) return [];
-  if (servesAfter(actions.filter(isRemoval), slots)) return [];
-  return actions.filter(({ kind, slot }) => kind === "stop" && givesService(slot.served));
+  const wanted = pool.desired.servers.some(receivesTraffic);
+  if (!wanted || actions.some(addsCapacity)) return [];
+  if (hasServerAfter(actions.filter(isRemoval), slots)) return [];
+  return actions.filter(({ kind, slot }) => kind === "stop" && isServing(slot.live));
 }
 
 /**
@@ -115,7 +121,7 @@ function heldBack(
  * pool removals come first, so that there are never two primaries. Urgent steps run before the file
  * is written, so actions that must not follow them become urgent too.
  */
-function inOrder(
+function orderActions(
   pool: PlannedPool,
   slots: readonly Slot[],
   actions: readonly SlotAction[],
@@ -123,9 +129,9 @@ function inOrder(
   const ranks: Readonly<Record<SlotAction["kind"], number>> = pool.exclusive
     ? { cut: 0, stop: 1, admit: 2, weight: 3, end: 4, tidy: 5, delete: 6 }
     : { admit: 0, weight: 1, cut: 2, stop: 3, end: 4, tidy: 5, delete: 6 };
-  const sorted = [...actions].sort((one, other) => ranks[one.kind] - ranks[other.kind]);
+  const sorted = [...actions].sort((a, b) => ranks[a.kind] - ranks[b.kind]);
   const removals = sorted.filter((action) => action.urgent && isRemoval(action));
-  if (removals.length === 0 || (!pool.exclusive && servesAfter(removals, slots))) return sorted;
+  if (removals.length === 0 || (!pool.exclusive && hasServerAfter(removals, slots))) return sorted;
   return sorted.map((action) => ({
     ...action,
     urgent: action.urgent || action.kind === "admit" || (pool.exclusive && action.kind === "cut"),
@@ -136,32 +142,39 @@ function inOrder(
  * Returns a reload reason if drains are deferred and no server is about to become ready. No slot
  * could then be freed without an outage.
  */
-function deadlockOf({ pool }: PlannedPool, slots: readonly Slot[]): string | undefined {
-  const isComing = ({ served, wish }: Slot) => wish.kind === "ready" && served.state !== "ready";
-  if (slots.some(isComing)) return undefined;
+function describeDeadlock({ pool }: PlannedPool, slots: readonly Slot[]): string | undefined {
+  const isBecomingReady = ({ live, target }: Slot) =>
+    target.kind === "ready" && live.state !== "ready";
+  if (slots.some(isBecomingReady)) return undefined;
   return `${pool}: the only servers that are ready must change their addresses`;
 }
 
 /** Returns a reload reason if the file has slots that the running process lacks. */
-function lackOf({ pool, lines }: PlannedPool, missing: readonly ServerLine[]): string | undefined {
-  const homeless = missing.filter((line) => line.node !== undefined && !line.disabled).length;
-  if (homeless > 0) {
-    return `${pool}: no slot in the running process for ${pluralize(homeless, "server")}`;
+function describeMissingSlots(
+  { pool, lines }: PlannedPool,
+  missing: readonly ServerLine[],
+): string | undefined {
+  const unassigned = missing.filter((line) => line.node !== undefined && !line.disabled).length;
+  if (unassigned > 0) {
+    return `${pool}: no slot in the running process for ${pluralize(unassigned, "server")}`;
   }
   if (missing.length === 0) return undefined;
   return `${pool}: ${missing.length} of ${lines.length} slots of the file are not in the running process`;
 }
 
 /** Returns a reload reason if a server has an option that `add server` does not support. */
-function whyNotAdded(pool: PlannedPool, missing: readonly ServerLine[]): string | undefined {
+function describeUnsupportedOption(
+  pool: PlannedPool,
+  missing: readonly ServerLine[],
+): string | undefined {
   const defaults = pool.dynamic?.defaults ?? "";
-  const [option] = missing.flatMap((line) => refusedOption(line, defaults) ?? []);
+  const [option] = missing.flatMap((line) => findUnsupportedOption(line, defaults) ?? []);
   if (option === undefined) return undefined;
   return `${pool.pool}: only the file can give a server the option "${option}"`;
 }
 
-function isUsefulAdmission({ kind, slot: { wish } }: SlotAction): boolean {
-  return kind === "admit" && wish.kind === "ready" && wish.server.weight > 0;
+function addsCapacity({ kind, slot: { target } }: SlotAction): boolean {
+  return kind === "admit" && target.kind === "ready" && target.server.weight > 0;
 }
 
 function isRemoval({ kind }: SlotAction): boolean {
@@ -169,12 +182,12 @@ function isRemoval({ kind }: SlotAction): boolean {
 }
 
 /** Returns true if a server still receives traffic after `removals`. */
-function servesAfter(removals: readonly SlotAction[], slots: readonly Slot[]): boolean {
-  const gone = new Set(removals.map(({ slot }) => slot));
-  return slots.some((slot) => givesService(slot.served) && !gone.has(slot));
+function hasServerAfter(removals: readonly SlotAction[], slots: readonly Slot[]): boolean {
+  const removed = new Set(removals.map(({ slot }) => slot));
+  return slots.some((slot) => isServing(slot.live) && !removed.has(slot));
 }
 
-function givesService(server: ServedServer): boolean {
+function isServing(server: LiveServer): boolean {
   return server.state === "ready" && server.weight > 0;
 }
 
@@ -182,11 +195,11 @@ function givesService(server: ServedServer): boolean {
  * Returns the polling delay for a drain. It starts short, when most drains finish, grows with
  * `age`, and never overshoots `limit`.
  */
-function pollAfter(age: Millis, limit: Millis): Millis {
-  const pause = Math.min(Math.max(age / 20, 20), 250);
-  return age < limit ? Math.max(1, Math.min(pause, limit - age)) : pause;
+function drainPollDelay(age: Millis, limit: Millis): Millis {
+  const delay = Math.min(Math.max(age / 20, 20), 250);
+  return age < limit ? Math.max(1, Math.min(delay, limit - age)) : delay;
 }
 
-function clockKey({ pool, name, ip, port }: ServedServer): string {
+function drainKey({ pool, name, ip, port }: LiveServer): string {
   return `${pool}/${name} ${ip} ${port}`;
 }

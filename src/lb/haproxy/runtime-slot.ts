@@ -1,11 +1,11 @@
 import { formatHostPort } from "../../base/address.js";
 import { pluralize } from "../../base/phrases.js";
 import type { Millis } from "../../base/units.js";
-import { type Pool, type ServedServer, type Server, serverKey } from "../model.js";
+import { type LiveServer, type Pool, type Server, serverKey } from "../model.js";
 import type { RuntimePool } from "./observe.js";
-import { addressCommand } from "./runtime-perform.js";
-import { namePattern, placeholder, type ServerLine } from "./server-lines.js";
-import { slotNumber } from "./slots.js";
+import { formatSetAddress } from "./runtime-perform.js";
+import { generatedNamePattern, placeholderAddress, type ServerLine } from "./server-lines.js";
+import { parseSlotNumber } from "./slots.js";
 
 /** A pool and its desired state. `lines` come from the desired file contents. */
 export interface PlannedPool extends RuntimePool {
@@ -25,83 +25,89 @@ export interface PlannedPool extends RuntimePool {
  * The target state of a slot. Every kind except `ready` ends in maintenance, at the address given
  * in the file.
  */
-type SlotWish =
+type SlotTarget =
   | { readonly kind: "ready"; readonly server: Server }
-  | { readonly kind: "drain" | "out"; readonly why: string; readonly urgent: boolean };
+  | { readonly kind: "drain" | "out"; readonly reason: string; readonly urgent: boolean };
 
 /** A live server, or a server that is about to be added, together with its target state. */
 export interface Slot {
-  readonly served: ServedServer;
+  readonly live: LiveServer;
   /**
    * The commands that add the server, if the process does not have it yet. `live` then describes it
    * as it will be once added.
    */
-  readonly addition: readonly string[] | undefined;
+  readonly addCommands: readonly string[] | undefined;
   /** Whether the server is deleted after draining. */
-  readonly passing: boolean;
-  readonly wish: SlotWish;
+  readonly deleteAfterDrain: boolean;
+  readonly target: SlotTarget;
   readonly ip: string;
   readonly port: number;
   /** The member name or address to use in messages. */
-  readonly who: string;
+  readonly label: string;
 }
 
 /**
  * Returns the managed slots of a pool: live servers that are in the file or follow gossipd's naming
  * scheme, plus dynamic servers that must be added.
  */
-export function slotsOf(pool: PlannedPool, served: readonly ServedServer[]): readonly Slot[] {
+export function buildSlots(pool: PlannedPool, liveServers: readonly LiveServer[]): readonly Slot[] {
   const lines = new Map(pool.lines.map((line) => [line.name, line]));
   const members = new Map(pool.desired.servers.map((server) => [serverKey(server), server]));
   const successor = pool.lines.find(
     (line) => !line.disabled && members.get(serverKey(line))?.admission === "ready",
   );
   const { dynamic } = pool;
-  const ours = (name: string): boolean =>
+  const isManaged = (name: string): boolean =>
     lines.has(name) ||
-    slotNumber(name) !== undefined ||
-    (dynamic !== undefined && namePattern.test(name));
-  const running = served.filter(({ name }) => ours(name));
-  const slotOf = (server: ServedServer, addition?: readonly string[]): Slot => {
+    parseSlotNumber(name) !== undefined ||
+    (dynamic !== undefined && generatedNamePattern.test(name));
+  const running = liveServers.filter(({ name }) => isManaged(name));
+  const toSlot = (server: LiveServer, addCommands?: readonly string[]): Slot => {
     const line = lines.get(server.name);
     const member = line === undefined ? undefined : members.get(serverKey(line));
-    const wish = wishFor(line, member);
-    const ends = pool.exclusive && wish.kind === "drain";
+    const target = resolveSlotTarget(line, member);
+    const isExclusiveDrain = pool.exclusive && target.kind === "drain";
     // In an exclusive pool only the primary may have sessions, because writes to a former primary
     // are lost.
-    const hard = ends && (successor !== undefined || member === undefined);
-    const { ip, port } = line ?? (server.state === "maint" ? server : placeholder);
-    const who = line?.node ?? server.node ?? `${server.ip}:${server.port}`;
-    const isAsWritten = line?.ip === server.ip && line.port === server.port;
-    const passing = dynamic !== undefined && !isAsWritten;
-    const slot = { served: server, addition, passing, wish, ip, port, who };
-    return hard ? { ...slot, wish: { ...wish, kind: "out" } } : slot;
+    const mustCloseSessions = isExclusiveDrain && (successor !== undefined || member === undefined);
+    const { ip, port } = line ?? (server.state === "maint" ? server : placeholderAddress);
+    const label = line?.node ?? server.node ?? `${server.ip}:${server.port}`;
+    const matchesFile = line?.ip === server.ip && line.port === server.port;
+    const deleteAfterDrain = dynamic !== undefined && !matchesFile;
+    const slot = { live: server, addCommands, deleteAfterDrain, target, ip, port, label };
+    return mustCloseSessions ? { ...slot, target: { ...target, kind: "out" } } : slot;
   };
-  const slots = running.map((server) => slotOf(server));
+  const slots = running.map((server) => toSlot(server));
   if (dynamic === undefined) return slots;
   const names = new Set(running.map(({ name }) => name));
   const additions = pool.lines
-    .filter((line) => !names.has(line.name) && refusedOption(line, dynamic.defaults) === undefined)
+    .filter(
+      (line) =>
+        !names.has(line.name) && findUnsupportedOption(line, dynamic.defaults) === undefined,
+    )
     .map((line) =>
-      slotOf(onceAdded(pool.pool, line), additionOf(pool.backend, line, dynamic.defaults)),
+      toSlot(
+        toAddedServer(pool.pool, line),
+        buildAddCommands(pool.backend, line, dynamic.defaults),
+      ),
     );
   return [...additions, ...slots];
 }
 
-function onceAdded(pool: string, { name, node, ip, port, weight = 1 }: ServerLine): ServedServer {
+function toAddedServer(pool: string, { name, node, ip, port, weight = 1 }: ServerLine): LiveServer {
   return { pool, name, node, ip, port, weight, state: "maint", up: true, inUse: 0 };
 }
 
-function wishFor(line: ServerLine | undefined, member: Server | undefined): SlotWish {
-  if (line === undefined) return { kind: "drain", why: "not in the file", urgent: false };
-  if (line.node === undefined) return { kind: "drain", why: "nobody's", urgent: false };
-  if (member === undefined) return { kind: "drain", why: "gone", urgent: false };
+function resolveSlotTarget(line: ServerLine | undefined, member: Server | undefined): SlotTarget {
+  if (line === undefined) return { kind: "drain", reason: "not in the file", urgent: false };
+  if (line.node === undefined) return { kind: "drain", reason: "nobody's", urgent: false };
+  if (member === undefined) return { kind: "drain", reason: "gone", urgent: false };
   const { admission, cause } = member;
-  if (admission === "out") return { kind: "out", why: cause, urgent: true };
+  if (admission === "out") return { kind: "out", reason: cause, urgent: true };
   if (admission === "drain") {
-    return { kind: "drain", why: cause, urgent: cause === "suspected" || cause === "failed" };
+    return { kind: "drain", reason: cause, urgent: cause === "suspected" || cause === "failed" };
   }
-  if (line.disabled) return { kind: "drain", why: "has another slot", urgent: false };
+  if (line.disabled) return { kind: "drain", reason: "has another slot", urgent: false };
   return { kind: "ready", server: member };
 }
 
@@ -109,7 +115,7 @@ function wishFor(line: ServerLine | undefined, member: Server | undefined): Slot
  * Options that `add server` rejects in HAProxy 2.6 (measured); later versions accept some of them.
  * A server with any of these options needs a reload.
  */
-const refusedKeywords: ReadonlySet<string> = new Set([
+const unsupportedKeywords: ReadonlySet<string> = new Set([
   ...["cookie", "init-addr", "init-state", "log-proto", "max-reuse", "namespace", "no-check"],
   ...["non-stick", "redir", "resolve-net", "resolve-opts", "resolve-prefer", "resolvers", "track"],
 ]);
@@ -118,17 +124,19 @@ const refusedKeywords: ReadonlySet<string> = new Set([
  * Connection pool defaults for dynamic servers. Without them, HAProxy 2.6 opens a new connection
  * for every request.
  */
-const pooling = [
+const poolingOptions = [
   ["pool-purge-delay", "5s"],
   ["pool-max-conn", "-1"],
 ] as const;
 
 /** Matches text that is valid in a config file, when quoted, but not in a runtime API command. */
-const unfit = /[^\x21-\x7e]|[;\\#"']|<</;
+const unsafeInCommand = /[^\x21-\x7e]|[;\\#"']|<</;
 
 /** Returns the first option of a line that `add server` does not support, or undefined. */
-export function refusedOption(line: ServerLine, defaults: string): string | undefined {
-  return optionWords(line, defaults).find((word) => refusedKeywords.has(word) || unfit.test(word));
+export function findUnsupportedOption(line: ServerLine, defaults: string): string | undefined {
+  return splitOptions(line, defaults).find(
+    (word) => unsupportedKeywords.has(word) || unsafeInCommand.test(word),
+  );
 }
 
 /**
@@ -139,16 +147,18 @@ export function refusedOption(line: ServerLine, defaults: string): string | unde
  * before assigning an ID. Checks are enabled before the server becomes ready, because its health
  * counter otherwise starts at -1 of 3 (measured).
  */
-function additionOf(backend: string, line: ServerLine, defaults: string): readonly string[] {
+function buildAddCommands(backend: string, line: ServerLine, defaults: string): readonly string[] {
   const name = `${backend}/${line.name}`;
-  const words = optionWords(line, defaults);
-  const missing = pooling.filter(([keyword]) => !words.includes(keyword)).flat();
+  const options = splitOptions(line, defaults);
+  const missing = poolingOptions.filter(([keyword]) => !options.includes(keyword)).flat();
   const id = line.id === undefined ? [] : ["id", `${line.id}`];
   const weight = line.weight === undefined ? [] : ["weight", `${line.weight}`];
-  const where = formatHostPort(line.ip, line.port);
-  const commands = [["add server", name, where, ...id, ...words, ...weight, ...missing].join(" ")];
-  if (words.includes("check")) commands.push(`enable health ${name}`);
-  if (words.includes("agent-check")) commands.push(`enable agent ${name}`);
+  const address = formatHostPort(line.ip, line.port);
+  const commands = [
+    ["add server", name, address, ...id, ...options, ...weight, ...missing].join(" "),
+  ];
+  if (options.includes("check")) commands.push(`enable health ${name}`);
+  if (options.includes("agent-check")) commands.push(`enable agent ${name}`);
   return commands;
 }
 
@@ -156,7 +166,7 @@ function additionOf(backend: string, line: ServerLine, defaults: string): readon
  * Returns the default options followed by the line's own. A default weight has no effect, because
  * the line's weight comes after it.
  */
-function optionWords({ options }: ServerLine, defaults: string): readonly string[] {
+function splitOptions({ options }: ServerLine, defaults: string): readonly string[] {
   return `${defaults} ${options}`.split(/\s+/).filter((word) => word !== "");
 }
 
@@ -168,82 +178,99 @@ function optionWords({ options }: ServerLine, defaults: string): readonly string
 export interface SlotAction {
   readonly kind: "admit" | "weight" | "stop" | "cut" | "end" | "tidy" | "delete";
   readonly slot: Slot;
-  readonly what: string;
+  readonly description: string;
   readonly commands: readonly string[];
   readonly urgent: boolean;
 }
 
-type SlotVerdict = SlotAction | { kind: "done" } | { kind: "wait"; why: string };
+type SlotDecision = SlotAction | { kind: "done" } | { kind: "wait"; reason: string };
 
 /** Delay before retrying a `del server` that failed. */
-const deleteAgainAfter: Millis = 20;
+const deleteRetryDelay: Millis = 20;
 
 /** Delay before repeating `shutdown sessions` if sessions remain. */
-export const endAgainAfter: Millis = 1_000;
+export const shutdownRetryDelay: Millis = 1_000;
 
 /** Returns how long in-flight requests may continue on a server that is out of rotation. */
-export function patienceWith(pool: PlannedPool, { wish }: Slot): Millis {
-  return wish.kind === "out" ? endAgainAfter : pool.drainLimit;
+export function slotDrainTimeout(pool: PlannedPool, { target }: Slot): Millis {
+  return target.kind === "out" ? shutdownRetryDelay : pool.drainLimit;
 }
 
 /**
  * Returns the next action for a slot that has been draining for `age`. `wasDraining` is true if the
  * drain started in an earlier plan.
  */
-export function nextFor(pool: PlannedPool, slot: Slot, age: Millis, known: boolean): SlotVerdict {
-  const { served, wish } = slot;
-  const name = `${pool.backend}/${served.name}`;
-  const act = (
+export function nextSlotAction(
+  pool: PlannedPool,
+  slot: Slot,
+  age: Millis,
+  wasDraining: boolean,
+): SlotDecision {
+  const { live, target } = slot;
+  const name = `${pool.backend}/${live.name}`;
+  const action = (
     kind: SlotAction["kind"],
-    what: string,
+    description: string,
     commands: readonly string[],
     urgent = false,
-  ): SlotAction => ({ kind, slot, what, commands, urgent });
-  const stays = served.ip === slot.ip && served.port === slot.port;
+  ): SlotAction => ({ kind, slot, description, commands, urgent });
+  const hasTargetAddress = live.ip === slot.ip && live.port === slot.port;
   // Changing the address in maintenance also closes idle connections (measured), so an idle slot
   // keeps no connection to its old address.
-  const address = addressCommand(name, slot.ip, slot.port);
-  const isFree = served.state === "maint" && served.inUse === 0 && !slot.passing;
-  if (wish.kind === "ready" && (stays || isFree)) {
-    const { weight, cause } = wish.server;
+  const setAddress = formatSetAddress(name, slot.ip, slot.port);
+  const isFree = live.state === "maint" && live.inUse === 0 && !slot.deleteAfterDrain;
+  if (target.kind === "ready" && (hasTargetAddress || isFree)) {
+    const { weight, cause } = target.server;
     // Always set an absolute weight. A percentage of a slot's initial weight of 0 stays 0.
-    const weigh = served.weight === weight ? [] : [`set server ${name} weight ${weight}`];
-    const who = `${slot.who}, ${cause}`;
-    if (served.state !== "ready") {
-      const arrive = stays ? (slot.addition ?? []) : [address];
+    const setWeight = live.weight === weight ? [] : [`set server ${name} weight ${weight}`];
+    const detail = `${slot.label}, ${cause}`;
+    if (live.state !== "ready") {
+      const setup = hasTargetAddress ? (slot.addCommands ?? []) : [setAddress];
       const ready = `set server ${name} state ready`;
-      return act("admit", `ready (${who})`, [...arrive, ...weigh, ready]);
+      return action("admit", `ready (${detail})`, [...setup, ...setWeight, ready]);
     }
-    if (weigh.length === 0) return { kind: "done" };
+    if (setWeight.length === 0) return { kind: "done" };
     // A server with weight 0 receives only persistent (sticky) traffic.
-    const kind = weight === 0 ? "stop" : served.weight === 0 ? "admit" : "weight";
-    return act(kind, `weight ${weight} (${who})`, weigh, cause === "suspected");
+    const kind = weight === 0 ? "stop" : live.weight === 0 ? "admit" : "weight";
+    return action(kind, `weight ${weight} (${detail})`, setWeight, cause === "suspected");
   }
-  const over = age >= patienceWith(pool, slot);
-  const under = `${pluralize(served.inUse, "request")} under way`;
-  const why = wish.kind === "ready" ? `to be ${slot.ip}:${slot.port}` : wish.why;
-  const urgent = wish.kind !== "ready" && wish.urgent;
-  const end = `shutdown sessions server ${name}`;
-  if (served.state === "maint") {
-    if (served.inUse > 0) {
-      if (over || (wish.kind === "out" && !known)) {
-        return act("end", `end sessions (${slot.who}, ${under})`, [end]);
+  const isTimedOut = age >= slotDrainTimeout(pool, slot);
+  const inFlight = `${pluralize(live.inUse, "request")} under way`;
+  const reason = target.kind === "ready" ? `to be ${slot.ip}:${slot.port}` : target.reason;
+  const urgent = target.kind !== "ready" && target.urgent;
+  const shutdownSessions = `shutdown sessions server ${name}`;
+  if (live.state === "maint") {
+    if (live.inUse > 0) {
+      if (isTimedOut || (target.kind === "out" && !wasDraining)) {
+        return action("end", `end sessions (${slot.label}, ${inFlight})`, [shutdownSessions]);
       }
-      return { kind: "wait", why: under };
+      return { kind: "wait", reason: inFlight };
     }
-    if (slot.addition !== undefined) return act("tidy", `add (${slot.who})`, slot.addition);
-    if (slot.passing) return removal(name, slot, age, known);
-    if (stays) return { kind: "done" };
-    return act("tidy", `address ${slot.ip}:${slot.port} (${why})`, [address]);
+    if (slot.addCommands !== undefined)
+      return action("tidy", `add (${slot.label})`, slot.addCommands);
+    if (slot.deleteAfterDrain) return planDeletion(name, slot, age, wasDraining);
+    if (hasTargetAddress) return { kind: "done" };
+    return action("tidy", `address ${slot.ip}:${slot.port} (${reason})`, [setAddress]);
   }
-  const stop = `set server ${name} state maint`;
-  if (wish.kind === "out") return act("cut", `out (${slot.who}, ${why})`, [stop, end], urgent);
-  if (served.state === "ready") {
-    return act("stop", `drain (${slot.who}, ${why})`, [`set server ${name} state drain`], urgent);
+  const setMaint = `set server ${name} state maint`;
+  if (target.kind === "out")
+    return action("cut", `out (${slot.label}, ${reason})`, [setMaint, shutdownSessions], urgent);
+  if (live.state === "ready") {
+    return action(
+      "stop",
+      `drain (${slot.label}, ${reason})`,
+      [`set server ${name} state drain`],
+      urgent,
+    );
   }
-  if (served.inUse === 0) return act("tidy", `maint (${slot.who}, nothing under way)`, [stop]);
-  if (over) return act("cut", `out (${slot.who}, ${under} at the limit)`, [stop, end]);
-  return { kind: "wait", why: under };
+  if (live.inUse === 0)
+    return action("tidy", `maint (${slot.label}, nothing under way)`, [setMaint]);
+  if (isTimedOut)
+    return action("cut", `out (${slot.label}, ${inFlight} at the limit)`, [
+      setMaint,
+      shutdownSessions,
+    ]);
+  return { kind: "wait", reason: inFlight };
 }
 
 /**
@@ -251,18 +278,24 @@ export function nextFor(pool: PlannedPool, slot: Slot, age: Millis, known: boole
  * closes idle connections only shortly after a transition into maintenance. Any that remain are
  * purged by repeating that transition.
  */
-function removal(name: string, slot: Slot, age: Millis, known: boolean): SlotVerdict {
-  if (known && age < deleteAgainAfter) return { kind: "wait", why: "to be deleted" };
+function planDeletion(name: string, slot: Slot, age: Millis, wasDraining: boolean): SlotDecision {
+  if (wasDraining && age < deleteRetryDelay) return { kind: "wait", reason: "to be deleted" };
   const state = `set server ${name} state`;
-  const purge = (slot.served.idle ?? 0) > 0;
+  const purge = (slot.live.idle ?? 0) > 0;
   const commands = purge ? [`${state} drain`, `${state} maint`] : [`del server ${name}`];
-  const what = purge ? "close kept connections" : "delete";
-  return { kind: "delete", slot, what: `${what} (${slot.who})`, commands, urgent: false };
+  const description = purge ? "close kept connections" : "delete";
+  return {
+    kind: "delete",
+    slot,
+    description: `${description} (${slot.label})`,
+    commands,
+    urgent: false,
+  };
 }
 
 /** Returns true if the slot gets no new requests and its drain timer is running. */
-export function isEmptying({ served, wish, ip, port, passing }: Slot): boolean {
-  if (served.state === "ready") return false;
-  if (served.state === "maint" && served.inUse === 0) return passing;
-  return wish.kind !== "ready" || served.ip !== ip || served.port !== port;
+export function isDraining({ live, target, ip, port, deleteAfterDrain }: Slot): boolean {
+  if (live.state === "ready") return false;
+  if (live.state === "maint" && live.inUse === 0) return deleteAfterDrain;
+  return target.kind !== "ready" || live.ip !== ip || live.port !== port;
 }

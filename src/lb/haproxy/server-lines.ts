@@ -4,7 +4,7 @@ import { groupBy } from "../../base/collections.js";
 import { assert } from "../../base/errors.js";
 import { type Server, serverKey } from "../model.js";
 import { shortHash } from "../text-hash.js";
-import { readNodeName, readPort, readWeight } from "../values.js";
+import { validateNodeName, validatePort, validateWeight } from "../values.js";
 
 /** A parsed `server` line in the format that gossipd writes. */
 export interface ServerLine {
@@ -23,17 +23,17 @@ export interface ServerLine {
   /** The owning member, taken from the trailing comment. Undefined for a free slot. */
   readonly node: string | undefined;
   /** The previous owner of a free slot. Tracked only for sticky backends. */
-  readonly former?: string | undefined;
+  readonly previousOwner?: string | undefined;
 }
 
 /**
  * Address of a free slot. Only a privileged process could listen there, and the slot is in
  * maintenance anyway.
  */
-export const placeholder = { ip: "127.0.0.1", port: 1 } as const;
+export const placeholderAddress = { ip: "127.0.0.1", port: 1 } as const;
 
 /** Longer lines are treated as unmanaged, which bounds the parsing cost. */
-const longestLine = 4_096;
+const maxLineLength = 4_096;
 
 /**
  * Matches a line up to its comment. Any unescaped, unquoted `#` starts a comment, even inside a
@@ -44,14 +44,14 @@ const beforeComment = /^(?:\\.|'[^']*'?|"(?:\\.|[^"])*"?|[^#])*/s;
 export function renderServerLine(line: ServerLine): string {
   assert(/^[A-Za-z0-9._:-]+$/.test(line.name), `not a name of a server: ${line.name}`);
   assert(!/[\r\n#]/.test(line.options), `not the options of one server: ${line.options}`);
-  const words = ["server", line.name, formatHostPort(line.ip, line.port)];
-  if (line.id !== undefined) words.push(`id ${line.id}`);
-  if (line.weight !== undefined) words.push(`weight ${line.weight}`);
-  if (line.options !== "") words.push(line.options);
-  if (line.disabled) words.push("disabled");
-  if (line.node !== undefined) words.push(`# ${line.node}`);
-  else if (line.former !== undefined) words.push(`# (${line.former})`);
-  return words.join(" ");
+  const tokens = ["server", line.name, formatHostPort(line.ip, line.port)];
+  if (line.id !== undefined) tokens.push(`id ${line.id}`);
+  if (line.weight !== undefined) tokens.push(`weight ${line.weight}`);
+  if (line.options !== "") tokens.push(line.options);
+  if (line.disabled) tokens.push("disabled");
+  if (line.node !== undefined) tokens.push(`# ${line.node}`);
+  else if (line.previousOwner !== undefined) tokens.push(`# (${line.previousOwner})`);
+  return tokens.join(" ");
 }
 
 /**
@@ -59,12 +59,12 @@ export function renderServerLine(line: ServerLine): string {
  * lines and for servers without a literal IP address and port.
  */
 export function parseServerLine(text: string): ServerLine | undefined {
-  if (text.length > longestLine) return undefined;
+  if (text.length > maxLineLength) return undefined;
   const code = beforeComment.exec(text)?.[0] ?? text;
   const comment = text.slice(code.length + 1);
-  const [keyword, name, where, ...rest] = code.trim().split(/\s+/);
-  if (keyword !== "server" || name === undefined || where === undefined) return undefined;
-  const address = parseWhere(where);
+  const [keyword, name, addressText, ...rest] = code.trim().split(/\s+/);
+  if (keyword !== "server" || name === undefined || addressText === undefined) return undefined;
+  const address = parseIpAndPort(addressText);
   if (address === undefined) return undefined;
   const options: string[] = [];
   let id: number | undefined;
@@ -73,13 +73,17 @@ export function parseServerLine(text: string): ServerLine | undefined {
   for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
     const [value = ""] = rest;
     if (word === "disabled" || word === "enabled") disabled = word === "disabled";
-    else if (word === "weight" && weight === undefined && readWeight(value).fault === undefined) {
+    else if (
+      word === "weight" &&
+      weight === undefined &&
+      validateWeight(value).error === undefined
+    ) {
       weight = Number(rest.shift());
     } else if (word === "id" && id === undefined && /^[1-9]\d{0,9}$/.test(value)) {
       id = Number(rest.shift());
     } else options.push(word);
   }
-  const [, former = ""] = /^\s*\((\S+)\)/.exec(comment) ?? [];
+  const [, previousOwner = ""] = /^\s*\((\S+)\)/.exec(comment) ?? [];
   const node = comment.trim().split(/\s+/)[0] ?? "";
   return {
     name,
@@ -88,8 +92,8 @@ export function parseServerLine(text: string): ServerLine | undefined {
     weight,
     options: options.join(" "),
     disabled,
-    node: readNodeName(node).value,
-    ...(readNodeName(former).fault === undefined ? { former } : {}),
+    node: validateNodeName(node).value,
+    ...(validateNodeName(previousOwner).error === undefined ? { previousOwner } : {}),
   };
 }
 
@@ -103,7 +107,7 @@ export function parseServerLines(lines: readonly string[]): readonly ServerLine[
  * Returns a line without the values that the runtime API can change. Lines with the same shape need
  * no reload.
  */
-export function shapeOfSlot(line: ServerLine): string {
+export function computeSlotShape(line: ServerLine): string {
   return `server ${line.name} ${line.options}`.trimEnd();
 }
 
@@ -113,12 +117,12 @@ export function withCookie(options: string, value: string): string {
 }
 
 /** Builds the server line for a member in the given slot or under the given name. */
-export function lineOfServer(
+export function toServerLine(
   server: Server,
-  place: Pick<ServerLine, "name" | "id" | "options">,
+  slot: Pick<ServerLine, "name" | "id" | "options">,
 ): ServerLine {
   const { ip, port, weight, node, admission } = server;
-  return { ...place, ip, port, weight, disabled: admission !== "ready", node };
+  return { ...slot, ip, port, weight, disabled: admission !== "ready", node };
 }
 
 /**
@@ -130,58 +134,58 @@ export function lineOfServer(
  * ring, and servers in `existing` keep theirs. With `sticky`, each line gets a cookie that is
  * stable for its member.
  */
-export function namedLines(
+export function buildNamedLines(
   servers: readonly Server[],
   options: string,
   withIds: boolean,
-  taken: readonly ServerLine[] = [],
+  existing: readonly ServerLine[] = [],
   salt = "",
   sticky = false,
 ): readonly ServerLine[] {
   const names = new Set<string>();
-  const ids = new Set(taken.flatMap(({ id }) => id ?? []));
-  const given = new Set<number>();
-  const before = new Map(taken.map((line) => [serverKey(line), line]));
+  const ids = new Set(existing.flatMap(({ id }) => id ?? []));
+  const assigned = new Set<number>();
+  const before = new Map(existing.map((line) => [serverKey(line), line]));
   return servers.map((server) => {
-    const name = freeName(server, salt, names);
+    const name = uniqueServerName(server, salt, names);
     names.add(name);
     let id: number | undefined;
     if (withIds) {
       id = before.get(serverKey(server))?.id;
-      if (id === undefined || given.has(id)) id = freeId(server.node, ids);
+      if (id === undefined || assigned.has(id)) id = uniqueServerId(server.node, ids);
       ids.add(id);
-      given.add(id);
+      assigned.add(id);
     }
     // The hash is the same on every balancer and hides the node name from clients.
-    const own = sticky ? withCookie(options, shortHash(server.node)) : options;
-    return lineOfServer(server, { name, id, options: own });
+    const lineOptions = sticky ? withCookie(options, shortHash(server.node)) : options;
+    return toServerLine(server, { name, id, options: lineOptions });
   });
 }
 
 /** Matches the names that `buildNamedLines` generates, such as `web1-3fa2`. */
-export const namePattern = /^[A-Za-z0-9._:-]+-[0-9a-f]{4,}$/;
+export const generatedNamePattern = /^[A-Za-z0-9._:-]+-[0-9a-f]{4,}$/;
 
-function freeName(server: Server, salt: string, names: ReadonlySet<string>): string {
+function uniqueServerName(server: Server, salt: string, names: ReadonlySet<string>): string {
   const digits = hash("sha256", serverKey(server) + salt);
-  const plain = server.node.replace(/[^A-Za-z0-9._:-]/g, "_");
+  const safeName = server.node.replace(/[^A-Za-z0-9._:-]/g, "_");
   for (let length = 4; ; length += 4) {
-    const name = `${plain}-${digits.slice(0, length)}`;
+    const name = `${safeName}-${digits.slice(0, length)}`;
     if (!names.has(name) || length >= digits.length) return name;
   }
 }
 
 /** Returns an unused ID. HAProxy requires a positive 31-bit integer. */
-function freeId(node: string, ids: ReadonlySet<number>): number {
+function uniqueServerId(node: string, ids: ReadonlySet<number>): number {
   let id = Math.max(1, hash("sha256", node, "buffer").readUInt32BE(0) & 0x7fff_ffff);
   while (ids.has(id)) id = id >= 0x7fff_ffff ? 1 : id + 1;
   return id;
 }
 
-function parseWhere(where: string): { ip: string; port: number } | undefined {
-  const end = where.lastIndexOf(":");
+function parseIpAndPort(addressText: string): { ip: string; port: number } | undefined {
+  const end = addressText.lastIndexOf(":");
   if (end < 0) return undefined;
-  const host = where.slice(0, end).replace(/^ipv[46]@/, "");
+  const host = addressText.slice(0, end).replace(/^ipv[46]@/, "");
   const ip = canonicalIp(host);
-  const port = readPort(where.slice(end + 1));
-  return ip === undefined || port.fault !== undefined ? undefined : { ip, port: port.value };
+  const port = validatePort(addressText.slice(end + 1));
+  return ip === undefined || port.error !== undefined ? undefined : { ip, port: port.value };
 }

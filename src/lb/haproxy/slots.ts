@@ -1,30 +1,30 @@
 import type { Millis } from "../../base/units.js";
-import { type Pool, type ServedServer, type Server, serverKey } from "../model.js";
-import { lineOfServer, placeholder, type ServerLine, withCookie } from "./server-lines.js";
+import { type LiveServer, type Pool, type Server, serverKey } from "../model.js";
+import { placeholderAddress, type ServerLine, toServerLine, withCookie } from "./server-lines.js";
 
 /** Maximum number of slots per pool. Slots cost memory: 5,000 free ones take 37 MB. */
-const mostSlots = 5_000;
+const maxSlots = 5_000;
 
-export interface SlotQuestion {
+export interface SlotRequest {
   readonly pool: Pool;
   /**
    * The current lines of the pool's managed block, including manual edits; see parseServerLines.
    */
   readonly lines: readonly ServerLine[];
   /** The pool's live servers, or undefined if HAProxy is unreachable or not running. */
-  readonly served: readonly ServedServer[] | undefined;
+  readonly served: readonly LiveServer[] | undefined;
   /** Initial number of slots. */
   readonly slots: number;
   /** Options that follow the address and weight on each line. */
   readonly options: string;
   /** Whether a reload is pending anyway. Slots are removed only in that case. */
-  readonly mayShrink: boolean;
+  readonly canShrink: boolean;
   /**
    * Minimum time that a slot must be unused before it is reassigned. This is needed with
    * `http-reuse never`, where client sessions keep private connections to the old address that no
    * counter shows (measured). Otherwise it is 0, and the longest unused slot is still preferred.
    */
-  readonly rest: Millis;
+  readonly cooldown: Millis;
   /**
    * Whether the backend uses cookie persistence. Each slot then has its own cookie, and a returning
    * member gets its previous slot if that is free.
@@ -40,68 +40,80 @@ export interface SlotQuestion {
  * address until it is idle, so that no request reaches the old address after reassignment. Slots
  * are added when they run out, and removed only when a reload is pending anyway.
  */
-export function assignSlots(question: SlotQuestion): readonly ServerLine[] {
-  const { pool, options, sticky = false } = question;
-  const slots = knownSlots(question);
+export function assignSlots(request: SlotRequest): readonly ServerLine[] {
+  const { pool, options, sticky = false } = request;
+  const slots = collectSlots(request);
   const wanted = new Set(pool.servers.map(serverKey));
-  const homes = new Map<string, number>();
+  const assignments = new Map<string, number>();
   for (const slot of slots) {
     const identity = serverKey(slot);
-    if (wanted.has(identity) && !homes.has(identity)) homes.set(identity, slot.number);
+    if (wanted.has(identity) && !assignments.has(identity)) assignments.set(identity, slot.number);
   }
-  const kept = new Set(homes.values());
-  const unused = slots.filter((slot) => !kept.has(slot.number));
-  const free = unused.filter((slot) => slot.free).sort(bestFirst);
-  if (sticky) free.sort((one, other) => Number(isAwaited(one)) - Number(isAwaited(other)));
+  const assignedNumbers = new Set(assignments.values());
+  const unused = slots.filter((slot) => !assignedNumbers.has(slot.number));
+  const free = unused.filter((slot) => slot.free).sort(compareByIdleTime);
+  if (sticky) free.sort((a, b) => Number(hasLastOwner(a)) - Number(hasLastOwner(b)));
   // If HAProxy is unreachable, treat the slots of removed servers as free, or the slot count would
   // grow without bound. This is safe, because the runtime plan drains a slot before changing its
   // address.
-  if (question.served === undefined) free.push(...unused.filter((slot) => !slot.free));
-  const homeless = pool.servers.filter((server) => !homes.has(serverKey(server)));
+  if (request.served === undefined) free.push(...unused.filter((slot) => !slot.free));
+  const unassigned = pool.servers.filter((server) => !assignments.has(serverKey(server)));
   const numbers = new Set(slots.map((slot) => slot.number));
   const busy = unused.filter((slot) => !slot.free).map((slot) => slot.number);
   const count = pool.servers.length;
   // Enough slots for all servers, plus spares.
-  const enough = Math.max(question.slots, withSpares(count));
-  if (slots.length === 0) grow(numbers, enough);
-  else if (homeless.length > free.length) {
+  const targetCount = Math.max(request.slots, withSpares(count));
+  if (slots.length === 0) grow(numbers, targetCount);
+  else if (unassigned.length > free.length) {
     grow(numbers, Math.max(withSpares(slots.length), count + busy.length));
   }
   const before = new Map(slots.map((slot) => [slot.number, slot]));
-  const fresh = [...numbers].filter((number) => !before.has(number));
-  const places = [...free.map((slot) => slot.number), ...fresh.sort(ascending)];
-  const strangers: Server[] = [];
-  for (const server of homeless) {
-    const own = sticky ? free.find(({ former }) => former === server.node)?.number : undefined;
-    if (own !== undefined && places.includes(own)) {
-      places.splice(places.indexOf(own), 1);
-      homes.set(serverKey(server), own);
-    } else strangers.push(server);
+  const added = [...numbers].filter((number) => !before.has(number));
+  const available = [...free.map((slot) => slot.number), ...added.sort(ascending)];
+  const newcomers: Server[] = [];
+  for (const server of unassigned) {
+    const previousSlot = sticky
+      ? free.find(({ lastOwner }) => lastOwner === server.node)?.number
+      : undefined;
+    if (previousSlot !== undefined && available.includes(previousSlot)) {
+      available.splice(available.indexOf(previousSlot), 1);
+      assignments.set(serverKey(server), previousSlot);
+    } else newcomers.push(server);
   }
-  for (const [index, server] of strangers.entries()) {
-    const place = places[index];
-    if (place !== undefined) homes.set(serverKey(server), place);
+  for (const [index, server] of newcomers.entries()) {
+    const slotToUse = available[index];
+    if (slotToUse !== undefined) assignments.set(serverKey(server), slotToUse);
   }
-  if (question.mayShrink) shrink(numbers, enough, new Set([...homes.values(), ...busy]));
-  const owners = new Map(pool.servers.map((server) => [homes.get(serverKey(server)), server]));
+  if (request.canShrink) shrink(numbers, targetCount, new Set([...assignments.values(), ...busy]));
+  const owners = new Map(
+    pool.servers.map((server) => [assignments.get(serverKey(server)), server]),
+  );
   return [...numbers].sort(ascending).map((number): ServerLine => {
     const name = slotName(number);
-    const place = { name, id: undefined, options: sticky ? withCookie(options, name) : options };
+    const base = { name, id: undefined, options: sticky ? withCookie(options, name) : options };
     const owner = owners.get(number);
-    if (owner !== undefined) return lineOfServer(owner, place);
+    if (owner !== undefined) return toServerLine(owner, base);
     const slot = before.get(number);
-    const empty = { ...place, ...placeholder, weight: undefined, disabled: true, node: undefined };
+    const empty = {
+      ...base,
+      ...placeholderAddress,
+      weight: undefined,
+      disabled: true,
+      node: undefined,
+    };
     if (slot === undefined) return empty;
-    if (slot.free) return sticky ? { ...empty, former: slot.former } : empty;
+    if (slot.free) return sticky ? { ...empty, previousOwner: slot.lastOwner } : empty;
     const { ip, port, weight, node } = slot;
     return { ...empty, ip, port, weight, node };
   });
 }
 
 /** Returns the members that got no slot because the pool exceeds the slot limit. */
-export function withoutSlot(pool: Pool, lines: readonly ServerLine[]): readonly string[] {
-  const homes = new Set(lines.map(serverKey));
-  return pool.servers.filter((server) => !homes.has(serverKey(server))).map(({ node }) => node);
+export function findNodesWithoutSlot(pool: Pool, lines: readonly ServerLine[]): readonly string[] {
+  const assignments = new Set(lines.map(serverKey));
+  return pool.servers
+    .filter((server) => !assignments.has(serverKey(server)))
+    .map(({ node }) => node);
 }
 
 function slotName(number: number): string {
@@ -109,67 +121,77 @@ function slotName(number: number): string {
 }
 
 /** Parses a slot name such as `s01`. Returns undefined for any other name. */
-export function slotNumber(name: string): number | undefined {
+export function parseSlotNumber(name: string): number | undefined {
   const number = Number(/^s(\d{2,4})$/.exec(name)?.[1]);
-  return number >= 1 && number <= mostSlots && slotName(number) === name ? number : undefined;
+  return number >= 1 && number <= maxSlots && slotName(number) === name ? number : undefined;
 }
 
 interface KnownSlot extends Pick<ServerLine, "ip" | "port" | "weight" | "node"> {
   readonly number: number;
   /** The member that owns the slot or owned it last. */
-  readonly former: string | undefined;
+  readonly lastOwner: string | undefined;
   /** Whether the slot can be assigned to another server. */
   readonly free: boolean;
   readonly unchangedFor: Millis;
 }
 
 /** Returns the slots in the file, plus those that exist only in the running process. */
-function knownSlots({ pool, lines, served, rest }: SlotQuestion): readonly KnownSlot[] {
+function collectSlots({ pool, lines, served, cooldown }: SlotRequest): readonly KnownSlot[] {
   const running = new Map(served?.map((server) => [server.name, server]));
   const slots = new Map<number, KnownSlot>();
   for (const line of lines) {
-    const number = slotNumber(line.name);
+    const number = parseSlotNumber(line.name);
     if (number === undefined) continue;
     const server = running.get(line.name);
     const { ip, port, weight, node } = line;
     const unchangedFor = server?.unchangedFor ?? Number.POSITIVE_INFINITY;
-    const isPlaceholder = ip === placeholder.ip && port === placeholder.port;
-    const free = server ? isUnused(server, rest) : served !== undefined || isPlaceholder;
-    const former = node ?? line.former;
-    slots.set(number, { number, ip, port, weight, node, former, free, unchangedFor });
+    const isPlaceholder = ip === placeholderAddress.ip && port === placeholderAddress.port;
+    const free = server ? isUnused(server, cooldown) : served !== undefined || isPlaceholder;
+    const lastOwner = node ?? line.previousOwner;
+    slots.set(number, { number, ip, port, weight, node, lastOwner, free, unchangedFor });
   }
   for (const server of served ?? []) {
-    const number = slotNumber(server.name);
+    const number = parseSlotNumber(server.name);
     if (number === undefined || slots.has(number)) continue;
     const { ip, port, weight, unchangedFor = Number.POSITIVE_INFINITY } = server;
-    const node = pool.servers.find((one) => one.ip === ip && one.port === port)?.node;
+    const node = pool.servers.find(
+      (candidate) => candidate.ip === ip && candidate.port === port,
+    )?.node;
     // Skip idle slots without an owner, which may have been removed from the file on purpose.
     if (node === undefined && isUnused(server, 0)) continue;
-    slots.set(number, { number, ip, port, weight, node, former: node, free: false, unchangedFor });
+    slots.set(number, {
+      number,
+      ip,
+      port,
+      weight,
+      node,
+      lastOwner: node,
+      free: false,
+      unchangedFor,
+    });
   }
-  return [...slots.values()].sort((one, other) => ascending(one.number, other.number));
+  return [...slots.values()].sort((a, b) => ascending(a.number, b.number));
 }
 
-function isUnused(server: ServedServer, rest: Millis): boolean {
+function isUnused(server: LiveServer, cooldown: Millis): boolean {
   const { state, inUse, unchangedFor = Number.POSITIVE_INFINITY } = server;
-  return state === "maint" && inUse === 0 && unchangedFor >= rest;
+  return state === "maint" && inUse === 0 && unchangedFor >= cooldown;
 }
 
 /** Sorts the longest unused slot first, then by slot number. */
-function bestFirst(one: KnownSlot, other: KnownSlot): number {
-  if (one.unchangedFor !== other.unchangedFor)
-    return one.unchangedFor > other.unchangedFor ? -1 : 1;
-  return ascending(one.number, other.number);
+function compareByIdleTime(a: KnownSlot, b: KnownSlot): number {
+  if (a.unchangedFor !== b.unchangedFor) return a.unchangedFor > b.unchangedFor ? -1 : 1;
+  return ascending(a.number, b.number);
 }
 
 /** Returns true if the slot had an owner, which may return. */
-function isAwaited({ former }: KnownSlot): boolean {
-  return former !== undefined;
+function hasLastOwner({ lastOwner }: KnownSlot): boolean {
+  return lastOwner !== undefined;
 }
 
 /** Adds the lowest unused slot numbers until there are `size`. */
-function grow(numbers: Set<number>, wanted: number): void {
-  for (let number = 1; numbers.size < Math.min(wanted, mostSlots); number += 1) numbers.add(number);
+function grow(numbers: Set<number>, size: number): void {
+  for (let number = 1; numbers.size < Math.min(size, maxSlots); number += 1) numbers.add(number);
 }
 
 function withSpares(count: number): number {
@@ -177,14 +199,14 @@ function withSpares(count: number): number {
 }
 
 /** Removes trailing unused slots if there are more than twice as many as needed. */
-function shrink(numbers: Set<number>, enough: number, inUse: ReadonlySet<number>): void {
-  if (numbers.size <= 2 * enough) return;
+function shrink(numbers: Set<number>, targetCount: number, inUse: ReadonlySet<number>): void {
+  if (numbers.size <= 2 * targetCount) return;
   for (const number of [...numbers].sort(ascending).reverse()) {
-    if (numbers.size <= enough || inUse.has(number)) return;
+    if (numbers.size <= targetCount || inUse.has(number)) return;
     numbers.delete(number);
   }
 }
 
-function ascending(one: number, other: number): number {
-  return one - other;
+function ascending(a: number, b: number): number {
+  return a - b;
 }

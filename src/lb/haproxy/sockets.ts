@@ -24,7 +24,7 @@ function isAccessDenied(error: unknown): boolean {
   return code === "EACCES" || code === "EPERM";
 }
 
-function troubleOf({ code, message }: NodeJS.ErrnoException, kind: SocketKind): string {
+function describeSocketError({ code, message }: NodeJS.ErrnoException, kind: SocketKind): string {
   if (code === "ENOENT") return `not there: ${hints[kind].missing}`;
   if (code === "EACCES" || code === "EPERM") return `permission denied: ${hints[kind].denied}`;
   return code === "ECONNREFUSED" ? "nobody listens there: has HAProxy stopped?" : message;
@@ -34,19 +34,20 @@ function troubleOf({ code, message }: NodeJS.ErrnoException, kind: SocketKind): 
  * Opens a connection that is destroyed once `outcome` settles. `describeMissing` supplies the
  * timeout message.
  */
-function connect(kind: SocketKind, path: string, timeout: Millis, lack: () => string) {
+function connect(kind: SocketKind, path: string, timeout: Millis, describeMissing: () => string) {
   const socket = createConnection({ path }).setEncoding("utf8");
   const { promise, resolve, reject } = deferred();
-  const fail = (what: string, cause?: unknown): void =>
+  const fail = (detail: string, cause?: unknown): void =>
     reject(
-      new OperatorError(`${kind} socket ${path}: ${what}`, {
+      new OperatorError(`${kind} socket ${path}: ${detail}`, {
         cause,
         code: isAccessDenied(cause) ? "GOSSIPD_ERR_PERMISSION_DENIED" : undefined,
       }),
     );
-  socket.once("error", (error) => fail(troubleOf(error, kind), error));
-  const stuck = (): void => fail(`${lack()} within ${timeout} ms: is HAProxy stuck?`);
-  const outcome = promise.finally(schedule(timeout, stuck)).finally(() => socket.destroy());
+  socket.once("error", (error) => fail(describeSocketError(error, kind), error));
+  const onTimeout = (): void =>
+    fail(`${describeMissing()} within ${timeout} ms: is HAProxy stuck?`);
+  const outcome = promise.finally(schedule(timeout, onTimeout)).finally(() => socket.destroy());
   return { socket, outcome, succeed: resolve, fail };
 }
 
@@ -56,7 +57,7 @@ function connect(kind: SocketKind, path: string, timeout: Millis, lack: () => st
 const prompt = "\n> ";
 
 /** Maximum total size of the responses to one batch. 5,000 servers take about 3 MB. */
-const longestAnswers = 64 * 1024 * 1024;
+const maxBatchResponseBytes = 64 * 1024 * 1024;
 
 /**
  * Client for HAProxy's runtime API on the `stats socket`.
@@ -84,38 +85,45 @@ export class RuntimeSocket {
    * Runs `commands` in order and returns one trimmed response for each. Throws OperatorError if any
    * response is missing.
    */
-  async ask(commands: readonly string[]): Promise<readonly string[]> {
+  async send(commands: readonly string[]): Promise<readonly string[]> {
     if (commands.length === 0) return [];
-    for (const command of commands) checkCommand(command);
+    for (const command of commands) assertSafeCommand(command);
     let received = "";
     let prompts = 0;
     let tail = "";
-    const state = (): string => `${Math.max(0, prompts - 1)} of ${commands.length} answers`;
-    const lack = (): string => (socket.connecting ? "no connection" : `only ${state()}`);
-    const { socket, outcome, succeed, fail } = connect("runtime", this.path, this.#timeout, lack);
+    const progress = (): string => `${Math.max(0, prompts - 1)} of ${commands.length} answers`;
+    const describeMissing = (): string =>
+      socket.connecting ? "no connection" : `only ${progress()}`;
+    const { socket, outcome, succeed, fail } = connect(
+      "runtime",
+      this.path,
+      this.#timeout,
+      describeMissing,
+    );
     socket.once("connect", () => socket.write(`prompt\n${commands.join("\n")}\n`));
-    socket.once("close", () => fail(`closed after ${state()}: did HAProxy stop or reload?`));
-    socket.on("data", (part: string) => {
-      received += part;
-      if (received.length > longestAnswers) fail(`more than ${longestAnswers} bytes of answers`);
-      prompts += (tail + part).split(prompt).length - 1;
-      tail = (tail + part).slice(-(prompt.length - 1));
+    socket.once("close", () => fail(`closed after ${progress()}: did HAProxy stop or reload?`));
+    socket.on("data", (chunk: string) => {
+      received += chunk;
+      if (received.length > maxBatchResponseBytes)
+        fail(`more than ${maxBatchResponseBytes} bytes of answers`);
+      prompts += (tail + chunk).split(prompt).length - 1;
+      tail = (tail + chunk).slice(-(prompt.length - 1));
       if (prompts > commands.length) succeed();
     });
     await outcome;
-    const answers = received.split(prompt).slice(1, -1);
-    if (answers.length !== commands.length || !received.endsWith(prompt)) {
-      const what = `${answers.length} answers to ${commands.length} commands`;
-      throw new OperatorError(`runtime socket ${this.path}: ${what}`);
+    const responses = received.split(prompt).slice(1, -1);
+    if (responses.length !== commands.length || !received.endsWith(prompt)) {
+      const detail = `${responses.length} answers to ${commands.length} commands`;
+      throw new OperatorError(`runtime socket ${this.path}: ${detail}`);
     }
-    return answers.map((answer) => answer.trim());
+    return responses.map((response) => response.trim());
   }
 }
 
 /**
  * Last line of defence against command injection. Values are already validated where they enter.
  */
-function checkCommand(command: string): void {
+function assertSafeCommand(command: string): void {
   assert(
     /^[\x20-\x7e]+$/.test(command) && !/[;\\#]|<</.test(command),
     `not one plain command: ${JSON.stringify(command)}`,
@@ -134,11 +142,11 @@ export interface MasterState {
   /** PID of the current worker, or undefined in the brief moment when there is none. */
   readonly worker: number | undefined;
   /** PIDs of the old workers that are still finishing their connections. */
-  readonly lingering: readonly number[];
+  readonly oldWorkers: readonly number[];
 }
 
 /** Maximum size of one response from the master. */
-const longestAnswer = 4 * 1024 * 1024;
+const maxMasterResponseBytes = 4 * 1024 * 1024;
 
 /**
  * Client for HAProxy's master socket (`-S`). Each request uses a new connection, because a reload
@@ -155,11 +163,11 @@ export class MasterSocket {
 
   /** Runs `show proc`. Throws OperatorError if the response is missing or malformed. */
   async state(timeout = this.#timeout): Promise<MasterState> {
-    const answer = await this.ask("show proc", timeout);
-    const state = parseProcesses(answer);
+    const response = await this.send("show proc", timeout);
+    const state = parseShowProc(response);
     if (state === undefined) {
       throw new OperatorError(
-        `master socket ${this.path}: ${JSON.stringify(answer.slice(0, 80))} is no answer of a master's to "show proc"; the socket of haproxy -W -S is needed here`,
+        `master socket ${this.path}: ${JSON.stringify(response.slice(0, 80))} is no answer of a master's to "show proc"; the socket of haproxy -W -S is needed here`,
       );
     }
     return state;
@@ -169,20 +177,26 @@ export class MasterSocket {
    * Sends one command and returns everything received until the master closes the connection.
    * Throws OperatorError.
    */
-  async ask(command: string, timeout = this.#timeout): Promise<string> {
+  async send(command: string, timeout = this.#timeout): Promise<string> {
     assert(/^[\x20-\x7e]+$/.test(command), `not one plain command: ${JSON.stringify(command)}`);
-    let answer = "";
-    const lack = (): string => "no answer";
-    const { socket, outcome, succeed, fail } = connect("master", this.path, timeout, lack);
+    let response = "";
+    const describeMissing = (): string => "no answer";
+    const { socket, outcome, succeed, fail } = connect(
+      "master",
+      this.path,
+      timeout,
+      describeMissing,
+    );
     // The master keeps the connection open until we half-close it (measured on 2.6).
     socket.once("connect", () => socket.end(`${command}\n`));
     socket.once("end", succeed);
-    socket.on("data", (part: string) => {
-      answer += part;
-      if (answer.length > longestAnswer) fail(`more than ${longestAnswer} bytes of answer`);
+    socket.on("data", (chunk: string) => {
+      response += chunk;
+      if (response.length > maxMasterResponseBytes)
+        fail(`more than ${maxMasterResponseBytes} bytes of answer`);
     });
     await outcome;
-    return answer.trim();
+    return response.trim();
   }
 }
 
@@ -190,22 +204,22 @@ export class MasterSocket {
  * Parses the output of `show proc`. Versions before 2.5 have an extra relative PID column and no
  * failure count, which is then taken as 0.
  */
-export function parseProcesses(answer: string): MasterState | undefined {
+export function parseShowProc(response: string): MasterState | undefined {
   let section = "";
   let master: Pick<MasterState, "master" | "reloads" | "failed"> | undefined;
   let worker: number | undefined;
-  const lingering: number[] = [];
-  for (const line of answer.split("\n")) {
+  const oldWorkers: number[] = [];
+  for (const line of response.split("\n")) {
     if (line.startsWith("#")) section = line.replace(/^#\s*/, "").trim();
     const [, id = "", type] = /^(\d+)\s+(\w+)\s/.exec(line) ?? [];
     const pid = Number(id);
     if (type === "master") {
-      const [note = "", failed = 0] = /\[failed: (\d+)\]/.exec(line) ?? [];
-      const cells = line.replace(note, "").trim().split(/\s+/);
+      const [failedMarker = "", failed = 0] = /\[failed: (\d+)\]/.exec(line) ?? [];
+      const cells = line.replace(failedMarker, "").trim().split(/\s+/);
       master = { master: pid, reloads: Number(cells.at(-3)), failed: Number(failed) };
     } else if (type === "worker" && section === "workers") worker = pid;
-    else if (type === "worker" && section === "old workers") lingering.push(pid);
+    else if (type === "worker" && section === "old workers") oldWorkers.push(pid);
   }
   if (master === undefined || !Number.isSafeInteger(master.reloads)) return undefined;
-  return { ...master, worker, lingering };
+  return { ...master, worker, oldWorkers };
 }

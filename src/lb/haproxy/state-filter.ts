@@ -1,20 +1,20 @@
 import { rm } from "node:fs/promises";
 import { canonicalIp } from "../../base/address.js";
-import { diskError, readBytes, realDisk, replaceOwn } from "../file/disk.js";
-import { type Admission, serverKey } from "../model.js";
+import { readBytes, realDisk, toDiskError, writePrivateFile } from "../file/disk.js";
+import { type AdminState, serverKey } from "../model.js";
 import { drainBits, maintenanceBits } from "./answers.js";
-import { type ConfigServer, serversOf } from "./config-servers.js";
-import type { ConfigText } from "./config-text.js";
+import { type ConfigServer, listConfigServers } from "./config-servers.js";
+import type { ParsedConfig } from "./config-text.js";
 import type { PlannedPool } from "./runtime-slot.js";
 
 /** A server in the new config file, with its desired admin state. */
 export interface StateTarget extends ConfigServer {
   /** Undefined for an unmanaged server, whose runtime state is preserved. */
-  readonly admission: Admission | undefined;
+  readonly admission: AdminState | undefined;
 }
 
 /** The `srv_admin_state` bit for `disabled` in the config that the old process loaded. */
-const configured = 0x04;
+const disabledInConfigBit = 0x04;
 
 /**
  * Filters a `show servers state` dump down to what the new process may safely load. Returns
@@ -26,22 +26,25 @@ const configured = 0x04;
  * stays DOWN forever. A row is therefore kept only if its address and port match the new file, and
  * managed servers get their desired admin state.
  */
-export function filterStates(dump: string, targets: readonly StateTarget[]): string | undefined {
+export function filterServerStates(
+  dump: string,
+  targets: readonly StateTarget[],
+): string | undefined {
   const [version, header = "", ...rows] = dump.split("\n");
   if (version?.trim() !== "1" || !header.startsWith("# ")) return undefined;
   const names = header.slice(2).trim().split(" ");
   const known = new Map(targets.map((target) => [`${target.backend}/${target.name}`, target]));
-  const kept = rows.flatMap((row) => {
+  const keptRows = rows.flatMap((row) => {
     const cells = row.trim().split(" ");
     if (cells.length !== names.length) return [];
     const cell = (name: string): string => cells[names.indexOf(name)] ?? "";
     const target = known.get(`${cell("be_name")}/${cell("srv_name")}`);
     if (target === undefined || !isSameServer(cell, target)) return [];
-    const changes = changesFor(cell, target);
+    const changes = computeOverrides(cell, target);
     if (changes === undefined) return [];
     return [cells.map((value, index) => changes[names[index] ?? ""] ?? value).join(" ")];
   });
-  return kept.length === 0 ? undefined : `${[version, header, ...kept].join("\n")}\n`;
+  return keptRows.length === 0 ? undefined : `${[version, header, ...keptRows].join("\n")}\n`;
 }
 
 type CellReader = (name: string) => string;
@@ -56,15 +59,18 @@ function isSameServer(cell: CellReader, { host, ip, port }: StateTarget): boolea
  * Returns the cells to override, or undefined to drop the row so that the config alone determines
  * the server's state.
  */
-function changesFor(
+function computeOverrides(
   cell: CellReader,
   target: StateTarget,
 ): Readonly<Record<string, string>> | undefined {
   const admin = Number(cell("srv_admin_state"));
   const isInMaintenance = (admin & maintenanceBits) !== 0;
   const isDown = cell("srv_op_state") === "0";
-  const given = target.weight?.toString();
-  const weight = given === undefined ? {} : { srv_uweight: given, srv_iweight: given };
+  const configuredWeight = target.weight?.toString();
+  const weight =
+    configuredWeight === undefined
+      ? {}
+      : { srv_uweight: configuredWeight, srv_iweight: configuredWeight };
   switch (target.admission) {
     case undefined:
       return isDown && !isInMaintenance && !target.checked ? undefined : {};
@@ -76,7 +82,9 @@ function changesFor(
       // Bit 4 tells HAProxy that the config says `disabled` and that a runtime command has
       // overridden it.
       return {
-        srv_admin_state: String((admin & drainBits) | 0x08 | (target.disabled ? configured : 0)),
+        srv_admin_state: String(
+          (admin & drainBits) | 0x08 | (target.disabled ? disabledInConfigBit : 0),
+        ),
         ...weight,
       };
     case "out":
@@ -88,11 +96,14 @@ function changesFor(
  * Writes the server state file that HAProxy reads at startup. It mainly preserves health, so that
  * servers known to be down get no requests after a reload. Throws OperatorError.
  */
-export async function writeStates(path: string, states: string | undefined): Promise<void> {
-  if (states === undefined) return discardStates(path);
-  await replaceOwn(realDisk, path, Buffer.from(states)).catch(async (error: unknown) => {
-    await discardStates(path);
-    throw diskError(`cannot write the state of servers to ${path}`, error);
+export async function writeServerStateFile(
+  path: string,
+  states: string | undefined,
+): Promise<void> {
+  if (states === undefined) return removeServerStateFile(path);
+  await writePrivateFile(realDisk, path, Buffer.from(states)).catch(async (error: unknown) => {
+    await removeServerStateFile(path);
+    throw toDiskError(`cannot write the state of servers to ${path}`, error);
   });
 }
 
@@ -101,28 +112,31 @@ export async function writeStates(path: string, states: string | undefined): Pro
  * otherwise load stale state, including addresses. Throws OperatorError if a non-empty file
  * remains.
  */
-export async function discardStates(path: string): Promise<void> {
+export async function removeServerStateFile(path: string): Promise<void> {
   await rm(path, { force: true }).catch(async (error: unknown) => {
     const bytes = await readBytes(realDisk, path).catch(() => undefined);
     if (bytes?.length === 0) return;
-    const what = `cannot remove ${path}, whose states HAProxy would believe at its next start`;
-    throw diskError(what, error, ": let this user write in its folder");
+    const prefix = `cannot remove ${path}, whose states HAProxy would believe at its next start`;
+    throw toDiskError(prefix, error, ": let this user write in its folder");
   });
 }
 
 /**
  * Returns every server in the config with its desired admin state, for {@link filterServerStates}.
  */
-export function stateTargets(config: ConfigText, pools: readonly PlannedPool[]): StateTarget[] {
-  const admissions = new Map<string, Admission>();
+export function buildStateTargets(
+  config: ParsedConfig,
+  pools: readonly PlannedPool[],
+): StateTarget[] {
+  const stateByServer = new Map<string, AdminState>();
   for (const { backend, desired, lines } of pools) {
     const members = new Map(desired.servers.map((server) => [serverKey(server), server.admission]));
     for (const line of lines) {
-      admissions.set(`${backend}/${line.name}`, members.get(serverKey(line)) ?? "out");
+      stateByServer.set(`${backend}/${line.name}`, members.get(serverKey(line)) ?? "out");
     }
   }
-  return serversOf(config).map((server) => ({
+  return listConfigServers(config).map((server) => ({
     ...server,
-    admission: admissions.get(`${server.backend}/${server.name}`),
+    admission: stateByServer.get(`${server.backend}/${server.name}`),
   }));
 }

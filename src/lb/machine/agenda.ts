@@ -5,43 +5,43 @@ import type { LbHost } from "../host.js";
 /** A deadline that never arrives. */
 export const never: Instant = Number.POSITIVE_INFINITY;
 
-type AgendaHost = Pick<LbHost, "after" | "now">;
+type SchedulerHost = Pick<LbHost, "after" | "now">;
 
 /** A recurring job that computes its own next due time. */
-interface Duty {
+interface PeriodicJob {
   due(now: Instant): Instant;
   run(now: Instant): void;
 }
 
 /** Multiplexes a balancer's periodic jobs, one-shot timers and waiters onto a single host timer. */
-export class Agenda implements Timers {
+export class Scheduler implements Timers {
   isStopped = false;
-  readonly #host: AgendaHost;
+  readonly #host: SchedulerHost;
   readonly #timers = new TimerQueue();
-  readonly #duties: Duty[] = [];
+  readonly #jobs: PeriodicJob[] = [];
   /** Pending `waitUntil` calls, at most one per external caller. */
-  readonly #waits = new Set<{ isOver(): boolean; goOn(): void }>();
-  #takeOff: () => void = () => {};
+  readonly #waiters = new Set<{ isDone(): boolean; resolve(): void }>();
+  #cancelTimer: () => void = () => {};
 
-  constructor(host: AgendaHost) {
+  constructor(host: SchedulerHost) {
     this.#host = host;
   }
 
   /** Adds a job. Jobs that are due at the same time run in the order in which they were added. */
-  add(duty: Duty): void {
-    this.#duties.push(duty);
+  add(job: PeriodicJob): void {
+    this.#jobs.push(job);
   }
 
   at(when: Instant, run: TimerCallback): void {
     this.#timers.at(when, run);
-    this.arm();
+    this.reschedule();
   }
 
   /** Resolves when `predicate` is true after an input has been handled, or at `deadline`. */
-  until(end: Instant, isSo: () => boolean): Promise<void> {
-    return new Promise((goOn) => {
-      this.#waits.add({ isOver: () => this.#host.now() >= end || isSo(), goOn });
-      this.at(end, () => {});
+  waitUntil(deadline: Instant, predicate: () => boolean): Promise<void> {
+    return new Promise((resolve) => {
+      this.#waiters.add({ isDone: () => this.#host.now() >= deadline || predicate(), resolve });
+      this.at(deadline, () => {});
     });
   }
 
@@ -49,32 +49,32 @@ export class Agenda implements Timers {
    * Resolves the waiters that are done and sets the timer for the earliest deadline. Must be called
    * after every input.
    */
-  arm(): void {
-    for (const wait of this.#waits) {
-      if (!wait.isOver()) continue;
-      this.#waits.delete(wait);
-      wait.goOn();
+  reschedule(): void {
+    for (const waiter of this.#waiters) {
+      if (!waiter.isDone()) continue;
+      this.#waiters.delete(waiter);
+      waiter.resolve();
     }
-    this.#takeOff();
+    this.#cancelTimer();
     if (this.isStopped) return;
     const now = this.#host.now();
-    const due = this.#duties.map((duty) => duty.due(now));
+    const due = this.#jobs.map((job) => job.due(now));
     const delay = Math.min(...due, this.#timers.deadline() ?? never) - now;
-    this.#takeOff = this.#host.after(Math.min(Math.max(0, delay), maxTimerDelay), () =>
-      this.#wake(),
+    this.#cancelTimer = this.#host.after(Math.min(Math.max(0, delay), maxTimerDelay), () =>
+      this.#onTimer(),
     );
   }
 
   stop(): void {
     this.isStopped = true;
-    this.#takeOff();
+    this.#cancelTimer();
   }
 
-  #wake(): void {
+  #onTimer(): void {
     if (this.isStopped) return;
     const now = this.#host.now();
     this.#timers.runDue(now);
-    for (const duty of this.#duties) if (duty.due(now) <= now) duty.run(now);
-    this.arm();
+    for (const job of this.#jobs) if (job.due(now) <= now) job.run(now);
+    this.reschedule();
   }
 }

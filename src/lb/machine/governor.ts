@@ -1,20 +1,20 @@
 import type { Instant, Millis } from "../../base/units.js";
-import type { GovernorConfig } from "../config/config.js";
+import type { ReloadThrottleConfig } from "../config/config.js";
 
 /**
  * More server changes than this within the storm window count as a storm, during which reloads are
  * limited further.
  */
-const stormChanges = 20;
+const stormThreshold = 20;
 
 /**
  * Length of the storm window, as a multiple of `reloadGap`. During a storm, at most two reloads
  * start per window.
  */
-const windowGaps = 5;
+const stormWindowFactor = 5;
 
 /** Polling interval while a reload waits for old workers to exit. */
-const lingeringLook: Millis = 500;
+const oldWorkerPollInterval: Millis = 500;
 
 /** Number of buckets in the sliding window that counts changes. */
 const maxBuckets = 50;
@@ -22,9 +22,9 @@ const maxBuckets = 50;
 const longAgo: Instant = Number.NEGATIVE_INFINITY;
 
 /** The time until which a reload is delayed, with a one-line reason. */
-export interface Delay {
+export interface ReloadDelay {
   readonly at: Instant;
-  readonly because: string;
+  readonly reason: string;
 }
 
 /**
@@ -36,62 +36,62 @@ export interface Delay {
  * minimum interval with exponential backoff on failure, a stricter limit during a storm of changes,
  * and are postponed while too many old workers exist.
  */
-export class Governor {
+export class ReloadThrottle {
   /** Delay before this balancer reloads, so that balancers do not all reload at the same time. */
   stagger: Millis = 0;
-  readonly #config: GovernorConfig;
+  readonly #config: ReloadThrottleConfig;
   /** Factor from 0 to 0.2 that stretches the reload interval, to desynchronise balancers. */
   readonly #jitter: number;
   /**
    * Changes that have not been reconciled yet. `isLeadingEdge` is true if the first came after a
    * quiet period.
    */
-  #waiting: { first: Instant; last: Instant; atOnce: boolean } | undefined;
+  #pending: { first: Instant; last: Instant; isLeadingEdge: boolean } | undefined;
   #isRunning = false;
-  #ended: Instant = longAgo;
+  #lastRunEndedAt: Instant = longAgo;
   #failures = 0;
   #retryAt: Instant | undefined;
   /** Start times of the last two reloads. */
   #reloads: readonly [Instant, Instant] = [longAgo, longAgo];
   #reloadFailures = 0;
-  #wantedSince: Instant | undefined;
+  #reloadRequestedAt: Instant | undefined;
   /** Change counts within the storm window, in at most {@link maxBuckets} buckets. */
-  #storm: { readonly at: Instant; count: number }[] = [];
+  #changeBuckets: { readonly at: Instant; count: number }[] = [];
 
-  constructor(config: GovernorConfig, name: string) {
+  constructor(config: ReloadThrottleConfig, name: string) {
     this.#config = config;
-    this.#jitter = jitterOf(name);
+    this.#jitter = computeJitter(name);
   }
 
   /**
    * Returns when the next reconciliation is due (no earlier than `now`), or undefined if none is
    * pending.
    */
-  next(now: Instant): Instant | undefined {
-    const due = [this.#changeDue(), this.#retryAt].filter((at) => at !== undefined);
+  nextRunAt(now: Instant): Instant | undefined {
+    const due = [this.#debounceDeadline(), this.#retryAt].filter((at) => at !== undefined);
     return due.length === 0 ? undefined : Math.max(now, Math.min(...due));
   }
 
   /** Records a change that affects `servers` servers. */
-  changed(now: Instant, servers = 1): void {
+  recordChange(now: Instant, servers = 1): void {
     const { quiet } = this.#config;
-    const atOnce = !this.#isRunning && now >= this.#ended + quiet;
-    this.#waiting = { first: now, atOnce, ...this.#waiting, last: now };
-    this.#count(now, servers);
+    const isLeadingEdge = !this.#isRunning && now >= this.#lastRunEndedAt + quiet;
+    this.#pending = { first: now, isLeadingEdge, ...this.#pending, last: now };
+    this.#countChanges(now, servers);
   }
 
   /** Called when a reconciliation starts. It consumes all pending changes. */
-  begin(): void {
+  onRunStart(): void {
     this.#isRunning = true;
-    this.#waiting = undefined;
+    this.#pending = undefined;
     this.#retryAt = undefined;
   }
 
   /** Called when a reconciliation ends. A failure schedules a retry with exponential backoff. */
-  end(now: Instant, succeeded: boolean): void {
+  onRunEnd(now: Instant, succeeded: boolean): void {
     this.#isRunning = false;
-    this.#ended = now;
-    if (!succeeded) this.#retryAt = now + retryPause(this.#config.retry, this.#failures);
+    this.#lastRunEndedAt = now;
+    if (!succeeded) this.#retryAt = now + retryBackoff(this.#config.retry, this.#failures);
     this.#failures = succeeded ? 0 : this.#failures + 1;
   }
 
@@ -101,73 +101,76 @@ export class Governor {
    * `isUrgent` means that a dead server receives traffic until the reload, so the stagger and the
    * old worker limit are skipped.
    */
-  reloadDelay(now: Instant, lingering: number, isUrgent = false): Delay | undefined {
-    this.#wantedSince ??= now;
+  reloadDelay(now: Instant, oldWorkers: number, isUrgent = false): ReloadDelay | undefined {
+    this.#reloadRequestedAt ??= now;
     const { maxLingering, reloadPatience } = this.#config;
-    const turn = this.#wantedSince + this.stagger;
-    if (turn > now && !isUrgent) return { at: turn, because: "other balancers go before" };
-    const spaced = this.#spacedAt(now);
-    if (spaced.at > now) return spaced;
+    const staggeredAt = this.#reloadRequestedAt + this.stagger;
+    if (staggeredAt > now && !isUrgent)
+      return { at: staggeredAt, reason: "other balancers go before" };
+    const rateLimit = this.#rateLimitDelay(now);
+    if (rateLimit.at > now) return rateLimit;
     if (isUrgent) return undefined;
-    const patience = this.#wantedSince + reloadPatience;
-    if (lingering >= maxLingering && patience > now) {
-      const at = Math.min(patience, now + lingeringLook);
-      return { at, because: `${lingering} old workers still serve` };
+    const deadline = this.#reloadRequestedAt + reloadPatience;
+    if (oldWorkers >= maxLingering && deadline > now) {
+      const at = Math.min(deadline, now + oldWorkerPollInterval);
+      return { at, reason: `${oldWorkers} old workers still serve` };
     }
     return undefined;
   }
 
-  reloading(now: Instant): void {
+  onReloadStart(now: Instant): void {
     this.#reloads = [this.#reloads[1], now];
-    this.#wantedSince = undefined;
+    this.#reloadRequestedAt = undefined;
   }
 
-  reloaded(succeeded: boolean): void {
+  onReloadEnd(succeeded: boolean): void {
     this.#reloadFailures = succeeded ? 0 : Math.min(this.#reloadFailures + 1, 30);
   }
 
   /** Called when the proxy is in sync and no reload is needed any more. */
-  settled(): void {
-    this.#wantedSince = undefined;
+  cancelReload(): void {
+    this.#reloadRequestedAt = undefined;
   }
 
-  #changeDue(): Instant | undefined {
-    if (this.#waiting === undefined) return undefined;
+  #debounceDeadline(): Instant | undefined {
+    if (this.#pending === undefined) return undefined;
     const { quiet, maxDelay } = this.#config;
-    const { first, last, atOnce } = this.#waiting;
-    if (atOnce) return first;
+    const { first, last, isLeadingEdge } = this.#pending;
+    if (isLeadingEdge) return first;
     return Math.min(last + quiet, first + maxDelay);
   }
 
-  #spacedAt(now: Instant): Delay {
+  #rateLimitDelay(now: Instant): ReloadDelay {
     const { reloadGap, retry } = this.#config;
-    const [before, last] = this.#reloads;
+    const [secondLast, last] = this.#reloads;
     const stretched = reloadGap * (1 + this.#jitter) * 2 ** this.#reloadFailures;
     const gap = Math.max(reloadGap, Math.min(stretched, Math.max(retry[1], reloadGap * 1.2)));
     const afterLast = last + gap;
-    const isStorm = this.#changesSince(now - this.#window) > stormChanges;
-    const afterBoth = isStorm ? before + this.#window : longAgo;
-    if (afterBoth > afterLast) return { at: afterBoth, because: "many changes at once" };
-    const longer = this.#reloadFailures > 0 ? ", longer since one failed" : "";
-    return { at: afterLast, because: `gap between reloads${longer}` };
+    const isStorm = this.#changesSince(now - this.#window) > stormThreshold;
+    const afterWindow = isStorm ? secondLast + this.#window : longAgo;
+    if (afterWindow > afterLast) return { at: afterWindow, reason: "many changes at once" };
+    const backoffNote = this.#reloadFailures > 0 ? ", longer since one failed" : "";
+    return { at: afterLast, reason: `gap between reloads${backoffNote}` };
   }
 
   get #window(): Millis {
-    return this.#config.reloadGap * windowGaps;
+    return this.#config.reloadGap * stormWindowFactor;
   }
 
-  #count(now: Instant, servers: number): void {
-    const newest = this.#storm.at(-1);
+  #countChanges(now: Instant, servers: number): void {
+    const newest = this.#changeBuckets.at(-1);
     if (newest !== undefined && now - newest.at < this.#window / maxBuckets) {
       newest.count += servers;
       return;
     }
-    this.#storm = this.#storm.filter(({ at }) => at > now - this.#window).slice(1 - maxBuckets);
-    this.#storm.push({ at: now, count: servers });
+    this.#changeBuckets = this.#changeBuckets
+      .filter(({ at }) => at > now - this.#window)
+      .slice(1 - maxBuckets);
+    this.#changeBuckets.push({ at: now, count: servers });
   }
 
   #changesSince(start: Instant): number {
-    return this.#storm.reduce((sum, { at, count }) => (at >= start ? sum + count : sum), 0);
+    return this.#changeBuckets.reduce((sum, { at, count }) => (at >= start ? sum + count : sum), 0);
   }
 }
 
@@ -175,12 +178,12 @@ export class Governor {
  * Returns the exponential backoff delay: `initial`, doubled for each of the previous consecutive
  * `failures`, capped at `max`.
  */
-export function retryPause([first, longest]: readonly [Millis, Millis], earlier: number): Millis {
-  return Math.min(longest, first * 2 ** Math.min(earlier, 30));
+export function retryBackoff([initial, max]: readonly [Millis, Millis], failures: number): Millis {
+  return Math.min(max, initial * 2 ** Math.min(failures, 30));
 }
 
 /** Returns a deterministic jitter from 0 to 0.2, based on the FNV-1a hash of `name`. */
-function jitterOf(name: string): number {
+function computeJitter(name: string): number {
   let hash = 0x811c9dc5;
   for (let index = 0; index < name.length; index += 1) {
     hash = Math.imul(hash ^ name.charCodeAt(index), 0x01000193) >>> 0;

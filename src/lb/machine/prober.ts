@@ -1,147 +1,157 @@
 import type { Timers } from "../../base/timers.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
-  keyOfQuestion,
-  type ProbeAnswer,
-  type ProbeAnswers,
-  type ProbeQuestion,
+  type HealthCheckResult,
+  type HealthCheckResults,
+  type HealthCheckTarget,
+  healthCheckKey,
 } from "../policy/decision.js";
-import { retryPause } from "./governor.js";
-import type { CarryOut } from "./work.js";
+import { retryBackoff } from "./governor.js";
+import type { TaskExecutor } from "./work.js";
 
 /** Interval between checks of a healthy service. */
-const refresh: Millis = seconds(2);
+const healthyInterval: Millis = seconds(2);
 
 /** Backoff range for rechecking an unhealthy service; see {@link retryBackoff}. */
-const retry: readonly [Millis, Millis] = [250, seconds(1)];
+const unhealthyBackoff: readonly [Millis, Millis] = [250, seconds(1)];
 
 /** Maximum age of a cached result that is reused when a target is watched again. */
-const freshFor: Millis = 500;
+const maxResultAge: Millis = 500;
 
 /** Time after which the result for an unwatched target is evicted. */
-const keptFor: Millis = seconds(10);
+const resultRetention: Millis = seconds(10);
 
 /** Maximum number of concurrent checks. Additional checks are queued. */
-const maxRunning = 50;
+const maxConcurrentChecks = 50;
 
 /** Maximum number of tracked services. The result for any further service stays "unknown". */
 const maxServices = 10_000;
 
-interface ProbedService {
-  readonly question: ProbeQuestion;
-  answer: ProbeAnswer;
+interface CheckedService {
+  readonly target: HealthCheckTarget;
+  result: HealthCheckResult;
   /** Fingerprint from the last successful check. */
-  mark: string;
-  at: Instant;
-  isAsked: boolean;
+  fingerprint: string;
+  checkedAt: Instant;
+  isWatched: boolean;
   failures: number;
   /** Time at which the next check is due. */
-  next: Instant;
+  nextCheckAt: Instant;
 }
 
-const unasked = { answer: "unknown", mark: "", isAsked: false, failures: 0 } as const;
+const initialCheckState = {
+  result: "unknown",
+  fingerprint: "",
+  isWatched: false,
+  failures: 0,
+} as const;
 
-export interface ProberParts {
+export interface HealthCheckerDeps {
   now(): Instant;
   readonly timers: Timers;
-  readonly carryOut: CarryOut;
+  readonly execute: TaskExecutor;
   /** Called when a service's result changes. */
   readonly onChange: () => void;
 }
 
 /** Periodically health-checks the services that the policy requests. */
-export class ServiceProber implements ProbeAnswers {
-  readonly #parts: ProberParts;
+export class HealthChecker implements HealthCheckResults {
+  readonly #deps: HealthCheckerDeps;
   /** Tracked services by health check key, at most {@link maxServices}. */
-  readonly #services = new Map<string, ProbedService>();
-  readonly #waiting = new Set<ProbedService>();
-  readonly #running = new Set<ProbedService>();
+  readonly #services = new Map<string, CheckedService>();
+  readonly #queued = new Set<CheckedService>();
+  readonly #running = new Set<CheckedService>();
 
-  constructor(parts: ProberParts) {
-    this.#parts = parts;
+  constructor(deps: HealthCheckerDeps) {
+    this.#deps = deps;
   }
 
-  answer(question: ProbeQuestion): ProbeAnswer {
-    const service = this.#services.get(keyOfQuestion(question));
-    return service !== undefined && this.#counts(service) ? service.answer : "unknown";
+  result(target: HealthCheckTarget): HealthCheckResult {
+    const service = this.#services.get(healthCheckKey(target));
+    return service !== undefined && this.#isResultValid(service) ? service.result : "unknown";
   }
 
-  mark(question: ProbeQuestion): string | undefined {
-    return this.#services.get(keyOfQuestion(question))?.mark;
+  fingerprint(target: HealthCheckTarget): string | undefined {
+    return this.#services.get(healthCheckKey(target))?.fingerprint;
   }
 
   /** Whether any watched service has no result yet. */
-  get isOpen(): boolean {
-    return [...this.#services.values()].some((one) => one.isAsked && one.answer === "unknown");
+  get hasPendingChecks(): boolean {
+    return [...this.#services.values()].some(
+      (service) => service.isWatched && service.result === "unknown",
+    );
   }
 
   /**
    * Replaces the set of watched services. Services that are not in `targets` are no longer checked.
    */
-  ask(questions: readonly ProbeQuestion[]): void {
-    const now = this.#parts.now();
-    const asked = new Set(questions.map(keyOfQuestion));
+  setTargets(targets: readonly HealthCheckTarget[]): void {
+    const now = this.#deps.now();
+    const keys = new Set(targets.map(healthCheckKey));
     for (const [key, service] of this.#services) {
-      if (asked.has(key)) continue;
-      service.isAsked = false;
-      if (!this.#running.has(service) && now - service.at > keptFor) this.#services.delete(key);
+      if (keys.has(key)) continue;
+      service.isWatched = false;
+      if (!this.#running.has(service) && now - service.checkedAt > resultRetention)
+        this.#services.delete(key);
     }
-    for (const question of questions) this.#want(now, question);
+    for (const target of targets) this.#watch(now, target);
   }
 
-  #want(now: Instant, question: ProbeQuestion): void {
-    const key = keyOfQuestion(question);
+  #watch(now: Instant, target: HealthCheckTarget): void {
+    const key = healthCheckKey(target);
     let service = this.#services.get(key);
     if (service === undefined) {
       if (this.#services.size >= maxServices) return;
-      service = { ...unasked, question, at: now, next: now };
+      service = { ...initialCheckState, target, checkedAt: now, nextCheckAt: now };
       this.#services.set(key, service);
     }
-    if (service.isAsked) return;
-    if (!this.#counts(service)) service.answer = "unknown";
-    service.isAsked = true;
+    if (service.isWatched) return;
+    if (!this.#isResultValid(service)) service.result = "unknown";
+    service.isWatched = true;
     service.failures = 0;
-    this.#begin(service);
+    this.#startCheck(service);
   }
 
   /** Returns true if the service's result is recent enough to use. */
-  #counts({ at, isAsked }: ProbedService): boolean {
-    return isAsked || this.#parts.now() - at <= freshFor;
+  #isResultValid({ checkedAt, isWatched }: CheckedService): boolean {
+    return isWatched || this.#deps.now() - checkedAt <= maxResultAge;
   }
 
-  #begin(service: ProbedService): void {
-    if (this.#running.has(service) || !service.isAsked) return;
-    if (this.#running.size >= maxRunning) {
-      this.#waiting.add(service);
+  #startCheck(service: CheckedService): void {
+    if (this.#running.has(service) || !service.isWatched) return;
+    if (this.#running.size >= maxConcurrentChecks) {
+      this.#queued.add(service);
       return;
     }
     this.#running.add(service);
-    this.#parts.carryOut({ do: "probe", given: [service.question] }, (outcome) =>
-      this.#end(service, "value" in outcome ? outcome.value : undefined),
+    this.#deps.execute({ do: "probe", args: [service.target] }, (outcome) =>
+      this.#finishCheck(service, "value" in outcome ? outcome.value : undefined),
     );
   }
 
-  #end(service: ProbedService, mark: unknown): void {
-    const answers = typeof mark === "string";
-    if (answers) service.mark = mark;
-    const { now, onChange, timers } = this.#parts;
+  #finishCheck(service: CheckedService, fingerprint: unknown): void {
+    const isHealthy = typeof fingerprint === "string";
+    if (isHealthy) service.fingerprint = fingerprint;
+    const { now, onChange, timers } = this.#deps;
     this.#running.delete(service);
-    service.at = now();
+    service.checkedAt = now();
     // Start queued checks. Services that are no longer watched do not take a slot.
-    for (const next of this.#waiting) {
-      if (this.#running.size >= maxRunning) break;
-      this.#waiting.delete(next);
-      this.#begin(next);
+    for (const next of this.#queued) {
+      if (this.#running.size >= maxConcurrentChecks) break;
+      this.#queued.delete(next);
+      this.#startCheck(next);
     }
-    const before = service.answer;
-    service.answer = answers ? "yes" : "no";
-    if (!service.isAsked) return;
-    service.next = service.at + (answers ? refresh : retryPause(retry, service.failures));
-    service.failures = answers ? 0 : service.failures + 1;
+    const before = service.result;
+    service.result = isHealthy ? "yes" : "no";
+    if (!service.isWatched) return;
+    service.nextCheckAt =
+      service.checkedAt +
+      (isHealthy ? healthyInterval : retryBackoff(unhealthyBackoff, service.failures));
+    service.failures = isHealthy ? 0 : service.failures + 1;
     // Notify first, because setting a timer makes the scheduler treat the input as fully handled.
-    if (service.answer !== before) onChange();
-    timers.at(service.next, (then) => {
-      if (then >= service.next) this.#begin(service);
+    if (service.result !== before) onChange();
+    timers.at(service.nextCheckAt, (firedAt) => {
+      if (firedAt >= service.nextCheckAt) this.#startCheck(service);
     });
   }
 }

@@ -1,41 +1,41 @@
 import type { Millis } from "../../base/units.js";
 import type { BalancerConfig } from "../config/config.js";
 import type { LbHost } from "../host.js";
-import type { Desired, ProxyPlan, Step } from "../model.js";
-import type { Notes, Proxy } from "../proxy.js";
-import type { BalancerCounters, LastRound } from "../report/status.js";
-import type { Delay, Governor } from "./governor.js";
+import type { DesiredState, ProxyPlan, RuntimeStep } from "../model.js";
+import type { ProxyDriver, StateStore } from "../proxy.js";
+import type { BalancerCounters, LastReconcile } from "../report/status.js";
+import type { ReloadDelay, ReloadThrottle } from "./governor.js";
 import type { Task } from "./work.js";
 
 /** State and dependencies that the reconciliation components of one balancer share. */
-export interface SyncParts {
+export interface ReconcilerContext {
   readonly config: BalancerConfig;
   /** The driver's methods that do no I/O. */
-  readonly proxy: Pick<Proxy, "plan" | "populated" | "shape">;
-  readonly governor: Governor;
+  readonly proxy: Pick<ProxyDriver, "plan" | "populatedPools" | "shape">;
+  readonly throttle: ReloadThrottle;
   readonly counters: BalancerCounters;
-  readonly host: Pick<LbHost, "log" | "noteRound" | "now" | "wallClock">;
-  readonly notes: Notes;
+  readonly host: Pick<LbHost, "log" | "onReconciled" | "now" | "wallClock">;
+  readonly stateStore: StateStore;
   /** The latest desired state. Every decision replaces it, even during a reconciliation. */
-  desired: Desired;
+  desired: DesiredState;
 }
 
 /** The outcome of one reconciliation. */
-export type RoundResult =
+export type ReconcileResult =
   /** The warm-up has not finished. */
   | { readonly kind: "frozen" }
   /** The proxy is in sync. Anything in {@link waits} only needs time. */
-  | ({ readonly kind: "confirmed" } & Pick<ProxyPlan, "waits" | "lookAgain">)
+  | ({ readonly kind: "confirmed" } & Pick<ProxyPlan, "waits" | "recheckAfter">)
   /** A reload is required but throttled. */
-  | ({ readonly kind: "waiting"; readonly what: string } & Delay)
+  | ({ readonly kind: "waiting"; readonly action: string } & ReloadDelay)
   /** Dry run. `changes` lists what would be done. */
-  | { readonly kind: "dry run"; readonly what: readonly string[] }
+  | { readonly kind: "dry run"; readonly action: readonly string[] }
   | { readonly kind: "failed"; readonly reason: string };
 
-const maxSummary = 20;
+const maxSummaryLines = 20;
 
 /** Records the actions of one reconciliation for the status, the log and the audit log. */
-export class Round {
+export class ReconcileRun {
   readonly cause: string;
   /** Descriptions of the actions taken, at most {@link maxSummaryLines}. */
   readonly summary: string[] = [];
@@ -45,7 +45,7 @@ export class Round {
   version = "";
   wrote = false;
   /** The most disruptive method that was used to update the proxy. */
-  way: LastRound["way"] = "none";
+  way: LastReconcile["way"] = "none";
   rollback: string | undefined;
 
   constructor(cause: string) {
@@ -53,35 +53,35 @@ export class Round {
   }
 
   /** Whether the run changed the file or the proxy. */
-  get didSomething(): boolean {
+  get hasChanges(): boolean {
     return this.wrote || this.way !== "none" || this.rollback !== undefined;
   }
 
-  noteWritten(file: string): void {
+  recordWrite(file: string): void {
     this.wrote = true;
-    this.#note(`wrote ${file}`);
+    this.#addSummary(`wrote ${file}`);
   }
 
-  notePerformed(steps: readonly Step[]): void {
+  recordSteps(steps: readonly RuntimeStep[]): void {
     if (steps.length > 0 && this.way === "none") this.way = "runtime";
-    for (const { words } of steps) this.#note(words);
+    for (const { description } of steps) this.#addSummary(description);
   }
 
-  noteReload(reason: string): void {
+  recordReload(reason: string): void {
     this.way = "reload";
-    this.#note(`reload: ${reason}`);
+    this.#addSummary(`reload: ${reason}`);
   }
 
-  noteSpent(task: Task["do"], span: Millis): void {
-    this.durations[task] = rounded((this.durations[task] ?? 0) + span);
+  recordDuration(task: Task["do"], duration: Millis): void {
+    this.durations[task] = roundMillis((this.durations[task] ?? 0) + duration);
   }
 
-  #note(words: string): void {
-    if (this.summary.length < maxSummary) this.summary.push(words);
+  #addSummary(line: string): void {
+    if (this.summary.length < maxSummaryLines) this.summary.push(line);
   }
 }
 
 /** Rounds a duration to a tenth of a millisecond. */
-export function rounded(span: Millis): Millis {
-  return Math.round(span * 10) / 10;
+export function roundMillis(duration: Millis): Millis {
+  return Math.round(duration * 10) / 10;
 }

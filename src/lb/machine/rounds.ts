@@ -1,84 +1,94 @@
 import type { Instant, Millis } from "../../base/units.js";
 import type { LbConfig } from "../config/config.js";
 import type { LbHost } from "../host.js";
-import { type Desired, getsLess, serverKey, serversIn } from "../model.js";
-import type { Decision } from "../policy/decision.js";
-import type { Audit } from "../report/audit.js";
+import { type DesiredState, indexPoolServers, isMoreRestricted, serverKey } from "../model.js";
+import type { PolicyDecision } from "../policy/decision.js";
+import type { AuditLog } from "../report/audit.js";
 import type { BalancerStatus } from "../report/status.js";
-import { type Agenda, never } from "./agenda.js";
-import { BalancerReport } from "./balancer-report.js";
-import { Round, type RoundResult, rounded, type SyncParts } from "./round.js";
-import { Sync } from "./sync.js";
-import { begin, type CarryOut, type Work } from "./work.js";
+import { never, type Scheduler } from "./agenda.js";
+import { BalancerReporter } from "./balancer-report.js";
+import {
+  type ReconcileResult,
+  ReconcileRun,
+  type ReconcilerContext,
+  roundMillis,
+} from "./round.js";
+import { Reconciler } from "./sync.js";
+import { type Coroutine, startCoroutine, type TaskExecutor } from "./work.js";
 
 /** Lower bound on the recheck delay that a driver can request. */
-const shortestLook: Millis = 20;
+const minRecheckDelay: Millis = 20;
 
 /** Recheck delay for pending operations if the driver requests none. */
-const usualLook: Millis = 500;
+const defaultRecheckDelay: Millis = 500;
 
 /** Dependencies that all balancers in a process share. */
-export interface Shared {
+export interface SharedDeps {
   readonly config: LbConfig;
-  readonly host: Pick<LbHost, "after" | "log" | "noteRound" | "now" | "wallClock">;
+  readonly host: Pick<LbHost, "after" | "log" | "onReconciled" | "now" | "wallClock">;
   /** "keep" manages the proxy. "look" is read-only and starts no jobs by itself. */
-  readonly purpose: "keep" | "look";
-  readonly audit: Pick<Audit, "add">;
+  readonly mode: "keep" | "look";
+  readonly audit: Pick<AuditLog, "add">;
   /** Called when the balancer's status changes. */
-  readonly changed: () => void;
+  readonly onStatusChange: () => void;
 }
 
 /** State and dependencies that all components of one balancer share. */
-export interface BalancerParts extends SyncParts {
-  readonly carryOut: CarryOut;
+export interface BalancerContext extends ReconcilerContext {
+  readonly execute: TaskExecutor;
 }
 
 /**
  * The kinds of job: reconciliation ("round"), dead server eviction ("rescue") and drift check
  * ("watch"). Jobs of different kinds may overlap, but two of the same kind never do.
  */
-type ProxyVisit = "round" | "rescue" | "watch";
+type JobKind = "round" | "rescue" | "watch";
 
 /**
  * Schedules a balancer's reconciliations, the evictions that run alongside them, and the drift
  * checks between them.
  */
-export class Rounds {
-  readonly sync: Sync;
-  readonly running = new Set<ProxyVisit>();
+export class ReconcileLoop {
+  readonly reconciler: Reconciler;
+  readonly running = new Set<JobKind>();
   isPaused: boolean;
-  readonly #parts: BalancerParts;
-  readonly #shared: Shared;
-  readonly #agenda: Agenda;
-  readonly #report: BalancerReport;
-  readonly #ended: () => void;
+  readonly #ctx: BalancerContext;
+  readonly #shared: SharedDeps;
+  readonly #scheduler: Scheduler;
+  readonly #report: BalancerReporter;
+  readonly #onRunEnd: () => void;
   /** The cause to record for the next reconciliation. */
   #cause = "start";
-  #isRescueWanted = false;
+  #isEvictionPending = false;
   /** When to recheck pending operations, such as drains. */
-  #lookAt = never;
+  #recheckAt = never;
   /** When to check for drift. */
-  #watchAt: Instant;
+  #driftCheckAt: Instant;
   /** When to run the next periodic reconciliation. */
-  #reconcileAt: Instant;
+  #resyncAt: Instant;
 
   /** `onRunEnd` is called after each reconciliation. */
-  constructor(parts: BalancerParts, shared: Shared, agenda: Agenda, ended: () => void) {
-    const { audit, host, purpose } = shared;
-    this.#parts = parts;
+  constructor(
+    ctx: BalancerContext,
+    shared: SharedDeps,
+    scheduler: Scheduler,
+    onRunEnd: () => void,
+  ) {
+    const { audit, host, mode } = shared;
+    this.#ctx = ctx;
     this.#shared = shared;
-    this.#agenda = agenda;
-    this.#ended = ended;
-    this.sync = new Sync(parts);
-    this.#report = new BalancerReport(parts, this.sync, audit);
-    this.isPaused = purpose === "look";
-    this.#watchAt = this.isPaused ? never : host.now();
-    this.#reconcileAt = this.#watchAt;
-    agenda.add({ due: (now) => this.#due(now), run: (now) => this.#beginDue(now) });
+    this.#scheduler = scheduler;
+    this.#onRunEnd = onRunEnd;
+    this.reconciler = new Reconciler(ctx);
+    this.#report = new BalancerReporter(ctx, this.reconciler, audit);
+    this.isPaused = mode === "look";
+    this.#driftCheckAt = this.isPaused ? never : host.now();
+    this.#resyncAt = this.#driftCheckAt;
+    scheduler.add({ due: (now) => this.#nextDueAt(now), run: (now) => this.#runDueJob(now) });
   }
 
   /** The result of the last reconciliation. */
-  get result(): RoundResult | undefined {
+  get result(): ReconcileResult | undefined {
     return this.#report.result;
   }
 
@@ -86,155 +96,156 @@ export class Rounds {
    * Applies a policy decision. Servers that lose traffic are evicted immediately, without waiting
    * for the reconciliation.
    */
-  want(now: Instant, decision: Decision, cause: string): void {
-    const before = this.#parts.desired;
+  setDesired(now: Instant, decision: PolicyDecision, cause: string): void {
+    const before = this.#ctx.desired;
     const { desired } = decision;
-    this.#parts.desired = desired;
-    this.#report.decided(decision);
-    if (workOf(before) === workOf(desired)) return;
-    const { servers, lessens } = serverChanges(before, desired);
-    this.#parts.governor.changed(now, servers);
+    this.#ctx.desired = desired;
+    this.#report.recordDecision(decision);
+    if (reconcileKey(before) === reconcileKey(desired)) return;
+    const { servers, lessens } = diffServers(before, desired);
+    this.#ctx.throttle.recordChange(now, servers);
     this.#cause = cause;
-    if (lessens && !desired.frozen) this.#rescue();
+    if (lessens && !desired.frozen) this.#evictDeadServers();
   }
 
   /** Requests a reconciliation, subject to the throttle's debounce. */
-  hasten(cause: string): void {
+  requestReconcile(cause: string): void {
     this.#cause = cause;
-    this.#parts.governor.changed(this.#shared.host.now(), 0);
-    this.#agenda.arm();
+    this.#ctx.throttle.recordChange(this.#shared.host.now(), 0);
+    this.#scheduler.reschedule();
   }
 
   /** Starts a reconciliation unless one is already running. */
-  pass(cause = this.#cause): void {
+  reconcile(cause = this.#cause): void {
     if (this.running.has("round")) return;
     const { config, host } = this.#shared;
-    const round = new Round(cause);
-    const began = host.now();
-    this.#parts.governor.begin();
+    const run = new ReconcileRun(cause);
+    const startedAt = host.now();
+    this.#ctx.throttle.onRunStart();
     // Keep drains progressing even if config validation is slow.
-    this.#lookAt = began + usualLook;
-    const carryOut: CarryOut = (task, done) => {
+    this.#recheckAt = startedAt + defaultRecheckDelay;
+    const execute: TaskExecutor = (task, done) => {
       const start = host.now();
-      this.#parts.carryOut(task, (outcome) => {
-        round.noteSpent(task.do, host.now() - start);
+      this.#ctx.execute(task, (outcome) => {
+        run.recordDuration(task.do, host.now() - start);
         done(outcome);
       });
     };
-    const end = (result: RoundResult): void => {
+    const finish = (result: ReconcileResult): void => {
       const now = host.now();
-      round.took = rounded(now - began);
-      this.#parts.governor.end(now, result.kind !== "failed");
-      this.#reconcileAt = now + config.interval;
-      this.#watchAt = now + config.watchInterval;
-      this.#lookAt = this.#nextLook(now, result);
-      this.#report.end(round, result);
-      this.#ended();
-      this.#shared.changed();
+      run.took = roundMillis(now - startedAt);
+      this.#ctx.throttle.onRunEnd(now, result.kind !== "failed");
+      this.#resyncAt = now + config.interval;
+      this.#driftCheckAt = now + config.watchInterval;
+      this.#recheckAt = this.#nextRecheck(now, result);
+      this.#report.recordRun(run, result);
+      this.#onRunEnd();
+      this.#shared.onStatusChange();
     };
-    this.#start("round", this.sync.pass(round), end, carryOut);
+    this.#start("round", this.reconciler.reconcile(run), finish, execute);
   }
 
   status(): BalancerStatus {
     return this.#report.status({
       isPaused: this.isPaused,
       isRunning: this.running.has("round"),
-      lookAt: this.#lookAt,
-      reconcileAt: this.#reconcileAt,
+      recheckAt: this.#recheckAt,
+      reconcileAt: this.#resyncAt,
     });
   }
 
-  #due(now: Instant): Instant {
-    if (this.running.has("round")) return this.#lookAt;
-    if (this.isPaused) return this.#watchAt;
-    const round = this.#parts.governor.next(now) ?? never;
-    return Math.min(round, this.#lookAt, this.#reconcileAt, this.#watchAt);
+  #nextDueAt(now: Instant): Instant {
+    if (this.running.has("round")) return this.#recheckAt;
+    if (this.isPaused) return this.#driftCheckAt;
+    const nextRun = this.#ctx.throttle.nextRunAt(now) ?? never;
+    return Math.min(nextRun, this.#recheckAt, this.#resyncAt, this.#driftCheckAt);
   }
 
   /** Starts the most urgent job that is due. */
-  #beginDue(now: Instant): void {
+  #runDueJob(now: Instant): void {
     const isDue = (at = never): boolean => !this.isPaused && at <= now;
     const last = this.result?.kind;
     if (this.running.has("round")) {
-      this.#lookAt = now + usualLook;
-      if (this.sync.isBusy) this.#rescue();
-    } else if (isDue(this.#parts.governor.next(now))) this.pass();
-    else if (isDue(this.#lookAt) && last === "failed") {
+      this.#recheckAt = now + defaultRecheckDelay;
+      if (this.reconciler.isBusy) this.#evictDeadServers();
+    } else if (isDue(this.#ctx.throttle.nextRunAt(now))) this.reconcile();
+    else if (isDue(this.#recheckAt) && last === "failed") {
       // Retries back off, but drains must not wait for them.
-      this.#lookAt = never;
-      this.#rescue();
-    } else if (isDue(this.#lookAt)) {
-      this.pass(last === "waiting" ? this.#cause : "something was under way");
-    } else if (isDue(this.#reconcileAt)) {
-      this.pass(this.#parts.desired.version === "" ? "start" : "steady look");
-    } else this.#watch(now);
+      this.#recheckAt = never;
+      this.#evictDeadServers();
+    } else if (isDue(this.#recheckAt)) {
+      this.reconcile(last === "waiting" ? this.#cause : "something was under way");
+    } else if (isDue(this.#resyncAt)) {
+      this.reconcile(this.#ctx.desired.version === "" ? "start" : "steady look");
+    } else this.#checkDrift(now);
   }
 
   /**
    * Starts an eviction. Requests that arrive while one is running are coalesced into a single
    * rerun.
    */
-  #rescue(): void {
-    if (this.isPaused || this.#agenda.isStopped) return;
-    this.#isRescueWanted = this.running.has("rescue");
-    if (this.#isRescueWanted) return;
-    this.#start("rescue", this.sync.steering.rescue(), () => {
-      if (this.#isRescueWanted) this.#rescue();
-      else if (this.running.has("round")) this.#lookAt = this.#soon() ?? this.#lookAt;
-      else if (this.result?.kind === "failed") this.#lookAt = this.#soon() ?? never;
+  #evictDeadServers(): void {
+    if (this.isPaused || this.#scheduler.isStopped) return;
+    this.#isEvictionPending = this.running.has("rescue");
+    if (this.#isEvictionPending) return;
+    this.#start("rescue", this.reconciler.updater.evictDeadServers(), () => {
+      if (this.#isEvictionPending) this.#evictDeadServers();
+      else if (this.running.has("round"))
+        this.#recheckAt = this.#nextDrainCheck() ?? this.#recheckAt;
+      else if (this.result?.kind === "failed") this.#recheckAt = this.#nextDrainCheck() ?? never;
     });
   }
 
   /** Checks for drift and requests a reconciliation if there is any. */
-  #watch(now: Instant): void {
-    this.#watchAt = now + this.#shared.config.watchInterval;
+  #checkDrift(now: Instant): void {
+    this.#driftCheckAt = now + this.#shared.config.watchInterval;
     if (this.running.has("watch")) return;
-    const before = this.sync.steering.observed;
-    this.#start("watch", this.sync.look(), (drift) => {
-      const { observed } = this.sync.steering;
-      const isBack = before?.trouble !== undefined && observed?.trouble === undefined;
-      if (isBack) this.hasten("the proxy answers again");
+    const before = this.reconciler.updater.observed;
+    this.#start("watch", this.reconciler.detectDrift(), (drift) => {
+      const { observed } = this.reconciler.updater;
+      const hasRecovered = before?.error !== undefined && observed?.error === undefined;
+      if (hasRecovered) this.requestReconcile("the proxy answers again");
       else if (drift !== undefined && this.result?.kind !== "failed")
-        this.hasten(`drift: ${drift}`);
-      if (drift !== undefined || observed !== before) this.#shared.changed();
+        this.requestReconcile(`drift: ${drift}`);
+      if (drift !== undefined || observed !== before) this.#shared.onStatusChange();
     });
   }
 
   #start<T>(
-    job: ProxyVisit,
-    work: Work<T>,
-    end: (result: T) => void,
-    carryOut = this.#parts.carryOut,
+    job: JobKind,
+    coroutine: Coroutine<T>,
+    onDone: (result: T) => void,
+    execute = this.#ctx.execute,
   ): void {
     this.running.add(job);
-    begin(work, carryOut, (result) => {
+    startCoroutine(coroutine, execute, (result) => {
       this.running.delete(job);
-      end(result);
-      this.#agenda.arm();
+      onDone(result);
+      this.#scheduler.reschedule();
     });
   }
 
   /** Returns when to recheck the drains that continue outside a reconciliation. */
-  #soon(): Instant | undefined {
-    const { lookAgain } = this.sync.steering;
-    if (lookAgain === undefined) return undefined;
-    return this.#shared.host.now() + Math.max(shortestLook, lookAgain);
+  #nextDrainCheck(): Instant | undefined {
+    const { recheckAfter } = this.reconciler.updater;
+    if (recheckAfter === undefined) return undefined;
+    return this.#shared.host.now() + Math.max(minRecheckDelay, recheckAfter);
   }
 
-  #nextLook(now: Instant, result: RoundResult): Instant {
-    const soon = this.#soon() ?? never;
+  #nextRecheck(now: Instant, result: ReconcileResult): Instant {
+    const soon = this.#nextDrainCheck() ?? never;
     if (result.kind === "waiting") return Math.min(result.at, soon);
     if (result.kind === "failed") return soon;
     if (result.kind !== "confirmed") return never;
-    if (result.lookAgain === undefined && result.waits.length === 0) return never;
-    return now + Math.max(shortestLook, result.lookAgain ?? usualLook);
+    if (result.recheckAfter === undefined && result.waits.length === 0) return never;
+    return now + Math.max(minRecheckDelay, result.recheckAfter ?? defaultRecheckDelay);
   }
 }
 
 /**
  * Returns a key that is equal for two desired states if switching between them requires no work.
  */
-function workOf({ frozen, pools, version }: Desired): string {
+function reconcileKey({ frozen, pools, version }: DesiredState): string {
   return [version, frozen, ...pools.map(({ awaited }) => awaited)].join();
 }
 
@@ -242,17 +253,18 @@ function workOf({ frozen, pools, version }: Desired): string {
  * Counts the servers that differ between two desired states, and reports whether any was removed or
  * restricted.
  */
-function serverChanges(before: Desired, after: Desired) {
+function diffServers(before: DesiredState, after: DesiredState) {
   let servers = 0;
   let lessens = false;
   for (const pool of after.pools) {
-    const old = serversIn(before, pool.name);
+    const old = indexPoolServers(before, pool.name);
     for (const server of pool.servers) {
       const key = serverKey(server);
-      const was = old.get(key);
+      const previous = old.get(key);
       old.delete(key);
-      if (was?.weight !== server.weight || was.admission !== server.admission) servers += 1;
-      if (was !== undefined && getsLess(server, was)) lessens = true;
+      if (previous?.weight !== server.weight || previous.admission !== server.admission)
+        servers += 1;
+      if (previous !== undefined && isMoreRestricted(server, previous)) lessens = true;
     }
     servers += old.size;
     if (old.size > 0) lessens = true;

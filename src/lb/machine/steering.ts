@@ -1,18 +1,18 @@
 import { errorMessage, OperatorError } from "../../base/errors.js";
 import { type Instant, type Millis, seconds } from "../../base/units.js";
 import {
-  type Desired,
-  getsLess,
+  type DesiredState,
+  indexPoolServers,
+  isMoreRestricted,
   type ProxyObservation,
   type ProxyPlan,
-  type Step,
+  type RuntimeStep,
   serverKey,
-  serversIn,
 } from "../model.js";
-import type { FileChange } from "./file-change.js";
-import type { Round, SyncParts } from "./round.js";
-import { ServiceRecord } from "./service-record.js";
-import { ask, Turn, type Work } from "./work.js";
+import type { ManagedFile } from "./file-change.js";
+import type { ReconcileRun, ReconcilerContext } from "./round.js";
+import { DrainTracker } from "./service-record.js";
+import { type Coroutine, Mutex, runTask } from "./work.js";
 
 /**
  * Rate limit for listing servers during drift checks. A pool of 1,000 servers is listed every ten
@@ -23,11 +23,11 @@ const serversPerSecond = 100;
 /**
  * The result of one observe, plan and apply cycle. `steps` are the planned steps that were applied.
  */
-export interface Steered {
-  readonly goal: Desired;
+export interface RuntimeUpdate {
+  readonly goal: DesiredState;
   readonly observed: ProxyObservation;
   readonly plan: ProxyPlan;
-  readonly steps: readonly Step[];
+  readonly steps: readonly RuntimeStep[];
 }
 
 /**
@@ -37,7 +37,7 @@ export interface Steered {
  * the proxy afresh and is clamped to the latest desired state, so neither can undo the other's
  * changes.
  */
-export class Steering {
+export class RuntimeUpdater {
   /**
    * The live state, or undefined before the first observation. The object is replaced only when the
    * state changes.
@@ -54,17 +54,17 @@ export class Steering {
    * Delay after which to recheck pending drains outside a reconciliation. Drains continue while
    * validation hangs, a file is rejected or a reload is throttled.
    */
-  lookAgain: Millis | undefined;
-  readonly record = new ServiceRecord();
-  readonly #parts: SyncParts;
-  readonly #file: FileChange;
-  readonly #turn = new Turn();
+  recheckAfter: Millis | undefined;
+  readonly drainTracker = new DrainTracker();
+  readonly #ctx: ReconcilerContext;
+  readonly #file: ManagedFile;
+  readonly #mutex = new Mutex();
   #observedAt: Instant = 0;
   /** The desired state version of the last eviction. */
-  #rescued: string | undefined;
+  #evictedVersion: string | undefined;
 
-  constructor(parts: SyncParts, file: FileChange) {
-    this.#parts = parts;
+  constructor(ctx: ReconcilerContext, file: ManagedFile) {
+    this.#ctx = ctx;
     this.#file = file;
   }
 
@@ -73,29 +73,32 @@ export class Steering {
    * validation or after a failed reconciliation, applies every step that needs no file change. Does
    * nothing if another eviction, even one still in progress, covers `seen`. Never throws.
    */
-  *rescue(round?: Round, seen?: { version: string; process: string }): Work<void> {
+  *evictDeadServers(
+    run?: ReconcileRun,
+    seen?: { version: string; process: string },
+  ): Coroutine<void> {
     const isDone = (): boolean =>
-      seen !== undefined && seen.version === this.#rescued && seen.process === this.process;
-    if (isDone() || this.#parts.config.dryRun) return;
-    if (this.#file.text === undefined || this.#file.allowed().frozen) return;
-    this.lookAgain = undefined;
-    yield* this.#turn.take(this.#rescueNow(round, isDone));
+      seen !== undefined && seen.version === this.#evictedVersion && seen.process === this.process;
+    if (isDone() || this.#ctx.config.dryRun) return;
+    if (this.#file.text === undefined || this.#file.effectiveDesired().frozen) return;
+    this.recheckAfter = undefined;
+    yield* this.#mutex.runExclusive(this.#evictLocked(run, isDone));
   }
 
-  *#rescueNow(round: Round | undefined, isDone: () => boolean): Work<void> {
+  *#evictLocked(run: ReconcileRun | undefined, isDone: () => boolean): Coroutine<void> {
     if (isDone()) return;
-    const { config, host } = this.#parts;
-    const isDoable = ({ urgent }: Step): boolean =>
-      urgent || this.#file.isChecking || this.hasFailed;
+    const { config, host } = this.#ctx;
+    const shouldApply = ({ urgent }: RuntimeStep): boolean =>
+      urgent || this.#file.isValidating || this.hasFailed;
     try {
-      const { goal, plan, steps } = yield* this.#stepNow(isDoable, round);
-      this.lookAfter({ ...plan, steps });
-      this.#rescued = goal.version;
+      const { goal, plan, steps } = yield* this.#stepLocked(shouldApply, run);
+      this.scheduleRecheck({ ...plan, steps });
+      this.#evictedVersion = goal.version;
     } catch (error) {
       const fields = { balancer: config.name, error: errorMessage(error) };
       // A failed reconciliation or an unreachable proxy has already been logged.
-      const isTold = this.hasFailed || this.observed?.trouble !== undefined;
-      host.log[isTold ? "debug" : "warn"](fields, "server not taken out at once");
+      const isAlreadyLogged = this.hasFailed || this.observed?.error !== undefined;
+      host.log[isAlreadyLogged ? "debug" : "warn"](fields, "server not taken out at once");
     }
   }
 
@@ -103,73 +106,79 @@ export class Steering {
    * Runs one update cycle towards `planned`, the desired state that the reconciliation started
    * with.
    */
-  *step(round: Round, planned: Desired): Work<Steered> {
-    return yield* this.#turn.take(this.#stepNow(() => true, round, planned));
+  *step(run: ReconcileRun, planned: DesiredState): Coroutine<RuntimeUpdate> {
+    return yield* this.#mutex.runExclusive(this.#stepLocked(() => true, run, planned));
   }
 
   /**
    * Observes the proxy, plans against the current file, and applies the steps that `shouldApply`
    * accepts.
    */
-  *#stepNow(isDoable: (step: Step) => boolean, round?: Round, planned?: Desired): Work<Steered> {
+  *#stepLocked(
+    shouldApply: (step: RuntimeStep) => boolean,
+    run?: ReconcileRun,
+    planned?: DesiredState,
+  ): Coroutine<RuntimeUpdate> {
     const observed = yield* this.observe();
-    if (observed.trouble !== undefined) throw new OperatorError(observed.trouble);
+    if (observed.error !== undefined) throw new OperatorError(observed.error);
     const text = this.#file.text;
     if (text === undefined) throw new OperatorError("the file is gone");
-    const newest = this.#file.allowed();
-    const goal = planned === undefined ? newest : tempered(planned, newest);
+    const newest = this.#file.effectiveDesired();
+    const goal = planned === undefined ? newest : clampToLatest(planned, newest);
     const plan = this.plan(goal, text, observed);
-    const steps = plan.steps.filter(isDoable);
+    const steps = plan.steps.filter(shouldApply);
     if (steps.length > 0) {
-      const { counters } = this.#parts;
-      yield* this.record.change(goal, ask("perform", steps));
+      const { counters } = this.#ctx;
+      yield* this.drainTracker.trackChange(goal, runTask("perform", steps));
       counters.runtimeSteps += steps.length;
       counters.urgentSteps += steps.filter(({ urgent }) => urgent).length;
-      round?.notePerformed(steps);
+      run?.recordSteps(steps);
     }
     return { goal, observed, plan, steps };
   }
 
-  plan(desired: Desired, text: string, observed: ProxyObservation): ProxyPlan {
-    return this.#parts.proxy.plan(this.#parts.host.now(), desired, text, observed);
+  plan(desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
+    return this.#ctx.proxy.plan(this.#ctx.host.now(), desired, text, observed);
   }
 
   /** Sets the recheck delay. Steps that were just applied still have to be verified. */
-  lookAfter({ steps, lookAgain }: Pick<ProxyPlan, "steps" | "lookAgain">): void {
-    this.lookAgain = steps.length > 0 ? this.#parts.config.governor.quiet : lookAgain;
+  scheduleRecheck({ steps, recheckAfter }: Pick<ProxyPlan, "steps" | "recheckAfter">): void {
+    this.recheckAfter = steps.length > 0 ? this.#ctx.config.governor.quiet : recheckAfter;
   }
 
   /**
    * Observes the proxy for a drift check. For large pools, this usually only checks that the
    * process is unchanged.
    */
-  *glance(): Work<ProxyObservation> {
-    if (this.#needsServers()) return yield* this.observe();
-    const number = this.record.begin();
-    const seen = yield* ask("observe", "process");
-    if (seen.servers.length > 0) return this.#note(number, seen);
-    const known = this.observed;
-    const filled = { ...seen, servers: known?.servers ?? [] };
-    return known !== undefined && servesSame(known, filled) ? filled : yield* this.observe();
+  *poll(): Coroutine<ProxyObservation> {
+    if (this.#needsFullObservation()) return yield* this.observe();
+    const seq = this.drainTracker.startObservation();
+    const seen = yield* runTask("observe", "process");
+    if (seen.servers.length > 0) return this.#recordObservation(seq, seen);
+    const previous = this.observed;
+    const merged = { ...seen, servers: previous?.servers ?? [] };
+    return previous !== undefined && isSameLiveState(previous, merged)
+      ? merged
+      : yield* this.observe();
   }
 
-  #needsServers(): boolean {
+  #needsFullObservation(): boolean {
     const servers = this.observed?.servers ?? [];
-    if (servers.length <= serversPerSecond || this.record.isBehind) return true;
+    if (servers.length <= serversPerSecond || this.drainTracker.hasUnobservedChanges) return true;
     // A draining member may query its drain state and must not get a stale response.
     if (servers.some(({ node, state }) => node !== undefined && state !== "ready")) return true;
-    return this.#parts.host.now() >= this.#observedAt + seconds(servers.length / serversPerSecond);
+    return this.#ctx.host.now() >= this.#observedAt + seconds(servers.length / serversPerSecond);
   }
 
-  *observe(): Work<ProxyObservation> {
-    const number = this.record.begin();
-    return this.#note(number, yield* ask("observe"));
+  *observe(): Coroutine<ProxyObservation> {
+    const seq = this.drainTracker.startObservation();
+    return this.#recordObservation(seq, yield* runTask("observe"));
   }
 
-  #note(number: number, seen: ProxyObservation): ProxyObservation {
-    this.record.note(number, seen);
-    this.#observedAt = this.#parts.host.now();
-    if (this.observed === undefined || !servesSame(this.observed, seen)) this.observed = seen;
+  #recordObservation(seq: number, seen: ProxyObservation): ProxyObservation {
+    this.drainTracker.recordObservation(seq, seen);
+    this.#observedAt = this.#ctx.host.now();
+    if (this.observed === undefined || !isSameLiveState(this.observed, seen)) this.observed = seen;
     return seen;
   }
 }
@@ -179,30 +188,42 @@ export class Steering {
  * re-enables a server that has been removed since it started. Adds no servers and keeps the version
  * of `planned`, which is that of the file.
  */
-function tempered(planned: Desired, newest: Desired): Desired {
+function clampToLatest(planned: DesiredState, newest: DesiredState): DesiredState {
   if (planned.version === newest.version) return planned;
   const pools = planned.pools.map(({ name, servers }) => {
-    const wanted = serversIn(newest, name);
-    const kept = servers.flatMap((server) => {
-      const now = wanted.get(serverKey(server));
-      if (now === undefined) return [];
-      return getsLess(now, server) ? [now] : [server];
+    const wanted = indexPoolServers(newest, name);
+    const clamped = servers.flatMap((server) => {
+      const latest = wanted.get(serverKey(server));
+      if (latest === undefined) return [];
+      return isMoreRestricted(latest, server) ? [latest] : [server];
     });
-    return { name, servers: kept };
+    return { name, servers: clamped };
   });
   return { ...planned, pools };
 }
 
 /** The server fields that appear in the status. */
-const told = ["name", "pool", "node", "ip", "port", "weight", "state", "up", "inUse"] as const;
+const statusFields = [
+  "name",
+  "pool",
+  "node",
+  "ip",
+  "port",
+  "weight",
+  "state",
+  "up",
+  "inUse",
+] as const;
 
 /** Returns true if two observations are equal in all fields that the status shows. */
-function servesSame(one: ProxyObservation, other: ProxyObservation): boolean {
+function isSameLiveState(a: ProxyObservation, b: ProxyObservation): boolean {
   return (
-    one.trouble === other.trouble &&
-    one.process === other.process &&
-    one.lingering === other.lingering &&
-    one.servers.length === other.servers.length &&
-    one.servers.every((server, at) => told.every((key) => server[key] === other.servers[at]?.[key]))
+    a.error === b.error &&
+    a.process === b.process &&
+    a.oldWorkers === b.oldWorkers &&
+    a.servers.length === b.servers.length &&
+    a.servers.every((server, index) =>
+      statusFields.every((key) => server[key] === b.servers[index]?.[key]),
+    )
   );
 }

@@ -1,5 +1,5 @@
-import type { Desired, ProxyObservation, Step } from "../model.js";
-import type { ProbeQuestion } from "../policy/decision.js";
+import type { DesiredState, ProxyObservation, RuntimeStep } from "../model.js";
+import type { HealthCheckTarget } from "../policy/decision.js";
 
 /**
  * The I/O operations that a balancer can request, with their arguments and results. Each can fail
@@ -8,13 +8,13 @@ import type { ProbeQuestion } from "../policy/decision.js";
 export interface Tasks {
   /** Returns the proxy's live state. */
   observe(only?: "process"): ProxyObservation;
-  perform(steps: readonly Step[]): void;
+  perform(steps: readonly RuntimeStep[]): void;
   /** Reloads the proxy; see {@link ProxyDriver.reload}. */
-  reload(desired: Desired, text: string): void;
+  reload(desired: DesiredState, text: string): void;
   /** Returns the contents of the config file, or undefined if it does not exist. */
   read(): string | undefined;
   /** Renders the contents that should replace `current`. */
-  render(current: string | undefined, desired: Desired, observed: ProxyObservation): string;
+  render(current: string | undefined, desired: DesiredState, observed: ProxyObservation): string;
   /** Writes `text` to a staging file and returns its path. */
   stage(text: string): string;
   /** Validates the staged file. `current` is the text of the live file. */
@@ -36,79 +36,79 @@ export interface Tasks {
    * Health-checks a service. Returns its fingerprint, which may be empty, or undefined if the check
    * fails.
    */
-  probe(question: ProbeQuestion): string | undefined;
+  probe(target: HealthCheckTarget): string | undefined;
 }
 
 /** A request for one I/O operation, represented as data. */
 export type Task = {
   readonly [Name in keyof Tasks]: {
     readonly do: Name;
-    readonly given: Parameters<Tasks[Name]>;
+    readonly args: Parameters<Tasks[Name]>;
   };
 }[keyof Tasks];
 
 export type TaskOutcome = { readonly value: unknown } | { readonly error: unknown };
 
 /** Runs a task and calls `done` exactly once, asynchronously. */
-export type CarryOut = (task: Task, done: (outcome: TaskOutcome) => void) => void;
+export type TaskExecutor = (task: Task, done: (outcome: TaskOutcome) => void) => void;
 
 /** Suspends a coroutine on an internal condition. Calls `resume` exactly once, later. */
-type Wait = (goOn: () => void) => void;
+type Suspension = (resume: () => void) => void;
 
 /**
  * A sans-IO coroutine. It yields tasks and is resumed with their results, so it reads like an async
  * function while tests control every result and its timing.
  */
-export type Work<T> = Generator<Task | Wait, T, unknown>;
+export type Coroutine<T> = Generator<Task | Suspension, T, unknown>;
 
 /** Yields a task from a {@link Coroutine} and returns its result. Throws if the task fails. */
-export function* ask<Name extends keyof Tasks>(
+export function* runTask<Name extends keyof Tasks>(
   name: Name,
-  ...given: Parameters<Tasks[Name]>
-): Work<ReturnType<Tasks[Name]>> {
+  ...args: Parameters<Tasks[Name]>
+): Coroutine<ReturnType<Tasks[Name]>> {
   // The cast is safe, because the executor is typed by the same `Tasks` interface.
-  return (yield { do: name, given } as Task) as ReturnType<Tasks[Name]>;
+  return (yield { do: name, args } as Task) as ReturnType<Tasks[Name]>;
 }
 
 /** Drives a coroutine until it returns or throws, passing its tasks to `execute`. */
-export function begin<T>(
-  work: Work<T>,
-  carryOut: CarryOut,
+export function startCoroutine<T>(
+  coroutine: Coroutine<T>,
+  execute: TaskExecutor,
   done: (result: T) => void,
-  failed: (error: unknown) => void = thrown,
+  onError: (error: unknown) => void = rethrow,
 ): void {
-  const goOn = (outcome: TaskOutcome): void => {
-    let next: IteratorResult<Task | Wait, T>;
+  const resume = (outcome: TaskOutcome): void => {
+    let next: IteratorResult<Task | Suspension, T>;
     try {
-      next = "error" in outcome ? work.throw(outcome.error) : work.next(outcome.value);
+      next = "error" in outcome ? coroutine.throw(outcome.error) : coroutine.next(outcome.value);
     } catch (error) {
-      failed(error);
+      onError(error);
       return;
     }
     if (next.done === true) done(next.value);
-    else if (typeof next.value === "function") next.value(() => goOn({ value: undefined }));
-    else carryOut(next.value, goOn);
+    else if (typeof next.value === "function") next.value(() => resume({ value: undefined }));
+    else execute(next.value, resume);
   };
-  goOn({ value: undefined });
+  resume({ value: undefined });
 }
 
-function thrown(error: unknown): never {
+function rethrow(error: unknown): never {
   throw error;
 }
 
 /** A FIFO mutex for coroutines. */
-export class Turn {
-  #isTaken = false;
+export class Mutex {
+  #isLocked = false;
   readonly #waiting: (() => void)[] = [];
 
-  *take<T>(work: Work<T>): Work<T> {
-    if (this.#isTaken) yield (goOn) => this.#waiting.push(goOn);
-    this.#isTaken = true;
+  *runExclusive<T>(coroutine: Coroutine<T>): Coroutine<T> {
+    if (this.#isLocked) yield (resume) => this.#waiting.push(resume);
+    this.#isLocked = true;
     try {
-      return yield* work;
+      return yield* coroutine;
     } finally {
       const next = this.#waiting.shift();
-      if (next === undefined) this.#isTaken = false;
+      if (next === undefined) this.#isLocked = false;
       else next();
     }
   }

@@ -11,12 +11,12 @@ import {
   sharesRootDirectory,
 } from "../../system/processes.js";
 import type { NginxConfig } from "../config/config.js";
-import { behindLinks, KnownText, realDisk } from "../file/disk.js";
+import { CachedFile, realDisk, resolveSymlinks } from "../file/disk.js";
 import { runProgram } from "../run-program.js";
 import { loadsFile } from "./includes.js";
 
 /** The paths and master process of an nginx installation. */
-export interface Installation {
+export interface NginxInstallation {
   readonly binary: string;
   readonly mainFile: string;
   /** PID of the master if it is visible, otherwise the path of its PID file. */
@@ -26,7 +26,7 @@ export interface Installation {
 }
 
 /** The compile-time default paths of an nginx binary. */
-interface Build {
+interface BuildDefaults {
   readonly prefix: string;
   readonly mainFile: string;
   readonly pidFile: string;
@@ -34,17 +34,17 @@ interface Build {
 }
 
 /** An nginx worker process. {@link id} distinguishes it from a later process with the same PID. */
-export interface Worker {
+export interface NginxWorker {
   readonly pid: number;
   readonly id: string;
   /** Whether this is an old worker that is only finishing its connections. */
-  readonly finishes: boolean;
+  readonly isShuttingDown: boolean;
 }
 
 /** The master and workers of a running nginx. */
 export interface NginxProcesses {
-  readonly master: Pick<Worker, "pid" | "id">;
-  readonly workers: readonly Worker[];
+  readonly master: Pick<NginxWorker, "pid" | "id">;
+  readonly workers: readonly NginxWorker[];
 }
 
 /**
@@ -56,28 +56,28 @@ export async function findInstallation(
   config: Partial<Omit<NginxConfig, "kind">>,
   file: string,
   text: string,
-  start: NginxStart,
+  launch: NginxLaunch,
   timeout: Millis,
-): Promise<Installation> {
-  const binary = config.binary ?? start.program ?? "nginx";
-  const build = await knownBuild(binary, timeout);
+): Promise<NginxInstallation> {
+  const binary = config.binary ?? launch.program ?? "nginx";
+  const build = await getBuildDefaults(binary, timeout);
   const isMain = /^\s*events\s*\{/m.test(text);
-  const mainFile = config.mainFile ?? (isMain ? file : (start.mainFile ?? build?.mainFile));
+  const mainFile = config.mainFile ?? (isMain ? file : (launch.mainFile ?? build?.mainFile));
   if (mainFile === undefined) {
     throw new OperatorError(
       `${file} has no events block, so it is not nginx's main file, and ${binary} does not tell where that is: set main_file`,
     );
   }
-  const main = mainFile === file ? text : (await new KnownText(mainFile).read())?.text;
+  const main = mainFile === file ? text : (await new CachedFile(mainFile).read())?.text;
   if (main === undefined) throw new OperatorError(`there is no file ${mainFile}`);
   const prefix = build?.prefix ?? dirname(mainFile);
   const inPrefix = (path: string): string => (isAbsolute(path) ? path : resolve(prefix, path));
-  const log = directive(main, "error_log") ?? build?.errorLog ?? "stderr";
+  const log = findDirectiveValue(main, "error_log") ?? build?.errorLog ?? "stderr";
   const errorLog = /^(stderr$|syslog:|memory:)/.test(log) ? undefined : inPrefix(log);
-  if (config.pidFile === undefined && start.process !== undefined) {
-    return { binary, mainFile, master: start.process.pid, errorLog };
+  if (config.pidFile === undefined && launch.process !== undefined) {
+    return { binary, mainFile, master: launch.process.pid, errorLog };
   }
-  const pidFile = config.pidFile ?? directive(main, "pid") ?? build?.pidFile;
+  const pidFile = config.pidFile ?? findDirectiveValue(main, "pid") ?? build?.pidFile;
   if (pidFile === undefined) {
     throw new OperatorError(`${mainFile} does not say where the pid file is: set pid_file`);
   }
@@ -85,17 +85,20 @@ export async function findInstallation(
 }
 
 /** Returns the first argument of the first directive `name` that starts a line. */
-function directive(text: string, name: string): string | undefined {
+function findDirectiveValue(text: string, name: string): string | undefined {
   const [, bare, quoted] =
     new RegExp(`^[ \\t]*${name}\\s+(?:([^\\s;"']+)|["']([^"']*)["'])`, "m").exec(text) ?? [];
   return bare ?? quoted;
 }
 
 /** Caches the result of `nginx -V` per binary. */
-const builds = new Map<string, Promise<Build | undefined>>();
+const builds = new Map<string, Promise<BuildDefaults | undefined>>();
 
-async function knownBuild(binary: string, timeout: Millis): Promise<Build | undefined> {
-  const build = builds.get(binary) ?? readBuild(binary, timeout);
+async function getBuildDefaults(
+  binary: string,
+  timeout: Millis,
+): Promise<BuildDefaults | undefined> {
+  const build = builds.get(binary) ?? readBuildDefaults(binary, timeout);
   builds.set(binary, build);
   // Do not cache a failure, because nginx may be installed later.
   build.catch(() => builds.delete(binary));
@@ -106,7 +109,10 @@ async function knownBuild(binary: string, timeout: Millis): Promise<Build | unde
  * Parses the output of `nginx -V`. Returns undefined if it is unusable, and throws OperatorError if
  * the binary does not exist.
  */
-async function readBuild(binary: string, timeout: Millis): Promise<Build | undefined> {
+async function readBuildDefaults(
+  binary: string,
+  timeout: Millis,
+): Promise<BuildDefaults | undefined> {
   const result = await runProgram([binary, "-V"], { timeout });
   if (result.missing) throw new OperatorError(`${result.failure}: set binary`);
   const option = (name: string): string | undefined =>
@@ -122,7 +128,7 @@ async function readBuild(binary: string, timeout: Millis): Promise<Build | undef
 }
 
 /** The launch details of a running nginx that affect how its config is interpreted. */
-export interface NginxStart {
+export interface NginxLaunch {
   /** The master process, or undefined if none was found. */
   readonly process: ProcessEntry | undefined;
   /** Path of the executable, or undefined if it has been replaced since launch. */
@@ -132,12 +138,12 @@ export interface NginxStart {
 }
 
 /** Finds the running nginx whose main file is `file` or includes it. */
-export async function findNginx(file: string, timeout: Millis): Promise<NginxStart> {
-  const wanted = await behindLinks(realDisk, file);
+export async function findNginxLaunch(file: string, timeout: Millis): Promise<NginxLaunch> {
+  const wanted = await resolveSymlinks(realDisk, file);
   for (const entry of await listProcesses()) {
-    const start = await startOfMaster(entry, timeout);
-    if (start?.mainFile && (await loadsFile(start.mainFile, wanted).catch(() => false)))
-      return start;
+    const launch = await inspectMaster(entry, timeout);
+    if (launch?.mainFile && (await loadsFile(launch.mainFile, wanted).catch(() => false)))
+      return launch;
   }
   return { process: undefined, program: undefined, mainFile: undefined };
 }
@@ -146,42 +152,42 @@ export async function findNginx(file: string, timeout: Millis): Promise<NginxSta
  * Returns the launch details of a process, or undefined unless it is an nginx master that shares
  * our file system.
  */
-async function startOfMaster(process: ProcessEntry, timeout: Millis) {
+async function inspectMaster(process: ProcessEntry, timeout: Millis) {
   if (!process.name.startsWith("nginx")) return undefined;
   const { pid } = process;
   const title = (await processTitle(pid)) ?? "";
   // The process title contains the command line: `nginx: master process /usr/sbin/nginx -c
   // /srv/nginx.conf`.
-  const [, words] = /^nginx: master process \S+(.*)/.exec(title) ?? [];
-  const [program, isHere] = await Promise.all([
+  const [, args] = /^nginx: master process \S+(.*)/.exec(title) ?? [];
+  const [program, sharesFileSystem] = await Promise.all([
     readProcessLink(pid, "exe"),
     sharesRootDirectory(pid),
   ]);
-  if (words === undefined || isHere !== true) return undefined;
+  if (args === undefined || sharesFileSystem !== true) return undefined;
   const option = (letter: string): string | undefined =>
-    new RegExp(` -${letter} ?(\\S+)`).exec(words)?.[1];
-  const build = await readBuild(program ?? "nginx", timeout).catch(() => undefined);
+    new RegExp(` -${letter} ?(\\S+)`).exec(args)?.[1];
+  const build = await readBuildDefaults(program ?? "nginx", timeout).catch(() => undefined);
   const prefix = resolve(build?.prefix ?? "/", option("p") ?? "");
-  const named = option("c");
-  const mainFile = named === undefined ? build?.mainFile : resolve(prefix, named);
+  const configArg = option("c");
+  const mainFile = configArg === undefined ? build?.mainFile : resolve(prefix, configArg);
   return { process, program, mainFile };
 }
 
-export function serving(workers: readonly Worker[]): readonly Worker[] {
-  return workers.filter(({ finishes }) => !finishes);
+export function activeWorkers(workers: readonly NginxWorker[]): readonly NginxWorker[] {
+  return workers.filter(({ isShuttingDown }) => !isShuttingDown);
 }
 
 /** Returns the master and its workers, or undefined if `master` does not exist or is not nginx. */
-export async function nginxProcesses(master: number): Promise<NginxProcesses | undefined> {
+export async function findNginxProcesses(master: number): Promise<NginxProcesses | undefined> {
   const [title, entry] = await Promise.all([processTitle(master), readProcessEntry(master)]);
   // The PID may have been reused.
   if (entry === undefined || !title?.includes("nginx")) return undefined;
-  const workers: Worker[] = [];
+  const workers: NginxWorker[] = [];
   for (const { pid, id } of await listChildProcesses(master)) {
     const childTitle = await processTitle(pid);
     // Skip cache processes, a new master, and children that have not set their title yet.
     if (!childTitle?.startsWith("nginx: worker process")) continue;
-    workers.push({ pid, id, finishes: childTitle.includes("shutting down") });
+    workers.push({ pid, id, isShuttingDown: childTitle.includes("shutting down") });
   }
   return { master: { pid: master, id: entry.id }, workers };
 }

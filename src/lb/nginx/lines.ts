@@ -1,9 +1,9 @@
 import { formatHostPort } from "../../base/address.js";
 import { sortedByKey } from "../../base/compare-texts.js";
-import { getsRequests, type Pool, type ServedServer, type Server } from "../model.js";
-import { type Manner, plainly } from "../probe.js";
+import { type LiveServer, type Pool, receivesTraffic, type Server } from "../model.js";
+import { type CheckTransport, plainTransport } from "../probe.js";
 import { shortHash } from "../text-hash.js";
-import { readNodeName, readServerValues } from "../values.js";
+import { parseServerValues, validateNodeName } from "../values.js";
 
 /** nginx rejects the whole config if an upstream has no servers. */
 const placeholderLine = "server 127.0.0.1:1 down;";
@@ -19,23 +19,23 @@ const defaultOptions = "max_fails=1 fail_timeout=2s";
  * servers after a reload. Draining servers are removed rather than marked `down`, because they are
  * about to leave and every change costs a reload.
  */
-export function poolLines(pool: Pool, options: string): readonly string[] {
+export function renderUpstreamLines(pool: Pool, options: string): readonly string[] {
   const lines = pool.servers
-    .filter(getsRequests)
-    .map((one) => serverLine(one, options || defaultOptions));
+    .filter(receivesTraffic)
+    .map((server) => formatServerLine(server, options || defaultOptions));
   return lines.length === 0 ? [placeholderLine] : lines;
 }
 
-function serverLine({ ip, port, weight, node }: Server, options: string): string {
-  const weightWord = weight === 1 ? "" : ` weight=${weight}`;
-  return `server ${formatHostPort(ip, port)}${weightWord} ${options}; # ${node}`;
+function formatServerLine({ ip, port, weight, node }: Server, options: string): string {
+  const weightOption = weight === 1 ? "" : ` weight=${weight}`;
+  return `server ${formatHostPort(ip, port)}${weightOption} ${options}; # ${node}`;
 }
 
 /**
  * Returns a hash of all server lines as 12 hex digits. The generation location responds with this
  * value.
  */
-export function generationOf(lines: ReadonlyMap<string, readonly string[]>): string {
+export function computeGeneration(lines: ReadonlyMap<string, readonly string[]>): string {
   return shortHash(JSON.stringify(sortedByKey(lines)));
 }
 
@@ -43,28 +43,32 @@ export function generationOf(lines: ReadonlyMap<string, readonly string[]>): str
  * Builds a live server, named by its address as in nginx. Returns undefined if any value is
  * invalid.
  */
-export function servedServer(
+export function toLiveServer(
   pool: string,
   values: Readonly<Record<string, unknown>>,
-): ServedServer | undefined {
-  const server = readServerValues(values);
+): LiveServer | undefined {
+  const server = parseServerValues(values);
   if (server === undefined) return undefined;
-  const node = readNodeName(String(values.node)).value;
+  const node = validateNodeName(String(values.node)).value;
   const name = formatHostPort(server.ip, server.port);
   return { pool, name, ...server, node, state: "ready", up: true, inUse: 0 };
 }
 
-const memberLine =
+const serverLinePattern =
   /^\s*server\s+(\[[0-9a-fA-F:.]+\]|[0-9.]+):(\d{1,5})(\s[^;#]*)?;\s*(?:#\s*(\S+)\s*)?$/;
 
 /** Parses a pool's server lines, skipping those marked `down`. */
-export function parseLines(pool: string, lines: readonly string[]): readonly ServedServer[] {
+export function parseUpstreamServers(
+  pool: string,
+  lines: readonly string[],
+): readonly LiveServer[] {
   return lines.flatMap((line) => {
-    const [, host = "", port, rest = "", node = ""] = memberLine.exec(line) ?? [];
-    const words = rest.trim().split(/\s+/);
-    if (words.includes("down")) return [];
-    const weight = words.find((word) => word.startsWith("weight="))?.slice("weight=".length) ?? "1";
-    return servedServer(pool, { ip: host.replace(/^\[|\]$/g, ""), port, weight, node }) ?? [];
+    const [, host = "", port, rest = "", node = ""] = serverLinePattern.exec(line) ?? [];
+    const options = rest.trim().split(/\s+/);
+    if (options.includes("down")) return [];
+    const weight =
+      options.find((word) => word.startsWith("weight="))?.slice("weight=".length) ?? "1";
+    return toLiveServer(pool, { ip: host.replace(/^\[|\]$/g, ""), port, weight, node }) ?? [];
   });
 }
 
@@ -78,7 +82,9 @@ interface UpstreamServer {
 }
 
 /** Parses all `upstream` blocks in `text`, whether managed or not. */
-export function upstreamsOf(text: string): readonly { name: string; servers: UpstreamServer[] }[] {
+export function parseUpstreams(
+  text: string,
+): readonly { name: string; servers: UpstreamServer[] }[] {
   const upstreams: { name: string; servers: UpstreamServer[] }[] = [];
   let servers: UpstreamServer[] | undefined;
   for (const [index, line] of text.split("\n").entries()) {
@@ -88,11 +94,11 @@ export function upstreamsOf(text: string): readonly { name: string; servers: Ups
       servers = [];
       upstreams.push({ name, servers });
     }
-    const [, where = "", rest = ""] = /^\s*server\s+([^\s;{]+)([^;{]*);/.exec(code) ?? [];
-    if (where !== "" && !/\bdown\b/.test(rest) && !where.startsWith("unix:")) {
+    const [, address = "", rest = ""] = /^\s*server\s+([^\s;{]+)([^;{]*);/.exec(code) ?? [];
+    if (address !== "" && !/\bdown\b/.test(rest) && !address.startsWith("unix:")) {
       const [, v6, host = "", port = "80"] =
-        /^(?:\[([^\]]+)\]|([^:]+))(?::(\d+))?$/.exec(where) ?? [];
-      servers?.push({ line: index + 1, name: where, host: v6 ?? host, port: Number(port) });
+        /^(?:\[([^\]]+)\]|([^:]+))(?::(\d+))?$/.exec(address) ?? [];
+      servers?.push({ line: index + 1, name: address, host: v6 ?? host, port: Number(port) });
     }
     if (code.includes("}")) servers = undefined;
   }
@@ -104,11 +110,11 @@ export function upstreamsOf(text: string): readonly { name: string; servers: Ups
  * scheme of `proxy_pass` or `grpc_pass` or, in a stream server, `proxy_ssl on` and `proxy_protocol
  * on`.
  */
-export function mannerIn(text: string, pool: string): Manner {
-  const upstream = escaped(upstreamOf(text, pool));
+export function detectCheckTransport(text: string, pool: string): CheckTransport {
+  const upstream = escapeRegExp(findUpstreamName(text, pool));
   const pass = new RegExp(`^[^#\\n]*\\b(?:proxy|grpc)_pass\\s+(\\w+://)?${upstream}[\\s;/:]`, "m");
   const found = pass.exec(text);
-  if (found === null) return plainly;
+  if (found === null) return plainTransport;
   const [whole, scheme] = found;
   const begin = text.lastIndexOf("{", found.index);
   const end = text.indexOf("}", found.index + whole.length);
@@ -125,22 +131,25 @@ export function mannerIn(text: string, pool: string): Manner {
  * Returns the name of the upstream that contains the pool's markers, or the pool name if there are
  * no markers.
  */
-function upstreamOf(text: string, pool: string): string {
-  const begin = new RegExp(`^[ \\t]*# gossipd begin(?:[ \\t]+${escaped(pool)})?[ \\t]*\\r?$`, "m");
+function findUpstreamName(text: string, pool: string): string {
+  const begin = new RegExp(
+    `^[ \\t]*# gossipd begin(?:[ \\t]+${escapeRegExp(pool)})?[ \\t]*\\r?$`,
+    "m",
+  );
   const marker = text.search(begin);
   const before = text.slice(0, Math.max(marker, 0));
   return [...before.matchAll(/^[ \t]*upstream\s+([^\s{;]+)/gm)].at(-1)?.[1] ?? pool;
 }
 
-function escaped(text: string): string {
+function escapeRegExp(text: string): string {
   return text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
 }
 
 /** Returns the lines of the `upstream POOL` block in template output. */
-export function upstreamLines(text: string, pool: string): readonly string[] {
+export function extractUpstreamLines(text: string, pool: string): readonly string[] {
   const lines = text.split("\n").map((line) => line.trim());
   const begin = lines.findIndex((line) =>
-    new RegExp(`^upstream\\s+${escaped(pool)}\\s*\\{`).test(line),
+    new RegExp(`^upstream\\s+${escapeRegExp(pool)}\\s*\\{`).test(line),
   );
   if (begin < 0) return [];
   const length = lines.slice(begin).findIndex((line) => line.startsWith("}"));

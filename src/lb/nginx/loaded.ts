@@ -1,92 +1,101 @@
 import { isObject } from "../../base/json-object.js";
-import { type ServedServer, serverKey } from "../model.js";
-import type { Notes } from "../proxy.js";
-import { serving, type Worker } from "./installation.js";
-import { servedServer } from "./lines.js";
+import { type LiveServer, serverKey } from "../model.js";
+import type { StateStore } from "../proxy.js";
+import { activeWorkers, type NginxWorker } from "./installation.js";
+import { toLiveServer } from "./lines.js";
 
 /** The configuration that one generation of workers has loaded. */
-export interface Loaded {
+export interface LoadedConfig {
   /** Hash of the configuration (see {@link computeGeneration}), or undefined if unknown. */
   readonly generation: string | undefined;
   /** The {@link NginxWorker.id} of each worker. */
   readonly workers: readonly string[];
-  readonly servers: readonly ServedServer[];
+  readonly servers: readonly LiveServer[];
   /** True if the file is known to have changed after the workers started. Never persisted. */
   readonly isOutdated?: boolean;
 }
 
 /** Maximum number of old worker generations to track. The oldest are dropped first. */
-const maxEarlier = 32;
+const maxOldGenerations = 32;
 
-const key = "nginx";
+const stateKey = "nginx";
 
 /**
  * Tracks which configuration each generation of nginx workers has loaded. nginx cannot report this,
  * but a worker keeps the configuration that it started with, so each reload is recorded with the
  * workers that it created.
  */
-export class LoadedByWorkers {
-  readonly #notes: Notes;
+export class WorkerConfigTracker {
+  readonly #stateStore: StateStore;
   /** The most recent record, even if different workers serve now. */
-  last: Loaded | undefined;
+  last: LoadedConfig | undefined;
   /** Records of old generations, at most {@link maxOldGenerations}. */
-  #earlier: readonly Loaded[];
+  #previous: readonly LoadedConfig[];
 
-  constructor(notes: Notes) {
-    this.#notes = notes;
-    const kept = notes.read(key);
-    const { current, earlier } = isObject(kept) ? kept : {};
-    this.last = readLoaded(current);
-    this.#earlier = (Array.isArray(earlier) ? earlier : []).flatMap((one) => readLoaded(one) ?? []);
+  constructor(stateStore: StateStore) {
+    this.#stateStore = stateStore;
+    const stored = stateStore.read(stateKey);
+    const { current, earlier } = isObject(stored) ? stored : {};
+    this.last = parseLoadedConfig(current);
+    this.#previous = (Array.isArray(earlier) ? earlier : []).flatMap(
+      (item) => parseLoadedConfig(item) ?? [],
+    );
   }
 
   /**
    * Returns the configuration of the active workers, if it was recorded. One known worker suffices,
    * because a reload replaces all workers and a respawned worker gets the same configuration.
    */
-  of(workers: readonly Worker[]): Loaded | undefined {
-    const isNoted = serving(workers).some(({ id }) => this.last?.workers.includes(id));
-    return isNoted ? this.last : undefined;
+  find(workers: readonly NginxWorker[]): LoadedConfig | undefined {
+    const isRecorded = activeWorkers(workers).some(({ id }) => this.last?.workers.includes(id));
+    return isRecorded ? this.last : undefined;
   }
 
   /** Records the configuration that the active workers have loaded. */
-  note(loaded: Loaded): void {
+  record(loaded: LoadedConfig): void {
     if (this.last !== undefined && this.last.workers.join() !== loaded.workers.join()) {
-      this.#earlier = [...this.#earlier, this.last].slice(-maxEarlier);
+      this.#previous = [...this.#previous, this.last].slice(-maxOldGenerations);
     }
     this.last = loaded;
-    this.#write();
+    this.#save();
   }
 
   /**
    * Returns the servers that only old workers still use. nginx does not report their in-flight
    * requests, so each old worker counts as one.
    */
-  lingering(workers: readonly Worker[], served: readonly ServedServer[]): readonly ServedServer[] {
-    const finishing = new Set(workers.filter(({ finishes }) => finishes).map(({ id }) => id));
-    const earlier = this.#earlier.filter((one) => one.workers.some((id) => finishing.has(id)));
-    if (earlier.length < this.#earlier.length) {
-      this.#earlier = earlier;
-      this.#write();
+  drainingServers(
+    workers: readonly NginxWorker[],
+    served: readonly LiveServer[],
+  ): readonly LiveServer[] {
+    const finishing = new Set(
+      workers.filter(({ isShuttingDown }) => isShuttingDown).map(({ id }) => id),
+    );
+    const earlier = this.#previous.filter((generation) =>
+      generation.workers.some((id) => finishing.has(id)),
+    );
+    if (earlier.length < this.#previous.length) {
+      this.#previous = earlier;
+      this.#save();
     }
-    const found = new Map<string, ServedServer>();
-    const known = new Set(served.map(identity));
+    const found = new Map<string, LiveServer>();
+    const known = new Set(served.map(poolServerKey));
     for (const { servers, workers: ids } of earlier) {
       const inUse = ids.filter((id) => finishing.has(id)).length;
-      for (const server of servers.filter((one) => !known.has(identity(one)))) {
-        const before = found.get(identity(server))?.inUse ?? 0;
-        found.set(identity(server), { ...server, state: "drain", inUse: before + inUse });
+      for (const server of servers.filter((candidate) => !known.has(poolServerKey(candidate)))) {
+        const before = found.get(poolServerKey(server))?.inUse ?? 0;
+        found.set(poolServerKey(server), { ...server, state: "drain", inUse: before + inUse });
       }
     }
     return [...found.values()];
   }
 
-  #write(): void {
-    this.#notes.write(key, { current: this.last, earlier: this.#earlier });
+  #save(): void {
+    this.#stateStore.write(stateKey, { current: this.last, earlier: this.#previous });
   }
 }
 
-function identity(server: ServedServer): string {
+function poolServerKey(server: LiveServer): string {
   return `${server.pool} ${serverKey(server)}`;
 }
 
@@ -94,14 +103,14 @@ function identity(server: ServedServer): string {
  * Parses a stored record, which may be corrupt or from another version. Returns undefined if it is
  * unreadable.
  */
-function readLoaded(value: unknown): Loaded | undefined {
+function parseLoadedConfig(value: unknown): LoadedConfig | undefined {
   const { generation, workers, servers } = isObject(value) ? value : {};
   if (!Array.isArray(workers) || !Array.isArray(servers)) return undefined;
   return {
     generation: typeof generation === "string" ? generation : undefined,
     workers: workers.filter((id): id is string => typeof id === "string"),
-    servers: servers.flatMap((one: unknown) =>
-      isObject(one) && typeof one.pool === "string" ? (servedServer(one.pool, one) ?? []) : [],
+    servers: servers.flatMap((item: unknown) =>
+      isObject(item) && typeof item.pool === "string" ? (toLiveServer(item.pool, item) ?? []) : [],
     ),
   };
 }

@@ -4,29 +4,29 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { redactUrl } from "../../base/address.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { diskError } from "../file/disk.js";
-import { FileRefused } from "../proxy.js";
-import { oneLine, quoted } from "../values.js";
-import { type NginxProcesses, nginxProcesses, serving } from "./installation.js";
+import { toDiskError } from "../file/disk.js";
+import { ConfigRejectedError } from "../proxy.js";
+import { oneLine, quoteUntrusted } from "../values.js";
+import { activeWorkers, findNginxProcesses, type NginxProcesses } from "./installation.js";
 
 /** Polling interval for the process table during a reload. */
-const lookEvery: Millis = 20;
+const pollInterval: Millis = 20;
 
 /** Maximum number of error log bytes to read after a reload. */
-const logBytes = 64 * 1024;
+const maxLogBytes = 64 * 1024;
 
 /**
  * Number of consecutive matching responses required, because old and new workers briefly accept
  * connections together.
  */
-const enough = 5;
+const requiredMatches = 5;
 
 /** Maximum size of a response from the generation location. */
-const longestAnswer = 4_096;
+const maxResponseBytes = 4_096;
 
 /** Timeout of one generation request, and the delay after a response that does not match. */
-const patience: Millis = 1_000;
-const pause: Millis = 20;
+const requestTimeout: Millis = 1_000;
+const retryDelay: Millis = 20;
 
 /**
  * Sends SIGHUP to the master, waits until all active workers are new, and returns the new
@@ -38,50 +38,52 @@ const pause: Millis = 20;
 export async function reloadNginx(
   before: NginxProcesses,
   errorLog: string | undefined,
-  limit: Millis,
+  timeout: Millis,
 ): Promise<NginxProcesses> {
   const { pid, id } = before.master;
   // The log may not exist yet or may be unreadable.
   const logged = errorLog === undefined ? undefined : await stat(errorLog).catch(() => undefined);
-  const emergencies = () => emergenciesIn(errorLog, logged?.size).catch(() => []);
+  const readNewErrors = () => readEmergencyLines(errorLog, logged?.size).catch(() => []);
   try {
     process.kill(pid, "SIGHUP");
   } catch (error) {
-    throw diskError(`cannot tell nginx (process ${pid}) to reload`, error);
+    throw toDiskError(`cannot tell nginx (process ${pid}) to reload`, error);
   }
-  const said = async () => complaintOf(await emergencies());
+  const errorSuffix = async () => formatEmergencies(await readNewErrors());
   const old = new Set(before.workers.map((worker) => worker.id));
-  const end = performance.now() + limit;
+  const deadline = performance.now() + timeout;
   for (;;) {
-    await sleep(lookEvery);
-    const now = await nginxProcesses(pid);
-    if (now === undefined || now.master.id !== id) {
-      throw new OperatorError(`nginx ended when it was told to reload${await said()}`);
+    await sleep(pollInterval);
+    const current = await findNginxProcesses(pid);
+    if (current === undefined || current.master.id !== id) {
+      throw new OperatorError(`nginx ended when it was told to reload${await errorSuffix()}`);
     }
-    const workers = serving(now.workers);
-    if (workers.length > 0 && workers.every((worker) => !old.has(worker.id))) return now;
-    const lines = await emergencies();
+    const workers = activeWorkers(current.workers);
+    if (workers.length > 0 && workers.every((worker) => !old.has(worker.id))) return current;
+    const lines = await readNewErrors();
     // Bind failures are not final, because nginx retries them for a few seconds.
     if (lines.some((line) => !/ bind\(\) to .* failed /.test(line))) {
-      throw new FileRefused(`nginx did not load the file and goes on as before${await said()}`);
+      throw new ConfigRejectedError(
+        `nginx did not load the file and goes on as before${await errorSuffix()}`,
+      );
     }
-    if (performance.now() > end) {
+    if (performance.now() > deadline) {
       throw new OperatorError(
-        `nginx started no new workers within ${limit} ms and goes on as before${await said()}`,
+        `nginx started no new workers within ${timeout} ms and goes on as before${await errorSuffix()}`,
       );
     }
   }
 }
 
 /** Returns the `[emerg]` lines that nginx logged after byte offset `start`. */
-async function emergenciesIn(path: string | undefined, start = 0): Promise<readonly string[]> {
+async function readEmergencyLines(path: string | undefined, start = 0): Promise<readonly string[]> {
   if (path === undefined) return [];
   const file = await open(path, "r");
   try {
     const { size } = await file.stat();
     // Start from the beginning if the log was rotated or truncated.
     const position = size < start ? 0 : start;
-    const buffer = Buffer.alloc(Math.min(logBytes, size - position));
+    const buffer = Buffer.alloc(Math.min(maxLogBytes, size - position));
     const { bytesRead } = await file.read({ buffer, position });
     const lines = buffer.toString("utf8", 0, bytesRead).split("\n");
     return lines.filter((line) => line.includes("[emerg]"));
@@ -91,7 +93,7 @@ async function emergenciesIn(path: string | undefined, start = 0): Promise<reado
 }
 
 /** Formats the first and last `[emerg]` lines as a suffix for an error message. */
-function complaintOf(emergencies: readonly string[]): string {
+function formatEmergencies(emergencies: readonly string[]): string {
   const lines = emergencies.map((line) => line.replace(/^.*?\[emerg\] (\d+#\d+: )?/, ""));
   if (lines.length === 0) return "; its error log says why, or nothing does";
   return `: ${oneLine([...new Set([lines[0], lines.at(-1)])].join(" | "), 400)}`;
@@ -101,43 +103,46 @@ function complaintOf(emergencies: readonly string[]): string {
  * Polls the generation URL over fresh connections until five consecutive responses match `text`.
  * Throws OperatorError with the last mismatch after `timeout`.
  */
-export async function confirmGeneration(url: string, text: string, limit: Millis): Promise<void> {
-  const end = performance.now() + limit;
-  for (let inRow = 0; inRow < enough; ) {
-    const answer = await askGeneration(url).catch((error: unknown) => error);
-    if (typeof answer === "string" && isOf(text, answer)) {
-      inRow += 1;
+export async function confirmGeneration(url: string, text: string, timeout: Millis): Promise<void> {
+  const deadline = performance.now() + timeout;
+  for (let matches = 0; matches < requiredMatches; ) {
+    const response = await fetchGeneration(url).catch((error: unknown) => error);
+    if (typeof response === "string" && matchesGeneration(text, response)) {
+      matches += 1;
       continue;
     }
-    inRow = 0;
-    const last = answer instanceof Error ? oneLine(answer.message) : quoted(String(answer));
-    if (performance.now() > end) {
+    matches = 0;
+    const last =
+      response instanceof Error ? oneLine(response.message) : quoteUntrusted(String(response));
+    if (performance.now() > deadline) {
       throw new OperatorError(
         `nginx loaded the file, but ${redactUrl(url)} answers ${last}, which is not the generation of the file`,
       );
     }
-    await sleep(pause);
+    await sleep(retryDelay);
   }
 }
 
 /** Returns true if `response` contains a generation (12 hex digits) that also occurs in `text`. */
-function isOf(text: string, answer: string): boolean {
-  return (answer.match(/\b[0-9a-f]{12}\b/g) ?? []).some((generation) => text.includes(generation));
+function matchesGeneration(text: string, response: string): boolean {
+  return (response.match(/\b[0-9a-f]{12}\b/g) ?? []).some((generation) =>
+    text.includes(generation),
+  );
 }
 
-function askGeneration(url: string): Promise<string> {
+function fetchGeneration(url: string): Promise<string> {
   return new Promise((resolve, reject) => {
-    const request = get(url, { agent: false, timeout: patience }, (response) => {
+    const request = get(url, { agent: false, timeout: requestTimeout }, (response) => {
       let text = "";
-      response.setEncoding("utf8").on("data", (part: string) => {
-        text += part;
-        if (text.length > longestAnswer) response.destroy();
+      response.setEncoding("utf8").on("data", (chunk: string) => {
+        text += chunk;
+        if (text.length > maxResponseBytes) response.destroy();
       });
       response.once("end", () => resolve(text));
       response.once("close", () => resolve(text));
       response.once("error", reject);
     });
-    request.once("timeout", () => request.destroy(new Error(`no answer in ${patience} ms`)));
+    request.once("timeout", () => request.destroy(new Error(`no answer in ${requestTimeout} ms`)));
     request.once("error", reject);
   });
 }

@@ -1,18 +1,24 @@
 import { compareStrings } from "../../base/compare-texts.js";
 import { getMemberState } from "../../base/member.js";
 import type { PoolConfig } from "../config/config.js";
-import { type LbMember, type MemberRefusal, type Server, serverKey, type View } from "../model.js";
-import { selects } from "../selector.js";
 import {
-  type Checked,
+  type ClusterView,
+  type LbMember,
+  type MemberRejection,
+  type Server,
+  serverKey,
+} from "../model.js";
+import { matchesSelector } from "../selector.js";
+import {
+  filterTemplateTags,
   oneLine,
-  quoted,
-  readIp,
-  readNodeName,
-  readPort,
-  readTag,
-  readWeight,
-  templateTags,
+  quoteUntrusted,
+  type Validated,
+  validateIp,
+  validateNodeName,
+  validatePort,
+  validateTagValue,
+  validateWeight,
 } from "../values.js";
 
 /** The address and weight of a member's service. */
@@ -25,11 +31,11 @@ export interface Endpoint extends Omit<Server, "admission" | "cause"> {
  * The state that a member requests through its status and its `state` tag. `left` includes members
  * that are still leaving. A weight of 0 counts as `draining`, as it does in the proxies.
  */
-export type Wish = "ready" | "draining" | "maintenance" | "starting" | "left" | "failed";
+export type RequestedState = "ready" | "draining" | "maintenance" | "starting" | "left" | "failed";
 
 /** A member that matches a pool's selector and passes validation. */
 export interface Candidate extends Endpoint {
-  readonly wish: Wish;
+  readonly requestedState: RequestedState;
   /**
    * Whether another member has taken over this member's address, so that any response there comes
    * from the other member.
@@ -37,7 +43,7 @@ export interface Candidate extends Endpoint {
   readonly evicted: boolean;
   readonly suspected: boolean;
   /** Whether the service is at the member's own IP address, rather than at one set by a tag. */
-  readonly atHome: boolean;
+  readonly usesOwnAddress: boolean;
   /**
    * The agent's gossip port, or undefined if it is unknown or the service is at a different IP
    * address.
@@ -52,15 +58,22 @@ export interface Candidate extends Endpoint {
  * it failed validation, another member took the address, it moved, it failed, or the cluster no
  * longer knows it.
  */
-type Whereabouts = "left" | "unmatched" | "refused" | "replaced" | "moved" | "failed" | "vanished";
+type AbsenceReason =
+  | "left"
+  | "unmatched"
+  | "refused"
+  | "replaced"
+  | "moved"
+  | "failed"
+  | "vanished";
 
 /** A member with lazily validated values that all pools share. */
 interface RosterMember {
   readonly member: LbMember;
   readonly isSelf: boolean;
   readonly evicted: boolean;
-  node?: Checked<string>;
-  ip?: Checked<string>;
+  node?: Validated<string>;
+  ip?: Validated<string>;
   /** The tags that are safe to render in templates. */
   tags?: ReadonlyMap<string, string>;
 }
@@ -72,12 +85,15 @@ type MembersByName = ReadonlyMap<string, RosterMember>;
  * Indexes the members of a view by name. `evicted` names those whose address another member has
  * taken over.
  */
-export function rosterOf({ members, self }: View, evicted?: ReadonlySet<string>): MembersByName {
+export function buildRoster(
+  { members, self }: ClusterView,
+  evicted?: ReadonlySet<string>,
+): MembersByName {
   const sorted = [...members].sort(
-    (one, other) =>
-      compareStrings(one.name, other.name) ||
-      compareStrings(one.status, other.status) ||
-      compareStrings(one.ip, other.ip),
+    (a, b) =>
+      compareStrings(a.name, b.name) ||
+      compareStrings(a.status, b.status) ||
+      compareStrings(a.ip, b.ip),
   );
   const byName = new Map<string, RosterMember>();
   for (const member of sorted) {
@@ -85,64 +101,69 @@ export function rosterOf({ members, self }: View, evicted?: ReadonlySet<string>)
     const isEvicted = evicted?.has(member.name) ?? false;
     // Treat an evicted member as failed now. The failure detector will confirm it shortly.
     const isDead = isEvicted && member.status === "alive";
-    const judged: LbMember = isDead ? { ...member, status: "failed" } : member;
-    byName.set(member.name, { member: judged, isSelf: member.name === self, evicted: isEvicted });
+    const effective: LbMember = isDead ? { ...member, status: "failed" } : member;
+    byName.set(member.name, {
+      member: effective,
+      isSelf: member.name === self,
+      evicted: isEvicted,
+    });
   }
   return byName;
 }
 
 /** Maximum number of rejected members that are reported individually per pool. */
-const maxRefusals = 100;
+const maxReportedRejections = 100;
 
 /** The members of a view that are eligible for one pool, and those that were rejected. */
-export class Candidates {
+export class PoolCandidates {
   /** The candidates by server key, sorted by name. */
   readonly byKey = new Map<string, Candidate>();
-  readonly refused: MemberRefusal[] = [];
+  readonly refused: MemberRejection[] = [];
   /** The nodes in `refused` whose port is missing, invalid or used by another member. */
   readonly portRejections = new Set<string>();
   readonly #pool: PoolConfig;
   readonly #roster: MembersByName;
   /** The {@link absenceReason} of each member that matches the selector. */
-  readonly #fates = new Map<string, "moved" | "replaced" | "refused">();
+  readonly #outcomes = new Map<string, "moved" | "replaced" | "refused">();
   /** Service addresses of the alive candidates. */
-  readonly #taken = new Set<string>();
+  readonly #occupiedAddresses = new Set<string>();
 
   constructor(pool: PoolConfig, roster: MembersByName) {
     this.#pool = pool;
     this.#roster = roster;
-    this.#fill(this.#dedupe(this.#matching()));
-    this.refused.sort((one, other) => compareStrings(one.node, other.node));
-    const more = this.refused.length - maxRefusals;
-    if (more <= 0) return;
-    const reason = `${more} more members are refused; the first ${maxRefusals} are told one by one`;
-    this.refused.splice(maxRefusals, more, { pool: pool.name, node: "", reason });
+    this.#fill(this.#dedupe(this.#findMatching()));
+    this.refused.sort((a, b) => compareStrings(a.node, b.node));
+    const omitted = this.refused.length - maxReportedRejections;
+    if (omitted <= 0) return;
+    const reason = `${omitted} more members are refused; the first ${maxReportedRejections} are told one by one`;
+    this.refused.splice(maxReportedRejections, omitted, { pool: pool.name, node: "", reason });
   }
 
   /** Returns true if an alive candidate has this address and port. */
-  isTaken(endpoint: Endpoint): boolean {
-    return this.#taken.has(addressKey(endpoint));
+  isAddressTaken(endpoint: Endpoint): boolean {
+    return this.#occupiedAddresses.has(addressKey(endpoint));
   }
 
   /** Returns why `node` is no longer a candidate at its previous address. */
-  whereabouts(node: string): Whereabouts {
+  absenceReason(node: string): AbsenceReason {
     const status = this.#roster.get(node)?.member.status;
     if (status === undefined) return "vanished";
-    const isGone = status === "failed" || status === "left";
-    return this.#fates.get(node) ?? (isGone ? status : "unmatched");
+    const isFailedOrLeft = status === "failed" || status === "left";
+    return this.#outcomes.get(node) ?? (isFailedOrLeft ? status : "unmatched");
   }
 
-  #matching(): readonly Candidate[] {
+  #findMatching(): readonly Candidate[] {
     const { includeSelf, select } = this.#pool;
     const matching: Candidate[] = [];
-    for (const one of this.#roster.values()) {
-      const { name, status, tags } = one.member;
-      if (status === "left" || (one.isSelf && !includeSelf)) continue;
-      if (!selects(select, tags)) continue;
-      const read = readCandidate(this.#pool, one);
-      if (read.fault === undefined) matching.push(read.value);
+    for (const entry of this.#roster.values()) {
+      const { name, status, tags } = entry.member;
+      if (status === "left" || (entry.isSelf && !includeSelf)) continue;
+      if (!matchesSelector(select, tags)) continue;
+      const result = validateCandidate(this.#pool, entry);
+      if (result.error === undefined) matching.push(result.value);
       // Validation errors of members that are not alive are not worth reporting.
-      else if (status === "alive") this.#refuse(name, read.fault, !hasValidPort(this.#pool, tags));
+      else if (status === "alive")
+        this.#reject(name, result.error, !hasValidPort(this.#pool, tags));
     }
     return matching;
   }
@@ -153,17 +174,18 @@ export class Candidates {
    */
   #dedupe(candidates: readonly Candidate[]): readonly Candidate[] {
     const holders = new Map<string, Candidate>();
-    for (const one of candidates.filter(isAlive)) {
-      const address = addressKey(one);
+    for (const candidate of candidates.filter(isAlive)) {
+      const address = addressKey(candidate);
       const holder = holders.get(address);
-      if (holder === undefined || claimOf(one) > claimOf(holder)) holders.set(address, one);
+      if (holder === undefined || addressPriority(candidate) > addressPriority(holder))
+        holders.set(address, candidate);
     }
-    return candidates.filter((one) => {
-      const holder = holders.get(addressKey(one));
-      if (holder === undefined || holder === one) return true;
-      const reason = `${one.ip} port ${one.port} is the server of ${holder.node} already; give each member an address or port of its own`;
-      if (isAlive(one)) this.#refuse(one.node, reason, true);
-      this.#fates.set(one.node, "replaced");
+    return candidates.filter((candidate) => {
+      const holder = holders.get(addressKey(candidate));
+      if (holder === undefined || holder === candidate) return true;
+      const reason = `${candidate.ip} port ${candidate.port} is the server of ${holder.node} already; give each member an address or port of its own`;
+      if (isAlive(candidate)) this.#reject(candidate.node, reason, true);
+      this.#outcomes.set(candidate.node, "replaced");
       return false;
     });
   }
@@ -173,19 +195,20 @@ export class Candidates {
     const { maxServers } = this.#pool;
     const full = `the pool is full: max_servers is ${maxServers}, the first by name are in it`;
     let count = 0;
-    for (const one of candidates) {
-      if (one.wish !== "failed") count += 1;
-      if (one.wish !== "failed" && count > maxServers) this.#refuse(one.node, full);
+    for (const candidate of candidates) {
+      if (candidate.requestedState !== "failed") count += 1;
+      if (candidate.requestedState !== "failed" && count > maxServers)
+        this.#reject(candidate.node, full);
       else {
-        this.byKey.set(one.key, one);
-        this.#fates.set(one.node, "moved");
-        if (isAlive(one)) this.#taken.add(addressKey(one));
+        this.byKey.set(candidate.key, candidate);
+        this.#outcomes.set(candidate.node, "moved");
+        if (isAlive(candidate)) this.#occupiedAddresses.add(addressKey(candidate));
       }
     }
   }
 
-  #refuse(name: string, reason: string, isPortError = false): void {
-    this.#fates.set(name, "refused");
+  #reject(name: string, reason: string, isPortError = false): void {
+    this.#outcomes.set(name, "refused");
     const node = oneLine(name, 64);
     if (isPortError) this.portRejections.add(node);
     this.refused.push({ pool: this.#pool.name, node, reason: oneLine(reason, 300) });
@@ -194,49 +217,49 @@ export class Candidates {
 
 function hasValidPort({ port, portTag }: PoolConfig, tags: LbMember["tags"]): boolean {
   const text = tags.get(portTag);
-  return (text === undefined ? port : readPort(text).value) !== undefined;
+  return (text === undefined ? port : validatePort(text).value) !== undefined;
 }
 
 /** Validates a member as a server of `pool`. Returns the candidate or all validation errors. */
-function readCandidate(pool: PoolConfig, one: RosterMember): Checked<Candidate> {
-  const { evicted, member } = one;
+function validateCandidate(pool: PoolConfig, entry: RosterMember): Validated<Candidate> {
+  const { evicted, member } = entry;
   const { addressTag, portTag, weightTag, exclusive } = pool;
-  const faults: string[] = [];
-  const value = <T>(checked: Checked<T>, where: string): T | undefined => {
-    if (checked.fault !== undefined) faults.push(`${where}${checked.fault}`);
-    return checked.value;
+  const errors: string[] = [];
+  const unwrap = <T>(result: Validated<T>, prefix: string): T | undefined => {
+    if (result.error !== undefined) errors.push(`${prefix}${result.error}`);
+    return result.value;
   };
-  const tagged = <T>(tag: string, read: (text: string) => Checked<T>): T | undefined => {
+  const parseTag = <T>(tag: string, validate: (text: string) => Validated<T>): T | undefined => {
     const text = member.tags.get(tag);
-    return text === undefined ? undefined : value(read(text), `tag ${tag}: `);
+    return text === undefined ? undefined : unwrap(validate(text), `tag ${tag}: `);
   };
-  one.node ??= readNodeName(member.name);
-  one.ip ??= readIp(member.ip);
-  const node = value(one.node, "");
-  const atHome = !member.tags.has(addressTag);
-  const ip = atHome ? value(one.ip, "address ") : tagged(addressTag, readIp);
-  const port = tagged(portTag, readPort) ?? pool.port;
+  entry.node ??= validateNodeName(member.name);
+  entry.ip ??= validateIp(member.ip);
+  const node = unwrap(entry.node, "");
+  const usesOwnAddress = !member.tags.has(addressTag);
+  const ip = usesOwnAddress ? unwrap(entry.ip, "address ") : parseTag(addressTag, validateIp);
+  const port = parseTag(portTag, validatePort) ?? pool.port;
   if (port === undefined && !member.tags.has(portTag)) {
-    faults.push(`it has no tag ${portTag}, and the pool has no port; give either`);
+    errors.push(`it has no tag ${portTag}, and the pool has no port; give either`);
   }
-  const weight = tagged(weightTag, readWeight) ?? pool.weight;
-  const epoch = exclusive && tagged(exclusive.epochTag, readEpoch);
+  const weight = parseTag(weightTag, validateWeight) ?? pool.weight;
+  const epoch = exclusive && parseTag(exclusive.epochTag, validateEpoch);
   for (const tag of pool.requiredTags) {
     // Treat an empty tag as missing, because an empty token breaks most config lines.
-    if (member.tags.get(tag)) tagged(tag, readTag);
-    else faults.push(`it has no tag ${tag}, and the pool requires it`);
+    if (member.tags.get(tag)) parseTag(tag, validateTagValue);
+    else errors.push(`it has no tag ${tag}, and the pool requires it`);
   }
-  if (faults.length > 0 || node === undefined || ip === undefined || port === undefined) {
-    return { fault: faults.join("; ") };
+  if (errors.length > 0 || node === undefined || ip === undefined || port === undefined) {
+    return { error: errors.join("; ") };
   }
-  one.tags ??= templateTags(member.tags);
-  const { tags } = one;
+  entry.tags ??= filterTemplateTags(member.tags);
+  const { tags } = entry;
   const key = serverKey({ node, ip, port });
-  const wish = wishOf(member, weight);
-  const suspected = member.suspected && wish === "ready";
-  const agentPort = atHome ? member.gossipPort : undefined;
+  const requestedState = getRequestedState(member, weight);
+  const suspected = member.suspected && requestedState === "ready";
+  const agentPort = usesOwnAddress ? member.gossipPort : undefined;
   return {
-    fault: undefined,
+    error: undefined,
     value: {
       key,
       node,
@@ -244,10 +267,10 @@ function readCandidate(pool: PoolConfig, one: RosterMember): Checked<Candidate> 
       port,
       weight,
       tags,
-      wish,
+      requestedState,
       evicted,
       suspected,
-      atHome,
+      usesOwnAddress,
       agentPort,
       epoch,
     },
@@ -258,25 +281,25 @@ function readCandidate(pool: PoolConfig, one: RosterMember): Checked<Candidate> 
  * Ranks candidates that share an address. A member at its own IP address wins, then a ready member.
  * Ties go to the first by name.
  */
-function claimOf({ atHome, wish }: Candidate): number {
-  return (atHome ? 2 : 0) + (wish === "ready" ? 1 : 0);
+function addressPriority({ usesOwnAddress, requestedState }: Candidate): number {
+  return (usesOwnAddress ? 2 : 0) + (requestedState === "ready" ? 1 : 0);
 }
 
-function isAlive({ wish }: Candidate): boolean {
-  return wish !== "failed" && wish !== "left";
+function isAlive({ requestedState }: Candidate): boolean {
+  return requestedState !== "failed" && requestedState !== "left";
 }
 
 export function addressKey({ ip, port }: Pick<Endpoint, "ip" | "port">): string {
   return `${ip} ${port}`;
 }
 
-function readEpoch(text: string): Checked<number> {
-  if (/^\d{1,15}$/.test(text)) return { fault: undefined, value: Number(text) };
-  return { fault: `${quoted(text)} must be a whole number of up to 15 digits` };
+function validateEpoch(text: string): Validated<number> {
+  if (/^\d{1,15}$/.test(text)) return { error: undefined, value: Number(text) };
+  return { error: `${quoteUntrusted(text)} must be a whole number of up to 15 digits` };
 }
 
 /** Derives a member's requested state from its status, tags and weight. */
-export function wishOf({ status, tags }: LbMember, weight: number): Wish {
+export function getRequestedState({ status, tags }: LbMember, weight: number): RequestedState {
   if (status === "failed") return "failed";
   if (status !== "alive") return "left";
   const state = getMemberState(tags);

@@ -4,7 +4,7 @@ import { asNumberInRange } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { DampingConfig } from "../config/config.js";
 import type { DampedMember } from "./decision.js";
-import { objectsIn } from "./memory.js";
+import { parseObjectList } from "./memory.js";
 
 interface Penalty {
   readonly value: number;
@@ -18,12 +18,12 @@ interface Penalty {
 const maxMembers = 4_096;
 
 /** Penalties below this value are discarded. */
-const negligible = 0.05;
+const minPenalty = 0.05;
 
 /**
  * Suppresses flapping members with an exponentially decaying penalty, like BGP route flap damping.
  */
-export class Damping {
+export class FlapDamping {
   readonly #config: DampingConfig | undefined;
   /** Penalties ordered by most recent failure, at most {@link maxMembers}. */
   readonly #penalties = new Map<string, Penalty>();
@@ -33,68 +33,74 @@ export class Damping {
   }
 
   /** Adds a penalty for an unplanned failure of `node`. */
-  lose(now: Instant, node: string): void {
+  recordFlap(now: Instant, node: string): void {
     const config = this.#config;
     if (config === undefined) return;
     const before = this.#penalties.get(node);
-    const value = Math.min(config.ceiling, this.#worth(now, before) + 1);
-    const held = this.until(now, node) !== undefined;
+    const value = Math.min(config.ceiling, this.#decayedPenalty(now, before) + 1);
+    const isSuppressed = this.suppressedUntil(now, node) !== undefined;
     const until =
-      held || value >= config.suppress ? now + this.#fallTime(value, config.reuse) : undefined;
+      isSuppressed || value >= config.suppress
+        ? now + this.#decayTime(value, config.reuse)
+        : undefined;
     lruSet(this.#penalties, node, { value, at: now, until }, maxMembers);
   }
 
   /** Returns the time until which `node` is suppressed, or undefined if it is not. */
-  until(now: Instant, node: string): Instant | undefined {
+  suppressedUntil(now: Instant, node: string): Instant | undefined {
     const until = this.#penalties.get(node)?.until;
     return until !== undefined && now < until ? until : undefined;
   }
 
   /** Clears the penalty of `node`. Returns true if it had one. */
-  forgive(node: string): boolean {
+  clearPenalty(node: string): boolean {
     return this.#penalties.delete(node);
   }
 
   /** Returns the members that have a penalty, sorted by name, and discards negligible penalties. */
-  members(now: Instant): readonly DampedMember[] {
+  penalizedMembers(now: Instant): readonly DampedMember[] {
     const members: DampedMember[] = [];
     for (const [node, penalty] of sortedByKey(this.#penalties)) {
-      const worth = this.#worth(now, penalty);
-      const until = this.until(now, node);
-      if (worth < negligible && until === undefined) this.#penalties.delete(node);
-      else members.push({ node, penalty: worth, until });
+      const decayed = this.#decayedPenalty(now, penalty);
+      const until = this.suppressedUntil(now, node);
+      if (decayed < minPenalty && until === undefined) this.#penalties.delete(node);
+      else members.push({ node, penalty: decayed, until });
     }
     return members;
   }
 
-  memory(now: Instant): unknown {
+  serialize(now: Instant): unknown {
     return Array.from(this.#penalties, ([node, penalty]) => ({
       node,
-      penalty: this.#worth(now, penalty),
+      penalty: this.#decayedPenalty(now, penalty),
       left: penalty.until === undefined ? 0 : Math.max(0, penalty.until - now),
     }));
   }
 
   /** Restores the output of {@link serialize}, skipping invalid entries. */
-  restore(now: Instant, elapsed: Millis, remembered: unknown): void {
+  restore(now: Instant, elapsed: Millis, saved: unknown): void {
     const config = this.#config;
     if (config === undefined) return;
-    for (const item of objectsIn(remembered, maxMembers)) {
+    for (const item of parseObjectList(saved, maxMembers)) {
       if (typeof item.node !== "string") continue;
       const value = asNumberInRange(item.penalty, 0, config.ceiling);
-      const left = asNumberInRange(item.left, 0, this.#fallTime(config.ceiling, config.reuse));
-      if (value === undefined || left === undefined) continue;
-      const until = left > elapsed ? now + left - elapsed : undefined;
+      const remaining = asNumberInRange(
+        item.left,
+        0,
+        this.#decayTime(config.ceiling, config.reuse),
+      );
+      if (value === undefined || remaining === undefined) continue;
+      const until = remaining > elapsed ? now + remaining - elapsed : undefined;
       this.#penalties.set(item.node, { value, at: now - elapsed, until });
     }
   }
 
-  #worth(now: Instant, penalty: Penalty | undefined): number {
+  #decayedPenalty(now: Instant, penalty: Penalty | undefined): number {
     if (penalty === undefined || this.#config === undefined) return 0;
     return penalty.value * 2 ** -((now - penalty.at) / this.#config.halfLife);
   }
 
-  #fallTime(from: number, to: number): Millis {
+  #decayTime(from: number, to: number): Millis {
     if (this.#config === undefined || from <= to) return 0;
     return Math.ceil(this.#config.halfLife * Math.log2(from / to));
   }

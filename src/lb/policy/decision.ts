@@ -1,12 +1,12 @@
 import type { Instant } from "../../base/units.js";
 import type { ProbeConfig } from "../config/config.js";
-import type { Admission, Desired } from "../model.js";
+import type { AdminState, DesiredState } from "../model.js";
 
 /** The result of evaluating the policy for one cluster view. */
-export interface Decision {
-  readonly desired: Desired;
+export interface PolicyDecision {
+  readonly desired: DesiredState;
   /** The health checks that the policy needs. Their results affect the next decision. */
-  readonly questions: readonly ProbeQuestion[];
+  readonly checkTargets: readonly HealthCheckTarget[];
   /**
    * Time at which to evaluate the policy again even without new input, or undefined if no timer is
    * pending.
@@ -24,42 +24,42 @@ export interface DampedMember {
 }
 
 /** A service to health-check, and how to check it. */
-export interface ProbeQuestion {
+export interface HealthCheckTarget {
   /** The pool that the service belongs to or would join, which determines the transport. */
   readonly pool?: string;
   readonly ip: string;
   readonly port: number;
   readonly probe: ProbeConfig;
   /** If true, the check fails only when the connection is refused, and not on a timeout. */
-  readonly refusal?: boolean;
+  readonly failOnlyIfRefused?: boolean;
 }
 
-export type ProbeAnswer = "yes" | "no" | "unknown";
+export type HealthCheckResult = "yes" | "no" | "unknown";
 
-export interface ProbeAnswers {
-  answer(question: ProbeQuestion): ProbeAnswer;
+export interface HealthCheckResults {
+  result(target: HealthCheckTarget): HealthCheckResult;
   /**
    * Returns the service's fingerprint from its last successful check. Undefined or empty if there
    * is none.
    */
-  mark?(question: ProbeQuestion): string | undefined;
+  fingerprint?(target: HealthCheckTarget): string | undefined;
 }
 
 /**
  * Returns the key that deduplicates health checks. It omits the pool, because two pools may check
  * different paths on a service but use the same transport.
  */
-export function keyOfQuestion({ ip, port, probe, refusal }: ProbeQuestion): string {
-  return `${ip} ${port} ${probe.timeout} ${probe.tries} ${refusal} ${probe.path}`;
+export function healthCheckKey({ ip, port, probe, failOnlyIfRefused }: HealthCheckTarget): string {
+  return `${ip} ${port} ${probe.timeout} ${probe.tries} ${failOnlyIfRefused} ${probe.path}`;
 }
 
 /** An operator command that the policy handles. */
-export type PolicyOrder =
+export type PolicyCommand =
   | { readonly kind: "accept"; readonly pool?: string | undefined }
   | { readonly kind: "forgive"; readonly node: string }
   | {
       readonly kind: "override";
       readonly node: string;
-      readonly admission: Admission | "none";
+      readonly admission: AdminState | "none";
       readonly until?: Instant;
     };

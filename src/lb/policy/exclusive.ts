@@ -4,17 +4,17 @@ import type { Instant } from "../../base/units.js";
 import type { PoolConfig } from "../config/config.js";
 import type { Candidate, Endpoint } from "./backends.js";
 import {
-  enlist,
-  hold,
-  inquire,
-  type Look,
-  lingerFor,
+  addHold,
+  addServer,
+  effectiveState,
+  healthCheck,
+  healthCheckTarget,
+  healthCheckTimeout,
+  type PoolContext,
   type PoolPolicy,
-  patienceFor,
-  serviceAt,
-  wishUnder,
+  removalDelay,
 } from "./look.js";
-import { endpointMemory, readEndpoint, readSpan } from "./memory.js";
+import { parseSavedDuration, parseSavedEndpoint, serializeEndpoint } from "./memory.js";
 
 /** Maximum number of former primaries to track. Failovers are rare enough for this bound. */
 const maxRetired = 8;
@@ -30,7 +30,7 @@ interface Primary {
    */
   gone: boolean;
   /** Whether a health check has failed since the member became suspect. */
-  silent: boolean;
+  checkFailed: boolean;
 }
 
 /** The elected primary, if any, and a description of any conflict between the claimants. */
@@ -58,41 +58,43 @@ export class ExclusivePool implements PoolPolicy {
    * Time at which each failed candidate was first seen as failed. Bounded by the number of
    * candidates.
    */
-  #failed: ReadonlyMap<string, Instant> = new Map();
+  #failedSince: ReadonlyMap<string, Instant> = new Map();
 
   /** Restores the state that {@link serialize} returned at `savedAt`. */
-  constructor(pool: PoolConfig, then: Instant, remembered: unknown) {
+  constructor(pool: PoolConfig, savedAt: Instant, saved: unknown) {
     this.#pool = pool;
-    if (!isObject(remembered)) return;
-    const endpoint = readEndpoint(remembered.current);
-    const lostAgo = readSpan(remembered.lostAgo);
-    const lostAt = lostAgo === undefined ? undefined : then - lostAgo;
-    this.#current = endpoint && { endpoint, lostAt, gone: remembered.gone === true, silent: false };
+    if (!isObject(saved)) return;
+    const endpoint = parseSavedEndpoint(saved.current);
+    const lostAgo = parseSavedDuration(saved.lostAgo);
+    const lostAt = lostAgo === undefined ? undefined : savedAt - lostAgo;
+    this.#current = endpoint && { endpoint, lostAt, gone: saved.gone === true, checkFailed: false };
   }
 
-  decide(look: Look): boolean {
-    const candidates = [...look.candidates.byKey.values()];
-    const failed = candidates.filter((one) => wishUnder(look, one) === "failed");
-    this.#failed = new Map(failed.map(({ key }) => [key, this.#failed.get(key) ?? look.now]));
-    const claims = candidates.filter((one) => wishUnder(look, one) === "ready");
-    const { winner, problem } = this.#elect(look, claims);
+  decide(ctx: PoolContext): boolean {
+    const candidates = [...ctx.candidates.byKey.values()];
+    const failed = candidates.filter((candidate) => effectiveState(ctx, candidate) === "failed");
+    this.#failedSince = new Map(
+      failed.map(({ key }) => [key, this.#failedSince.get(key) ?? ctx.now]),
+    );
+    const claims = candidates.filter((candidate) => effectiveState(ctx, candidate) === "ready");
+    const { winner, problem } = this.#elect(ctx, claims);
     const last = this.#current;
-    if (winner !== undefined) this.#promote(look, winner);
+    if (winner !== undefined) this.#promote(ctx, winner);
     else if (last?.gone === false) {
-      const cause = this.#causeToKeep(look, last);
-      if (cause) enlist(look, last.endpoint, cause === "failed" ? "drain" : "ready", cause);
+      const cause = this.#causeToKeep(ctx, last);
+      if (cause) addServer(ctx, last.endpoint, cause === "failed" ? "drain" : "ready", cause);
       if (cause === "held") {
         const unclaimed = "no member claims to be the primary: the last one is kept until one does";
-        hold(look, "no single primary", [last.endpoint], problem ?? unclaimed);
+        addHold(ctx, "no single primary", [last.endpoint], problem ?? unclaimed);
       }
     }
-    if (problem && look.holds.length === 0) hold(look, "no single primary", claims, problem);
-    this.#listOthers(look);
-    this.#listRetired(look);
+    if (problem && ctx.holds.length === 0) addHold(ctx, "no single primary", claims, problem);
+    this.#addNonPrimaries(ctx);
+    this.#addRetired(ctx);
     return winner !== undefined;
   }
 
-  accept(now: Instant): readonly string[] {
+  releaseHeld(now: Instant): readonly string[] {
     const current = this.#current;
     if (current?.lostAt === undefined || current.gone) return [];
     this.#retire(now, current.endpoint);
@@ -100,18 +102,18 @@ export class ExclusivePool implements PoolPolicy {
     return [current.endpoint.node];
   }
 
-  memory(now: Instant): unknown {
+  serialize(now: Instant): unknown {
     if (this.#current === undefined) return {};
     const { endpoint, gone, lostAt } = this.#current;
-    const current = endpointMemory(endpoint);
+    const current = serializeEndpoint(endpoint);
     return { current, gone, lostAgo: lostAt === undefined ? undefined : now - lostAt };
   }
 
-  #elect(look: Look, claims: readonly Candidate[]): PrimaryChoice {
-    const forced = claims.find(({ node }) => look.overrides.of(node) === "ready");
+  #elect(ctx: PoolContext, claims: readonly Candidate[]): PrimaryChoice {
+    const forced = claims.find(({ node }) => ctx.overrides.get(node) === "ready");
     if (forced !== undefined) return { winner: forced };
     if (claims.length < 2) return { winner: claims[0] };
-    const epochTag = look.pool.exclusive?.epochTag;
+    const epochTag = ctx.pool.exclusive?.epochTag;
     const highest = Math.max(...claims.map(({ epoch }) => epoch ?? 0));
     const top = claims.filter(({ epoch }) => epoch === highest);
     const isDecided = top.length === 1 && claims.every(({ epoch }) => epoch !== undefined);
@@ -125,21 +127,22 @@ export class ExclusivePool implements PoolPolicy {
     };
   }
 
-  #promote(look: Look, winner: Candidate): void {
+  #promote(ctx: PoolContext, winner: Candidate): void {
     const before = this.#current;
-    const isAnother = before !== undefined && before.endpoint.key !== winner.key;
-    if (isAnother) this.#retire(look.now, before.endpoint);
+    const isFailover = before !== undefined && before.endpoint.key !== winner.key;
+    if (isFailover) this.#retire(ctx.now, before.endpoint);
     this.#retired.delete(winner.key);
-    const wasSilent = before?.silent === true && !isAnother;
-    const silent =
-      winner.suspected && (inquire(look, serviceAt(look, winner)) === "no" || wasSilent);
-    this.#current = { endpoint: winner, lostAt: undefined, gone: false, silent };
-    const isForced = look.overrides.of(winner.node) === "ready";
-    enlist(look, winner, "ready", isForced ? "overridden" : "alive");
+    const hadFailedCheck = before?.checkFailed === true && !isFailover;
+    const checkFailed =
+      winner.suspected &&
+      (healthCheck(ctx, healthCheckTarget(ctx, winner)) === "no" || hadFailedCheck);
+    this.#current = { endpoint: winner, lostAt: undefined, gone: false, checkFailed };
+    const isForced = ctx.overrides.get(winner.node) === "ready";
+    addServer(ctx, winner, "ready", isForced ? "overridden" : "alive");
   }
 
   #retire(now: Instant, endpoint: Endpoint): void {
-    const until = now + lingerFor(this.#pool);
+    const until = now + removalDelay(this.#pool);
     lruSet(this.#retired, endpoint.key, { endpoint, until }, maxRetired);
   }
 
@@ -147,65 +150,67 @@ export class ExclusivePool implements PoolPolicy {
    * Returns the cause with which the last primary stays listed while it has no successor, or
    * undefined if it should be drained.
    */
-  #causeToKeep(look: Look, last: Primary): "held" | "disputed" | "failed" | undefined {
-    const { candidates, deadlines, guard, heardBy, isolated, now, pool } = look;
+  #causeToKeep(ctx: PoolContext, last: Primary): "held" | "disputed" | "failed" | undefined {
+    const { candidates, deadlines, guard, restoreGraceUntil, isolated, now, pool } = ctx;
     const { endpoint } = last;
     const candidate = candidates.byKey.get(endpoint.key);
-    if (candidate === undefined && candidates.isTaken(endpoint)) {
+    if (candidate === undefined && candidates.isAddressTaken(endpoint)) {
       this.#current = undefined;
       return undefined;
     }
-    const state = candidate ? wishUnder(look, candidate) : candidates.whereabouts(endpoint.node);
+    const state = candidate
+      ? effectiveState(ctx, candidate)
+      : candidates.absenceReason(endpoint.node);
     const failed = state === "failed";
     // The member, its operator or an override asked for the server to be removed.
     last.gone = candidate ? !failed && state !== "ready" : state === "left";
     if (last.gone) return undefined;
     last.lostAt ??= now;
-    const answer = failed ? inquire(look, serviceAt(look, endpoint)) : undefined;
+    const result = failed ? healthCheck(ctx, healthCheckTarget(ctx, endpoint)) : undefined;
     // Another database may take over the address at any time, so only the member's return restores
     // the server.
-    last.gone = answer === "no" || (failed && last.silent) || candidate?.evicted === true;
+    last.gone = result === "no" || (failed && last.checkFailed) || candidate?.evicted === true;
     if (last.gone) return undefined;
     if (isolated || pool.exclusive?.noPrimary === "hold" || state === "refused") return "held";
-    if (state === "vanished" && now < heardBy) {
-      deadlines.push(heardBy);
+    if (state === "vanished" && now < restoreGraceUntil) {
+      deadlines.push(restoreGraceUntil);
       return "held";
     }
     const limit = last.lostAt + guard.disputeLimit;
     if (!failed || pool.probe === undefined || now >= limit) return undefined;
-    const patience = last.lostAt + patienceFor(pool.probe);
-    last.gone = answer === "unknown" && now >= patience;
+    const checkDeadline = last.lostAt + healthCheckTimeout(pool.probe);
+    last.gone = result === "unknown" && now >= checkDeadline;
     if (last.gone) return undefined;
-    deadlines.push(answer === "yes" ? limit : Math.min(patience, limit));
-    return answer === "yes" ? "disputed" : "failed";
+    deadlines.push(result === "yes" ? limit : Math.min(checkDeadline, limit));
+    return result === "yes" ? "disputed" : "failed";
   }
 
   /**
    * Adds the remaining candidates. While a primary is ready they are out, so that there are never
    * two.
    */
-  #listOthers(look: Look): void {
-    const isContested = [...look.servers.values()].some(({ admission }) => admission === "ready");
-    for (const [key, candidate] of look.candidates.byKey) {
-      if (look.servers.has(key)) continue;
-      const wish = wishUnder(look, candidate);
-      const override = look.overrides.of(candidate.node);
-      if (wish === "failed") {
-        const end = (this.#failed.get(key) ?? look.now) + lingerFor(look.pool);
-        look.deadlines.push(end);
-        if (look.now < end) enlist(look, candidate, "out", "failed");
-      } else if (override === "out") enlist(look, candidate, "out", "overridden");
-      else if (wish === "ready" || isContested) enlist(look, candidate, "out", "rival");
-      else enlist(look, candidate, "drain", override === "drain" ? "overridden" : wish);
+  #addNonPrimaries(ctx: PoolContext): void {
+    const hasPrimary = [...ctx.servers.values()].some(({ admission }) => admission === "ready");
+    for (const [key, candidate] of ctx.candidates.byKey) {
+      if (ctx.servers.has(key)) continue;
+      const requested = effectiveState(ctx, candidate);
+      const override = ctx.overrides.get(candidate.node);
+      if (requested === "failed") {
+        const end = (this.#failedSince.get(key) ?? ctx.now) + removalDelay(ctx.pool);
+        ctx.deadlines.push(end);
+        if (ctx.now < end) addServer(ctx, candidate, "out", "failed");
+      } else if (override === "out") addServer(ctx, candidate, "out", "overridden");
+      else if (requested === "ready" || hasPrimary) addServer(ctx, candidate, "out", "rival");
+      else addServer(ctx, candidate, "drain", override === "drain" ? "overridden" : requested);
     }
   }
 
-  #listRetired(look: Look): void {
+  #addRetired(ctx: PoolContext): void {
     for (const [key, { endpoint, until }] of this.#retired) {
-      look.deadlines.push(until);
-      const isReplaced = look.servers.has(key) || look.candidates.isTaken(endpoint);
-      if (look.now >= until) this.#retired.delete(key);
-      else if (!isReplaced) enlist(look, endpoint, "out", "rival");
+      ctx.deadlines.push(until);
+      const isReplaced = ctx.servers.has(key) || ctx.candidates.isAddressTaken(endpoint);
+      if (ctx.now >= until) this.#retired.delete(key);
+      else if (!isReplaced) addServer(ctx, endpoint, "out", "rival");
     }
   }
 }

@@ -6,7 +6,7 @@ import type { GuardConfig } from "../config/config.js";
  * within the guard window. Graceful departures lower the peak, because scaling down is not a
  * failure.
  */
-export class Floor {
+export class PanicThreshold {
   readonly #guard: GuardConfig;
   #current: number;
   /**
@@ -18,7 +18,7 @@ export class Floor {
    * Earlier pool sizes and their expiry times, as a monotonic queue for the sliding maximum. Sizes
    * strictly decrease, so the length is bounded by the peak pool size.
    */
-  #earlier: { readonly count: number; readonly until: Instant }[] = [];
+  #history: { readonly count: number; readonly until: Instant }[] = [];
 
   constructor(guard: GuardConfig, current: number) {
     this.#guard = guard;
@@ -31,12 +31,12 @@ export class Floor {
     const previous = this.#current;
     if (count === previous) return;
     this.#current = count;
-    this.#earlier = this.#earlier.filter((one) => one.count > previous && one.until > now);
-    this.#earlier.push({ count: previous, until: now + this.#guard.window });
+    this.#history = this.#history.filter((sample) => sample.count > previous && sample.until > now);
+    this.#history.push({ count: previous, until: now + this.#guard.window });
   }
 
   /** Records the graceful departure of a counted server. */
-  depart(): void {
+  recordDeparture(): void {
     this.#departed += 1;
   }
 
@@ -44,10 +44,10 @@ export class Floor {
    * Returns the threshold at `now`. `counted` is the current pool size, if it has not been recorded
    * yet.
    */
-  at(now: Instant, counted = 0): number {
+  valueAt(now: Instant, counted = 0): number {
     const { keepShare, minServers } = this.#guard;
-    const most = Math.max(this.#current, this.#peak(now)?.count ?? 0) - this.#departed;
-    return Math.max(1, minServers, Math.ceil(keepShare * Math.max(most, counted) - 1e-9));
+    const peak = Math.max(this.#current, this.#peak(now)?.count ?? 0) - this.#departed;
+    return Math.max(1, minServers, Math.ceil(keepShare * Math.max(peak, counted) - 1e-9));
   }
 
   /** Returns when {@link valueAt} can next change through expiry, or undefined if it cannot. */
@@ -56,12 +56,12 @@ export class Floor {
   }
 
   /** Discards the history and starts again from `servers`. */
-  forget(servers: number): void {
-    this.#earlier.length = 0;
+  reset(servers: number): void {
+    this.#history.length = 0;
     this.#current = servers + this.#departed;
   }
 
   #peak(now: Instant) {
-    return this.#earlier.find(({ until }) => until > now);
+    return this.#history.find(({ until }) => until > now);
   }
 }

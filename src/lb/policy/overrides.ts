@@ -1,12 +1,12 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Instant, Millis } from "../../base/units.js";
-import { type Admission, admissions } from "../model.js";
-import { oneLine, readNodeName } from "../values.js";
-import type { PolicyOrder } from "./decision.js";
-import { objectsIn, readSpan } from "./memory.js";
+import { type AdminState, adminStates } from "../model.js";
+import { oneLine, validateNodeName } from "../values.js";
+import type { PolicyCommand } from "./decision.js";
+import { parseObjectList, parseSavedDuration } from "./memory.js";
 
 interface Override {
-  readonly admission: Admission;
+  readonly admission: AdminState;
   /** Expiry time, or undefined if the override lasts until it is cleared. */
   readonly until: Instant | undefined;
 }
@@ -20,30 +20,30 @@ const maxOverrides = 256;
  * Per-member admin states set by the operator, which take precedence over the state that a member
  * requests.
  */
-export class Overrides {
+export class AdminOverrides {
   /** Overrides by member name, at most {@link maxOverrides}. */
   readonly #byNode = new Map<string, Override>();
 
   /** Sets or clears an override and returns a one-line result. Throws OperatorError. */
-  order(now: Instant, { admission, node, until }: PolicyOrder & { kind: "override" }): string {
+  apply(now: Instant, { admission, node, until }: PolicyCommand & { kind: "override" }): string {
     if (admission === "none") {
-      const done = this.#byNode.delete(node)
+      const outcome = this.#byNode.delete(node)
         ? "the override is taken back"
         : "there is no override";
-      return `${oneLine(node)}: ${done}`;
+      return `${oneLine(node)}: ${outcome}`;
     }
-    const { fault } = readNodeName(node);
-    if (fault !== undefined) throw new OperatorError(`override: ${fault}`);
+    const { error } = validateNodeName(node);
+    if (error !== undefined) throw new OperatorError(`override: ${error}`);
     this.expire(now);
     if (!this.#byNode.has(node) && this.#byNode.size >= maxOverrides) {
       throw new OperatorError(`there are ${maxOverrides} overrides already; take one back first`);
     }
     this.#byNode.set(node, { admission, until });
-    const end = until === undefined ? "until it is taken back" : `for ${until - now} ms`;
-    return `${node}: ${admission}, ${end}`;
+    const lifetime = until === undefined ? "until it is taken back" : `for ${until - now} ms`;
+    return `${node}: ${admission}, ${lifetime}`;
   }
 
-  of(node: string): Admission | undefined {
+  get(node: string): AdminState | undefined {
     return this.#byNode.get(node)?.admission;
   }
 
@@ -55,21 +55,21 @@ export class Overrides {
     return Array.from(this.#byNode.values(), ({ until }) => until);
   }
 
-  memory(now: Instant): unknown {
+  serialize(now: Instant): unknown {
     return Array.from(this.#byNode, ([node, { admission, until }]) =>
       until === undefined ? { node, admission } : { node, admission, left: until - now },
     );
   }
 
   /** Restores the output of {@link serialize}, skipping invalid entries. */
-  restore(now: Instant, elapsed: Millis, remembered: unknown): void {
-    for (const item of objectsIn(remembered, maxOverrides)) {
-      const node = readNodeName(String(item.node));
-      const admission = admissions.find((one) => one === item.admission);
-      const left = readSpan(item.left);
-      if (node.fault !== undefined || admission === undefined) continue;
-      if (item.left !== undefined && left === undefined) continue;
-      const until = left === undefined ? undefined : now + left - elapsed;
+  restore(now: Instant, elapsed: Millis, saved: unknown): void {
+    for (const item of parseObjectList(saved, maxOverrides)) {
+      const node = validateNodeName(String(item.node));
+      const admission = adminStates.find((state) => state === item.admission);
+      const remaining = parseSavedDuration(item.left);
+      if (node.error !== undefined || admission === undefined) continue;
+      if (item.left !== undefined && remaining === undefined) continue;
+      const until = remaining === undefined ? undefined : now + remaining - elapsed;
       this.#byNode.set(node.value, { admission, until });
     }
   }

@@ -4,28 +4,33 @@ import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { BalancerConfig, PoolConfig } from "../config/config.js";
 import {
-  getsLess,
-  type Hold,
-  type MemberRefusal,
+  type ClusterView,
+  isMoreRestricted,
+  type MemberRejection,
   type Pool,
+  type PoolHold,
   type Server,
-  type View,
 } from "../model.js";
-import { textHash } from "../text-hash.js";
+import { hashText } from "../text-hash.js";
 import { oneLine } from "../values.js";
-import { addressKey, Candidates, rosterOf } from "./backends.js";
-import { Damping } from "./damping.js";
-import type { Decision, PolicyOrder, ProbeAnswers, ProbeQuestion } from "./decision.js";
+import { addressKey, buildRoster, PoolCandidates } from "./backends.js";
+import { FlapDamping } from "./damping.js";
+import type {
+  HealthCheckResults,
+  HealthCheckTarget,
+  PolicyCommand,
+  PolicyDecision,
+} from "./decision.js";
 import { ExclusivePool } from "./exclusive.js";
-import { hold, type Look, type PoolPolicy } from "./look.js";
-import { Overrides } from "./overrides.js";
+import { addHold, type PoolContext, type PoolPolicy } from "./look.js";
+import { AdminOverrides } from "./overrides.js";
 import { PoolEntries } from "./pool-entries.js";
 import { SharedPool } from "./shared-pool.js";
-import { Tenancy } from "./tenancy.js";
+import { AddressOwners } from "./tenancy.js";
 import { type SettleConfig, WarmUp } from "./warm-up.js";
 
 /** Format version of {@link Policy.serialize}. State with any other version is ignored. */
-const memoryVersion = 1;
+const stateVersion = 1;
 
 /**
  * Computes a balancer's desired state from the cluster view and from what it served before.
@@ -37,15 +42,15 @@ export class Policy {
   readonly #config: BalancerConfig;
   readonly #settle: SettleConfig;
   readonly #warmUp: WarmUp;
-  readonly #damping: Damping;
-  readonly #overrides = new Overrides();
-  readonly #tenancy = new Tenancy();
-  readonly #remembered: Readonly<Record<string, unknown>> | undefined;
+  readonly #damping: FlapDamping;
+  readonly #overrides = new AdminOverrides();
+  readonly #addressOwners = new AddressOwners();
+  readonly #savedState: Readonly<Record<string, unknown>> | undefined;
   readonly #elapsed: Millis;
   /** The pool policies in configuration order. Empty before the first decision. */
   readonly #pools = new Map<PoolConfig, PoolPolicy>();
   /** Names of the pools that have had a ready member. */
-  readonly #served = new Set<string>();
+  readonly #activatedPools = new Set<string>();
   /** Time of the latest decision or command. `#start` is the time of the first. */
   #now: Instant = 0;
   #start: Instant = 0;
@@ -59,37 +64,37 @@ export class Policy {
   constructor(
     config: BalancerConfig,
     settle: SettleConfig,
-    remembered?: unknown,
+    savedState?: unknown,
     elapsed: Millis = 0,
   ) {
     this.#config = config;
     this.#settle = settle;
     this.#warmUp = new WarmUp(settle);
-    this.#damping = new Damping(config.damping);
-    const known = isObject(remembered) && remembered.version === memoryVersion;
-    this.#remembered = known ? remembered : undefined;
+    this.#damping = new FlapDamping(config.damping);
+    const isCompatible = isObject(savedState) && savedState.version === stateVersion;
+    this.#savedState = isCompatible ? savedState : undefined;
     this.#elapsed = Math.max(0, elapsed);
   }
 
-  decide(now: Instant, view: View, probes: ProbeAnswers): Decision {
-    this.#begin(now);
-    this.#warmUp.look(now, view);
+  decide(now: Instant, view: ClusterView, healthChecks: HealthCheckResults): PolicyDecision {
+    this.#initialize(now);
+    this.#warmUp.update(now, view);
     if (this.#wasIsolated && !view.health.isolated) this.#reconnectedAt = now;
     this.#wasIsolated = view.health.isolated;
-    const roster = rosterOf(view, this.#tenancy.look(now, view));
+    const roster = buildRoster(view, this.#addressOwners.update(now, view));
     const { endedAt } = this.#warmUp;
     const frozen = endedAt === undefined;
     const pools: Pool[] = [];
-    const refused: MemberRefusal[] = [];
-    const holds: Hold[] = [];
-    const questions = new Map<string, ProbeQuestion>();
-    const deadlines = [this.#warmUp.deadline, ...this.#tenancy.deadlines];
+    const refused: MemberRejection[] = [];
+    const holds: PoolHold[] = [];
+    const checkTargets = new Map<string, HealthCheckTarget>();
+    const deadlines = [this.#warmUp.deadline, ...this.#addressOwners.deadlines];
     deadlines.push(...this.#overrides.expire(now));
     const flapped = new Set<string>();
     const { settleLimit } = this.#settle;
     for (const [config, pool] of this.#pools) {
       const { name } = config;
-      const look: Look = {
+      const ctx: PoolContext = {
         isolated: view.health.isolated,
         reconnectedAt: this.#reconnectedAt,
         awareness: view.health.awareness,
@@ -97,47 +102,47 @@ export class Policy {
         guard: this.#config.guard,
         settleLimit,
         now,
-        candidates: new Candidates(config, roster),
-        probes,
+        candidates: new PoolCandidates(config, roster),
+        healthChecks,
         damping: this.#damping,
         overrides: this.#overrides,
-        heardBy: (endedAt ?? Number.POSITIVE_INFINITY) + settleLimit,
+        restoreGraceUntil: (endedAt ?? Number.POSITIVE_INFINITY) + settleLimit,
         servers: new Map(),
         holds: [],
-        questions,
+        checkTargets,
         deadlines,
         flapped,
       };
-      if (frozen) this.#tryOut(pool, look);
-      else if (pool.decide(look)) this.#served.add(name);
-      const servers = onePerAddress(look.servers.values());
-      pools.push({ name, servers, ...(!this.#served.has(name) && { awaited: true }) });
-      refused.push(...look.candidates.refused);
-      holds.push(...look.holds);
+      if (frozen) this.#previewDecision(pool, ctx);
+      else if (pool.decide(ctx)) this.#activatedPools.add(name);
+      const servers = dedupeByAddress(ctx.servers.values());
+      pools.push({ name, servers, ...(!this.#activatedPools.has(name) && { awaited: true }) });
+      refused.push(...ctx.candidates.refused);
+      holds.push(...ctx.holds);
     }
-    for (const node of [...flapped].sort(compareStrings)) this.#damping.lose(now, node);
-    const ahead = deadlines.filter((at) => at !== undefined).filter((at) => at > now);
-    const deadline = Math.min(...ahead);
+    for (const node of [...flapped].sort(compareStrings)) this.#damping.recordFlap(now, node);
+    const upcoming = deadlines.filter((at) => at !== undefined).filter((at) => at > now);
+    const deadline = Math.min(...upcoming);
     return {
-      desired: { pools, version: versionOf(pools), refused, holds, frozen },
-      questions: [...questions.values()],
+      desired: { pools, version: computeVersion(pools), refused, holds, frozen },
+      checkTargets: [...checkTargets.values()],
       deadline: Number.isFinite(deadline) ? deadline : undefined,
-      damped: this.#damping.members(now),
+      damped: this.#damping.penalizedMembers(now),
     };
   }
 
   /** Executes an operator command and returns a one-line result. Throws OperatorError. */
-  order(now: Instant, order: PolicyOrder): string {
-    this.#begin(now);
-    switch (order.kind) {
+  execute(now: Instant, execute: PolicyCommand): string {
+    this.#initialize(now);
+    switch (execute.kind) {
       case "accept":
-        return this.#accept(now, order.pool);
+        return this.#releaseHeld(now, execute.pool);
       case "forgive":
-        return this.#damping.forgive(order.node)
-          ? `${oneLine(order.node)}: the penalty is forgiven`
-          : `${oneLine(order.node)}: there is no penalty`;
+        return this.#damping.clearPenalty(execute.node)
+          ? `${oneLine(execute.node)}: the penalty is forgiven`
+          : `${oneLine(execute.node)}: there is no penalty`;
       case "override":
-        return this.#overrides.order(now, order);
+        return this.#overrides.apply(now, execute);
     }
   }
 
@@ -145,15 +150,15 @@ export class Policy {
    * Returns the state to pass to the next process as JSON, with times relative to the last
    * decision.
    */
-  memory(): unknown {
-    if (this.#pools.size === 0) return this.#remembered;
-    const pools = Array.from(this.#pools, ([{ name }, pool]) => [name, pool.memory(this.#now)]);
+  serialize(): unknown {
+    if (this.#pools.size === 0) return this.#savedState;
+    const pools = Array.from(this.#pools, ([{ name }, pool]) => [name, pool.serialize(this.#now)]);
     return {
-      version: memoryVersion,
-      served: [...this.#served],
+      version: stateVersion,
+      served: [...this.#activatedPools],
       pools: Object.fromEntries(pools),
-      damping: this.#damping.memory(this.#now),
-      overrides: this.#overrides.memory(this.#now),
+      damping: this.#damping.serialize(this.#now),
+      overrides: this.#overrides.serialize(this.#now),
     };
   }
 
@@ -161,20 +166,20 @@ export class Policy {
    * Restores the saved state on first use, because its relative times need a current instant as
    * their base.
    */
-  #begin(now: Instant): void {
+  #initialize(now: Instant): void {
     this.#now = now;
     if (this.#pools.size > 0) return;
     this.#start = now;
-    this.#damping.restore(now, this.#elapsed, this.#remembered?.damping);
-    this.#overrides.restore(now, this.#elapsed, this.#remembered?.overrides);
-    const { pools, served } = this.#remembered ?? {};
+    this.#damping.restore(now, this.#elapsed, this.#savedState?.damping);
+    this.#overrides.restore(now, this.#elapsed, this.#savedState?.overrides);
+    const { pools, served } = this.#savedState ?? {};
     for (const pool of this.#config.pools) {
-      const remembered = isObject(pools) ? pools[pool.name] : undefined;
-      const hadServers = Array.isArray(remembered) ? remembered.length > 0 : isObject(remembered);
+      const savedState = isObject(pools) ? pools[pool.name] : undefined;
+      const hadServers = Array.isArray(savedState) ? savedState.length > 0 : isObject(savedState);
       if (hadServers || (Array.isArray(served) && served.includes(pool.name))) {
-        this.#served.add(pool.name);
+        this.#activatedPools.add(pool.name);
       }
-      this.#pools.set(pool, this.#build(pool, now - this.#elapsed, remembered));
+      this.#pools.set(pool, this.#createPool(pool, now - this.#elapsed, savedState));
     }
   }
 
@@ -182,31 +187,31 @@ export class Policy {
    * Evaluates a pool during warm-up, for display only. It uses a throwaway copy of the pool, for
    * which time does not advance.
    */
-  #tryOut(pool: PoolPolicy, look: Look): void {
+  #previewDecision(pool: PoolPolicy, ctx: PoolContext): void {
     const now = this.#start;
-    const trial: Look = { ...look, now, holds: [], deadlines: [], flapped: new Set() };
-    this.#build(look.pool, now, pool.memory(now)).decide(trial);
-    look.holds.push(...trial.holds.map((one) => ({ ...one, until: undefined })));
+    const trial: PoolContext = { ...ctx, now, holds: [], deadlines: [], flapped: new Set() };
+    this.#createPool(ctx.pool, now, pool.serialize(now)).decide(trial);
+    ctx.holds.push(...trial.holds.map((trialHold) => ({ ...trialHold, until: undefined })));
     const reason = "nothing is written before the agent has joined and the members stand still";
-    if (!look.holds.some(({ kind }) => kind === "warm-up")) hold(look, "warm-up", [], reason);
+    if (!ctx.holds.some(({ kind }) => kind === "warm-up")) addHold(ctx, "warm-up", [], reason);
   }
 
-  #build(pool: PoolConfig, then: Instant, remembered: unknown): PoolPolicy {
-    if (pool.exclusive !== undefined) return new ExclusivePool(pool, then, remembered);
-    return new SharedPool(new PoolEntries(pool, this.#config.guard, then, remembered));
+  #createPool(pool: PoolConfig, savedAt: Instant, savedState: unknown): PoolPolicy {
+    if (pool.exclusive !== undefined) return new ExclusivePool(pool, savedAt, savedState);
+    return new SharedPool(new PoolEntries(pool, this.#config.guard, savedAt, savedState));
   }
 
-  #accept(now: Instant, only: string | undefined): string {
+  #releaseHeld(now: Instant, only: string | undefined): string {
     const names = this.#config.pools.map(({ name }) => name);
     if (only !== undefined && !names.includes(only)) {
       const known = names.join(", ");
       throw new OperatorError(`there is no pool ${oneLine(only, 40)}; there are: ${known}`);
     }
-    const done = [...this.#pools].flatMap(([{ name }, pool]) => {
-      const nodes = only === undefined || only === name ? pool.accept(now) : [];
+    const messages = [...this.#pools].flatMap(([{ name }, pool]) => {
+      const nodes = only === undefined || only === name ? pool.releaseHeld(now) : [];
       return nodes.length === 0 ? [] : [`${name}: ${nodes.length} let go (${nodes.join(", ")})`];
     });
-    return done.length === 0 ? "nothing is held" : oneLine(done.join("; "), 500);
+    return messages.length === 0 ? "nothing is held" : oneLine(messages.join("; "), 500);
   }
 }
 
@@ -214,45 +219,41 @@ export class Policy {
  * Sorts the servers and keeps the least restricted one per address. Several dead members can share
  * an address, and an action on one would affect them all.
  */
-function onePerAddress(servers: Iterable<Server>): readonly Server[] {
+function dedupeByAddress(servers: Iterable<Server>): readonly Server[] {
   const sorted = [...servers].sort(compareServers);
   const best = new Map<string, Server>();
   for (const server of sorted) {
     const address = addressKey(server);
     const before = best.get(address);
-    if (before === undefined || getsLess(before, server)) best.set(address, server);
+    if (before === undefined || isMoreRestricted(before, server)) best.set(address, server);
   }
   if (best.size === sorted.length) return sorted;
-  return sorted.filter((one) => best.get(addressKey(one)) === one);
+  return sorted.filter((server) => best.get(addressKey(server)) === server);
 }
 
-function compareServers(one: Server, other: Server): number {
-  return (
-    compareStrings(one.node, other.node) ||
-    compareStrings(one.ip, other.ip) ||
-    one.port - other.port
-  );
+function compareServers(a: Server, b: Server): number {
+  return compareStrings(a.node, b.node) || compareStrings(a.ip, b.ip) || a.port - b.port;
 }
 
 /**
  * Hashes the pools, independent of tag order. No value contains a space or newline, so this
  * encoding is as unambiguous as JSON, which is three times slower.
  */
-function versionOf(pools: readonly Pool[]): string {
-  const texts = new Map<ReadonlyMap<string, string>, string>();
+function computeVersion(pools: readonly Pool[]): string {
+  const tagCache = new Map<ReadonlyMap<string, string>, string>();
   let text = "";
   for (const { name, servers } of pools) {
     text += `${JSON.stringify(name)}\n`;
     for (const { node, ip, port, weight, admission, cause, tags } of servers) {
-      let tagText = texts.get(tags);
+      let tagText = tagCache.get(tags);
       if (tagText === undefined) {
         tagText = Array.from(tags, (pair) => pair.join("="))
           .sort()
           .join(" ");
-        texts.set(tags, tagText);
+        tagCache.set(tags, tagText);
       }
       text += `${node} ${ip} ${port} ${weight} ${admission} ${cause} ${tagText}\n`;
     }
   }
-  return textHash(text).slice(0, 12);
+  return hashText(text).slice(0, 12);
 }

@@ -3,19 +3,24 @@ import { isObject } from "../../base/json-object.js";
 import type { Instant, Millis } from "../../base/units.js";
 import type { GuardConfig, PoolConfig } from "../config/config.js";
 import type { Candidate, Endpoint } from "./backends.js";
-import { Floor } from "./floor.js";
-import { type Look, lingerFor, wishUnder } from "./look.js";
-import { endpointMemory, objectsIn, readEndpoint, readSpan } from "./memory.js";
+import { PanicThreshold } from "./floor.js";
+import { effectiveState, type PoolContext, removalDelay } from "./look.js";
+import {
+  parseObjectList,
+  parseSavedDuration,
+  parseSavedEndpoint,
+  serializeEndpoint,
+} from "./memory.js";
 
-const lossReasons = ["failed", "vanished", "refused", "left"] as const;
+const downReasons = ["failed", "vanished", "refused", "left"] as const;
 
 /**
  * The state of a server that went down unexpectedly. The reason is `vanished` if the cluster no
  * longer knows its member, `refused` if the member now fails validation, and `left` for the last
  * server, which is kept although it left.
  */
-interface ServerLoss {
-  reason: (typeof lossReasons)[number];
+interface DownState {
+  reason: (typeof downReasons)[number];
   readonly at: Instant;
   /**
    * `fresh` is not evaluated yet, `held` is kept in rotation anyway, and `released` is out of
@@ -27,7 +32,7 @@ interface ServerLoss {
    * Whether a health check has failed since the server went down, so that its address may be
    * reused.
    */
-  silent: boolean;
+  checkFailed: boolean;
   /** Whether a different service has responded at the address. This is never reset. */
   orphaned: boolean;
   /** Whether the server can never be held again. */
@@ -43,24 +48,24 @@ export class PoolEntry {
    * Whether the server was ever in the pool. False if its member had already failed when we first
    * saw it.
    */
-  served = true;
+  wasInPool = true;
   /** Whether the cluster has reported the member since this process started. */
-  heard = true;
+  seenSinceStart = true;
   /** Whether the server has passed its initial health check or needs none. */
   admitted: boolean;
   /** The service's fingerprint when it was admitted, if it had one. */
-  mark: string | undefined;
+  fingerprint: string | undefined;
   /** Whether the proxy may already have this server. */
   listed = false;
   /** Time at which we started waiting for the initial health check. */
-  askedSince: Instant | undefined;
+  checkStartedAt: Instant | undefined;
   /** Whether the server is out of rotation because its member is suspect. */
   suspended = false;
   /** Whether a health check has failed since the member became suspect. */
-  silent = false;
+  checkFailed = false;
   /** Whether an operator override forces the server to be ready. */
   forced = false;
-  loss: ServerLoss | undefined;
+  loss: DownState | undefined;
 
   constructor({ probe }: PoolConfig, endpoint: Endpoint) {
     this.endpoint = endpoint;
@@ -68,41 +73,41 @@ export class PoolEntry {
   }
 }
 
-export type Lost = PoolEntry & { readonly loss: ServerLoss };
+export type DownServer = PoolEntry & { readonly loss: DownState };
 
 /**
  * Failures within this window count as one incident. When a pool holds servers, it also holds those
  * that failed earlier in the incident.
  */
-export const incidentTime: Millis = 60_000;
+export const incidentWindow: Millis = 60_000;
 
 /**
  * Tracks a pool's servers across decisions. It has at most one entry per candidate, plus as many
  * again for held or recently failed servers.
  */
 export class PoolEntries {
-  readonly floor: Floor;
+  readonly panicThreshold: PanicThreshold;
   /** Keys of the servers in the last decision, including draining servers. */
   listed: ReadonlySet<string> = new Set();
   readonly #window: Millis;
   readonly #byKey = new Map<string, PoolEntry>();
 
   /** Restores the state that {@link serialize} returned at `savedAt`, skipping invalid entries. */
-  constructor(pool: PoolConfig, guard: GuardConfig, then: Instant, remembered: unknown) {
+  constructor(pool: PoolConfig, guard: GuardConfig, savedAt: Instant, saved: unknown) {
     this.#window = guard.window;
-    for (const item of objectsIn(remembered, 2 * pool.maxServers)) {
-      const endpoint = readEndpoint(item);
+    for (const item of parseObjectList(saved, 2 * pool.maxServers)) {
+      const endpoint = parseSavedEndpoint(item);
       if (endpoint === undefined) continue;
       const entry = new PoolEntry(pool, endpoint);
       this.#byKey.set(endpoint.key, entry);
-      entry.loss = readLoss(item.loss, then);
-      entry.heard = false;
+      entry.loss = parseDownState(item.loss, savedAt);
+      entry.seenSinceStart = false;
       entry.listed = true;
       if (item.admitted === true) entry.admitted = true;
-      if (typeof item.mark === "string") entry.mark = item.mark;
+      if (typeof item.mark === "string") entry.fingerprint = item.mark;
     }
     const counted = this.all().filter(({ loss }) => loss?.phase !== "released");
-    this.floor = new Floor(guard, counted.length);
+    this.panicThreshold = new PanicThreshold(guard, counted.length);
   }
 
   all(): PoolEntry[] {
@@ -110,184 +115,203 @@ export class PoolEntries {
   }
 
   /** Returns the servers that are down but kept in rotation. */
-  held(): Lost[] {
-    return this.all().filter((entry): entry is Lost => entry.loss?.phase === "held");
+  held(): DownServer[] {
+    return this.all().filter((entry): entry is DownServer => entry.loss?.phase === "held");
   }
 
   /**
    * Updates the entries from the current candidates. Returns the entries that are leaving
    * gracefully.
    */
-  follow(look: Look): readonly PoolEntry[] {
-    const leavers: PoolEntry[] = [];
+  update(ctx: PoolContext): readonly PoolEntry[] {
+    const departing: PoolEntry[] = [];
     for (const entry of this.#byKey.values()) {
-      const candidate = look.candidates.byKey.get(entry.endpoint.key);
-      if (candidate === undefined) this.#miss(entry, look, leavers);
-      else this.#meet(entry, candidate, look, leavers);
+      const candidate = ctx.candidates.byKey.get(entry.endpoint.key);
+      if (candidate === undefined) this.#updateAbsent(entry, ctx, departing);
+      else this.#updatePresent(entry, candidate, ctx, departing);
     }
-    for (const [key, candidate] of look.candidates.byKey) {
-      if (!this.#byKey.has(key)) this.#welcome(candidate, look);
+    for (const [key, candidate] of ctx.candidates.byKey) {
+      if (!this.#byKey.has(key)) this.#addEntry(candidate, ctx);
     }
-    this.#forget(look);
-    return leavers;
+    this.#pruneReleased(ctx);
+    return departing;
   }
 
   /** Removes a server that left gracefully, which does not count as a failure. */
-  depart(now: Instant, entry: PoolEntry): void {
-    const { loss, served } = entry;
-    const counts =
+  removeGracefully(now: Instant, entry: PoolEntry): void {
+    const { loss, wasInPool } = entry;
+    const isCounted =
       loss?.phase !== "released" || (!loss.final && loss.releasedAt + this.#window > now);
-    if (served && counts) this.floor.depart();
+    if (wasInPool && isCounted) this.panicThreshold.recordDeparture();
     this.#byKey.delete(entry.endpoint.key);
   }
 
-  memory(now: Instant): unknown {
+  serialize(now: Instant): unknown {
     return this.all()
-      .filter(({ served }) => served)
-      .map(({ endpoint, admitted, loss, mark }) => {
-        const kept = { ...endpointMemory(endpoint), admitted, mark };
-        if (loss === undefined) return kept;
-        const { reason, phase, silent, orphaned, final } = loss;
-        const lost = { reason, phase, confirmed: silent, orphaned, final };
+      .filter(({ wasInPool }) => wasInPool)
+      .map(({ endpoint, admitted, loss, fingerprint }) => {
+        const savedEntry = { ...serializeEndpoint(endpoint), admitted, mark: fingerprint };
+        if (loss === undefined) return savedEntry;
+        const { reason, phase, checkFailed, orphaned, final } = loss;
+        const savedLoss = { reason, phase, confirmed: checkFailed, orphaned, final };
         return {
-          ...kept,
-          loss: { ...lost, ago: now - loss.at, releasedAgo: Math.max(0, now - loss.releasedAt) },
+          ...savedEntry,
+          loss: {
+            ...savedLoss,
+            ago: now - loss.at,
+            releasedAgo: Math.max(0, now - loss.releasedAt),
+          },
         };
       });
   }
 
-  #meet(entry: PoolEntry, candidate: Candidate, look: Look, leavers: PoolEntry[]): void {
-    entry.heard = true;
-    entry.forced = look.overrides.of(entry.endpoint.node) === "ready";
-    switch (wishUnder(look, candidate)) {
+  #updatePresent(
+    entry: PoolEntry,
+    candidate: Candidate,
+    ctx: PoolContext,
+    departing: PoolEntry[],
+  ): void {
+    entry.seenSinceStart = true;
+    entry.forced = ctx.overrides.get(entry.endpoint.node) === "ready";
+    switch (effectiveState(ctx, candidate)) {
       case "ready":
         entry.endpoint = candidate;
-        entry.served = true;
-        if (!candidate.suspected) entry.silent = false;
+        entry.wasInPool = true;
+        if (!candidate.suspected) entry.checkFailed = false;
         // A released server must pass a health check again. A held server never left rotation.
-        if (entry.loss?.phase === "released") entry.admitted = look.pool.probe === undefined;
+        if (entry.loss?.phase === "released") entry.admitted = ctx.pool.probe === undefined;
         entry.loss = undefined;
         return;
       case "failed":
-        lose(entry, look.now, "failed");
-        if (candidate.evicted && entry.loss?.final === false) release(entry.loss, look.now, true);
+        markDown(entry, ctx.now, "failed");
+        if (candidate.evicted && entry.loss?.final === false)
+          releaseServer(entry.loss, ctx.now, true);
         return;
       case "left":
-        leavers.push(entry);
+        departing.push(entry);
         return;
       default:
-        this.depart(look.now, entry);
+        this.removeGracefully(ctx.now, entry);
     }
   }
 
-  #miss(entry: PoolEntry, look: Look, leavers: PoolEntry[]): void {
-    const { now, candidates } = look;
+  #updateAbsent(entry: PoolEntry, ctx: PoolContext, departing: PoolEntry[]): void {
+    const { now, candidates } = ctx;
     const { endpoint, loss } = entry;
-    const isTaken = candidates.isTaken(endpoint);
-    const whereabouts = isTaken ? "replaced" : candidates.whereabouts(endpoint.node);
-    if (whereabouts !== "vanished") entry.heard = true;
-    switch (whereabouts) {
+    const isTaken = candidates.isAddressTaken(endpoint);
+    const absence = isTaken ? "replaced" : candidates.absenceReason(endpoint.node);
+    if (absence !== "vanished") entry.seenSinceStart = true;
+    switch (absence) {
       case "vanished":
-        this.#vanish(entry, look);
+        this.#updateVanished(entry, ctx);
         return;
       case "moved":
         // A new address is a new server. The old one drains unless it had already failed.
-        if (loss?.reason !== "failed") this.depart(now, entry);
+        if (loss?.reason !== "failed") this.removeGracefully(now, entry);
         else if (loss.phase === "released") loss.final = true;
-        else release(loss, now, true);
+        else releaseServer(loss, now, true);
         return;
       case "left":
       case "unmatched":
-        leavers.push(entry);
+        departing.push(entry);
         return;
       case "replaced":
         // Remove the entry, because any action on the old server would affect the new one at the
         // same address.
-        this.depart(now, entry);
+        this.removeGracefully(now, entry);
         return;
       default:
-        lose(entry, now, whereabouts);
+        markDown(entry, now, absence);
     }
   }
 
-  #vanish(entry: PoolEntry, { heardBy, now }: Look): void {
-    const { heard, loss } = entry;
+  #updateVanished(entry: PoolEntry, { restoreGraceUntil, now }: PoolContext): void {
+    const { seenSinceStart, loss } = entry;
     // The cluster has reaped a member that failed long ago, so the entry can be removed.
-    const isOver = heard ? loss?.reason === "failed" : loss?.phase === "released";
-    if (isOver) this.depart(now, entry);
-    else if (heard) lose(entry, now, "vanished");
+    const isReaped = seenSinceStart ? loss?.reason === "failed" : loss?.phase === "released";
+    if (isReaped) this.removeGracefully(now, entry);
+    else if (seenSinceStart) markDown(entry, now, "vanished");
     else {
-      entry.heard = now >= heardBy;
-      entry.loss = { ...newLoss("vanished", now), phase: entry.heard ? "fresh" : "held" };
+      entry.seenSinceStart = now >= restoreGraceUntil;
+      entry.loss = {
+        ...newDownState("vanished", now),
+        phase: entry.seenSinceStart ? "fresh" : "held",
+      };
     }
   }
 
-  #welcome(candidate: Candidate, look: Look): void {
-    const wish = wishUnder(look, candidate);
-    if (wish !== "ready" && wish !== "failed") return;
-    const entry = new PoolEntry(look.pool, candidate);
+  #addEntry(candidate: Candidate, ctx: PoolContext): void {
+    const requested = effectiveState(ctx, candidate);
+    if (requested !== "ready" && requested !== "failed") return;
+    const entry = new PoolEntry(ctx.pool, candidate);
     this.#byKey.set(candidate.key, entry);
     entry.listed = this.listed.has(candidate.key);
-    entry.forced = look.overrides.of(candidate.node) === "ready";
-    if (wish === "ready") return;
-    entry.served = false;
-    entry.loss = { ...newLoss("failed", look.now), phase: "released", final: true, counted: true };
+    entry.forced = ctx.overrides.get(candidate.node) === "ready";
+    if (requested === "ready") return;
+    entry.wasInPool = false;
+    entry.loss = {
+      ...newDownState("failed", ctx.now),
+      phase: "released",
+      final: true,
+      counted: true,
+    };
   }
 
-  #forget(look: Look): void {
-    const retention = Math.max(incidentTime, lingerFor(look.pool));
+  #pruneReleased(ctx: PoolContext): void {
+    const retention = Math.max(incidentWindow, removalDelay(ctx.pool));
     for (const [key, { loss }] of this.#byKey) {
-      if (loss?.phase !== "released" || look.now < loss.releasedAt + retention) continue;
+      if (loss?.phase !== "released" || ctx.now < loss.releasedAt + retention) continue;
       // Keep the entry while the member is a candidate, or it would be listed as out again.
-      if (!look.candidates.byKey.has(key)) this.#byKey.delete(key);
+      if (!ctx.candidates.byKey.has(key)) this.#byKey.delete(key);
     }
   }
 }
 
-export const isLost = (entry: PoolEntry): entry is Lost => entry.loss !== undefined;
+export const isServerDown = (entry: PoolEntry): entry is DownServer => entry.loss !== undefined;
 
-export const endpointOf = ({ endpoint }: PoolEntry): Endpoint => endpoint;
+export const getEndpoint = ({ endpoint }: PoolEntry): Endpoint => endpoint;
 
-export function inKeyOrder(one: PoolEntry, other: PoolEntry): number {
-  return compareStrings(one.endpoint.key, other.endpoint.key);
+export function compareByKey(a: PoolEntry, b: PoolEntry): number {
+  return compareStrings(a.endpoint.key, b.endpoint.key);
 }
 
-export function release(loss: ServerLoss, now: Instant, final: boolean): void {
+export function releaseServer(loss: DownState, now: Instant, final: boolean): void {
   loss.phase = "released";
   loss.releasedAt = now;
   if (final) loss.final = true;
 }
 
-export function newLoss(reason: ServerLoss["reason"], now: Instant): ServerLoss {
+export function newDownState(reason: DownState["reason"], now: Instant): DownState {
   return {
     reason,
     at: now,
     phase: "fresh",
     releasedAt: now,
-    silent: false,
+    checkFailed: false,
     orphaned: false,
     final: false,
     counted: false,
   };
 }
 
-function lose(entry: PoolEntry, now: Instant, reason: ServerLoss["reason"]): void {
-  if (entry.loss === undefined) entry.loss = { ...newLoss(reason, now), silent: entry.silent };
+function markDown(entry: PoolEntry, now: Instant, reason: DownState["reason"]): void {
+  if (entry.loss === undefined)
+    entry.loss = { ...newDownState(reason, now), checkFailed: entry.checkFailed };
   else if (entry.loss.reason !== "left" || reason === "failed") entry.loss.reason = reason;
 }
 
-function readLoss(item: unknown, then: Instant): ServerLoss | undefined {
+function parseDownState(item: unknown, savedAt: Instant): DownState | undefined {
   if (!isObject(item)) return undefined;
-  const reason = lossReasons.find((known) => known === item.reason);
-  const ago = readSpan(item.ago);
-  const releasedAgo = readSpan(item.releasedAgo);
+  const reason = downReasons.find((known) => known === item.reason);
+  const ago = parseSavedDuration(item.ago);
+  const releasedAgo = parseSavedDuration(item.releasedAgo);
   if (reason === undefined || ago === undefined || releasedAgo === undefined) return undefined;
   return {
     reason,
-    at: then - ago,
+    at: savedAt - ago,
     phase: item.phase === "released" ? "released" : "held",
-    releasedAt: then - releasedAgo,
-    silent: item.confirmed === true,
+    releasedAt: savedAt - releasedAgo,
+    checkFailed: item.confirmed === true,
     orphaned: item.orphaned === true,
     final: item.final === true,
     counted: true,

@@ -1,18 +1,18 @@
 import { compareStrings } from "../../base/compare-texts.js";
 import type { Instant } from "../../base/units.js";
-import { admit, type Census } from "./admissions.js";
-import { isDisputed, isDoubtful, stillAnswers } from "./death.js";
-import { hold, type Look, type PoolPolicy } from "./look.js";
+import { assignAdminStates, type PoolSnapshot } from "./admissions.js";
+import { isFailedButHealthy, mayBeFalsePositive, passesHealthChecks } from "./death.js";
+import { addHold, type PoolContext, type PoolPolicy } from "./look.js";
 import {
-  endpointOf,
-  incidentTime,
-  inKeyOrder,
-  isLost,
-  type Lost,
-  newLoss,
+  compareByKey,
+  type DownServer,
+  getEndpoint,
+  incidentWindow,
+  isServerDown,
+  newDownState,
   type PoolEntries,
   type PoolEntry,
-  release,
+  releaseServer,
 } from "./pool-entries.js";
 
 /**
@@ -28,177 +28,198 @@ export class SharedPool implements PoolPolicy {
    * Set while the pool has enough servers without the held ones. They are released at `end` unless
    * `counts` changes first.
    */
-  #calm: { readonly counts: string; readonly end: Instant } | undefined;
+  #recovery: { readonly counts: string; readonly end: Instant } | undefined;
 
   constructor(entries: PoolEntries) {
     this.#entries = entries;
   }
 
-  decide(look: Look): boolean {
+  decide(ctx: PoolContext): boolean {
     const entries = this.#entries;
-    const leavers = entries.follow(look);
-    const census = this.#count(look, new Set(leavers));
-    const { lost, present } = census;
+    const departing = entries.update(ctx);
+    const snapshot = this.#takeSnapshot(ctx, new Set(departing));
+    const { down, present } = snapshot;
     // Remove graceful departures first, so that they do not count towards the panic threshold.
-    if (present > 0) this.#keepLast(look, leavers, present);
-    const isTripped = this.#judge(look, census);
-    this.#limitHeld(look, present);
-    this.#settle(look, census, isTripped);
-    if (present === 0) this.#keepLast(look, leavers, present);
-    entries.floor.observe(look.now, present + this.#heldByFailure());
-    this.#explainHeld(look, present);
-    const serves = admit(look, entries, census);
-    entries.listed = new Set(look.servers.keys());
-    for (const { endpoint, loss } of lost) {
+    if (present > 0) this.#keepLastServer(ctx, departing, present);
+    const isPanicking = this.#evaluateFailures(ctx, snapshot);
+    this.#limitHeld(ctx, present);
+    this.#releaseWhenStable(ctx, snapshot, isPanicking);
+    if (present === 0) this.#keepLastServer(ctx, departing, present);
+    entries.panicThreshold.observe(ctx.now, present + this.#countHeldFailures());
+    this.#reportHolds(ctx, present);
+    const hasReadyServer = assignAdminStates(ctx, entries, snapshot);
+    entries.listed = new Set(ctx.servers.keys());
+    for (const { endpoint, loss } of down) {
       if (loss.counted || loss.phase !== "released") continue;
       loss.counted = true;
-      if (loss.reason !== "refused") look.flapped.add(endpoint.node);
+      if (loss.reason !== "refused") ctx.flapped.add(endpoint.node);
     }
-    return serves;
+    return hasReadyServer;
   }
 
-  accept(now: Instant): readonly string[] {
+  releaseHeld(now: Instant): readonly string[] {
     const held = this.#entries.held();
     for (const entry of held) {
       const { loss } = entry;
-      entry.heard = true;
-      if (loss.reason === "failed" || loss.reason === "refused") release(loss, now, true);
-      else this.#entries.depart(now, entry);
+      entry.seenSinceStart = true;
+      if (loss.reason === "failed" || loss.reason === "refused") releaseServer(loss, now, true);
+      else this.#entries.removeGracefully(now, entry);
     }
-    this.#entries.floor.forget(this.#entries.all().filter((entry) => !isLost(entry)).length);
+    this.#entries.panicThreshold.reset(
+      this.#entries.all().filter((entry) => !isServerDown(entry)).length,
+    );
     return held.map(({ endpoint }) => endpoint.node).sort(compareStrings);
   }
 
-  memory(now: Instant): unknown {
-    return this.#entries.memory(now);
+  serialize(now: Instant): unknown {
+    return this.#entries.serialize(now);
   }
 
-  #count(look: Look, leavers: ReadonlySet<PoolEntry>): Census {
+  #takeSnapshot(ctx: PoolContext, departing: ReadonlySet<PoolEntry>): PoolSnapshot {
     const held = this.#entries.held();
     const alive: PoolEntry[] = [];
-    const disputed: Lost[] = [];
-    const lost: Lost[] = [];
+    const disputed: DownServer[] = [];
+    const down: DownServer[] = [];
     for (const entry of this.#entries.all()) {
-      if (leavers.has(entry)) continue;
-      if (!isLost(entry)) alive.push(entry);
-      else if (isDisputed(look, entry, held)) {
+      if (departing.has(entry)) continue;
+      if (!isServerDown(entry)) alive.push(entry);
+      else if (isFailedButHealthy(ctx, entry, held)) {
         disputed.push(entry);
         // Once the dispute ends, the failure is evaluated like any other.
         entry.loss.phase = "fresh";
-      } else if (entry.served && entry.loss.reason !== "left" && !isUnheard(entry))
-        lost.push(entry);
+      } else if (entry.wasInPool && entry.loss.reason !== "left" && !isAwaitingRejoin(entry))
+        down.push(entry);
     }
-    alive.sort(inKeyOrder);
-    return { alive, disputed, lost, present: alive.length + disputed.length };
+    alive.sort(compareByKey);
+    return { alive, disputed, down, present: alive.length + disputed.length };
   }
 
   /**
    * Decides which failed servers to release and which to hold. Returns true if the agent is
    * isolated or the pool is below its panic threshold.
    */
-  #judge(look: Look, { lost, present }: Census): boolean {
-    const { isolated, now } = look;
-    const left = present + lost.filter((entry) => stillAnswers(look, entry)).length;
-    const doubtful = new Set(lost.filter((entry) => isDoubtful(look, entry, left)));
-    const standing = [...doubtful].filter(({ loss }) => loss.phase !== "released").length;
+  #evaluateFailures(ctx: PoolContext, { down, present }: PoolSnapshot): boolean {
+    const { isolated, now } = ctx;
+    const healthy = present + down.filter((entry) => passesHealthChecks(ctx, entry)).length;
+    const unconfirmed = new Set(down.filter((entry) => mayBeFalsePositive(ctx, entry, healthy)));
+    const unreleased = [...unconfirmed].filter(({ loss }) => loss.phase !== "released").length;
     // Include members that just joined, or evaluating the same view again would give a different
     // result.
-    const isTripped = isolated || present < this.#entries.floor.at(now, present + standing);
-    const fresh = [...doubtful].some(({ loss }) => loss.phase === "fresh");
-    for (const entry of lost) {
+    const isPanicking =
+      isolated || present < this.#entries.panicThreshold.valueAt(now, present + unreleased);
+    const hasNewFailure = [...unconfirmed].some(({ loss }) => loss.phase === "fresh");
+    for (const entry of down) {
       const { loss } = entry;
-      const again = (fresh || isolated) && now < loss.at + incidentTime;
-      if (!doubtful.has(entry)) {
-        if (loss.phase !== "released") release(loss, now, false);
-      } else if (!isTripped) {
-        if (loss.phase === "fresh") release(loss, now, false);
-      } else if (loss.phase !== "released" || again) loss.phase = "held";
+      const isSameIncident = (hasNewFailure || isolated) && now < loss.at + incidentWindow;
+      if (!unconfirmed.has(entry)) {
+        if (loss.phase !== "released") releaseServer(loss, now, false);
+      } else if (!isPanicking) {
+        if (loss.phase === "fresh") releaseServer(loss, now, false);
+      } else if (loss.phase !== "released" || isSameIncident) loss.phase = "held";
     }
-    return isTripped;
+    return isPanicking;
   }
 
   /** Releases the oldest held servers so that the pool does not exceed `maxServers`. */
-  #limitHeld({ now, pool }: Look, present: number): void {
+  #limitHeld({ now, pool }: PoolContext, present: number): void {
     const held = this.#entries.held();
-    const room = Math.max(1, pool.maxServers - present);
-    if (held.length <= room) return;
-    held.sort((one, other) => one.loss.at - other.loss.at || inKeyOrder(one, other));
-    for (const { loss } of held.slice(0, -room)) release(loss, now, true);
+    const capacity = Math.max(1, pool.maxServers - present);
+    if (held.length <= capacity) return;
+    held.sort((a, b) => a.loss.at - b.loss.at || compareByKey(a, b));
+    for (const { loss } of held.slice(0, -capacity)) releaseServer(loss, now, true);
   }
 
   /**
    * Releases the held servers once enough others are present and the pool has been stable for
    * `settleLimit`.
    */
-  #settle({ now, settleLimit }: Look, { lost, present }: Census, isTripped: boolean): void {
-    const held = lost.filter(({ loss }) => loss.phase === "held");
+  #releaseWhenStable(
+    { now, settleLimit }: PoolContext,
+    { down, present }: PoolSnapshot,
+    isPanicking: boolean,
+  ): void {
+    const held = down.filter(({ loss }) => loss.phase === "held");
     const counts = `${present} ${held.length}`;
-    if (isTripped || held.length === 0) this.#calm = undefined;
-    else if (this.#calm?.counts !== counts) this.#calm = { counts, end: now + settleLimit };
-    if (this.#calm === undefined || now < this.#calm.end) return;
-    this.#calm = undefined;
-    for (const { loss } of held) release(loss, now, false);
+    if (isPanicking || held.length === 0) this.#recovery = undefined;
+    else if (this.#recovery?.counts !== counts) this.#recovery = { counts, end: now + settleLimit };
+    if (this.#recovery === undefined || now < this.#recovery.end) return;
+    this.#recovery = undefined;
+    for (const { loss } of held) releaseServer(loss, now, false);
   }
 
   /** Removes departing members, but keeps the last server unless `allowEmpty` is set. */
-  #keepLast({ guard, now }: Look, leavers: readonly PoolEntry[], present: number): void {
-    const kept = this.#entries.all().filter(({ loss }) => loss?.reason === "left");
-    const going = [...new Set([...kept, ...leavers])];
-    const keepsOne = present === 0 && this.#heldByFailure() === 0 && !guard.allowEmpty;
-    const [last] = (keepsOne ? going : [])
-      .filter(({ loss, served }) => served && (loss === undefined || loss.phase === "held"))
-      .sort((one, other) => preference(other) - preference(one) || inKeyOrder(one, other));
-    for (const entry of going) if (entry !== last) this.#entries.depart(now, entry);
+  #keepLastServer(
+    { guard, now }: PoolContext,
+    departing: readonly PoolEntry[],
+    present: number,
+  ): void {
+    const retained = this.#entries.all().filter(({ loss }) => loss?.reason === "left");
+    const leaving = [...new Set([...retained, ...departing])];
+    const keepsOne = present === 0 && this.#countHeldFailures() === 0 && !guard.allowEmpty;
+    const [last] = (keepsOne ? leaving : [])
+      .filter(({ loss, wasInPool }) => wasInPool && (loss === undefined || loss.phase === "held"))
+      .sort((a, b) => retentionPriority(b) - retentionPriority(a) || compareByKey(a, b));
+    for (const entry of leaving) if (entry !== last) this.#entries.removeGracefully(now, entry);
     if (last === undefined) return;
-    last.loss = { ...newLoss("left", now), at: last.loss?.at ?? now, phase: "held", counted: true };
+    last.loss = {
+      ...newDownState("left", now),
+      at: last.loss?.at ?? now,
+      phase: "held",
+      counted: true,
+    };
   }
 
-  #heldByFailure(): number {
+  #countHeldFailures(): number {
     return this.#entries.held().filter(({ loss }) => loss.reason !== "left").length;
   }
 
   /** Reports why down servers are still in rotation and when that may end. */
-  #explainHeld(look: Look, present: number): void {
-    const { deadlines, guard, heardBy, now } = look;
-    const { floor } = this.#entries;
+  #reportHolds(ctx: PoolContext, present: number): void {
+    const { deadlines, guard, restoreGraceUntil, now } = ctx;
+    const { panicThreshold } = this.#entries;
     const held = this.#entries.held();
     if (held.length === 0) return;
-    deadlines.push(floor.nextChange(now));
-    const unheard = held.filter(isUnheard).map(endpointOf);
-    if (unheard.length > 0) {
-      deadlines.push(heardBy);
+    deadlines.push(panicThreshold.nextChange(now));
+    const restored = held.filter(isAwaitingRejoin).map(getEndpoint);
+    if (restored.length > 0) {
+      deadlines.push(restoreGraceUntil);
       const reason =
         "were served before the restart and nobody has told of them yet: they stay for now";
-      hold(look, "warm-up", unheard, reason, heardBy);
+      addHold(ctx, "warm-up", restored, reason, restoreGraceUntil);
     }
-    const left = held.filter(({ loss }) => loss.reason === "left").map(endpointOf);
+    const left = held.filter(({ loss }) => loss.reason === "left").map(getEndpoint);
     if (left.length > 0) {
       const reason =
         "left, and nobody else is there: kept until a member joins or an operator accepts it (allow_empty would let it go)";
-      hold(look, "last server", left, reason);
+      addHold(ctx, "last server", left, reason);
     }
-    const others = held.filter((entry) => !isUnheard(entry) && entry.loss.reason !== "left");
-    if (others.length === 0) return;
-    for (const { loss } of others) {
+    const failed = held.filter((entry) => !isAwaitingRejoin(entry) && entry.loss.reason !== "left");
+    if (failed.length === 0) return;
+    for (const { loss } of failed) {
       if (loss.reason === "vanished") deadlines.push(loss.at + guard.window);
     }
-    deadlines.push(this.#calm?.end);
-    const lost = others.map(endpointOf);
-    const end =
+    deadlines.push(this.#recovery?.end);
+    const endpoints = failed.map(getEndpoint);
+    const releaseCondition =
       "until they are heard again or leave, enough others are there, or an operator accepts it";
-    if (look.isolated) {
+    if (ctx.isolated) {
       const reason =
         "we hear nobody at all, so what we know of others counts for nothing: all stay";
-      hold(look, "isolated", lost, reason);
-    } else if (present === 0 && lost.length === 1) {
-      hold(look, "last server", lost, `failed, and nobody else is there: kept ${end}`);
-    } else if (this.#calm !== undefined) {
+      addHold(ctx, "isolated", endpoints, reason);
+    } else if (present === 0 && endpoints.length === 1) {
+      addHold(
+        ctx,
+        "last server",
+        endpoints,
+        `failed, and nobody else is there: kept ${releaseCondition}`,
+      );
+    } else if (this.#recovery !== undefined) {
       const reason =
         "were lost while too many were; enough are there again: let go if nothing moves";
-      hold(look, "mass loss", lost, reason, this.#calm.end);
+      addHold(ctx, "mass loss", endpoints, reason, this.#recovery.end);
     } else {
-      const reason = `${lost.length} were lost and ${present} are left, fewer than ${floor.at(now)}: kept ${end}`;
-      hold(look, "mass loss", lost, reason);
+      const reason = `${endpoints.length} were lost and ${present} are left, fewer than ${panicThreshold.valueAt(now)}: kept ${releaseCondition}`;
+      addHold(ctx, "mass loss", endpoints, reason);
     }
   }
 }
@@ -206,15 +227,15 @@ export class SharedPool implements PoolPolicy {
 /**
  * Returns true for a server restored after a restart whose member the cluster has not reported yet.
  */
-function isUnheard({ heard, loss }: Lost): boolean {
-  return !heard && loss.reason === "vanished" && loss.phase === "held";
+function isAwaitingRejoin({ seenSinceStart, loss }: DownServer): boolean {
+  return !seenSinceStart && loss.reason === "vanished" && loss.phase === "held";
 }
 
 /**
  * Ranks the choices for the last server. One that is already kept wins, then one that is still
  * running.
  */
-function preference({ loss }: PoolEntry): number {
+function retentionPriority({ loss }: PoolEntry): number {
   if (loss?.reason === "left") return 2;
   return loss === undefined ? 1 : 0;
 }

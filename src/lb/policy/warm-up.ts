@@ -1,6 +1,6 @@
 import type { Instant } from "../../base/units.js";
 import type { LbConfig } from "../config/config.js";
-import type { View } from "../model.js";
+import type { ClusterView } from "../model.js";
 
 /**
  * The warm-up timing from {@link LbConfig}. Both values are 0 for a one-shot run that must not
@@ -15,7 +15,7 @@ export type SettleConfig = Pick<LbConfig, "settleTime" | "settleLimit">;
 export class WarmUp {
   readonly #config: SettleConfig;
   #start: Instant | undefined;
-  #stillSince = 0;
+  #stableSince = 0;
   #joined = false;
   /** Status and name of each member in the last view. */
   #seen: ReadonlySet<string> = new Set();
@@ -33,15 +33,16 @@ export class WarmUp {
   get deadline(): Instant | undefined {
     if (this.endedAt !== undefined || !this.#joined || this.#start === undefined) return undefined;
     const { settleLimit, settleTime } = this.#config;
-    return Math.min(this.#stillSince + settleTime, this.#start + settleLimit);
+    return Math.min(this.#stableSince + settleTime, this.#start + settleLimit);
   }
 
-  look(now: Instant, view: Pick<View, "joined" | "members">): void {
+  update(now: Instant, view: Pick<ClusterView, "joined" | "members">): void {
     if (this.endedAt !== undefined) return;
     this.#start ??= now;
     const seen = new Set(view.members.map(({ name, status }) => `${status} ${name}`));
-    const same = seen.size === this.#seen.size && [...seen].every((one) => this.#seen.has(one));
-    if (!same || view.joined !== this.#joined) this.#stillSince = now;
+    const isUnchanged =
+      seen.size === this.#seen.size && [...seen].every((key) => this.#seen.has(key));
+    if (!isUnchanged || view.joined !== this.#joined) this.#stableSince = now;
     this.#seen = seen;
     this.#joined = view.joined;
     const { deadline } = this;

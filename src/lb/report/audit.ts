@@ -2,13 +2,13 @@ import { appendFile, rename, stat } from "node:fs/promises";
 import { errorMessage } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { Millis } from "../../base/units.js";
-import type { LastRound } from "./status.js";
+import type { LastReconcile } from "./status.js";
 
 /** Size at which the log is rotated to `audit.jsonl.1`. Only one rotated file is kept. */
 const rotateBytes = 1_000_000;
 
 /** The audit record of one successful or attempted reconciliation. */
-export interface AuditEntry extends Pick<LastRound, "cause" | "way"> {
+export interface AuditEntry extends Pick<LastReconcile, "cause" | "way"> {
   readonly time: string;
   readonly balancer: string;
   readonly version: string;
@@ -24,16 +24,16 @@ export interface AuditEntry extends Pick<LastRound, "cause" | "way"> {
 }
 
 /** Maximum number of lines to buffer while the disk is blocked. Further lines are dropped. */
-const maxWaiting = 100;
+const maxPendingLines = 100;
 
 /** Append-only log of the changes made to the proxies, one JSON object per line. */
-export class Audit {
+export class AuditLog {
   readonly #path: string;
   readonly #log: Log;
   /** Lines that have not been written yet, at most {@link maxPendingLines}. */
-  #waiting: string[] = [];
+  #pending: string[] = [];
   #writing: Promise<void> | undefined;
-  #isComplaining = false;
+  #hasLoggedError = false;
 
   constructor(path: string, log: Log) {
     this.#path = path;
@@ -42,29 +42,29 @@ export class Audit {
 
   /** Queues an entry. Never throws. A write failure is logged once until writing succeeds again. */
   add(entry: AuditEntry): void {
-    if (this.#waiting.length < maxWaiting) this.#waiting.push(`${JSON.stringify(entry)}\n`);
+    if (this.#pending.length < maxPendingLines) this.#pending.push(`${JSON.stringify(entry)}\n`);
     this.#writing ??= this.#write().finally(() => {
       this.#writing = undefined;
     });
   }
 
-  async written(): Promise<void> {
+  async flush(): Promise<void> {
     await this.#writing;
   }
 
   async #write(): Promise<void> {
-    while (this.#waiting.length > 0) {
-      const lines = this.#waiting.join("");
-      this.#waiting = [];
+    while (this.#pending.length > 0) {
+      const lines = this.#pending.join("");
+      this.#pending = [];
       try {
         const { size } = await stat(this.#path).catch(() => ({ size: 0 }));
         if (size > rotateBytes) await rename(this.#path, `${this.#path}.1`);
         await appendFile(this.#path, lines, { mode: 0o600 });
-        this.#isComplaining = false;
+        this.#hasLoggedError = false;
       } catch (error) {
         const fields = { file: this.#path, error: errorMessage(error) };
-        if (!this.#isComplaining) this.#log.warn(fields, "audit lines not written");
-        this.#isComplaining = true;
+        if (!this.#hasLoggedError) this.#log.warn(fields, "audit lines not written");
+        this.#hasLoggedError = true;
       }
     }
   }

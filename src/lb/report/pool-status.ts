@@ -1,51 +1,53 @@
-import type { Desired, ProxyObservation, ServedServer, Server } from "../model.js";
-import { serverKey, serversIn } from "../model.js";
+import type { DesiredState, LiveServer, ProxyObservation, Server } from "../model.js";
+import { indexPoolServers, serverKey } from "../model.js";
 import type { PoolStatus, ServerStatus } from "./status.js";
 
 /** Each server's state signature and the time at which it last changed. */
-type Ages = Map<string, { readonly signature: string; readonly since: string }>;
+type ChangeTimes = Map<string, { readonly signature: string; readonly since: string }>;
 
 /**
  * Combines the desired, on-disk and live state of each server, and tracks when each last changed.
  */
-export class PoolTable {
+export class PoolStatusTable {
   #table: readonly PoolStatus[] = [];
-  #ages: Ages = new Map();
+  #changeTimes: ChangeTimes = new Map();
   /** The inputs from which the cached table was built. */
-  #desired: Desired | undefined;
+  #desired: DesiredState | undefined;
   #text: string | undefined;
   #observed: ProxyObservation | undefined;
   #addresses: ReadonlySet<string> = new Set();
 
   /** Returns the status of all pools. `at` is the current wall-clock time. */
-  pools(at: string, desired: Desired, text?: string, observed?: ProxyObservation) {
-    if (text !== this.#text) this.#addresses = endpointsIn(text ?? "");
+  pools(at: string, desired: DesiredState, text?: string, observed?: ProxyObservation) {
+    if (text !== this.#text) this.#addresses = extractEndpoints(text ?? "");
     else if (desired === this.#desired && observed === this.#observed) return this.#table;
     this.#desired = desired;
     this.#text = text;
     this.#observed = observed;
-    const before = this.#ages;
-    this.#ages = new Map();
+    const before = this.#changeTimes;
+    this.#changeTimes = new Map();
     const all = observed?.servers ?? [];
     const names = [...desired.pools.map(({ name }) => name), ...all.map(({ pool }) => pool)];
     this.#table = Array.from(new Set(names), (name) => {
       const slots = all.filter(({ pool }) => pool === name);
-      const wanted = serversIn(desired, name);
+      const wanted = indexPoolServers(desired, name);
       const owned = slots.filter(({ node }) => node !== undefined);
-      const taken = new Map(owned.map((one) => [serverKey(one), one]));
+      const liveByKey = new Map(owned.map((live) => [serverKey(live), live]));
       // Live servers that are not in the desired state come last.
-      const either = new Map<string, Server | ServedServer>([...wanted, ...taken]);
-      const servers = Array.from(either, ([key, server]) => {
-        const want = wanted.get(key);
-        const has = taken.get(key);
-        const signature = `${want?.admission} ${want?.cause} ${want?.weight} ${has?.name} ${has?.state} ${has?.weight}`;
-        const age = before.get(`${name} ${key}`);
-        const since = age?.signature === signature ? age.since : at;
-        this.#ages.set(`${name} ${key}`, { signature, since });
-        const { node = "", ip, port, weight } = want ?? server;
-        const desired = want ? { admission: want.admission, cause: want.cause } : null;
+      const merged = new Map<string, Server | LiveServer>([...wanted, ...liveByKey]);
+      const servers = Array.from(merged, ([key, server]) => {
+        const desiredServer = wanted.get(key);
+        const liveServer = liveByKey.get(key);
+        const signature = `${desiredServer?.admission} ${desiredServer?.cause} ${desiredServer?.weight} ${liveServer?.name} ${liveServer?.state} ${liveServer?.weight}`;
+        const lastChange = before.get(`${name} ${key}`);
+        const since = lastChange?.signature === signature ? lastChange.since : at;
+        this.#changeTimes.set(`${name} ${key}`, { signature, since });
+        const { node = "", ip, port, weight } = desiredServer ?? server;
+        const desired = desiredServer
+          ? { admission: desiredServer.admission, cause: desiredServer.cause }
+          : null;
         const inFile = this.#addresses.has(`${ip} ${port}`);
-        const served = has ? servedOf(has) : null;
+        const served = liveServer ? toLiveStatus(liveServer) : null;
         return { node, ip, port, weight, desired, inFile, served, since };
       });
       return { name, servers, free: slots.length - owned.length };
@@ -54,15 +56,15 @@ export class PoolTable {
   }
 }
 
-function servedOf(server: ServedServer): NonNullable<ServerStatus["served"]> {
+function toLiveStatus(server: LiveServer): NonNullable<ServerStatus["served"]> {
   const { name, state, weight, up, inUse } = server;
   return { name, state, weight, up, inUse };
 }
 
 /** Returns every IP address with a port in `text`, formatted as `ip port`. */
-function endpointsIn(text: string): ReadonlySet<string> {
+function extractEndpoints(text: string): ReadonlySet<string> {
   const found = text.matchAll(
     /(?:\[([\da-fA-F:.%]+)\]|((?:\d{1,3}\.){3}\d{1,3}|[\da-fA-F:]*::?[\da-fA-F.]+)):(\d{1,5})\b/g,
   );
-  return new Set(Array.from(found, ([, six, four, port]) => `${six ?? four} ${port}`));
+  return new Set(Array.from(found, ([, ipv6, ipv4, port]) => `${ipv6 ?? ipv4} ${port}`));
 }

@@ -7,7 +7,7 @@ import { errnoCode, formatSystemError } from "../../base/system-texts.js";
 import type { BalancerStatus, LbStatus } from "./status.js";
 
 /** Returns the path of the status file in a state directory. */
-export function statusFileIn(stateDir: string): string {
+export function statusFilePath(stateDir: string): string {
   return join(stateDir, "status.json");
 }
 
@@ -16,12 +16,12 @@ export function statusFileIn(stateDir: string): string {
  * no balancer. Throws OperatorError if the file is unreadable or belongs to another agent, which
  * can happen if the agent is remote.
  */
-export function statusOf(
+export function readAgentLbStatus(
   stats: ReadonlyMap<string, ReadonlyMap<string, string>>,
 ): LbStatus | undefined {
   const path = stats.get("load_balancer")?.get("status_file");
   if (path === undefined) return undefined;
-  const status = readStatus(path);
+  const status = readLbStatus(path);
   const name = stats.get("agent")?.get("name");
   if (status.self === "" || status.self === name) return status;
   throw new OperatorError(`${path} is of ${status.self}, not of ${name}: ask on its own machine`);
@@ -31,38 +31,39 @@ export function statusOf(
 const maxBytes = 64 * 1024 * 1024;
 
 /** Reads a status file. Throws OperatorError if it is unreadable or malformed. */
-export function readStatus(path: string): LbStatus {
-  const wrong = (what: string, cause?: unknown): OperatorError =>
-    new OperatorError(`No status of a load balancer in ${path}: ${what}`, { cause });
+export function readLbStatus(path: string): LbStatus {
+  const statusError = (detail: string, cause?: unknown): OperatorError =>
+    new OperatorError(`No status of a load balancer in ${path}: ${detail}`, { cause });
   let text: string;
   try {
     // The path may come from an agent, and reading a FIFO would block.
     const stats = statSync(path);
-    if (!stats.isFile() || stats.size > maxBytes) throw wrong("it is no such file");
+    if (!stats.isFile() || stats.size > maxBytes) throw statusError("it is no such file");
     text = readFileSync(path, "utf8");
-  } catch (thrown) {
-    if (thrown instanceof OperatorError) throw thrown;
-    throw wrong(formatSystemError(thrown), thrown);
+  } catch (error) {
+    if (error instanceof OperatorError) throw error;
+    throw statusError(formatSystemError(error), error);
   }
   const value = parseJson(text);
-  if (value === undefined) throw wrong("it is no JSON");
+  if (value === undefined) throw statusError("it is no JSON");
   // Light validation is enough, because only the load balancer writes to its private directory.
   const status = value as (Partial<LbStatus> & { readonly format?: number }) | null;
   if ((status?.format ?? 1) !== 1)
-    throw wrong("a later release of gossipd wrote it; ask with that");
-  if (!Array.isArray(status?.balancers)) throw wrong("it is none");
+    throw statusError("a later release of gossipd wrote it; ask with that");
+  if (!Array.isArray(status?.balancers)) throw statusError("it is none");
   return status as LbStatus;
 }
 
 /** Returns a one-line reason why the status is stale, or undefined if it is current. */
-export function staleness(
+export function describeStaleness(
   { at, keeper }: LbStatus,
   now: Date,
-  runs: (pid: number) => boolean,
+  isRunning: (pid: number) => boolean,
 ): string | undefined {
   if (keeper === null) return undefined;
-  const age = ageOf(at, now);
-  if (!runs(keeper.pid)) return `process ${keeper.pid} that kept it is gone; this is ${age} old`;
+  const age = formatStatusAge(at, now);
+  if (!isRunning(keeper.pid))
+    return `process ${keeper.pid} that kept it is gone; this is ${age} old`;
   if (now.getTime() > Date.parse(keeper.renewedBy)) {
     return `process ${keeper.pid} runs, but has said nothing for ${age}`;
   }
@@ -70,22 +71,22 @@ export function staleness(
 }
 
 /** Formats the time since `at`, rounded to whole seconds. */
-export function ageOf(at: string, now: Date): string {
+export function formatStatusAge(at: string, now: Date): string {
   const age = now.getTime() - Date.parse(at);
   return formatDuration(Math.max(0, Math.round(age / 1_000) * 1_000) || 0);
 }
 
 /** Returns true if a process with this PID exists, even if it belongs to another user. */
-export function processRuns(pid: number): boolean {
+export function isPidRunning(pid: number): boolean {
   try {
     process.kill(pid, 0);
     return true;
-  } catch (thrown) {
-    return errnoCode(thrown) === "EPERM";
+  } catch (error) {
+    return errnoCode(error) === "EPERM";
   }
 }
 
 /** Returns true if the balancer is in sync or converging, with no errors or holds. */
-export function isWell({ ok, condition, holds }: BalancerStatus): boolean {
+export function isBalancerHealthy({ ok, condition, holds }: BalancerStatus): boolean {
   return ok && holds.length === 0 && !["paused", "failed", "warming up"].includes(condition);
 }

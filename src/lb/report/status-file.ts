@@ -5,10 +5,10 @@ import type { LbHost } from "../host.js";
 import type { LbStatus } from "./status.js";
 
 /** Minimum interval between writes. Changes within it are coalesced. */
-const writeGap: Millis = 100;
+const minWriteInterval: Millis = 100;
 
 /** The file is rewritten at least this often, so that readers can detect a hung process. */
-const renewal: Millis = seconds(10);
+const heartbeatInterval: Millis = seconds(10);
 
 /** Writes the status to a file (mode 0600) whenever it changes. */
 export class StatusFile {
@@ -17,10 +17,10 @@ export class StatusFile {
   readonly #status: () => LbStatus;
   #writtenAt: Instant = Number.NEGATIVE_INFINITY;
   #due: Instant | undefined;
-  #takeOff: (() => void) | undefined;
+  #cancelTimer: (() => void) | undefined;
   #writing: Promise<void> = Promise.resolve();
-  #keeps = true;
-  #isComplaining = false;
+  #isActive = true;
+  #hasLoggedError = false;
 
   constructor(path: string, host: LbHost, status: () => LbStatus) {
     this.#path = path;
@@ -30,16 +30,16 @@ export class StatusFile {
 
   /** Returns the PID and heartbeat deadline of the writing process, or null after `stop`. */
   keeper(): LbStatus["keeper"] {
-    if (!this.#keeps) return null;
-    const renewedBy = new Date(Date.parse(this.#host.wallClock()) + 3 * renewal);
+    if (!this.#isActive) return null;
+    const renewedBy = new Date(Date.parse(this.#host.wallClock()) + 3 * heartbeatInterval);
     return { pid: process.pid, renewedBy: renewedBy.toISOString() };
   }
 
   /** Schedules a write after a status change. */
   touch(): void {
-    if (!this.#keeps) return;
+    if (!this.#isActive) return;
     const sinceLast = this.#host.now() - this.#writtenAt;
-    this.#writeIn(Math.max(0, writeGap - sinceLast));
+    this.#scheduleWrite(Math.max(0, minWriteInterval - sinceLast));
   }
 
   /**
@@ -55,19 +55,19 @@ export class StatusFile {
 
   /** Stops the heartbeat and writes a final status whose `keeper` is null. */
   async stop(): Promise<void> {
-    this.#keeps = false;
-    this.#takeOff?.();
+    this.#isActive = false;
+    this.#cancelTimer?.();
     await this.write();
   }
 
-  #writeIn(delay: Millis): void {
+  #scheduleWrite(delay: Millis): void {
     const at = this.#host.now() + delay;
     if (this.#due !== undefined && this.#due <= at) return;
-    this.#takeOff?.();
+    this.#cancelTimer?.();
     this.#due = at;
-    this.#takeOff = this.#host.after(delay, () => {
+    this.#cancelTimer = this.#host.after(delay, () => {
       void this.write().then(() => {
-        if (this.#keeps) this.#writeIn(renewal);
+        if (this.#isActive) this.#scheduleWrite(heartbeatInterval);
       });
     });
   }
@@ -78,12 +78,12 @@ export class StatusFile {
     try {
       await writeFile(temporary, `${JSON.stringify(this.#status())}\n`, { mode: 0o600 });
       await rename(temporary, path);
-      this.#isComplaining = false;
+      this.#hasLoggedError = false;
     } catch (error) {
       await rm(temporary, { force: true }).catch(() => {});
       const fields = { file: path, error: errorMessage(error) };
-      if (!this.#isComplaining) this.#host.log.warn(fields, "status not written");
-      this.#isComplaining = true;
+      if (!this.#hasLoggedError) this.#host.log.warn(fields, "status not written");
+      this.#hasLoggedError = true;
     }
   }
 }

@@ -1,6 +1,12 @@
-import type { Admission, Cause, Hold, MemberRefusal, ServedServer } from "../model.js";
+import type {
+  AdminState,
+  AdminStateCause,
+  LiveServer,
+  MemberRejection,
+  PoolHold,
+} from "../model.js";
 import type { DampedMember } from "../policy/decision.js";
-import type { AddressState } from "../vip-claim.js";
+import type { VirtualIpState } from "../vip-claim.js";
 
 /**
  * The load balancer's complete status, as shown by `lb status` and stored in `status.json`.
@@ -36,7 +42,7 @@ export interface VirtualIpStatus {
    * have the address in `ready`, `held` (hold-down after a recent loss) and `unfit`. `waiting`
    * means that membership is not known yet.
    */
-  readonly state: AddressState;
+  readonly state: VirtualIpState;
   /** The member that holds the address, or null if no member claims it. */
   readonly holder: string | null;
   /** Other members that also claim to hold the address. */
@@ -63,8 +69,8 @@ export interface VirtualIpStatus {
  * or a matching member is not served. In `in step`, the proxy is confirmed to be in sync. In
  * `failed`, the last reconciliation failed and the last good state is served.
  */
-export type BalancerCondition = (typeof conditions)[number];
-export const conditions = [
+export type BalancerCondition = (typeof balancerConditions)[number];
+export const balancerConditions = [
   "warming up",
   "paused",
   "working",
@@ -94,7 +100,7 @@ export interface BalancerStatus {
   readonly appliedAt: string | null;
   /** The version that the file on disk was last written for. */
   readonly written: string | null;
-  readonly last: LastRound | null;
+  readonly last: LastReconcile | null;
   readonly next: NextAction | null;
   /**
    * Matching members that receive no traffic, with reasons (`web2: nothing answers at 10.0.0.3:8080
@@ -102,9 +108,9 @@ export interface BalancerStatus {
    */
   readonly waits: readonly string[];
   readonly pools: readonly PoolStatus[];
-  readonly holds: readonly WithClock<Hold>[];
-  readonly refused: readonly MemberRefusal[];
-  readonly damped: readonly WithClock<DampedMember>[];
+  readonly holds: readonly WithWallClock<PoolHold>[];
+  readonly refused: readonly MemberRejection[];
+  readonly damped: readonly WithWallClock<DampedMember>[];
   /** ID of the serving process, or null if the proxy is unreachable. */
   readonly process: string | null;
   /** Number of old workers that are still finishing their connections. */
@@ -113,7 +119,7 @@ export interface BalancerStatus {
 }
 
 /** Summary of the most recent reconciliation. */
-export interface LastRound {
+export interface LastReconcile {
   readonly at: string;
   /** The trigger, such as `members changed`, `drift` or `start`. */
   readonly cause: string;
@@ -150,21 +156,21 @@ export interface ServerStatus {
   readonly ip: string;
   readonly port: number;
   readonly weight: number;
-  readonly desired: { readonly admission: Admission; readonly cause: Cause } | null;
+  readonly desired: { readonly admission: AdminState; readonly cause: AdminStateCause } | null;
   /** Whether the server's address was in the config file at the last read. */
   readonly inFile: boolean;
-  readonly served: Pick<ServedServer, "name" | "state" | "weight" | "up" | "inUse"> | null;
+  readonly served: Pick<LiveServer, "name" | "state" | "weight" | "up" | "inUse"> | null;
   /** Time at which the server's desired or live state last changed. */
   readonly since: string;
 }
 
 /** Replaces `until` with a wall-clock time, or null if there is no expiry. */
-type WithClock<Timed> = Omit<Timed, "until"> & { readonly until: string | null };
+type WithWallClock<Timed> = Omit<Timed, "until"> & { readonly until: string | null };
 
 /** Metrics counters, cumulative since startup. */
-export type BalancerCounters = ReturnType<typeof noCounts>;
+export type BalancerCounters = ReturnType<typeof createBalancerCounters>;
 
-export function noCounts() {
+export function createBalancerCounters() {
   return {
     passes: 0,
     /** Number of reconciliations that changed the file or the proxy. */

@@ -14,18 +14,18 @@ export const trackValues = { unfit: -254, unwilling: -20, normal: 0, preferred: 
  * Returns this node's keepalived priority adjustment. Only an unreachable proxy makes the node
  * unfit, because a proxy that serves its last good state is better than none.
  */
-export function trackValue(
+export function computeTrackValue(
   balancers: readonly BalancerStatus[],
   preferred: boolean,
-  unwilling = false,
+  isDraining = false,
 ): number {
-  if (!canServe(balancers)) return trackValues.unfit;
-  if (unwilling) return trackValues.unwilling;
+  if (!areProxiesReachable(balancers)) return trackValues.unfit;
+  if (isDraining) return trackValues.unwilling;
   return preferred ? trackValues.preferred : trackValues.normal;
 }
 
 /** Returns true if no local proxy is known to be unreachable. */
-export function canServe(balancers: readonly BalancerStatus[]): boolean {
+export function areProxiesReachable(balancers: readonly BalancerStatus[]): boolean {
   return balancers.every(
     ({ condition, process }) => condition === "warming up" || process !== null,
   );
@@ -36,7 +36,7 @@ export class TrackFile {
   readonly #path: string;
   readonly #log: Log;
   #written: number | undefined;
-  #isComplaining = false;
+  #hasLoggedError = false;
 
   constructor(path: string, log: Log) {
     this.#path = path;
@@ -54,12 +54,12 @@ export class TrackFile {
       writeFileInPlace(this.#path, Buffer.from(`${value}\n`));
     } catch (error) {
       const fields = { file: this.#path, reason: errorMessage(error) };
-      if (!this.#isComplaining) this.#log.error(fields, "track file cannot be written");
-      this.#isComplaining = true;
+      if (!this.#hasLoggedError) this.#log.error(fields, "track file cannot be written");
+      this.#hasLoggedError = true;
       return;
     }
     this.#log.info({ file: this.#path, value }, "track file written");
-    this.#isComplaining = false;
+    this.#hasLoggedError = false;
     this.#written = value;
   }
 }

@@ -1,11 +1,11 @@
 import { formatHostPort } from "../../base/address.js";
-import type { Desired, MemberRefusal, Server } from "../model.js";
+import type { DesiredState, MemberRejection, Server } from "../model.js";
 import type { PoolStatus } from "./status.js";
 
 /**
  * A member that matches a pool and receives no traffic, although it was not deliberately removed.
  */
-export interface Unserved extends MemberRefusal {
+export interface UnservedMember extends MemberRejection {
   /** Suggested fix for the operator. */
   readonly remedy: string;
 }
@@ -14,7 +14,7 @@ export interface Unserved extends MemberRefusal {
  * Explains why a server receives no traffic. Returns undefined if it is ready, deliberately
  * removed, failed or flap-damped.
  */
-function waitOf(server: Omit<Server, "tags" | "weight">) {
+function explainUnserved(server: Omit<Server, "tags" | "weight">) {
   const { admission, cause, ip, node, port } = server;
   if (admission === "ready") return undefined;
   const address = formatHostPort(ip, port);
@@ -43,12 +43,12 @@ function waitOf(server: Omit<Server, "tags" | "weight">) {
  * Returns the unserved members of `pools`, based on the desired state and the proxy's own health
  * checks.
  */
-export function unservedIn(pools: readonly PoolStatus[]): readonly Unserved[] {
+export function findUnservedMembers(pools: readonly PoolStatus[]): readonly UnservedMember[] {
   return pools.flatMap(({ name: pool, servers }) =>
-    servers.flatMap(({ desired, ip, node, port, served }): readonly Unserved[] => {
+    servers.flatMap(({ desired, ip, node, port, served }): readonly UnservedMember[] => {
       if (desired === null) return [];
       const { admission, cause } = desired;
-      const wait = waitOf({ node, ip, port, admission, cause });
+      const wait = explainUnserved({ node, ip, port, admission, cause });
       if (wait !== undefined) return [{ pool, node, ...wait }];
       if (admission !== "ready" || served?.state !== "ready" || served.up) return [];
       const reason = `the proxy's own checks fail at ${formatHostPort(ip, port)}`;
@@ -58,7 +58,7 @@ export function unservedIn(pools: readonly PoolStatus[]): readonly Unserved[] {
 }
 
 /** Formats an unserved member as a status line. */
-export function unservedText({ node, reason, remedy }: Unserved): string {
+export function formatUnservedMember({ node, reason, remedy }: UnservedMember): string {
   return `${node}: ${reason} (${remedy})`;
 }
 
@@ -66,11 +66,11 @@ export function unservedText({ node, reason, remedy }: Unserved): string {
  * Returns the matching members that the desired state does not serve yet. Returns none during
  * warm-up.
  */
-export function waitingIn({ frozen, pools }: Desired): readonly MemberRefusal[] {
+export function findWaitingMembers({ frozen, pools }: DesiredState): readonly MemberRejection[] {
   if (frozen) return [];
   return pools.flatMap(({ name: pool, servers }) =>
     servers.flatMap((server) => {
-      const wait = waitOf(server);
+      const wait = explainUnserved(server);
       return wait === undefined ? [] : [{ pool, node: server.node, reason: wait.reason }];
     }),
   );

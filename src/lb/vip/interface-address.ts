@@ -3,25 +3,25 @@ import { networkInterfaces } from "node:os";
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import { type Millis, seconds } from "../../base/units.js";
-import { ipOf, type VirtualIpConfig } from "../config/config.js";
-import { hostIn, type Ipv4Network, isInNetwork, parseNetwork } from "../ipv4-network.js";
+import { stripPrefixLength, type VirtualIpConfig } from "../config/config.js";
+import { type Ipv4Network, isInNetwork, parseNetwork, pickHost } from "../ipv4-network.js";
 import { runProgram } from "../run-program.js";
 
 /** The public interface of {@link InterfaceAddress}, so that tests can replace it. */
-export type MovingAddress = Pick<InterfaceAddress, keyof InterfaceAddress>;
+export type FloatingAddress = Pick<InterfaceAddress, keyof InterfaceAddress>;
 
 /** Timeout for the `ip` and `arping` commands. */
-const limit: Millis = seconds(3);
+const commandTimeout: Millis = seconds(3);
 
 /**
  * Number of random neighbours to send to per announcement. Most addresses in a subnet are unused.
  */
-const questions = 3;
+const announcePackets = 3;
 
 /** The `discard` port, on which normally nothing listens. */
-const nowhere = 9;
+const discardPort = 9;
 
-let lastRead: ReturnType<typeof networkInterfaces> = {};
+let cachedInterfaces: ReturnType<typeof networkInterfaces> = {};
 
 /**
  * Returns the addresses of all interfaces. Uses the previous result if the lookup fails, such as
@@ -29,12 +29,12 @@ let lastRead: ReturnType<typeof networkInterfaces> = {};
  */
 function assignedAddresses() {
   try {
-    lastRead = networkInterfaces();
+    cachedInterfaces = networkInterfaces();
   } catch {
     // Keep the previous result, because the address is probably still assigned.
   }
-  return Object.entries(lastRead).flatMap(([name, all = []]) =>
-    all.map((one) => ({ ...one, name })),
+  return Object.entries(cachedInterfaces).flatMap(([name, all = []]) =>
+    all.map((info) => ({ ...info, name })),
   );
 }
 
@@ -42,24 +42,24 @@ function assignedAddresses() {
 export class InterfaceAddress {
   readonly #ip: string;
   readonly #network: Ipv4Network;
-  readonly #given: string | undefined;
+  readonly #configuredInterface: string | undefined;
   readonly #log: Log;
   #hasArping = true;
 
-  constructor({ address, interface: given }: VirtualIpConfig, log: Log) {
-    this.#ip = ipOf({ address });
+  constructor({ address, interface: configuredInterface }: VirtualIpConfig, log: Log) {
+    this.#ip = stripPrefixLength({ address });
     this.#network = parseNetwork(address) ?? { base: 0, prefix: 32 };
-    this.#given = given;
+    this.#configuredInterface = configuredInterface;
     this.#log = log;
   }
 
   /** The interface to use, or undefined if no interface is in the address's subnet. */
   get interface(): string | undefined {
-    return this.#given ?? this.#present()?.name ?? this.#fitting();
+    return this.#configuredInterface ?? this.#findAssigned()?.name ?? this.#findMatchingInterface();
   }
 
-  isHere(): boolean {
-    return this.#present() !== undefined;
+  isAssigned(): boolean {
+    return this.#findAssigned() !== undefined;
   }
 
   /** Adds the address to the interface. Rejects with OperatorError. */
@@ -76,7 +76,7 @@ export class InterfaceAddress {
 
   /** Removes the address if it is assigned. Rejects with OperatorError. */
   async remove(): Promise<void> {
-    const present = this.#present();
+    const present = this.#findAssigned();
     if (present === undefined) return;
     const cidr = present.cidr ?? `${this.#ip}/${this.#network.prefix}`;
     await this.#run(["ip", "addr", "del", cidr, "dev", present.name], "removed");
@@ -86,17 +86,20 @@ export class InterfaceAddress {
   async announce(): Promise<void> {
     const { interface: name } = this;
     if (name === undefined) return;
-    await Promise.all([this.#ask(), this.#hasArping ? this.#arping(name) : undefined]);
+    await Promise.all([
+      this.#triggerArpRequests(),
+      this.#hasArping ? this.#arping(name) : undefined,
+    ]);
   }
 
-  async #run(argv: readonly string[], what: "added" | "removed"): Promise<void> {
-    const result = await runProgram(argv, { timeout: limit });
-    if (this.isHere() === (what === "added")) return;
+  async #run(argv: readonly string[], action: "added" | "removed"): Promise<void> {
+    const result = await runProgram(argv, { timeout: commandTimeout });
+    if (this.isAssigned() === (action === "added")) return;
     const failure = result.failure ?? "it had no effect";
     let remedy = "";
     if (/not permitted/i.test(result.output)) remedy = "; the agent needs the capability NET_ADMIN";
     if (result.missing) remedy = "; install iproute2";
-    throw new OperatorError(`${this.#ip} could not be ${what}: ${failure}${remedy}`);
+    throw new OperatorError(`${this.#ip} could not be ${action}: ${failure}${remedy}`);
   }
 
   /**
@@ -104,7 +107,7 @@ export class InterfaceAddress {
    */
   async #arping(name: string): Promise<void> {
     const argv = ["arping", "-q", "-U", "-c", "1", "-w", "1", "-I", name, this.#ip];
-    const result = await runProgram(argv, { timeout: limit });
+    const result = await runProgram(argv, { timeout: commandTimeout });
     if (result.missing) this.#hasArping = false;
     else if (result.code !== 0) {
       this.#log.debug({ reason: result.output.slice(0, 200) }, "arping failed");
@@ -116,23 +119,23 @@ export class InterfaceAddress {
    * kernel broadcast ARP requests. Neighbours that have our address cached update it from those
    * requests. A gratuitous ARP would need a raw socket, which Node.js lacks.
    */
-  #ask(): Promise<void> {
+  #triggerArpRequests(): Promise<void> {
     return new Promise((resolve) => {
       const socket = createSocket("udp4");
-      const end = (): void => {
+      const finish = (): void => {
         socket.close();
         resolve();
       };
       socket.once("error", (error) => {
         this.#log.debug({ reason: error.message }, "address not announced");
-        end();
+        finish();
       });
       socket.bind({ address: this.#ip, port: 0, exclusive: true }, () => {
-        let left = questions;
-        for (let count = 0; count < questions; count += 1) {
-          socket.send("", nowhere, hostIn(this.#neighbours(), Math.random()), () => {
-            left -= 1;
-            if (left === 0) end();
+        let pending = announcePackets;
+        for (let count = 0; count < announcePackets; count += 1) {
+          socket.send("", discardPort, pickHost(this.#localNetwork(), Math.random()), () => {
+            pending -= 1;
+            if (pending === 0) finish();
           });
         }
       });
@@ -140,19 +143,19 @@ export class InterfaceAddress {
   }
 
   /** Returns the address's subnet. For a /31 or /32, uses the subnet of the interface instead. */
-  #neighbours(): Ipv4Network {
+  #localNetwork(): Ipv4Network {
     if (this.#network.prefix < 31) return this.#network;
     const { interface: name } = this;
-    const all = assignedAddresses().filter((one) => one.name === name);
+    const all = assignedAddresses().filter((info) => info.name === name);
     const networks = all.flatMap(({ cidr }) => parseNetwork(cidr ?? "") ?? []);
     return networks.find(({ prefix }) => prefix < 31) ?? this.#network;
   }
 
-  #present() {
+  #findAssigned() {
     return assignedAddresses().find(({ address }) => address === this.#ip);
   }
 
-  #fitting(): string | undefined {
+  #findMatchingInterface(): string | undefined {
     return assignedAddresses().find(({ cidr, internal }) => {
       const network = internal ? undefined : parseNetwork(cidr ?? "");
       return network !== undefined && isInNetwork(this.#ip, network);

@@ -1,88 +1,93 @@
 import { errorMessage, OperatorError } from "../../base/errors.js";
 import type { Millis } from "../../base/units.js";
-import { ipOf } from "../config/config.js";
+import { stripPrefixLength } from "../config/config.js";
 import type { LbHost } from "../host.js";
-import type { View } from "../model.js";
-import { askService } from "../probe.js";
+import type { ClusterView } from "../model.js";
+import { runHealthCheck } from "../probe.js";
 import type { VirtualIpStatus } from "../report/status.js";
-import { formatClaim, isHolding, type Stand } from "../vip-claim.js";
-import { Election, type ElectionConfig, type ElectionVerdict, otherClaimants } from "./election.js";
-import type { MovingAddress } from "./interface-address.js";
+import { type ClaimState, formatVipClaim, holdsVirtualIp } from "../vip-claim.js";
+import {
+  type ElectionConfig,
+  type ElectionDecision,
+  findPeerClaimants,
+  VirtualIpElection,
+} from "./election.js";
+import type { FloatingAddress } from "./interface-address.js";
 
 /**
  * Delays at which the announcement is repeated after a takeover. Packets can be lost, and a
  * neighbour may ignore ARP updates for 1 s.
  */
-const repeats: readonly Millis[] = [250, 500, 750, 1_050, 1_300, 2_500, 5_000];
+const announceDelays: readonly Millis[] = [250, 500, 750, 1_050, 1_300, 2_500, 5_000];
 
-export interface VirtualIpParts {
+export interface VirtualIpDeps {
   readonly config: ElectionConfig;
-  readonly address: MovingAddress;
+  readonly address: FloatingAddress;
   readonly host: LbHost;
   /** Returns true if the local proxies are reachable. */
-  readonly isFit: () => boolean;
+  readonly isProxyReachable: () => boolean;
   /** Called when the status changes. */
-  readonly changed: () => void;
+  readonly onStatusChange: () => void;
 }
 
 /** Acquires and releases the virtual IP according to the {@link VirtualIpElection}. */
 export class VirtualIp {
-  readonly #parts: VirtualIpParts;
+  readonly #deps: VirtualIpDeps;
   readonly #ip: string;
-  readonly #election: Election;
-  #view: View | undefined;
-  #verdict: ElectionVerdict | undefined;
-  #trouble: string | undefined;
-  #claimed = "";
+  readonly #election: VirtualIpElection;
+  #view: ClusterView | undefined;
+  #decision: ElectionDecision | undefined;
+  #error: string | undefined;
+  #publishedClaim = "";
   #since: string;
   /** Number of consecutive failed checks of the virtual IP, or undefined before the first check. */
-  #silence: number | undefined;
-  #holderSilence = 0;
-  #asked: string | undefined;
-  #isAsking = false;
+  #failedChecks: number | undefined;
+  #holderFailedChecks = 0;
+  #checkedHolderIp: string | undefined;
+  #isChecking = false;
   /** Set while the address is being added or removed. */
   #moving: Promise<void> | undefined;
   #isStopped = false;
   #moves = 0;
   #cancelTick: () => void = () => {};
-  #cancelRepeats: (() => void)[] = [];
+  #cancelAnnouncements: (() => void)[] = [];
 
-  constructor(parts: VirtualIpParts) {
-    this.#parts = parts;
-    this.#ip = ipOf(parts.config);
-    this.#election = new Election(parts.config);
-    this.#since = parts.host.wallClock();
+  constructor(deps: VirtualIpDeps) {
+    this.#deps = deps;
+    this.#ip = stripPrefixLength(deps.config);
+    this.#election = new VirtualIpElection(deps.config);
+    this.#since = deps.host.wallClock();
     this.#tick();
   }
 
   /** Sets a new cluster view and re-evaluates the election. */
-  update(view: View): void {
-    const before = this.#parts.address.isHere() ? this.#otherHolders().length : 0;
+  update(view: ClusterView): void {
+    const before = this.#deps.address.isAssigned() ? this.#peerHolders().length : 0;
     this.#view = view;
-    this.reconsider();
+    this.evaluate();
     // A peer has released the address. Announce again, because neighbours may have cached that
     // peer's MAC address during the overlap.
-    if (before > 0 && this.#otherHolders().length < before) this.#announceAgain();
+    if (before > 0 && this.#peerHolders().length < before) this.#announceAgain();
   }
 
   /** Re-runs the election. Call this when membership or proxy reachability may have changed. */
-  reconsider(): void {
+  evaluate(): void {
     if (this.#isStopped || this.#moving !== undefined || this.#view === undefined) return;
-    const verdict = this.#election.decide(this.#parts.host.now(), {
+    const decision = this.#election.decide(this.#deps.host.now(), {
       view: this.#view,
-      isFit: this.#parts.isFit(),
-      hasAddress: this.#parts.address.isHere(),
-      silence: this.#silence,
-      holderSilence: this.#holderSilence,
+      isProxyReachable: this.#deps.isProxyReachable(),
+      hasAddress: this.#deps.address.isAssigned(),
+      failedChecks: this.#failedChecks,
+      holderFailedChecks: this.#holderFailedChecks,
     });
-    const { state, reason, term } = verdict;
-    const isAnother = state !== (this.#verdict?.state ?? "waiting");
-    const isNews = isAnother || reason !== this.#verdict?.reason;
-    this.#verdict = verdict;
-    if (isAnother) this.#since = this.#parts.host.wallClock();
-    if (isNews) this.#parts.changed();
-    if (state === "taking" || state === "dropping") this.#moving = this.#move(verdict);
-    else if (state !== "waiting") this.#claim(state, term);
+    const { state, reason, term } = decision;
+    const isStateChange = state !== (this.#decision?.state ?? "waiting");
+    const isChanged = isStateChange || reason !== this.#decision?.reason;
+    this.#decision = decision;
+    if (isStateChange) this.#since = this.#deps.host.wallClock();
+    if (isChanged) this.#deps.onStatusChange();
+    if (state === "taking" || state === "dropping") this.#moving = this.#move(decision);
+    else if (state !== "waiting") this.#publishClaim(state, term);
   }
 
   /**
@@ -91,13 +96,13 @@ export class VirtualIp {
    */
   prefer(node: string | undefined): string {
     const self = this.#view?.self;
-    const isHere = node !== undefined && node === self;
-    this.#election.prefer(this.#parts.host.now(), isHere);
+    const isLocal = node !== undefined && node === self;
+    this.#election.prefer(this.#deps.host.now(), isLocal);
     if (node === undefined) return `nobody is preferred as the holder of ${this.#ip}`;
-    if (!isHere) return `leaves ${this.#ip} to ${node}`;
-    if (this.#parts.address.isHere()) return `has ${this.#ip} already`;
-    this.reconsider();
-    const { state, reason = "waits" } = this.#verdict ?? {};
+    if (!isLocal) return `leaves ${this.#ip} to ${node}`;
+    if (this.#deps.address.isAssigned()) return `has ${this.#ip} already`;
+    this.evaluate();
+    const { state, reason = "waits" } = this.#decision ?? {};
     if (state === "taking") return `takes ${this.#ip}`;
     throw new OperatorError(`${this.#ip} cannot be taken here: ${reason}`);
   }
@@ -105,29 +110,31 @@ export class VirtualIp {
   /**
    * Returns true if `node` still holds the address and this node is taking it over or is able to.
    */
-  isToTakeFrom(node: string): boolean {
-    const isAble = ["ready", "held", "taking", "holds"].includes(this.#verdict?.state ?? "");
-    const other = this.#others().find(({ name }) => name === node);
-    return isAble && other !== undefined && isHolding(other.stand) && other.status !== "failed";
+  isTakingOverFrom(node: string): boolean {
+    const isEligible = ["ready", "held", "taking", "holds"].includes(this.#decision?.state ?? "");
+    const peer = this.#peerClaimants().find(({ name }) => name === node);
+    return (
+      isEligible && peer !== undefined && holdsVirtualIp(peer.state) && peer.status !== "failed"
+    );
   }
 
   status(): VirtualIpStatus {
-    const { state = "waiting", reason = "no view of the cluster yet", term } = this.#verdict ?? {};
-    const holds = isHolding(state);
-    const other = this.#election.holder;
-    const own = { name: this.#view?.self, term: holds ? term : undefined };
-    const holder = holds || state === "dropping" ? own : other;
+    const { state = "waiting", reason = "no view of the cluster yet", term } = this.#decision ?? {};
+    const holds = holdsVirtualIp(state);
+    const peer = this.#election.holder;
+    const local = { name: this.#view?.self, term: holds ? term : undefined };
+    const holder = holds || state === "dropping" ? local : peer;
     return {
-      address: this.#parts.config.address,
-      interface: this.#parts.address.interface ?? null,
+      address: this.#deps.config.address,
+      interface: this.#deps.address.interface ?? null,
       state,
       holder: holder?.name ?? null,
-      rivals: this.#otherHolders().filter((name) => holds || name !== other?.name),
+      rivals: this.#peerHolders().filter((name) => holds || name !== peer?.name),
       term: holder?.term ?? null,
       since: this.#since,
       reason,
-      trouble: this.#trouble ?? null,
-      cutOff: this.#election.electorate.isCutOff,
+      trouble: this.#error ?? null,
+      cutOff: this.#election.quorum.isLost,
       moves: this.#moves,
     };
   }
@@ -138,11 +145,11 @@ export class VirtualIp {
     this.#cancelTick();
     // A move in progress still sets the tag, so wait for it before the caller removes the tag.
     await this.#moving;
-    for (const cancel of this.#cancelRepeats) cancel();
+    for (const cancel of this.#cancelAnnouncements) cancel();
   }
 
   #tick(): void {
-    this.#cancelTick = this.#parts.host.after(this.#parts.config.checkInterval, () => {
+    this.#cancelTick = this.#deps.host.after(this.#deps.config.checkInterval, () => {
       if (this.#isStopped) return;
       this.#tick();
       void this.#check();
@@ -150,57 +157,59 @@ export class VirtualIp {
   }
 
   async #check(): Promise<void> {
-    if (this.#isAsking || this.#view === undefined) return;
-    if (this.#parts.address.isHere()) {
-      this.#silence = undefined;
-      this.#holderSilence = 0;
-    } else await this.#ask();
-    this.reconsider();
+    if (this.#isChecking || this.#view === undefined) return;
+    if (this.#deps.address.isAssigned()) {
+      this.#failedChecks = undefined;
+      this.#holderFailedChecks = 0;
+    } else await this.#runChecks();
+    this.evaluate();
   }
 
-  async #ask(): Promise<void> {
-    const { checkPath: path, checkTimeout: timeout, port } = this.#parts.config;
-    const { probe = askService } = this.#parts.host;
-    const ask = (ip: string) =>
+  async #runChecks(): Promise<void> {
+    const { checkPath: path, checkTimeout: timeout, port } = this.#deps.config;
+    const { probe = runHealthCheck } = this.#deps.host;
+    const check = (ip: string) =>
       probe({ ip, port, probe: { path, timeout, tries: 1 } }).catch(() => undefined);
     const holder = this.#election.holder?.ip;
-    if (holder !== this.#asked) this.#holderSilence = 0;
-    this.#asked = holder;
-    this.#isAsking = true;
-    const [mark, holderMark] = await Promise.all([
-      ask(this.#ip),
-      holder === undefined ? "" : ask(holder),
+    if (holder !== this.#checkedHolderIp) this.#holderFailedChecks = 0;
+    this.#checkedHolderIp = holder;
+    this.#isChecking = true;
+    const [addressResult, holderResult] = await Promise.all([
+      check(this.#ip),
+      holder === undefined ? "" : check(holder),
     ]);
-    this.#isAsking = false;
-    this.#silence = mark === undefined ? (this.#silence ?? 0) + 1 : 0;
-    this.#holderSilence = holderMark === undefined ? this.#holderSilence + 1 : 0;
+    this.#isChecking = false;
+    this.#failedChecks = addressResult === undefined ? (this.#failedChecks ?? 0) + 1 : 0;
+    this.#holderFailedChecks = holderResult === undefined ? this.#holderFailedChecks + 1 : 0;
   }
 
-  async #move(verdict: ElectionVerdict): Promise<void> {
-    const isTaking = verdict.state === "taking";
-    const other = this.#election.holder?.name;
+  async #move(decision: ElectionDecision): Promise<void> {
+    const isTaking = decision.state === "taking";
+    const peer = this.#election.holder?.name;
     try {
-      await (isTaking ? this.#take(verdict, other) : this.#drop(verdict, other));
-      this.#trouble = undefined;
-    } catch (thrown) {
-      this.#fail(thrown);
-      if (isTaking) this.#election.failed(this.#parts.host.now());
+      await (isTaking ? this.#acquire(decision, peer) : this.#release(decision, peer));
+      this.#error = undefined;
+    } catch (error) {
+      this.#reportError(error);
+      if (isTaking) this.#election.onAcquireFailed(this.#deps.host.now());
     }
     this.#moving = undefined;
     // A failed removal is retried at the next check.
-    if (isTaking || !this.#parts.address.isHere()) this.reconsider();
+    if (isTaking || !this.#deps.address.isAssigned()) this.evaluate();
   }
 
-  async #take({ term, reason }: ElectionVerdict, from: string | undefined): Promise<void> {
-    const { address, host } = this.#parts;
+  async #acquire({ term, reason }: ElectionDecision, from: string | undefined): Promise<void> {
+    const { address, host } = this.#deps;
     await address.add();
-    this.#election.took(term);
-    this.#claim("holds", term);
-    this.#note("taken", reason, from);
+    this.#election.onAcquired(term);
+    this.#publishClaim("holds", term);
+    this.#emitEvent("taken", reason, from);
     host.log.warn({ address: this.#ip, term, from, reason }, "address taken");
-    for (const cancel of this.#cancelRepeats) cancel();
+    for (const cancel of this.#cancelAnnouncements) cancel();
     void address.announce();
-    this.#cancelRepeats = repeats.map((delay) => host.after(delay, () => this.#announceAgain()));
+    this.#cancelAnnouncements = announceDelays.map((delay) =>
+      host.after(delay, () => this.#announceAgain()),
+    );
   }
 
   /**
@@ -208,59 +217,59 @@ export class VirtualIp {
    * address that we are about to release.
    */
   #announceAgain(): void {
-    const { address } = this.#parts;
-    if (address.isHere() && this.#election.holder === undefined) void address.announce();
+    const { address } = this.#deps;
+    if (address.isAssigned() && this.#election.holder === undefined) void address.announce();
   }
 
-  async #drop({ reason }: ElectionVerdict, to: string | undefined): Promise<void> {
-    for (const cancel of this.#cancelRepeats) cancel();
-    await this.#parts.address.remove();
-    this.#silence = undefined;
-    this.#note("dropped", reason, to);
-    this.#parts.host.log.warn({ address: this.#ip, to, reason }, "address dropped");
+  async #release({ reason }: ElectionDecision, to: string | undefined): Promise<void> {
+    for (const cancel of this.#cancelAnnouncements) cancel();
+    await this.#deps.address.remove();
+    this.#failedChecks = undefined;
+    this.#emitEvent("dropped", reason, to);
+    this.#deps.host.log.warn({ address: this.#ip, to, reason }, "address dropped");
   }
 
-  #fail(thrown: unknown): void {
-    const reason = errorMessage(thrown);
-    if (reason === this.#trouble) return;
-    this.#trouble = reason;
-    this.#note("failed", reason);
-    this.#parts.host.log.error({ address: this.#ip, reason }, "address not moved");
+  #reportError(error: unknown): void {
+    const reason = errorMessage(error);
+    if (reason === this.#error) return;
+    this.#error = reason;
+    this.#emitEvent("failed", reason);
+    this.#deps.host.log.error({ address: this.#ip, reason }, "address not moved");
   }
 
   /**
    * Records an address move for `gossipd why` and the web UI. `peer` is the previous or the new
    * holder.
    */
-  #note(what: "taken" | "dropped" | "failed", reason: string, other?: string): void {
-    if (what !== "failed") this.#moves += 1;
-    const nodes = other === undefined ? [] : [other];
-    this.#parts.host.noteRound?.({
+  #emitEvent(outcome: "taken" | "dropped" | "failed", reason: string, peer?: string): void {
+    if (outcome !== "failed") this.#moves += 1;
+    const nodes = peer === undefined ? [] : [peer];
+    this.#deps.host.onReconciled?.({
       kind: "applied",
       balancer: "virtual-ip",
-      way: what === "failed" ? "none" : "runtime",
+      way: outcome === "failed" ? "none" : "runtime",
       took: 0,
-      cause: `${this.#parts.config.address} ${what}: ${reason}`,
+      cause: `${this.#deps.config.address} ${outcome}: ${reason}`,
       nodes,
       count: nodes.length,
-      ...(what === "failed" && { failure: reason }),
+      ...(outcome === "failed" && { failure: reason }),
     });
   }
 
-  #claim(stand: Stand, term: number): void {
-    const text = formatClaim({ address: this.#ip, stand, term });
-    if (text === this.#claimed) return;
-    this.#claimed = text;
-    this.#parts.host.claim?.(text);
+  #publishClaim(state: ClaimState, term: number): void {
+    const text = formatVipClaim({ address: this.#ip, state, term });
+    if (text === this.#publishedClaim) return;
+    this.#publishedClaim = text;
+    this.#deps.host.publishClaim?.(text);
   }
 
-  #others() {
-    return this.#view === undefined ? [] : otherClaimants(this.#view, this.#ip);
+  #peerClaimants() {
+    return this.#view === undefined ? [] : findPeerClaimants(this.#view, this.#ip);
   }
 
   /** Returns the alive peers that claim to hold the address. */
-  #otherHolders(): readonly string[] {
-    const alive = this.#others().filter(({ status }) => status === "alive");
-    return alive.filter(({ stand }) => isHolding(stand)).map(({ name }) => name);
+  #peerHolders(): readonly string[] {
+    const alive = this.#peerClaimants().filter(({ status }) => status === "alive");
+    return alive.filter(({ state }) => holdsVirtualIp(state)).map(({ name }) => name);
   }
 }

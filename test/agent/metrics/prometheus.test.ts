@@ -1,6 +1,10 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../../src/base/units.js";
-import { type BalancerStatus, type LbStatus, noCounts } from "../../../src/lb/report/status.js";
+import {
+  type BalancerStatus,
+  createBalancerCounters,
+  type LbStatus,
+} from "../../../src/lb/report/status.js";
 import { EventHistory } from "../../../src/observe/chronicle.js";
 import type { AgentEvent } from "../../../src/observe/deed.js";
 import type { HandlerRun, HandlerState } from "../../../src/observe/handler-run.js";
@@ -337,12 +341,14 @@ function balanced(...balancers: BalancerStatus[]): ScrapedMember {
 }
 
 test.for(
-  Object.keys(noCounts()).filter((key) => key !== "urgentSteps") as (keyof ReturnType<
-    typeof noCounts
+  Object.keys(createBalancerCounters()).filter((key) => key !== "urgentSteps") as (keyof ReturnType<
+    typeof createBalancerCounters
   >)[],
 )("maps the balancer counter %s to exactly one sample", async (key) => {
   const before = await balanced(balancerStatus()).scrape();
-  const after = await balanced(balancerStatus({ counters: { ...noCounts(), [key]: 7 } })).scrape();
+  const after = await balanced(
+    balancerStatus({ counters: { ...createBalancerCounters(), [key]: 7 } }),
+  ).scrape();
   expect(Object.values(rises(before, after))).toEqual([7]);
 });
 

@@ -10,7 +10,7 @@ import type { Member } from "../../../src/base/member.js";
 import { seconds } from "../../../src/base/units.js";
 import type { LbConfig } from "../../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
-import type { Desired, ProxyObservation, ProxyPlan } from "../../../src/lb/model.js";
+import type { DesiredState, ProxyObservation, ProxyPlan } from "../../../src/lb/model.js";
 import type * as lb from "../../../src/lb/proxy.js";
 import { keptLog, member } from "../../handlers/handler-events.js";
 import { VirtualHost } from "../../lb/support/virtual-host.js";
@@ -19,9 +19,9 @@ import { tempDir } from "../temp-dir.js";
 const encoder = new TextEncoder();
 
 /** An in-memory proxy that records each desired state and serves the one it last reloaded. */
-class NotedProxy implements lb.Proxy {
-  readonly wanted: Desired[] = [];
-  #served: Desired | undefined;
+class NotedProxy implements lb.ProxyDriver {
+  readonly wanted: DesiredState[] = [];
+  #served: DesiredState | undefined;
 
   async observe(): Promise<ProxyObservation> {
     const servers = (this.#served?.pools ?? []).flatMap((pool) =>
@@ -30,19 +30,19 @@ class NotedProxy implements lb.Proxy {
         return { pool: pool.name, name: node, node, ip, port, weight, state, up: true, inUse: 0 };
       }),
     );
-    return { trouble: undefined, process: "1", servers, lingering: 0 };
+    return { error: undefined, process: "1", servers, oldWorkers: 0 };
   }
 
-  async render(_current: string | undefined, desired: Desired): Promise<string> {
+  async render(_current: string | undefined, desired: DesiredState): Promise<string> {
     this.wanted.push(desired);
     return `${JSON.stringify(desired.pools, (_, value) => (value instanceof Map ? [...value] : value))}\n`;
   }
 
-  populated(): ReadonlySet<string> {
+  populatedPools(): ReadonlySet<string> {
     return new Set();
   }
 
-  withPartsOf(_text: string, other: string): string {
+  copyManagedBlocks(_text: string, other: string): string {
     return other;
   }
 
@@ -52,12 +52,12 @@ class NotedProxy implements lb.Proxy {
 
   async check(): Promise<void> {}
 
-  plan(_now: number, desired: Desired): ProxyPlan {
+  plan(_now: number, desired: DesiredState): ProxyPlan {
     const reload = this.#served?.version === desired.version ? undefined : "other servers";
-    return { steps: [], reload, waits: [], lookAgain: undefined };
+    return { steps: [], reload, waits: [], recheckAfter: undefined };
   }
 
-  async reload(desired: Desired): Promise<void> {
+  async reload(desired: DesiredState): Promise<void> {
     this.#served = desired;
   }
 }

@@ -1,13 +1,13 @@
 import { OperatorError } from "../../../src/base/errors.js";
 import type { Instant, Millis } from "../../../src/base/units.js";
 import type {
-  Desired,
+  DesiredState,
+  LiveServer,
   ProxyObservation,
   ProxyPlan,
-  ServedServer,
-  Step,
+  RuntimeStep,
 } from "../../../src/lb/model.js";
-import { FileRefused, type Proxy, ProxyBusy } from "../../../src/lb/proxy.js";
+import { ConfigRejectedError, ProxyBusyError, type ProxyDriver } from "../../../src/lb/proxy.js";
 
 type Verb = "observe" | "render" | "check" | "perform" | "reload";
 
@@ -30,7 +30,7 @@ interface Running {
  * With `runtime`, servers change through runtime steps and only unmanaged lines need a reload.
  * Without it, every change needs a reload.
  */
-export class FakeProxy implements Proxy {
+export class FakeProxy implements ProxyDriver {
   readonly calls: Verb[] = [];
   /** Injected error messages, by method. */
   readonly failing = new Map<Verb, string>();
@@ -110,20 +110,20 @@ export class FakeProxy implements Proxy {
    */
   observeNow(): ProxyObservation {
     if (this.isAway) {
-      return { trouble: "the socket refuses", process: "", servers: [], lingering: 0 };
+      return { error: "the socket refuses", process: "", servers: [], oldWorkers: 0 };
     }
-    const servers = [...this.#servers.values()].map((one): ServedServer => ({ ...one, up: true }));
+    const servers = [...this.#servers.values()].map((one): LiveServer => ({ ...one, up: true }));
     const { isOutdated, lingering } = this;
     const process = String(this.#process);
-    return { trouble: undefined, process, isOutdated, servers, lingering };
+    return { error: undefined, process, isOutdated, servers, oldWorkers: lingering };
   }
 
-  async render(current: string | undefined, desired: Desired): Promise<string> {
+  async render(current: string | undefined, desired: DesiredState): Promise<string> {
     await this.#call("render");
     return this.renderNow(current, desired);
   }
 
-  renderNow(current: string | undefined, desired: Desired): string {
+  renderNow(current: string | undefined, desired: DesiredState): string {
     const names = new Set(desired.pools.map(({ name }) => name));
     const isOurs = (line: string): boolean => isServer(line) && names.has(line.split(" ")[1] ?? "");
     const foreign = (current ?? "").split("\n").filter((line) => line !== "" && !isOurs(line));
@@ -135,12 +135,12 @@ export class FakeProxy implements Proxy {
     return [...foreign, ...own, ""].join("\n");
   }
 
-  populated(text: string): ReadonlySet<string> {
+  populatedPools(text: string): ReadonlySet<string> {
     const lines = text.split("\n").filter((line) => isServer(line) && line.endsWith(" ready"));
     return new Set(lines.map((line) => line.split(" ")[1] ?? ""));
   }
 
-  withPartsOf(text: string, other: string): string {
+  copyManagedBlocks(text: string, other: string): string {
     return [foreignOf(text), ...other.split("\n").filter(isServer), ""].join("\n");
   }
 
@@ -158,12 +158,12 @@ export class FakeProxy implements Proxy {
     if (bad !== undefined) throw new OperatorError(`checker: unknown keyword '${bad}'`);
   }
 
-  plan(_now: Instant, desired: Desired, text: string, observed: ProxyObservation): ProxyPlan {
-    const steps: Step[] = [];
+  plan(_now: Instant, desired: DesiredState, text: string, observed: ProxyObservation): ProxyPlan {
+    const steps: RuntimeStep[] = [];
     const waits: string[] = [];
     if (!this.#runtime) {
       const reload = text === this.#loaded ? undefined : "the file is another";
-      return { steps, reload, waits, lookAgain: undefined };
+      return { steps, reload, waits, recheckAfter: undefined };
     }
     const known = observed.servers.filter(({ pool }) =>
       desired.pools.some(({ name }) => name === pool),
@@ -192,38 +192,38 @@ export class FakeProxy implements Proxy {
     const reload =
       foreignOf(text) === foreignOf(this.#loaded) ? undefined : "lines beside servers are others";
     steps.sort((one, other) => Number(other.urgent) - Number(one.urgent));
-    return { steps, reload, waits, lookAgain: waits.length > 0 ? 20 : undefined };
+    return { steps, reload, waits, recheckAfter: waits.length > 0 ? 20 : undefined };
   }
 
-  async perform(steps: readonly Step[]): Promise<void> {
+  async perform(steps: readonly RuntimeStep[]): Promise<void> {
     await this.#call("perform");
     this.performNow(steps);
   }
 
-  performNow(steps: readonly Step[]): void {
+  performNow(steps: readonly RuntimeStep[]): void {
     if (this.isAway) throw new OperatorError("the socket refuses");
-    for (const { commands, words } of steps) {
+    for (const { commands, description } of steps) {
       this.#carryOut(commands);
-      this.performed.push(words);
+      this.performed.push(description);
     }
     this.onChange();
   }
 
-  async reload(_desired: Desired, text: string): Promise<void> {
+  async reload(_desired: DesiredState, text: string): Promise<void> {
     await this.#call("reload");
     this.reloadNow(text);
   }
 
   reloadNow(text: string): void {
     if (this.isAway) throw new OperatorError("there is no process");
-    if (this.isLoading) throw new ProxyBusy("it loads its file already");
+    if (this.isLoading) throw new ProxyBusyError("it loads its file already");
     const trap = text.split("\n").find((line) => /^(server \S+ )?trap/.test(line));
-    if (trap !== undefined) throw new FileRefused(`the new process failed: ${trap}`);
+    if (trap !== undefined) throw new ConfigRejectedError(`the new process failed: ${trap}`);
     this.reloads.push(this.#host.now());
     this.#load(text);
   }
 
-  #planDrain(now: ServedServer, id: string, steps: Step[], waits: string[]): void {
+  #planDrain(now: LiveServer, id: string, steps: RuntimeStep[], waits: string[]): void {
     if (now.state === "ready") steps.push(step("drain", id, true));
     else if (now.state === "drain" && now.inUse === 0) steps.push(step("maint", id, false));
     if (now.inUse > 0) waits.push(`${id}: ${now.inUse} requests under way`);
@@ -316,9 +316,9 @@ function idOf(server: {
   return `${server.pool} ${server.node} ${server.ip} ${server.port}`;
 }
 
-function step(verb: string, id: string, urgent: boolean, value = ""): Step {
+function step(verb: string, id: string, urgent: boolean, value = ""): RuntimeStep {
   return {
-    words: `${id}: ${verb}${value === "" ? "" : ` ${value}`}`,
+    description: `${id}: ${verb}${value === "" ? "" : ` ${value}`}`,
     urgent,
     commands: [verb, id, value],
   };

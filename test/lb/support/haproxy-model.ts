@@ -1,6 +1,6 @@
-import { isConsent } from "../../../src/lb/haproxy/runtime-perform.js";
-import { placeholder, type ServerLine } from "../../../src/lb/haproxy/server-lines.js";
-import type { ServedServer } from "../../../src/lb/model.js";
+import { isSuccessReply } from "../../../src/lb/haproxy/runtime-perform.js";
+import { placeholderAddress, type ServerLine } from "../../../src/lb/haproxy/server-lines.js";
+import type { LiveServer } from "../../../src/lb/model.js";
 
 interface ModelServer {
   ip: string;
@@ -39,7 +39,7 @@ export class HaproxyModel {
     }
   }
 
-  observed(pool: string, lines: readonly ServerLine[]): ServedServer[] {
+  observed(pool: string, lines: readonly ServerLine[]): LiveServer[] {
     const owners = new Map(lines.map((line) => [line.name, line]));
     return [...this.servers].map(([name, server]) => {
       const line = owners.get(name);
@@ -53,7 +53,7 @@ export class HaproxyModel {
   run(commands: readonly string[]): void {
     for (const command of commands) {
       const answer = this.#answer(command);
-      if (!isConsent(command, answer)) this.mistakes.push(`${command}: ${answer}`);
+      if (!isSuccessReply(command, answer)) this.mistakes.push(`${command}: ${answer}`);
       this.ready.push(this.usable().length);
     }
   }
@@ -69,7 +69,7 @@ export class HaproxyModel {
     const usable = this.usable();
     const server = this.servers.get(usable[choice % Math.max(1, usable.length)] ?? "");
     if (server === undefined) return;
-    if (server.ip === placeholder.ip && server.port === placeholder.port) {
+    if (server.ip === placeholderAddress.ip && server.port === placeholderAddress.port) {
       this.mistakes.push("a request to a free slot");
     }
     server.inUse += 1;

@@ -1,6 +1,10 @@
 import type { BalancerConfig, PoolConfig } from "../../../src/lb/config/config.js";
-import type { LbMember, Server, View } from "../../../src/lb/model.js";
-import type { Decision, PolicyOrder, ProbeAnswers } from "../../../src/lb/policy/decision.js";
+import type { ClusterView, LbMember, Server } from "../../../src/lb/model.js";
+import type {
+  HealthCheckResults,
+  PolicyCommand,
+  PolicyDecision,
+} from "../../../src/lb/policy/decision.js";
 import { Policy } from "../../../src/lb/policy/policy.js";
 import type { SettleConfig } from "../../../src/lb/policy/warm-up.js";
 import { parseSelector } from "../../../src/lb/selector.js";
@@ -97,7 +101,10 @@ export function webs(count: number, traits: MemberTraits = {}): LbMember[] {
   return Array.from({ length: count }, (_, index) => member(`web${index + 1}`, traits));
 }
 
-export function viewOf(members: readonly LbMember[], changes: Partial<View> = {}): View {
+export function viewOf(
+  members: readonly LbMember[],
+  changes: Partial<ClusterView> = {},
+): ClusterView {
   return {
     self: "lb1",
     members,
@@ -111,15 +118,15 @@ export function viewOf(members: readonly LbMember[], changes: Partial<View> = {}
 export class Bench {
   now = 1_000_000;
   policy: Policy;
-  view: View = viewOf([]);
+  view: ClusterView = viewOf([]);
   /** Health check results by `ip:port`. Other addresses are "unknown". */
   readonly answers = new Map<string, "yes" | "no">();
   /** Service fingerprints by `ip:port`. */
   readonly marks = new Map<string, string>();
   readonly config: BalancerConfig;
-  readonly #probes: ProbeAnswers = {
-    answer: ({ ip, port }) => this.answers.get(`${ip}:${port}`) ?? "unknown",
-    mark: ({ ip, port }) => this.marks.get(`${ip}:${port}`),
+  readonly #probes: HealthCheckResults = {
+    result: ({ ip, port }) => this.answers.get(`${ip}:${port}`) ?? "unknown",
+    fingerprint: ({ ip, port }) => this.marks.get(`${ip}:${port}`),
   };
 
   /** Completes the warm-up unless `cold` is true. */
@@ -132,18 +139,18 @@ export class Bench {
     this.pass(settle.settleTime);
   }
 
-  decide(): Decision {
+  decide(): PolicyDecision {
     return this.policy.decide(this.now, this.view, this.#probes);
   }
 
   /** Sets the cluster view and returns the resulting decision. */
-  see(members: readonly LbMember[], changes: Partial<View> = {}): Decision {
+  see(members: readonly LbMember[], changes: Partial<ClusterView> = {}): PolicyDecision {
     this.view = viewOf(members, changes);
     return this.decide();
   }
 
   /** Advances the clock by `millis` and decides at every deadline on the way. */
-  pass(millis: number): Decision {
+  pass(millis: number): PolicyDecision {
     const end = this.now + millis;
     let decision = this.decide();
     while (decision.deadline !== undefined && decision.deadline <= end) {
@@ -154,35 +161,41 @@ export class Bench {
     return this.decide();
   }
 
-  order(order: PolicyOrder): string {
-    return this.policy.order(this.now, order);
+  order(order: PolicyCommand): string {
+    return this.policy.execute(this.now, order);
   }
 
   /** Simulates a restart from the saved state, with a new clock origin. */
   restart(elapsed = 0): void {
-    const memory = JSON.parse(JSON.stringify(this.policy.memory())) as unknown;
+    const memory = JSON.parse(JSON.stringify(this.policy.serialize())) as unknown;
     this.policy = new Policy(this.config, settle, memory, elapsed);
     this.now = 5_000;
   }
 }
 
 /** Formats each server of a pool like `web1 ready alive`. */
-export function told({ desired }: Decision, pool = "web"): readonly string[] {
+export function told({ desired }: PolicyDecision, pool = "web"): readonly string[] {
   return serversOf({ desired }, pool).map(
     ({ node, admission, cause }) => `${node} ${admission} ${cause}`,
   );
 }
 
-export function ready({ desired }: Pick<Decision, "desired">, pool = "web"): readonly string[] {
+export function ready(
+  { desired }: Pick<PolicyDecision, "desired">,
+  pool = "web",
+): readonly string[] {
   return serversOf({ desired }, pool)
     .filter(({ admission }) => admission === "ready")
     .map(({ node }) => node);
 }
 
-export function serversOf({ desired }: Pick<Decision, "desired">, pool = "web"): readonly Server[] {
+export function serversOf(
+  { desired }: Pick<PolicyDecision, "desired">,
+  pool = "web",
+): readonly Server[] {
   return desired.pools.find(({ name }) => name === pool)?.servers ?? [];
 }
 
-export function holdsOf({ desired }: Decision): readonly string[] {
+export function holdsOf({ desired }: PolicyDecision): readonly string[] {
   return desired.holds.map(({ kind, nodes }) => `${kind}: ${nodes.join(" ")}`);
 }

@@ -1,9 +1,9 @@
-import type { BalancerConfig, GovernorConfig } from "../../../src/lb/config/config.js";
-import type { Admission, Cause, Desired, Server } from "../../../src/lb/model.js";
-import type { Notes } from "../../../src/lb/proxy.js";
-import { textHash } from "../../../src/lb/text-hash.js";
+import type { BalancerConfig, ReloadThrottleConfig } from "../../../src/lb/config/config.js";
+import type { AdminState, AdminStateCause, DesiredState, Server } from "../../../src/lb/model.js";
+import type { StateStore } from "../../../src/lb/proxy.js";
+import { hashText } from "../../../src/lb/text-hash.js";
 
-const sampleGovernor: GovernorConfig = {
+const sampleGovernor: ReloadThrottleConfig = {
   quiet: 50,
   maxDelay: 500,
   reloadGap: 2_000,
@@ -71,19 +71,19 @@ export function sampleBalancer(changes: Partial<BalancerConfig> = {}): BalancerC
  * follow from the names.
  */
 export function desired(
-  servers: Readonly<Record<string, Admission>>,
-  changes: Partial<Desired> = {},
-): Desired {
+  servers: Readonly<Record<string, AdminState>>,
+  changes: Partial<DesiredState> = {},
+): DesiredState {
   const list = Object.entries(servers)
     .map(([node, admission]) => server(node, admission))
     .toSorted((one, other) => (one.node < other.node ? -1 : 1));
   const pools = [{ name: "web", servers: list }];
-  const version = textHash(JSON.stringify(servers)).slice(0, 12);
+  const version = hashText(JSON.stringify(servers)).slice(0, 12);
   return { pools, version, refused: [], holds: [], frozen: false, ...changes };
 }
 
-function server(node: string, admission: Admission): Server {
-  const causes: Readonly<Record<Admission, Cause>> = {
+function server(node: string, admission: AdminState): Server {
+  const causes: Readonly<Record<AdminState, AdminStateCause>> = {
     ready: "alive",
     drain: "draining",
     out: "failed",
@@ -94,7 +94,7 @@ function server(node: string, admission: Admission): Server {
 }
 
 /** Creates an in-memory state store. */
-export function noted(): Notes {
+export function noted(): StateStore {
   const kept = new Map<string, unknown>();
   return { read: (key) => kept.get(key), write: (key, value) => void kept.set(key, value) };
 }

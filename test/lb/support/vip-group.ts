@@ -1,7 +1,7 @@
 import type { Millis } from "../../../src/base/units.js";
 import type { VirtualIpConfig } from "../../../src/lb/config/config.js";
-import type { LbMember, View } from "../../../src/lb/model.js";
-import type { MovingAddress } from "../../../src/lb/vip/interface-address.js";
+import type { ClusterView, LbMember } from "../../../src/lb/model.js";
+import type { FloatingAddress } from "../../../src/lb/vip/interface-address.js";
 import { VirtualIp } from "../../../src/lb/vip/virtual-ip.js";
 import type { BalancerReconciled } from "../../../src/observe/deed.js";
 import { VirtualHost } from "./virtual-host.js";
@@ -108,16 +108,16 @@ export class VipGroup {
         now: () => host.now(),
         wallClock: () => host.wallClock(),
         after: (delay, run) => host.after(delay, () => machine.isAlive && run()),
-        claim: (text) => this.setTag(name, "vip", text),
+        publishClaim: (text) => this.setTag(name, "vip", text),
         probe: async ({ ip }) => {
           const answers = this.#reaches(machine.island, ip, machine);
           await host.sleep(answers ? 2 : config.checkTimeout);
           return answers ? "" : undefined;
         },
-        noteRound: (move) => machine.moves.push(move),
+        onReconciled: (move) => machine.moves.push(move),
       },
-      isFit: () => machine.proxyAnswers,
-      changed: () => {},
+      isProxyReachable: () => machine.proxyAnswers,
+      onStatusChange: () => {},
     });
     this.#show(machine);
   }
@@ -219,10 +219,10 @@ export class VipGroup {
     return target.proxyServes && (ip !== shared || target.hasAddress);
   }
 
-  #addressOf(machine: Machine): MovingAddress {
+  #addressOf(machine: Machine): FloatingAddress {
     return {
       interface: "eth0",
-      isHere: () => machine.hasAddress,
+      isAssigned: () => machine.hasAddress,
       add: async () => {
         await this.host.sleep(5);
         if (machine.refuses !== undefined) throw new Error(machine.refuses);
@@ -263,7 +263,7 @@ export class VipGroup {
     if (machine.isAlive) machine.virtualIp?.update(this.#viewOf(machine));
   }
 
-  #viewOf(machine: Machine): View {
+  #viewOf(machine: Machine): ClusterView {
     const members = this.#machines.map((other): LbMember => {
       const missed = machine.missed.get(other.name);
       const gone = missed === undefined ? 0 : this.now - missed;

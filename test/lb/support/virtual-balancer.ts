@@ -1,9 +1,9 @@
 import type { Millis } from "../../../src/base/units.js";
 import type { BalancerConfig, LbConfig } from "../../../src/lb/config/config.js";
-import { handsOf, ReloadTurns } from "../../../src/lb/hands.js";
+import { createExecutor, ReloadQueue } from "../../../src/lb/hands.js";
 import { Balancer } from "../../../src/lb/machine/balancer.js";
 import type { LbMember } from "../../../src/lb/model.js";
-import type { ProbeQuestion } from "../../../src/lb/policy/decision.js";
+import type { HealthCheckTarget } from "../../../src/lb/policy/decision.js";
 import type { AuditEntry } from "../../../src/lb/report/audit.js";
 import type { BalancerStatus } from "../../../src/lb/report/status.js";
 import type { BalancerReconciled } from "../../../src/observe/deed.js";
@@ -59,8 +59,8 @@ export class VirtualBalancer {
       now: () => this.host.now(),
       wallClock: () => this.host.wallClock(),
       after: (delay: Millis, run: () => void) => this.host.after(delay, run),
-      noteRound: (round: BalancerReconciled) => this.rounds.push(round),
-      probe: async ({ ip }: ProbeQuestion) => {
+      onReconciled: (round: BalancerReconciled) => this.rounds.push(round),
+      probe: async ({ ip }: HealthCheckTarget) => {
         this.probed.push(ip);
         return this.silent.has(ip) ? undefined : "";
       },
@@ -68,9 +68,9 @@ export class VirtualBalancer {
     const shared = {
       config,
       host,
-      purpose: "keep" as const,
+      mode: "keep" as const,
       audit: { add: (entry: AuditEntry) => this.audit.push(entry) },
-      changed: () => this.onChange(),
+      onStatusChange: () => this.onChange(),
     };
     this.#life += 1;
     const life = this.#life;
@@ -80,9 +80,13 @@ export class VirtualBalancer {
         if (life === this.#life) this.#notes.set(key, JSON.parse(JSON.stringify(value)));
       },
     };
-    const keeping = { store: this.file, folder: "/state/edge", reloads: new ReloadTurns(host) };
-    const carryOut = handsOf(this.config, this.proxy, keeping, host);
-    this.balancer = new Balancer(this.config, shared, { proxy: this.proxy, notes, carryOut });
+    const keeping = { store: this.file, directory: "/state/edge", reloads: new ReloadQueue(host) };
+    const carryOut = createExecutor(this.config, this.proxy, keeping, host);
+    this.balancer = new Balancer(this.config, shared, {
+      proxy: this.proxy,
+      stateStore: notes,
+      execute: carryOut,
+    });
     return this.balancer;
   }
 
