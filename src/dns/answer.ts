@@ -1,23 +1,23 @@
 import { binarySearch } from "../base/collections.js";
 import { type Random, randomIntBelow, shuffle } from "../base/random.js";
 import type { Bytes } from "../base/units.js";
-import type { Directory, FoundGroup } from "./directory.js";
-import { type DnsPlace, type PlaceGroup, type PlaceType, ringPointOf } from "./group.js";
+import type { NameIndex, TargetMatch } from "./directory.js";
+import { type DnsTarget, hashToRing, type TargetRecordType, type TargetSet } from "./group.js";
 import {
+  type DnsHeader,
   type DnsMessage,
   type DnsQuestion,
-  type Header,
-  headerBytes,
+  dnsHeaderBytes,
   readHeader,
   readMessage,
 } from "./read-message.js";
-import { classIn, type DnsRecord, type TypeName } from "./records.js";
+import { classIn, type DnsRecord, type RecordTypeName } from "./records.js";
 import {
   ednsBytes,
+  emptyQuestionSection,
+  getRecordSize,
   maxMessageBytes,
-  nothingAsked,
   type OutgoingMessage,
-  recordBytes,
   writeMessage,
 } from "./write-message.js";
 
@@ -28,11 +28,11 @@ export interface Zone {
   /** TTL of all records, in seconds. */
   readonly ttl: number;
   /** Undefined until the member list is known. */
-  readonly directory: Directory | undefined;
+  readonly directory: NameIndex | undefined;
   readonly random: Random;
 }
 
-export interface Asker {
+export interface DnsClient {
   /** Client address. Determines which targets it receives if not all of them fit. */
   readonly ip: string;
   readonly protocol: "udp" | "tcp";
@@ -52,7 +52,7 @@ const rcodes = {
 
 type Rcode = keyof typeof rcodes;
 
-export interface DnsAnswer {
+export interface DnsResponse {
   readonly bytes: Buffer;
   readonly rcode: Rcode;
   readonly isTruncated: boolean;
@@ -60,7 +60,7 @@ export interface DnsAnswer {
    * Set if the member list is not known yet. The response is then a fallback to send if waiting
    * times out.
    */
-  readonly isEarly: boolean;
+  readonly isProvisional: boolean;
 }
 
 /** The content of a response before it is encoded. */
@@ -70,93 +70,99 @@ interface DnsReply
   /** Undefined for names outside this server's zones. */
   readonly isAuthoritative?: boolean;
   readonly isTruncated?: boolean;
-  readonly isEarly?: boolean;
+  readonly isProvisional?: boolean;
 }
 
 /**
  * UDP size limits: without EDNS0 (RFC 1035), the size that avoids fragmentation (DNS Flag Day
  * 2020), and on loopback.
  */
-const [plainBytes, unbrokenBytes, localBytes] = [512, 1_232, 8_192] as const;
+const [classicUdpBytes, safeUdpBytes, loopbackUdpBytes] = [512, 1_232, 8_192] as const;
 
 /** Returns the response to `packet`, or undefined if it is not a query. */
-export function answer(packet: Bytes, asker: Asker, zone: Zone): DnsAnswer | undefined {
+export function handleDnsQuery(
+  packet: Bytes,
+  client: DnsClient,
+  zone: Zone,
+): DnsResponse | undefined {
   const header = readHeader(packet);
   // Never reply to a response, or two servers could loop forever.
   if (header === undefined || header.isResponse) return undefined;
-  if (header.opcode !== 0) return writeReply(header, undefined, { rcode: "NOTIMP" }, plainBytes);
+  if (header.opcode !== 0)
+    return writeReply(header, undefined, { rcode: "NOTIMP" }, classicUdpBytes);
   const message = readMessage(packet);
-  const room = roomFor(message, asker);
-  return writeReply(header, message, replyTo(message, asker, room, zone), room);
+  const maxBytes = getMaxResponseBytes(message, client);
+  return writeReply(header, message, buildReply(message, client, maxBytes, zone), maxBytes);
 }
 
-function replyTo(
+function buildReply(
   message: DnsMessage | undefined,
-  { ip }: Asker,
-  room: number,
+  { ip }: DnsClient,
+  maxBytes: number,
   zone: Zone,
 ): DnsReply {
-  const [question, ...others] = message?.questions ?? [];
-  if (message === undefined || question === undefined || others.length > 0) {
+  const [question, ...extraQuestions] = message?.questions ?? [];
+  if (message === undefined || question === undefined || extraQuestions.length > 0) {
     return { rcode: "FORMERR" };
   }
-  const { asked, edns } = message;
+  const { questionSection, edns } = message;
   if (edns !== undefined && edns.version > 0) return { rcode: "BADVERS" };
   if (question.type === "AXFR" || question.type === "IXFR") return { rcode: "NOTIMP" };
   if (question.class !== classIn) return { rcode: "REFUSED" };
-  const left = room - headerBytes - asked.bytes.length - (edns === undefined ? 0 : ednsBytes);
-  return lookUp(question, { ip, room: left }, zone);
+  const remainingBytes =
+    maxBytes - dnsHeaderBytes - questionSection.bytes.length - (edns === undefined ? 0 : ednsBytes);
+  return lookUp(question, { ip, maxBytes: remainingBytes }, zone);
 }
 
 /** The client address and the number of bytes available for records. */
-interface Fit {
+interface ResponseBudget {
   readonly ip: string;
-  readonly room: number;
+  readonly maxBytes: number;
 }
 
 function lookUp(
   { name, type }: DnsQuestion,
-  fit: Fit,
+  budget: ResponseBudget,
   { directory, domain, random, ttl }: Zone,
 ): DnsReply {
   if (directory === undefined) {
-    const isOurs = `.${name.toLowerCase()}`.endsWith(`.${domain}`);
-    return isOurs ? { rcode: "SERVFAIL", isEarly: true } : { rcode: "REFUSED" };
+    const isInZone = `.${name.toLowerCase()}`.endsWith(`.${domain}`);
+    return isInZone ? { rcode: "SERVFAIL", isProvisional: true } : { rcode: "REFUSED" };
   }
-  const found = directory.find(name);
-  if (found.kind === "foreign") return { rcode: "REFUSED" };
+  const lookup = directory.find(name);
+  if (lookup.kind === "foreign") return { rcode: "REFUSED" };
   const soa: DnsRecord = {
-    name: found.kind === "reverse" ? name : domain,
+    name: lookup.kind === "reverse" ? name : domain,
     ttl,
     type: "SOA",
     data: { server: `ns.${domain}`, contact: `hostmaster.${domain}`, minimum: ttl },
   };
   // Include the SOA in negative responses. Without it, resolvers choose their own negative caching
   // TTL.
-  const nothing = { isAuthoritative: true, authorities: [soa] };
-  if (found.kind === "unknown") return { rcode: "NXDOMAIN", ...nothing };
-  if (found.kind === "group") {
-    const kind = placeTypeOf(type, found.group);
-    if (kind === undefined) return { rcode: "NOERROR", ...nothing };
-    const { places, isTruncated } = choosePlaces(found, kind, fit, random);
-    if (places.length === 0) return { rcode: "NOERROR", ...nothing };
-    const answers = places.map((place) => placeRecord(kind, place, name, ttl));
-    const additionals = kind === "SRV" ? places.map((place) => addressRecord(place, ttl)) : [];
+  const negative = { isAuthoritative: true, authorities: [soa] };
+  if (lookup.kind === "unknown") return { rcode: "NXDOMAIN", ...negative };
+  if (lookup.kind === "group") {
+    const kind = resolveRecordType(type, lookup.targetSet);
+    if (kind === undefined) return { rcode: "NOERROR", ...negative };
+    const { targets, isTruncated } = selectTargets(lookup, kind, budget, random);
+    if (targets.length === 0) return { rcode: "NOERROR", ...negative };
+    const answers = targets.map((target) => toTargetRecord(kind, target, name, ttl));
+    const additionals = kind === "SRV" ? targets.map((target) => toAddressRecord(target, ttl)) : [];
     return { rcode: "NOERROR", isAuthoritative: true, isTruncated, answers, additionals };
   }
-  const fixed: readonly DnsRecord[] =
-    found.kind === "zone"
+  const staticRecords: readonly DnsRecord[] =
+    lookup.kind === "zone"
       ? [soa, { name, ttl, type: "NS", data: `ns.${domain}` }]
-      : found.names.map((data) => ({ name, ttl, type: "PTR", data }));
-  const wanted = fixed.filter((record) => type === record.type || type === "ANY");
-  if (wanted.length === 0) return { rcode: "NOERROR", ...nothing };
+      : lookup.names.map((data) => ({ name, ttl, type: "PTR", data }));
+  const matching = staticRecords.filter((record) => type === record.type || type === "ANY");
+  if (matching.length === 0) return { rcode: "NOERROR", ...negative };
   // Agents on the same host share an address, so the PTR records may not all fit.
-  let left = fit.room;
-  const answers = wanted.filter((record) => {
-    left -= recordBytes(record);
-    return left >= 0;
+  let remainingBytes = budget.maxBytes;
+  const answers = matching.filter((record) => {
+    remainingBytes -= getRecordSize(record);
+    return remainingBytes >= 0;
   });
-  const isTruncated = answers.length < wanted.length;
+  const isTruncated = answers.length < matching.length;
   return { rcode: "NOERROR", isAuthoritative: true, isTruncated, answers };
 }
 
@@ -168,74 +174,86 @@ function lookUp(
  * starts at its own point on the hash ring, so adding or removing a target changes at most one
  * target per client.
  */
-function choosePlaces(
-  { group, some = Number.POSITIVE_INFINITY }: FoundGroup,
-  type: PlaceType,
-  { ip, room }: Fit,
+function selectTargets(
+  { targetSet, maxTargets = Number.POSITIVE_INFINITY }: TargetMatch,
+  type: TargetRecordType,
+  { ip, maxBytes }: ResponseBudget,
   random: Random,
-): { readonly places: readonly DnsPlace[]; readonly isTruncated: boolean } {
-  const { suspected, well } = group.of(type);
-  let left = room;
+): { readonly targets: readonly DnsTarget[]; readonly isTruncated: boolean } {
+  const { suspected, healthy } = targetSet.forType(type);
+  let remainingBytes = maxBytes;
   let isTruncated = false;
-  const take = (ring: readonly DnsPlace[], most: number): DnsPlace[] => {
-    const start = some < ring.length ? randomIntBelow(random, ring.length) : ringStart(ring, ip);
-    const taken: DnsPlace[] = [];
-    while (taken.length < Math.min(most, ring.length) && !isTruncated) {
-      const place = ring[(start + taken.length) % ring.length] as DnsPlace;
-      left -= recordBytes(placeRecord(type, place, "", 0));
-      isTruncated = left < 0;
-      if (!isTruncated) taken.push(place);
+  const take = (ring: readonly DnsTarget[], limit: number): DnsTarget[] => {
+    const start =
+      maxTargets < ring.length ? randomIntBelow(random, ring.length) : findRingStart(ring, ip);
+    const selected: DnsTarget[] = [];
+    while (selected.length < Math.min(limit, ring.length) && !isTruncated) {
+      const target = ring[(start + selected.length) % ring.length] as DnsTarget;
+      remainingBytes -= getRecordSize(toTargetRecord(type, target, "", 0));
+      isTruncated = remainingBytes < 0;
+      if (!isTruncated) selected.push(target);
     }
-    shuffle(random, taken);
-    return taken;
+    shuffle(random, selected);
+    return selected;
   };
-  const first = take(well, some);
-  const places = [...first, ...take(suspected, some - first.length)];
-  return { places, isTruncated };
+  const first = take(healthy, maxTargets);
+  const targets = [...first, ...take(suspected, maxTargets - first.length)];
+  return { targets, isTruncated };
 }
 
 /** Returns the index of the first target at or after the client's position on the hash ring. */
-function ringStart(ring: readonly DnsPlace[], ip: string): number {
-  const point = ringPointOf(ip);
-  return binarySearch(0, ring.length, (index) => (ring[index] as DnsPlace).hash >= point);
+function findRingStart(ring: readonly DnsTarget[], ip: string): number {
+  const point = hashToRing(ip);
+  return binarySearch(0, ring.length, (index) => (ring[index] as DnsTarget).hash >= point);
 }
 
 /**
  * Maps a query type to a record type. ANY is answered with addresses only (RFC 8482 section 4.1).
  */
-function placeTypeOf(type: TypeName | undefined, group: PlaceGroup): PlaceType | undefined {
+function resolveRecordType(
+  type: RecordTypeName | undefined,
+  group: TargetSet,
+): TargetRecordType | undefined {
   if (type === "A" || type === "AAAA" || type === "SRV") return type;
   if (type !== "ANY") return undefined;
-  const { suspected, well } = group.of("A");
-  return well.length + suspected.length > 0 ? "A" : "AAAA";
+  const { suspected, healthy } = group.forType("A");
+  return healthy.length + suspected.length > 0 ? "A" : "AAAA";
 }
 
-function placeRecord(type: PlaceType, place: DnsPlace, name: string, ttl: number): DnsRecord {
-  const { ip, port = 0, target, weight } = place;
+function toTargetRecord(
+  type: TargetRecordType,
+  dnsTarget: DnsTarget,
+  name: string,
+  ttl: number,
+): DnsRecord {
+  const { ip, port = 0, target, weight } = dnsTarget;
   if (type !== "SRV") return { name, ttl, type, data: ip };
   // HAProxy divides SRV weights by 256 and has a minimum weight of 1.
   const data = { priority: 1, weight: Math.min(65_535, weight * 256), port, target };
   return { name, ttl, type, data };
 }
 
-function addressRecord({ ip, target }: DnsPlace, ttl: number): DnsRecord {
+function toAddressRecord({ ip, target }: DnsTarget, ttl: number): DnsRecord {
   return { name: target, ttl, type: ip.length === 4 ? "A" : "AAAA", data: ip };
 }
 
-function roomFor(message: DnsMessage | undefined, { isLocal, protocol }: Asker): number {
+function getMaxResponseBytes(
+  message: DnsMessage | undefined,
+  { isLocal, protocol }: DnsClient,
+): number {
   if (protocol === "tcp") return maxMessageBytes;
-  if (message?.edns === undefined) return plainBytes;
-  const most = isLocal ? localBytes : unbrokenBytes;
-  return Math.max(plainBytes, Math.min(message.edns.maxBytes, most));
+  if (message?.edns === undefined) return classicUdpBytes;
+  const limit = isLocal ? loopbackUdpBytes : safeUdpBytes;
+  return Math.max(classicUdpBytes, Math.min(message.edns.maxBytes, limit));
 }
 
 function writeReply(
-  { id, opcode, recursionDesired }: Header,
+  { id, opcode, recursionDesired }: DnsHeader,
   message: DnsMessage | undefined,
   reply: DnsReply,
   maxBytes: number,
-): DnsAnswer {
-  const { rcode, isAuthoritative = false, isEarly = false, isTruncated = false } = reply;
+): DnsResponse {
+  const { rcode, isAuthoritative = false, isProvisional = false, isTruncated = false } = reply;
   const code = rcodes[rcode];
   const flags =
     0x8000 |
@@ -247,13 +265,14 @@ function writeReply(
   const bytes = writeMessage({
     id,
     flags,
-    asked: rcode === "FORMERR" || message === undefined ? nothingAsked : message.asked,
+    questionSection:
+      rcode === "FORMERR" || message === undefined ? emptyQuestionSection : message.questionSection,
     name: rcode === "FORMERR" ? "" : (message?.questions[0]?.name ?? ""),
     answers: reply.answers ?? [],
     authorities: reply.authorities ?? [],
     additionals: reply.additionals ?? [],
-    edns: message?.edns && { maxBytes: unbrokenBytes, highRcode: code >> 4 },
+    edns: message?.edns && { maxBytes: safeUdpBytes, highRcode: code >> 4 },
     maxBytes,
   });
-  return { bytes, rcode, isTruncated, isEarly };
+  return { bytes, rcode, isTruncated, isProvisional };
 }

@@ -1,42 +1,42 @@
 import { formatIp } from "../base/address.js";
 import type { Resolution, ResolvedPlace } from "../observe/resolution.js";
-import { Directory, type DnsView, type Naming } from "./directory.js";
-import type { DnsPlace } from "./group.js";
+import { type DnsView, NameIndex, type NamingConfig } from "./directory.js";
+import type { DnsTarget } from "./group.js";
 
 /**
  * Returns the DNS result for `name` with the reason for each member. The domain suffix is optional.
  */
-export function resolutionOf(
-  naming: Naming,
+export function explainResolution(
+  naming: NamingConfig,
   view: DnsView,
   name: string,
 ): Omit<Resolution, "servers"> {
-  const directory = new Directory(naming, view);
+  const index = new NameIndex(naming, view);
   const bare = name.replace(/\.$/, "") || naming.domain;
-  const isWhole = directory.find(bare).kind !== "foreign";
-  const whole = isWhole ? bare : `${bare}.${naming.domain}`;
-  const found = directory.find(whole);
-  const nothing = { name: whole, places: [], some: null, members: [] };
-  if (found.kind === "foreign" || found.kind === "unknown") {
-    return { ...nothing, result: found.kind };
+  const isQualified = index.find(bare).kind !== "foreign";
+  const fqdn = isQualified ? bare : `${bare}.${naming.domain}`;
+  const lookup = index.find(fqdn);
+  const emptyResult = { name: fqdn, places: [], some: null, members: [] };
+  if (lookup.kind === "foreign" || lookup.kind === "unknown") {
+    return { ...emptyResult, result: lookup.kind };
   }
-  if (found.kind !== "group") return { ...nothing, result: "found" };
-  const { group, members = [], some } = found;
+  if (lookup.kind !== "group") return { ...emptyResult, result: "found" };
+  const { targetSet, members = [], maxTargets } = lookup;
   const places = [false, true].flatMap((suspected) =>
-    group.places.filter((place) => place.suspected === suspected),
+    targetSet.targets.filter((target) => target.suspected === suspected),
   );
   return {
-    name: whole,
+    name: fqdn,
     result: places.length === 0 ? "empty" : "found",
-    places: places.map(resolvedPlace),
-    some: some ?? null,
+    places: places.map(toResolvedPlace),
+    some: maxTargets ?? null,
     members: members.map((member) => {
-      const { place, words: reason } = directory.nameStandingOf(member);
-      return { name: member.name, place: place ? resolvedPlace(place) : null, reason };
+      const { target, reason } = index.evaluate(member);
+      return { name: member.name, place: target ? toResolvedPlace(target) : null, reason };
     }),
   };
 }
 
-function resolvedPlace({ ip, port, target, weight }: DnsPlace): ResolvedPlace {
+function toResolvedPlace({ ip, port, target, weight }: DnsTarget): ResolvedPlace {
   return { ip: formatIp(ip), port: port ?? null, weight, target };
 }

@@ -6,7 +6,7 @@ import { getRequestedState } from "../lb/policy/backends.js";
 import { type Validated, validateIp, validatePort, validateWeight } from "../lb/values.js";
 
 /** An endpoint that a DNS name resolves to. */
-export interface DnsPlace {
+export interface DnsTarget {
   /** The address, with IPv4 in its 4-byte form. */
   readonly ip: Bytes;
   /** Undefined if the target has no SRV record. */
@@ -22,11 +22,11 @@ export interface DnsPlace {
 }
 
 /** Whether a member is included in DNS responses, and why. */
-export interface NameStanding {
+export interface DnsEligibility {
   /** The member's target, or undefined if it is excluded. */
-  readonly place: DnsPlace | undefined;
+  readonly target: DnsTarget | undefined;
   /** A short reason for the exclusion, or an optional note if the member is included. */
-  readonly words: string;
+  readonly reason: string;
 }
 
 /** The same default weight as in balancer pools. */
@@ -36,89 +36,97 @@ export const defaultWeight = 100;
  * Derives a member's DNS target from its status and tags. `getTargetName` returns the name that
  * resolves to the member's service address.
  */
-export function nameStandingOf(
+export function evaluateDnsEligibility(
   member: LbMember,
-  nameOf: (member: LbMember, ip: Bytes) => string,
-): NameStanding {
-  const faults: string[] = [];
+  getTargetName: (member: LbMember, ip: Bytes) => string,
+): DnsEligibility {
+  const errors: string[] = [];
   const { name, suspected, tags } = member;
   const read = <T>(tag: string, check: (text: string) => Validated<T>): T | undefined => {
     const text = tags.get(tag);
     if (text === undefined) return undefined;
     const checked = check(text);
     if (checked.error === undefined) return checked.value;
-    faults.push(`tag ${tag}: ${checked.error}`);
+    errors.push(`tag ${tag}: ${checked.error}`);
     return undefined;
   };
-  const addressed = read("lb_addr", validateIp);
+  const addressOverride = read("lb_addr", validateIp);
   const port = read("port", validatePort);
   const weight = read("weight", validateWeight) ?? defaultWeight;
-  const own = validateIp(member.ip);
-  if (own.error !== undefined) faults.push(`address ${own.error}`);
-  const ip = parseIp(addressed ?? member.ip);
-  const wish = getRequestedState(member, weight);
-  const isOut = (words: string): NameStanding => ({ place: undefined, words });
-  if (wish !== "ready") return isOut(weight === 0 && wish === "draining" ? "weight 0" : wish);
-  if (faults.length > 0 || ip === undefined) return isOut(faults.join("; "));
+  const gossipIp = validateIp(member.ip);
+  if (gossipIp.error !== undefined) errors.push(`address ${gossipIp.error}`);
+  const ip = parseIp(addressOverride ?? member.ip);
+  const requestedState = getRequestedState(member, weight);
+  const exclude = (reason: string): DnsEligibility => ({ target: undefined, reason });
+  if (requestedState !== "ready")
+    return exclude(weight === 0 && requestedState === "draining" ? "weight 0" : requestedState);
+  if (errors.length > 0 || ip === undefined) return exclude(errors.join("; "));
   const notes = [
     ...(suspected ? ["suspected, after all others"] : []),
     ...(port === undefined ? ["no tag port, not in SRV"] : []),
   ];
-  const target = nameOf(member, ip);
-  const place = { ip: toUnmappedIp(ip), port, weight, target, hash: ringPointOf(name), suspected };
-  return { place, words: notes.join("; ") };
+  const target = getTargetName(member, ip);
+  const dnsTarget = {
+    ip: toUnmappedIp(ip),
+    port,
+    weight,
+    target,
+    hash: hashToRing(name),
+    suspected,
+  };
+  return { target: dnsTarget, reason: notes.join("; ") };
 }
 
 /** The record types that are generated from targets. */
-export type PlaceType = "A" | "AAAA" | "SRV";
+export type TargetRecordType = "A" | "AAAA" | "SRV";
 
 /** The targets for one record type. Both lists are sorted by hash. */
-export interface Choice {
-  readonly well: readonly DnsPlace[];
-  readonly suspected: readonly DnsPlace[];
+export interface TargetsByType {
+  readonly healthy: readonly DnsTarget[];
+  readonly suspected: readonly DnsTarget[];
 }
 
 /**
  * The targets of one name. They are filtered and sorted once per record type and shared by all
  * clients.
  */
-export class PlaceGroup {
-  readonly places: readonly DnsPlace[];
-  readonly #choices: Partial<Record<PlaceType, Choice>> = {};
+export class TargetSet {
+  readonly targets: readonly DnsTarget[];
+  readonly #byType: Partial<Record<TargetRecordType, TargetsByType>> = {};
 
-  constructor(places: readonly DnsPlace[]) {
-    this.places = places;
+  constructor(targets: readonly DnsTarget[]) {
+    this.targets = targets;
   }
 
-  of(type: PlaceType): Choice {
-    this.#choices[type] ??= this.#choose(type);
-    return this.#choices[type];
+  forType(type: TargetRecordType): TargetsByType {
+    this.#byType[type] ??= this.#select(type);
+    return this.#byType[type];
   }
 
   /** Removes duplicate records. A duplicate counts as healthy if any of its members is healthy. */
-  #choose(type: PlaceType): Choice {
+  #select(type: TargetRecordType): TargetsByType {
     const seen = new Set<string>();
-    const choose = (suspected: boolean): readonly DnsPlace[] =>
-      this.places
-        .filter((place) => {
-          if (place.suspected !== suspected || !fits(type, place)) return false;
-          const key = `${formatIp(place.ip)} ${type === "SRV" ? place.port : ""}`;
+    const select = (suspected: boolean): readonly DnsTarget[] =>
+      this.targets
+        .filter((target) => {
+          if (target.suspected !== suspected || !supportsRecordType(type, target)) return false;
+          const key = `${formatIp(target.ip)} ${type === "SRV" ? target.port : ""}`;
           const isNew = !seen.has(key);
           seen.add(key);
           return isNew;
         })
-        .sort((one, other) => one.hash - other.hash);
-    const well = choose(false);
-    return { well, suspected: choose(true) };
+        .sort((a, b) => a.hash - b.hash);
+    const healthy = select(false);
+    return { healthy, suspected: select(true) };
   }
 }
 
-function fits(type: PlaceType, { ip, port }: DnsPlace): boolean {
+function supportsRecordType(type: TargetRecordType, { ip, port }: DnsTarget): boolean {
   if (type === "SRV") return port !== undefined;
   return ip.length === (type === "A" ? 4 : 16);
 }
 
 /** Returns the position of a name or address on the hash ring. */
-export function ringPointOf(text: string): number {
+export function hashToRing(text: string): number {
   return hash32(text.split("").map((unit) => unit.charCodeAt(0)));
 }

@@ -1,10 +1,10 @@
 import type { Bytes } from "../base/units.js";
-import { type DnsRecord, optType, type TypeName, typeNumbers } from "./records.js";
+import { type DnsRecord, optType, type RecordTypeName, recordTypeCodes } from "./records.js";
 
 export interface DnsQuestion {
   readonly name: string;
   /** Undefined for a type that this server does not support. */
-  readonly type: TypeName | undefined;
+  readonly type: RecordTypeName | undefined;
   /** The class without its top bit, which multicast DNS uses as a flag. */
   readonly class: number;
 }
@@ -17,17 +17,17 @@ export interface QuestionSection {
 
 export interface DnsMessage {
   readonly questions: readonly DnsQuestion[];
-  readonly asked: QuestionSection;
+  readonly questionSection: QuestionSection;
   /** The records of all sections, in order. Records of unknown types are omitted. */
   readonly records: readonly DnsRecord[];
   /** The sender's EDNS parameters (RFC 6891), or undefined if it sent none. */
   readonly edns: { readonly maxBytes: number; readonly version: number } | undefined;
 }
 
-export const headerBytes = 12;
+export const dnsHeaderBytes = 12;
 
 /** The fixed 12-byte message header. */
-export interface Header {
+export interface DnsHeader {
   readonly id: number;
   readonly isResponse: boolean;
   /** 0 is a standard query. */
@@ -36,8 +36,8 @@ export interface Header {
 }
 
 /** Parses the header. Returns undefined if the packet is too short. */
-export function readHeader(packet: Bytes): Header | undefined {
-  if (packet.length < headerBytes) return undefined;
+export function readHeader(packet: Bytes): DnsHeader | undefined {
+  if (packet.length < dnsHeaderBytes) return undefined;
   const [high, low, flags] = packet as Bytes & [number, number, number];
   return {
     id: (high << 8) | low,
@@ -51,9 +51,9 @@ export function readHeader(packet: Bytes): Header | undefined {
 export function readMessage(packet: Bytes): DnsMessage | undefined {
   try {
     return new DnsReader(packet).read();
-  } catch (thrown) {
-    if (thrown === malformed) return undefined;
-    throw thrown;
+  } catch (error) {
+    if (error === malformedError) return undefined;
+    throw error;
   }
 }
 
@@ -61,19 +61,22 @@ export function readMessage(packet: Bytes): DnsMessage | undefined {
  * A sentinel that never escapes this file. It is reused because capturing a stack trace would cost
  * more than parsing the bad packet.
  */
-const malformed = new Error("malformed");
+const malformedError = new Error("malformed");
 
 const typeNames = new Map(
-  Object.entries(typeNumbers).map(([name, number]) => [number as number, name as TypeName]),
+  Object.entries(recordTypeCodes).map(([name, number]) => [
+    number as number,
+    name as RecordTypeName,
+  ]),
 );
 
 /** Maximum name length (RFC 1035 section 2.3.4), which also bounds the number of labels. */
 const maxNameBytes = 255;
-const maxHops = maxNameBytes / 2;
+const maxPointerHops = maxNameBytes / 2;
 
 class DnsReader {
   readonly #bytes: Buffer;
-  #at = headerBytes;
+  #offset = dnsHeaderBytes;
   /** Cache of compression pointer targets by offset, so that each is parsed only once. */
   readonly #names = new Map<number, string>();
   #edns: DnsMessage["edns"];
@@ -83,61 +86,76 @@ class DnsReader {
   }
 
   read(): DnsMessage {
-    const [count = 0, ...others] = [4, 6, 8, 10].map((at) => this.#bytes.readUInt16BE(at));
+    const [count = 0, ...recordCounts] = [4, 6, 8, 10].map((offset) =>
+      this.#bytes.readUInt16BE(offset),
+    );
     const questions: DnsQuestion[] = [];
     // An inflated count is harmless: parsing fails at the end of the packet.
-    for (let left = count; left > 0; left -= 1) questions.push(this.#question());
-    const asked = { count, bytes: this.#bytes.subarray(headerBytes, this.#at) };
+    for (let remaining = count; remaining > 0; remaining -= 1) questions.push(this.#readQuestion());
+    const questionSection = { count, bytes: this.#bytes.subarray(dnsHeaderBytes, this.#offset) };
     const records: DnsRecord[] = [];
-    for (let left = others.reduce((sum, one) => sum + one, 0); left > 0; left -= 1) {
-      const record = this.#record();
+    for (
+      let remaining = recordCounts.reduce((sum, n) => sum + n, 0);
+      remaining > 0;
+      remaining -= 1
+    ) {
+      const record = this.#readRecord();
       if (record !== undefined) records.push(record);
     }
-    return { questions, asked, records, edns: this.#edns };
+    return { questions, questionSection, records, edns: this.#edns };
   }
 
-  #question(): DnsQuestion {
-    const name = this.#name();
-    const type = typeNames.get(this.#number16());
-    return { name, type, class: this.#number16() & 0x7fff };
+  #readQuestion(): DnsQuestion {
+    const name = this.#readName();
+    const type = typeNames.get(this.#readUint16());
+    return { name, type, class: this.#readUint16() & 0x7fff };
   }
 
-  #record(): DnsRecord | undefined {
-    const name = this.#name();
-    const number = this.#number16();
-    const where = this.#number16();
-    const ttl = this.#number32();
-    const end = this.#number16() + this.#at;
-    if (end > this.#bytes.length) throw malformed;
-    if (number === optType) this.#edns = { maxBytes: where, version: (ttl >> 16) & 0xff };
-    const record = this.#data(name, ttl, typeNames.get(number), end);
-    if (this.#at > end) throw malformed;
-    this.#at = end;
+  #readRecord(): DnsRecord | undefined {
+    const name = this.#readName();
+    const typeNumber = this.#readUint16();
+    const recordClass = this.#readUint16();
+    const ttl = this.#readUint32();
+    const end = this.#readUint16() + this.#offset;
+    if (end > this.#bytes.length) throw malformedError;
+    if (typeNumber === optType) this.#edns = { maxBytes: recordClass, version: (ttl >> 16) & 0xff };
+    const record = this.#readData(name, ttl, typeNames.get(typeNumber), end);
+    if (this.#offset > end) throw malformedError;
+    this.#offset = end;
     return record;
   }
 
-  #data(name: string, ttl: number, type: TypeName | undefined, end: number): DnsRecord | undefined {
+  #readData(
+    name: string,
+    ttl: number,
+    type: RecordTypeName | undefined,
+    end: number,
+  ): DnsRecord | undefined {
     switch (type) {
       case "A":
       case "AAAA": {
-        const data = this.#bytes.subarray(this.#at, end);
-        if (data.length !== (type === "A" ? 4 : 16)) throw malformed;
+        const data = this.#bytes.subarray(this.#offset, end);
+        if (data.length !== (type === "A" ? 4 : 16)) throw malformedError;
         return { name, ttl, type, data };
       }
       case "NS":
       case "PTR":
-        return { name, ttl, type, data: this.#name() };
+        return { name, ttl, type, data: this.#readName() };
       case "SRV": {
-        const [priority, weight, port] = [this.#number16(), this.#number16(), this.#number16()];
-        return { name, ttl, type, data: { priority, weight, port, target: this.#name() } };
+        const [priority, weight, port] = [
+          this.#readUint16(),
+          this.#readUint16(),
+          this.#readUint16(),
+        ];
+        return { name, ttl, type, data: { priority, weight, port, target: this.#readName() } };
       }
       case "TXT": {
         const data: string[] = [];
-        while (this.#at < end) {
-          const from = this.#at + 1;
-          this.#at = from + this.#byte(this.#at);
-          if (this.#at > end) throw malformed;
-          data.push(this.#bytes.toString("utf8", from, this.#at));
+        while (this.#offset < end) {
+          const from = this.#offset + 1;
+          this.#offset = from + this.#byteAt(this.#offset);
+          if (this.#offset > end) throw malformedError;
+          data.push(this.#bytes.toString("utf8", from, this.#offset));
         }
         return { name, ttl, type, data };
       }
@@ -146,55 +164,55 @@ class DnsReader {
     }
   }
 
-  #name(): string {
-    const { end, name } = this.#nameAt(this.#at, maxHops);
-    this.#at = end;
+  #readName(): string {
+    const { end, name } = this.#readNameAt(this.#offset, maxPointerHops);
+    this.#offset = end;
     return name;
   }
 
   /** Reads the name at `start`, following at most `hops` compression pointers. */
-  #nameAt(start: number, hops: number): { readonly name: string; readonly end: number } {
+  #readNameAt(start: number, hops: number): { readonly name: string; readonly end: number } {
     const labels: string[] = [];
-    let at = start;
+    let offset = start;
     for (;;) {
-      const length = this.#byte(at);
-      if (length === 0) return { name: labels.join("."), end: at + 1 };
+      const length = this.#byteAt(offset);
+      if (length === 0) return { name: labels.join("."), end: offset + 1 };
       if (length >= 0xc0) {
-        const target = ((length & 0x3f) << 8) | this.#byte(at + 1);
+        const target = ((length & 0x3f) << 8) | this.#byteAt(offset + 1);
         // Pointers may only point backwards, which rules out loops.
-        if (target < headerBytes || target >= start || hops < 1) throw malformed;
-        const rest = this.#names.get(target) ?? this.#nameAt(target, hops - 1).name;
+        if (target < dnsHeaderBytes || target >= start || hops < 1) throw malformedError;
+        const rest = this.#names.get(target) ?? this.#readNameAt(target, hops - 1).name;
         this.#names.set(target, rest);
         if (rest !== "") labels.push(rest);
         const name = labels.join(".");
-        if (name.length > 4 * maxNameBytes) throw malformed;
-        return { name, end: at + 2 };
+        if (name.length > 4 * maxNameBytes) throw malformedError;
+        return { name, end: offset + 2 };
       }
-      if (length > 63 || at + length - start > maxNameBytes) throw malformed;
-      labels.push(this.#label(at + 1, at + 1 + length));
-      at += 1 + length;
+      if (length > 63 || offset + length - start > maxNameBytes) throw malformedError;
+      labels.push(this.#readLabel(offset + 1, offset + 1 + length));
+      offset += 1 + length;
     }
   }
 
-  #label(from: number, to: number): string {
-    if (to > this.#bytes.length) throw malformed;
+  #readLabel(from: number, to: number): string {
+    if (to > this.#bytes.length) throw malformedError;
     const text = this.#bytes.toString("utf8", from, to);
     return /[.\\]/.test(text) ? text.replace(/[.\\]/g, "\\$&") : text;
   }
 
-  #byte(at: number): number {
-    const byte = this.#bytes[at];
-    if (byte === undefined) throw malformed;
+  #byteAt(offset: number): number {
+    const byte = this.#bytes[offset];
+    if (byte === undefined) throw malformedError;
     return byte;
   }
 
-  #number16(): number {
-    const value = (this.#byte(this.#at) << 8) | this.#byte(this.#at + 1);
-    this.#at += 2;
+  #readUint16(): number {
+    const value = (this.#byteAt(this.#offset) << 8) | this.#byteAt(this.#offset + 1);
+    this.#offset += 2;
     return value;
   }
 
-  #number32(): number {
-    return this.#number16() * 0x10000 + this.#number16();
+  #readUint32(): number {
+    return this.#readUint16() * 0x10000 + this.#readUint16();
   }
 }

@@ -4,7 +4,7 @@ import type { Bytes } from "../base/units.js";
  * The supported record and query types. Questions of other types are parsed, but their records are
  * skipped.
  */
-export const typeNumbers = {
+export const recordTypeCodes = {
   A: 1,
   NS: 2,
   SOA: 6,
@@ -21,7 +21,7 @@ export const typeNumbers = {
 export const optType = 41;
 export const classIn = 1;
 
-export type TypeName = keyof typeof typeNumbers;
+export type RecordTypeName = keyof typeof recordTypeCodes;
 
 /** The data of an SRV record (RFC 2782). */
 interface SrvData {

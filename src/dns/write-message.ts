@@ -1,11 +1,17 @@
 import type { Bytes } from "../base/units.js";
-import { headerBytes, type QuestionSection } from "./read-message.js";
-import { classIn, type DnsRecord, optType, type TypeName, typeNumbers } from "./records.js";
+import { dnsHeaderBytes, type QuestionSection } from "./read-message.js";
+import {
+  classIn,
+  type DnsRecord,
+  optType,
+  type RecordTypeName,
+  recordTypeCodes,
+} from "./records.js";
 
 export interface OutgoingMessage {
   readonly id: number;
   readonly flags: number;
-  readonly asked: QuestionSection;
+  readonly questionSection: QuestionSection;
   /** Name of the first question, used as a compression target. */
   readonly name: string;
   /** Always written in full. The caller must check with {@link getRecordSize} that they fit. */
@@ -20,7 +26,7 @@ export interface OutgoingMessage {
   readonly maxBytes: number;
 }
 
-export const nothingAsked: QuestionSection = { count: 0, bytes: new Uint8Array() };
+export const emptyQuestionSection: QuestionSection = { count: 0, bytes: new Uint8Array() };
 
 /** Size of the trailing OPT record. */
 export const ednsBytes = 11;
@@ -29,16 +35,16 @@ export const ednsBytes = 11;
 export const maxMessageBytes = 65_535;
 
 /** Encodes a question section with a single question of class IN. */
-export function question(name: string, type: TypeName): QuestionSection {
+export function encodeQuestionSection(name: string, type: RecordTypeName): QuestionSection {
   const writer = new DnsWriter(0, maxMessageBytes);
-  writer.name(name, false);
-  writer.number16(typeNumbers[type]);
-  writer.number16(classIn);
-  return { count: 1, bytes: writer.message([]) };
+  writer.writeName(name, false);
+  writer.writeUint16(recordTypeCodes[type]);
+  writer.writeUint16(classIn);
+  return { count: 1, bytes: writer.finish([]) };
 }
 
 /** Returns the encoded size of a record whose owner name is a pointer to the question. */
-export function recordBytes(record: DnsRecord): number {
+export function getRecordSize(record: DnsRecord): number {
   const fixed = 2 + 10;
   switch (record.type) {
     case "A":
@@ -56,22 +62,31 @@ export function recordBytes(record: DnsRecord): number {
 }
 
 export function writeMessage(message: OutgoingMessage): Buffer {
-  const { additionals = [], answers, asked, authorities = [], edns, flags, id, name } = message;
+  const {
+    additionals = [],
+    answers,
+    questionSection,
+    authorities = [],
+    edns,
+    flags,
+    id,
+    name,
+  } = message;
   const writer = new DnsWriter(
-    headerBytes,
+    dnsHeaderBytes,
     message.maxBytes - (edns === undefined ? 0 : ednsBytes),
   );
-  writer.know(name, headerBytes);
-  writer.bytes(asked.bytes);
-  for (const record of answers) writer.record(record);
-  for (const record of authorities) writer.record(record);
+  writer.registerName(name, dnsHeaderBytes);
+  writer.writeBytes(questionSection.bytes);
+  for (const record of answers) writer.writeRecord(record);
+  for (const record of authorities) writer.writeRecord(record);
   let added = 0;
-  while (added < additionals.length && writer.recordIfFits(additionals[added] as DnsRecord)) {
+  while (added < additionals.length && writer.tryWriteRecord(additionals[added] as DnsRecord)) {
     added += 1;
   }
-  if (edns !== undefined) writer.edns(edns.maxBytes, edns.highRcode);
-  const counts = [asked.count, answers.length, authorities.length];
-  return writer.message([id, flags, ...counts, added + (edns === undefined ? 0 : 1)]);
+  if (edns !== undefined) writer.writeOpt(edns.maxBytes, edns.highRcode);
+  const counts = [questionSection.count, answers.length, authorities.length];
+  return writer.finish([id, flags, ...counts, added + (edns === undefined ? 0 : 1)]);
 }
 
 /** Highest offset that a compression pointer can address. */
@@ -85,136 +100,137 @@ const scratch = Buffer.alloc(2 * maxMessageBytes);
 
 class DnsWriter {
   readonly #limit: number;
-  #at: number;
+  #offset: number;
   /** Offsets of the names and name suffixes written so far, for compression. */
-  readonly #known = new Map<string, number>();
+  readonly #nameOffsets = new Map<string, number>();
 
   constructor(start: number, limit: number) {
-    this.#at = start;
+    this.#offset = start;
     this.#limit = limit;
   }
 
-  message(header: readonly number[]): Buffer {
+  finish(header: readonly number[]): Buffer {
     for (const [index, value] of header.entries()) scratch.writeUInt16BE(value, 2 * index);
-    return Buffer.from(scratch.subarray(0, this.#at));
+    return Buffer.from(scratch.subarray(0, this.#offset));
   }
 
   /** Registers a name that is already encoded at offset `at` as a compression target. */
-  know(name: string, at: number): void {
+  registerName(name: string, at: number): void {
     if (name.includes("\\")) return;
-    let [rest, place] = [name, at];
+    let [rest, offset] = [name, at];
     while (rest !== "") {
-      this.#known.set(rest, place);
+      this.#nameOffsets.set(rest, offset);
       const end = endOfLabel(rest);
-      place += 1 + Buffer.byteLength(rest.slice(0, end));
+      offset += 1 + Buffer.byteLength(rest.slice(0, end));
       rest = rest.slice(end + 1);
     }
   }
 
-  recordIfFits(record: DnsRecord): boolean {
-    const before = this.#at;
-    this.record(record);
-    if (this.#at <= this.#limit) return true;
-    this.#at = before;
+  tryWriteRecord(record: DnsRecord): boolean {
+    const start = this.#offset;
+    this.writeRecord(record);
+    if (this.#offset <= this.#limit) return true;
+    this.#offset = start;
     return false;
   }
 
-  record(record: DnsRecord): void {
-    this.name(record.name);
-    this.number16(typeNumbers[record.type]);
-    this.number16(classIn);
-    this.#number32(record.ttl);
-    const lengthAt = this.#at;
-    this.#at += 2;
-    this.#data(record);
-    scratch.writeUInt16BE(this.#at - lengthAt - 2, lengthAt);
+  writeRecord(record: DnsRecord): void {
+    this.writeName(record.name);
+    this.writeUint16(recordTypeCodes[record.type]);
+    this.writeUint16(classIn);
+    this.#writeUint32(record.ttl);
+    const lengthAt = this.#offset;
+    this.#offset += 2;
+    this.#writeData(record);
+    scratch.writeUInt16BE(this.#offset - lengthAt - 2, lengthAt);
   }
 
-  edns(maxBytes: number, highRcode: number): void {
-    this.#byte(0);
-    this.number16(optType);
-    this.number16(maxBytes);
-    this.#number32(highRcode * 0x1000000);
-    this.number16(0);
+  writeOpt(maxBytes: number, highRcode: number): void {
+    this.#writeByte(0);
+    this.writeUint16(optType);
+    this.writeUint16(maxBytes);
+    this.#writeUint32(highRcode * 0x1000000);
+    this.writeUint16(0);
   }
 
   /** Writes a name, using a compression pointer for a known suffix if `allowCompression` is set. */
-  name(name: string, mayPoint = true): void {
+  writeName(name: string, allowCompression = true): void {
     let rest = name;
     while (rest !== "") {
-      const known = this.#known.get(rest);
-      if (known !== undefined && mayPoint) {
-        this.number16(0xc000 | known);
+      const pointer = this.#nameOffsets.get(rest);
+      if (pointer !== undefined && allowCompression) {
+        this.writeUint16(0xc000 | pointer);
         return;
       }
-      if (known === undefined && this.#at <= maxPointer) this.#known.set(rest, this.#at);
+      if (pointer === undefined && this.#offset <= maxPointer)
+        this.#nameOffsets.set(rest, this.#offset);
       const end = endOfLabel(rest);
-      this.#text(rest.slice(0, end));
+      this.#writeString(rest.slice(0, end));
       rest = rest.slice(end + 1);
     }
-    this.#byte(0);
+    this.#writeByte(0);
   }
 
-  bytes(bytes: Bytes): void {
-    scratch.set(bytes, this.#at);
-    this.#at += bytes.length;
+  writeBytes(bytes: Bytes): void {
+    scratch.set(bytes, this.#offset);
+    this.#offset += bytes.length;
   }
 
-  number16(value: number): void {
-    scratch[this.#at] = value >> 8;
-    scratch[this.#at + 1] = value;
-    this.#at += 2;
+  writeUint16(value: number): void {
+    scratch[this.#offset] = value >> 8;
+    scratch[this.#offset + 1] = value;
+    this.#offset += 2;
   }
 
-  #data(record: DnsRecord): void {
+  #writeData(record: DnsRecord): void {
     switch (record.type) {
       case "A":
       case "AAAA":
-        this.bytes(record.data);
+        this.writeBytes(record.data);
         return;
       case "NS":
       case "PTR":
-        this.name(record.data);
+        this.writeName(record.data);
         return;
       case "TXT":
-        for (const text of record.data) this.#text(text);
+        for (const text of record.data) this.#writeString(text);
         return;
       case "SRV": {
         const { port, priority, target, weight } = record.data;
-        this.number16(priority);
-        this.number16(weight);
-        this.number16(port);
+        this.writeUint16(priority);
+        this.writeUint16(weight);
+        this.writeUint16(port);
         // RFC 2782 forbids compressing the target, and Go rejects responses that do.
-        this.name(target, false);
+        this.writeName(target, false);
         return;
       }
       case "SOA": {
         const { contact, minimum, server } = record.data;
-        this.name(server);
-        this.name(contact);
+        this.writeName(server);
+        this.writeName(contact);
         // The zone is never transferred, so the serial and the refresh, retry and expire values are
         // arbitrary.
-        for (const value of [1, 3_600, 600, 86_400, minimum]) this.#number32(value);
+        for (const value of [1, 3_600, 600, 86_400, minimum]) this.#writeUint32(value);
         return;
       }
     }
   }
 
   /** Writes a length-prefixed string. */
-  #text(text: string): void {
-    const length = scratch.write(text, this.#at + 1, 255);
-    scratch[this.#at] = length;
-    this.#at += 1 + length;
+  #writeString(text: string): void {
+    const length = scratch.write(text, this.#offset + 1, 255);
+    scratch[this.#offset] = length;
+    this.#offset += 1 + length;
   }
 
-  #byte(value: number): void {
-    scratch[this.#at] = value;
-    this.#at += 1;
+  #writeByte(value: number): void {
+    scratch[this.#offset] = value;
+    this.#offset += 1;
   }
 
-  #number32(value: number): void {
-    scratch.writeUInt32BE(value, this.#at);
-    this.#at += 4;
+  #writeUint32(value: number): void {
+    scratch.writeUInt32BE(value, this.#offset);
+    this.#offset += 4;
   }
 }
 

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { SeededRandom } from "../../src/base/random.js";
-import { Directory } from "../../src/dns/directory.js";
+import { NameIndex } from "../../src/dns/directory.js";
 import type { LbMember } from "../../src/lb/model.js";
 import { ask, db1, hear, heard, member, question, web1, web2 } from "./asking.js";
 
@@ -277,13 +277,13 @@ test("does not confuse a balancer name with a role named balancer", () => {
     member("keeper", 1, { balancer: "main" }),
     member("served", 2, { role: "balancer", zone: "main" }),
   ];
-  const directory = new Directory(
+  const directory = new NameIndex(
     { domain: "gossipd", services: new Map() },
     { self: "", members },
   );
   const targetsOf = (name: string) => {
     const found = directory.find(`${name}.gossipd`);
-    return found.kind === "group" ? found.group.places.map(({ target }) => target) : [];
+    return found.kind === "group" ? found.targetSet.targets.map(({ target }) => target) : [];
   };
   expect(targetsOf("_balancer._main")).toEqual(["served.node.gossipd"]);
   expect(targetsOf("main.balancer")).toEqual(["keeper.node.gossipd"]);
@@ -301,10 +301,10 @@ test("the one. prefix returns a single random member", () => {
 
 test("before joining, returns a provisional SERVFAIL in the zone and REFUSED outside it", () => {
   const early = ask(question("A web.gossipd"), { isJoined: false });
-  expect(early).toMatchObject({ rcode: "SERVFAIL", isEarly: true });
+  expect(early).toMatchObject({ rcode: "SERVFAIL", isProvisional: true });
   expect(ask(question("A example.com"), { isJoined: false })).toMatchObject({
     rcode: "REFUSED",
-    isEarly: false,
+    isProvisional: false,
   });
 });
 

@@ -1,7 +1,7 @@
 import packet from "dns-packet";
 import { type Random, SeededRandom } from "../../src/base/random.js";
-import { answer, type DnsAnswer } from "../../src/dns/answer.js";
-import { Directory } from "../../src/dns/directory.js";
+import { type DnsResponse, handleDnsQuery } from "../../src/dns/answer.js";
+import { NameIndex } from "../../src/dns/directory.js";
 import type { LbMember } from "../../src/lb/model.js";
 import { parseSelector } from "../../src/lb/selector.js";
 
@@ -42,15 +42,15 @@ const domain = "gossipd";
 const chance = new SeededRandom(1);
 
 /** Passes a raw query to the responder and returns its raw response. */
-export function ask(asked: Buffer, how: How = {}): DnsAnswer | undefined {
+export function ask(asked: Buffer, how: How = {}): DnsResponse | undefined {
   const { ip = "10.0.9.9", isJoined = true, isLocal = false, protocol = "udp" } = how;
   const services = new Map(
     Object.entries(how.services ?? {}).map(([name, text]) => [name, parseSelector(text)]),
   );
   const view = { self: "web1", members: how.members ?? [web1, web2, db1] };
-  const directory = isJoined ? new Directory({ domain, services }, view) : undefined;
+  const directory = isJoined ? new NameIndex({ domain, services }, view) : undefined;
   const { random = chance, ttl = 0 } = how;
-  return answer(asked, { ip, protocol, isLocal }, { domain, ttl, directory, random });
+  return handleDnsQuery(asked, { ip, protocol, isLocal }, { domain, ttl, directory, random });
 }
 
 export function question(text: string, takes?: number): Buffer {

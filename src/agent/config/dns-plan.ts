@@ -1,13 +1,13 @@
 import { OperatorError, withPrefix } from "../../base/errors.js";
 import { lazyImport } from "../../base/late-module.js";
-import type { Naming } from "../../dns/directory.js";
+import type { NamingConfig } from "../../dns/directory.js";
 import type { Selector } from "../../lb/selector.js";
 import { parsePortAddress } from "../net/addresses.js";
 import { type IpRange, parseRange } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
 
 /** The validated DNS server configuration. */
-export interface DnsPlan extends Naming {
+export interface DnsPlan extends NamingConfig {
   readonly addresses: readonly { readonly host: string; readonly port: number }[];
   /** TTL of DNS records in whole seconds. */
   readonly ttl: number;
@@ -45,7 +45,7 @@ export async function dnsPlanOf(settings: Settings): Promise<DnsPlan | undefined
  * Parses the DNS domain and service names, even if the DNS server is disabled. Rejects with {@link
  * OperatorError}.
  */
-export async function namingOf({ dnsDomain, dnsServices = {} }: Settings): Promise<Naming> {
+export async function namingOf({ dnsDomain, dnsServices = {} }: Settings): Promise<NamingConfig> {
   const domain = dnsDomain.toLowerCase().replace(/\.$/, "");
   const isName = domain.split(".").every((label) => labelPattern.test(label));
   if (!isName || domain.length > maxDomainLength) {

@@ -7,7 +7,7 @@ import type { Log } from "../../base/log.js";
 import { ConnectionLimiter } from "../../base/places.js";
 import { errnoCode, listenErrorCode } from "../../base/system-texts.js";
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
-import { type Asker, answer, type DnsAnswer, type Zone } from "../../dns/answer.js";
+import { type DnsClient, type DnsResponse, handleDnsQuery, type Zone } from "../../dns/answer.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { Schedule } from "../../system/timers.js";
 import { isLoopback } from "./ip-ranges.js";
@@ -132,7 +132,13 @@ export class DnsServer {
     );
   }
 
-  #take(packet: Bytes, address: Bytes, ip: string, protocol: Asker["protocol"], reply: Tell): void {
+  #take(
+    packet: Bytes,
+    address: Bytes,
+    ip: string,
+    protocol: DnsClient["protocol"],
+    reply: Tell,
+  ): void {
     const { allows, schedule, zone } = this.#host;
     const isLocal = isLoopback(address);
     if (!isLocal && !allows(address)) {
@@ -140,28 +146,28 @@ export class DnsServer {
       return;
     }
     if (this.#isTooMuch()) return;
-    const asker: Asker = { ip, protocol, isLocal };
-    const ask = (): DnsAnswer | undefined => answer(packet, asker, zone());
+    const asker: DnsClient = { ip, protocol, isLocal };
+    const ask = (): DnsResponse | undefined => handleDnsQuery(packet, asker, zone());
     const said = ask();
     if (said === undefined) return;
-    const tell = ({ bytes, isTruncated, rcode }: DnsAnswer): void => {
+    const tell = ({ bytes, isTruncated, rcode }: DnsResponse): void => {
       const key = `${protocol} ${rcode}`;
       this.figures.answers.set(key, (this.figures.answers.get(key) ?? 0) + 1);
       if (isTruncated) this.figures.truncated += 1;
       reply(bytes);
     };
-    if (!said.isEarly || this.#waiting.size >= maxWaiting) {
+    if (!said.isProvisional || this.#waiting.size >= maxWaiting) {
       tell(said);
       return;
     }
-    const conclude = (last: DnsAnswer): void => {
+    const conclude = (last: DnsResponse): void => {
       cancel();
       this.#waiting.delete(askAgain);
       tell(last);
     };
     const askAgain = (): void => {
       const again = ask();
-      if (again?.isEarly === false) conclude(again);
+      if (again?.isProvisional === false) conclude(again);
     };
     const cancel = schedule(patience, () => conclude(said));
     this.#waiting.set(askAgain, cancel);

@@ -10,7 +10,11 @@ import type { Log } from "../../base/log.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { readHeader, readMessage } from "../../dns/read-message.js";
 import type { DnsRecord } from "../../dns/records.js";
-import { nothingAsked, question, writeMessage } from "../../dns/write-message.js";
+import {
+  emptyQuestionSection,
+  encodeQuestionSection,
+  writeMessage,
+} from "../../dns/write-message.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { FindMembers } from "./join-targets.js";
 import { type Announcement, answersOf, peersIn, serviceName } from "./mdns-records.js";
@@ -130,7 +134,13 @@ async function askOn(socket: Socket, way: Way, service: string, log: Log): Promi
   await once(socket, "listening");
   prepareToSend(socket, way, log);
   const id = 1 + Math.floor(Math.random() * 65_535);
-  const asked = { id, flags: 0, asked: question(service, "PTR"), name: service, answers: [] };
+  const asked = {
+    id,
+    flags: 0,
+    questionSection: encodeQuestionSection(service, "PTR"),
+    name: service,
+    answers: [],
+  };
   const packet = writeMessage({ ...asked, maxBytes: maxPacketBytes });
   await new Promise<void>((resolve, reject) => {
     socket.send(packet, port, way.group, (error) => (error === null ? resolve() : reject(error)));
@@ -228,7 +238,7 @@ function answerTo(packet: Buffer, from: RemoteInfo, answers: MdnsAnswers): Buffe
   return writeMessage({
     id: isPlain ? header.id : 0,
     flags: 0x8400,
-    asked: isPlain ? message.asked : nothingAsked,
+    questionSection: isPlain ? message.questionSection : emptyQuestionSection,
     name: (isPlain && message.questions[0]?.name) || "",
     answers: [...records],
     maxBytes: maxPacketBytes,

@@ -4,7 +4,7 @@ import { lazyImport } from "../../base/late-module.js";
 import type { Log } from "../../base/log.js";
 import type { Bytes, Instant } from "../../base/units.js";
 import type { Zone } from "../../dns/answer.js";
-import type { Directory, DnsView } from "../../dns/directory.js";
+import type { DnsView, NameIndex } from "../../dns/directory.js";
 import type { LbMember } from "../../lb/model.js";
 import type { Resolution } from "../../observe/resolution.js";
 import type { Serf } from "../../serf/serf.js";
@@ -41,7 +41,7 @@ export class Names implements AgentPart {
   /**
    * Cached DNS directory. It is built on the first query and invalidated when membership changes.
    */
-  #directory: Directory | undefined;
+  #directory: NameIndex | undefined;
   /** The members that were alive when the directory was last built, by name. */
   #alive: ReadonlyMap<string, LbMember> = new Map();
   /** Whether the directory was built while the local node was isolated. */
@@ -56,8 +56,8 @@ export class Names implements AgentPart {
     const { log, now, plan, schedule } = this.#parts;
     if (plan === undefined) return;
     const { DnsServer } = await lazyImport(() => import("../net/dns-server.js"));
-    const { Directory } = await lazyImport(() => import("../../dns/directory.js"));
-    const zone = (): Zone => this.#zone(open.plan, Directory);
+    const { NameIndex } = await lazyImport(() => import("../../dns/directory.js"));
+    const zone = (): Zone => this.#zone(open.plan, NameIndex);
     const allows = (ip: Bytes): boolean => mayAsk(open.plan, ip);
     const open = { server: new DnsServer({ log, now, schedule, zone, allows }), plan };
     this.#open = open;
@@ -102,16 +102,16 @@ export class Names implements AgentPart {
    * OperatorError}.
    */
   async resolve(name: string, settings: Settings): Promise<Resolution> {
-    const { resolutionOf } = await lazyImport(() => import("../../dns/explain.js"));
+    const { explainResolution } = await lazyImport(() => import("../../dns/explain.js"));
     const naming = this.#open?.plan ?? (await namingOf(settings));
-    return { ...resolutionOf(naming, this.#view(), name), servers: this.addresses };
+    return { ...explainResolution(naming, this.#view(), name), servers: this.addresses };
   }
 
   async stop(): Promise<void> {
     await this.#open?.server.close();
   }
 
-  #zone({ domain, ttl, ...naming }: DnsPlan, Loaded: typeof Directory): Zone {
+  #zone({ domain, ttl, ...naming }: DnsPlan, Loaded: typeof NameIndex): Zone {
     const { isJoined, now, serf } = this.#parts;
     const isStale = this.#isFromAlone && !serf.health(now()).isolated;
     if (isStale || !isJoined()) this.#directory = undefined;

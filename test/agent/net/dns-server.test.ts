@@ -3,7 +3,7 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { connect } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { DnsServer } from "../../../src/agent/net/dns-server.js";
-import { Directory } from "../../../src/dns/directory.js";
+import { NameIndex } from "../../../src/dns/directory.js";
 import { until } from "../../../src/kit/waiting.js";
 import { db1, question, web1, web2 } from "../../dns/asking.js";
 import { askTcp, askUdp, splitAddress } from "../../dns/client.js";
@@ -11,7 +11,7 @@ import { RecordedLog } from "../../support/recorded-log.js";
 
 const domain = "gossipd";
 const naming = { domain, services: new Map() };
-const directory = new Directory(naming, { self: "web1", members: [web1, web2, db1] });
+const directory = new NameIndex(naming, { self: "web1", members: [web1, web2, db1] });
 
 /** Starts a DNS server on an ephemeral port with a manual clock. */
 async function startServer(known = true) {

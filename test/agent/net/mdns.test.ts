@@ -3,7 +3,7 @@ import { finder } from "../../../src/agent/net/mdns.js";
 import { answersOf, peersIn, serviceName } from "../../../src/agent/net/mdns-records.js";
 import { formatAddress, parseIp } from "../../../src/base/address.js";
 import type { Bytes } from "../../../src/base/units.js";
-import type { DnsRecord, TypeName } from "../../../src/dns/records.js";
+import type { DnsRecord, RecordTypeName } from "../../../src/dns/records.js";
 import { ipOf } from "../loopback-member.js";
 
 const service = "_serf_mycl._tcp.local";
@@ -27,7 +27,7 @@ const text: DnsRecord = { name: instance, type: "TXT", ttl: 120, data: ["Serf 'm
 const catalogue = "_services._dns-sd._udp.local";
 const listed: DnsRecord = { name: catalogue, type: "PTR", ttl: 120, data: service };
 
-test.for<{ name: string; type: TypeName; records: DnsRecord[] }>([
+test.for<{ name: string; type: RecordTypeName; records: DnsRecord[] }>([
   { name: service, type: "PTR", records: [pointer, server, address, text] },
   { name: service, type: "ANY", records: [pointer, server, address, text] },
   { name: "_SERF_mycl._tcp.local.", type: "PTR", records: [pointer, server, address, text] },
