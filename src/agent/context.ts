@@ -216,7 +216,7 @@ function connect(member: Unconnected): ConnectedStage {
     now,
     self: () => serf.local,
     members,
-    note: (deed) => chronicle.record(deed),
+    record: (deed) => chronicle.record(deed),
     journal: openJournal(member),
     respond,
     handlerTimeout: settings.handlerTimeout,
@@ -227,7 +227,7 @@ function connect(member: Unconnected): ConnectedStage {
   const driver = new Driver(serf, {
     ...member.sockets,
     onEvent: (event) => {
-      if (event.kind !== "query" || !takeQuery(event)) hub.handle(event);
+      if (event.kind !== "query" || !takeQuery(event)) hub.dispatch(event);
     },
     onRecord: (record) => {
       const begun = performance.now();
@@ -269,6 +269,6 @@ function openJournal({ chronicle, files, log, plan }: Unconnected): HandlerJourn
       httpToken,
       ...(files.keyring?.keys().map(encodeBase64) ?? []),
     ],
-    note: (deed) => chronicle.record(deed),
+    onRunFinished: (deed) => chronicle.record(deed),
   });
 }

@@ -53,7 +53,7 @@ export function partsOf(
     ...[health, context.memory].filter((part) => part !== undefined),
     // Listed after the listeners, so that running handlers can still query the agent during
     // shutdown.
-    { changed: () => hub.noteChange(), stop: () => hub.stop() },
+    { changed: () => hub.onMembersChanged(), stop: () => hub.stop() },
     {
       begin: () => balancing.start(),
       changed: () => balancing.noteChange(),

@@ -15,7 +15,7 @@ import { type BenchTask, givenTo, runBench } from "../../src/cli/handlers/bench.
 import { benchText, warningsOf } from "../../src/cli/handlers/bench-report.js";
 import { readMembers, sampleMembers } from "../../src/cli/handlers/members-file.js";
 import { runCommandLine } from "../../src/cli/main.js";
-import { handlerInput } from "../../src/handlers/script/handler-input.js";
+import { buildHandlerInput } from "../../src/handlers/script/handler-input.js";
 import { until } from "../../src/kit/waiting.js";
 import { isGone } from "../handlers/handler-scripts.js";
 import { FakeTerminal } from "./fake-terminal.js";
@@ -299,7 +299,7 @@ describe("handlers test with concurrent writes by another program", () => {
 test("handlers test passes the same environment and stdin as the agent, without secrets", async () => {
   const { dir, task } = await tried('env >"$DIR/env"; cat >"$DIR/in"', { hostile: false });
   const { environment, stdin } = givenTo(task);
-  expect(Buffer.from(stdin)).toEqual(Buffer.from(handlerInput(task.told)));
+  expect(Buffer.from(stdin)).toEqual(Buffer.from(buildHandlerInput(task.told)));
   expect(readFileSync(join(dir, "in"))).toEqual(Buffer.from(stdin));
   expect(environment.GOSSIPD_RPC_AUTH).toBeUndefined();
   const expected = Object.entries(environment).map(([name, value]) => `${name}=${value}`);

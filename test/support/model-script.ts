@@ -1,6 +1,6 @@
 import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
-import { parseStreamFilters, passes } from "../../src/handlers/dispatch/handler-spec.js";
+import { matchesFilter, parseStreamFilters } from "../../src/handlers/dispatch/handler-spec.js";
 import type { MemberEvent } from "../../src/serf/events.js";
 
 /** Event filters that are sufficient for a handler script that maintains a server list. */
@@ -34,7 +34,7 @@ export class ModelScript {
   }
 
   hears(event: MemberEvent): boolean {
-    return this.#filters.some((filter) => passes(filter, event));
+    return this.#filters.some((filter) => matchesFilter(filter, event));
   }
 
   run({ kind, members }: MemberEvent): void {

@@ -2,9 +2,9 @@ import { setImmediate } from "node:timers/promises";
 import { type Random, randomIntBelow } from "../../src/base/random.js";
 import { TimerQueue } from "../../src/base/timers.js";
 import type { Instant, Millis } from "../../src/base/units.js";
-import { HandlerLane } from "../../src/handlers/dispatch/handler-lane.js";
+import { HandlerWorker } from "../../src/handlers/dispatch/handler-lane.js";
 import { parseHandlerSpec } from "../../src/handlers/dispatch/handler-spec.js";
-import { RunSlots } from "../../src/handlers/dispatch/lane-context.js";
+import { Semaphore } from "../../src/handlers/dispatch/lane-context.js";
 import type { SerfEvent } from "../../src/serf/events.js";
 import { ModelScript } from "./model-script.js";
 import { RecordedLog } from "./recorded-log.js";
@@ -25,17 +25,17 @@ interface SlowScriptOptions {
 export class SlowScript {
   readonly script: ModelScript;
   readonly #timers = new TimerQueue();
-  readonly #lane: HandlerLane;
+  readonly #lane: HandlerWorker;
   #now: Instant = 0;
 
   constructor({ failures = 0, filter, longest, random }: SlowScriptOptions) {
     this.script = new ModelScript(filter);
     const specs = parseHandlerSpec(`${failures > 0 ? "retry:" : ""}${filter}=model`);
     let runs = 0;
-    this.#lane = new HandlerLane(specs, {
+    this.#lane = new HandlerWorker(specs, {
       log: new RecordedLog(),
       now: () => this.#now,
-      slots: new RunSlots(1),
+      semaphore: new Semaphore(1),
       schedule: (delay, run) => this.#schedule(delay, run),
       runner: {
         giveUp: () => {
@@ -60,7 +60,7 @@ export class SlowScript {
   }
 
   hear(events: readonly SerfEvent[]): void {
-    for (const event of events) this.#lane.offer(event);
+    for (const event of events) this.#lane.enqueue(event);
   }
 
   /** Advances virtual time to `now`. */

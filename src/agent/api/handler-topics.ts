@@ -5,7 +5,7 @@ import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import type { ConfiguredScript } from "../../handlers/dispatch/handler-spec.js";
 import type { HandlerHost } from "../../handlers/dispatch/script-runner.js";
 import type { HandlerJournal } from "../../handlers/journal/handler-journal.js";
-import { handlerRun, onceMore, type RunRecord } from "../../handlers/journal/run-record.js";
+import { eventForRerun, type RunRecord, toHandlerRun } from "../../handlers/journal/run-record.js";
 import { formatIsoTime } from "../../observe/chronicle.js";
 import { maxListedNodes } from "../../observe/deed.js";
 import type { HandlerState, RerunResult, RunResult } from "../../observe/handler-run.js";
@@ -29,36 +29,38 @@ export function answerAboutHandlers(topics: TopicAnswers, of: Subject): () => Ha
   const { journal } = of.hub;
   const states = (): HandlerState[] => of.hub.scripts().map((script) => handlerState(of, script));
   topics.on("handlers", () => ({ handlers: states(), journal: journal.path }));
-  topics.on("handlers-log", (ask) => ({ runs: chosenRuns(journal, ask).map(handlerRun) }));
+  topics.on("handlers-log", (ask) => ({ runs: chosenRuns(journal, ask).map(toHandlerRun) }));
   topics.on("handlers-rerun", (ask) => rerun(of, ask));
   return states;
 }
 
 function handlerState({ hub, members }: Subject, configured: ConfiguredScript): HandlerState {
-  const { filters, hearsAll, kind, retries, script } = configured;
+  const { filters, coversAllMemberEvents, kind, retries, script } = configured;
   const { journal } = hub;
-  const { rest, waiting } = hub.conditionOf(configured);
-  const { counts, times } = journal.tallyOf(configured);
-  const runs = journal.runsOf(configured);
+  const { backoff, waiting } = hub.getQueueStatus(configured);
+  const { counts, times } = journal.getStats(configured);
+  const runs = journal.getHandlerRuns(configured);
   const running = runs.findLast(({ end }) => end === undefined);
   const last = runs.findLast(({ end }) => end !== undefined);
   const success = journal.lastSuccess(configured);
-  const isQuiet = waiting === 0 && running === undefined && rest === undefined;
+  const isQuiet = waiting === 0 && running === undefined && backoff === undefined;
   return {
-    script: journal.nameOf(script),
+    script: journal.redactScript(script),
     filters,
     kind,
     retries,
-    running: running === undefined ? null : handlerRun(running),
+    running: running === undefined ? null : toHandlerRun(running),
     waiting,
-    resting: rest
-      ? { attempt: rest.attempt, until: formatIsoTime(Date.now() + rest.until - now()) }
+    resting: backoff
+      ? { attempt: backoff.attempt, until: formatIsoTime(Date.now() + backoff.until - now()) }
       : null,
     counts: { ...counts },
     times: structuredClone(times),
-    lastRun: last === undefined ? null : handlerRun(last),
+    lastRun: last === undefined ? null : toHandlerRun(last),
     lastSuccessAt: success === undefined ? null : formatIsoTime(success),
-    seen: hearsAll ? journal.seen(script, isQuiet ? members() : undefined) : null,
+    seen: coversAllMemberEvents
+      ? journal.getSeenMembers(script, isQuiet ? members() : undefined)
+      : null,
   };
 }
 
@@ -87,20 +89,20 @@ async function rerun({ hub, members }: Subject, ask: RerunAsk): Promise<RerunRes
   const { wait = 0 } = ask;
   refuseUnless(typeof wait === "number" && wait >= 0, "wait is no number of milliseconds");
   const record = meantRun(hub, ask);
-  const handler = hub.scripts().find((one) => hub.journal.runsOf(one).includes(record));
+  const handler = hub.scripts().find((one) => hub.journal.getHandlerRuns(one).includes(record));
   refuseUnless(handler !== undefined, `'${record.script}' is no handler of this agent any more`);
-  const event = handler.kind === "state" ? undefined : onceMore(record, members() ?? []);
+  const event = handler.kind === "state" ? undefined : eventForRerun(record, members() ?? []);
   if (event !== undefined && "refusal" in event) {
     throw new OperatorError(`run ${record.id} cannot be run again: ${event.refusal}`);
   }
   const run =
     event === undefined
-      ? hub.stateHandlers.repeat(handler.script)
-      : hub.repeat(handler.script, { event, cause: "rerun", of: record.id });
+      ? hub.stateHandlers.rerun(handler.script)
+      : hub.rerun(handler.script, { event, cause: "rerun", originalRunId: record.id });
   // A rerun that cannot be queued rejects immediately. A slow one keeps running after the wait
   // expires.
   const id = await raceTimeout(Math.min(wait, longestWait), run);
-  const ended = id === undefined ? undefined : hub.journal.run(id);
+  const ended = id === undefined ? undefined : hub.journal.getRun(id);
   const told = new Set(event && "members" in event ? event.members.map(({ name }) => name) : []);
   return {
     script: record.script,
@@ -108,7 +110,7 @@ async function rerun({ hub, members }: Subject, ask: RerunAsk): Promise<RerunRes
     nodes: [...told].slice(0, maxListedNodes),
     count: told.size,
     leftOut: event ? record.names.filter((name) => !told.has(name)).slice(0, maxListedNodes) : [],
-    run: ended === undefined ? null : handlerRun(ended),
+    run: ended === undefined ? null : toHandlerRun(ended),
   };
 }
 
@@ -120,12 +122,12 @@ function meantRun(hub: EventHub, { id, script }: RerunAsk): RunRecord {
   const { journal } = hub;
   if (id !== undefined) {
     refuseUnless(typeof id === "number", "id is no number");
-    const run = journal.run(id);
+    const run = journal.getRun(id);
     refuseUnless(run !== undefined, `there is no run ${id} on record`);
     return run;
   }
   refuseUnless(script === undefined || typeof script === "string", "script is no text");
-  const ofConfigured = new Set(hub.scripts().flatMap((one) => journal.runsOf(one)));
+  const ofConfigured = new Set(hub.scripts().flatMap((one) => journal.getHandlerRuns(one)));
   const ended = runsCalled(journal, script).filter(({ end }) => end !== undefined);
   const failed = ended.findLast((run) => run.end?.result !== "ok" && ofConfigured.has(run));
   refuseUnless(failed !== undefined || script !== undefined, "no run on record has failed");
@@ -140,7 +142,7 @@ function meantRun(hub: EventHub, { id, script }: RerunAsk): RunRecord {
  */
 function runsCalled(journal: HandlerJournal, script: string | undefined): readonly RunRecord[] {
   if (script === undefined) return journal.runs();
-  const name = journal.nameOf(script);
+  const name = journal.redactScript(script);
   const same = journal.runs().filter((run) => run.script === name);
   return same.length > 0
     ? same

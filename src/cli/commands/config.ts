@@ -2,7 +2,7 @@ import type { Config } from "../../agent/config/config.js";
 import { defaultSource, describeSource, type Source } from "../../agent/config/merge.js";
 import { type Option, options, writtenValue } from "../../agent/config/settings.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
-import { configuredScripts } from "../../handlers/dispatch/handler-spec.js";
+import { listConfiguredScripts } from "../../handlers/dispatch/handler-spec.js";
 import { defaultSearchPath } from "../../system/paths.js";
 import { UsageError, unknownSubcommand } from "../argv.js";
 import type { Command, OptionSpec, Terminal } from "../command.js";
@@ -42,7 +42,7 @@ const checkCommand: Command = {
  * `doctor` checks the rest.
  */
 async function handlerWarnings({ handlers }: Config, { env }: Terminal): Promise<string[]> {
-  const scripts = configuredScripts(handlers).filter(({ script }) => script.includes("/"));
+  const scripts = listConfiguredScripts(handlers).filter(({ script }) => script.includes("/"));
   if (scripts.length === 0) return [];
   const { examineHandler } = await import("../../doctor/handlers.js");
   const place = { folder: process.cwd(), path: env.PATH ?? defaultSearchPath };

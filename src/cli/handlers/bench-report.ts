@@ -1,7 +1,7 @@
 import { sortedByKey } from "../../base/compare-texts.js";
 import { formatDuration } from "../../base/duration.js";
 import type { Bytes, Millis } from "../../base/units.js";
-import { slowAfter } from "../../handlers/script/handler-runner.js";
+import { slowScriptThreshold } from "../../handlers/script/handler-runner.js";
 import type { Environment } from "../../system/process-group.js";
 import { escapeControls } from "../output.js";
 import type { BenchReport, HostileChanges } from "./bench.js";
@@ -41,7 +41,7 @@ function warningTexts({ hostile, outside, trial }: BenchReport) {
   const leftInput = succeeded && (trial.unreadBytes ?? 0) > 0;
   const failedHostile = succeeded && hostile !== undefined && hostile.trial.failure !== null;
   const took = trial.tookMillis - trial.heldMillis;
-  const isSlow = succeeded && took > slowAfter;
+  const isSlow = succeeded && took > slowScriptThreshold;
   return {
     "value-executed":
       executed &&

@@ -13,9 +13,9 @@ import type { Member } from "../../base/member.js";
 import { shellQuote } from "../../base/shell-words.js";
 import type { Millis } from "../../base/units.js";
 import {
-  type HandlerNews,
-  handlerEnvironment,
-  handlerInput,
+  buildHandlerEnvironment,
+  buildHandlerInput,
+  type HandlerEvent,
   inheritedEnvironment,
 } from "../../handlers/script/handler-input.js";
 import { getPathKind, isExecutable, listExecutableCandidates } from "../../system/paths.js";
@@ -30,7 +30,7 @@ import { type ScriptTrial, tryOut } from "./trial.js";
 /** Inputs of a `handlers test` run. */
 export interface BenchTask {
   readonly script: string;
-  readonly told: HandlerNews;
+  readonly told: HandlerEvent;
   readonly self: Member;
   /** Environment that the script inherits. */
   readonly environment: Environment;
@@ -87,7 +87,10 @@ const maxRecordBytes = 4 * 1_048_576;
 /** Returns exactly the environment and stdin that the agent would pass to the script. */
 export function givenTo({ environment, self, told }: BenchTask) {
   const inherited = inheritedEnvironment(environment, "127.0.0.1:7373");
-  return { environment: handlerEnvironment(told, self, inherited), stdin: handlerInput(told) };
+  return {
+    environment: buildHandlerEnvironment(told, self, inherited),
+    stdin: buildHandlerInput(told),
+  };
 }
 
 /**
@@ -96,7 +99,7 @@ export function givenTo({ environment, self, told }: BenchTask) {
  */
 export function ownVariables(task: BenchTask): Environment {
   const { SERF_RPC_ADDR } = givenTo(task).environment;
-  return { ...handlerEnvironment(task.told, task.self, {}), SERF_RPC_ADDR };
+  return { ...buildHandlerEnvironment(task.told, task.self, {}), SERF_RPC_ADDR };
 }
 
 /** Runs the script once as the agent would, and optionally once more with hostile members. */

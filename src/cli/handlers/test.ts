@@ -4,7 +4,7 @@ import { compareByName } from "../../base/compare-texts.js";
 import { OperatorError } from "../../base/errors.js";
 import { type Member, memberEvents } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
-import type { HandlerNews } from "../../handlers/script/handler-input.js";
+import type { HandlerEvent } from "../../handlers/script/handler-input.js";
 import { parseTagPairs, UsageError } from "../argv.js";
 import { type Arguments, type Command, flags, type Terminal } from "../command.js";
 import { formatOption, outputFormat, toJson } from "../output.js";
@@ -81,7 +81,7 @@ function taskOf(args: Arguments, terminal: Terminal): BenchTask {
   };
 }
 
-function newsOf(event: string, payload: string, members: readonly Member[]): HandlerNews {
+function newsOf(event: string, payload: string, members: readonly Member[]): HandlerEvent {
   const sorted = members.toSorted(compareByName);
   if (event === "state" || event === "state+json") {
     const alive = sorted.filter(({ status }) => status === "alive");

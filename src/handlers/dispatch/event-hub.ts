@@ -4,26 +4,26 @@ import { type EventDispatched, maxListedNodes } from "../../observe/deed.js";
 import type { MemberEvent, SerfEvent } from "../../serf/events.js";
 import { type Schedule, schedule } from "../../system/timers.js";
 import { HandlerJournal } from "../journal/handler-journal.js";
-import { onceMore, type RunRecord } from "../journal/run-record.js";
-import { arrangeLanes, HandlerLane, type Repetition } from "./handler-lane.js";
+import { eventForRerun, type RunRecord } from "../journal/run-record.js";
+import { groupHandlersByWorker, HandlerWorker, type ReplayedEvent } from "./handler-lane.js";
 import type { QueueCounts } from "./handler-queue.js";
 import {
   type AnyHandlerSpec,
   type ConfiguredScript,
-  configuredScripts,
   isEventSpec,
   isStateSpec,
+  listConfiguredScripts,
+  matchesFilter,
   parseStreamFilters,
-  passes,
   scriptsByFilter,
 } from "./handler-spec.js";
-import { type LaneContext, type Resting, RunSlots } from "./lane-context.js";
+import { type Backoff, Semaphore, type WorkerContext } from "./lane-context.js";
 import { type HandlerHost, ScriptRunner } from "./script-runner.js";
 import { StateHandlers } from "./state-handlers.js";
 
 export interface EventHubOptions extends Omit<HandlerHost, "journal" | "schedule"> {
   /** Records an event in the event history before it is dispatched to handlers and clients. */
-  readonly note?: (deed: EventDispatched) => void;
+  readonly record?: (event: EventDispatched) => void;
   /** The journal of handler runs. Defaults to an in-memory journal. */
   readonly journal?: HandlerJournal;
   readonly schedule?: Schedule;
@@ -36,7 +36,7 @@ type EventSink = (event: SerfEvent) => void;
  * agents have more than three workers. The limit keeps an agent with a hundred handlers from
  * spawning a hundred processes for one event.
  */
-const parallelRuns = 16;
+const maxConcurrentRuns = 16;
 
 /**
  * Dispatches cluster events to the log, event streams and handlers. Each {@link HandlerWorker}
@@ -46,14 +46,14 @@ const parallelRuns = 16;
 export class EventHub {
   readonly journal: HandlerJournal;
   readonly stateHandlers: StateHandlers;
-  readonly #context: EventHubOptions & LaneContext & { readonly runner: ScriptRunner };
+  readonly #context: EventHubOptions & WorkerContext & { readonly runner: ScriptRunner };
   readonly #sinks = new Set<EventSink>();
   #specs: readonly AnyHandlerSpec[] = [];
-  #lanes: HandlerLane[] = [];
+  #workers: HandlerWorker[] = [];
   /** Workers from before a reload that still have work to finish. */
-  #retired: HandlerLane[] = [];
+  #retired: HandlerWorker[] = [];
   /** Accumulated counters of workers that have been removed. */
-  #counted: QueueCounts = { dropped: 0, expired: 0, merged: 0 };
+  #removedCounts: QueueCounts = { dropped: 0, expired: 0, merged: 0 };
   #isRecovered = false;
   #isStopped = false;
 
@@ -61,7 +61,11 @@ export class EventHub {
     const { log, now } = options;
     this.journal = options.journal ?? new HandlerJournal({ log, now, wallClock: () => Date.now() });
     const host = { schedule, ...options, journal: this.journal };
-    this.#context = { ...host, slots: new RunSlots(parallelRuns), runner: new ScriptRunner(host) };
+    this.#context = {
+      ...host,
+      semaphore: new Semaphore(maxConcurrentRuns),
+      runner: new ScriptRunner(host),
+    };
     this.stateHandlers = new StateHandlers(this.#context);
   }
 
@@ -70,23 +74,24 @@ export class EventHub {
    * are not counted.
    */
   get counters(): QueueCounts {
-    return [...this.#retired, ...this.#lanes].reduce(addCounts, this.#counted);
+    return [...this.#retired, ...this.#workers].reduce(addCounts, this.#removedCounts);
   }
 
   /** Dispatches an event without waiting for handlers. */
-  handle(event: SerfEvent): void {
+  dispatch(event: SerfEvent): void {
     this.#context.log.info({}, `Received event: ${describeEvent(event)}`);
-    if (event.kind !== "user" && event.kind !== "query") this.#context.note?.(toldOf(event));
+    if (event.kind !== "user" && event.kind !== "query")
+      this.#context.record?.(toDispatchedEvent(event));
     for (const sink of this.#sinks) sink(event);
-    if (!this.#isStopped) for (const lane of this.#lanes) lane.offer(event);
+    if (!this.#isStopped) for (const worker of this.#workers) worker.enqueue(event);
   }
 
   /**
    * Called when the member list changes, possibly before the corresponding events are emitted. Does
    * not wait for handlers.
    */
-  noteChange(): void {
-    this.stateHandlers.noteChange();
+  onMembersChanged(): void {
+    this.stateHandlers.onMembersChanged();
     const members = this.#isRecovered ? undefined : this.#context.members();
     if (members === undefined) return;
     this.#isRecovered = true;
@@ -100,7 +105,7 @@ export class EventHub {
   subscribe(filterText: string, sink: EventSink): () => void {
     const filters = parseStreamFilters(filterText);
     const filtered: EventSink = (event) => {
-      if (filters.some((filter) => passes(filter, event))) sink(event);
+      if (filters.some((filter) => matchesFilter(filter, event))) sink(event);
     };
     this.#sinks.add(filtered);
     return () => this.#sinks.delete(filtered);
@@ -114,13 +119,17 @@ export class EventHub {
   setHandlers(specs: readonly AnyHandlerSpec[]): void {
     this.#specs = specs;
     this.journal.setHandlers(this.scripts());
-    const ofEvents = specs.filter(isEventSpec);
-    const scripts = new Set(ofEvents.map(({ script }) => script));
-    const before = [...this.#retired, ...this.#lanes];
-    for (const lane of before) lane.retire(scripts);
-    this.#counted = before.filter((lane) => !lane.busy).reduce(addCounts, this.#counted);
-    this.#retired = before.filter((lane) => lane.busy);
-    this.#lanes = arrangeLanes(ofEvents).map((own) => new HandlerLane(own, this.#context, before));
+    const eventSpecs = specs.filter(isEventSpec);
+    const scripts = new Set(eventSpecs.map(({ script }) => script));
+    const previous = [...this.#retired, ...this.#workers];
+    for (const worker of previous) worker.retire(scripts);
+    this.#removedCounts = previous
+      .filter((worker) => !worker.busy)
+      .reduce(addCounts, this.#removedCounts);
+    this.#retired = previous.filter((worker) => worker.busy);
+    this.#workers = groupHandlersByWorker(eventSpecs).map(
+      (group) => new HandlerWorker(group, this.#context, previous),
+    );
     this.stateHandlers.replace(specs.filter(isStateSpec));
   }
 
@@ -131,23 +140,28 @@ export class EventHub {
 
   /** Returns the distinct configured scripts in configuration order. */
   scripts(): readonly ConfiguredScript[] {
-    return configuredScripts(this.#specs);
+    return listConfiguredScripts(this.#specs);
   }
 
   /**
    * Returns a script's queue depth and backoff state. The depth includes events queued for other
    * scripts on the same worker.
    */
-  conditionOf({ kind, script }: ConfiguredScript): { waiting: number; rest: Resting | undefined } {
+  getQueueStatus({ kind, script }: ConfiguredScript): {
+    waiting: number;
+    backoff: Backoff | undefined;
+  } {
     if (kind === "state") {
-      const rest = this.stateHandlers.restingOf(script);
-      return { waiting: rest === undefined ? 0 : 1, rest };
+      const backoff = this.stateHandlers.getBackoff(script);
+      return { waiting: backoff === undefined ? 0 : 1, backoff };
     }
-    const all = [...this.#retired, ...this.#lanes];
-    const lanes = all.filter((lane) => lane.handlersOf(script).length > 0);
+    const all = [...this.#retired, ...this.#workers];
+    const workers = all.filter((worker) => worker.findHandlers(script).length > 0);
     return {
-      waiting: lanes.reduce((sum, lane) => sum + lane.waiting, 0),
-      rest: lanes.map((lane) => lane.resting).find((rest) => rest?.script === script),
+      waiting: workers.reduce((sum, worker) => sum + worker.waiting, 0),
+      backoff: workers
+        .map((worker) => worker.backoff)
+        .find((backoff) => backoff?.script === script),
     };
   }
 
@@ -156,12 +170,14 @@ export class EventHub {
    * undefined if the script did not run. Rejects with `OperatorError` if no handler for the script
    * matches the event or the rerun queue is full.
    */
-  repeat(script: string, again: Repetition): Promise<number | undefined> {
+  rerun(script: string, replay: ReplayedEvent): Promise<number | undefined> {
     return new Promise((done) => {
-      for (const lane of this.#lanes) {
-        const handler = lane.handlersOf(script).find(({ filter }) => passes(filter, again.event));
+      for (const worker of this.#workers) {
+        const handler = worker
+          .findHandlers(script)
+          .find(({ filter }) => matchesFilter(filter, replay.event));
         if (handler === undefined) continue;
-        if (lane.send({ ...again, handler, done })) return;
+        if (worker.requestRerun({ ...replay, handler, done })) return;
         throw new OperatorError(`too much is waiting for '${script}' already`);
       }
       throw new OperatorError(`no handler runs '${script}' for this event any more`);
@@ -172,7 +188,10 @@ export class EventHub {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.stateHandlers.stop();
-    const waiting = [...this.#retired, ...this.#lanes].reduce((sum, lane) => sum + lane.stop(), 0);
+    const waiting = [...this.#retired, ...this.#workers].reduce(
+      (sum, worker) => sum + worker.stop(),
+      0,
+    );
     if (waiting > 0) this.#context.log.warn({ waiting }, "stopping, waiting events were dropped");
     await this.#context.runner.stop();
     this.journal.close();
@@ -187,19 +206,26 @@ export class EventHub {
     const { log } = this.#context;
     const { event: kind, id, script: name } = record;
     const specs = this.#specs.filter(isEventSpec);
-    const spec = specs.find(({ retry, script }) => retry && this.journal.nameOf(script) === name);
+    const spec = specs.find(
+      ({ retry, script }) => retry && this.journal.redactScript(script) === name,
+    );
     // After a restart, event handlers get a join for every alive member and state handlers get the
     // full list anyway.
     if (spec === undefined || kind === "state" || kind === "member-join") return;
-    const event = onceMore(record, members);
+    const event = eventForRerun(record, members);
     if ("refusal" in event) {
       log.info({ run: id, script: name, reason: event.refusal }, "run is not made up for");
       return;
     }
-    if (!specs.some((one) => one.script === spec.script && passes(one.filter, event))) return;
+    if (
+      !specs.some(
+        (candidate) => candidate.script === spec.script && matchesFilter(candidate.filter, event),
+      )
+    )
+      return;
     log.info({ run: id, script: name, event: kind }, "run was left undone, runs again");
     try {
-      await this.repeat(spec.script, { event, cause: "recovery", of: id });
+      await this.rerun(spec.script, { event, cause: "recovery", originalRunId: id });
     } catch (error) {
       log.warn(
         { run: id, script: name, reason: asOperatorError(error).message },
@@ -209,7 +235,7 @@ export class EventHub {
   }
 }
 
-function addCounts(sum: QueueCounts, { counts }: HandlerLane): QueueCounts {
+function addCounts(sum: QueueCounts, { counts }: HandlerWorker): QueueCounts {
   return {
     dropped: sum.dropped + counts.dropped,
     expired: sum.expired + counts.expired,
@@ -217,7 +243,7 @@ function addCounts(sum: QueueCounts, { counts }: HandlerLane): QueueCounts {
   };
 }
 
-function toldOf({ kind: event, members }: MemberEvent): EventDispatched {
+function toDispatchedEvent({ kind: event, members }: MemberEvent): EventDispatched {
   const nodes = members.slice(0, maxListedNodes).map(({ name }) => name);
   return { kind: "told", event, nodes, count: members.length };
 }

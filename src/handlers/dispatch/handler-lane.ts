@@ -5,19 +5,19 @@ import type { SerfEvent } from "../../serf/events.js";
 import { raceTimeout } from "../../system/timers.js";
 import type { RunOrigin } from "../journal/run-record.js";
 import { HandlerQueue, type QueueCounts } from "./handler-queue.js";
-import { type HandlerSpec, hearsAll, passes } from "./handler-spec.js";
-import { type LaneContext, type Resting, restAfter } from "./lane-context.js";
-import type { EndedRun } from "./script-runner.js";
+import { coversAllMemberEvents, type HandlerSpec, matchesFilter } from "./handler-spec.js";
+import { type Backoff, backoffDelay, type WorkerContext } from "./lane-context.js";
+import type { CompletedRun } from "./script-runner.js";
 
 /** An event that is delivered to a handler again. */
-export interface Repetition {
+export interface ReplayedEvent {
   readonly event: SerfEvent;
   readonly cause: "rerun" | "recovery";
   /** The journal ID of the original run. */
-  readonly of: number;
+  readonly originalRunId: number;
 }
 
-interface Errand extends Repetition {
+interface RerunRequest extends ReplayedEvent {
   readonly handler: HandlerSpec;
   /** Called with the ID of the new run, or with undefined if the script did not run. */
   readonly done: (run: number | undefined) => void;
@@ -27,13 +27,13 @@ interface Errand extends Repetition {
  * Maximum number of attempts per event for a `retry:` handler. With backoff, they span about four
  * minutes.
  */
-const maxTries = 10;
+const maxAttempts = 10;
 
 /** Maximum number of queued rerun requests. Further requests are rejected. */
-const maxErrands = 64;
+const maxQueuedReruns = 64;
 
 /** Minimum interval between warnings about dropped events. */
-const lossPeriod: Millis = seconds(10);
+const dropWarningInterval: Millis = seconds(10);
 
 /**
  * Runs a group of handlers sequentially: events in order, and for each event the handlers in
@@ -42,8 +42,8 @@ const lossPeriod: Millis = seconds(10);
  * To preserve that order, a handler in retry backoff blocks the whole group. Member events that
  * arrive in the meantime are coalesced.
  */
-export class HandlerLane {
-  readonly #context: LaneContext;
+export class HandlerWorker {
+  readonly #context: WorkerContext;
   readonly #queue = new HandlerQueue();
   readonly counts: QueueCounts = this.#queue;
   /**
@@ -53,62 +53,68 @@ export class HandlerLane {
   readonly #scripts: ReadonlySet<string>;
   #handlers: readonly HandlerSpec[];
   /** Queued rerun requests, at most {@link maxQueuedReruns}. */
-  readonly #errands: Errand[] = [];
+  readonly #reruns: RerunRequest[] = [];
   /** The current retry backoff, if any. Calling `end` finishes it early. */
-  #rest: (Resting & { readonly end: () => void }) | undefined;
+  #backoff: (Backoff & { readonly end: () => void }) | undefined;
   /** Rerun requests for the run that is currently in backoff. The upcoming retry satisfies them. */
-  readonly #hurried: Errand[] = [];
+  readonly #mergedReruns: RerunRequest[] = [];
   #stopped = false;
-  #working: Promise<void> | undefined;
-  #lossTold = { at: Number.NEGATIVE_INFINITY, dropped: 0, expired: 0 };
+  #processing: Promise<void> | undefined;
+  #lastDropWarning = { at: Number.NEGATIVE_INFINITY, dropped: 0, expired: 0 };
 
   /**
    * `previous` holds the workers from before a reload. This worker waits for those that share a
    * script with it.
    */
-  constructor(handlers: readonly HandlerSpec[], context: LaneContext, earlier: HandlerLane[] = []) {
+  constructor(
+    handlers: readonly HandlerSpec[],
+    context: WorkerContext,
+    previous: HandlerWorker[] = [],
+  ) {
     this.#handlers = handlers;
     this.#scripts = new Set(handlers.map(({ script }) => script));
     this.#context = context;
-    const sharing = earlier.filter((lane) => handlers.some((one) => lane.#scripts.has(one.script)));
-    const busy = sharing.flatMap((lane) => lane.#working ?? []);
-    if (busy.length > 0) this.#working = this.#work(Promise.all(busy));
+    const sharing = previous.filter((worker) =>
+      handlers.some((spec) => worker.#scripts.has(spec.script)),
+    );
+    const busy = sharing.flatMap((worker) => worker.#processing ?? []);
+    if (busy.length > 0) this.#processing = this.#processQueue(Promise.all(busy));
   }
 
   get busy(): boolean {
-    return this.#working !== undefined;
+    return this.#processing !== undefined;
   }
 
   /** The number of queued member changes, user events, queries and rerun requests. */
   get waiting(): number {
-    return this.#queue.length + this.#errands.length;
+    return this.#queue.length + this.#reruns.length;
   }
 
-  get resting(): Resting | undefined {
-    return this.#rest;
+  get backoff(): Backoff | undefined {
+    return this.#backoff;
   }
 
-  handlersOf(script: string): readonly HandlerSpec[] {
-    return this.#handlers.filter((one) => one.script === script);
+  findHandlers(script: string): readonly HandlerSpec[] {
+    return this.#handlers.filter((spec) => spec.script === script);
   }
 
-  offer(event: SerfEvent): void {
-    const wanted = this.#handlers.some(({ filter }) => passes(filter, event));
+  enqueue(event: SerfEvent): void {
+    const wanted = this.#handlers.some(({ filter }) => matchesFilter(filter, event));
     this.#queue.push(event, wanted);
-    this.#reportLoss(false);
-    this.#begin();
+    this.#warnAboutDrops(false);
+    this.#ensureProcessing();
   }
 
   /**
    * Queues a rerun ahead of pending events and ends any backoff. Returns false if the rerun queue
    * is full or the worker has stopped.
    */
-  send(errand: Errand): boolean {
-    if (this.#errands.length >= maxErrands || this.#stopped) return false;
-    if (this.#rest?.run === errand.of) this.#hurried.push(errand);
-    else this.#errands.push(errand);
-    this.#rest?.end();
-    this.#begin();
+  requestRerun(request: RerunRequest): boolean {
+    if (this.#reruns.length >= maxQueuedReruns || this.#stopped) return false;
+    if (this.#backoff?.run === request.originalRunId) this.#mergedReruns.push(request);
+    else this.#reruns.push(request);
+    this.#backoff?.end();
+    this.#ensureProcessing();
     return true;
   }
 
@@ -118,11 +124,11 @@ export class HandlerLane {
    */
   retire(scripts: ReadonlySet<string>): void {
     this.#handlers = this.#handlers.filter(({ script }) => scripts.has(script));
-    for (const errand of this.#errands.splice(0)) {
-      if (scripts.has(errand.handler.script)) this.#errands.push(errand);
-      else errand.done(undefined);
+    for (const request of this.#reruns.splice(0)) {
+      if (scripts.has(request.handler.script)) this.#reruns.push(request);
+      else request.done(undefined);
     }
-    if (this.#rest !== undefined && !scripts.has(this.#rest.script)) this.#rest.end();
+    if (this.#backoff !== undefined && !scripts.has(this.#backoff.script)) this.#backoff.end();
     if (this.#handlers.length > 0) return;
     const waiting = this.#queue.clear();
     if (waiting > 0) this.#context.log.info({ waiting }, "dropped events of removed handlers");
@@ -134,81 +140,92 @@ export class HandlerLane {
    */
   stop(): number {
     this.#stopped = true;
-    for (const errand of this.#errands.splice(0)) errand.done(undefined);
-    this.#rest?.end();
+    for (const request of this.#reruns.splice(0)) request.done(undefined);
+    this.#backoff?.end();
     return this.#queue.clear();
   }
 
-  #begin(): void {
-    if (this.#working === undefined && this.waiting > 0) this.#working = this.#work(undefined);
+  #ensureProcessing(): void {
+    if (this.#processing === undefined && this.waiting > 0)
+      this.#processing = this.#processQueue(undefined);
   }
 
-  async #work(after: Promise<unknown> | undefined): Promise<void> {
-    await after;
+  async #processQueue(predecessors: Promise<unknown> | undefined): Promise<void> {
+    await predecessors;
     while (this.waiting > 0) {
-      await this.#runErrands();
-      const event = this.#queue.take(this.#context.now());
+      await this.#processReruns();
+      const event = this.#queue.dequeue(this.#context.now());
       if (event === undefined) continue;
       for (const handler of this.#handlers) {
-        if (passes(handler.filter, event)) await this.#tell(handler, event, "event");
+        if (matchesFilter(handler.filter, event))
+          await this.#runWithRetries(handler, event, "event");
       }
     }
-    this.#reportLoss(true);
-    this.#working = undefined;
+    this.#warnAboutDrops(true);
+    this.#processing = undefined;
   }
 
-  async #runErrands(): Promise<void> {
-    for (let next = this.#errands.shift(); next; next = this.#errands.shift()) {
+  async #processReruns(): Promise<void> {
+    for (let next = this.#reruns.shift(); next; next = this.#reruns.shift()) {
       const { cause, done, event, handler } = next;
       if (cause === "rerun") {
         done((await this.#run(handler.script, event, { attempt: 1, cause, again: false }))?.id);
       } else {
-        await this.#tell(handler, event, cause);
+        await this.#runWithRetries(handler, event, cause);
         done(undefined);
       }
     }
   }
 
   /** Runs the handler's script, and retries with backoff on failure if the handler has `retry:`. */
-  async #tell(handler: HandlerSpec, first: SerfEvent, cause: RunOrigin["cause"]): Promise<void> {
+  async #runWithRetries(
+    handler: HandlerSpec,
+    initialEvent: SerfEvent,
+    cause: RunOrigin["cause"],
+  ): Promise<void> {
     const { retry = false, script } = handler;
-    let event: SerfEvent | undefined = first;
+    let event: SerfEvent | undefined = initialEvent;
     for (let attempt = 1; event !== undefined; attempt += 1) {
-      const again = retry && attempt < maxTries;
-      const origin = { attempt, cause: attempt === 1 ? cause : "retry", again } as const;
-      const ended = await this.#run(script, event, origin);
-      for (const errand of this.#hurried.splice(0)) errand.done(ended?.id);
-      if (ended === undefined || ended.isOk || !retry || !this.#has(handler)) return;
-      if (!again || !(await this.#pause(ended.id, script, event, attempt))) {
+      const canRetry = retry && attempt < maxAttempts;
+      const origin = { attempt, cause: attempt === 1 ? cause : "retry", again: canRetry } as const;
+      const result = await this.#run(script, event, origin);
+      for (const request of this.#mergedReruns.splice(0)) request.done(result?.id);
+      if (result === undefined || result.isOk || !retry || !this.#isActive(handler)) return;
+      if (!canRetry || !(await this.#waitForRetry(result.id, script, event, attempt))) {
         this.#context.runner.giveUp(script, event);
         return;
       }
-      event = this.#has(handler) ? this.#queue.remainder(event) : undefined;
+      event = this.#isActive(handler) ? this.#queue.pruneForRetry(event) : undefined;
     }
-    for (const errand of this.#hurried.splice(0)) errand.done(undefined);
+    for (const request of this.#mergedReruns.splice(0)) request.done(undefined);
   }
 
   /**
    * Waits out the retry backoff. Returns false without waiting if the event is a query whose
    * deadline would pass first.
    */
-  async #pause(run: number, script: string, event: SerfEvent, tries: number): Promise<boolean> {
+  async #waitForRetry(
+    run: number,
+    script: string,
+    event: SerfEvent,
+    attempts: number,
+  ): Promise<boolean> {
     const { log, now, schedule } = this.#context;
-    const rest = restAfter(tries);
-    const until = now() + rest;
+    const delay = backoffDelay(attempts);
+    const until = now() + delay;
     if (event.kind === "query" && event.deadline <= until) return false;
-    log.warn({ script, rest: formatDuration(rest) }, "handler failed, runs again");
-    const cutShort = new Promise<void>((end) => {
-      this.#rest = { script, run, attempt: tries + 1, until, end };
+    log.warn({ script, rest: formatDuration(delay) }, "handler failed, runs again");
+    const interrupted = new Promise<void>((end) => {
+      this.#backoff = { script, run, attempt: attempts + 1, until, end };
     });
-    await raceTimeout(rest, cutShort, schedule);
-    this.#rest = undefined;
-    await this.#runErrands();
+    await raceTimeout(delay, interrupted, schedule);
+    this.#backoff = undefined;
+    await this.#processReruns();
     return true;
   }
 
   /** Returns false once a reload has removed the handler or the worker has stopped. */
-  #has(handler: HandlerSpec): boolean {
+  #isActive(handler: HandlerSpec): boolean {
     return !this.#stopped && this.#handlers.includes(handler);
   }
 
@@ -216,12 +233,12 @@ export class HandlerLane {
    * Runs the script when a slot is free. Resolves with undefined if the event is a query that has
    * expired by then.
    */
-  #run(script: string, event: SerfEvent, origin: RunOrigin): Promise<EndedRun | undefined> {
-    const { now, runner, slots } = this.#context;
-    return slots.hold(async () => {
-      const isLate = event.kind === "query" && event.deadline <= now();
-      if (isLate) this.#queue.expired += 1;
-      return isLate ? undefined : await runner.run(script, event, origin);
+  #run(script: string, event: SerfEvent, origin: RunOrigin): Promise<CompletedRun | undefined> {
+    const { now, runner, semaphore } = this.#context;
+    return semaphore.run(async () => {
+      const isExpired = event.kind === "query" && event.deadline <= now();
+      if (isExpired) this.#queue.expired += 1;
+      return isExpired ? undefined : await runner.run(script, event, origin);
     });
   }
 
@@ -229,18 +246,18 @@ export class HandlerLane {
    * Warns about dropped events: on the first drop, then at most once per interval, and when the
    * worker has caught up.
    */
-  #reportLoss(caughtUp: boolean): void {
+  #warnAboutDrops(caughtUp: boolean): void {
     const { dropped, expired } = this.#queue;
-    const told = this.#lossTold;
-    if (dropped === told.dropped && expired === told.expired) return;
+    const last = this.#lastDropWarning;
+    if (dropped === last.dropped && expired === last.expired) return;
     const at = this.#context.now();
-    if (!caughtUp && at < told.at + lossPeriod) return;
+    if (!caughtUp && at < last.at + dropWarningInterval) return;
     const scripts = [...this.#scripts];
     this.#context.log.warn(
-      { scripts, dropped: dropped - told.dropped, expired: expired - told.expired },
+      { scripts, dropped: dropped - last.dropped, expired: expired - last.expired },
       "handler is behind, events were dropped",
     );
-    this.#lossTold = { at, dropped, expired };
+    this.#lastDropWarning = { at, dropped, expired };
   }
 }
 
@@ -255,11 +272,12 @@ export class HandlerLane {
  *   `member-leave,member-failed=remove.sh`) undo each other's work, so they share a worker and keep
  *   Serf's order. A script that handles joins, leaves and failures is independent.
  */
-export function arrangeLanes(specs: readonly HandlerSpec[]): HandlerSpec[][] {
-  const lanes = groupBy(specs, ({ script }) => {
-    const filters = specs.filter((one) => one.script === script).map(({ filter }) => filter);
-    const hearsPart = filters.some(({ kind }) => kind.startsWith("member-")) && !hearsAll(filters);
-    return hearsPart ? undefined : script;
+export function groupHandlersByWorker(specs: readonly HandlerSpec[]): HandlerSpec[][] {
+  const groups = groupBy(specs, ({ script }) => {
+    const filters = specs.filter((spec) => spec.script === script).map(({ filter }) => filter);
+    const isPartial =
+      filters.some(({ kind }) => kind.startsWith("member-")) && !coversAllMemberEvents(filters);
+    return isPartial ? undefined : script;
   });
-  return [...lanes.values()];
+  return [...groups.values()];
 }

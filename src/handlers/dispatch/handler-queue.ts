@@ -2,7 +2,7 @@ import { compareByName } from "../../base/compare-texts.js";
 import type { Member } from "../../base/member.js";
 import type { Instant } from "../../base/units.js";
 import type { MemberEvent, QueryEvent, SerfEvent, UserEvent } from "../../serf/events.js";
-import { isLoss } from "../journal/run-record.js";
+import { isDepartureEvent } from "../journal/run-record.js";
 
 export const queueLimits = {
   /**
@@ -27,8 +27,8 @@ interface QueuedChange {
 
 type Message = UserEvent | QueryEvent;
 
-interface Waiting<T> {
-  readonly place: number;
+interface QueueEntry<T> {
+  readonly seq: number;
   readonly item: T;
 }
 
@@ -59,11 +59,11 @@ export class HandlerQueue {
    * Pending changes by member name, in sequence order. Holds at most {@link queueLimits.members}
    * entries.
    */
-  readonly #changes = new Map<string, Waiting<readonly QueuedChange[]>>();
+  readonly #changes = new Map<string, QueueEntry<readonly QueuedChange[]>>();
   /** Pending user events and queries, at most {@link queueLimits.messages}. */
-  readonly #messages: Waiting<Message>[] = [];
+  readonly #messages: QueueEntry<Message>[] = [];
   #payloadBytes = 0;
-  #nextPlace = 0;
+  #nextSeq = 0;
   /** Whether the pending member changes have already yielded to one message. */
   #yielded = false;
 
@@ -89,18 +89,18 @@ export class HandlerQueue {
    * Removes and returns the next event, or undefined if the queue is empty. Expired queries are
    * skipped.
    */
-  take(now: Instant): SerfEvent | undefined {
+  dequeue(now: Instant): SerfEvent | undefined {
     for (;;) {
       const [message] = this.#messages;
       const [change] = this.#changes.values();
-      const inOrder = message === undefined || (change?.place ?? 0) < message.place;
+      const inOrder = message === undefined || (change?.seq ?? 0) < message.seq;
       if (change !== undefined && (inOrder || this.#yielded)) {
         this.#yielded = false;
-        return this.#takeChanges(change.item);
+        return this.#dequeueChanges(change.item);
       }
       if (message === undefined) return undefined;
       this.#yielded = change !== undefined;
-      this.#dropFirstMessage();
+      this.#shiftMessage();
       const { item } = message;
       if (item.kind === "user" || now < item.deadline) return item;
       this.expired += 1;
@@ -112,10 +112,10 @@ export class HandlerQueue {
    * Returns undefined if no member remains. Call this once per retry, because it updates the queued
    * changes.
    */
-  remainder(event: SerfEvent): SerfEvent | undefined {
+  pruneForRetry(event: SerfEvent): SerfEvent | undefined {
     if (event.kind === "user" || event.kind === "query") return event;
     const members = event.members.filter(
-      (member) => !this.#makesPointless(queuedChange(event, member)),
+      (member) => !this.#absorbFailedChange(toQueuedChange(event, member)),
     );
     return members.length === 0 ? undefined : { ...event, members };
   }
@@ -124,12 +124,14 @@ export class HandlerQueue {
    * Returns true if a queued change supersedes `failed`. That change is then rebased onto the
    * member's state before `failed`, which is the last state that the handler processed.
    */
-  #makesPointless(failed: QueuedChange): boolean {
-    const waiting = this.#changes.get(failed.member.name);
-    const next = waiting?.item.find((later) => supersedes(later, failed));
-    if (waiting === undefined || next === undefined) return false;
-    const item = waiting.item.map((later) => (later === next ? toldAfter(failed, later) : later));
-    this.#changes.set(failed.member.name, { place: waiting.place, item });
+  #absorbFailedChange(failed: QueuedChange): boolean {
+    const pending = this.#changes.get(failed.member.name);
+    const next = pending?.item.find((later) => supersedes(later, failed));
+    if (pending === undefined || next === undefined) return false;
+    const item = pending.item.map((later) =>
+      later === next ? rebaseChange(failed, later) : later,
+    );
+    this.#changes.set(failed.member.name, { seq: pending.seq, item });
     return true;
   }
 
@@ -143,27 +145,27 @@ export class HandlerQueue {
   }
 
   #pushMessage(event: Message): void {
-    this.#messages.push({ place: this.#nextPlace++, item: event });
+    this.#messages.push({ seq: this.#nextSeq++, item: event });
     this.#payloadBytes += event.payload.length;
     while (
       this.#messages.length > this.#limits.messages ||
       this.#payloadBytes > this.#limits.payloadBytes
     ) {
-      this.#dropFirstMessage();
+      this.#shiftMessage();
       this.dropped += 1;
     }
   }
 
-  #dropFirstMessage(): void {
+  #shiftMessage(): void {
     this.#payloadBytes -= this.#messages.shift()?.item.payload.length ?? 0;
   }
 
   #pushChanges(event: MemberEvent, wanted: boolean): void {
     for (const member of event.members) {
-      const { place = this.#nextPlace++, item = [] } = this.#changes.get(member.name) ?? {};
-      const next = mergeChange(item, queuedChange(event, member), wanted);
+      const { seq = this.#nextSeq++, item = [] } = this.#changes.get(member.name) ?? {};
+      const next = mergeChange(item, toQueuedChange(event, member), wanted);
       this.merged += item.length + (wanted ? 1 : 0) - next.length;
-      if (next.length > 0) this.#changes.set(member.name, { place, item: next });
+      if (next.length > 0) this.#changes.set(member.name, { seq, item: next });
     }
     for (const name of this.#changes.keys()) {
       if (this.#changes.size <= this.#limits.members) break;
@@ -176,24 +178,24 @@ export class HandlerQueue {
    * Dequeues the next change of the first member, batched with all other members whose next change
    * has the same kind.
    */
-  #takeChanges(first: readonly QueuedChange[]): MemberEvent {
+  #dequeueChanges(first: readonly QueuedChange[]): MemberEvent {
     const kind = (first[0] as QueuedChange).kind;
     const members: Member[] = [];
     const before = new Map<string, Member>();
-    for (const [name, { place, item }] of this.#changes) {
-      const [due, ...later] = item;
-      if (due?.kind !== kind) continue;
-      members.push(due.member);
-      if (due.before !== undefined) before.set(name, due.before);
+    for (const [name, { seq, item }] of this.#changes) {
+      const [head, ...later] = item;
+      if (head?.kind !== kind) continue;
+      members.push(head.member);
+      if (head.before !== undefined) before.set(name, head.before);
       if (later.length === 0) this.#changes.delete(name);
-      else this.#changes.set(name, { place, item: later });
+      else this.#changes.set(name, { seq, item: later });
     }
     members.sort(compareByName);
     return before.size === 0 ? { kind, members } : { kind, members, before };
   }
 }
 
-function queuedChange({ before, kind }: MemberEvent, member: Member): QueuedChange {
+function toQueuedChange({ before, kind }: MemberEvent, member: Member): QueuedChange {
   return { kind, member, before: before?.get(member.name) };
 }
 
@@ -211,10 +213,10 @@ function supersedes(later: QueuedChange, earlier: QueuedChange): boolean {
  * Adjusts `later` for a handler that never received `earlier`, so that it refers to the member
  * state that the handler knows.
  */
-function toldAfter(earlier: QueuedChange, later: QueuedChange): QueuedChange {
-  const known = isLoss(earlier.kind) ? earlier.member : earlier.before;
+function rebaseChange(earlier: QueuedChange, later: QueuedChange): QueuedChange {
+  const known = isDepartureEvent(earlier.kind) ? earlier.member : earlier.before;
   if (known === undefined || later.kind === "member-join") return later;
-  return isLoss(later.kind) ? { ...later, member: known } : { ...later, before: known };
+  return isDepartureEvent(later.kind) ? { ...later, member: known } : { ...later, before: known };
 }
 
 /**
@@ -237,19 +239,19 @@ function toldAfter(earlier: QueuedChange, later: QueuedChange): QueuedChange {
  * a pending join.
  */
 function mergeChange(
-  waiting: readonly QueuedChange[],
+  pending: readonly QueuedChange[],
   next: QueuedChange,
   wanted: boolean,
 ): readonly QueuedChange[] {
-  const last = waiting.at(-1);
+  const last = pending.at(-1);
   if (next.kind === "member-update" && last?.kind === "member-join") {
-    return [...waiting.slice(0, -1), { kind: "member-join", member: next.member }];
+    return [...pending.slice(0, -1), { kind: "member-join", member: next.member }];
   }
-  if (!wanted) return waiting;
-  const losses = waiting.filter(({ kind }) => isLoss(kind));
-  const replaced = waiting.find(
+  if (!wanted) return pending;
+  const departures = pending.filter(({ kind }) => isDepartureEvent(kind));
+  const replaced = pending.find(
     (earlier) => supersedes(next, earlier) && earlier.kind !== "member-join",
   );
-  const told = replaced === undefined ? next : toldAfter(replaced, next);
-  return [...losses.filter((loss) => loss !== replaced), told];
+  const merged = replaced === undefined ? next : rebaseChange(replaced, next);
+  return [...departures.filter((departure) => departure !== replaced), merged];
 }

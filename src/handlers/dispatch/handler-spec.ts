@@ -25,7 +25,7 @@ export interface HandlerSpec {
 }
 
 /** Filter prefix that enables retries. It cannot conflict with any Serf filter. */
-const retryMark = "retry:";
+const retryPrefix = "retry:";
 
 /**
  * Parses an `-event-handler` value of the form `[[retry:]FILTER{,FILTER}=]SCRIPT`, split at the
@@ -33,13 +33,13 @@ const retryMark = "retry:";
  * twice. Throws `OperatorError` with Serf's message if a filter is unknown.
  */
 export function parseHandlerSpec(text: string): HandlerSpec[] {
-  const split = text.indexOf("=");
-  const script = text.slice(split + 1);
-  if (split < 0) return [{ filter: everything, script }];
-  const head = text.slice(0, split);
-  const retries = head.startsWith(retryMark);
+  const separator = text.indexOf("=");
+  const script = text.slice(separator + 1);
+  if (separator < 0) return [{ filter: matchAll, script }];
+  const head = text.slice(0, separator);
+  const retries = head.startsWith(retryPrefix);
   const filters = parseFilters(
-    retries ? head.slice(retryMark.length) : head,
+    retries ? head.slice(retryPrefix.length) : head,
     (filter) => `Invalid event script: Event '${filter}' invoking '${script}'`,
   );
   return filters.map((filter) => (retries ? { filter, script, retry: true } : { filter, script }));
@@ -56,22 +56,22 @@ export function formatFilter(filter: EventFilter): string {
 }
 
 /** Whether the event matches the filter. Names must match exactly. */
-export function passes(filter: EventFilter, event: SerfEvent): boolean {
+export function matchesFilter(filter: EventFilter, event: SerfEvent): boolean {
   if (filter.kind === "*") return true;
   if (filter.kind !== event.kind) return false;
   return filter.name === "" || ("name" in event && filter.name === event.name);
 }
 
-const everything: EventFilter = { kind: "*", name: "" };
+const matchAll: EventFilter = { kind: "*", name: "" };
 
-const kinds: readonly EventFilter["kind"][] = ["*", ...memberEvents, "user", "query"];
+const filterKinds: readonly EventFilter["kind"][] = ["*", ...memberEvents, "user", "query"];
 
-function parseFilters(text: string, refusalOf: (filter: string) => string): EventFilter[] {
-  if (text === "") return [everything];
+function parseFilters(text: string, formatError: (filter: string) => string): EventFilter[] {
+  if (text === "") return [matchAll];
   return text.split(",").map((part) => {
-    const [, written = part, name = ""] = /^(user|query):(.*)$/s.exec(part) ?? [];
-    const kind = kinds.find((one) => one === written);
-    if (kind === undefined) throw new OperatorError(refusalOf(part));
+    const [, kindName = part, name = ""] = /^(user|query):(.*)$/s.exec(part) ?? [];
+    const kind = filterKinds.find((candidate) => candidate === kindName);
+    if (kind === undefined) throw new OperatorError(formatError(part));
     return { kind, name };
   });
 }
@@ -91,9 +91,9 @@ export interface StateHandlerSpec {
   readonly script: string;
 }
 
-const form = "state[+json][:TAG=VALUE{,TAG=VALUE}]=SCRIPT";
-const term = "[^=,]+=[^=,]*";
-const termsAndScript = new RegExp(`^(?::(${term}(?:,${term})*))?=(.*)$`, "s");
+const stateSyntax = "state[+json][:TAG=VALUE{,TAG=VALUE}]=SCRIPT";
+const tagPattern = "[^=,]+=[^=,]*";
+const stateSpecPattern = new RegExp(`^(?::(${tagPattern}(?:,${tagPattern})*))?=(.*)$`, "s");
 
 /**
  * Parses an `-event-handler` value that starts with `state=` or `state:`, optionally with `+json`.
@@ -103,11 +103,11 @@ const termsAndScript = new RegExp(`^(?::(${term}(?:,${term})*))?=(.*)$`, "s");
 export function parseStateSpec(text: string): StateHandlerSpec | undefined {
   const [head, format] = /^state(\+json)?(?=[:=])/.exec(text) ?? [];
   if (head === undefined) return undefined;
-  const [, terms, script = ""] = termsAndScript.exec(text.slice(head.length)) ?? [];
-  const pairs = terms?.split(",").map((one) => one.split("=")) ?? [];
+  const [, terms, script = ""] = stateSpecPattern.exec(text.slice(head.length)) ?? [];
+  const pairs = terms?.split(",").map((pair) => pair.split("=")) ?? [];
   const tags = new Map(pairs.map(([tag = "", value = ""]) => [tag, value]));
   if (script.trim() === "" || tags.size < pairs.length) {
-    throw new OperatorError(`Invalid event script: '${text}' is not of the form ${form}`);
+    throw new OperatorError(`Invalid event script: '${text}' is not of the form ${stateSyntax}`);
   }
   return { filter: text.slice(0, -script.length - 1), tags, json: format !== undefined, script };
 }
@@ -142,8 +142,11 @@ export function isEventSpec(spec: AnyHandlerSpec): spec is HandlerSpec {
  * commas.
  */
 export function scriptsByFilter(specs: readonly AnyHandlerSpec[]): ReadonlyMap<string, string> {
-  const joined = (group: AnyHandlerSpec[]): string => group.map(({ script }) => script).join(", ");
-  return new Map(Array.from(groupBy(specs, handlerKey), ([key, group]) => [key, joined(group)]));
+  const joinScripts = (group: AnyHandlerSpec[]): string =>
+    group.map(({ script }) => script).join(", ");
+  return new Map(
+    Array.from(groupBy(specs, handlerKey), ([key, group]) => [key, joinScripts(group)]),
+  );
 }
 
 /**
@@ -152,7 +155,7 @@ export function scriptsByFilter(specs: readonly AnyHandlerSpec[]): ReadonlyMap<s
  */
 export function handlerKey(spec: AnyHandlerSpec): string {
   const isBare = isStateSpec(spec) ? spec.tags.size === 0 : spec.filter.name === "";
-  return isBare ? `${filterText(spec)}:` : filterText(spec);
+  return isBare ? `${formatSpecFilter(spec)}:` : formatSpecFilter(spec);
 }
 
 /** A configured script with all of its filters. */
@@ -162,24 +165,28 @@ export type ConfiguredScript = JournalledHandler & Pick<HandlerState, "retries">
  * Returns the distinct scripts in configuration order. A script used as both an event handler and a
  * state handler is listed twice.
  */
-export function configuredScripts(specs: readonly AnyHandlerSpec[]): readonly ConfiguredScript[] {
+export function listConfiguredScripts(
+  specs: readonly AnyHandlerSpec[],
+): readonly ConfiguredScript[] {
   const groups = groupBy(specs, (spec) => `${isStateSpec(spec)} ${spec.script}`);
   return Array.from(groups.values(), (group) => ({
     script: group[0].script,
     kind: group.some(isStateSpec) ? "state" : "event",
-    filters: [...new Set(group.map(filterText))],
+    filters: [...new Set(group.map(formatSpecFilter))],
     retries: group.some((spec) => isStateSpec(spec) || spec.retry === true),
-    hearsAll: hearsAll(group.filter(isEventSpec).map(({ filter }) => filter)),
+    coversAllMemberEvents: coversAllMemberEvents(
+      group.filter(isEventSpec).map(({ filter }) => filter),
+    ),
   }));
 }
 
 /** Whether the filters match all of `member-join`, `member-leave` and `member-failed`. */
-export function hearsAll(filters: readonly EventFilter[]): boolean {
-  const hears = (event: string): boolean => filters.some(({ kind }) => kind === event);
-  return hears("*") || ["member-join", "member-leave", "member-failed"].every(hears);
+export function coversAllMemberEvents(filters: readonly EventFilter[]): boolean {
+  const covers = (event: string): boolean => filters.some(({ kind }) => kind === event);
+  return covers("*") || ["member-join", "member-leave", "member-failed"].every(covers);
 }
 
-function filterText(spec: AnyHandlerSpec): string {
+function formatSpecFilter(spec: AnyHandlerSpec): string {
   if (isStateSpec(spec)) return spec.filter;
   return spec.retry === true ? `retry:${formatFilter(spec.filter)}` : formatFilter(spec.filter);
 }

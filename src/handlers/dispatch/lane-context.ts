@@ -2,22 +2,22 @@ import { type Instant, type Millis, seconds } from "../../base/units.js";
 import type { HandlerHost, ScriptRunner } from "./script-runner.js";
 
 /** Dependencies shared by all event and state handler workers. */
-export interface LaneContext extends Pick<HandlerHost, "log" | "now" | "schedule"> {
-  readonly slots: RunSlots;
+export interface WorkerContext extends Pick<HandlerHost, "log" | "now" | "schedule"> {
+  readonly semaphore: Semaphore;
   readonly runner: Pick<ScriptRunner, "run" | "giveUp">;
 }
 
 /** Initial retry delay for a failed script. It doubles with each attempt, up to `maxBackoff`. */
-const shortestRest: Millis = seconds(1);
-const longestRest: Millis = seconds(60);
+const minBackoff: Millis = seconds(1);
+const maxBackoff: Millis = seconds(60);
 
 /** Returns the exponential backoff delay after the given number of failed attempts. */
-export function restAfter(tries: number): Millis {
-  return Math.min(shortestRest * 2 ** Math.min(tries - 1, 16), longestRest);
+export function backoffDelay(attempts: number): Millis {
+  return Math.min(minBackoff * 2 ** Math.min(attempts - 1, 16), maxBackoff);
 }
 
 /** The backoff state of a failed script that is waiting to be retried. */
-export interface Resting {
+export interface Backoff {
   readonly script: string;
   /** The ID of the failed run. */
   readonly run: number;
@@ -27,26 +27,26 @@ export interface Resting {
 }
 
 /** Limits the number of concurrent runs. Waiters are served in FIFO order. */
-export class RunSlots {
+export class Semaphore {
   /** The number of free permits. Negative while there are waiters. */
-  #free: number;
+  #permits: number;
   /** Bounded by the number of workers, which each wait for at most one permit. */
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiters: (() => void)[] = [];
 
   constructor(count: number) {
-    this.#free = count;
+    this.#permits = count;
   }
 
   /** Runs `task` once a permit is available. `task` must not reject, or the permit is leaked. */
-  async hold<Result>(work: () => Promise<Result>): Promise<Result> {
+  async run<Result>(task: () => Promise<Result>): Promise<Result> {
     await new Promise<void>((resolve) => {
-      this.#free -= 1;
-      if (this.#free >= 0) resolve();
-      else this.#waiting.push(resolve);
+      this.#permits -= 1;
+      if (this.#permits >= 0) resolve();
+      else this.#waiters.push(resolve);
     });
-    const result = await work();
-    this.#free += 1;
-    this.#waiting.shift()?.();
+    const result = await task();
+    this.#permits += 1;
+    this.#waiters.shift()?.();
     return result;
   }
 }

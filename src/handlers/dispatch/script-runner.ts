@@ -8,8 +8,12 @@ import type { Environment } from "../../system/process-group.js";
 import { raceTimeout, type Schedule } from "../../system/timers.js";
 import type { HandlerJournal } from "../journal/handler-journal.js";
 import type { RunOrigin } from "../journal/run-record.js";
-import { type HandlerNews, handlerEnvironment, handlerInput } from "../script/handler-input.js";
-import { type ScriptResult, ScriptRun, slowAfter } from "../script/handler-runner.js";
+import {
+  buildHandlerEnvironment,
+  buildHandlerInput,
+  type HandlerEvent,
+} from "../script/handler-input.js";
+import { type ScriptResult, ScriptRun, slowScriptThreshold } from "../script/handler-runner.js";
 
 /** The agent services that handlers depend on. */
 export interface HandlerHost {
@@ -38,7 +42,7 @@ export interface HandlerHost {
   readonly journal: HandlerJournal;
 }
 
-export interface EndedRun {
+export interface CompletedRun {
   /** The run's ID in the journal. */
   readonly id: number;
   readonly isOk: boolean;
@@ -55,7 +59,7 @@ const killGrace: Millis = seconds(1);
  * Time to wait after SIGKILL. A process owned by another user or blocked on disk I/O may not exit
  * immediately.
  */
-const lastWait: Millis = seconds(2);
+const postKillWait: Millis = seconds(2);
 
 /**
  * Runs the scripts of all workers, records each run in the journal, and sends script output as
@@ -75,41 +79,45 @@ export class ScriptRunner {
    * Runs a script to completion. Resolves with undefined if the runner has been stopped. Never
    * rejects.
    */
-  async run(script: string, news: HandlerNews, origin: RunOrigin): Promise<EndedRun | undefined> {
+  async run(
+    script: string,
+    event: HandlerEvent,
+    origin: RunOrigin,
+  ): Promise<CompletedRun | undefined> {
     if (this.#isStopped) return undefined;
     const { environment, journal, log, meter, now, schedule, self } = this.#host;
     const { handlerTimeout: timeout } = this.#host;
-    const id = journal.begin(script, news, origin);
-    const cancelWarning = schedule(slowAfter, () =>
-      log.warn({}, `Script '${script}' slow, execution exceeding ${slowAfter / 1_000}s`),
+    const id = journal.recordStart(script, event, origin);
+    const cancelWarning = schedule(slowScriptThreshold, () =>
+      log.warn({}, `Script '${script}' slow, execution exceeding ${slowScriptThreshold / 1_000}s`),
     );
     const run = new ScriptRun({
       script,
-      stdin: handlerInput(news),
-      environment: handlerEnvironment(news, self(), environment()),
+      stdin: buildHandlerInput(event),
+      environment: buildHandlerEnvironment(event, self(), environment()),
       timeout,
       schedule,
       onTimeout: () => log.error({ script, timeout }, "script exceeds its time limit, ending it"),
     });
     this.#running.add(run);
-    const begun = now();
-    const ended = await run.result;
-    const took = now() - begun;
+    const startedAt = now();
+    const result = await run.result;
+    const took = now() - startedAt;
     cancelWarning();
     meter?.sample(`agent.invoke.${script}`, took);
     this.#running.delete(run);
-    this.#conclude(script, news, ended);
-    const isOk = ended.failure === undefined;
-    const otherwise = this.#isStopped ? "stopped" : "failed";
-    const fault = run.isTimedOut ? "timed out" : otherwise;
-    journal.end(id, { ...ended, result: isOk ? "ok" : fault, took });
+    this.#handleResult(script, event, result);
+    const isOk = result.failure === undefined;
+    const defaultFailure = this.#isStopped ? "stopped" : "failed";
+    const failureKind = run.isTimedOut ? "timed out" : defaultFailure;
+    journal.recordEnd(id, { ...result, result: isOk ? "ok" : failureKind, took });
     return { id, isOk };
   }
 
   /** Records that a script has exhausted its retries for an event. */
   giveUp(script: string, event: SerfEvent): void {
     const { journal, log } = this.#host;
-    journal.tallyOf({ script, kind: "event" }).counts.givenUp += 1;
+    journal.getStats({ script, kind: "event" }).counts.givenUp += 1;
     log.error({ script, event: event.kind }, "handler failed too often, event is given up");
   }
 
@@ -122,29 +130,29 @@ export class ScriptRunner {
    */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    if (await this.#allEndWithin(stopGrace)) return;
+    if (await this.#waitForRunning(stopGrace)) return;
     for (const run of this.#running) run.stop(killGrace);
-    if (await this.#allEndWithin(killGrace + lastWait)) return;
+    if (await this.#waitForRunning(killGrace + postKillWait)) return;
     const scripts = this.#running.size;
     this.#host.log.error({ scripts }, "scripts that cannot be ended are left behind");
   }
 
-  async #allEndWithin(time: Millis): Promise<boolean> {
+  async #waitForRunning(timeout: Millis): Promise<boolean> {
     const results = Promise.all([...this.#running].map((run) => run.result));
-    return (await raceTimeout(time, results, this.#host.schedule)) !== undefined;
+    return (await raceTimeout(timeout, results, this.#host.schedule)) !== undefined;
   }
 
-  #conclude(script: string, news: HandlerNews, ended: ScriptResult): void {
+  #handleResult(script: string, event: HandlerEvent, result: ScriptResult): void {
     const { journal, log, respond } = this.#host;
-    const { failure, output, writtenBytes } = ended;
+    const { failure, output, writtenBytes } = result;
     if (writtenBytes > output.length) {
       log.debug({ script, writtenBytes, kept: output.length }, "script output was cut to its end");
     }
-    log.debug({}, `Event '${news.kind}' script output: ${journal.textOf(ended)}`);
+    log.debug({}, `Event '${event.kind}' script output: ${journal.redactOutput(result)}`);
     if (failure !== undefined) log.error({}, `Error invoking script '${script}': ${failure}`);
-    if (failure !== undefined || news.kind !== "query" || output.length === 0) return;
-    const fault = catchOperatorError(() => respond(news.id, Buffer.from(output)));
-    if (!(fault instanceof Error)) return;
-    log.warn({}, `Failed to respond to query '${news.name}': ${fault.message}`);
+    if (failure !== undefined || event.kind !== "query" || output.length === 0) return;
+    const error = catchOperatorError(() => respond(event.id, Buffer.from(output)));
+    if (!(error instanceof Error)) return;
+    log.warn({}, `Failed to respond to query '${event.name}': ${error.message}`);
   }
 }

@@ -12,28 +12,33 @@ import {
   type RunDurationHistogram,
   runDurationBounds,
 } from "../../observe/handler-run.js";
-import type { HandlerNews } from "../script/handler-input.js";
+import type { HandlerEvent } from "../script/handler-input.js";
 import type { ScriptResult } from "../script/handler-runner.js";
 import { JournalFile, readJournal } from "./journal-file.js";
-import { begunLine, endedLine, type JournalLine, journalText } from "./journal-lines.js";
 import {
-  type HandlerName,
-  handlerOf,
+  formatEndLine,
+  formatStartLine,
+  type JournalLine,
+  serializeJournal,
+} from "./journal-lines.js";
+import {
+  getHandlerId,
+  type HandlerId,
   interruptedEnd,
-  isLoss,
-  isPresence,
+  isDepartureEvent,
+  isJoinOrUpdate,
   type JournalledHandler,
-  maxListed,
-  maxLost,
-  maxNames,
-  maxPayloadBytes,
+  maxRecordedDepartures,
+  maxRecordedNames,
+  maxRecordedPayloadBytes,
+  maxRecordedStateNames,
   type RunEnd,
   type RunOrigin,
   type RunRecord,
-  withoutSecrets,
+  redactSecrets,
 } from "./run-record.js";
 
-export interface JournalParts {
+export interface HandlerJournalDeps {
   /** Logger for the `agent` component. */
   readonly log: Log;
   readonly now: () => Instant;
@@ -43,7 +48,7 @@ export interface JournalParts {
   /** Returns the agent's current keys and tokens, which are redacted from the journal. */
   readonly secrets?: () => readonly string[];
   /** Called for each finished run. */
-  readonly note?: (deed: HandlerFinished) => void;
+  readonly onRunFinished?: (event: HandlerFinished) => void;
 }
 
 interface RunOutcome extends ScriptResult {
@@ -51,11 +56,11 @@ interface RunOutcome extends ScriptResult {
   readonly took: Millis;
 }
 
-const noRuns: HandlerCounts = { runs: 0, failures: 0, timeouts: 0, retries: 0, givenUp: 0 };
+const zeroCounts: HandlerCounts = { runs: 0, failures: 0, timeouts: 0, retries: 0, givenUp: 0 };
 
 /** Statistics for one handler since the agent started. */
-class RunTally {
-  readonly counts = { ...noRuns };
+class HandlerStats {
+  readonly counts = { ...zeroCounts };
   readonly times = {
     sumMillis: 0,
     buckets: [...runDurationBounds, 0].fill(0),
@@ -82,13 +87,13 @@ class RunTally {
 const maxRuns = 512;
 
 /** Maximum number of members tracked per script. Equals the handler queue's member limit. */
-const maxPresent = 65_536;
+const maxTrackedMembers = 65_536;
 
 /** Records handler runs and tracks which members each handler has successfully processed. */
 export class HandlerJournal {
   /** Path of the journal file, or null if the journal is kept in memory only. */
   readonly path: string | null = null;
-  readonly #parts: JournalParts;
+  readonly #deps: HandlerJournalDeps;
   /** Runs by ID, in ascending order. Holds at most {@link maxRuns} entries. */
   readonly #runs = new Map<number, RunRecord>();
   /**
@@ -97,7 +102,7 @@ export class HandlerJournal {
    */
   readonly #present = new Map<string, Set<string>>();
   /** Statistics of the configured handlers, by {@link statsKey}. */
-  readonly #tallies = new Map<string, RunTally>();
+  readonly #stats = new Map<string, HandlerStats>();
   /** Filters of the configured handlers, by {@link statsKey}. */
   #filters: ReadonlyMap<string, readonly string[]> = new Map();
   readonly #file: JournalFile | undefined;
@@ -108,15 +113,15 @@ export class HandlerJournal {
    * Loads the journal file, if one is configured. Throws `OperatorError` if it cannot be read or
    * written.
    */
-  constructor(parts: JournalParts) {
-    const { log, now, path } = parts;
-    this.#parts = parts;
+  constructor(deps: HandlerJournalDeps) {
+    const { log, now, path } = deps;
+    this.#deps = deps;
     if (path === undefined) return;
     const lines = readJournal(path, log);
     if (lines === undefined) return;
     this.#replay(lines);
-    const wholeText = (): string => journalText(this.#nextId, this.#present, this.runs());
-    this.#file = new JournalFile({ path, log, now, wholeText });
+    const serialize = (): string => serializeJournal(this.#nextId, this.#present, this.runs());
+    this.#file = new JournalFile({ path, log, now, serialize });
     this.path = path;
   }
 
@@ -125,27 +130,27 @@ export class HandlerJournal {
     return [...this.#runs.values()];
   }
 
-  run(id: number): RunRecord | undefined {
+  getRun(id: number): RunRecord | undefined {
     return this.#runs.get(id);
   }
 
-  runsOf({ kind, script }: HandlerName): readonly RunRecord[] {
-    const name = this.nameOf(script);
-    return this.runs().filter((run) => run.script === name && handlerOf(run).kind === kind);
+  getHandlerRuns({ kind, script }: HandlerId): readonly RunRecord[] {
+    const name = this.redactScript(script);
+    return this.runs().filter((run) => run.script === name && getHandlerId(run).kind === kind);
   }
 
   /**
    * Returns the script's command line as recorded in the journal, with the agent's secrets
    * redacted.
    */
-  nameOf(script: string): string {
-    return withoutSecrets(script, this.#parts.secrets?.() ?? []);
+  redactScript(script: string): string {
+    return redactSecrets(script, this.#deps.secrets?.() ?? []);
   }
 
   /** Returns a script's output as a string, with the agent's secrets redacted. */
-  textOf({ output, writtenBytes }: ScriptResult): string {
+  redactOutput({ output, writtenBytes }: ScriptResult): string {
     const text = Buffer.from(output).toString("utf8");
-    return withoutSecrets(text, this.#parts.secrets?.() ?? [], writtenBytes > output.length);
+    return redactSecrets(text, this.#deps.secrets?.() ?? [], writtenBytes > output.length);
   }
 
   /**
@@ -161,87 +166,99 @@ export class HandlerJournal {
    * but their runs are kept.
    */
   setHandlers(handlers: readonly JournalledHandler[]): void {
-    const named = handlers.map((one) => ({ ...one, script: this.nameOf(one.script) }));
-    this.#filters = new Map(named.map((one) => [tallyKey(one), one.filters]));
-    const watched = new Set(named.filter((one) => one.hearsAll).map(({ script }) => script));
+    const redacted = handlers.map((handler) => ({
+      ...handler,
+      script: this.redactScript(handler.script),
+    }));
+    this.#filters = new Map(redacted.map((handler) => [statsKey(handler), handler.filters]));
+    const tracked = new Set(
+      redacted.filter((handler) => handler.coversAllMemberEvents).map(({ script }) => script),
+    );
     for (const script of this.#present.keys()) {
-      if (!watched.has(script)) this.#present.delete(script);
+      if (!tracked.has(script)) this.#present.delete(script);
     }
-    for (const script of watched) this.#watch(script);
-    for (const key of this.#tallies.keys()) {
-      if (!this.#filters.has(key)) this.#tallies.delete(key);
+    for (const script of tracked) this.#trackScript(script);
+    for (const key of this.#stats.keys()) {
+      if (!this.#filters.has(key)) this.#stats.delete(key);
     }
   }
 
   /** Records the start of a run and returns its ID. */
-  begin(script: string, told: HandlerNews, { again, attempt, cause }: RunOrigin): number {
-    const name = this.nameOf(script);
-    const members = "members" in told ? told.members : [];
+  recordStart(script: string, input: HandlerEvent, { again, attempt, cause }: RunOrigin): number {
+    const name = this.redactScript(script);
+    const members = "members" in input ? input.members : [];
     // A state handler always gets the current list, so only a prefix needs to be stored.
-    const named = told.kind === "state" ? members.slice(0, maxListed) : members;
-    const event = "name" in told ? `${told.kind}:${told.name}` : told.kind;
+    const recorded = input.kind === "state" ? members.slice(0, maxRecordedStateNames) : members;
+    const event = "name" in input ? `${input.kind}:${input.name}` : input.kind;
     const record: RunRecord = {
       id: this.#nextId++,
       script: name,
-      filters: this.#filters.get(tallyKey(handlerOf({ script: name, event }))) ?? [],
+      filters: this.#filters.get(statsKey(getHandlerId({ script: name, event }))) ?? [],
       event,
-      names: named.map((member) => member.name),
+      names: recorded.map((member) => member.name),
       count: members.length,
-      startedAt: this.#parts.wallClock(),
+      startedAt: this.#deps.wallClock(),
       attempt,
       cause,
       again,
-      lost: isLoss(event) ? members.slice(0, maxLost) : [],
-      message: told.kind === "user" && told.payload.length <= maxPayloadBytes ? told : undefined,
+      lost: isDepartureEvent(event) ? members.slice(0, maxRecordedDepartures) : [],
+      message:
+        input.kind === "user" && input.payload.length <= maxRecordedPayloadBytes
+          ? input
+          : undefined,
     };
-    this.#put(record);
-    this.#file?.append(begunLine(record));
+    this.#storeRun(record);
+    this.#file?.append(formatStartLine(record));
     return record.id;
   }
 
-  end(id: number, outcome: RunOutcome): void {
+  recordEnd(id: number, outcome: RunOutcome): void {
     const record = this.#runs.get(id);
     if (record === undefined) return;
     const { count, event, names, script } = record;
     const { exitStatus, failure, result } = outcome;
     const took = Math.round(outcome.took);
-    const output = keptEnd(this.textOf(outcome));
+    const output = truncateToTail(this.redactOutput(outcome));
     const end = { tookMillis: took, result, failure: failure ?? null, exitStatus, output };
-    this.#putEnd(record, end);
-    this.#file?.append(endedLine(id, end));
-    this.tallyOf(handlerOf(record)).add(record, outcome, this.#parts.wallClock());
-    const told = {
+    this.#storeEnd(record, end);
+    this.#file?.append(formatEndLine(id, end));
+    this.getStats(getHandlerId(record)).add(record, outcome, this.#deps.wallClock());
+    const summary = {
       script: getProgramName(script),
       event,
       nodes: names.slice(0, maxListedNodes),
       count,
     };
-    this.#parts.note?.({ kind: "handler", run: id, ...told, took, failure });
+    this.#deps.onRunFinished?.({ kind: "handler", run: id, ...summary, took, failure });
   }
 
   /** Returns the live, mutable statistics of a handler, creating them if necessary. */
-  tallyOf({ kind, script }: HandlerName): RunTally {
-    const key = tallyKey({ kind, script: this.nameOf(script) });
-    const tally = this.#tallies.get(key) ?? new RunTally();
-    this.#tallies.set(key, tally);
-    return tally;
+  getStats({ kind, script }: HandlerId): HandlerStats {
+    const key = statsKey({ kind, script: this.redactScript(script) });
+    const stats = this.#stats.get(key) ?? new HandlerStats();
+    this.#stats.set(key, stats);
+    return stats;
   }
 
   /** Returns the time of a handler's last successful run, or undefined if none is recorded. */
-  lastSuccess(handler: HandlerName): WallTime | undefined {
-    const known = this.tallyOf(handler).lastSuccess;
-    return known ?? this.runsOf(handler).findLast(({ end }) => end?.result === "ok")?.startedAt;
+  lastSuccess(handler: HandlerId): WallTime | undefined {
+    const known = this.getStats(handler).lastSuccess;
+    return (
+      known ?? this.getHandlerRuns(handler).findLast(({ end }) => end?.result === "ok")?.startedAt
+    );
   }
 
   /**
    * Compares the members that a script has seen with the alive ones in `members`. Pass undefined to
    * skip the comparison while events are pending. Returns null if the script is not tracked.
    */
-  seen(script: string, members: readonly Member[] | undefined): HandlerMemberView | null {
-    const present = this.#present.get(this.nameOf(script));
+  getSeenMembers(script: string, members: readonly Member[] | undefined): HandlerMemberView | null {
+    const present = this.#present.get(this.redactScript(script));
     if (present === undefined) return null;
     if (members === undefined) return { present: present.size, gone: [], unknown: [] };
-    const alive = new Set(members.filter((one) => one.status === "alive").map(({ name }) => name));
+    const alive = new Set(
+      members.filter((member) => member.status === "alive").map(({ name }) => name),
+    );
     return {
       present: present.size,
       gone: [...present].filter((name) => !alive.has(name)).slice(0, maxListedNodes),
@@ -253,7 +270,7 @@ export class HandlerJournal {
     this.#file?.close();
   }
 
-  #watch(script: string): void {
+  #trackScript(script: string): void {
     if (!this.#present.has(script)) this.#present.set(script, new Set());
   }
 
@@ -261,50 +278,48 @@ export class HandlerJournal {
    * Inserts or updates a run. When the journal is full, evicts the oldest run of the script with
    * the most runs, so that a frequently run script does not displace the history of the others.
    */
-  #put(record: RunRecord): void {
+  #storeRun(record: RunRecord): void {
     this.#runs.set(record.id, record);
     if (this.#runs.size <= maxRuns) return;
     const ended = this.runs().filter(({ end }) => end !== undefined);
     const byScript = [...groupBy(ended, ({ script }) => script).values()];
-    const [most] = byScript.sort((one, other) => other.length - one.length);
-    if (most !== undefined) this.#runs.delete(most[0].id);
+    const [largest] = byScript.sort((a, b) => b.length - a.length);
+    if (largest !== undefined) this.#runs.delete(largest[0].id);
   }
 
-  #putEnd(record: RunRecord, end: RunEnd): void {
+  #storeEnd(record: RunRecord, end: RunEnd): void {
     const { event, names, script } = record;
-    this.#put({ ...record, names: names.slice(0, maxNames), end });
+    this.#storeRun({ ...record, names: names.slice(0, maxRecordedNames), end });
     const present = this.#present.get(script);
     if (present === undefined || end.result !== "ok") return;
     for (const name of names) {
-      if (isLoss(event)) present.delete(name);
-      else if (isPresence(event) && present.size < maxPresent) present.add(name);
+      if (isDepartureEvent(event)) present.delete(name);
+      else if (isJoinOrUpdate(event) && present.size < maxTrackedMembers) present.add(name);
     }
   }
 
   #replay(lines: readonly JournalLine[]): void {
     for (const line of lines) this.#replayLine(line);
     for (const record of this.runs()) {
-      if (record.end === undefined) this.#put({ ...record, end: interruptedEnd });
+      if (record.end === undefined) this.#storeRun({ ...record, end: interruptedEnd });
     }
-    const lastOf = new Map(this.runs().map((record) => [tallyKey(handlerOf(record)), record]));
-    this.#unfinished = [...lastOf.values()]
-      .filter(isUnfinished)
-      .sort((one, other) => one.id - other.id);
+    const lastRuns = new Map(this.runs().map((record) => [statsKey(getHandlerId(record)), record]));
+    this.#unfinished = [...lastRuns.values()].filter(isUnfinished).sort((a, b) => a.id - b.id);
   }
 
   #replayLine(line: JournalLine): void {
     if (line.kind === "head") {
       this.#nextId = Math.max(this.#nextId, line.nextId);
     } else if (line.kind === "begun") {
-      this.#put(line.run);
+      this.#storeRun(line.run);
       this.#nextId = Math.max(this.#nextId, line.run.id + 1);
     } else if (line.kind === "seen") {
-      this.#present.set(line.script, new Set(line.present.slice(0, maxPresent)));
+      this.#present.set(line.script, new Set(line.present.slice(0, maxTrackedMembers)));
     } else {
       const record = this.#runs.get(line.id);
       if (record === undefined) return;
-      if (line.end.result === "ok") this.#watch(record.script);
-      this.#putEnd(record, line.end);
+      if (line.end.result === "ok") this.#trackScript(record.script);
+      this.#storeEnd(record, line.end);
     }
   }
 }
@@ -313,16 +328,16 @@ export class HandlerJournal {
  * Returns the map key for a handler. `script` must already be redacted with {@link
  * HandlerJournal.redactScript}.
  */
-function tallyKey({ kind, script }: HandlerName): string {
+function statsKey({ kind, script }: HandlerId): string {
   return `${kind} ${script}`;
 }
 
-function keptEnd(output: string): string {
-  const text = Buffer.from(output);
+function truncateToTail(output: string): string {
+  const bytes = Buffer.from(output);
   // Skip UTF-8 continuation bytes, so that the tail starts at a character boundary.
-  let start = Math.max(0, text.length - maxRunOutputBytes);
-  while (((text[start] ?? 0) & 0xc0) === 0x80) start += 1;
-  return text.subarray(start).toString("utf8");
+  let start = Math.max(0, bytes.length - maxRunOutputBytes);
+  while (((bytes[start] ?? 0) & 0xc0) === 0x80) start += 1;
+  return bytes.subarray(start).toString("utf8");
 }
 
 function isUnfinished({ again, cause, end }: RunRecord): boolean {

@@ -19,23 +19,23 @@ import {
   describeOrRethrow,
   wrapSystemError,
 } from "../../system/system-errors.js";
-import { isOfLaterRelease, type JournalLine, parseJournalLine } from "./journal-lines.js";
+import { isNewerJournalFormat, type JournalLine, parseJournalLine } from "./journal-lines.js";
 
 /**
  * The file is compacted once the appended data exceeds both this size and the size after the last
  * compaction.
  */
-const leastGrowth = 1_048_576;
+const minCompactionBytes = 1_048_576;
 
 /** Delay before retrying a failed write. */
 const retryInterval: Millis = seconds(5);
 
-export interface JournalFileParts {
+export interface JournalFileDeps {
   readonly path: string;
   readonly log: Log;
   readonly now: () => Instant;
   /** Returns the full file content for a rewrite. */
-  readonly wholeText: () => string;
+  readonly serialize: () => string;
 }
 
 /**
@@ -43,26 +43,26 @@ export interface JournalFileParts {
  * fsynced, so they survive a crash of the agent and only a power failure can lose the last ones.
  */
 export class JournalFile {
-  readonly #parts: JournalFileParts;
+  readonly #deps: JournalFileDeps;
   /** Tracks write errors. While writes are failing, the file is missing lines. */
-  readonly #trouble: DiskErrorTracker;
-  #file: number | undefined;
+  readonly #writeErrors: DiskErrorTracker;
+  #fd: number | undefined;
   /**
    * Size of the data appended since the last rewrite. `#baseBytes` is the file size right after
    * that rewrite.
    */
-  #appended = 0;
-  #base = 0;
+  #appendedBytes = 0;
+  #baseBytes = 0;
   #retryAt: Instant = 0;
 
   /** Rewrites the file. Throws {@link OperatorError} on failure. */
-  constructor(parts: JournalFileParts) {
-    this.#parts = parts;
-    this.#trouble = new DiskErrorTracker(parts.log, parts.path, {
+  constructor(deps: JournalFileDeps) {
+    this.#deps = deps;
+    this.#writeErrors = new DiskErrorTracker(deps.log, deps.path, {
       failed: "handler journal is not written",
       recovered: "handler journal is written again",
     });
-    wrapSystemError(`-handler-journal ${parts.path}`, () => this.#rewrite());
+    wrapSystemError(`-handler-journal ${deps.path}`, () => this.#rewrite());
   }
 
   /**
@@ -70,35 +70,36 @@ export class JournalFile {
    * missed.
    */
   append(line: string): void {
-    const { now } = this.#parts;
-    const lacksLines = this.#trouble.isFailing;
-    if (lacksLines && now() < this.#retryAt) return;
-    const isWritten = this.#trouble.attempt(() => {
-      this.#appended += line.length;
-      if (lacksLines || this.#appended > Math.max(leastGrowth, this.#base)) this.#rewrite();
-      else if (this.#file !== undefined) appendFileSync(this.#file, line);
+    const { now } = this.#deps;
+    const needsRewrite = this.#writeErrors.isFailing;
+    if (needsRewrite && now() < this.#retryAt) return;
+    const isWritten = this.#writeErrors.attempt(() => {
+      this.#appendedBytes += line.length;
+      if (needsRewrite || this.#appendedBytes > Math.max(minCompactionBytes, this.#baseBytes))
+        this.#rewrite();
+      else if (this.#fd !== undefined) appendFileSync(this.#fd, line);
     });
     if (!isWritten) this.#retryAt = now() + retryInterval;
   }
 
   close(): void {
-    if (this.#trouble.isFailing) this.#trouble.attempt(() => this.#rewrite());
+    if (this.#writeErrors.isFailing) this.#writeErrors.attempt(() => this.#rewrite());
     this.#closeFile();
   }
 
   #rewrite(): void {
-    const { path, wholeText } = this.#parts;
-    const text = wholeText();
+    const { path, serialize } = this.#deps;
+    const text = serialize();
     replaceFile(path, text, "owner");
     this.#closeFile();
-    this.#file = openSync(path, "a", 0o600);
-    this.#base = text.length;
-    this.#appended = 0;
+    this.#fd = openSync(path, "a", 0o600);
+    this.#baseBytes = text.length;
+    this.#appendedBytes = 0;
   }
 
   #closeFile(): void {
-    if (this.#file !== undefined) closeSync(this.#file);
-    this.#file = undefined;
+    if (this.#fd !== undefined) closeSync(this.#fd);
+    this.#fd = undefined;
   }
 }
 
@@ -112,11 +113,11 @@ export class JournalFile {
  */
 export function readJournal(path: string, log: Log): readonly JournalLine[] | undefined {
   const text = wrapSystemError(`-handler-journal ${path}`, () => {
-    const isThere = statSync(path, { throwIfNoEntry: false }) !== undefined;
-    return isThere ? stripBom(readFileSync(path)).toString("utf8") : "";
+    const exists = statSync(path, { throwIfNoEntry: false }) !== undefined;
+    return exists ? stripBom(readFileSync(path)).toString("utf8") : "";
   });
   const lines = text.split("\n").filter((line) => line !== "");
-  if (isOfLaterRelease(lines[0] ?? "")) return keepAside(path, log) ? [] : undefined;
+  if (isNewerJournalFormat(lines[0] ?? "")) return backUpJournal(path, log) ? [] : undefined;
   const parsed = lines.flatMap((line) => parseJournalLine(line) ?? []);
   if (text !== "" && parsed[0]?.kind !== "head") {
     throw new OperatorError(
@@ -130,11 +131,14 @@ export function readJournal(path: string, log: Log): readonly JournalLine[] | un
  * Backs up the journal by copying it, because a bind-mounted file cannot be renamed. Returns false
  * on failure.
  */
-function keepAside(path: string, log: Log): boolean {
+function backUpJournal(path: string, log: Log): boolean {
   try {
-    const kept = quarantinePath(path, (name) => !existsSync(name));
-    copyFileSync(path, kept, constants.COPYFILE_EXCL);
-    log.warn({ path, kept }, "handler journal of a later release kept aside, a new one is begun");
+    const backupPath = quarantinePath(path, (name) => !existsSync(name));
+    copyFileSync(path, backupPath, constants.COPYFILE_EXCL);
+    log.warn(
+      { path, kept: backupPath },
+      "handler journal of a later release kept aside, a new one is begun",
+    );
     return true;
   } catch (error) {
     const reason = describeOrRethrow(error);

@@ -8,7 +8,7 @@ import {
 import type { LogFields } from "../../base/log.js";
 import type { Member } from "../../base/member.js";
 import type { RunCause } from "../../observe/handler-run.js";
-import { maxLost, type RunEnd, type RunRecord } from "./run-record.js";
+import { maxRecordedDepartures, type RunEnd, type RunRecord } from "./run-record.js";
 
 /** A parsed line of the journal file. */
 export type JournalLine =
@@ -24,67 +24,73 @@ export type JournalLine =
  * The file format version. Adding lines or fields is compatible. Increment it for changes that an
  * older agent would misinterpret.
  */
-const version = 1;
+const formatVersion = 1;
 
-const causes: readonly RunCause[] = ["event", "retry", "rerun", "recovery"];
-const ends: readonly RunEnd["result"][] = ["ok", "failed", "timed out", "stopped", "interrupted"];
+const runCauses: readonly RunCause[] = ["event", "retry", "rerun", "recovery"];
+const runResults: readonly RunEnd["result"][] = [
+  "ok",
+  "failed",
+  "timed out",
+  "stopped",
+  "interrupted",
+];
 
 /**
  * Serializes the whole journal. `present` maps each script to the members that it has seen as
  * present.
  */
-export function journalText(
+export function serializeJournal(
   nextId: number,
   present: ReadonlyMap<string, ReadonlySet<string>>,
   runs: readonly RunRecord[],
 ): string {
   return [
-    jsonLine({ gossipdHandlerJournal: version, nextId }),
-    ...Array.from(present, ([script, names]) => jsonLine({ script, present: [...names] })),
-    ...runs.map((run) => begunLine(run) + (run.end ? endedLine(run.id, run.end) : "")),
+    formatJsonLine({ gossipdHandlerJournal: formatVersion, nextId }),
+    ...Array.from(present, ([script, names]) => formatJsonLine({ script, present: [...names] })),
+    ...runs.map((run) => formatStartLine(run) + (run.end ? formatEndLine(run.id, run.end) : "")),
   ].join("");
 }
 
-export function begunLine(record: RunRecord): string {
+export function formatStartLine(record: RunRecord): string {
   const { end: _end, message: _message, id, lost, startedAt, ...rest } = record;
   const start = { run: id, startedAt: new Date(startedAt).toISOString(), ...rest };
-  return jsonLine(lost.length === 0 ? start : { ...start, lost: lost.map(plainMember) });
+  return formatJsonLine(lost.length === 0 ? start : { ...start, lost: lost.map(serializeMember) });
 }
 
-export function endedLine(id: number, end: RunEnd): string {
-  return jsonLine({ ended: id, ...end });
+export function formatEndLine(id: number, end: RunEnd): string {
+  return formatJsonLine({ ended: id, ...end });
 }
 
 /**
  * Formats one JSON line. Other programs read the file, so it uses camelCase keys and ISO 8601
  * times.
  */
-function jsonLine(fields: LogFields): string {
+function formatJsonLine(fields: LogFields): string {
   return `${JSON.stringify(fields)}\n`;
 }
 
 /** Whether the header line declares a newer format version than this release can read. */
-export function isOfLaterRelease(head: string): boolean {
-  const form = parseObject(head)?.gossipdHandlerJournal;
-  return isNonNegativeInteger(form) && form > version;
+export function isNewerJournalFormat(headerLine: string): boolean {
+  const version = parseObject(headerLine)?.gossipdHandlerJournal;
+  return isNonNegativeInteger(version) && version > formatVersion;
 }
 
 /** Parses a journal line, or returns undefined if it is invalid. */
 export function parseJournalLine(text: string): JournalLine | undefined {
   const fields = parseObject(text);
   if (fields === undefined) return undefined;
-  const { gossipdHandlerJournal: form, nextId, present, script } = fields;
-  if (form === version && isNonNegativeInteger(nextId)) return { kind: "head", nextId };
-  if (form !== undefined) return undefined;
-  if ("run" in fields) return readBegun(fields);
-  if ("ended" in fields) return readEnded(fields);
+  const { gossipdHandlerJournal: version, nextId, present, script } = fields;
+  if (version === formatVersion && isNonNegativeInteger(nextId)) return { kind: "head", nextId };
+  if (version !== undefined) return undefined;
+  if ("run" in fields) return parseStartLine(fields);
+  if ("ended" in fields) return parseEndLine(fields);
   if (typeof script !== "string" || !isStringArray(present)) return undefined;
   return { kind: "seen", script, present };
 }
 
-function readBegun(fields: LogFields): JournalLine | undefined {
+function parseStartLine(fields: LogFields): JournalLine | undefined {
   const { again, attempt, count, event, filters, lost = [], names, run, script } = fields;
-  const cause = causes.find((one) => one === fields.cause);
+  const cause = runCauses.find((candidate) => candidate === fields.cause);
   const startedAt = Date.parse(String(fields.startedAt));
   if (
     !isNonNegativeInteger(run) ||
@@ -95,14 +101,16 @@ function readBegun(fields: LogFields): JournalLine | undefined {
     return;
   if (typeof script !== "string" || typeof event !== "string" || cause === undefined) return;
   if (!isStringArray(names) || !isStringArray(filters) || !Array.isArray(lost)) return;
-  const members = lost.slice(0, maxLost).flatMap((one) => readLostMember(one) ?? []);
-  const told = { id: run, script, filters, event, names, count, startedAt };
-  return { kind: "begun", run: { ...told, attempt, cause, again: again === true, lost: members } };
+  const members = lost
+    .slice(0, maxRecordedDepartures)
+    .flatMap((value) => parseDepartedMember(value) ?? []);
+  const base = { id: run, script, filters, event, names, count, startedAt };
+  return { kind: "begun", run: { ...base, attempt, cause, again: again === true, lost: members } };
 }
 
-function readEnded(fields: LogFields): JournalLine | undefined {
+function parseEndLine(fields: LogFields): JournalLine | undefined {
   const { ended, exitStatus, failure, output, tookMillis } = fields;
-  const result = ends.find((one) => one === fields.result);
+  const result = runResults.find((candidate) => candidate === fields.result);
   if (!isNonNegativeInteger(ended) || result === undefined || typeof output !== "string") return;
   const end = {
     tookMillis: typeof tookMillis === "number" ? tookMillis : null,
@@ -114,12 +122,12 @@ function readEnded(fields: LogFields): JournalLine | undefined {
   return { kind: "ended", id: ended, end };
 }
 
-function plainMember({ address, name, status, tags }: Member) {
+function serializeMember({ address, name, status, tags }: Member) {
   const { ip, port } = address;
   return { name, ip: formatIp(ip), port, status, tags: Object.fromEntries(tags) };
 }
 
-function readLostMember(value: unknown): Member | undefined {
+function parseDepartedMember(value: unknown): Member | undefined {
   if (!isObject(value)) return undefined;
   const { ip, name, port, status, tags } = value;
   if (typeof name !== "string" || typeof ip !== "string" || !isNonNegativeInteger(port))
@@ -130,11 +138,11 @@ function readLostMember(value: unknown): Member | undefined {
   const pairs = Object.entries(tags).filter(
     (pair): pair is [string, string] => typeof pair[1] === "string",
   );
-  return { name, address: { ip: bytes, port }, tags: new Map(pairs), status, ...noVersions };
+  return { name, address: { ip: bytes, port }, tags: new Map(pairs), status, ...zeroVersions };
 }
 
 /** Placeholder protocol versions. They are not stored, because scripts never receive them. */
-const noVersions = {
+const zeroVersions = {
   protocol: { min: 0, max: 0, current: 0 },
   delegate: { min: 0, max: 0, current: 0 },
 };

@@ -5,22 +5,22 @@ import type { HandlerRun, HandlerState, RunResult } from "../../observe/handler-
 import type { MemberEvent, UserEvent } from "../../serf/events.js";
 
 /** Maximum number of member names stored per run. A rerun only covers the stored names. */
-export const maxNames = 1_024;
+export const maxRecordedNames = 1_024;
 
 /**
  * Maximum number of member names stored for a state handler run, because these lists are long and
  * frequent.
  */
-export const maxListed = 64;
+export const maxRecordedStateNames = 64;
 
 /**
  * Maximum number of departed members whose full details are stored per run. The others cannot be
  * replayed once they are reaped.
  */
-export const maxLost = 64;
+export const maxRecordedDepartures = 64;
 
 /** Larger payloads are not kept for reruns. Serf's default limit for user events is 512 bytes. */
-export const maxPayloadBytes = 4_096;
+export const maxRecordedPayloadBytes = 4_096;
 
 /** What triggered a run. */
 export interface RunOrigin extends Pick<HandlerRun, "attempt" | "cause"> {
@@ -32,12 +32,12 @@ export interface RunOrigin extends Pick<HandlerRun, "attempt" | "cause"> {
  * Identifies a handler. A script used as both an event handler and a state handler counts as two
  * handlers with separate runs.
  */
-export type HandlerName = Pick<HandlerState, "script" | "kind">;
+export type HandlerId = Pick<HandlerState, "script" | "kind">;
 
 /** A configured handler, as tracked by the journal. */
 export interface JournalledHandler extends Pick<HandlerState, "script" | "kind" | "filters"> {
   /** Whether the handler receives joins, leaves and failures. */
-  readonly hearsAll: boolean;
+  readonly coversAllMemberEvents: boolean;
 }
 
 /** The journal's record of one handler run. */
@@ -76,18 +76,18 @@ export const interruptedEnd: RunEnd = {
 };
 
 /** Placeholder outcome for a run that is still in progress. */
-const noEnd = { ...interruptedEnd, result: "running", failure: null } as const;
+const runningEnd = { ...interruptedEnd, result: "running", failure: null } as const;
 
 /** Converts a journal record to the form that clients receive. */
-export function handlerRun(record: RunRecord): HandlerRun {
-  const { attempt, cause, count, end = noEnd, event, filters, id, names, script } = record;
+export function toHandlerRun(record: RunRecord): HandlerRun {
+  const { attempt, cause, count, end = runningEnd, event, filters, id, names, script } = record;
   const { exitStatus, failure, output, result, tookMillis } = end;
-  const subject = { id, script, filters, event, nodes: names.slice(0, maxListedNodes), count };
-  const time = { startedAt: new Date(record.startedAt).toISOString(), tookMillis };
-  return { ...subject, ...time, attempt, cause, result, failure, exitStatus, output };
+  const identity = { id, script, filters, event, nodes: names.slice(0, maxListedNodes), count };
+  const timing = { startedAt: new Date(record.startedAt).toISOString(), tookMillis };
+  return { ...identity, ...timing, attempt, cause, result, failure, exitStatus, output };
 }
 
-export function handlerOf({ event, script }: Pick<RunRecord, "event" | "script">): HandlerName {
+export function getHandlerId({ event, script }: Pick<RunRecord, "event" | "script">): HandlerId {
   return { script, kind: event === "state" ? "state" : "event" };
 }
 
@@ -96,21 +96,23 @@ export function handlerOf({ event, script }: Pick<RunRecord, "event" | "script">
  * rerun. A join or update keeps the members that are still alive, with their current data. A leave,
  * failure or reap keeps the members that have not rejoined.
  */
-export function onceMore(
+export function eventForRerun(
   { event: kind, lost, message, names }: RunRecord,
-  all: readonly Member[],
+  currentMembers: readonly Member[],
 ): MemberEvent | UserEvent | { readonly refusal: string } {
-  if (isPresence(kind)) {
+  if (isJoinOrUpdate(kind)) {
     const wanted = new Set(names);
-    const members = all.filter(({ name, status }) => status === "alive" && wanted.has(name));
+    const members = currentMembers.filter(
+      ({ name, status }) => status === "alive" && wanted.has(name),
+    );
     if (members.length === 0) return { refusal: "none of its members is alive any more" };
     return { kind, members };
   }
-  if (isLoss(kind)) {
+  if (isDepartureEvent(kind)) {
     // Fall back to the recorded details for members that have been reaped.
-    const known = new Map([...lost, ...all].map((member) => [member.name, member]));
-    const named = names.flatMap((name) => known.get(name) ?? []);
-    const members = named.filter(({ status }) => status !== "alive");
+    const known = new Map([...lost, ...currentMembers].map((member) => [member.name, member]));
+    const affected = names.flatMap((name) => known.get(name) ?? []);
+    const members = affected.filter(({ status }) => status !== "alive");
     return members.length === 0 ? { refusal: "all of its members are back" } : { kind, members };
   }
   if (kind.startsWith("query:")) {
@@ -120,12 +122,14 @@ export function onceMore(
 }
 
 /** Whether the event kind reports that members left, failed or were reaped. */
-export function isLoss(event: string): event is "member-leave" | "member-failed" | "member-reap" {
+export function isDepartureEvent(
+  event: string,
+): event is "member-leave" | "member-failed" | "member-reap" {
   return event === "member-leave" || event === "member-failed" || event === "member-reap";
 }
 
 /** Whether the event kind reports members that are alive. */
-export function isPresence(event: string): event is "member-join" | "member-update" {
+export function isJoinOrUpdate(event: string): event is "member-join" | "member-update" {
   return event === "member-join" || event === "member-update";
 }
 
@@ -136,7 +140,7 @@ const mask = "***";
  * A fragment of a secret at the start of truncated text is only redacted if it has at least this
  * many characters.
  */
-const harmlessLength = 4;
+const minFragmentLength = 4;
 
 /**
  * Redacts the agent's keys and tokens from text that is recorded. Scripts do not inherit them, but
@@ -144,17 +148,21 @@ const harmlessLength = 4;
  *
  * If `isTruncated` is set, the start of `text` was cut off and may be the tail of a secret.
  */
-export function withoutSecrets(text: string, known: readonly string[], isCut = false): string {
+export function redactSecrets(
+  text: string,
+  candidates: readonly string[],
+  isTruncated = false,
+): string {
   // Replace the longest first, because one secret may contain another.
-  const secrets = known.filter((one) => one !== "").sort((one, other) => other.length - one.length);
-  const clean = secrets.reduce((rest, secret) => rest.replaceAll(secret, mask), text);
-  if (!isCut) return clean;
-  const shown = Math.max(0, ...secrets.map((secret) => tailAtStart(secret, clean)));
-  return shown < harmlessLength ? clean : mask + clean.slice(shown);
+  const secrets = candidates.filter((a) => a !== "").sort((a, b) => b.length - a.length);
+  const redacted = secrets.reduce((result, secret) => result.replaceAll(secret, mask), text);
+  if (!isTruncated) return redacted;
+  const fragmentLength = Math.max(0, ...secrets.map((secret) => suffixOverlap(secret, redacted)));
+  return fragmentLength < minFragmentLength ? redacted : mask + redacted.slice(fragmentLength);
 }
 
 /** Returns the length of the longest proper suffix of `secret` that `text` starts with. */
-function tailAtStart(secret: string, text: string): number {
+function suffixOverlap(secret: string, text: string): number {
   for (let length = secret.length - 1; length > 0; length -= 1) {
     if (text.startsWith(secret.slice(-length))) return length;
   }

@@ -16,7 +16,7 @@ export const secretVariables: ReadonlySet<string> = new Set([
 /**
  * The input of a state handler run: the full list of matching members instead of a single event.
  */
-interface StateNews {
+interface MemberListEvent {
   readonly kind: "state";
   /** Sorted by name. */
   readonly members: readonly Member[];
@@ -25,20 +25,20 @@ interface StateNews {
 }
 
 /** The event that a handler script is invoked for. */
-export type HandlerNews = SerfEvent | StateNews;
+export type HandlerEvent = SerfEvent | MemberListEvent;
 
 /**
  * Maximum size of SERF_MEMBER_PORTS, enough for about 2,000 members. Linux allows 128 KiB per
  * variable and a quarter of the stack limit (usually 2 MiB) for the whole environment.
  */
-const memberPortsBytes = 64 * 1024;
+const maxMemberPortsBytes = 64 * 1024;
 
 /**
  * Maximum length of a user event or query name in an environment variable, in UTF-16 code units (at
  * most three UTF-8 bytes each). Longer names exceed Serf's own limits, so only a non-Serf peer
  * could send one.
  */
-const nameLength = 32 * 1024;
+const maxNameLength = 32 * 1024;
 
 /**
  * Builds a handler's environment: the inherited variables (see {@link inheritedEnvironment}),
@@ -52,20 +52,22 @@ const nameLength = 32 * 1024;
  * If several tags map to the same variable name, the last in byte order wins. NUL characters and
  * invalid UTF-8 are replaced with U+FFFD.
  */
-export function handlerEnvironment(
-  event: HandlerNews,
+export function buildHandlerEnvironment(
+  event: HandlerEvent,
   self: Member,
   inherited: Environment,
 ): Environment {
-  const tags = sortedByKey(self.tags).map(([tag, value]) => [tagVariable(tag), value] as const);
-  const own = Object.entries({
+  const tags = sortedByKey(self.tags).map(([tag, value]) => [tagVariableName(tag), value] as const);
+  const variables = Object.entries({
     ...Object.fromEntries(tags),
     SERF_EVENT: event.kind,
     SERF_SELF_NAME: self.name,
     SERF_SELF_ROLE: self.tags.get("role") ?? "",
-    ...("members" in event ? memberPorts(event.members) : messageVariables(event)),
+    ...("members" in event ? memberPortVariables(event.members) : messageVariables(event)),
   });
-  const values = own.map(([name, value]) => [name, value.replaceAll("\0", "\ufffd")] as const);
+  const values = variables.map(
+    ([name, value]) => [name, value.replaceAll("\0", "\ufffd")] as const,
+  );
   return { ...inherited, ...Object.fromEntries(values) };
 }
 
@@ -74,24 +76,24 @@ export function handlerEnvironment(
  * `SERF_RPC_ADDR` defaults to the agent's RPC listener, so that `gossipd members` in a script
  * connects to this agent and not to another local agent on the default address.
  */
-export function inheritedEnvironment(own: Environment, rpcAddress: string): Environment {
+export function inheritedEnvironment(agentEnv: Environment, rpcAddress: string): Environment {
   // An empty SERF_RPC_ADDR counts as unset, as it does for the client commands.
-  const harmless = Object.entries(own).filter(([name]) => !secretVariables.has(name));
-  return { ...Object.fromEntries(harmless), SERF_RPC_ADDR: own.SERF_RPC_ADDR || rpcAddress };
+  const nonSecret = Object.entries(agentEnv).filter(([name]) => !secretVariables.has(name));
+  return { ...Object.fromEntries(nonSecret), SERF_RPC_ADDR: agentEnv.SERF_RPC_ADDR || rpcAddress };
 }
 
 /**
  * Returns the bytes to write to a handler's stdin: the member list, or the payload of a user event
  * or query.
  */
-export function handlerInput(event: HandlerNews): Bytes {
-  if (event.kind === "user" || event.kind === "query") return withNewline(event.payload);
-  if (event.kind === "state" && event.json) return encodeText(membersAsJson(event.members));
-  return encodeText(event.members.map(memberLine).join(""));
+export function buildHandlerInput(event: HandlerEvent): Bytes {
+  if (event.kind === "user" || event.kind === "query") return ensureTrailingNewline(event.payload);
+  if (event.kind === "state" && event.json) return encodeText(formatMembersJson(event.members));
+  return encodeText(event.members.map(formatMemberLine).join(""));
 }
 
 /** Formats the members as one line of JSON, as in `members -format=json` plus an `ip` field. */
-function membersAsJson(members: readonly Member[]): string {
+function formatMembersJson(members: readonly Member[]): string {
   const list = members.map((member) => ({
     name: member.name,
     ip: formatIp(member.address.ip),
@@ -107,36 +109,36 @@ function membersAsJson(members: readonly Member[]): string {
  * Formats a member as tab-separated NAME, IP, ROLE and TAGS. The output matches Serf's, except that
  * tags are sorted.
  */
-function memberLine(member: Member): string {
+function formatMemberLine(member: Member): string {
   const role = member.tags.get("role") ?? "";
   const tags = sortedByKey(member.tags).map(([tag, value]) => `${tag}=${value}`);
-  const columns = [cleaned(member.name), formatIp(member.address.ip), cleaned(role)];
-  return `${[...columns, cleaned(tags.join(","))].join("\t")}\n`;
+  const columns = [escapeColumn(member.name), formatIp(member.address.ip), escapeColumn(role)];
+  return `${[...columns, escapeColumn(tags.join(","))].join("\t")}\n`;
 }
 
 /** Escapes tabs and newlines, the only two characters that would break the column format. */
-function cleaned(text: string): string {
+function escapeColumn(text: string): string {
   return text.replaceAll("\t", "\\t").replaceAll("\n", "\\n");
 }
 
-function withNewline(payload: Bytes): Bytes {
+function ensureTrailingNewline(payload: Bytes): Bytes {
   if (payload.length === 0 || payload[payload.length - 1] === 0x0a) return payload;
   return Buffer.concat([payload, Buffer.from("\n")]);
 }
 
 function messageVariables({ kind, ltime, name }: UserEvent | QueryEvent): Record<string, string> {
   return kind === "user"
-    ? { SERF_USER_EVENT: name.slice(0, nameLength), SERF_USER_LTIME: String(ltime) }
-    : { SERF_QUERY_NAME: name.slice(0, nameLength), SERF_QUERY_LTIME: String(ltime) };
+    ? { SERF_USER_EVENT: name.slice(0, maxNameLength), SERF_USER_LTIME: String(ltime) }
+    : { SERF_QUERY_NAME: name.slice(0, maxNameLength), SERF_QUERY_LTIME: String(ltime) };
 }
 
-function memberPorts(members: readonly Member[]): Record<string, string> {
+function memberPortVariables(members: readonly Member[]): Record<string, string> {
   const lines: string[] = [];
   let bytes = 0;
   for (const member of members) {
-    const line = `${cleaned(member.name)}\t${formatAddress(member.address)}`;
+    const line = `${escapeColumn(member.name)}\t${formatAddress(member.address)}`;
     bytes += Buffer.byteLength(line) + 1;
-    if (bytes > memberPortsBytes) break;
+    if (bytes > maxMemberPortsBytes) break;
     lines.push(line);
   }
   const ports = { SERF_MEMBER_PORTS: lines.join("\n") };
@@ -144,8 +146,8 @@ function memberPorts(members: readonly Member[]): Record<string, string> {
   return omitted > 0 ? { ...ports, SERF_MEMBER_PORTS_OMITTED: String(omitted) } : ports;
 }
 
-function tagVariable(tag: string): string {
-  const upper = Array.from(tag, upperCase).join("");
+function tagVariableName(tag: string): string {
+  const upper = Array.from(tag, toUpperCodePoint).join("");
   return `SERF_TAG_${upper.replace(/[^A-Z0-9_]/gu, "_")}`;
 }
 
@@ -153,7 +155,7 @@ function tagVariable(tag: string): string {
  * Uppercases one code point as Go does. A character whose uppercase form has several code points is
  * left unchanged.
  */
-function upperCase(character: string): string {
+function toUpperCodePoint(character: string): string {
   const upper = character.toUpperCase();
   return Array.from(upper).length === 1 ? upper : character;
 }

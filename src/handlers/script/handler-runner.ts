@@ -7,13 +7,13 @@ import type { Environment } from "../../system/process-group.js";
 import { type Schedule, schedule } from "../../system/timers.js";
 
 /** Maximum amount of script output to retain. Only the tail is kept. */
-const outputBytes = 8 * 1024;
+const maxOutputBytes = 8 * 1024;
 
 /** A script that runs longer than this is logged as slow. */
-export const slowAfter: Millis = seconds(1);
+export const slowScriptThreshold: Millis = seconds(1);
 
 /** Default delay between SIGTERM and SIGKILL. */
-const usualGrace: Millis = seconds(5);
+const defaultKillGrace: Millis = seconds(5);
 
 export interface RunOptions {
   /** A command line for /bin/sh. */
@@ -55,7 +55,7 @@ const pipeGrace: Millis = seconds(1);
  * Wrapper that execs the script's shell with stderr redirected to stdout. A single pipe preserves
  * the order of writes, as in Serf. Two pipes would not.
  */
-const joined = 'exec /bin/sh -c "$0" 2>&1';
+const mergeStderrWrapper = 'exec /bin/sh -c "$0" 2>&1';
 
 /**
  * A single execution of a script. The run ends when the process has exited and its output pipe is
@@ -68,24 +68,24 @@ export class ScriptRun {
   readonly child: Child;
   isTimedOut = false;
   readonly #schedule: Schedule;
-  readonly #tail = new OutputTail(outputBytes);
-  readonly #cancels: (() => void)[] = [];
-  #isOver = false;
+  readonly #tail = new OutputTail(maxOutputBytes);
+  readonly #timerCancels: (() => void)[] = [];
+  #isFinished = false;
   /** Resolves when SIGKILL is sent. Undefined until `stop` is called. */
   #killed: Promise<void> | undefined;
 
   constructor(options: RunOptions) {
     const { cwd, environment, onTimeout, script, stdin, timeout } = options;
     this.#schedule = options.schedule ?? schedule;
-    this.child = new Child(["/bin/sh", "-c", joined, script], {
+    this.child = new Child(["/bin/sh", "-c", mergeStderrWrapper, script], {
       cwd,
       env: environment,
       stdin,
       onOutput: (chunk) => this.#tail.write(chunk),
     });
-    this.result = this.#toTheEnd();
+    this.result = this.#waitForResult();
     if (timeout === 0) return;
-    this.#after(timeout, () => {
+    this.#setTimer(timeout, () => {
       this.isTimedOut = true;
       onTimeout?.();
       this.stop();
@@ -97,46 +97,48 @@ export class ScriptRun {
    * whole group, not only the script. If a process that left the group still holds the output pipe,
    * the pipe is closed. Idempotent.
    */
-  stop(killGrace = usualGrace): void {
-    if (this.#isOver || this.#killed !== undefined) return;
+  stop(killGrace = defaultKillGrace): void {
+    if (this.#isFinished || this.#killed !== undefined) return;
     this.child.signal("SIGTERM");
     this.#killed = new Promise((resolve) => {
-      this.#after(killGrace, () => {
+      this.#setTimer(killGrace, () => {
         this.child.signal("SIGKILL");
         resolve();
-        this.#after(pipeGrace, () => this.child.closeOutput());
+        this.#setTimer(pipeGrace, () => this.child.closeOutput());
       });
     });
   }
 
-  async #toTheEnd(): Promise<ScriptResult> {
+  async #waitForResult(): Promise<ScriptResult> {
     const { spawnError, signal, status } = await this.child.closed;
     if (this.#killed !== undefined && this.child.signal(0)) await this.#killed;
-    this.#isOver = true;
-    for (const cancel of this.#cancels) cancel();
-    const told = this.#killed !== undefined ? "told to end" : undefined;
+    this.#isFinished = true;
+    for (const cancel of this.#timerCancels) cancel();
+    const stopReason = this.#killed !== undefined ? "told to end" : undefined;
     return {
       output: this.#tail.bytes(),
       writtenBytes: this.#tail.total,
       failure:
-        spawnError === undefined ? (failureOf(status, signal) ?? told) : errorMessage(spawnError),
+        spawnError === undefined
+          ? (describeFailure(status, signal) ?? stopReason)
+          : errorMessage(spawnError),
       exitStatus: status,
     };
   }
 
-  #after(delay: Millis, run: () => void): void {
-    this.#cancels.push(this.#schedule(delay, run));
+  #setTimer(delay: Millis, callback: () => void): void {
+    this.#timerCancels.push(this.#schedule(delay, callback));
   }
 }
 
-function failureOf(code: number | null, signal: NodeJS.Signals | null): string | undefined {
+function describeFailure(code: number | null, signal: NodeJS.Signals | null): string | undefined {
   if (code === 0) return undefined;
   if (signal === null) return `exit status ${code}`;
-  return `signal: ${signalWords[signal] ?? `signal ${constants.signals[signal]}`}`;
+  return `signal: ${goSignalNames[signal] ?? `signal ${constants.signals[signal]}`}`;
 }
 
 /** Go's descriptions of the signals that commonly terminate scripts. */
-const signalWords: Partial<Record<NodeJS.Signals, string>> = {
+const goSignalNames: Partial<Record<NodeJS.Signals, string>> = {
   SIGHUP: "hangup",
   SIGINT: "interrupt",
   SIGQUIT: "quit",

@@ -28,7 +28,7 @@ function asked(
     journal,
     see: (...now: Member[]) => {
       members = now;
-      stage.hub.noteChange();
+      stage.hub.onMembersChanged();
     },
     seeNothing: () => {
       members = undefined;
@@ -54,9 +54,9 @@ test("reports each handler's script, filters, counters and seen members", async 
     ],
     { view: [member("x"), member("y")] },
   );
-  hub.handle(joined("x", "z"));
-  hub.handle(userEvent("deploy"));
-  hub.noteChange();
+  hub.dispatch(joined("x", "z"));
+  hub.dispatch(userEvent("deploy"));
+  hub.onMembersChanged();
   await runs(3);
   const { handlers, journal } = await ask("handlers", {});
   expect(journal).toBeNull();
@@ -107,10 +107,10 @@ test("reports each handler's script, filters, counters and seen members", async 
 
 test("filters the run log by ID, script, member, result, age and limit", async () => {
   const { ask, hub, runs } = asked(["member-join=true", "user=exit 1"]);
-  hub.handle(joined("x"));
-  hub.handle(userEvent("a"));
+  hub.dispatch(joined("x"));
+  hub.dispatch(userEvent("a"));
   await runs(2);
-  hub.handle(joined("y"));
+  hub.dispatch(joined("y"));
   await runs(3);
   const ids = async (which: Topics["handlers-log"]["ask"]) =>
     (await ask("handlers-log", which)).runs.map(({ event, nodes }) => `${event} ${nodes.join()}`);
@@ -131,7 +131,7 @@ describe("handlers-rerun", () => {
 
   test("reruns the last failed join with the current data of members that are still alive", async () => {
     const { ask, dir, hub, runs, see, written } = asked([`member-join=${script}`]);
-    hub.handle(joined("x", "y"));
+    hub.dispatch(joined("x", "y"));
     await runs(1);
     writeFileSync(join(dir, "fixed"), "");
     see(member("x", { ip: [10, 0, 0, 9] }), lost("y"), member("z"));
@@ -149,7 +149,7 @@ describe("handlers-rerun", () => {
 
   test("reruns a member-failed event with the recorded data of reaped members", async () => {
     const { ask, hub, runs, see, written } = asked([`member-failed=${script}`]);
-    hub.handle(memberEvent("member-failed", lost("x"), lost("y")));
+    hub.dispatch(memberEvent("member-failed", lost("x"), lost("y")));
     await runs(1);
     see(member("y"));
     expect(await ask("handlers-rerun", { script, wait: 10_000 })).toMatchObject({
@@ -167,12 +167,12 @@ describe("handlers-rerun", () => {
     await expect(ask("handlers-rerun", { script: "x" })).rejects.toThrow(
       "no run of 'x' is on record",
     );
-    hub.handle(query("load"));
+    hub.dispatch(query("load"));
     await runs(1);
     await expect(ask("handlers-rerun", {})).rejects.toThrow(
       "run 1 cannot be run again: it was for a query, which nobody waits for any more",
     );
-    hub.handle(joined("x"));
+    hub.dispatch(joined("x"));
     await runs(2);
     see();
     await expect(ask("handlers-rerun", {})).rejects.toThrow(
@@ -204,7 +204,7 @@ describe("handler retry state", () => {
     const { ask, hub, log, pass, runs } = asked([
       "retry:member-join=cat >/dev/null; echo x >>$DIR/n; test $(wc -l <$DIR/n) = 3",
     ]);
-    hub.handle(joined("x"));
+    hub.dispatch(joined("x"));
     const state = async () => (await ask("handlers", {})).handlers[0];
     await runs(1);
     expect((await state())?.resting?.attempt).toBe(2);
@@ -241,7 +241,7 @@ describe("handler crash recovery", () => {
     const path = join(tempDir(), "journal");
     const now = (): number => 0;
     const journal = new HandlerJournal({ log: keptLog(), now, wallClock: now, path });
-    journal.begin(script, event, { attempt: 1, cause: "event", again: true });
+    journal.recordStart(script, event, { attempt: 1, cause: "event", again: true });
     return path;
   }
   const failure = () => memberEvent("member-failed", lost("x"), lost("y"));
@@ -252,7 +252,7 @@ describe("handler crash recovery", () => {
       path,
     });
     seeNothing();
-    hub.noteChange();
+    hub.onMembersChanged();
     see(member("y"));
     await runs(1);
     expect(written("in")).toBe("x\t10.0.0.1\tweb\trole=web\n");
@@ -284,7 +284,7 @@ describe("handler crash recovery", () => {
   ])("does not replay an interrupted run $what", async ({ event, handler }) => {
     const { hub, runs, see } = asked([handler, "user=true"], { path: killed(event) });
     see(member("y"));
-    hub.handle(userEvent("end"));
+    hub.dispatch(userEvent("end"));
     await runs(1);
     expect(hub.journal.runs().filter(({ cause }) => cause === "recovery")).toEqual([]);
   });
@@ -294,7 +294,7 @@ describe("handler crash recovery", () => {
     const now = (): number => 0;
     const before = new HandlerJournal({ log: keptLog(), now, wallClock: now, path });
     const old = { kind: "state", members: [member("x"), member("gone")], json: false } as const;
-    before.begin(script, old, { attempt: 1, cause: "event", again: true });
+    before.recordStart(script, old, { attempt: 1, cause: "event", again: true });
     const { see, written } = asked([`state=${script}`], { path });
     see(member("new"), member("x"));
     await until("a run", () => written("in") !== "");

@@ -299,9 +299,9 @@ test("streams user events and member events that match the filter", async () => 
   const seen: StreamRecord[] = [];
   const end = api.subscribe("user,member-join", (record) => seen.push(record));
   const payload = Uint8Array.of(1);
-  hub.handle({ kind: "user", ltime: 3, name: "deploy", payload, coalesce: true });
-  hub.handle({ kind: "member-join", members: [memberOf("b")] });
-  hub.handle({ kind: "member-leave", members: [memberOf("b")] });
+  hub.dispatch({ kind: "user", ltime: 3, name: "deploy", payload, coalesce: true });
+  hub.dispatch({ kind: "member-join", members: [memberOf("b")] });
+  hub.dispatch({ kind: "member-leave", members: [memberOf("b")] });
   end();
   expect(seen).toMatchObject([
     { kind: "user", ltime: 3, name: "deploy", payload, coalesce: true },
@@ -318,8 +318,8 @@ test("includes the remaining response time in a streamed query", async () => {
   const seen: StreamRecord[] = [];
   api.subscribe("query", (record) => seen.push(record));
   const query = { id: 7, ltime: 3, name: "load", payload: new Uint8Array(), from: "b" };
-  hub.handle({ kind: "query", ...query, deadline: now() + 60_000 });
-  hub.handle({ kind: "query", ...query, deadline: now() - 60_000 });
+  hub.dispatch({ kind: "query", ...query, deadline: now() + 60_000 });
+  hub.dispatch({ kind: "query", ...query, deadline: now() - 60_000 });
   expect(seen).toMatchObject([
     { kind: "query", id: 7 },
     { kind: "query", expiresIn: 0 },

@@ -11,11 +11,11 @@ test("delivers each matching event to a subscriber once until it unsubscribes", 
   const end = hub.subscribe("member-join,member-join,user:deploy", (event) => seen.push(event));
   const join = memberEvent("member-join", member("a"));
   const deploy = userEvent("deploy");
-  for (const event of [join, userEvent("other"), query("deploy"), deploy]) hub.handle(event);
+  for (const event of [join, userEvent("other"), query("deploy"), deploy]) hub.dispatch(event);
   expect(seen).toEqual([join, deploy]);
   end();
   end();
-  hub.handle(join);
+  hub.dispatch(join);
   expect(seen).toHaveLength(2);
 });
 
@@ -27,8 +27,8 @@ test("allows a subscriber to unsubscribe during delivery", () => {
     end();
   });
   hub.subscribe("*", () => seen.push("second"));
-  hub.handle(userEvent("x"));
-  hub.handle(userEvent("x"));
+  hub.dispatch(userEvent("x"));
+  hub.dispatch(userEvent("x"));
   expect(seen).toEqual(["first", "second", "second"]);
 });
 
@@ -40,9 +40,9 @@ test("rejects a subscription with an unknown filter", () => {
 
 test("logs every event even without handlers", () => {
   const { hub, log } = hubWith([]);
-  hub.handle(memberEvent("member-reap", member("a"), member("b")));
-  hub.handle(userEvent("deploy"));
-  hub.handle(query("load"));
+  hub.dispatch(memberEvent("member-reap", member("a"), member("b")));
+  hub.dispatch(userEvent("deploy"));
+  hub.dispatch(query("load"));
   expect(log.lines).toEqual([
     "INFO Received event: member-reap",
     "INFO Received event: user-event: deploy",
@@ -72,11 +72,11 @@ test("counts a script with several filters as one event handler and one state ha
 
 test("records a member event with at most 16 names before delivering it", () => {
   const deeds: unknown[] = [];
-  const { hub } = hubWith([], { note: (deed) => deeds.push(deed) });
+  const { hub } = hubWith([], { record: (deed) => deeds.push(deed) });
   hub.subscribe("*", ({ kind }) => deeds.push(kind));
-  hub.handle(memberEvent("member-join", member("a"), member("b")));
-  hub.handle(userEvent("deploy"));
-  hub.handle(query("load"));
+  hub.dispatch(memberEvent("member-join", member("a"), member("b")));
+  hub.dispatch(userEvent("deploy"));
+  hub.dispatch(query("load"));
   expect(deeds).toEqual([
     { kind: "told", event: "member-join", nodes: ["a", "b"], count: 2 },
     "member-join",
@@ -84,7 +84,7 @@ test("records a member event with at most 16 names before delivering it", () => 
     "query",
   ]);
   const names = Array.from({ length: 40 }, (_, index) => `m${index}`);
-  hub.handle(memberEvent("member-failed", ...names.map((name) => member(name))));
+  hub.dispatch(memberEvent("member-failed", ...names.map((name) => member(name))));
   expect(deeds[4]).toEqual({
     kind: "told",
     event: "member-failed",

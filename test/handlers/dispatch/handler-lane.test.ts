@@ -1,8 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { arrangeLanes, HandlerLane } from "../../../src/handlers/dispatch/handler-lane.js";
+import {
+  groupHandlersByWorker,
+  HandlerWorker,
+} from "../../../src/handlers/dispatch/handler-lane.js";
 import { formatFilter, parseHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
-import { RunSlots } from "../../../src/handlers/dispatch/lane-context.js";
-import type { EndedRun } from "../../../src/handlers/dispatch/script-runner.js";
+import { Semaphore } from "../../../src/handlers/dispatch/lane-context.js";
+import type { CompletedRun } from "../../../src/handlers/dispatch/script-runner.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { keptLog, member, memberEvent, query, userEvent } from "../handler-events.js";
 
@@ -32,7 +35,7 @@ describe("groupHandlersByWorker", () => {
     },
   ])("groups handlers: $what", ({ texts, lanes }) => {
     expect(
-      arrangeLanes(specs(...texts)).map((lane) =>
+      groupHandlersByWorker(specs(...texts)).map((lane) =>
         lane.map(({ filter, script }) => `${formatFilter(filter)}=${script}`),
       ),
     ).toEqual(lanes);
@@ -54,7 +57,7 @@ function workshop({ slots = 16 } = {}) {
       expect(running.has(script), `${script} overlaps itself`).toBe(false);
       const about = "members" in event ? event.members.map(({ name }) => name).join() : event.name;
       started.push(`${script} ${event.kind} ${about}`);
-      return new Promise<EndedRun>((resolve) => {
+      return new Promise<CompletedRun>((resolve) => {
         running.set(script, (isOk = true) => resolve({ id: started.length, isOk }));
       });
     },
@@ -64,7 +67,7 @@ function workshop({ slots = 16 } = {}) {
     runner,
     log,
     now: () => clock.now,
-    slots: new RunSlots(slots),
+    semaphore: new Semaphore(slots),
     schedule: (delay: number, run: () => void) => {
       const rest = { until: clock.now + delay, run };
       rests.add(rest);
@@ -97,9 +100,9 @@ const joins = (...names: string[]) =>
 
 test("runs a worker's handlers sequentially in configuration order", async () => {
   const { started, parts, end } = workshop();
-  const lane = new HandlerLane(specs("*=a", "user=b", "*,user=c"), parts);
-  lane.offer(userEvent("one"));
-  lane.offer(joins("x"));
+  const lane = new HandlerWorker(specs("*=a", "user=b", "*,user=c"), parts);
+  lane.enqueue(userEvent("one"));
+  lane.enqueue(joins("x"));
   await settled();
   expect(started).toEqual(["a user one"]);
   await end("a");
@@ -116,9 +119,9 @@ test("runs a worker's handlers sequentially in configuration order", async () =>
 
 test("processes an event that arrives just as the worker becomes idle", async () => {
   const { started, parts, end } = workshop();
-  const lane = new HandlerLane(specs("a"), parts);
+  const lane = new HandlerWorker(specs("a"), parts);
   for (let round = 0; round < 3; round += 1) {
-    lane.offer(userEvent("now"));
+    lane.enqueue(userEvent("now"));
     await Promise.resolve();
     await settled();
     await end("a");
@@ -128,8 +131,8 @@ test("processes an event that arrives just as the worker becomes idle", async ()
 
 test("starts workers in FIFO order up to the concurrency limit", async () => {
   const { started, parts, end } = workshop({ slots: 2 });
-  const lanes = ["a", "b", "c", "d"].map((script) => new HandlerLane(specs(script), parts));
-  for (const lane of lanes) lane.offer(userEvent("x"));
+  const lanes = ["a", "b", "c", "d"].map((script) => new HandlerWorker(specs(script), parts));
+  for (const lane of lanes) lane.enqueue(userEvent("x"));
   await settled();
   expect(started).toEqual(["a user x", "b user x"]);
   await end("b");
@@ -140,8 +143,8 @@ test("starts workers in FIFO order up to the concurrency limit", async () => {
 
 test("skips a query whose deadline passes while it is queued", async () => {
   const { clock, started, parts, end } = workshop();
-  const lane = new HandlerLane(specs("query=a", "query=b"), parts);
-  lane.offer(query("load", { deadline: 100 }));
+  const lane = new HandlerWorker(specs("query=a", "query=b"), parts);
+  lane.enqueue(query("load", { deadline: 100 }));
   await settled();
   clock.now = 100;
   await end("a");
@@ -151,17 +154,17 @@ test("skips a query whose deadline passes while it is queued", async () => {
 
 test("rate-limits warnings about dropped events", async () => {
   const { log, clock, parts, end } = workshop();
-  const lane = new HandlerLane(specs("slow"), parts);
-  lane.offer(userEvent("first"));
+  const lane = new HandlerWorker(specs("slow"), parts);
+  lane.enqueue(userEvent("first"));
   await settled();
-  for (let count = 0; count < 4_096 + 10; count += 1) lane.offer(userEvent("x"));
+  for (let count = 0; count < 4_096 + 10; count += 1) lane.enqueue(userEvent("x"));
   expect(log.lines).toHaveLength(1);
   expect(log.lines[0]).toMatch(/^WARN handler is behind.*"slow".*"dropped":1,/);
   clock.now = 10_000;
-  lane.offer(userEvent("x"));
+  lane.enqueue(userEvent("x"));
   expect(log.lines).toHaveLength(2);
   expect(log.lines[1]).toContain('"dropped":10,');
-  lane.offer(userEvent("x"));
+  lane.enqueue(userEvent("x"));
   for (let count = 0; count <= 4_096; count += 1) await end("slow");
   expect(lane.busy).toBe(false);
   expect(log.lines).toHaveLength(3);
@@ -170,13 +173,13 @@ test("rate-limits warnings about dropped events", async () => {
 
 test("waits for a retired worker with the same script to drain its queue", async () => {
   const { started, parts, end } = workshop();
-  const old = new HandlerLane(specs("a", "b"), parts);
-  old.offer(userEvent("one"));
-  old.offer(userEvent("two"));
+  const old = new HandlerWorker(specs("a", "b"), parts);
+  old.enqueue(userEvent("one"));
+  old.enqueue(userEvent("two"));
   await settled();
   old.retire(new Set(["a"]));
-  const lane = new HandlerLane(specs("a"), parts, [old]);
-  lane.offer(userEvent("three"));
+  const lane = new HandlerWorker(specs("a"), parts, [old]);
+  lane.enqueue(userEvent("three"));
   await settled();
   expect(started).toEqual(["a user one"]);
   await end("a");
@@ -190,9 +193,9 @@ test("waits for a retired worker with the same script to drain its queue", async
 describe("handler retries", () => {
   test("retries with exponential backoff and gives up after ten attempts", async () => {
     const { started, givenUp, parts, end, pass } = workshop();
-    const lane = new HandlerLane(specs("retry:member-join=a", "user=b"), parts);
-    lane.offer(joins("x"));
-    lane.offer(userEvent("later"));
+    const lane = new HandlerWorker(specs("retry:member-join=a", "user=b"), parts);
+    lane.enqueue(joins("x"));
+    lane.enqueue(userEvent("later"));
     await settled();
     for (const rest of [1, 2, 4, 8, 16, 32, 60, 60, 60]) {
       await end("a", false);
@@ -210,11 +213,11 @@ describe("handler retries", () => {
 
   test("omits members with a newer queued event from a retry", async () => {
     const { started, parts, end, pass } = workshop();
-    const lane = new HandlerLane(specs("retry:member-join,member-leave,member-failed=a"), parts);
-    lane.offer(joins("x", "y"));
+    const lane = new HandlerWorker(specs("retry:member-join,member-leave,member-failed=a"), parts);
+    lane.enqueue(joins("x", "y"));
     await settled();
     await end("a", false);
-    lane.offer(memberEvent("member-failed", member("x", { status: "failed" })));
+    lane.enqueue(memberEvent("member-failed", member("x", { status: "failed" })));
     await pass(1_000);
     expect(started.slice(1)).toEqual(["a member-join y"]);
     await end("a");
@@ -223,11 +226,11 @@ describe("handler retries", () => {
 
   test("skips a retry when all its members have been superseded", async () => {
     const { started, givenUp, parts, end, pass } = workshop();
-    const lane = new HandlerLane(specs("retry:*=a"), parts);
-    lane.offer(joins("x"));
+    const lane = new HandlerWorker(specs("retry:*=a"), parts);
+    lane.enqueue(joins("x"));
     await settled();
     await end("a", false);
-    lane.offer(memberEvent("member-leave", member("x", { status: "left" })));
+    lane.enqueue(memberEvent("member-leave", member("x", { status: "left" })));
     await pass(1_000);
     expect(started.slice(1)).toEqual(["a member-leave x"]);
     expect(givenUp).toEqual([]);
@@ -235,8 +238,8 @@ describe("handler retries", () => {
 
   test("retries a query only until its deadline", async () => {
     const { started, givenUp, parts, end, pass } = workshop();
-    const lane = new HandlerLane(specs("retry:query=a"), parts);
-    lane.offer(query("load", { deadline: 2_500 }));
+    const lane = new HandlerWorker(specs("retry:query=a"), parts);
+    lane.enqueue(query("load", { deadline: 2_500 }));
     await settled();
     await end("a", false);
     await pass(1_000);
@@ -248,10 +251,10 @@ describe("handler retries", () => {
 
   test("continues with the next event after a failure without the retry prefix", async () => {
     const { started, parts, end } = workshop();
-    const lane = new HandlerLane(specs("member-join=a"), parts);
-    lane.offer(joins("x"));
+    const lane = new HandlerWorker(specs("member-join=a"), parts);
+    lane.enqueue(joins("x"));
     await settled();
-    lane.offer(joins("y"));
+    lane.enqueue(joins("y"));
     await end("a", false);
     expect(started.slice(1)).toEqual(["a member-join y"]);
   });
@@ -259,8 +262,8 @@ describe("handler retries", () => {
   test("cancels a pending retry on reload and on stop", async () => {
     for (const how of ["retire", "stop"] as const) {
       const { started, parts, end, pass } = workshop();
-      const lane = new HandlerLane(specs("retry:member-join=a"), parts);
-      lane.offer(joins("x"));
+      const lane = new HandlerWorker(specs("retry:member-join=a"), parts);
+      lane.enqueue(joins("x"));
       await settled();
       await end("a", false);
       if (how === "retire") lane.retire(new Set());
@@ -274,13 +277,13 @@ describe("handler retries", () => {
     const { started, parts, end } = workshop();
     const [a, b] = specs("member-join=a", "member-join=b");
     if (a === undefined || b === undefined) throw new Error("no handlers");
-    const lane = new HandlerLane([a, b], parts);
-    lane.offer(joins("x"));
+    const lane = new HandlerWorker([a, b], parts);
+    lane.enqueue(joins("x"));
     await settled();
     const runs: (readonly [string, number | undefined])[] = [];
     for (const handler of [a, b]) {
       const done = (run?: number): number => runs.push([handler.script, run]);
-      lane.send({ cause: "rerun", handler, event: joins("y"), of: 9, done });
+      lane.requestRerun({ cause: "rerun", handler, event: joins("y"), originalRunId: 9, done });
     }
     lane.retire(new Set(["b"]));
     expect(runs).toEqual([["a", undefined]]);
@@ -294,21 +297,25 @@ describe("handler retries", () => {
   test("ends the backoff early when a rerun is requested", async () => {
     const { started, parts, end, pass } = workshop();
     const [handler] = specs("retry:member-join=a");
-    const lane = new HandlerLane(handler === undefined ? [] : [handler], parts);
-    lane.offer(joins("x"));
+    const lane = new HandlerWorker(handler === undefined ? [] : [handler], parts);
+    lane.enqueue(joins("x"));
     await settled();
     await end("a", false);
     const runs: (number | undefined)[] = [];
     const errand = { cause: "rerun", done: (run?: number) => runs.push(run) } as const;
     if (handler === undefined) throw new Error("no handler");
     // The failed run has ID 1, so this rerun is merged with the pending retry.
-    expect(lane.send({ ...errand, handler, event: joins("x"), of: 1 })).toBe(true);
+    expect(lane.requestRerun({ ...errand, handler, event: joins("x"), originalRunId: 1 })).toBe(
+      true,
+    );
     await settled();
     expect(started).toEqual(["a member-join x", "a member-join x"]);
     await end("a", false);
     expect(runs).toEqual([2]);
     // A rerun of a different run executes first and also ends the backoff.
-    expect(lane.send({ ...errand, handler, event: joins("z"), of: 7 })).toBe(true);
+    expect(lane.requestRerun({ ...errand, handler, event: joins("z"), originalRunId: 7 })).toBe(
+      true,
+    );
     await settled();
     await end("a");
     expect([started.slice(2), runs]).toEqual([

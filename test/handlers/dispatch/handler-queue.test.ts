@@ -2,14 +2,14 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Member, MemberEventKind } from "../../../src/base/member.js";
 import { HandlerQueue, queueLimits } from "../../../src/handlers/dispatch/handler-queue.js";
-import { parseStreamFilters, passes } from "../../../src/handlers/dispatch/handler-spec.js";
+import { matchesFilter, parseStreamFilters } from "../../../src/handlers/dispatch/handler-spec.js";
 import type { MemberEvent, SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 
 /** Creates a queue that applies the given filters on push, as a worker would. */
 function queueFor(filterText: string, limits = queueLimits) {
   const filters = parseStreamFilters(filterText);
-  const isWanted = (event: SerfEvent) => filters.some((filter) => passes(filter, event));
+  const isWanted = (event: SerfEvent) => filters.some((filter) => matchesFilter(filter, event));
   return new (class extends HandlerQueue {
     override push(event: SerfEvent): void {
       super.push(event, isWanted(event));
@@ -19,7 +19,7 @@ function queueFor(filterText: string, limits = queueLimits) {
 
 function drain(queue: HandlerQueue, now = 0): SerfEvent[] {
   const events: SerfEvent[] = [];
-  for (let event = queue.take(now); event !== undefined; event = queue.take(now)) {
+  for (let event = queue.dequeue(now); event !== undefined; event = queue.dequeue(now)) {
     events.push(event);
   }
   return events;
@@ -38,7 +38,7 @@ function afterSteps(filterText: string, steps: readonly string[]): string[] {
   const queue = queueFor(filterText);
   for (const step of steps) {
     const [what = "", name = "", port = "1"] = step.split(/[ :]/);
-    if (what === "take") queue.take(0);
+    if (what === "take") queue.dequeue(0);
     else if (what === "user") queue.push(userEvent(name));
     else
       queue.push(memberEvent(`member-${what}` as MemberEventKind, member(name, { port: +port })));
@@ -244,7 +244,7 @@ function play(filterText: string, sequence: readonly Step[]) {
   let pushed = 0;
   let taken = 0;
   const take = () => {
-    const event = queue.take(0);
+    const event = queue.dequeue(0);
     if (event === undefined) return false;
     taken += 1;
     told.apply(event as MemberEvent);
@@ -257,7 +257,7 @@ function play(filterText: string, sequence: readonly Step[]) {
     const event = eventAfter(members.get(name), kind, name, port);
     members.set(name, event.members[0] as Member);
     world.apply(event);
-    if (filters.some((filter) => passes(filter, event))) {
+    if (filters.some((filter) => matchesFilter(filter, event))) {
       truth.apply(event);
       pushed += 1;
     }

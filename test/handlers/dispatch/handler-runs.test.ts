@@ -43,7 +43,7 @@ describe("handler input and environment", () => {
             `${filter}=cd $DIR || exit; env | grep ^SERF_ | sort >env${index}; cat >in${index}`,
         ),
       );
-      hub.handle(event);
+      hub.dispatch(event);
       const heard = filters.flatMap((filter, index) =>
         index < 2 || filter.split(",").includes(event.kind) ? [index] : [],
       );
@@ -78,8 +78,8 @@ describe("script completion", () => {
         `user:bad=${script}`,
         "user:good=echo ok >$DIR/ok",
       ]);
-      hub.handle(userEvent("bad"));
-      hub.handle(userEvent("good"));
+      hub.dispatch(userEvent("bad"));
+      hub.dispatch(userEvent("good"));
       await runs(2);
       expect(lines("ERR")).toEqual([`Error invoking script '${script}': ${failure}`]);
       expect(written("ok")).toBe("ok\n");
@@ -88,14 +88,14 @@ describe("script completion", () => {
 
   test("runs the remaining handlers of an event after one fails", async () => {
     const { hub, runs, written } = hubWith(["member-join=exit 1", "member-join=cat >$DIR/in"]);
-    hub.handle(memberEvent("member-join", member("a")));
+    hub.dispatch(memberEvent("member-join", member("a")));
     await runs(2);
     expect(written("in")).toBe("a\t10.0.0.1\t\t\n");
   });
 
   test("keeps the last 8 KiB of 20 MiB of output", async () => {
     const { hub, lines, runs } = hubWith(["head -c 20971520 /dev/zero | tr '\\0' x; echo end"]);
-    hub.handle(userEvent("big"));
+    hub.dispatch(userEvent("big"));
     await runs(1);
     const [cut, output] = lines("DEBUG");
     expect(cut).toMatch(/cut to its end.*"writtenBytes":20971524,"kept":8192/);
@@ -105,7 +105,7 @@ describe("script completion", () => {
   test("succeeds when a script ignores a large stdin", async () => {
     const { hub, log, lines, runs } = hubWith(["true"]);
     const members = Array.from({ length: 20_000 }, (_, index) => member(`node-${index}`));
-    hub.handle(memberEvent("member-join", ...members));
+    hub.dispatch(memberEvent("member-join", ...members));
     await runs(1);
     expect([...lines("ERR"), ...lines("WARN")]).toEqual([]);
     expect(log.lines).toHaveLength(2);
@@ -116,7 +116,7 @@ describe("script completion", () => {
       'cd $DIR || exit; wc -l >lines; echo "$SERF_MEMBER_PORTS" | wc -l >ports; echo "$SERF_MEMBER_PORTS_OMITTED" >>ports',
     ]);
     const members = Array.from({ length: 5_000 }, (_, index) => member(`node-${index}`));
-    hub.handle(memberEvent("member-join", ...members));
+    hub.dispatch(memberEvent("member-join", ...members));
     await runs(1);
     expect(Number(written("lines"))).toBe(5_000);
     const [ports = 0, omitted = 0] = written("ports").trim().split("\n").map(Number);
@@ -133,13 +133,13 @@ describe("script completion", () => {
     ].join("\n");
     const { hub, gate, log, runs, written } = hubWith([`user=${script}`]);
     const [open, open2] = [gate("gate"), gate("gate2")];
-    hub.handle(userEvent("hold"));
-    hub.handle(userEvent("next"));
+    hub.dispatch(userEvent("hold"));
+    hub.dispatch(userEvent("next"));
     await open();
     await runs(2);
     expect(log.lines.at(-2)).toBe("DEBUG Event 'user' script output: held\n");
-    hub.handle(userEvent("detach"));
-    hub.handle(userEvent("next"));
+    hub.dispatch(userEvent("detach"));
+    hub.dispatch(userEvent("next"));
     await runs(4);
     expect(written("order")).toBe("next\nnext\n");
     await open2();
@@ -149,7 +149,7 @@ describe("script completion", () => {
   test("fails the run without crashing when the environment is too large", async () => {
     const environment = () => ({ HUGE: "x".repeat(200_000) });
     const { hub, lines, runs } = hubWith(["true"], { environment });
-    hub.handle(userEvent("x"));
+    hub.dispatch(userEvent("x"));
     await runs(1);
     expect(lines("ERR")).toEqual(["Error invoking script 'true': spawn E2BIG"]);
   });
@@ -158,7 +158,7 @@ describe("script completion", () => {
     const script = "echo >$DIR/begun; read _ <$DIR/gate";
     const { hub, gate, lines, pass, runs, written } = hubWith([script]);
     const open = gate("gate");
-    hub.handle(userEvent("x"));
+    hub.dispatch(userEvent("x"));
     await until("the script began", () => written("begun") !== "");
     await pass(999);
     expect(lines("WARN")).toEqual([]);
@@ -183,7 +183,7 @@ describe("handler timeout", () => {
   /** Runs a script that starts `child` and advances time until the script times out. */
   async function overdue(script: string) {
     const stage = hubWith([`*=${script}`], { handlerTimeout: limit });
-    stage.hub.handle(query("load"));
+    stage.hub.dispatch(query("load"));
     await until("the child is ready", () => stage.written("pids").endsWith("\n"), { every: 5 });
     await stage.pass(limit - 1);
     expect(stage.lines("ERR")).toEqual([]);
@@ -211,7 +211,7 @@ describe("handler timeout", () => {
       `Error invoking script '${script}': ${failure}`,
     ]);
     await Promise.all(pids.map(gone));
-    const { counts } = hub.journal.tallyOf({ script, kind: "event" });
+    const { counts } = hub.journal.getStats({ script, kind: "event" });
     expect(counts).toMatchObject({ runs: 1, failures: 1, timeouts: 1 });
   });
 
@@ -219,7 +219,7 @@ describe("handler timeout", () => {
     const { hub, pass, pids, results, runs } = await overdue(
       `[ -e $DIR/pids ] && exit 0; (trap '' TERM; exec ${child}) >/dev/null 2>&1 & wait`,
     );
-    hub.handle(userEvent("next"));
+    hub.dispatch(userEvent("next"));
     await until("the agent has seen the script end", () => !existsSync(`/proc/${pids[0]}`));
     await pass(killGrace - 1);
     expect([results(), isGone(pids[1])]).toEqual([[], false]);
@@ -241,7 +241,7 @@ describe("handler timeout", () => {
 
   test("accepts a timeout above the maximum timer delay", async () => {
     const { hub, lines, runs } = hubWith(["sleep 0.1"], { handlerTimeout: 2 ** 32, schedule });
-    hub.handle(userEvent("x"));
+    hub.dispatch(userEvent("x"));
     await runs(1);
     expect(lines("ERR")).toEqual([]);
   });
@@ -250,7 +250,7 @@ describe("handler timeout", () => {
     const script = "echo >$DIR/begun; read _ <$DIR/gate";
     const { hub, gate, pass, results, runs, written } = hubWith([script], { handlerTimeout: 0 });
     const open = gate("gate");
-    hub.handle(userEvent("x"));
+    hub.dispatch(userEvent("x"));
     await until("the script began", () => written("begun") !== "");
     await pass(1_000 * limit);
     await open();
@@ -274,14 +274,14 @@ describe("query responses", () => {
     },
   ])("sends the expected response, if any, for the script $script", async ({ script, answer }) => {
     const { hub, responses, runs } = hubWith([`query:load=${script}`]);
-    hub.handle(query("load", { payload: "payload" }));
+    hub.dispatch(query("load", { payload: "payload" }));
     await runs(1);
     expect(responses).toEqual(answer);
   });
 
   test("sends no response for a user event", async () => {
     const { hub, responses, runs } = hubWith(["echo out"]);
-    hub.handle(userEvent("load"));
+    hub.dispatch(userEvent("load"));
     await runs(1);
     expect(responses).toEqual([]);
   });
@@ -292,7 +292,7 @@ describe("query responses", () => {
         throw new OperatorError("response has already been sent");
       },
     });
-    hub.handle(query("load"));
+    hub.dispatch(query("load"));
     await runs(2);
     const warning = "Failed to respond to query 'load': response has already been sent";
     expect(lines("WARN")).toEqual([warning, warning]);
@@ -304,9 +304,9 @@ describe("query responses", () => {
       now: () => now,
     });
     const open = gate("gate");
-    hub.handle(userEvent("x"));
-    hub.handle(query("load", { id: 1, deadline: 100 }));
-    hub.handle(query("load", { id: 2, deadline: 200 }));
+    hub.dispatch(userEvent("x"));
+    hub.dispatch(query("load", { id: 1, deadline: 100 }));
+    hub.dispatch(query("load", { id: 2, deadline: 200 }));
     now = 100;
     await open();
     await runs(1);
@@ -328,11 +328,11 @@ test("streams 5,000 events immediately and coalesces them for a blocked script",
     const round = Math.floor(index / 50);
     const kind = round === 0 ? "member-join" : ageing[(round + index) % ageing.length];
     const event = memberEvent(kind ?? "member-join", member(`n${index % 50}`, { port: index + 1 }));
-    hub.handle(event);
+    hub.dispatch(event);
     truth.set(`n${index % 50}`, look(event.kind, `10.0.0.1:${index + 1}`));
-    if (round % 10 === 9 && index % 50 === 0) hub.handle(userEvent(`-round-${round}`));
+    if (round % 10 === 9 && index % 50 === 0) hub.dispatch(userEvent(`-round-${round}`));
   }
-  hub.handle(userEvent("-end"));
+  hub.dispatch(userEvent("-end"));
   expect(seen).toHaveLength(5_011);
   writeFileSync(join(dir, "open"), "");
   await until("the last event", () => written("told").includes("user-end"));
@@ -366,9 +366,9 @@ test("runs scripts concurrently except those that share the member lifecycle eve
     "member-leave,member-failed=echo removed >>$DIR/order",
   ]);
   const open = gate("gate");
-  hub.handle(memberEvent("member-join", member("a")));
+  hub.dispatch(memberEvent("member-join", member("a")));
   await runs(1);
-  hub.handle(memberEvent("member-failed", member("b")));
+  hub.dispatch(memberEvent("member-failed", member("b")));
   await runs(2);
   expect(written("order")).toBe("heard\nheard\n");
   await open();
@@ -381,14 +381,14 @@ test("keeps running scripts and their queues on reload and drops the queues of r
   const goes = "cd $DIR || exit; echo >goes.begun; read _ <gate2; cat >>goes";
   const { hub, gate, lines, runs, written } = hubWith([`*=${stays}`, `user=${goes}`]);
   const [open, open2] = [gate("gate"), gate("gate2")];
-  for (const payload of ["1", "2"]) hub.handle(userEvent("x", payload));
+  for (const payload of ["1", "2"]) hub.dispatch(userEvent("x", payload));
   await until("both run", () => written("stays.begun") !== "" && written("goes.begun") !== "");
   hub.setHandlers([
     { filter: { kind: "user", name: "" }, script: stays },
     { filter: { kind: "user", name: "x" }, script: "cat >>$DIR/comes" },
   ]);
   expect(lines("INFO").at(-1)).toBe('dropped events of removed handlers {"waiting":1}');
-  hub.handle(userEvent("x", "3"));
+  hub.dispatch(userEvent("x", "3"));
   await runs(1);
   expect(written("comes")).toBe("3\n");
   await open2();
@@ -407,8 +407,8 @@ describe("EventHub.stop", () => {
       "cd $DIR || exit; echo >begun; read _ <gate; echo >ended",
     ]);
     const open = gate("gate");
-    hub.handle(userEvent("1"));
-    hub.handle(userEvent("2"));
+    hub.dispatch(userEvent("1"));
+    hub.dispatch(userEvent("2"));
     await until("the script began", () => written("begun") !== "");
     const stopped = hub.stop();
     await open();
@@ -426,7 +426,7 @@ describe("EventHub.stop", () => {
     const { hub, pass, results, written } = hubWith([
       `cd $DIR || exit; trap '${trap}' TERM; echo $$ >new; mv new pid; while :; do sleep 0.02; done`,
     ]);
-    hub.handle(userEvent("1"));
+    hub.dispatch(userEvent("1"));
     const pid = Number(await until("the script began", () => written("pid") || undefined));
     const stopped = hub.stop();
     await pass(3_000);
@@ -435,7 +435,7 @@ describe("EventHub.stop", () => {
     await stopped;
     expect(isGone(pid)).toBe(true);
     expect(written("cleaned")).toBe(cleaned);
-    hub.handle(userEvent("2"));
+    hub.dispatch(userEvent("2"));
     expect(results()).toEqual(["stopped"]);
   });
 

@@ -2,9 +2,9 @@ import { describe, expect, test } from "vitest";
 import { OperatorError } from "../../../src/base/errors.js";
 import {
   formatFilter,
+  matchesFilter,
   parseHandlerSpec,
   parseStreamFilters,
-  passes,
 } from "../../../src/handlers/dispatch/handler-spec.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
@@ -74,7 +74,9 @@ test("matches exactly the events that a filter names", () => {
   ];
   const passing = (filterText: string): string[] =>
     events
-      .filter((event) => parseStreamFilters(filterText).some((filter) => passes(filter, event)))
+      .filter((event) =>
+        parseStreamFilters(filterText).some((filter) => matchesFilter(filter, event)),
+      )
       .map((event) => ("name" in event ? `${event.kind}:${event.name}` : event.kind));
   expect(passing("*")).toHaveLength(events.length);
   expect(passing("member-join")).toEqual(["member-join"]);

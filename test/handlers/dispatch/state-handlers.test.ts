@@ -6,7 +6,7 @@ import {
   parseStateSpec,
   type StateHandlerSpec,
 } from "../../../src/handlers/dispatch/handler-spec.js";
-import { type LaneContext, RunSlots } from "../../../src/handlers/dispatch/lane-context.js";
+import { Semaphore, type WorkerContext } from "../../../src/handlers/dispatch/lane-context.js";
 import { StateHandlers } from "../../../src/handlers/dispatch/state-handlers.js";
 import { until } from "../../../src/kit/waiting.js";
 import { keptLog, member } from "../handler-events.js";
@@ -59,10 +59,10 @@ function handlersOf(...texts: string[]) {
   let members: readonly Member[] | undefined = [];
   const runs: { text: string; end: (succeeded: boolean) => void; over: boolean }[] = [];
   const spec = (text: string) => parseStateSpec(text) as StateHandlerSpec;
-  const context: LaneContext = {
+  const context: WorkerContext = {
     log,
     now: () => now,
-    slots: new RunSlots(16),
+    semaphore: new Semaphore(16),
     schedule: (delay, run) => {
       let cancelled = false;
       timers.at(now + delay, () => {
@@ -99,7 +99,7 @@ function handlersOf(...texts: string[]) {
     replace: (...given: string[]) => handlers.replace(given.map(spec)),
     set: (...state: Member[]) => {
       members = state;
-      handlers.noteChange();
+      handlers.onMembersChanged();
     },
     unknown: () => {
       members = undefined;

@@ -17,7 +17,7 @@ const failed = (...names: string[]) =>
   );
 
 const all = (script: string) =>
-  ({ script, kind: "event", filters: ["*"], hearsAll: true }) as const;
+  ({ script, kind: "event", filters: ["*"], coversAllMemberEvents: true }) as const;
 
 function journalPath(): string {
   return join(tempDir(), "journal");
@@ -25,9 +25,11 @@ function journalPath(): string {
 
 test("records a run's start, outcome and statistics", () => {
   const deeds: HandlerFinished[] = [];
-  const { begin, clock, end, journal, runs } = journalWith({ note: (deed) => deeds.push(deed) });
+  const { begin, clock, end, journal, runs } = journalWith({
+    onRunFinished: (deed) => deeds.push(deed),
+  });
   journal.setHandlers([
-    { script: "a.sh", kind: "event", filters: ["member-join"], hearsAll: false },
+    { script: "a.sh", kind: "event", filters: ["member-join"], coversAllMemberEvents: false },
   ]);
   const id = begin("a.sh", joined("x", "y"));
   const begun = {
@@ -56,14 +58,14 @@ test("records a run's start, outcome and statistics", () => {
       output: "no\n",
     },
   ]);
-  expect(journal.tallyOf({ script: "a.sh", kind: "event" }).counts).toEqual({
+  expect(journal.getStats({ script: "a.sh", kind: "event" }).counts).toEqual({
     runs: 1,
     failures: 1,
     timeouts: 0,
     retries: 0,
     givenUp: 0,
   });
-  expect(journal.tallyOf({ script: "a.sh", kind: "event" }).times.buckets.slice(0, 3)).toEqual([
+  expect(journal.getStats({ script: "a.sh", kind: "event" }).times.buckets.slice(0, 3)).toEqual([
     0, 1, 0,
   ]);
   expect(deeds).toEqual([
@@ -107,7 +109,7 @@ test("keeps separate statistics for a script's event and state handlers", () => 
     script: "a",
     kind: "state",
     filters: ["state:role=web"],
-    hearsAll: false,
+    coversAllMemberEvents: false,
   } as const;
   journal.setHandlers([all("a"), state]);
   begin("a", failed("x"), true);
@@ -118,8 +120,8 @@ test("keeps separate statistics for a script's event and state handlers", () => 
     [100, "state:role=web"],
   ]);
   expect(journal.runs()[1]?.names).toHaveLength(64);
-  expect(journal.tallyOf({ script: "a", kind: "event" }).counts.runs).toBe(0);
-  expect(journal.tallyOf({ script: "a", kind: "state" }).counts.runs).toBe(1);
+  expect(journal.getStats({ script: "a", kind: "event" }).counts.runs).toBe(0);
+  expect(journal.getStats({ script: "a", kind: "state" }).counts.runs).toBe(1);
   expect(journal.lastSuccess({ script: "a", kind: "event" })).toBeUndefined();
   // The later state run must not hide the unfinished event run.
   expect(journalWith({ path }).journal.takeUnfinished()).toMatchObject([{ id: 1 }]);
@@ -134,7 +136,7 @@ describe("journal redaction", () => {
     expect(runs()[0]).toMatchObject({ script: "curl -H ***", output: "key *** of ***\n" });
     const text = readFileSync(path, "utf8");
     for (const secret of ["k3y", "t0ken", "payl0ad"]) expect(text).not.toContain(secret);
-    expect(journal.tallyOf({ script: "curl -H t0ken", kind: "event" }).counts.failures).toBe(1);
+    expect(journal.getStats({ script: "curl -H t0ken", kind: "event" }).counts.failures).toBe(1);
   });
 });
 
@@ -152,7 +154,7 @@ describe("journal file", () => {
     expect(second.runs()).toEqual(before);
     second.journal.setHandlers([all("a")]);
     expect(second.begin("a", joined("z"))).toBe(3);
-    expect(second.journal.seen("a", [member("x"), member("q")])).toEqual({
+    expect(second.journal.getSeenMembers("a", [member("x"), member("q")])).toEqual({
       present: 2,
       gone: ["y"],
       unknown: ["q"],
@@ -220,7 +222,7 @@ describe("journal file", () => {
     const next = journalWith({ path });
     next.journal.setHandlers([all("a")]);
     expect(next.runs()).toHaveLength(512);
-    expect(next.journal.seen("a", undefined)?.present).toBe(4);
+    expect(next.journal.getSeenMembers("a", undefined)?.present).toBe(4);
     const [undone] = next.journal.takeUnfinished();
     expect(undone?.lost[0]).toMatchObject({ name: "n0", tags: new Map([["role", "web"]]) });
   });

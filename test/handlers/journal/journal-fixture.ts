@@ -1,13 +1,13 @@
 import {
   HandlerJournal,
-  type JournalParts,
+  type HandlerJournalDeps,
 } from "../../../src/handlers/journal/handler-journal.js";
-import { handlerRun } from "../../../src/handlers/journal/run-record.js";
-import type { HandlerNews } from "../../../src/handlers/script/handler-input.js";
+import { toHandlerRun } from "../../../src/handlers/journal/run-record.js";
+import type { HandlerEvent } from "../../../src/handlers/script/handler-input.js";
 import { keptLog } from "../handler-events.js";
 
 /** Creates a journal with a manual clock. */
-export function journalWith(parts: Partial<JournalParts> = {}) {
+export function journalWith(parts: Partial<HandlerJournalDeps> = {}) {
   const clock = { now: 0 };
   const log = keptLog();
   const journal = new HandlerJournal({
@@ -20,10 +20,10 @@ export function journalWith(parts: Partial<JournalParts> = {}) {
     clock,
     log,
     journal,
-    begin: (script: string, told: HandlerNews, again = false) =>
-      journal.begin(script, told, { attempt: 1, cause: "event", again }),
+    begin: (script: string, told: HandlerEvent, again = false) =>
+      journal.recordStart(script, told, { attempt: 1, cause: "event", again }),
     end: (id: number, result: "ok" | "failed" | "stopped" = "ok", output = "") =>
-      journal.end(id, {
+      journal.recordEnd(id, {
         result,
         took: 12.4,
         failure: result === "ok" ? undefined : "exit status 1",
@@ -31,12 +31,12 @@ export function journalWith(parts: Partial<JournalParts> = {}) {
         output: Buffer.from(output),
         writtenBytes: Buffer.byteLength(output),
       }),
-    runs: () => journal.runs().map(handlerRun),
+    runs: () => journal.runs().map(toHandlerRun),
     /** Returns each run as `id script event nodes: result`. */
     told: () =>
       journal
         .runs()
-        .map(handlerRun)
+        .map(toHandlerRun)
         .map(
           ({ event, id, nodes, result, script }) =>
             `${id} ${script} ${event} ${nodes.join()}: ${result}`,

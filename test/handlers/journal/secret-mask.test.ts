@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { withoutSecrets } from "../../../src/handlers/journal/run-record.js";
+import { redactSecrets } from "../../../src/handlers/journal/run-record.js";
 
 test.for([
   { text: "token is s3cret-token.", isCut: false, masked: "token is ***." },
@@ -18,5 +18,5 @@ test.for([
   { text: "en is harmless", isCut: true, masked: "en is harmless" },
   { text: "nothing", isCut: true, masked: "nothing" },
 ])("redacts secrets in $text (truncated: $isCut)", ({ isCut, masked, text }) => {
-  expect(withoutSecrets(text, ["s3cret", "", "s3cret-token"], isCut)).toBe(masked);
+  expect(redactSecrets(text, ["s3cret", "", "s3cret-token"], isCut)).toBe(masked);
 });

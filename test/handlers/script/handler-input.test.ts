@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
 import {
-  handlerEnvironment,
-  handlerInput,
+  buildHandlerEnvironment,
+  buildHandlerInput,
   inheritedEnvironment,
 } from "../../../src/handlers/script/handler-input.js";
 import { decodeText } from "../../../src/wire/text.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 
 const stdin = (...members: Parameters<typeof memberEvent>[1][]) =>
-  Buffer.from(handlerInput(memberEvent("member-join", ...members))).toString("latin1");
+  Buffer.from(buildHandlerInput(memberEvent("member-join", ...members))).toString("latin1");
 
 describe("handler stdin for member events", () => {
   test.for([
@@ -56,8 +56,8 @@ test.for([
 ])(
   "terminates the non-empty user event or query payload $payload with one newline",
   ({ payload, bytes }) => {
-    expect(Buffer.from(handlerInput(userEvent("e", payload))).toString()).toBe(bytes);
-    expect(Buffer.from(handlerInput(query("q", { payload }))).toString()).toBe(bytes);
+    expect(Buffer.from(buildHandlerInput(userEvent("e", payload))).toString()).toBe(bytes);
+    expect(Buffer.from(buildHandlerInput(query("q", { payload }))).toString()).toBe(bytes);
   },
 );
 
@@ -70,7 +70,7 @@ describe("handler environment", () => {
       member("a\tb", { port: 8001 }),
       member("c", { ip: [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1], port: 8002 }),
     );
-    expect(handlerEnvironment(event, self, { PATH: "/bin", SERF_EVENT: "old" })).toEqual({
+    expect(buildHandlerEnvironment(event, self, { PATH: "/bin", SERF_EVENT: "old" })).toEqual({
       PATH: "/bin",
       SERF_EVENT: "member-join",
       SERF_SELF_NAME: "me",
@@ -105,14 +105,14 @@ describe("handler environment", () => {
   });
 
   test("sets the name and Lamport time for user events and queries", () => {
-    expect(handlerEnvironment(userEvent("deploy"), member("me"), {})).toEqual({
+    expect(buildHandlerEnvironment(userEvent("deploy"), member("me"), {})).toEqual({
       SERF_EVENT: "user",
       SERF_SELF_NAME: "me",
       SERF_SELF_ROLE: "",
       SERF_USER_EVENT: "deploy",
       SERF_USER_LTIME: "7",
     });
-    expect(handlerEnvironment(query("load"), member("me"), {})).toEqual({
+    expect(buildHandlerEnvironment(query("load"), member("me"), {})).toEqual({
       SERF_EVENT: "query",
       SERF_SELF_NAME: "me",
       SERF_SELF_ROLE: "",
@@ -131,7 +131,7 @@ describe("handler environment", () => {
     { tag: "", variable: "SERF_TAG_" },
     { tag: "a\nb=c", variable: "SERF_TAG_A_B_C" },
   ])("exports tag $tag as $variable", ({ tag, variable }) => {
-    const environment = handlerEnvironment(
+    const environment = buildHandlerEnvironment(
       userEvent("e"),
       member("me", { tags: { [tag]: "v\n=w" } }),
       {},
@@ -141,12 +141,14 @@ describe("handler environment", () => {
 
   test("uses the last tag in byte order when several map to the same variable", () => {
     const tags = { "a.b": "2", "a-b": "1", a_b: "3" };
-    expect(handlerEnvironment(userEvent("e"), member("me", { tags }), {}).SERF_TAG_A_B).toBe("3");
+    expect(buildHandlerEnvironment(userEvent("e"), member("me", { tags }), {}).SERF_TAG_A_B).toBe(
+      "3",
+    );
   });
 
   test("truncates SERF_MEMBER_PORTS at 64 KiB and reports the number of omitted members", () => {
     const members = Array.from({ length: 20_000 }, (_, index) => member(`node-${index}`));
-    const environment = handlerEnvironment(memberEvent("member-join", ...members), self, {});
+    const environment = buildHandlerEnvironment(memberEvent("member-join", ...members), self, {});
     const lines = (environment.SERF_MEMBER_PORTS ?? "").split("\n");
     expect((environment.SERF_MEMBER_PORTS ?? "").length).toBeLessThanOrEqual(64 * 1024);
     expect(lines.length).toBeGreaterThan(2_000);
@@ -155,7 +157,11 @@ describe("handler environment", () => {
   });
 
   test("replaces NUL and truncates an oversized event name", () => {
-    const { SERF_USER_EVENT } = handlerEnvironment(userEvent(`a\0${"ü".repeat(99_999)}`), self, {});
+    const { SERF_USER_EVENT } = buildHandlerEnvironment(
+      userEvent(`a\0${"ü".repeat(99_999)}`),
+      self,
+      {},
+    );
     expect(SERF_USER_EVENT?.slice(0, 3)).toBe("a\ufffdü");
     expect(Buffer.byteLength(SERF_USER_EVENT ?? "")).toBeLessThan(128 * 1024);
   });
