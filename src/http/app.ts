@@ -6,23 +6,23 @@ import { Hono } from "hono/tiny";
 import { groupBy } from "../base/collections.js";
 import { errorMessage, InvariantError, OperatorError } from "../base/errors.js";
 import { lazyImport } from "../base/late-module.js";
-import { changingRoutes } from "./changing.js";
-import { refuseStrangers, refuseWhileUnsent, requireToken } from "./guard.js";
+import { writeRoutes } from "./changing.js";
+import { rejectForeignRequest, rejectIfBacklogged, requireToken } from "./guard.js";
 import type { HttpHost } from "./host.js";
 import { readParameters } from "./inputs.js";
-import { readingRoutes } from "./reading.js";
-import { Refusal } from "./refusal.js";
+import { readRoutes } from "./reading.js";
+import { HttpError } from "./refusal.js";
 import {
-  alwaysAnswered,
   get,
   type HttpEnv,
   type HttpExchange,
-  type HttpSite,
+  type HttpServerState,
+  healthCheckPaths,
   json,
-  missing,
+  notFoundResponse,
   type Route,
 } from "./route.js";
-import { response, text } from "./schema.js";
+import { responseSpec, stringSchema } from "./schema.js";
 
 /**
  * Headers set on every response to disable caching, cross-origin reads, referrers and MIME
@@ -44,74 +44,81 @@ const bundledPage = new URL("../page/page.html", import.meta.url);
  */
 const pageRoute = get("/", "page", {
   summary: "A page that shows all this, live",
-  gives: response("One file; nothing else is fetched but /v1.", text, "text/html"),
-  alsoGives: missing,
-  answer(c) {
+  successResponse: responseSpec(
+    "One file; nothing else is fetched but /v1.",
+    stringSchema,
+    "text/html",
+  ),
+  otherResponses: notFoundResponse,
+  handler(c) {
     const html = readPage(c.env.site.page ?? bundledPage);
     return c.body(html, 200, {
       "content-type": "text/html; charset=utf-8",
-      "content-security-policy": policyOf(html),
+      "content-security-policy": buildContentSecurityPolicy(html),
     });
   },
 });
 
 export const routes: readonly Route[] = [
   pageRoute,
-  ...readingRoutes,
-  ...changingRoutes,
+  ...readRoutes,
+  ...writeRoutes,
   get("/v1/openapi.json", "openapi", {
     summary: "This document",
-    gives: response("OpenAPI 3.1.", { type: "object" }),
-    async answer(c): Promise<Response> {
-      const { openapiOf } = await lazyImport(() => import("./openapi.js"));
-      return json(c, openapiOf(routes));
+    successResponse: responseSpec("OpenAPI 3.1.", { type: "object" }),
+    async handler(c): Promise<Response> {
+      const { buildOpenApiDocument } = await lazyImport(() => import("./openapi.js"));
+      return json(c, buildOpenApiDocument(routes));
     },
   }),
 ];
 
 /** Creates the request handler. The server imports this module lazily on the first request. */
-export function openApp({ host, limits }: HttpSite): (exchange: HttpExchange) => void {
+export function createRequestHandler({
+  host,
+  limits,
+}: HttpServerState): (exchange: HttpExchange) => void {
   const app = new Hono<HttpEnv>();
   app.use(async ({ env, req }, next) => {
     for (const [name, value] of Object.entries(commonHeaders)) env.outgoing.setHeader(name, value);
-    refuseStrangers(env);
-    if (!alwaysAnswered.includes(req.path)) refuseWhileUnsent(env);
+    rejectForeignRequest(env);
+    if (!healthCheckPaths.includes(req.path)) rejectIfBacklogged(env);
     await next();
   });
   const limitBody = bodyLimit({
     maxSize: limits.bodyBytes,
     onError: () => {
-      throw new Refusal(413, `the body is larger than ${limits.bodyBytes} bytes`);
+      throw new HttpError(413, `the body is larger than ${limits.bodyBytes} bytes`);
     },
   });
-  for (const { answer, method, parameters, path } of routes) {
+  for (const { handler, method, parameters, path } of routes) {
     if (method === "POST") {
       app.post(path, (c, next) => {
         requireToken(c.env, c.req.path);
         return limitBody(c, next);
       });
     }
-    app.on(method, path, (c) => answer(c, parameters ? readParameters(c, parameters) : {}));
+    app.on(method, path, (c) => handler(c, parameters ? readParameters(c, parameters) : {}));
   }
-  for (const [path, atPath] of groupBy(routes, (route) => route.path)) {
-    const methods = atPath.map(({ method }) => method);
+  for (const [path, pathRoutes] of groupBy(routes, (route) => route.path)) {
+    const methods = pathRoutes.map(({ method }) => method);
     app.all(path, (c) => {
       c.env.outgoing.setHeader("allow", methods.includes("GET") ? ["HEAD", ...methods] : methods);
-      throw new Refusal(405, `${path} takes ${methods.join(" and ")} only`);
+      throw new HttpError(405, `${path} takes ${methods.join(" and ")} only`);
     });
   }
   app.notFound(() => {
     const hint = "See /v1/openapi.json for all there is.";
-    throw new Refusal(404, "there is nothing at this path", hint);
+    throw new HttpError(404, "there is nothing at this path", hint);
   });
   app.onError((error, c) => {
-    const { body, status } = refusalFor(error, host);
+    const { body, status } = toHttpError(error, host);
     if (status === 401) c.env.outgoing.setHeader("www-authenticate", 'Bearer realm="gossipd"');
     if (status === 503) c.env.outgoing.setHeader("retry-after", "2");
     return c.json(body, status);
   });
   const errorHandler = (error: unknown): Response => {
-    const { body, status } = refusalFor(error, host);
+    const { body, status } = toHttpError(error, host);
     return Response.json(body, { status, headers: commonHeaders });
   };
   const options = { overrideGlobalObjects: false, hostname: "localhost", errorHandler };
@@ -121,12 +128,12 @@ export function openApp({ host, limits }: HttpSite): (exchange: HttpExchange) =>
   };
 }
 
-function refusalFor(error: unknown, { log }: HttpHost): Refusal {
-  if (error instanceof Refusal) return error;
+function toHttpError(error: unknown, { log }: HttpHost): HttpError {
+  if (error instanceof HttpError) return error;
   if (error instanceof RequestError) {
-    return new Refusal(400, "the Host header or the target of the request is none");
+    return new HttpError(400, "the Host header or the target of the request is none");
   }
-  if (error instanceof OperatorError) return new Refusal(400, error.message);
+  if (error instanceof OperatorError) return new HttpError(400, error.message);
   // An invariant violation must stop the agent. Rethrow it asynchronously, because here it would
   // only become a response.
   if (error instanceof InvariantError) {
@@ -135,19 +142,19 @@ function refusalFor(error: unknown, { log }: HttpHost): Refusal {
     });
   }
   log.error({ reason: errorMessage(error) }, "http request failed");
-  return new Refusal(500, "the agent failed to answer", "Its log says why.");
+  return new HttpError(500, "the agent failed to answer", "Its log says why.");
 }
 
 function readPage(file: URL): string {
   try {
     return readFileSync(file, "utf8");
   } catch {
-    throw new Refusal(404, "the page is not part of this installation", "See /v1/openapi.json.");
+    throw new HttpError(404, "the page is not part of this installation", "See /v1/openapi.json.");
   }
 }
 
 /** Returns a Content-Security-Policy that allows only the page's own inline scripts and styles. */
-function policyOf(html: string): string {
+function buildContentSecurityPolicy(html: string): string {
   const hashes = (tag: string): string =>
     [...html.matchAll(new RegExp(`<${tag}(?:\\s[^>]*)?>([\\s\\S]*?)</${tag}>`, "g"))]
       .map(([, source = ""]) => `'sha256-${createHash("sha256").update(source).digest("base64")}'`)

@@ -1,11 +1,11 @@
 import type { RpcQueryParams } from "../rpc/api.js";
 import { queryInProcess } from "../rpc/ask-members.js";
-import { shownPayload } from "./event-log.js";
-import { byDefault, field, readFields, readJsonText } from "./inputs.js";
-import { askTopic, requireBalancer, withProgram } from "./reading.js";
-import { Refusal } from "./refusal.js";
-import { json, missing, post, type Route, type RouteContext } from "./route.js";
-import { flag, record, ref, response, text } from "./schema.js";
+import { toPayloadJson } from "./event-log.js";
+import { bodyField, readFields, readJsonText, withDefault } from "./inputs.js";
+import { redactScript, requestTopic, requireBalancer } from "./reading.js";
+import { HttpError } from "./refusal.js";
+import { json, notFoundResponse, post, type Route, type RouteContext } from "./route.js";
+import { booleanSchema, objectSchema, responseSpec, schemaRef, stringSchema } from "./schema.js";
 
 interface QueryResponse {
   readonly from: string;
@@ -21,62 +21,71 @@ interface QueryResult {
 }
 
 /** Maximum query timeout or wait over HTTP. Longer queries require an RPC client. */
-const longestQuery = 60_000;
+const maxWaitMillis = 60_000;
 
 /** Maximum total size of the responses collected for one query. Further responses are dropped. */
-const maxAnswerBytes = 4 * 1_048_576;
+const maxResponseBytes = 4 * 1_048_576;
 
 const messageFields = {
-  name: field.name(),
-  payload: field.text("A text; instead of payloadBase64."),
-  payloadBase64: field.text(),
+  name: bodyField.name(),
+  payload: bodyField.text("A text; instead of payloadBase64."),
+  payloadBase64: bodyField.text(),
 };
 
-const coalescing =
+const coalesceDescription =
   "Of several of this name that come soon after each other, handlers may be told the last only.";
 
-export const eventFields = { ...messageFields, coalesce: byDefault(true, field.flag(coalescing)) };
+export const eventFields = {
+  ...messageFields,
+  coalesce: withDefault(true, bodyField.boolean(coalesceDescription)),
+};
 
 export const queryFields = {
   ...messageFields,
-  nodes: field.texts("Only these are asked."),
-  tags: field.pairs("Only members whose tags match these regular expressions."),
-  acks: byDefault(false, field.flag()),
-  relayFactor: byDefault(0, field.count({ minimum: 0, maximum: 255 })),
-  timeoutMillis: field.count(
-    { minimum: 1, maximum: longestQuery },
+  nodes: bodyField.stringList("Only these are asked."),
+  tags: bodyField.pairs("Only members whose tags match these regular expressions."),
+  acks: withDefault(false, bodyField.boolean()),
+  relayFactor: withDefault(0, bodyField.count({ minimum: 0, maximum: 255 })),
+  timeoutMillis: bodyField.count(
+    { minimum: 1, maximum: maxWaitMillis },
     "As long as a cluster of that size needs by default.",
   ),
 };
 
-const waiting = "How long the answer may wait for the end of the run.";
+const waitDescription = "How long the answer may wait for the end of the run.";
 
 export const rerunFields = {
-  id: field.count({ minimum: 1 }, "A run on record."),
-  script: field.text("The last run of this one that failed, or its last."),
-  waitMillis: byDefault(0, field.count({ minimum: 0, maximum: longestQuery }, waiting)),
+  id: bodyField.count({ minimum: 1 }, "A run on record."),
+  script: bodyField.text("The last run of this one that failed, or its last."),
+  waitMillis: withDefault(
+    0,
+    bodyField.count({ minimum: 0, maximum: maxWaitMillis }, waitDescription),
+  ),
 };
 
 /** Routes that modify the cluster or the agent. All of them require the token. */
-export const changingRoutes: readonly Route[] = [
+export const writeRoutes: readonly Route[] = [
   post("/v1/event", "sendEvent", {
     summary: "Sends a user event to all members",
-    takes: ref("UserEventRequest"),
-    gives: response("It is on its way.", record({ sent: { ...flag, const: true } })),
-    async answer(c) {
+    requestSchema: schemaRef("UserEventRequest"),
+    successResponse: responseSpec(
+      "It is on its way.",
+      objectSchema({ sent: { ...booleanSchema, const: true } }),
+    ),
+    async handler(c) {
       const read = await readFields(c, eventFields);
-      c.env.site.host.api.userEvent(read("name"), payloadOf(read), read("coalesce"));
+      c.env.site.host.api.userEvent(read("name"), decodePayload(read), read("coalesce"));
       return json(c, { sent: true });
     },
   }),
   post("/v1/query", "query", {
     summary: "Asks the cluster, and waits until the time for answers is over",
-    takes: ref("QueryRequest"),
-    gives: response("What was answered.", ref("QueryAnswers")),
-    async answer(c) {
+    requestSchema: schemaRef("QueryRequest"),
+    successResponse: responseSpec("What was answered.", schemaRef("QueryAnswers")),
+    async handler(c) {
       const { site } = c.env;
       const isBusy = site.queries >= site.limits.queries;
-      if (isBusy) throw new Refusal(503, "too many queries are under way");
+      if (isBusy) throw new HttpError(503, "too many queries are under way");
       site.queries += 1;
       try {
         return json(c, await runQuery(c));
@@ -87,75 +96,78 @@ export const changingRoutes: readonly Route[] = [
   }),
   post("/v1/lb", "orderLb", {
     summary: "Gives the load balancers of this agent an order",
-    takes: ref("LbOrder"),
-    gives: response("What was done, in one line.", record({ done: text })),
-    alsoGives: missing,
-    async answer(c) {
-      const order = await readJsonText(c);
+    requestSchema: schemaRef("LbOrder"),
+    successResponse: responseSpec(
+      "What was done, in one line.",
+      objectSchema({ done: stringSchema }),
+    ),
+    otherResponses: notFoundResponse,
+    async handler(c) {
+      const command = await readJsonText(c);
       requireBalancer(c);
-      return json(c, { done: c.env.site.host.lbOrder(order) });
+      return json(c, { done: c.env.site.host.runLbCommand(command) });
     },
   }),
   post("/v1/handlers/rerun", "rerunHandler", {
     summary:
       "Runs an event handler again for what it was run for, with the members as they are now",
-    takes: ref("RerunRequest"),
-    gives: response("What it was told.", ref("Rerun")),
-    async answer(c) {
+    requestSchema: schemaRef("RerunRequest"),
+    successResponse: responseSpec("What it was told.", schemaRef("Rerun")),
+    async handler(c) {
       const read = await readFields(c, rerunFields);
       const [id, script, wait] = [read("id"), read("script"), read("waitMillis")];
-      const which = { ...(id !== undefined && { id }), ...(script !== undefined && { script }) };
-      stayOpen(c, wait);
-      const { run, ...rerun } = await askTopic(c, "handlers-rerun", { ...which, wait });
-      return json(c, { ...withProgram(rerun), run: run && withProgram(run) });
+      const selector = { ...(id !== undefined && { id }), ...(script !== undefined && { script }) };
+      extendIdleTimeout(c, wait);
+      const { run, ...rerun } = await requestTopic(c, "handlers-rerun", { ...selector, wait });
+      return json(c, { ...redactScript(rerun), run: run && redactScript(run) });
     },
   }),
 ];
 
-function payloadOf(read: (key: "payload" | "payloadBase64") => string | undefined): Uint8Array {
+function decodePayload(read: (key: "payload" | "payloadBase64") => string | undefined): Uint8Array {
   const [plain, base64] = [read("payload"), read("payloadBase64")];
   if (base64 === undefined) return Buffer.from(plain ?? "");
   if (plain !== undefined) {
-    throw new Refusal(400, "only one of payload and payloadBase64 may be given");
+    throw new HttpError(400, "only one of payload and payloadBase64 may be given");
   }
   const bytes = Buffer.from(base64, "base64");
   if (bytes.toString("base64") === base64) return bytes;
-  throw new Refusal(400, "payloadBase64 has to be base64 with its padding");
+  throw new HttpError(400, "payloadBase64 has to be base64 with its padding");
 }
 
 /** Runs a query and collects replies until it ends or the client disconnects. */
 async function runQuery(c: RouteContext): Promise<QueryResult> {
   const read = await readFields(c, queryFields);
-  const question: RpcQueryParams = {
+  const params: RpcQueryParams = {
     timeout: read("timeoutMillis"),
     name: read("name"),
-    payload: payloadOf(read),
+    payload: decodePayload(read),
     filterNodes: read("nodes") ?? [],
     filterTags: new Map(Object.entries(read("tags") ?? {})),
     requestAck: read("acks"),
     relayFactor: read("relayFactor"),
   };
-  stayOpen(c, question.timeout ?? longestQuery);
+  extendIdleTimeout(c, params.timeout ?? maxWaitMillis);
   const acks: string[] = [];
   const responses: QueryResponse[] = [];
-  let room = maxAnswerBytes;
-  const { done, stop } = queryInProcess(c.env.site.host.api, question, (answer) => {
-    room -= answer.from.length + (answer.kind === "response" ? answer.payload.length : 0);
-    if (room < 0) return;
-    if (answer.kind === "ack") acks.push(answer.from);
-    else responses.push({ from: answer.from, ...shownPayload(answer.payload) });
+  let remainingBytes = maxResponseBytes;
+  const { done, stop } = queryInProcess(c.env.site.host.api, params, (reply) => {
+    remainingBytes -= reply.from.length + (reply.kind === "response" ? reply.payload.length : 0);
+    if (remainingBytes < 0) return;
+    if (reply.kind === "ack") acks.push(reply.from);
+    else responses.push({ from: reply.from, ...toPayloadJson(reply.payload) });
   });
   c.env.outgoing.once("close", stop);
   await done;
-  return { acks, responses, truncated: room < 0 };
+  return { acks, responses, truncated: remainingBytes < 0 };
 }
 
 /**
  * Extends the socket's idle timeout by `wait`, so that it does not fire while the client waits for
  * the response.
  */
-function stayOpen(c: RouteContext, wait: number): void {
+function extendIdleTimeout(c: RouteContext, wait: number): void {
   const { socket } = c.env.incoming;
   const { timeout = 0 } = socket;
-  if (timeout > 0 && timeout < 2 * longestQuery) socket.setTimeout(timeout + wait);
+  if (timeout > 0 && timeout < 2 * maxWaitMillis) socket.setTimeout(timeout + wait);
 }

@@ -1,15 +1,15 @@
 import type { ServerResponse } from "node:http";
-import type { EventLog, Resumption } from "./event-log.js";
+import type { EventLog, ResumePoint } from "./event-log.js";
 import type { HttpLimits } from "./host.js";
-import { Refusal } from "./refusal.js";
+import { HttpError } from "./refusal.js";
 
 /**
  * Approximate size of one write. A slow client holds at most about this much memory, or one event.
  */
-const writeCharacters = 16_384;
+const maxWriteChars = 16_384;
 
 /** Number of streams written to per event loop iteration. */
-const streamsPerTurn = 50;
+const streamsPerTick = 50;
 
 /** Reconnection delay that browsers are told to use, in milliseconds. */
 const retryMillis = 1_000;
@@ -39,8 +39,8 @@ export class EventStreams {
   /** Holds at most `limits.streams` streams. */
   readonly #streams = new Set<Stream>();
   /** Number of streams disconnected for stalling since the server started. */
-  cut = 0;
-  #isPassing = false;
+  stalledDisconnects = 0;
+  #isFlushing = false;
   #heartbeat: NodeJS.Timeout | undefined;
 
   constructor(log: EventLog, limits: HttpLimits) {
@@ -56,20 +56,20 @@ export class EventStreams {
    * Takes over `response` as an event stream. Throws {@link HttpError} if the stream limit is
    * reached.
    */
-  open(response: ServerResponse, { reset, seq }: Resumption): void {
+  open(response: ServerResponse, { reset, seq }: ResumePoint): void {
     if (this.#streams.size >= this.#limits.streams) {
-      throw new Refusal(503, `there are ${this.#limits.streams} event streams already`);
+      throw new HttpError(503, `there are ${this.#limits.streams} event streams already`);
     }
     const stream: Stream = { response, seq, stalledSince: undefined };
     this.#streams.add(stream);
-    this.#heartbeat ??= setInterval(() => this.#beat(), this.#limits.heartbeat);
-    response.on("close", () => this.#forget(stream));
+    this.#heartbeat ??= setInterval(() => this.#sendHeartbeats(), this.#limits.heartbeat);
+    response.on("close", () => this.#remove(stream));
     response.on("drain", () => {
       stream.stalledSince = undefined;
       this.#write(stream);
     });
     response.writeHead(200, streamHeaders);
-    response.write(`retry: ${retryMillis}\n${this.#begin(seq, reset)}`);
+    response.write(`retry: ${retryMillis}\n${this.#formatPreamble(seq, reset)}`);
     this.#write(stream);
   }
 
@@ -77,7 +77,7 @@ export class EventStreams {
    * Formats the stream position and an optional reset. A bare `id` dispatches no event, but the
    * client sends it when it reconnects.
    */
-  #begin(seq: number, reset: Resumption["reset"]): string {
+  #formatPreamble(seq: number, reset: ResumePoint["reset"]): string {
     const id = `id: ${this.#log.idBefore(seq)}\n`;
     return reset === undefined
       ? `${id}\n`
@@ -86,9 +86,9 @@ export class EventStreams {
 
   /** Schedules a flush after new events were appended. */
   wake(): void {
-    if (this.#isPassing || this.#streams.size === 0) return;
-    this.#isPassing = true;
-    setImmediate(() => this.#step());
+    if (this.#isFlushing || this.#streams.size === 0) return;
+    this.#isFlushing = true;
+    setImmediate(() => this.#flushBatch());
   }
 
   /** Flushes and ends all streams. */
@@ -101,45 +101,45 @@ export class EventStreams {
   }
 
   /** Writes to one batch of `remaining` and schedules the next batch. */
-  #step(rest = [...this.#streams]): void {
-    for (const stream of rest.splice(-streamsPerTurn)) this.#write(stream);
-    this.#isPassing = rest.length > 0;
-    if (this.#isPassing) setImmediate(() => this.#step(rest));
+  #flushBatch(remaining = [...this.#streams]): void {
+    for (const stream of remaining.splice(-streamsPerTick)) this.#write(stream);
+    this.#isFlushing = remaining.length > 0;
+    if (this.#isFlushing) setImmediate(() => this.#flushBatch(remaining));
     // Events may have been appended during the flush.
     else if ([...this.#streams].some((stream) => this.#isBehind(stream))) this.wake();
   }
 
   #write(stream: Stream): void {
     while (this.#isBehind(stream)) {
-      const events = this.#log.from(stream.seq, writeCharacters);
-      stream.seq = events?.next ?? this.#log.next;
+      const events = this.#log.readFrom(stream.seq, maxWriteChars);
+      stream.seq = events?.next ?? this.#log.nextSeq;
       // Send a reset if the next event has been evicted, because of a burst or a slow client.
-      this.#send(stream, events?.text ?? this.#begin(stream.seq, { why: "forgotten" }));
+      this.#send(stream, events?.text ?? this.#formatPreamble(stream.seq, { why: "forgotten" }));
     }
   }
 
   /** Returns true if the stream is writable and has unsent events. */
   #isBehind({ response, seq, stalledSince }: Stream): boolean {
     if (response.destroyed || response.writableEnded) return false;
-    return stalledSince === undefined && seq < this.#log.next;
+    return stalledSince === undefined && seq < this.#log.nextSeq;
   }
 
   #send(stream: Stream, text: string): void {
     if (!stream.response.write(text)) stream.stalledSince = performance.now();
   }
 
-  #beat(): void {
-    const latest = performance.now() - this.#limits.stallTimeout;
+  #sendHeartbeats(): void {
+    const cutoff = performance.now() - this.#limits.stallTimeout;
     for (const stream of this.#streams) {
       if (stream.stalledSince === undefined) this.#send(stream, ":\n\n");
-      else if (stream.stalledSince < latest && !stream.response.destroyed) {
-        this.cut += 1;
+      else if (stream.stalledSince < cutoff && !stream.response.destroyed) {
+        this.stalledDisconnects += 1;
         stream.response.destroy();
       }
     }
   }
 
-  #forget(stream: Stream): void {
+  #remove(stream: Stream): void {
     this.#streams.delete(stream);
     if (this.#streams.size > 0) return;
     clearInterval(this.#heartbeat);

@@ -3,11 +3,11 @@ import type { IncomingHttpHeaders } from "node:http";
 import { isIP, type Socket } from "node:net";
 import { hostname } from "node:os";
 import { clientIp, createTokenVerifier } from "../rpc/listener.js";
-import { Refusal } from "./refusal.js";
+import { HttpError } from "./refusal.js";
 import type { HttpExchange } from "./route.js";
 
 /** The parts of a request that the Host check needs. */
-interface Caller {
+interface HostCheckRequest {
   readonly headers: IncomingHttpHeaders;
   readonly socket: Pick<Socket, "localAddress">;
 }
@@ -17,9 +17,9 @@ interface Caller {
  * Without CORS headers such a page cannot read the response, but it could still hold an event
  * stream open.
  */
-export function refuseStrangers({ connection, incoming, site }: HttpExchange): void {
-  if (!connection.isTrusted && !isCalledRightly(incoming, site.host.names)) {
-    throw new Refusal(
+export function rejectForeignRequest({ connection, incoming, site }: HttpExchange): void {
+  if (!connection.isTrusted && !isAllowedHost(incoming, site.host.allowedHosts)) {
+    throw new HttpError(
       403,
       "the name in the Host header is not one of this machine",
       "Use localhost or the address itself, or allow the name by http_hosts; a proxy in front has to send such a Host header.",
@@ -27,15 +27,15 @@ export function refuseStrangers({ connection, incoming, site }: HttpExchange): v
   }
   const { "sec-fetch-mode": mode, "sec-fetch-site": origin } = incoming.headers;
   if (origin === "cross-site" && mode !== "navigate") {
-    throw new Refusal(403, "pages of other sites are told nothing");
+    throw new HttpError(403, "pages of other sites are told nothing");
   }
 }
 
-export function refuseWhileUnsent({ site }: HttpExchange): void {
+export function rejectIfBacklogged({ site }: HttpExchange): void {
   let bytes = 0;
   for (const { unsentBytes } of site.connections.values()) bytes += unsentBytes;
   if (bytes <= site.limits.unsentBytes) return;
-  throw new Refusal(503, "clients have not taken what was sent to them", "Try again in a while.");
+  throw new HttpError(503, "clients have not taken what was sent to them", "Try again in a while.");
 }
 
 /**
@@ -49,24 +49,24 @@ export function requireToken({ connection, incoming, site }: HttpExchange, path:
 }
 
 function checkToken({ authorization = "" }: IncomingHttpHeaders, token: string): void {
-  const isToken = createTokenVerifier(token);
-  if (isToken === undefined) {
-    throw new Refusal(
+  const verifyToken = createTokenVerifier(token);
+  if (verifyToken === undefined) {
+    throw new HttpError(
       403,
       "this agent has no http_token, so nothing can be changed over TCP",
       "Set http_token in its configuration, or use a Unix socket: -http-addr unix:/PATH.",
     );
   }
-  const [, sent] = /^bearer +(\S+) *$/i.exec(authorization) ?? [];
-  if (sent === undefined) {
-    throw new Refusal(
+  const [, bearer] = /^bearer +(\S+) *$/i.exec(authorization) ?? [];
+  if (bearer === undefined) {
+    throw new HttpError(
       401,
       "a token is needed to change anything",
       "Send the agent's http_token: Authorization: Bearer TOKEN.",
     );
   }
-  if (!isToken(sent)) {
-    throw new Refusal(401, "the token is not that of this agent", "Compare it with http_token.");
+  if (!verifyToken(bearer)) {
+    throw new HttpError(401, "the token is not that of this agent", "Compare it with http_token.");
   }
 }
 
@@ -77,24 +77,28 @@ function checkToken({ authorization = "" }: IncomingHttpHeaders, token: string):
  * Non-browser clients such as Prometheus, scripts and health checks may use any name on a
  * non-loopback address, because they do not run pages.
  */
-export function isCalledRightly({ headers, socket }: Caller, named: readonly string[]): boolean {
+export function isAllowedHost(
+  { headers, socket }: HostCheckRequest,
+  allowedHosts: readonly string[],
+): boolean {
   // Only HTTP/1.0 clients omit the Host header, and no browser uses HTTP/1.0.
   if (headers.host === undefined) return true;
   const name = headers.host
     .toLowerCase()
     .replace(/:\d*$/, "")
     .replace(/^\[(.*)\]$/, "$1");
-  if (isOfMachine(name) || named.some((one) => one.toLowerCase() === name)) return true;
-  if (isLoopbackText(socket.localAddress)) return false;
-  return !isBrowser(headers) || isOfNetwork(name);
+  if (isLocalHostname(name) || allowedHosts.some((allowed) => allowed.toLowerCase() === name))
+    return true;
+  if (isLoopbackIp(socket.localAddress)) return false;
+  return !isBrowser(headers) || isPrivateHostname(name);
 }
 
-function isOfMachine(name: string): boolean {
+function isLocalHostname(name: string): boolean {
   const isLocal = name === "localhost" || name.endsWith(".localhost");
-  return isLocal || name === hostname().toLowerCase() || isLoopbackText(name);
+  return isLocal || name === hostname().toLowerCase() || isLoopbackIp(name);
 }
 
-function isLoopbackText(ip = ""): boolean {
+function isLoopbackIp(ip = ""): boolean {
   return ip === "::1" || /^(?:::ffff:)?127(?:\.\d{1,3}){3}$/.test(ip);
 }
 
@@ -111,15 +115,15 @@ function isBrowser(headers: IncomingHttpHeaders): boolean {
  * Returns true for IP addresses and for names that only the local network can assign: single
  * labels, private suffixes and search domains.
  */
-function isOfNetwork(name: string): boolean {
+function isPrivateHostname(name: string): boolean {
   if (isIP(name) !== 0 || !name.includes(".")) return true;
-  return ["local", "internal", "home.arpa", ...searchDomains()].some((one) =>
-    name.endsWith(`.${one}`),
+  return ["local", "internal", "home.arpa", ...readSearchDomains()].some((suffix) =>
+    name.endsWith(`.${suffix}`),
   );
 }
 
 /** Returns the host's DNS search domains (resolv.conf(5)). */
-function searchDomains(): readonly string[] {
+function readSearchDomains(): readonly string[] {
   let text: string;
   try {
     text = readFileSync("/etc/resolv.conf", "utf8");

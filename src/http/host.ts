@@ -7,7 +7,7 @@ import type { MemberInfo } from "../observe/member-info.js";
 import type { RpcApi, Unsubscribe } from "../rpc/api.js";
 
 /** Returns the resource limits for HTTP clients. */
-export const httpLimits = (connections: number) => ({
+export const createHttpLimits = (connections: number) => ({
   /**
    * Maximum open connections per listen address. At the limit, idle connections are evicted; if
    * there are none, new ones are closed.
@@ -45,7 +45,7 @@ export const httpLimits = (connections: number) => ({
   closeTimeout: seconds(1),
 });
 
-export type HttpLimits = Readonly<ReturnType<typeof httpLimits>>;
+export type HttpLimits = Readonly<ReturnType<typeof createHttpLimits>>;
 
 /** The agent services that the HTTP server depends on. */
 export interface HttpHost {
@@ -55,12 +55,12 @@ export interface HttpHost {
    */
   readonly token: string;
   /** Additional allowed Host header names, from the configuration. */
-  readonly names: readonly string[];
+  readonly allowedHosts: readonly string[];
   readonly api: Pick<RpcApi, "ask" | "query" | "subscribe" | "userEvent">;
   /** Returns the current time as ISO 8601 in UTC. */
   wallClock(): string;
   /** Calls `listener` for every new event history entry. */
-  follow(sink: (entry: HistoryEntry) => void): Unsubscribe;
+  subscribeToHistory(listener: (entry: HistoryEntry) => void): Unsubscribe;
   /** Returns the current state and measurements of the given members. */
   describe(members: readonly Member[]): readonly MemberInfo[];
   readiness(): { readonly joined: boolean; readonly settled: boolean; readonly leaving: boolean };
@@ -70,6 +70,6 @@ export interface HttpHost {
    * Executes a JSON-encoded balancer command and returns a one-line result. Throws `OperatorError`
    * on failure.
    */
-  lbOrder(order: string): string;
+  runLbCommand(command: string): string;
   metrics(): Promise<{ readonly contentType: string; readonly text: string }>;
 }

@@ -6,71 +6,82 @@ import {
   isStringArray,
   parseJson,
 } from "../base/json-object.js";
-import { Refusal } from "./refusal.js";
+import { HttpError } from "./refusal.js";
 import type { RouteContext } from "./route.js";
 import {
+  arraySchema,
+  booleanSchema,
   type FieldTable,
-  flag,
-  type Input,
-  integer,
-  list,
+  type InputSpec,
+  integerSchema,
   type ParameterTable,
-  pairs,
   type Schema,
-  said,
-  text,
+  stringMapSchema,
+  stringSchema,
+  withDescription,
 } from "./schema.js";
 
-type Parameter<Value> = Input<readonly string[], Value>;
-type BodyField<Value> = Input<unknown, Value>;
+type Parameter<Value> = InputSpec<readonly string[], Value>;
+type BodyField<Value> = InputSpec<unknown, Value>;
 
-export const parameter = {
-  text: (about: string): Parameter<string> => ({
-    schema: said(about, text),
-    read: ([sent = ""]) => sent,
+export const queryParam = {
+  text: (description: string): Parameter<string> => ({
+    schema: withDescription(description, stringSchema),
+    read: ([raw = ""]) => raw,
   }),
-  count: (about: string): Parameter<number> => ({
-    schema: said(about, { ...integer, minimum: 0 }),
-    read([sent = ""], key) {
-      if (/^\d{1,16}$/.test(sent) && isNonNegativeInteger(Number(sent))) return Number(sent);
-      throw hasToBe(key, `a whole number from 0 to ${Number.MAX_SAFE_INTEGER}`);
+  count: (description: string): Parameter<number> => ({
+    schema: withDescription(description, { ...integerSchema, minimum: 0 }),
+    read([raw = ""], key) {
+      if (/^\d{1,16}$/.test(raw) && isNonNegativeInteger(Number(raw))) return Number(raw);
+      throw invalidValueError(key, `a whole number from 0 to ${Number.MAX_SAFE_INTEGER}`);
     },
   }),
-  pairs: (about: string): Parameter<Readonly<Record<string, string>>> => ({
-    schema: said(about, list(text)),
-    read: (sent, key) => Object.fromEntries(sent.map((pair) => splitPair(pair, key))),
+  pairs: (description: string): Parameter<Readonly<Record<string, string>>> => ({
+    schema: withDescription(description, arraySchema(stringSchema)),
+    read: (raw, key) => Object.fromEntries(raw.map((pair) => splitPair(pair, key))),
   }),
 };
 
-export const field = {
+export const bodyField = {
   name: (): BodyField<string> => ({
-    schema: text,
+    schema: stringSchema,
     isRequired: true,
-    read(sent = "", key) {
-      if (isText(sent) && sent !== "") return sent;
-      throw hasToBe(key, sent === "" ? "a text that is not empty" : "a text");
+    read(raw = "", key) {
+      if (isString(raw) && raw !== "") return raw;
+      throw invalidValueError(key, raw === "" ? "a text that is not empty" : "a text");
     },
   }),
-  text: (about?: string) => optionalField(said(about, text), "a text", isText),
-  flag: (about?: string) => optionalField(said(about, flag), "true or false", isFlag),
-  texts: (about: string) =>
-    optionalField(said(about, list(text)), "a list of texts", isStringArray),
-  pairs: (about: string) => optionalField(said(about, pairs), "an object of texts", isPairs),
-  count(bounds: { readonly minimum: number; readonly maximum?: number }, about?: string) {
+  text: (description?: string) =>
+    optionalField(withDescription(description, stringSchema), "a text", isString),
+  boolean: (description?: string) =>
+    optionalField(withDescription(description, booleanSchema), "true or false", isBoolean),
+  stringList: (description: string) =>
+    optionalField(
+      withDescription(description, arraySchema(stringSchema)),
+      "a list of texts",
+      isStringArray,
+    ),
+  pairs: (description: string) =>
+    optionalField(
+      withDescription(description, stringMapSchema),
+      "an object of texts",
+      isStringRecord,
+    ),
+  count(bounds: { readonly minimum: number; readonly maximum?: number }, description?: string) {
     const { minimum, maximum = Number.MAX_SAFE_INTEGER } = bounds;
     return optionalField(
-      said(about, { ...integer, ...bounds }),
+      withDescription(description, { ...integerSchema, ...bounds }),
       `a whole number from ${minimum} to ${maximum}`,
-      (sent): sent is number => isNonNegativeInteger(sent) && sent >= minimum && sent <= maximum,
+      (raw): raw is number => isNonNegativeInteger(raw) && raw >= minimum && raw <= maximum,
     );
   },
 };
 
-export function byDefault<Value>(
+export function withDefault<Value>(
   value: Value,
   { read, schema }: BodyField<Value | undefined>,
 ): BodyField<Value> {
-  return { schema: { ...schema, default: value }, read: (sent, key) => read(sent, key) ?? value };
+  return { schema: { ...schema, default: value }, read: (raw, key) => read(raw, key) ?? value };
 }
 
 /**
@@ -80,19 +91,20 @@ export function readParameters<Values>(
   c: RouteContext,
   table: ParameterTable<Values>,
 ): Partial<Values> {
-  const given = new Map(Object.entries(c.req.queries()));
+  const query = new Map(Object.entries(c.req.queries()));
   const known = Object.keys(table) as (keyof Values & string)[];
-  for (const [name, sent] of given) {
-    const key = known.find((one) => one === name);
-    if (key === undefined) throw new Refusal(400, "a parameter is not known", hintAt(known));
-    if (sent.length > 1 && table[key].schema.type !== "array") {
-      throw new Refusal(400, `${key} is given more than once`);
+  for (const [name, raw] of query) {
+    const key = known.find((candidate) => candidate === name);
+    if (key === undefined)
+      throw new HttpError(400, "a parameter is not known", formatKnownKeysHint(known));
+    if (raw.length > 1 && table[key].schema.type !== "array") {
+      throw new HttpError(400, `${key} is given more than once`);
     }
   }
   const values: Partial<Values> = {};
   for (const key of known) {
-    const sent = given.get(key);
-    if (sent !== undefined) values[key] = table[key].read(sent, key);
+    const raw = query.get(key);
+    if (raw !== undefined) values[key] = table[key].read(raw, key);
   }
   return values;
 }
@@ -106,10 +118,14 @@ export async function readFields<Values>(
   table: FieldTable<Values>,
 ): Promise<<Key extends keyof Values & string>(key: Key) => Values[Key]> {
   const body = parseJson(await readJsonText(c));
-  if (body === undefined) throw new Refusal(400, "the body is no JSON");
-  if (!isObject(body)) throw hasToBe("the body", "an object of JSON");
+  if (body === undefined) throw new HttpError(400, "the body is no JSON");
+  if (!isObject(body)) throw invalidValueError("the body", "an object of JSON");
   if (Object.keys(body).some((key) => !Object.hasOwn(table, key))) {
-    throw new Refusal(400, "the body has a field that is not known", hintAt(Object.keys(table)));
+    throw new HttpError(
+      400,
+      "the body has a field that is not known",
+      formatKnownKeysHint(Object.keys(table)),
+    );
   }
   return (key) => table[key].read(getJsonField(body, key), key);
 }
@@ -117,40 +133,40 @@ export async function readFields<Values>(
 export async function readJsonText(c: RouteContext): Promise<string> {
   const type = c.env.incoming.headers["content-type"] ?? "";
   if (!/^application\/json *(?:;|$)/i.test(type)) {
-    throw new Refusal(415, "the body has to be JSON", "Send Content-Type: application/json.");
+    throw new HttpError(415, "the body has to be JSON", "Send Content-Type: application/json.");
   }
   const bytes = Buffer.from(await c.req.arrayBuffer());
-  if (!isUtf8(bytes)) throw new Refusal(400, "the body is no UTF-8");
+  if (!isUtf8(bytes)) throw new HttpError(400, "the body is no UTF-8");
   return bytes.toString();
 }
 
 function optionalField<Value>(
   schema: Schema,
-  what: string,
-  fits: (sent: unknown) => sent is Value,
+  expectedType: string,
+  isValid: (raw: unknown) => raw is Value,
 ): BodyField<Value | undefined> {
-  const read = (sent: unknown, key: string): Value | undefined => {
-    if (sent === undefined || fits(sent)) return sent;
-    throw hasToBe(key, what);
+  const read = (raw: unknown, key: string): Value | undefined => {
+    if (raw === undefined || isValid(raw)) return raw;
+    throw invalidValueError(key, expectedType);
   };
   return { schema, read };
 }
 
-const isText = (sent: unknown) => typeof sent === "string";
-const isFlag = (sent: unknown) => typeof sent === "boolean";
-const isPairs = (sent: unknown): sent is Record<string, string> =>
-  isObject(sent) && isStringArray(Object.values(sent));
+const isString = (raw: unknown) => typeof raw === "string";
+const isBoolean = (raw: unknown) => typeof raw === "boolean";
+const isStringRecord = (raw: unknown): raw is Record<string, string> =>
+  isObject(raw) && isStringArray(Object.values(raw));
 
 function splitPair(pair: string, key: string): [string, string] {
   const split = pair.indexOf("=");
-  if (split < 1) throw hasToBe(key, "KEY=VALUE");
+  if (split < 1) throw invalidValueError(key, "KEY=VALUE");
   return [pair.slice(0, split), pair.slice(split + 1)];
 }
 
-function hintAt(known: readonly string[]): string {
+function formatKnownKeysHint(known: readonly string[]): string {
   return known.length === 0 ? "There are none here." : `Known: ${known.join(", ")}.`;
 }
 
-function hasToBe(key: string, what: string): Refusal {
-  return new Refusal(400, `${key} has to be ${what}`);
+function invalidValueError(key: string, expectedType: string): HttpError {
+  return new HttpError(400, `${key} has to be ${expectedType}`);
 }

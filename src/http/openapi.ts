@@ -3,24 +3,24 @@ import { adminStates } from "../lb/model.js";
 import { balancerConditions, createBalancerCounters } from "../lb/report/status.js";
 import { agentEventKinds } from "../observe/why/deed-rows.js";
 import { eventFields, queryFields, rerunFields } from "./changing.js";
-import { refusalCodes } from "./refusal.js";
-import { alwaysAnswered, type Route } from "./route.js";
+import { httpErrorCodes } from "./refusal.js";
+import { healthCheckPaths, type Route } from "./route.js";
 import {
+  arraySchema,
+  booleanSchema,
+  dateTimeSchema,
+  enumSchema,
   type FieldTable,
-  flag,
-  integer,
-  list,
-  number,
-  oneOf,
-  orNull,
-  pairs,
-  record,
-  ref,
-  response,
+  integerSchema,
+  nullable,
+  numberSchema,
+  objectSchema,
+  responseSpec,
   type Schema,
-  said,
-  text,
-  time,
+  schemaRef,
+  stringMapSchema,
+  stringSchema,
+  withDescription,
 } from "./schema.js";
 
 const info = {
@@ -39,334 +39,416 @@ const token = {
 };
 
 /** Builds the OpenAPI document for `routes`. */
-export function openapiOf(routes: readonly Route[]) {
+export function buildOpenApiDocument(routes: readonly Route[]) {
   const paths: Record<string, Schema> = {};
   for (const route of routes) {
-    paths[route.path] = { ...paths[route.path], [route.method.toLowerCase()]: operationOf(route) };
+    paths[route.path] = {
+      ...paths[route.path],
+      [route.method.toLowerCase()]: buildOperation(route),
+    };
   }
   return { openapi: "3.1.0", info, paths, components: { securitySchemes: { token }, schemas } };
 }
 
-function operationOf(route: Route): Schema {
-  const { operationId, summary, takes } = route;
-  const parameters = parametersOf(route);
-  const requestBody = { required: true, content: { "application/json": { schema: takes } } };
+function buildOperation(route: Route): Schema {
+  const { operationId, summary, requestSchema } = route;
+  const parameters = buildParameters(route);
+  const requestBody = {
+    required: true,
+    content: { "application/json": { schema: requestSchema } },
+  };
   return {
     summary,
     operationId,
     ...(parameters.length > 0 && { parameters }),
-    ...(takes && { security: [{ token: [] }], requestBody }),
-    responses: { 200: route.gives, ...refusalsOf(route), ...route.alsoGives },
+    ...(requestSchema && { security: [{ token: [] }], requestBody }),
+    responses: {
+      200: route.successResponse,
+      ...buildErrorResponses(route),
+      ...route.otherResponses,
+    },
   };
 }
 
-function parametersOf({ headers = {}, parameters = {} }: Route): Schema[] {
-  const all: Schema[] = [];
+function buildParameters({ headers = {}, parameters = {} }: Route): Schema[] {
+  const result: Schema[] = [];
   for (const [name, parameter] of Object.entries(parameters)) {
     const { description, ...schema } = parameter.schema;
     const repeated = schema.type === "array" && { style: "form", explode: true };
-    all.push({ name, in: "query", description, schema, ...repeated });
+    result.push({ name, in: "query", description, schema, ...repeated });
   }
   for (const [name, description] of Object.entries(headers)) {
-    all.push({ name, in: "header", description, schema: text });
+    result.push({ name, in: "header", description, schema: stringSchema });
   }
-  return all;
+  return result;
 }
 
-function refusalsOf({ parameters, path, takes }: Route): Schema {
-  const refusals: Record<number, Schema> = {};
-  const add = (status: number, why: string): void => {
-    refusals[status] = response(why, ref("Error"));
+function buildErrorResponses({ parameters, path, requestSchema }: Route): Schema {
+  const responses: Record<number, Schema> = {};
+  const add = (status: number, description: string): void => {
+    responses[status] = responseSpec(description, schemaRef("Error"));
   };
   add(403, "Not over TCP without a token, from another site, or by this name.");
-  if (parameters || takes) add(400, "A parameter or the body is not as it has to be.");
-  if (takes) {
+  if (parameters || requestSchema) add(400, "A parameter or the body is not as it has to be.");
+  if (requestSchema) {
     add(401, "The token is missing or wrong.");
     add(413, "The body is too large.");
     add(415, "The body is no JSON.");
   }
-  if (!alwaysAnswered.includes(path)) add(503, "Too much is under way; try again.");
-  return refusals;
+  if (!healthCheckPaths.includes(path)) add(503, "Too much is under way; try again.");
+  return responses;
 }
 
-function bodyOf(table: FieldTable<Record<string, unknown>>): Schema {
+function buildBodySchema(table: FieldTable<Record<string, unknown>>): Schema {
   const fields: Record<string, Schema> = {};
   for (const [name, { isRequired, schema }] of Object.entries(table)) {
     fields[isRequired ? name : `${name}?`] = schema;
   }
-  return record(fields);
+  return objectSchema(fields);
 }
 
-const described = (about: string, fields: Record<string, Schema>) => said(about, record(fields));
-const recordOrNull = (fields: Record<string, Schema>) => orNull(record(fields));
+const describedRecord = (description: string, fields: Record<string, Schema>) =>
+  withDescription(description, objectSchema(fields));
+const recordOrNull = (fields: Record<string, Schema>) => nullable(objectSchema(fields));
 const integers = (...names: string[]) =>
-  record(Object.fromEntries(names.map((name) => [name, integer])));
+  objectSchema(Object.fromEntries(names.map((name) => [name, integerSchema])));
 
-const program = said("The program that is run, without its arguments.", text);
-const runOrNull = orNull(ref("HandlerRun"));
-const payload = { payload: said("Null if it is no UTF-8.", orNull(text)), payloadBase64: text };
+const program = withDescription("The program that is run, without its arguments.", stringSchema);
+const runOrNull = nullable(schemaRef("HandlerRun"));
+const payload = {
+  payload: withDescription("Null if it is no UTF-8.", nullable(stringSchema)),
+  payloadBase64: stringSchema,
+};
 
 const schemas = {
-  Error: described("Every answer that is not what was asked for.", {
-    error: record({
-      code: said("For programs.", oneOf(...Object.values(refusalCodes))),
-      message: said("What is wrong, one sentence for people.", text),
-      "hint?": said("What to do about it.", text),
+  Error: describedRecord("Every answer that is not what was asked for.", {
+    error: objectSchema({
+      code: withDescription("For programs.", enumSchema(...Object.values(httpErrorCodes))),
+      message: withDescription("What is wrong, one sentence for people.", stringSchema),
+      "hint?": withDescription("What to do about it.", stringSchema),
     }),
   }),
   VersionRange: integers("min", "max", "current"),
-  MemberInfo: described("A member as this agent sees it.", {
-    name: text,
-    address: said("ip:port", text),
-    ip: text,
-    port: integer,
-    status: oneOf(...memberStatuses),
-    tags: pairs,
-    protocol: ref("VersionRange"),
-    delegate: ref("VersionRange"),
-    rttMillis: said(
+  MemberInfo: describedRecord("A member as this agent sees it.", {
+    name: stringSchema,
+    address: withDescription("ip:port", stringSchema),
+    ip: stringSchema,
+    port: integerSchema,
+    status: enumSchema(...memberStatuses),
+    tags: stringMapSchema,
+    protocol: schemaRef("VersionRange"),
+    delegate: schemaRef("VersionRange"),
+    rttMillis: withDescription(
       "Round-trip time to this member as network coordinates estimate it; null if one of them is not known.",
-      orNull(number),
+      nullable(numberSchema),
     ),
-    lastRttMillis: said("Of the last ping that was acked in time.", orNull(number)),
-    lastAckedAt: orNull(time),
-    lostProbes: said("Probes that nobody answered, as far as the chronicle reaches back.", integer),
-    suspectedBy: said(
+    lastRttMillis: withDescription(
+      "Of the last ping that was acked in time.",
+      nullable(numberSchema),
+    ),
+    lastAckedAt: nullable(dateTimeSchema),
+    lostProbes: withDescription(
+      "Probes that nobody answered, as far as the chronicle reaches back.",
+      integerSchema,
+    ),
+    suspectedBy: withDescription(
       "Names of those who suspect it, the first one first; empty: nobody does.",
-      list(text),
+      arraySchema(stringSchema),
     ),
-    suspectedSince: orNull(time),
+    suspectedSince: nullable(dateTimeSchema),
   }),
-  LoopDelays: described("How late timers came in the last minute, in milliseconds.", {
-    p50: number,
-    p99: number,
-    max: number,
+  LoopDelays: describedRecord("How late timers came in the last minute, in milliseconds.", {
+    p50: numberSchema,
+    p99: numberSchema,
+    max: numberSchema,
   }),
-  ResolvedPlace: record({
-    ip: text,
-    port: said("null: it has no SRV record.", orNull(integer)),
-    weight: integer,
-    target: said("The name that has the address.", text),
+  ResolvedPlace: objectSchema({
+    ip: stringSchema,
+    port: withDescription("null: it has no SRV record.", nullable(integerSchema)),
+    weight: integerSchema,
+    target: withDescription("The name that has the address.", stringSchema),
   }),
-  Resolution: described("What a program gets that looks a name up.", {
-    name: said("The whole name.", text),
-    result: oneOf("found", "empty", "unknown", "foreign"),
-    places: list(ref("ResolvedPlace")),
-    some: said("Of so many of them a client is told, by chance; null: of all.", orNull(integer)),
-    members: said(
+  Resolution: describedRecord("What a program gets that looks a name up.", {
+    name: withDescription("The whole name.", stringSchema),
+    result: enumSchema("found", "empty", "unknown", "foreign"),
+    places: arraySchema(schemaRef("ResolvedPlace")),
+    some: withDescription(
+      "Of so many of them a client is told, by chance; null: of all.",
+      nullable(integerSchema),
+    ),
+    members: withDescription(
       "Every member of which was to be decided whether it belongs to the answer.",
-      list(
-        record({
-          name: text,
-          place: orNull(ref("ResolvedPlace")),
-          reason: said("Why it is in no answer, or what else there is to be said.", text),
+      arraySchema(
+        objectSchema({
+          name: stringSchema,
+          place: nullable(schemaRef("ResolvedPlace")),
+          reason: withDescription(
+            "Why it is in no answer, or what else there is to be said.",
+            stringSchema,
+          ),
         }),
       ),
     ),
-    servers: said("Where the agent answers DNS; empty: nowhere.", list(text)),
+    servers: withDescription(
+      "Where the agent answers DNS; empty: nowhere.",
+      arraySchema(stringSchema),
+    ),
   }),
-  SelfInfo: described("The agent as it sees itself.", {
-    name: text,
-    address: said("ip:port that others are told.", text),
-    version: text,
-    startedAt: time,
-    joined: said(
+  SelfInfo: describedRecord("The agent as it sees itself.", {
+    name: stringSchema,
+    address: withDescription("ip:port that others are told.", stringSchema),
+    version: stringSchema,
+    startedAt: dateTimeSchema,
+    joined: withDescription(
       "False while there is a seed to join, and no member has told of the others yet.",
-      flag,
+      booleanSchema,
     ),
-    settled: said(
+    settled: withDescription(
       "Joined, nobody is suspected, and for two seconds nothing has changed of what is known of the members.",
-      flag,
+      booleanSchema,
     ),
-    encrypted: flag,
-    health: said("Lifeguard's score: 0 is healthy.", integer),
-    isolated: said("There should be others, and nobody at all is heard.", flag),
-    loopDelayMillis: ref("LoopDelays"),
-    rssBytes: integer,
+    encrypted: booleanSchema,
+    health: withDescription("Lifeguard's score: 0 is healthy.", integerSchema),
+    isolated: withDescription("There should be others, and nobody at all is heard.", booleanSchema),
+    loopDelayMillis: schemaRef("LoopDelays"),
+    rssBytes: integerSchema,
     members: integers("alive", "leaving", "left", "failed", "suspected"),
-    balancers: list(text),
-    handlers: said("Event handlers that are configured.", integer),
-    profile: text,
-    rpc: said(
+    balancers: arraySchema(stringSchema),
+    handlers: withDescription("Event handlers that are configured.", integerSchema),
+    profile: stringSchema,
+    rpc: withDescription(
       "Where it takes commands from its own machine, host:port; empty if it does not.",
-      text,
+      stringSchema,
     ),
-    "dns?": said("Where it answers DNS.", list(text)),
-    rpcAuth: said("Commands need its `rpc_auth`.", flag),
+    "dns?": withDescription("Where it answers DNS.", arraySchema(stringSchema)),
+    rpcAuth: withDescription("Commands need its `rpc_auth`.", booleanSchema),
   }),
-  Deed: said("One thing that the agent saw or did. All further fields depend on its kind.", {
-    ...record({
-      kind: oneOf(...agentEventKinds),
-      "node?": said("The member that it is about.", text),
-    }),
-    additionalProperties: true,
-  }),
-  Entry: record({
-    seq: said("Counts from 1 and grows by one.", integer),
-    at: time,
-    deed: ref("Deed"),
-  }),
-  Event: said("The data of a server-sent event.", {
-    anyOf: [ref("MemberEvent"), ref("UserEvent"), ref("QueryEvent"), ref("Entry"), ref("Reset")],
-  }),
-  MemberEvent: described(
-    "Event `member`: members joined, left, failed, changed or were forgotten. They are told as they are now.",
+  Deed: withDescription(
+    "One thing that the agent saw or did. All further fields depend on its kind.",
     {
-      at: time,
-      event: oneOf(...memberEvents),
-      members: list(ref("MemberInfo")),
+      ...objectSchema({
+        kind: enumSchema(...agentEventKinds),
+        "node?": withDescription("The member that it is about.", stringSchema),
+      }),
+      additionalProperties: true,
     },
   ),
-  UserEvent: described("Event `user`.", {
-    at: time,
-    name: text,
-    ltime: integer,
-    coalesce: flag,
+  Entry: objectSchema({
+    seq: withDescription("Counts from 1 and grows by one.", integerSchema),
+    at: dateTimeSchema,
+    deed: schemaRef("Deed"),
+  }),
+  Event: withDescription("The data of a server-sent event.", {
+    anyOf: [
+      schemaRef("MemberEvent"),
+      schemaRef("UserEvent"),
+      schemaRef("QueryEvent"),
+      schemaRef("Entry"),
+      schemaRef("Reset"),
+    ],
+  }),
+  MemberEvent: describedRecord(
+    "Event `member`: members joined, left, failed, changed or were forgotten. They are told as they are now.",
+    {
+      at: dateTimeSchema,
+      event: enumSchema(...memberEvents),
+      members: arraySchema(schemaRef("MemberInfo")),
+    },
+  ),
+  UserEvent: describedRecord("Event `user`.", {
+    at: dateTimeSchema,
+    name: stringSchema,
+    ltime: integerSchema,
+    coalesce: booleanSchema,
     ...payload,
   }),
-  QueryEvent: described("Event `query`: a member asked the cluster.", {
-    at: time,
-    name: text,
-    ltime: integer,
+  QueryEvent: describedRecord("Event `query`: a member asked the cluster.", {
+    at: dateTimeSchema,
+    name: stringSchema,
+    ltime: integerSchema,
   }),
-  Reset: described(
+  Reset: describedRecord(
     "Event `reset`: the stream does not go on where it was told to; what was missed is to be asked for.",
-    { why: oneOf("restarted", "forgotten") },
+    { why: enumSchema("restarted", "forgotten") },
   ),
-  HandlerRun: record({
-    id: integer,
+  HandlerRun: objectSchema({
+    id: integerSchema,
     script: program,
-    filters: list(text),
-    event: text,
-    nodes: said("The first of those that it was told of.", list(text)),
-    count: said("How many it was told of.", integer),
-    startedAt: time,
-    tookMillis: said("Null while it runs, and if it was interrupted.", orNull(number)),
-    attempt: integer,
-    cause: oneOf("event", "retry", "rerun", "recovery"),
-    result: oneOf("running", "ok", "failed", "timed out", "stopped", "interrupted"),
-    failure: orNull(text),
-    exitStatus: orNull(integer),
-    output: said("The end of what it wrote.", text),
+    filters: arraySchema(stringSchema),
+    event: stringSchema,
+    nodes: withDescription("The first of those that it was told of.", arraySchema(stringSchema)),
+    count: withDescription("How many it was told of.", integerSchema),
+    startedAt: dateTimeSchema,
+    tookMillis: withDescription(
+      "Null while it runs, and if it was interrupted.",
+      nullable(numberSchema),
+    ),
+    attempt: integerSchema,
+    cause: enumSchema("event", "retry", "rerun", "recovery"),
+    result: enumSchema("running", "ok", "failed", "timed out", "stopped", "interrupted"),
+    failure: nullable(stringSchema),
+    exitStatus: nullable(integerSchema),
+    output: withDescription("The end of what it wrote.", stringSchema),
   }),
-  HandlerState: record({
+  HandlerState: objectSchema({
     script: program,
-    filters: list(text),
-    kind: oneOf("event", "state"),
-    retries: flag,
+    filters: arraySchema(stringSchema),
+    kind: enumSchema("event", "state"),
+    retries: booleanSchema,
     running: runOrNull,
-    waiting: integer,
-    resting: recordOrNull({ attempt: integer, until: time }),
+    waiting: integerSchema,
+    resting: recordOrNull({ attempt: integerSchema, until: dateTimeSchema }),
     counts: integers("runs", "failures", "timeouts", "retries", "givenUp"),
-    times: record({ sumMillis: number, buckets: list(integer) }),
+    times: objectSchema({ sumMillis: numberSchema, buckets: arraySchema(integerSchema) }),
     lastRun: runOrNull,
-    lastSuccessAt: orNull(time),
-    seen: recordOrNull({ present: integer, gone: list(text), unknown: list(text) }),
+    lastSuccessAt: nullable(dateTimeSchema),
+    seen: recordOrNull({
+      present: integerSchema,
+      gone: arraySchema(stringSchema),
+      unknown: arraySchema(stringSchema),
+    }),
   }),
-  Handlers: record({
-    handlers: list(ref("HandlerState")),
-    journal: said(
+  Handlers: objectSchema({
+    handlers: arraySchema(schemaRef("HandlerState")),
+    journal: withDescription(
       "The journal's file; null if runs are remembered only until the agent ends.",
-      orNull(text),
+      nullable(stringSchema),
     ),
   }),
-  Rerun: record({
+  Rerun: objectSchema({
     script: program,
-    event: text,
-    nodes: list(text),
-    count: integer,
-    leftOut: said("Members of the old run of which it holds no more.", list(text)),
-    run: said("Null if it had not ended in the time that was given.", runOrNull),
-  }),
-  Server: described("What is wanted and what is served, side by side.", {
-    node: text,
-    ip: text,
-    port: integer,
-    weight: number,
-    desired: recordOrNull({ admission: oneOf(...adminStates), cause: text }),
-    inFile: flag,
-    served: recordOrNull({
-      name: text,
-      state: oneOf("ready", "drain", "maint"),
-      weight: number,
-      up: flag,
-      inUse: integer,
-    }),
-    since: time,
-  }),
-  Balancer: record({
-    name: text,
-    kind: text,
-    file: text,
-    dryRun: flag,
-    condition: oneOf(...balancerConditions),
-    since: time,
-    ok: flag,
-    reason: orNull(text),
-    version: orNull(text),
-    applied: orNull(text),
-    appliedAt: orNull(time),
-    written: orNull(text),
-    last: recordOrNull({
-      at: time,
-      cause: text,
-      result: oneOf("confirmed", "waiting", "failed", "nothing to do"),
-      way: oneOf("none", "runtime", "reload"),
-      tookMillis: number,
-      error: orNull(text),
-      failedAt: orNull(time),
-      lastError: orNull(text),
-    }),
-    next: recordOrNull({ what: text, waitsFor: text, at: orNull(time) }),
-    waits: list(text),
-    pools: list(record({ name: text, servers: list(ref("Server")), free: integer })),
-    holds: list(
-      record({ pool: text, kind: text, nodes: list(text), reason: text, until: orNull(time) }),
+    event: stringSchema,
+    nodes: arraySchema(stringSchema),
+    count: integerSchema,
+    leftOut: withDescription(
+      "Members of the old run of which it holds no more.",
+      arraySchema(stringSchema),
     ),
-    refused: list(record({ pool: text, node: text, reason: text })),
-    damped: list(record({ node: text, penalty: number, until: orNull(time) })),
-    process: orNull(text),
-    lingering: integer,
-    counters: integers(...Object.keys(createBalancerCounters())),
+    run: withDescription("Null if it had not ended in the time that was given.", runOrNull),
   }),
-  LbStatus: record({
-    at: time,
-    keeper: recordOrNull({ pid: integer, renewedBy: time }),
-    self: text,
-    joined: flag,
-    virtualIp: said(
-      "The address that moves between balancers; null if there is none.",
-      recordOrNull({
-        address: text,
-        interface: orNull(text),
-        state: oneOf("holds", "yields", "ready", "held", "unfit", "taking", "dropping", "waiting"),
-        holder: orNull(text),
-        rivals: list(text),
-        term: orNull(integer),
-        since: time,
-        reason: text,
-        trouble: orNull(text),
-        cutOff: flag,
-        moves: integer,
+  Server: describedRecord("What is wanted and what is served, side by side.", {
+    node: stringSchema,
+    ip: stringSchema,
+    port: integerSchema,
+    weight: numberSchema,
+    desired: recordOrNull({ admission: enumSchema(...adminStates), cause: stringSchema }),
+    inFile: booleanSchema,
+    served: recordOrNull({
+      name: stringSchema,
+      state: enumSchema("ready", "drain", "maint"),
+      weight: numberSchema,
+      up: booleanSchema,
+      inUse: integerSchema,
+    }),
+    since: dateTimeSchema,
+  }),
+  Balancer: objectSchema({
+    name: stringSchema,
+    kind: stringSchema,
+    file: stringSchema,
+    dryRun: booleanSchema,
+    condition: enumSchema(...balancerConditions),
+    since: dateTimeSchema,
+    ok: booleanSchema,
+    reason: nullable(stringSchema),
+    version: nullable(stringSchema),
+    applied: nullable(stringSchema),
+    appliedAt: nullable(dateTimeSchema),
+    written: nullable(stringSchema),
+    last: recordOrNull({
+      at: dateTimeSchema,
+      cause: stringSchema,
+      result: enumSchema("confirmed", "waiting", "failed", "nothing to do"),
+      way: enumSchema("none", "runtime", "reload"),
+      tookMillis: numberSchema,
+      error: nullable(stringSchema),
+      failedAt: nullable(dateTimeSchema),
+      lastError: nullable(stringSchema),
+    }),
+    next: recordOrNull({
+      what: stringSchema,
+      waitsFor: stringSchema,
+      at: nullable(dateTimeSchema),
+    }),
+    waits: arraySchema(stringSchema),
+    pools: arraySchema(
+      objectSchema({
+        name: stringSchema,
+        servers: arraySchema(schemaRef("Server")),
+        free: integerSchema,
       }),
     ),
-    balancers: list(ref("Balancer")),
+    holds: arraySchema(
+      objectSchema({
+        pool: stringSchema,
+        kind: stringSchema,
+        nodes: arraySchema(stringSchema),
+        reason: stringSchema,
+        until: nullable(dateTimeSchema),
+      }),
+    ),
+    refused: arraySchema(
+      objectSchema({ pool: stringSchema, node: stringSchema, reason: stringSchema }),
+    ),
+    damped: arraySchema(
+      objectSchema({ node: stringSchema, penalty: numberSchema, until: nullable(dateTimeSchema) }),
+    ),
+    process: nullable(stringSchema),
+    lingering: integerSchema,
+    counters: integers(...Object.keys(createBalancerCounters())),
   }),
-  Readiness: record({ ready: flag, joined: flag, settled: flag, leaving: flag }),
-  LbOrder: described("As `gossipd lb` gives them.", {
-    kind: oneOf("accept", "apply", "forgive", "override", "pause", "prefer", "resume"),
-    "balancer?": said("Only this one; all without it.", text),
-    "pool?": said("For accept.", text),
-    "node?": said("For forgive, override and prefer.", text),
-    "admission?": said("For override.", oneOf(...adminStates, "none")),
-    "for?": said("How long an override holds, as in 10m.", text),
+  LbStatus: objectSchema({
+    at: dateTimeSchema,
+    keeper: recordOrNull({ pid: integerSchema, renewedBy: dateTimeSchema }),
+    self: stringSchema,
+    joined: booleanSchema,
+    virtualIp: withDescription(
+      "The address that moves between balancers; null if there is none.",
+      recordOrNull({
+        address: stringSchema,
+        interface: nullable(stringSchema),
+        state: enumSchema(
+          "holds",
+          "yields",
+          "ready",
+          "held",
+          "unfit",
+          "taking",
+          "dropping",
+          "waiting",
+        ),
+        holder: nullable(stringSchema),
+        rivals: arraySchema(stringSchema),
+        term: nullable(integerSchema),
+        since: dateTimeSchema,
+        reason: stringSchema,
+        trouble: nullable(stringSchema),
+        cutOff: booleanSchema,
+        moves: integerSchema,
+      }),
+    ),
+    balancers: arraySchema(schemaRef("Balancer")),
   }),
-  UserEventRequest: bodyOf(eventFields),
-  QueryRequest: bodyOf(queryFields),
-  QueryAnswers: record({
-    acks: said("Members that have got it.", list(text)),
-    responses: list(record({ from: text, ...payload })),
-    truncated: said("There were more than fit.", flag),
+  Readiness: objectSchema({
+    ready: booleanSchema,
+    joined: booleanSchema,
+    settled: booleanSchema,
+    leaving: booleanSchema,
   }),
-  RerunRequest: bodyOf(rerunFields),
+  LbOrder: describedRecord("As `gossipd lb` gives them.", {
+    kind: enumSchema("accept", "apply", "forgive", "override", "pause", "prefer", "resume"),
+    "balancer?": withDescription("Only this one; all without it.", stringSchema),
+    "pool?": withDescription("For accept.", stringSchema),
+    "node?": withDescription("For forgive, override and prefer.", stringSchema),
+    "admission?": withDescription("For override.", enumSchema(...adminStates, "none")),
+    "for?": withDescription("How long an override holds, as in 10m.", stringSchema),
+  }),
+  UserEventRequest: buildBodySchema(eventFields),
+  QueryRequest: buildBodySchema(queryFields),
+  QueryAnswers: objectSchema({
+    acks: withDescription("Members that have got it.", arraySchema(stringSchema)),
+    responses: arraySchema(objectSchema({ from: stringSchema, ...payload })),
+    truncated: withDescription("There were more than fit.", booleanSchema),
+  }),
+  RerunRequest: buildBodySchema(rerunFields),
 };

@@ -1,4 +1,4 @@
-export const refusalCodes = {
+export const httpErrorCodes = {
   400: "bad_request",
   401: "unauthorized",
   403: "forbidden",
@@ -12,28 +12,28 @@ export const refusalCodes = {
   503: "unavailable",
 } as const;
 
-type RefusalStatus = keyof typeof refusalCodes;
+type HttpErrorStatus = keyof typeof httpErrorCodes;
 
 /** The body of every error response. */
 interface ErrorBody {
   readonly error: {
-    readonly code: (typeof refusalCodes)[RefusalStatus];
+    readonly code: (typeof httpErrorCodes)[HttpErrorStatus];
     readonly message: string;
     readonly hint: string | undefined;
   };
 }
 
 /** An error that is sent to the client as a JSON error response. */
-export class Refusal extends Error {
+export class HttpError extends Error {
   override readonly name = "Refusal";
-  readonly status: RefusalStatus;
+  readonly status: HttpErrorStatus;
   /** The JSON response body. */
   readonly body: ErrorBody;
 
   /** `message` describes the problem and `hint` suggests a fix. */
-  constructor(status: RefusalStatus, message: string, hint?: string) {
+  constructor(status: HttpErrorStatus, message: string, hint?: string) {
     super(message);
     this.status = status;
-    this.body = { error: { code: refusalCodes[status], message, hint } };
+    this.body = { error: { code: httpErrorCodes[status], message, hint } };
   }
 }

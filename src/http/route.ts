@@ -4,20 +4,20 @@ import type { Context } from "hono";
 import type { EventLog } from "./event-log.js";
 import type { EventStreams } from "./event-streams.js";
 import type { HttpHost, HttpLimits } from "./host.js";
-import { type ParameterTable, ref, response, type Schema } from "./schema.js";
+import { type ParameterTable, responseSpec, type Schema, schemaRef } from "./schema.js";
 
 /** Per-connection state. */
 interface HttpConnection {
   /** True for Unix socket connections, where permission to open the socket grants full access. */
   readonly isTrusted: boolean;
   /** Number of requests whose response has not been fully sent. */
-  open: number;
+  inFlight: number;
   /** Total size of the large responses that the client has not read yet. */
   unsentBytes: number;
 }
 
 /** State shared by all requests to one HTTP server. */
-export interface HttpSite {
+export interface HttpServerState {
   readonly host: HttpHost;
   readonly limits: HttpLimits;
   readonly events: EventLog;
@@ -35,14 +35,14 @@ export interface HttpExchange {
   readonly incoming: IncomingMessage;
   readonly outgoing: ServerResponse;
   readonly connection: HttpConnection;
-  readonly site: HttpSite;
+  readonly site: HttpServerState;
 }
 
 export type HttpEnv = { readonly Bindings: HttpExchange };
 export type RouteContext = Context<HttpEnv>;
 
 /** An API route. The server dispatches on it and openapi.ts generates its documentation. */
-export interface Route<Given = Record<string, unknown>> {
+export interface Route<Params = Record<string, unknown>> {
   readonly method: "GET" | "POST";
   readonly path: string;
   readonly operationId: string;
@@ -50,50 +50,56 @@ export interface Route<Given = Record<string, unknown>> {
   /**
    * The accepted query parameters. If set, all others are rejected; if omitted, they are ignored.
    */
-  readonly parameters?: ParameterTable<Given>;
+  readonly parameters?: ParameterTable<Params>;
   /** Descriptions of the request headers that the route reads, by name. */
   readonly headers?: Readonly<Record<string, string>>;
-  readonly takes?: Schema;
-  readonly gives: Schema;
+  readonly requestSchema?: Schema;
+  readonly successResponse: Schema;
   /** Additional responses by status code, beyond those implied by the other fields. */
-  readonly alsoGives?: Readonly<Record<number, Schema>>;
+  readonly otherResponses?: Readonly<Record<number, Schema>>;
   /** Handles a request. Throws `HttpError` or `OperatorError` to send an error response. */
-  answer(c: RouteContext, given: Partial<Given>): Response | Promise<Response>;
+  handler(c: RouteContext, params: Partial<Params>): Response | Promise<Response>;
 }
 
-type Rest<Given> = Omit<Route<Given>, "method" | "path" | "operationId">;
+type RouteOptions<Params> = Omit<Route<Params>, "method" | "path" | "operationId">;
 
-export function get<Given = Record<never, never>>(
+export function get<Params = Record<never, never>>(
   path: string,
   operationId: string,
-  rest: Rest<Given>,
-): Route<Given> {
-  return { method: "GET", path, operationId, ...rest };
+  options: RouteOptions<Params>,
+): Route<Params> {
+  return { method: "GET", path, operationId, ...options };
 }
 
-export function post(path: string, operationId: string, rest: Rest<Record<never, never>>): Route {
-  return { method: "POST", path, operationId, ...rest };
+export function post(
+  path: string,
+  operationId: string,
+  options: RouteOptions<Record<never, never>>,
+): Route {
+  return { method: "POST", path, operationId, ...options };
 }
 
 /**
  * Paths that are served even when the unsent-bytes limit is exceeded. Their responses are small and
  * monitors depend on them.
  */
-export const alwaysAnswered = ["/healthz", "/readyz"];
+export const healthCheckPaths = ["/healthz", "/readyz"];
 
-export const missing = { 404: response("There is no such thing.", ref("Error")) };
+export const notFoundResponse = {
+  404: responseSpec("There is no such thing.", schemaRef("Error")),
+};
 
 /** Responses up to this size do not count towards the unsent-bytes limit. */
-const smallBytes = 4_096;
+const smallResponseBytes = 4_096;
 
 export function json(c: RouteContext, value: unknown, status: 200 | 503 = 200): Response {
-  return textual(c, JSON.stringify(value), "application/json", status);
+  return sendText(c, JSON.stringify(value), "application/json", status);
 }
 
-export function textual(c: RouteContext, text: string, type: string, status: 200 | 503): Response {
+export function sendText(c: RouteContext, text: string, type: string, status: 200 | 503): Response {
   const { connection, outgoing } = c.env;
   const bytes = Buffer.byteLength(text);
-  if (bytes > smallBytes) {
+  if (bytes > smallResponseBytes) {
     connection.unsentBytes += bytes;
     outgoing.once("close", () => {
       connection.unsentBytes -= bytes;

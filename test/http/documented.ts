@@ -1,8 +1,8 @@
 import { routes } from "../../src/http/app.js";
-import { openapiOf } from "../../src/http/openapi.js";
+import { buildOpenApiDocument } from "../../src/http/openapi.js";
 import { type Schema, schemaFaults } from "../support/json-schema.js";
 
-export const openapi = openapiOf(routes);
+export const openapi = buildOpenApiDocument(routes);
 
 interface Operation {
   readonly responses: Readonly<

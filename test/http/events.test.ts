@@ -63,7 +63,7 @@ test("a new stream receives only events that occur after it opens", async () => 
   tell(served, "one");
   tell(served, "two");
   await reader.untilTold("one", "two");
-  expect(served.server.figures.streams).toBe(1);
+  expect(served.server.stats.streams).toBe(1);
 });
 
 test("a reconnecting client receives each missed event once", async () => {
@@ -138,13 +138,13 @@ test("disconnects a stalled client without affecting the others", async () => {
     () => {
       sent += 1;
       tell(served, `${sent}`, 50_000);
-      return served.server.figures.streamsCut > 0;
+      return served.server.stats.streamsCut > 0;
     },
     { every: 1 },
   );
   await until("the quick one has all", () => quick.told.at(-1) === `${sent}`, { every: 20 });
   expect(quick.told).toHaveLength(sent);
-  expect(served.server.figures).toMatchObject({ streams: 1, streamsCut: 1 });
+  expect(served.server.stats).toMatchObject({ streams: 1, streamsCut: 1 });
   slow.socket.resume();
   await closed;
 });
@@ -168,7 +168,7 @@ test("sends a reset to a slow client whose position has been evicted", async () 
   }
   slow.socket.resume();
   await until("it is told so", () => slow.text.includes('{"why":"forgotten"}'), { every: 5 });
-  expect(served.server.figures.streamsCut).toBe(0);
+  expect(served.server.stats.streamsCut).toBe(0);
 });
 
 test("responds 503 at the stream limit until a stream closes", async () => {
@@ -177,10 +177,10 @@ test("responds 503 at the stream limit until a stream closes", async () => {
   const refused = await fetch(`${served.url}/v1/events`);
   expect([refused.status, refused.headers.get("retry-after")]).toEqual([503, "2"]);
   first?.socket.destroy();
-  await until("a place is free", () => served.server.figures.streams === 1, { every: 5 });
+  await until("a place is free", () => served.server.stats.streams === 1, { every: 5 });
   tell(served, "before");
   await Reader.open(served);
-  expect(served.server.figures.streams).toBe(2);
+  expect(served.server.stats.streams).toBe(2);
 });
 
 test("delivers every event to 120 concurrent clients", async () => {
@@ -206,36 +206,36 @@ test("HEAD returns the stream headers without opening a stream", async () => {
   const served = await serve();
   const answer = await fetch(`${served.url}/v1/events`, { method: "HEAD" });
   expect(answer.headers.get("content-type")).toMatch("text/event-stream");
-  expect(served.server.figures.streams).toBe(0);
+  expect(served.server.stats.streams).toBe(0);
 });
 
 test("EventLog evicts old events at its size limit but keeps the latest", () => {
   const log = new EventLog(1_000);
   const told = (name: string) => log.append("query", at, { at, name, ltime: 1 });
   for (let count = 0; count < 1_000; count += 1) told("x");
-  const kept = log.from(log.next, 0);
+  const kept = log.readFrom(log.nextSeq, 0);
   expect(kept).toEqual({ text: "", next: 1_001 });
-  expect(log.from(1, 10_000)).toBeUndefined();
-  expect(log.since(at).seq).toBeGreaterThan(980);
+  expect(log.readFrom(1, 10_000)).toBeUndefined();
+  expect(log.resumeSince(at).seq).toBeGreaterThan(980);
   told("y".repeat(5_000));
-  expect(log.from(1_001, 1)?.text).toContain("yyy");
-  expect(log.from(1_000, 1)).toBeUndefined();
+  expect(log.readFrom(1_001, 1)?.text).toContain("yyy");
+  expect(log.readFrom(1_000, 1)).toBeUndefined();
 });
 
 test("EventLog returns a reset for a time before its oldest retained event", () => {
   const log = new EventLog(1_000);
   const told = (time: string) => log.append("query", time, { at: time, name: "x", ltime: 1 });
   told("2026-01-01T00:00:01.000Z");
-  expect(log.since("2026-01-01").reset).toBeUndefined();
+  expect(log.resumeSince("2026-01-01").reset).toBeUndefined();
   for (let count = 0; count < 100; count += 1) told("2026-01-01T00:00:02.000Z");
   told("2026-01-01T00:00:03.000Z");
-  expect(log.since("2026-01-01").reset).toEqual({ why: "forgotten" });
-  expect(log.since("2026-01-01T00:00:03").reset).toBeUndefined();
-  expect(log.since("2026-01-02").reset).toBeUndefined();
+  expect(log.resumeSince("2026-01-01").reset).toEqual({ why: "forgotten" });
+  expect(log.resumeSince("2026-01-01T00:00:03").reset).toBeUndefined();
+  expect(log.resumeSince("2026-01-02").reset).toBeUndefined();
 });
 
 test("EventLog escapes newlines so that event data cannot inject another event", () => {
   const log = new EventLog(10_000);
   log.append("query", at, { at, name: "a\n\nevent: evil\r\nü", ltime: 1 });
-  expect(log.from(1, 1)?.text.match(/^event:/gm)).toHaveLength(1);
+  expect(log.readFrom(1, 1)?.text.match(/^event:/gm)).toHaveLength(1);
 });

@@ -4,7 +4,7 @@ import { createServer } from "node:net";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { isCalledRightly } from "../../src/http/guard.js";
+import { isAllowedHost } from "../../src/http/guard.js";
 import { HttpServer } from "../../src/http/server.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { ScriptedHost, serve } from "./scripted-host.js";
@@ -80,7 +80,7 @@ test.for([
 
 test("accepts a Host header that is configured as allowed", async () => {
   const host = new ScriptedHost();
-  host.names = ["Status.example"];
+  host.allowedHosts = ["Status.example"];
   const { address } = await serve({}, host);
   const headers = { host: "status.example:80" };
   expect((await ask(portOf(address), { headers })).status).toBe(200);
@@ -88,7 +88,7 @@ test("accepts a Host header that is configured as allowed", async () => {
 
 describe("Host check on a non-loopback address", () => {
   const isRight = (headers: IncomingHttpHeaders, named: readonly string[] = []): boolean =>
-    isCalledRightly({ headers, socket: { localAddress: "10.0.0.5" } }, named);
+    isAllowedHost({ headers, socket: { localAddress: "10.0.0.5" } }, named);
   const browser = { "accept-language": "en" };
 
   test.for([

@@ -124,7 +124,7 @@ test("disconnects a client that exceeds the pipelining limit", async () => {
   const client = await RawClient.open(served.address);
   client.send(requestFor("/v1/members").repeat(5_000));
   await client.closed;
-  expect(served.server.figures.connections).toBe(0);
+  expect(served.server.stats.connections).toBe(0);
   await isWell(served);
 });
 
@@ -138,7 +138,7 @@ test("cancels a query and releases the connection when the client disconnects", 
   await until("the query is asked", () => api.asked.length === 1, { every: 5 });
   client.socket.destroy();
   await until("the query is over", () => api.asked.length === 0, { every: 5 });
-  await until("it is forgotten", () => served.server.figures.connections === 0, { every: 5 });
+  await until("it is forgotten", () => served.server.stats.connections === 0, { every: 5 });
   expect(served.host.log.at("error")).toEqual([]);
 });
 
@@ -157,8 +157,8 @@ test("disconnects a client that does not read its response", async () => {
   const client = await RawClient.open(served.address);
   client.send(requestFor("/v1/chronicle"));
   client.socket.pause();
-  await until("it is being answered", () => served.server.figures.connections === 1, { every: 5 });
-  await until("it is cut off", () => served.server.figures.connections === 0, { every: 5 });
+  await until("it is being answered", () => served.server.stats.connections === 1, { every: 5 });
+  await until("it is cut off", () => served.server.stats.connections === 0, { every: 5 });
 });
 
 test("serves only health checks while unread responses exceed the limit", async () => {

@@ -205,7 +205,7 @@ class TopicApi extends ScriptedApi {
 export class ScriptedHost implements HttpHost {
   readonly log = new RecordedLog();
   readonly api = new TopicApi();
-  names: readonly string[] = [];
+  allowedHosts: readonly string[] = [];
   token = "right";
   lb: LbStatus | undefined = balanced;
   ready = { joined: true, settled: true, leaving: false };
@@ -216,7 +216,7 @@ export class ScriptedHost implements HttpHost {
     return at;
   }
 
-  follow(sink: (entry: HistoryEntry) => void): () => void {
+  subscribeToHistory(sink: (entry: HistoryEntry) => void): () => void {
     this.#sinks.add(sink);
     return () => this.#sinks.delete(sink);
   }
@@ -244,7 +244,7 @@ export class ScriptedHost implements HttpHost {
     return this.lb;
   }
 
-  lbOrder(order: string): string {
+  runLbCommand(order: string): string {
     if (!order.includes("pause")) throw new OperatorError("kind must be one of those");
     return "paused";
   }

@@ -41,10 +41,10 @@ export function httpService(context: ServiceContext): AgentPart {
     const host: HttpHost = {
       log: logs.of("agent.http"),
       token: live.settings.httpToken,
-      names: live.settings.httpHosts,
+      allowedHosts: live.settings.httpHosts,
       api,
       wallClock: () => new Date().toISOString(),
-      follow: (sink) => chronicle.subscribe(sink),
+      subscribeToHistory: (sink) => chronicle.subscribe(sink),
       describe: (members) => standing.infos.describe(members),
       readiness: () => ({
         joined: arrival.isComplete,
@@ -52,7 +52,7 @@ export function httpService(context: ServiceContext): AgentPart {
         leaving: context.isLeaving(),
       }),
       lbStatus: () => balancing.status,
-      lbOrder: (order) => balancing.order(order),
+      runLbCommand: (order) => balancing.order(order),
       metrics,
     };
     const opened = new HttpServer(host, plan.connections.http);

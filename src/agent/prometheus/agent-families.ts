@@ -134,7 +134,7 @@ export const clientFamilies: Families = {
     droppedRecords:
       "gossipd_rpc_records_dropped_total Records of streams that slow RPC clients did not take",
   }),
-  ...fieldFamilies(({ http }) => http?.figures, {
+  ...fieldFamilies(({ http }) => http?.stats, {
     connections: "gossipd_http_clients HTTP connections that are open",
     streams: "gossipd_http_streams Event streams over HTTP that are open",
     streamsCut:

@@ -90,6 +90,6 @@ export interface MetricSource {
   readonly rpc: { readonly counters: Readonly<RpcCounters>; readonly connections: number };
   readonly balancing: { readonly status: LbStatus | undefined };
   readonly loop: { delays(): LoopDelays };
-  readonly http: Pick<HttpServer, "figures"> | undefined;
+  readonly http: Pick<HttpServer, "stats"> | undefined;
   readonly names: { readonly figures: DnsFigures | undefined };
 }

@@ -47,7 +47,7 @@ function everything(): ScrapedMember {
       },
     },
     handlerStates: () => [handler],
-    http: { figures: { connections: 0, streams: 0, streamsCut: 0, answers: { "2xx": 0 } } },
+    http: { stats: { connections: 0, streams: 0, streamsCut: 0, answers: { "2xx": 0 } } },
   });
   const run = { run: 1, event: "state", nodes: [], count: 0, took: 1 } as const;
   member.chronicle.record({ kind: "handler", script: "h", ...run });

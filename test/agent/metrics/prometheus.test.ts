@@ -300,7 +300,7 @@ test("exports RPC, HTTP, event loop and send error metrics", async () => {
       connections: 15,
     },
     http: {
-      figures: { connections: 16, streams: 17, streamsCut: 18, answers: { "2xx": 19, "4xx": 20 } },
+      stats: { connections: 16, streams: 17, streamsCut: 18, answers: { "2xx": 19, "4xx": 20 } },
     },
     loop: { delays: () => ({ p50: 1, p99: 2, max: 3_000 }) },
     driver: { sendErrors: 21 },
