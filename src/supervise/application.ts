@@ -12,17 +12,17 @@ import {
   signalProcess,
 } from "../system/process-group.js";
 import { readOwnProcessEntry } from "../system/processes.js";
-import type { Guard } from "./guard.js";
+import type { Watchdog } from "./guard.js";
 
 /** The program to run and its arguments. They are not interpreted by a shell. */
-export interface Launch {
+export interface LaunchSpec {
   readonly program: string;
   readonly args: readonly string[];
   readonly environment: Environment;
 }
 
 /** How the application exited, or why it could not be started. */
-export type Ending =
+export type ApplicationExit =
   | { readonly kind: "exited"; readonly status: number }
   | { readonly kind: "signalled"; readonly signal: NodeJS.Signals }
   /** The user pressed Ctrl-C in the application's terminal. */
@@ -33,12 +33,12 @@ export type Ending =
 export type Application = Pick<ProcessApplication, keyof ProcessApplication>;
 
 /** Grace period for processes that remain in the group after the application has exited. */
-const remnantGrace: Millis = seconds(2);
+const orphanGrace: Millis = seconds(2);
 
 /**
  * Interval for polling whether a process group is empty. The OS provides no notification for this.
  */
-const groupInterval: Millis = 20;
+const groupPollInterval: Millis = 20;
 
 /**
  * Shell wrapper that runs the application as the terminal's foreground process group.
@@ -54,7 +54,7 @@ const groupInterval: Millis = 20;
  * means that the terminal is gone. Without the trap, shells other than bash exit when Ctrl-C kills
  * their job and leave the terminal without an owner.
  */
-const script = `[ -n "$BASH_VERSION" ] || trap : INT
+const jobControlScript = `[ -n "$BASH_VERSION" ] || trap : INT
 set -m
 /bin/sh -c 'echo "$$" >&3; exec 3>&- "$@"' "$0" "$@"
 status=$?
@@ -75,20 +75,20 @@ const interruptedStatus = 130;
  */
 export class ProcessApplication {
   readonly #started = deferred();
-  readonly #outlived = deferred();
-  readonly #ended = deferred<Ending>();
+  readonly #orphaned = deferred();
+  readonly #ended = deferred<ApplicationExit>();
   /** Resolves when the process is running. Stays pending if the spawn fails. */
   readonly started = this.#started.promise;
   /**
    * Resolves if the main process exits while other processes remain in its group. Those are then
    * terminated.
    */
-  readonly outlived = this.#outlived.promise;
+  readonly orphaned = this.#orphaned.promise;
   /** Resolves when the application and all processes in its group have exited. Never rejects. */
   readonly ended = this.#ended.promise;
-  readonly #guard: Guard;
-  readonly #isAtTerminal: boolean;
-  #limit: NodeJS.Timeout | undefined;
+  readonly #watchdog: Watchdog;
+  readonly #isForeground: boolean;
+  #killTimer: NodeJS.Timeout | undefined;
   /**
    * The process group ID, which is the PID of the main process. Undefined before it is known and
    * after the group is gone.
@@ -97,9 +97,9 @@ export class ProcessApplication {
   #isStopping = false;
   #killedAt = Number.POSITIVE_INFINITY;
 
-  constructor(launch: Launch, guard: Guard) {
-    this.#guard = guard;
-    this.#isAtTerminal = isForTerminal(launch);
+  constructor(launch: LaunchSpec, watchdog: Watchdog) {
+    this.#watchdog = watchdog;
+    this.#isForeground = shouldRunInForeground(launch);
     this.#start(launch);
   }
 
@@ -122,11 +122,12 @@ export class ProcessApplication {
     this.#withGroup((group) => {
       // Interactive shells ignore the usual stop signals. They exit on SIGHUP and forward it to
       // their jobs.
-      const heeded = this.#isAtTerminal && ignoresSignal(group, signal) ? "SIGHUP" : signal;
-      signalGroup(group, heeded);
+      const effectiveSignal =
+        this.#isForeground && ignoresSignal(group, signal) ? "SIGHUP" : signal;
+      signalGroup(group, effectiveSignal);
       // A stopped process does not handle the signal until it is continued.
       signalGroup(group, "SIGCONT");
-      this.#limit = setTimeout(() => this.kill(), Math.min(grace, maxTimerDelay));
+      this.#killTimer = setTimeout(() => this.kill(), Math.min(grace, maxTimerDelay));
     });
   }
 
@@ -147,20 +148,20 @@ export class ProcessApplication {
     else void this.started.then(() => this.#group !== undefined && run(this.#group));
   }
 
-  #start(launch: Launch): void {
+  #start(launch: LaunchSpec): void {
     const { args, environment, program } = launch;
-    const env = this.#guard.expect(environment);
-    const fail = (thrown: unknown): void =>
-      this.#conclude(notStarted(program, environment, thrown));
+    const env = this.#watchdog.prepareSpawn(environment);
+    const fail = (error: unknown): void =>
+      this.#finish(describeSpawnFailure(program, environment, error));
     let child: ChildProcess;
     try {
-      child = this.#isAtTerminal
-        ? spawnAtTerminal({ ...launch, environment: env }, (group) => this.#lead(group))
+      child = this.#isForeground
+        ? spawnInForeground({ ...launch, environment: env }, (group) => this.#onSpawned(group))
         : spawn(program, args, { env, stdio: "inherit", detached: true });
-    } catch (thrown) {
+    } catch (error) {
       // `spawn` throws synchronously on errors such as a NUL in an argument or a command line that
       // is too long.
-      fail(thrown);
+      fail(error);
       return;
     }
     if (child.pid === undefined) {
@@ -168,19 +169,21 @@ export class ProcessApplication {
       return;
     }
     child.on("error", () => {});
-    child.once("close", (status, signal) => this.#endRemnants(this.#endingOf(status, signal)));
-    if (!this.#isAtTerminal) this.#lead(child.pid);
+    child.once("close", (status, signal) =>
+      this.#terminateOrphans(this.#classifyExit(status, signal)),
+    );
+    if (!this.#isForeground) this.#onSpawned(child.pid);
   }
 
-  #lead(group: number): void {
+  #onSpawned(group: number): void {
     this.#group = group;
-    this.#guard.watch(group);
+    this.#watchdog.watch(group);
     this.#started.resolve();
   }
 
-  #endingOf(status: number | null, signal: NodeJS.Signals | null): Ending {
+  #classifyExit(status: number | null, signal: NodeJS.Signals | null): ApplicationExit {
     if (signal !== null) return { kind: "signalled", signal };
-    if (this.#isAtTerminal && status === interruptedStatus) return { kind: "interrupted", status };
+    if (this.#isForeground && status === interruptedStatus) return { kind: "interrupted", status };
     return { kind: "exited", status: status ?? 1 };
   }
 
@@ -188,30 +191,30 @@ export class ProcessApplication {
    * Terminates processes left in the group, because orphaned workers may hold ports that a restart
    * needs.
    */
-  #endRemnants(ending: Ending): void {
-    if (this.#isLeft()) {
-      this.#outlived.resolve();
-      this.stop("SIGTERM", remnantGrace);
+  #terminateOrphans(exit: ApplicationExit): void {
+    if (this.#isGroupAlive()) {
+      this.#orphaned.resolve();
+      this.stop("SIGTERM", orphanGrace);
     }
-    const look = (): void => {
+    const poll = (): void => {
       // A zombie that is never reaped stays in the group forever, so stop waiting some time after
       // SIGKILL.
-      const isHopeless = performance.now() - this.#killedAt > remnantGrace;
-      if (this.#isLeft() && !isHopeless) setTimeout(look, groupInterval);
-      else this.#conclude(ending);
+      const isTimedOut = performance.now() - this.#killedAt > orphanGrace;
+      if (this.#isGroupAlive() && !isTimedOut) setTimeout(poll, groupPollInterval);
+      else this.#finish(exit);
     };
-    look();
+    poll();
   }
 
-  #isLeft(): boolean {
+  #isGroupAlive(): boolean {
     return this.#group !== undefined && signalGroup(this.#group, 0);
   }
 
-  #conclude(ending: Ending): void {
-    clearTimeout(this.#limit);
+  #finish(exit: ApplicationExit): void {
+    clearTimeout(this.#killTimer);
     this.#group = undefined;
-    this.#guard.watch(undefined);
-    this.#ended.resolve(ending);
+    this.#watchdog.watch(undefined);
+    this.#ended.resolve(exit);
   }
 }
 
@@ -220,33 +223,39 @@ export class ProcessApplication {
  * the foreground and that /bin/sh exists. In a pipeline the application stays in the background,
  * because other commands may need the terminal.
  */
-function isForTerminal({ environment, program }: Launch): boolean {
+function shouldRunInForeground({ environment, program }: LaunchSpec): boolean {
   if (!isatty(0) || !isatty(1)) return false;
   // Spawn a missing program directly, so that the error is reported by us and not by the wrapper
   // shell.
-  if (["/bin/sh", program].some((one) => findInPath(one, environment.PATH) === undefined))
+  if (["/bin/sh", program].some((command) => findInPath(command, environment.PATH) === undefined))
     return false;
   // Check that the agent's group is the terminal's foreground process group.
-  const own = readOwnProcessEntry();
-  return own !== undefined && own.pgid === own.foregroundPgid;
+  const self = readOwnProcessEntry();
+  return self !== undefined && self.pgid === self.foregroundPgid;
 }
 
 /**
  * Spawns the application in the terminal's foreground and calls `onGroup` with its process group
  * ID.
  */
-export function spawnAtTerminal(
-  { args, environment, program }: Launch,
-  tell: (group: number) => void,
+export function spawnInForeground(
+  { args, environment, program }: LaunchSpec,
+  onGroup: (group: number) => void,
 ): ChildProcess {
-  const words = ["-c", script, "gossipd-terminal", ...hiddenVariables(environment), program];
-  const child = spawn("/bin/sh", [...words, ...args], {
+  const shellArgs = [
+    "-c",
+    jobControlScript,
+    "gossipd-terminal",
+    ...buildEnvPrefix(environment),
+    program,
+  ];
+  const child = spawn("/bin/sh", [...shellArgs, ...args], {
     env: environment,
     stdio: ["inherit", "inherit", "inherit", "pipe"],
   });
   // `stdio` is undefined if we ran out of file descriptors. The child then emits an error.
-  const [, , , teller] = child.stdio ?? [];
-  teller?.once("data", (text: Buffer) => tell(Number(text)));
+  const [, , , groupPipe] = child.stdio ?? [];
+  groupPipe?.once("data", (chunk: Buffer) => onGroup(Number(chunk)));
   return child;
 }
 
@@ -254,36 +263,40 @@ export function spawnAtTerminal(
  * Returns an `env` command prefix for variables that a shell would drop because their names are not
  * valid identifiers, such as `discovery.type`.
  */
-function hiddenVariables(environment: Environment): string[] {
-  const hidden = Object.entries(environment)
+function buildEnvPrefix(environment: Environment): string[] {
+  const assignments = Object.entries(environment)
     .filter(([name, value]) => value !== undefined && !/^[A-Za-z_]\w*$/.test(name))
     .map(([name, value]) => `${name}=${value}`);
-  return hidden.length === 0 ? [] : ["/usr/bin/env", ...hidden];
+  return assignments.length === 0 ? [] : ["/usr/bin/env", ...assignments];
 }
 
 /**
  * Explains why `program` could not be started, with the shell's exit status: 127 if it was not
  * found, 126 if it is not executable.
  */
-function notStarted(program: string, environment: Environment, thrown: unknown): Ending {
-  const code = errnoCode(thrown);
+function describeSpawnFailure(
+  program: string,
+  environment: Environment,
+  error: unknown,
+): ApplicationExit {
+  const code = errnoCode(error);
   const found = listExecutableCandidates(program, environment.PATH).find((path) =>
     existsSync(path),
   );
-  const because = (status: 126 | 127, reason: string): Ending => ({
+  const failure = (status: 126 | 127, reason: string): ApplicationExit => ({
     kind: "not started",
     status,
     reason: `${JSON.stringify(program)}: ${reason}`,
   });
   if (code === "ENOENT" && found === undefined) {
-    return because(127, program.includes("/") ? "no such file" : "no such program in PATH");
+    return failure(127, program.includes("/") ? "no such file" : "no such program in PATH");
   }
   // ENOENT is also returned when the program exists but its interpreter or dynamic loader is
   // missing.
-  if (code === "ENOENT") return because(126, `the interpreter that ${found} needs is missing`);
+  if (code === "ENOENT") return failure(126, `the interpreter that ${found} needs is missing`);
   if (code === "EACCES" && found !== undefined && getPathKind(found) === "folder") {
-    return because(126, "is a directory");
+    return failure(126, "is a directory");
   }
-  if (code === "EACCES") return because(126, "permission denied: it is not executable for us");
-  return because(126, formatSystemError(thrown));
+  if (code === "EACCES") return failure(126, "permission denied: it is not executable for us");
+  return failure(126, formatSystemError(error));
 }

@@ -6,72 +6,74 @@ import { Child, type ChildExit } from "../system/child.js";
 import { tryConnect } from "../system/listeners.js";
 import type { Environment } from "../system/process-group.js";
 import { raceTimeout } from "../system/timers.js";
-import type { ReadyCheck } from "./checks.js";
+import type { ReadinessCheck } from "./checks.js";
 
 /** The reason why a check failed, or undefined if it passed. */
-type Complaint = string | undefined;
+type CheckFailure = string | undefined;
 
 /** Amount of command output to retain. Only the last line is reported. */
-const keptBytes = 512;
+const maxOutputBytes = 512;
 
 /**
  * Runs all checks concurrently and resolves with the first failure in list order, if any. Never
  * rejects.
  */
-export async function askAll(
-  checks: readonly ReadyCheck[],
+export async function runChecks(
+  checks: readonly ReadinessCheck[],
   timeout: Millis,
   environment: Environment,
-): Promise<Complaint> {
-  const limit = Math.min(timeout, maxTimerDelay);
-  const faults = await Promise.all(checks.map((check) => runCheck(check, limit, environment)));
-  return faults.find((fault) => fault !== undefined);
+): Promise<CheckFailure> {
+  const clampedTimeout = Math.min(timeout, maxTimerDelay);
+  const failures = await Promise.all(
+    checks.map((check) => runCheck(check, clampedTimeout, environment)),
+  );
+  return failures.find((failure) => failure !== undefined);
 }
 
 async function runCheck(
-  check: ReadyCheck,
-  limit: Millis,
+  check: ReadinessCheck,
+  timeout: Millis,
   environment: Environment,
-): Promise<Complaint> {
+): Promise<CheckFailure> {
   try {
     switch (check.kind) {
       case "tcp":
-        return await askTcp(check.host, check.port, limit);
+        return await checkTcp(check.host, check.port, timeout);
       case "http":
-        return await askHttp(check.target, limit);
+        return await checkHttp(check.target, timeout);
       case "exec":
-        return await askCommand(check.target, limit, environment);
+        return await checkCommand(check.target, timeout, environment);
     }
-  } catch (thrown) {
-    return formatSystemError(thrown);
+  } catch (error) {
+    return formatSystemError(error);
   }
 }
 
-async function askTcp(host: string, port: number, limit: Millis): Promise<Complaint> {
-  const fault = await tryConnect({ host, port }, limit);
-  return fault === undefined ? undefined : `TCP ${host}:${port}: ${formatSystemError(fault)}`;
+async function checkTcp(host: string, port: number, timeout: Millis): Promise<CheckFailure> {
+  const failure = await tryConnect({ host, port }, timeout);
+  return failure === undefined ? undefined : `TCP ${host}:${port}: ${formatSystemError(failure)}`;
 }
 
 /**
  * Passes on a 2xx or 3xx status. Redirects are not followed and TLS certificates are not verified.
  */
-async function askHttp(url: string, limit: Millis): Promise<Complaint> {
+async function checkHttp(url: string, timeout: Millis): Promise<CheckFailure> {
   const isSecure = url.startsWith("https:");
   const { request } = isSecure ? await import("node:https") : await import("node:http");
   return await new Promise((resolve) => {
     const headers = { "user-agent": "gossipd", connection: "close" };
-    const asking = request(url, { agent: false, headers, rejectUnauthorized: false });
-    const end = (fault: Complaint): void => {
+    const req = request(url, { agent: false, headers, rejectUnauthorized: false });
+    const finish = (failure: CheckFailure): void => {
       clearTimeout(timer);
-      asking.destroy();
-      resolve(fault === undefined ? undefined : `GET ${redactUrl(url)}: ${fault}`);
+      req.destroy();
+      resolve(failure === undefined ? undefined : `GET ${redactUrl(url)}: ${failure}`);
     };
-    const timer = setTimeout(() => end(`no answer in ${limit} ms`), limit);
-    asking.once("response", ({ statusCode = 0 }) =>
-      end(statusCode >= 200 && statusCode < 400 ? undefined : `status ${statusCode}`),
+    const timer = setTimeout(() => finish(`no answer in ${timeout} ms`), timeout);
+    req.once("response", ({ statusCode = 0 }) =>
+      finish(statusCode >= 200 && statusCode < 400 ? undefined : `status ${statusCode}`),
     );
-    asking.on("error", (error) => end(formatSystemError(error)));
-    asking.end();
+    req.on("error", (error) => finish(formatSystemError(error)));
+    req.end();
   });
 }
 
@@ -79,31 +81,31 @@ async function askHttp(url: string, limit: Millis): Promise<Complaint> {
  * Runs a shell command and passes if it exits with 0. Its process group is killed on timeout and
  * after it exits.
  */
-async function askCommand(
+async function checkCommand(
   command: string,
-  limit: Millis,
+  timeout: Millis,
   environment: Environment,
-): Promise<Complaint> {
-  const tail = new OutputTail(keptBytes);
+): Promise<CheckFailure> {
+  const tail = new OutputTail(maxOutputBytes);
   const child = new Child(["/bin/sh", "-c", command], {
     env: environment,
     onOutput: (chunk) => tail.write(chunk),
     killOnExit: true,
   });
-  const end = await raceTimeout(limit, child.exited);
+  const exit = await raceTimeout(timeout, child.exited);
   // Kill leftover processes, which would otherwise accumulate with every check.
   child.signal("SIGKILL");
   // Drain any output that is still in the pipe.
   await new Promise((resolve) => setImmediate(resolve));
   child.closeOutput();
-  const fault = end === undefined ? `no end in ${limit} ms` : complaintAbout(end);
-  if (fault === undefined) return undefined;
-  const said = Buffer.from(tail.bytes()).toString().trim().split("\n").at(-1)?.trim();
-  return `${command.slice(0, 100)}: ${said ? `${fault}: ${said}` : fault}`;
+  const failure = exit === undefined ? `no end in ${timeout} ms` : describeExit(exit);
+  if (failure === undefined) return undefined;
+  const lastLine = Buffer.from(tail.bytes()).toString().trim().split("\n").at(-1)?.trim();
+  return `${command.slice(0, 100)}: ${lastLine ? `${failure}: ${lastLine}` : failure}`;
 }
 
-function complaintAbout({ spawnError: fault, signal, status }: ChildExit): Complaint {
-  if (fault !== undefined) return formatSystemError(fault);
+function describeExit({ spawnError: failure, signal, status }: ChildExit): CheckFailure {
+  if (failure !== undefined) return formatSystemError(failure);
   if (signal !== null) return `ended by ${signal}`;
   return status === 0 ? undefined : `exit status ${status}`;
 }

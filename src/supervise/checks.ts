@@ -1,7 +1,7 @@
 import { OperatorError } from "../base/errors.js";
 
 /** A readiness check, which determines whether the application can accept requests. */
-export type ReadyCheck =
+export type ReadinessCheck =
   | { readonly kind: "tcp"; readonly target: string; readonly host: string; readonly port: number }
   /** `target` is a URL for `http` and a shell command for `exec`. */
   | { readonly kind: "http" | "exec"; readonly target: string };
@@ -9,10 +9,14 @@ export type ReadyCheck =
 /** Maximum number of checks. They all run concurrently. */
 const maxChecks = 32;
 
-export type CheckTexts = Readonly<Record<`check${"Tcp" | "Http" | "Exec"}`, readonly string[]>>;
+export type CheckSettings = Readonly<Record<`check${"Tcp" | "Http" | "Exec"}`, readonly string[]>>;
 
 /** Parses the configured readiness checks. Throws {@link OperatorError} if one is invalid. */
-export function parseChecks({ checkExec, checkHttp, checkTcp }: CheckTexts): readonly ReadyCheck[] {
+export function parseChecks({
+  checkExec,
+  checkHttp,
+  checkTcp,
+}: CheckSettings): readonly ReadinessCheck[] {
   const checks = [
     ...checkTcp.map(parseTcpCheck),
     ...checkHttp.map(parseHttpCheck),
@@ -25,7 +29,7 @@ export function parseChecks({ checkExec, checkHttp, checkTcp }: CheckTexts): rea
 }
 
 /** Parses `8080`, `:8080`, `host:8080` or `[::1]:8080`. */
-function parseTcpCheck(text: string): ReadyCheck {
+function parseTcpCheck(text: string): ReadinessCheck {
   const [, host = "", port] = /^(?:(\[[\da-fA-F:.]+\]|[^\s:[\]/]*):)?(\d{1,5})$/.exec(text) ?? [];
   if (port === undefined || !isPort(Number(port))) {
     throw new OperatorError(
@@ -40,16 +44,16 @@ function parseTcpCheck(text: string): ReadyCheck {
  * Parses a full URL, or a shorthand such as `8080/health` that is completed with
  * `http://127.0.0.1`.
  */
-function parseHttpCheck(text: string): ReadyCheck {
-  const whole = /^https?:\/\//i.test(text) ? text : `http://${withHost(text)}`;
-  const url = URL.canParse(whole) ? new URL(whole) : undefined;
+function parseHttpCheck(text: string): ReadinessCheck {
+  const fullUrl = /^https?:\/\//i.test(text) ? text : `http://${withDefaultHost(text)}`;
+  const url = URL.canParse(fullUrl) ? new URL(fullUrl) : undefined;
   if (url && isPort(Number(url.port || 80))) return { kind: "http", target: url.href };
   throw new OperatorError(
     `-check-http (check_http): ${JSON.stringify(text)} is no URL and nothing like 8080/health`,
   );
 }
 
-function withHost(text: string): string {
+function withDefaultHost(text: string): string {
   if (text.startsWith(":")) return `127.0.0.1${text}`;
   if (text.startsWith("/")) return `127.0.0.1:80${text}`;
   return /^\d{1,5}(\/|$)/.test(text) ? `127.0.0.1:${text}` : text;
@@ -59,7 +63,7 @@ function isPort(port: number): boolean {
   return port >= 1 && port <= 65_535;
 }
 
-function parseExecCheck(command: string): ReadyCheck {
+function parseExecCheck(command: string): ReadinessCheck {
   if (command.trim() !== "" && !command.includes("\0")) return { kind: "exec", target: command };
   throw new OperatorError("-check-exec (check_exec): the command is empty, or has a NUL in it");
 }

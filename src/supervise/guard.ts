@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import type { Environment } from "../system/process-group.js";
 
 /** Environment variable that identifies the processes of one application run. */
-const markName = "RUN_BY_GOSSIPD";
+const markerVariable = "RUN_BY_GOSSIPD";
 
 /**
  * The watchdog's shell script. Each line on stdin replaces its target: a process group ID, an empty
@@ -13,7 +13,7 @@ const markName = "RUN_BY_GOSSIPD";
  * ignores signals that are sent to a whole session or service. SIGHUP precedes SIGKILL because
  * interactive shells exit on it and forward it to their jobs.
  */
-const script = `trap '' HUP INT QUIT TERM USR1 USR2
+const watchdogScript = `trap '' HUP INT QUIT TERM USR1 USR2
 application=
 while read -r next; do application=$next; done
 reach() {
@@ -35,11 +35,11 @@ exit 0`;
 /**
  * A detached shell process that terminates the application if the agent dies without stopping it.
  */
-export class Guard {
+export class Watchdog {
   readonly #child: ChildProcess;
 
   constructor() {
-    this.#child = spawn("/bin/sh", ["-c", script, "gossipd-guard"], {
+    this.#child = spawn("/bin/sh", ["-c", watchdogScript, "gossipd-guard"], {
       stdio: ["pipe", "ignore", "ignore"],
       detached: true,
     });
@@ -53,10 +53,10 @@ export class Guard {
    * Must be called before each spawn. Returns `environment` plus the marker by which the watchdog
    * finds the new process.
    */
-  expect(environment: Environment): Environment {
-    const mark = randomUUID();
-    this.#tell(`${markName}=${mark}`);
-    return { ...environment, [markName]: mark };
+  prepareSpawn(environment: Environment): Environment {
+    const marker = randomUUID();
+    this.#send(`${markerVariable}=${marker}`);
+    return { ...environment, [markerVariable]: marker };
   }
 
   /**
@@ -64,16 +64,16 @@ export class Guard {
    * exited.
    */
   watch(group: number | undefined): void {
-    this.#tell(group === undefined ? "" : String(group));
+    this.#send(group === undefined ? "" : String(group));
   }
 
   /** Shuts down the watchdog without terminating the watched process group. */
-  end(): void {
+  close(): void {
     this.watch(undefined);
     this.#child.stdin?.end();
   }
 
-  #tell(line: string): void {
+  #send(line: string): void {
     this.#child.stdin?.write(`${line}\n`);
   }
 }

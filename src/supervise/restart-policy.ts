@@ -22,17 +22,17 @@ export function parseRestartPolicy(text: string): RestartPolicy {
   return { kind: "on-failure", limit: limit === undefined ? Number.POSITIVE_INFINITY : +limit };
 }
 
-const shortestRest: Millis = 100;
-const longestRest: Millis = seconds(30);
+const minBackoff: Millis = 100;
+const maxBackoff: Millis = seconds(30);
 
 /** Uptime after which the application is considered stable and the backoff is reset. */
-const healthyLife: Millis = seconds(10);
+const stableUptime: Millis = seconds(10);
 
 /** Applies the restart policy and computes the exponential backoff between restarts. */
-export class Restarts {
+export class RestartBackoff {
   readonly #policy: RestartPolicy;
   /** Number of consecutive restarts since the application was last stable. */
-  #short = 0;
+  #attempts = 0;
 
   constructor(policy: RestartPolicy) {
     this.#policy = policy;
@@ -42,16 +42,16 @@ export class Restarts {
    * Returns the delay before restarting an application that exited with `status` after `uptime`, or
    * undefined if it must not be restarted.
    */
-  restAfter(life: Millis, status: number): Millis | undefined {
+  nextDelay(uptime: Millis, status: number): Millis | undefined {
     const policy = this.#policy;
-    if (life >= healthyLife) this.#short = 0;
+    if (uptime >= stableUptime) this.#attempts = 0;
     if (policy.kind === "no") return undefined;
-    if (policy.kind === "on-failure" && (status === 0 || this.#short >= policy.limit)) {
+    if (policy.kind === "on-failure" && (status === 0 || this.#attempts >= policy.limit)) {
       return undefined;
     }
-    const rest = Math.min(longestRest, shortestRest * 2 ** Math.min(this.#short, 20));
-    this.#short += 1;
-    return rest;
+    const delay = Math.min(maxBackoff, minBackoff * 2 ** Math.min(this.#attempts, 20));
+    this.#attempts += 1;
+    return delay;
   }
 }
 
@@ -61,9 +61,9 @@ export class Restarts {
  */
 export function parseStopSignal(text: string): NodeJS.Signals {
   const upper = text.toUpperCase();
-  const wanted = upper.startsWith("SIG") ? upper : `SIG${upper}`;
+  const signalName = upper.startsWith("SIG") ? upper : `SIG${upper}`;
   for (const [name, number] of Object.entries(constants.signals)) {
-    if (name === wanted || String(number) === text) return name as NodeJS.Signals;
+    if (name === signalName || String(number) === text) return name as NodeJS.Signals;
   }
   throw new OperatorError(
     `-stop-signal (stop_signal): there is no signal ${JSON.stringify(text)}; TERM, QUIT or INT are some`,

@@ -2,8 +2,8 @@ import { constants as system } from "node:os";
 import { formatExitStatus } from "../base/application-exit.js";
 import type { Log } from "../base/log.js";
 import { type Instant, type Millis, seconds } from "../base/units.js";
-import type { Application, Ending } from "./application.js";
-import { type RestartPolicy, Restarts } from "./restart-policy.js";
+import type { Application, ApplicationExit } from "./application.js";
+import { RestartBackoff, type RestartPolicy } from "./restart-policy.js";
 
 /** The supervisor's dependencies and callbacks. */
 export interface SupervisorHost {
@@ -18,18 +18,18 @@ export interface SupervisorHost {
    */
   check(): Promise<string | undefined>;
   /** Called when the application's readiness changes. It is initially not ready. */
-  ready(isReady: boolean): void;
+  onReadyChange(isReady: boolean): void;
   /** Called when the application has exited or was stopped, and will not be restarted. */
-  over(status: number): void;
+  onExit(status: number): void;
 }
 
-export interface SupervisorRule {
+export interface SupervisorConfig {
   readonly restart: RestartPolicy;
   /**
    * Whether readiness checks are configured. Without checks, the application is ready as soon as it
    * runs.
    */
-  readonly isChecked: boolean;
+  readonly hasChecks: boolean;
   /** Delay between the end of one check and the start of the next. */
   readonly interval: Millis;
   /** Number of consecutive passing checks after which the application is ready. */
@@ -39,7 +39,7 @@ export interface SupervisorRule {
 }
 
 /** The state reported for an application whose supervisor has not started yet. */
-export const notBegun: Supervisor["condition"] = {
+export const initialSupervisorState: Supervisor["state"] = {
   phase: "waiting",
   pid: null,
   restarts: 0,
@@ -52,41 +52,41 @@ export const notBegun: Supervisor["condition"] = {
 /**
  * Maximum check interval while the application is not ready, so that readiness is detected quickly.
  */
-const startInterval: Millis = 200;
+const startupCheckInterval: Millis = 200;
 
 /**
  * Minimum uptime before a restarted application without checks is ready. This keeps a crash loop
  * from flapping readiness.
  */
-const settledAfter: Millis = seconds(1);
+const minReadyUptime: Millis = seconds(1);
 
 /**
  * Starts the application, restarts it according to the restart policy, and tracks its readiness.
  */
 export class Supervisor {
   readonly #host: SupervisorHost;
-  readonly #rule: SupervisorRule;
-  readonly #restarts: Restarts;
+  readonly #config: SupervisorConfig;
+  readonly #backoff: RestartBackoff;
   #application: Application | undefined;
   /** Whether the main process has exited and the rest of its group is still being terminated. */
-  #isOutlived = false;
+  #hasOrphans = false;
   /** The readiness last reported to the host. */
   #isReady = false;
   #startedAt: Instant = 0;
-  #cancel: () => void = () => {};
+  #cancelTimer: () => void = () => {};
   /** The latest check failure. It is kept so that the same failure is logged only once. */
-  #complaint: string | undefined;
-  #lives = 0;
+  #lastFailure: string | undefined;
+  #startCount = 0;
   #isStopping = false;
-  #lastEnding: Ending | undefined;
+  #lastExit: ApplicationExit | undefined;
   /** Time of the next restart. Only set during backoff. */
   #nextStart: Instant | undefined;
   #status: number | undefined;
 
-  constructor(rule: SupervisorRule, host: SupervisorHost) {
+  constructor(config: SupervisorConfig, host: SupervisorHost) {
     this.#host = host;
-    this.#rule = rule;
-    this.#restarts = new Restarts(rule.restart);
+    this.#config = config;
+    this.#backoff = new RestartBackoff(config.restart);
   }
 
   /** The final exit status, or undefined while the application is running or may be restarted. */
@@ -95,32 +95,32 @@ export class Supervisor {
   }
 
   /** The application's current state. See `ApplicationState` for the meaning of the fields. */
-  get condition() {
+  get state() {
     const isRunning = this.#application !== undefined;
     const next = this.#nextStart;
-    const idle = next === undefined ? "ended" : "waiting";
+    const idlePhase = next === undefined ? "ended" : "waiting";
     return {
-      phase: isRunning ? "running" : idle,
+      phase: isRunning ? "running" : idlePhase,
       pid: this.#application?.pid ?? null,
-      restarts: Math.max(0, this.#lives - 1),
-      lastEnd: this.#lastEnding === undefined ? null : endingText(this.#lastEnding),
+      restarts: Math.max(0, this.#startCount - 1),
+      lastEnd: this.#lastExit === undefined ? null : formatExit(this.#lastExit),
       nextStart: next === undefined ? null : Math.max(0, Math.round(next - this.#host.now())),
       isReady: isRunning && this.#isReady,
-      complaint: this.#complaint ?? null,
+      complaint: this.#lastFailure ?? null,
     } as const;
   }
 
-  begin(): void {
+  start(): void {
     if (this.#isStopping) return;
     this.#nextStart = undefined;
     const application = this.#host.start();
-    this.#lives += 1;
+    this.#startCount += 1;
     this.#application = application;
-    this.#isOutlived = false;
+    this.#hasOrphans = false;
     this.#startedAt = this.#host.now();
-    void application.started.then(() => this.#begun(application));
-    void application.outlived.then(() => this.#outlived(application));
-    void application.ended.then((ending) => this.#ended(ending));
+    void application.started.then(() => this.#onStarted(application));
+    void application.orphaned.then(() => this.#onOrphaned(application));
+    void application.ended.then((exit) => this.#onExited(exit));
   }
 
   /**
@@ -137,9 +137,9 @@ export class Supervisor {
     if (this.#isStopping) return;
     this.#isStopping = true;
     this.#nextStart = undefined;
-    this.#cancel();
+    this.#cancelTimer();
     if (this.#application !== undefined) this.#application.stop(signal, grace);
-    else this.#conclude();
+    else this.#finish();
   }
 
   /** Like {@link stop}, but sends SIGKILL immediately. */
@@ -148,102 +148,111 @@ export class Supervisor {
     this.#application?.kill();
   }
 
-  #begun(application: Application): void {
+  #onStarted(application: Application): void {
     if (this.#application !== application || this.#isStopping) return;
     this.#host.log.info({}, "application started");
-    if (this.#rule.isChecked) void this.#check(application);
-    else if (this.#lives === 1) this.#becomeReady();
-    else this.#cancel = this.#host.after(settledAfter, () => this.#becomeReady());
+    if (this.#config.hasChecks) void this.#check(application);
+    else if (this.#startCount === 1) this.#markReady();
+    else this.#cancelTimer = this.#host.after(minReadyUptime, () => this.#markReady());
   }
 
   /**
    * Runs the checks and schedules the next run. `streak` is the number of consecutive earlier
    * results that disagree with the reported readiness.
    */
-  async #check(application: Application, contrary = 0): Promise<void> {
-    const fault = await this.#host.check();
-    if (this.#application !== application || this.#isOutlived || this.#isStopping) return;
-    const { fall, interval, rise } = this.#rule;
-    const isWell = fault === undefined;
-    const inRow = isWell === this.#isReady ? 0 : contrary + 1;
-    const turns = inRow > 0 && inRow >= (isWell ? rise : fall);
-    if (isWell) {
-      if (turns) this.#becomeReady();
-    } else if (turns) this.#becomeUnready(fault);
-    else if (!this.#isReady) this.#complain(fault);
-    const pause = this.#isReady ? interval : Math.min(interval, startInterval);
-    this.#cancel = this.#host.after(pause, () => void this.#check(application, turns ? 0 : inRow));
+  async #check(application: Application, streak = 0): Promise<void> {
+    const failure = await this.#host.check();
+    if (this.#application !== application || this.#hasOrphans || this.#isStopping) return;
+    const { fall, interval, rise } = this.#config;
+    const passed = failure === undefined;
+    const newStreak = passed === this.#isReady ? 0 : streak + 1;
+    const flips = newStreak > 0 && newStreak >= (passed ? rise : fall);
+    if (passed) {
+      if (flips) this.#markReady();
+    } else if (flips) this.#markUnready(failure);
+    else if (!this.#isReady) this.#logCheckFailure(failure);
+    const delay = this.#isReady ? interval : Math.min(interval, startupCheckInterval);
+    this.#cancelTimer = this.#host.after(
+      delay,
+      () => void this.#check(application, flips ? 0 : newStreak),
+    );
   }
 
-  #becomeReady(): void {
-    this.#complaint = undefined;
+  #markReady(): void {
+    this.#lastFailure = undefined;
     const took = Math.round(this.#host.now() - this.#startedAt);
     this.#host.log.info({ took }, "application is ready");
     this.#isReady = true;
-    this.#host.ready(true);
+    this.#host.onReadyChange(true);
   }
 
-  #becomeUnready(fault: string): void {
-    this.#complaint = fault;
-    this.#host.log.warn({ fault }, "application is not ready any more");
-    this.#takeReadyBack();
+  #markUnready(failure: string): void {
+    this.#lastFailure = failure;
+    this.#host.log.warn({ fault: failure }, "application is not ready any more");
+    this.#clearReady();
   }
 
-  #takeReadyBack(): void {
-    if (this.#isReady) this.#host.ready(false);
+  #clearReady(): void {
+    if (this.#isReady) this.#host.onReadyChange(false);
     this.#isReady = false;
   }
 
-  #complain(fault: string): void {
-    if (fault === this.#complaint) return;
-    this.#complaint = fault;
-    this.#host.log.info({ fault }, "application is not ready yet");
+  #logCheckFailure(failure: string): void {
+    if (failure === this.#lastFailure) return;
+    this.#lastFailure = failure;
+    this.#host.log.info({ fault: failure }, "application is not ready yet");
   }
 
   /**
    * Called when the main process exits and leaves workers behind. The application is not ready
    * while they are terminated.
    */
-  #outlived(application: Application): void {
+  #onOrphaned(application: Application): void {
     if (this.#application !== application || this.#isStopping) return;
-    this.#cancel();
-    this.#isOutlived = true;
+    this.#cancelTimer();
+    this.#hasOrphans = true;
     this.#host.log.warn({}, "application ended, and what it left running is ended");
-    this.#takeReadyBack();
+    this.#clearReady();
   }
 
-  #ended(ending: Ending): void {
-    this.#cancel();
+  #onExited(exit: ApplicationExit): void {
+    this.#cancelTimer();
     this.#application = undefined;
-    const status = shellStatus(ending);
-    this.#lastEnding = ending;
+    const status = toShellStatus(exit);
+    this.#lastExit = exit;
     const { log } = this.#host;
-    const life = Math.round(this.#host.now() - this.#startedAt);
-    const end = endingText(ending);
+    const uptime = Math.round(this.#host.now() - this.#startedAt);
+    const exitReason = formatExit(exit);
     // The last check failure applied to the process that just exited.
-    this.#complaint = undefined;
+    this.#lastFailure = undefined;
     if (this.#isStopping) {
-      log.info({ end }, "application stopped");
-      this.#conclude();
+      log.info({ end: exitReason }, "application stopped");
+      this.#finish();
       return;
     }
     // Ctrl-C means that the user wants the application to stop, regardless of the restart policy.
-    const rest = ending.kind === "interrupted" ? undefined : this.#restarts.restAfter(life, status);
-    if (rest === undefined) {
-      if (ending.kind === "not started") log.error({ end }, "application could not be started");
-      else log[status === 0 ? "info" : "warn"]({ end, life }, "application ended");
-      this.#conclude();
+    const backoff =
+      exit.kind === "interrupted" ? undefined : this.#backoff.nextDelay(uptime, status);
+    if (backoff === undefined) {
+      if (exit.kind === "not started")
+        log.error({ end: exitReason }, "application could not be started");
+      else
+        log[status === 0 ? "info" : "warn"]({ end: exitReason, life: uptime }, "application ended");
+      this.#finish();
       return;
     }
-    log.warn({ end, life, rest }, "application ended and is started again");
-    this.#takeReadyBack();
-    this.#nextStart = this.#host.now() + rest;
-    this.#cancel = this.#host.after(rest, () => this.begin());
+    log.warn(
+      { end: exitReason, life: uptime, rest: backoff },
+      "application ended and is started again",
+    );
+    this.#clearReady();
+    this.#nextStart = this.#host.now() + backoff;
+    this.#cancelTimer = this.#host.after(backoff, () => this.start());
   }
 
-  #conclude(): void {
-    this.#status = this.#lastEnding === undefined ? 0 : shellStatus(this.#lastEnding);
-    this.#host.over(this.#status);
+  #finish(): void {
+    this.#status = this.#lastExit === undefined ? 0 : toShellStatus(this.#lastExit);
+    this.#host.onExit(this.#status);
   }
 }
 
@@ -251,19 +260,19 @@ export class Supervisor {
  * Returns the exit status that a shell would report: 128 plus the signal number if the process was
  * killed by a signal.
  */
-function shellStatus(ending: Ending): number {
-  return ending.kind === "signalled" ? 128 + system.signals[ending.signal] : ending.status;
+function toShellStatus(exit: ApplicationExit): number {
+  return exit.kind === "signalled" ? 128 + system.signals[exit.signal] : exit.status;
 }
 
-function endingText(ending: Ending): string {
-  switch (ending.kind) {
+function formatExit(exit: ApplicationExit): string {
+  switch (exit.kind) {
     case "exited":
-      return formatExitStatus(ending.status);
+      return formatExitStatus(exit.status);
     case "signalled":
-      return `ended by ${ending.signal}`;
+      return `ended by ${exit.signal}`;
     case "interrupted":
       return "interrupted at the terminal";
     case "not started":
-      return ending.reason;
+      return exit.reason;
   }
 }

@@ -5,23 +5,23 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { until } from "../../src/kit/waiting.js";
-import { askAll } from "../../src/supervise/ask.js";
-import type { ReadyCheck } from "../../src/supervise/checks.js";
+import { runChecks } from "../../src/supervise/ask.js";
+import type { ReadinessCheck } from "../../src/supervise/checks.js";
 import { runs } from "../agent/run-process.js";
 import { closedPort } from "../support/ports.js";
 
 const patience = 5_000;
 
-function tcp(port: number): ReadyCheck {
+function tcp(port: number): ReadinessCheck {
   return { kind: "tcp", target: `127.0.0.1:${port}`, host: "127.0.0.1", port };
 }
 
-function ask(check: ReadyCheck, limit = patience): Promise<string | undefined> {
-  return askAll([check], limit, { ...process.env, GIVEN: "given" });
+function ask(check: ReadinessCheck, limit = patience): Promise<string | undefined> {
+  return runChecks([check], limit, { ...process.env, GIVEN: "given" });
 }
 
 describe("exec checks", () => {
-  const exec = (command: string): ReadyCheck => ({ kind: "exec", target: command });
+  const exec = (command: string): ReadinessCheck => ({ kind: "exec", target: command });
 
   test.for<{ command: string; fault: string | undefined }>([
     { command: 'test "$GIVEN" = given', fault: undefined },
@@ -98,11 +98,11 @@ describe("TCP and HTTP checks", () => {
 
   test("reports the first failure when several checks fail", async () => {
     status = 200;
-    const checks: ReadyCheck[] = [
+    const checks: ReadinessCheck[] = [
       { kind: "http", target: url() },
       { kind: "exec", target: "exit 1" },
       { kind: "exec", target: "exit 2" },
     ];
-    expect(await askAll(checks, patience, process.env)).toBe("exit 1: exit status 1");
+    expect(await runChecks(checks, patience, process.env)).toBe("exit 1: exit status 1");
   });
 });

@@ -1,10 +1,14 @@
 import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { type CheckTexts, parseChecks, type ReadyCheck } from "../../src/supervise/checks.js";
+import {
+  type CheckSettings,
+  parseChecks,
+  type ReadinessCheck,
+} from "../../src/supervise/checks.js";
 
 const none = { checkTcp: [], checkHttp: [], checkExec: [] };
 
-test.for<{ text: string; check: ReadyCheck }>([
+test.for<{ text: string; check: ReadinessCheck }>([
   { text: "8080", check: { kind: "tcp", target: "127.0.0.1:8080", host: "127.0.0.1", port: 8080 } },
   {
     text: ":8080",
@@ -31,7 +35,7 @@ test.for<{ text: string; url: string }>([
   expect(parseChecks({ ...none, checkHttp: [text] })).toEqual([{ kind: "http", target: url }]);
 });
 
-test.for<{ given: Partial<CheckTexts>; fault: RegExp }>([
+test.for<{ given: Partial<CheckSettings>; fault: RegExp }>([
   { given: { checkTcp: ["0"] }, fault: /^-check-tcp \(check_tcp\): "0" is no port/ },
   { given: { checkTcp: ["65536"] }, fault: /"65536" is no port/ },
   { given: { checkTcp: ["::1:80"] }, fault: /is no port/ },

@@ -6,8 +6,8 @@ import { OperatorError } from "../../src/base/errors.js";
 import type { VirtualIpConfig } from "../../src/lb/config/config.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { InterfaceAddress } from "../../src/lb/vip/interface-address.js";
-import { spawnAtTerminal } from "../../src/supervise/application.js";
-import { askAll } from "../../src/supervise/ask.js";
+import { spawnInForeground } from "../../src/supervise/application.js";
+import { runChecks } from "../../src/supervise/ask.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 // Test files share a module cache, so reset it before and after mocking.
@@ -45,7 +45,7 @@ vi.mock("node:os", async (original) => {
 });
 
 test("fails an exec check without throwing when file descriptors are exhausted", async () => {
-  const fault = await askAll([{ kind: "exec", target: "true" }], 5_000, process.env);
+  const fault = await runChecks([{ kind: "exec", target: "true" }], 5_000, process.env);
   expect(fault).toBe("true: too many open files");
 });
 
@@ -74,7 +74,7 @@ test("throws OperatorError when host addresses cannot be read for lack of file d
 
 test("emits EMFILE for a foreground spawn when file descriptors are exhausted", async () => {
   const launch = { program: "true", args: [], environment: {} };
-  const child = spawnAtTerminal(launch, () => expect.unreachable());
+  const child = spawnInForeground(launch, () => expect.unreachable());
   const [error] = await once(child, "spawn").catch((thrown: unknown) => [thrown]);
   expect(error).toMatchObject({ code: "EMFILE" });
 });

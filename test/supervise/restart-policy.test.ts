@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { parseRestartPolicy, Restarts } from "../../src/supervise/restart-policy.js";
+import { parseRestartPolicy, RestartBackoff } from "../../src/supervise/restart-policy.js";
 
 /** Returns the restart delays for a sequence of runs, each given as `[uptime, exit status]`. */
 function rests(policy: string, ...lives: readonly [number, number][]): (number | undefined)[] {
-  const restarts = new Restarts(parseRestartPolicy(policy));
-  return lives.map(([life, status]) => restarts.restAfter(life, status));
+  const restarts = new RestartBackoff(parseRestartPolicy(policy));
+  return lives.map(([life, status]) => restarts.nextDelay(life, status));
 }
 
 test.for(["", "never", "on-failure:", "on-failure:0", "on-failure:-1", "always:3", "On-Failure"])(

@@ -1,23 +1,23 @@
 import { expect, test } from "vitest";
 import { TimerQueue } from "../../src/base/timers.js";
-import type { Application, Ending } from "../../src/supervise/application.js";
+import type { Application, ApplicationExit } from "../../src/supervise/application.js";
 import { parseRestartPolicy } from "../../src/supervise/restart-policy.js";
-import { Supervisor, type SupervisorRule } from "../../src/supervise/supervisor.js";
+import { Supervisor, type SupervisorConfig } from "../../src/supervise/supervisor.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
 /** An application whose exit the test controls. */
 class FakeApplication implements Application {
   readonly pid = 7;
   readonly started: Promise<void>;
-  readonly outlived: Promise<void>;
-  readonly ended: Promise<Ending>;
+  readonly orphaned: Promise<void>;
+  readonly ended: Promise<ApplicationExit>;
   readonly heard: string[] = [];
-  end: (ending: Ending) => void = () => {};
+  end: (ending: ApplicationExit) => void = () => {};
   outlive: () => void = () => {};
 
   constructor(starts: boolean) {
     this.started = starts ? Promise.resolve() : new Promise(() => {});
-    this.outlived = new Promise((resolve) => {
+    this.orphaned = new Promise((resolve) => {
       this.outlive = resolve;
     });
     this.ended = new Promise((resolve) => {
@@ -52,12 +52,12 @@ class Scene {
   #now = 0;
   readonly #timers = new TimerQueue();
 
-  constructor(restart: string, rule: Partial<SupervisorRule> = {}) {
+  constructor(restart: string, rule: Partial<SupervisorConfig> = {}) {
     const tell = (what: string): void => void this.told.push(`${this.#now} ${what}`);
     this.supervisor = new Supervisor(
       {
         restart: parseRestartPolicy(restart),
-        isChecked: false,
+        hasChecks: false,
         interval: 1_000,
         rise: 1,
         fall: 3,
@@ -84,14 +84,14 @@ class Scene {
           this.checks += 1;
           return Promise.resolve(this.fault);
         },
-        ready: (isReady) => tell(isReady ? "ready" : "starting"),
-        over: (status) => tell(`over ${status}`),
+        onReadyChange: (isReady) => tell(isReady ? "ready" : "starting"),
+        onExit: (status) => tell(`over ${status}`),
       },
     );
   }
 
   async begin(): Promise<this> {
-    this.supervisor.begin();
+    this.supervisor.start();
     await settled();
     return this;
   }
@@ -101,7 +101,7 @@ class Scene {
     return this.lives.at(-1) as FakeApplication;
   }
 
-  async end(ending: Ending): Promise<void> {
+  async end(ending: ApplicationExit): Promise<void> {
     this.life.end(ending);
     await settled();
   }
@@ -124,37 +124,37 @@ function settled(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-const failed: Ending = { kind: "exited", status: 1 };
+const failed: ApplicationExit = { kind: "exited", status: 1 };
 
 test("reports the phase, last exit and next restart time in its state", async () => {
-  const scene = new Scene("always", { isChecked: true });
+  const scene = new Scene("always", { hasChecks: true });
   scene.fault = "TCP 127.0.0.1:80: connection refused";
   await scene.begin();
   const running = { phase: "running", pid: 7, restarts: 0, lastEnd: null, nextStart: null };
   const { fault } = scene;
-  expect(scene.supervisor.condition).toEqual({ ...running, isReady: false, complaint: fault });
+  expect(scene.supervisor.state).toEqual({ ...running, isReady: false, complaint: fault });
   await scene.end(failed);
   await scene.pass(40);
   const waiting = { phase: "waiting", pid: null, lastEnd: "exit status 1", nextStart: 60 };
-  expect(scene.supervisor.condition).toMatchObject({ ...waiting, complaint: null });
+  expect(scene.supervisor.state).toMatchObject({ ...waiting, complaint: null });
   scene.fault = undefined;
   await scene.pass(60);
   const again = { phase: "running", restarts: 1, isReady: true, complaint: null };
-  expect(scene.supervisor.condition).toMatchObject(again);
+  expect(scene.supervisor.state).toMatchObject(again);
 });
 
 test("reports the phase as ended after an exit without restart", async () => {
   const scene = await new Scene("no").begin();
   await scene.end(failed);
   const ended = { phase: "ended", lastEnd: "exit status 1", isReady: false };
-  expect(scene.supervisor.condition).toMatchObject(ended);
+  expect(scene.supervisor.state).toMatchObject(ended);
 });
 
 test("clears the next restart time when stopped during backoff", async () => {
   const scene = await new Scene("always").begin();
   await scene.end(failed);
   scene.supervisor.stop("SIGTERM", 1_000);
-  expect(scene.supervisor.condition).toMatchObject({ phase: "ended", nextStart: null });
+  expect(scene.supervisor.state).toMatchObject({ phase: "ended", nextStart: null });
 });
 
 test("marks an application without checks ready on start and reports its exit status", async () => {
@@ -167,7 +167,7 @@ test("marks an application without checks ready on start and reports its exit st
 });
 
 test("checks every 200 ms until ready and then at the configured interval", async () => {
-  const scene = new Scene("no", { isChecked: true });
+  const scene = new Scene("no", { hasChecks: true });
   scene.fault = "TCP 127.0.0.1:80: connection refused";
   await scene.begin();
   await scene.pass(1_000);
@@ -181,7 +181,7 @@ test("checks every 200 ms until ready and then at the configured interval", asyn
 });
 
 test("logs each distinct check failure once", async () => {
-  const scene = new Scene("no", { isChecked: true });
+  const scene = new Scene("no", { hasChecks: true });
   scene.fault = "refused";
   await scene.begin();
   await scene.pass(2_000);
@@ -194,7 +194,7 @@ test("logs each distinct check failure once", async () => {
 });
 
 test("clears readiness after three consecutive failed checks but not after two", async () => {
-  const scene = await new Scene("no", { isChecked: true }).begin();
+  const scene = await new Scene("no", { hasChecks: true }).begin();
   scene.fault = "status 500";
   await scene.pass(2_000);
   scene.fault = undefined;
@@ -208,7 +208,7 @@ test("clears readiness after three consecutive failed checks but not after two",
 });
 
 test("keeps a restarted application in the starting state until its checks pass", async () => {
-  const scene = await new Scene("on-failure", { isChecked: true }).begin();
+  const scene = await new Scene("on-failure", { hasChecks: true }).begin();
   scene.fault = "refused";
   await scene.end(failed);
   expect(scene.told).toEqual(["0 ready", "0 starting"]);
@@ -235,8 +235,8 @@ test("does not mark a crash-looping application without checks as ready", async 
 });
 
 test("ignores the result of a check that was in flight when the application exited", async () => {
-  const scene = new Scene("always", { isChecked: true });
-  scene.supervisor.begin();
+  const scene = new Scene("always", { hasChecks: true });
+  scene.supervisor.start();
   scene.life.end(failed);
   await settled();
   expect(scene.told).toEqual([]);
@@ -245,7 +245,7 @@ test("ignores the result of a check that was in flight when the application exit
 test.for([true, false])(
   "clears readiness when the main process exits and leaves workers behind (checks: %s)",
   async (isChecked) => {
-    const scene = await new Scene("always", { isChecked, interval: 1_000 }).begin();
+    const scene = await new Scene("always", { hasChecks: isChecked, interval: 1_000 }).begin();
     scene.life.outlive();
     await settled();
     await scene.pass(2_000);
@@ -262,7 +262,7 @@ test.for([true, false])(
 );
 
 test("retries a failed spawn according to the policy and then exits with 127", async () => {
-  const missing: Ending = { kind: "not started", status: 127, reason: "no such program" };
+  const missing: ApplicationExit = { kind: "not started", status: 127, reason: "no such program" };
   const scene = new Scene("on-failure:1");
   scene.isStartable = false;
   await scene.begin();
@@ -315,12 +315,12 @@ test.for<{ rise: number; fall: number; history: string; states: string }>([
 ])(
   "yields readiness $states for check results $history with rise $rise and fall $fall",
   async ({ fall, history, rise, states }) => {
-    const scene = new Scene("no", { isChecked: true, interval: 100, rise, fall });
+    const scene = new Scene("no", { hasChecks: true, interval: 100, rise, fall });
     let course = "";
     for (const check of history) {
       scene.fault = check === "+" ? undefined : "refused";
       await (course === "" ? scene.begin() : scene.pass(100));
-      course += scene.supervisor.condition.isReady ? "R" : "s";
+      course += scene.supervisor.state.isReady ? "R" : "s";
     }
     expect(course).toBe(states);
     const changes = [...states].filter((state, index) => state !== (states[index - 1] ?? "s"));

@@ -1,11 +1,11 @@
 import { deferred } from "../../base/deferred.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { ProcessApplication } from "../../supervise/application.js";
-import { askAll } from "../../supervise/ask.js";
+import { runChecks } from "../../supervise/ask.js";
 import { parseChecks } from "../../supervise/checks.js";
-import { Guard } from "../../supervise/guard.js";
+import { Watchdog } from "../../supervise/guard.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
-import { notBegun, Supervisor } from "../../supervise/supervisor.js";
+import { initialSupervisorState, Supervisor } from "../../supervise/supervisor.js";
 import { resolvesWithin, schedule } from "../../system/timers.js";
 import type { Settings } from "../config/settings.js";
 import { now } from "../net/driver.js";
@@ -33,7 +33,7 @@ function supervised(settings: Settings, program: string, args: readonly string[]
   const restart = parseRestartPolicy(settings.restart);
   const stopSignal = parseStopSignal(settings.stopSignal);
   const { checkInterval: interval, checkRise: rise, checkFall: fall } = settings;
-  const rule = { restart, isChecked: checks.length > 0, interval, rise, fall };
+  const rule = { restart, hasChecks: checks.length > 0, interval, rise, fall };
   let supervisor: Supervisor | undefined;
   const over = deferred();
   const kill = (): void => supervisor?.kill();
@@ -52,12 +52,12 @@ function supervised(settings: Settings, program: string, args: readonly string[]
         folder: process.cwd(),
         restart: restart.kind,
         checks: checks.map(({ kind, target }) => ({ kind, target })),
-        ...(supervisor?.condition ?? notBegun),
+        ...(supervisor?.state ?? initialSupervisorState),
       };
     },
 
     begin({ ended, environment, log, tell }) {
-      const guard = new Guard();
+      const guard = new Watchdog();
       // Kill the application however the agent exits, including on an uncaught exception.
       process.once("exit", kill);
       supervisor = new Supervisor(rule, {
@@ -65,16 +65,16 @@ function supervised(settings: Settings, program: string, args: readonly string[]
         now,
         after: schedule,
         start: () => new ProcessApplication({ program, args, environment }, guard),
-        check: () => askAll(checks, settings.checkTimeout, environment),
-        ready: (isReady) => tell(isReady ? "ready" : "starting"),
-        over: () => {
+        check: () => runChecks(checks, settings.checkTimeout, environment),
+        onReadyChange: (isReady) => tell(isReady ? "ready" : "starting"),
+        onExit: () => {
           process.off("exit", kill);
-          guard.end();
+          guard.close();
           over.resolve();
           ended();
         },
       });
-      supervisor.begin();
+      supervisor.start();
     },
 
     async end(spent) {
