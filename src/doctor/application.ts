@@ -3,55 +3,70 @@ import { classifyExit } from "../base/application-exit.js";
 import { parseFirstCommand } from "../base/shell-words.js";
 import type { ApplicationCheck, ApplicationState } from "../observe/setup.js";
 import { getPortState, listProcessTreeListeners } from "../system/listeners.js";
-import { asWarning, type Details, Findings, type Found, pathWord } from "./finding.js";
-import { firstTextOf } from "./paths.js";
-import { configsOf, examineCommand } from "./service.js";
+import {
+  downgradeToWarning,
+  FindingCollector,
+  type FindingDetails,
+  type FindingList,
+  quotePath,
+} from "./finding.js";
+import { readTextHead } from "./paths.js";
+import { checkCommandLine, findConfigFiles } from "./service.js";
 
-const seeItsLog = "what it said itself is in the log of its container: docker logs, kubectl logs";
+const checkLogsRemedy =
+  "what it said itself is in the log of its container: docker logs, kubectl logs";
 
 /**
  * Checks why a supervised application is not receiving requests: missing prerequisites, an exit, or
  * a mismatch between its listening ports and those that health checks and balancers use. `path` is
  * the application's PATH, and `portTag` is the member's `port` tag.
  */
-export async function examineApplication(state: ApplicationState, path: string, portTag?: string) {
-  const words = commandWords(state.command);
-  const about = `application ${basename(words[0] ?? "?")}`;
-  const lacks = new Findings("service", about);
-  await examineCommand(words, { path, folder: state.folder }, lacks);
-  const own = new Findings("application", about);
-  if (state.phase !== "running") return [...lacks.all, ...tellEnd(state, lacks.hasFaults, own)];
-  await examineListening(state, readPortTag(portTag), own);
-  if (!own.hasFaults) examineChecks(state, own);
+export async function checkApplication(state: ApplicationState, path: string, portTag?: string) {
+  const argv = unwrapShellCommand(state.command);
+  const subject = `application ${basename(argv[0] ?? "?")}`;
+  const prerequisites = new FindingCollector("service", subject);
+  await checkCommandLine(argv, { path, cwd: state.folder }, prerequisites);
+  const runtime = new FindingCollector("application", subject);
+  if (state.phase !== "running")
+    return [...prerequisites.all, ...reportExit(state, prerequisites.hasProblems, runtime)];
+  await checkListeningPorts(state, parsePortTag(portTag), runtime);
+  if (!runtime.hasProblems) checkReadiness(state, runtime);
   // A missing file is only a warning if the application is healthy without it.
-  return [...(own.hasFaults ? lacks.all : lacks.all.map(asWarning)), ...own.all];
+  return [
+    ...(runtime.hasProblems ? prerequisites.all : prerequisites.all.map(downgradeToWarning)),
+    ...runtime.all,
+  ];
 }
 
 /** Parses a member's `port` tag. Returns undefined if it is not a valid port. */
-export function readPortTag(text: string | undefined): number | undefined {
+export function parsePortTag(text: string | undefined): number | undefined {
   const port = /^\d{1,5}$/.test(text ?? "") ? Number(text) : 0;
   return port > 0 && port < 65_536 ? port : undefined;
 }
 
 /** Returns the application's argv, unwrapping `sh -c` if present. */
-function commandWords(command: readonly string[]): readonly string[] {
+function unwrapShellCommand(command: readonly string[]): readonly string[] {
   const [program = "", flag = "", script] = command;
   const isShell = /^(sh|bash|dash|ash)$/.test(basename(program)) && /^-\w*c$/.test(flag);
   return isShell && script !== undefined ? parseFirstCommand(script).words : command;
 }
 
-function tellEnd(state: ApplicationState, isExplained: boolean, findings: Findings): Found {
+function reportExit(
+  state: ApplicationState,
+  isExplained: boolean,
+  findings: FindingCollector,
+): FindingList {
   const { lastEnd, nextStart, phase, restarts } = state;
   const ended = lastEnd === null ? "does not run" : `does not run: ${lastEnd}`;
-  const often = restarts === 0 ? "" : `, started again ${restarts} times so far`;
-  const when = nextStart === null ? "" : ` in ${Math.ceil(nextStart / 1_000)} s`;
-  const next = phase === "ended" ? "it is not started again" : `it is started again${when}`;
-  const found = `${ended}${often}; ${next}`;
-  if (isExplained) return findings.warn(found, { cause: "what it lacks is said above" });
-  return findings.fail(found, { cause: causeOfEnd(lastEnd ?? ""), remedy: seeItsLog });
+  const restartNote = restarts === 0 ? "" : `, started again ${restarts} times so far`;
+  const delay = nextStart === null ? "" : ` in ${Math.ceil(nextStart / 1_000)} s`;
+  const next = phase === "ended" ? "it is not started again" : `it is started again${delay}`;
+  const summary = `${ended}${restartNote}; ${next}`;
+  if (isExplained) return findings.warn(summary, { cause: "what it lacks is said above" });
+  return findings.fail(summary, { cause: explainExit(lastEnd ?? ""), remedy: checkLogsRemedy });
 }
 
-function causeOfEnd(lastEnd: string): string | undefined {
+function explainExit(lastEnd: string): string | undefined {
   const exit = classifyExit(lastEnd);
   if (exit === "killed") {
     return "it was killed, mostly because it took more memory than it may";
@@ -59,31 +74,35 @@ function causeOfEnd(lastEnd: string): string | undefined {
   return exit === "crashed" ? "it crashed" : undefined;
 }
 
-async function examineListening(
+async function checkListeningPorts(
   state: ApplicationState,
   tag: number | undefined,
-  findings: Findings,
+  findings: FindingCollector,
 ) {
-  const open = state.pid === null ? undefined : await listProcessTreeListeners(state.pid);
-  if (open === undefined) return;
-  const wanted = new Map<number, string[]>();
-  const want = (port: number, by: string) => wanted.set(port, [...(wanted.get(port) ?? []), by]);
+  const sockets = state.pid === null ? undefined : await listProcessTreeListeners(state.pid);
+  if (sockets === undefined) return;
+  const expectedPorts = new Map<number, string[]>();
+  const expectPort = (port: number, source: string) =>
+    expectedPorts.set(port, [...(expectedPorts.get(port) ?? []), source]);
   for (const check of state.checks) {
-    const port = checkedPort(check);
-    if (port !== undefined && !state.isReady) want(port, `its check ${written(check)}`);
+    const port = getLocalCheckPort(check);
+    if (port !== undefined && !state.isReady) expectPort(port, `its check ${formatCheck(check)}`);
   }
-  if (tag !== undefined) want(tag, `the tag port=${tag} of its member`);
-  const others = [...new Set(open.map(({ port }) => port))].sort((one, other) => one - other);
-  const [other] = others;
-  for (const [port, by] of wanted) {
-    const { listens } = getPortState(open, port);
-    const asks = `${by.join(" and ")} ${by.length === 1 ? "wants" : "want"} ${port}`;
-    if (other === undefined) {
+  if (tag !== undefined) expectPort(tag, `the tag port=${tag} of its member`);
+  const openPorts = [...new Set(sockets.map(({ port }) => port))].sort((a, b) => a - b);
+  const [firstOpenPort] = openPorts;
+  for (const [port, sources] of expectedPorts) {
+    const { listens } = getPortState(sockets, port);
+    const expectation = `${sources.join(" and ")} ${sources.length === 1 ? "wants" : "want"} ${port}`;
+    if (firstOpenPort === undefined) {
       const cause = "it is still starting, hangs, or failed to take its port and went on";
-      findings.fail(`runs, but listens on no port; ${asks}`, { cause, remedy: seeItsLog });
+      findings.fail(`runs, but listens on no port; ${expectation}`, {
+        cause,
+        remedy: checkLogsRemedy,
+      });
     } else if (listens === "no") {
-      const found = `listens on port ${others.join(", ")}, but ${asks}`;
-      findings.fail(found, explainPort(other, port, state));
+      const summary = `listens on port ${openPorts.join(", ")}, but ${expectation}`;
+      findings.fail(summary, explainPortMismatch(firstOpenPort, port, state));
     } else if (listens === "loopback") {
       findings.fail(`listens on port ${port} of 127.0.0.1 alone: no balancer reaches it`, {
         remedy: "have it listen on 0.0.0.0, or on the address that its member has",
@@ -96,40 +115,49 @@ async function examineListening(
  * Looks for the origin of a wrong port in the command line and in the configuration files that it
  * names.
  */
-function explainPort(wrong: number, right: number, state: ApplicationState): Details {
-  const words = commandWords(state.command);
-  const number = new RegExp(`(?<![\\d.])${wrong}(?![\\d.])`);
+function explainPortMismatch(
+  actual: number,
+  expected: number,
+  state: ApplicationState,
+): FindingDetails {
+  const argv = unwrapShellCommand(state.command);
+  const portPattern = new RegExp(`(?<![\\d.])${actual}(?![\\d.])`);
   const causes: string[] = [];
   const remedy: string[] = [];
-  const word = words.findIndex((one, index) => index > 0 && number.test(one));
-  if (word > 0) {
-    causes.push(`its command line says ${words.slice(word - 1, word + 1).join(" ")}`);
-    remedy.push(`write ${right} there, in place of ${wrong}`);
+  const argIndex = argv.findIndex((arg, index) => index > 0 && portPattern.test(arg));
+  if (argIndex > 0) {
+    causes.push(`its command line says ${argv.slice(argIndex - 1, argIndex + 1).join(" ")}`);
+    remedy.push(`write ${expected} there, in place of ${actual}`);
   }
-  for (const config of configsOf(words.slice(1), state.folder)) {
-    const lines = firstTextOf(config).split("\n");
-    const at = lines.findIndex((line) => /port|listen|bind|addr/i.test(line) && number.test(line));
-    if (at < 0) continue;
-    causes.push(`line ${at + 1} of ${config} says ${(lines[at] ?? "").trim().slice(0, 60)}`);
-    remedy.push(`sed -i '${at + 1}s/${wrong}/${right}/' ${pathWord(config)}`);
+  for (const config of findConfigFiles(argv.slice(1), state.folder)) {
+    const lines = readTextHead(config).split("\n");
+    const lineIndex = lines.findIndex(
+      (line) => /port|listen|bind|addr/i.test(line) && portPattern.test(line),
+    );
+    if (lineIndex < 0) continue;
+    causes.push(
+      `line ${lineIndex + 1} of ${config} says ${(lines[lineIndex] ?? "").trim().slice(0, 60)}`,
+    );
+    remedy.push(`sed -i '${lineIndex + 1}s/${actual}/${expected}/' ${quotePath(config)}`);
   }
   remedy.push(
     state.restart === "always"
       ? `kill ${state.pid}   # it is started again at once`
       : "then start its container again",
-    `or, if ${wrong} is right: gossipd tags -set port=${wrong}, and a check of that port`,
+    `or, if ${actual} is right: gossipd tags -set port=${actual}, and a check of that port`,
   );
   return { cause: causes.join("; ") || undefined, remedy };
 }
 
 /** Reports the state of the readiness checks. Called only if no port problem was found. */
-function examineChecks(state: ApplicationState, findings: Findings): Found {
+function checkReadiness(state: ApplicationState, findings: FindingCollector): FindingList {
   const { checks, complaint, isReady } = state;
   if (isReady) return findings.ok(checks.length === 0 ? "runs" : "runs, and its checks pass");
-  const asked = checks.map(written).join(", ");
-  if (complaint === null) return findings.skip(`runs, and ${asked || "it"} has not been tried yet`);
+  const checkList = checks.map(formatCheck).join(", ");
+  if (complaint === null)
+    return findings.skip(`runs, and ${checkList || "it"} has not been tried yet`);
   return findings.fail(`runs, but is not ready: ${complaint}`, {
-    cause: `it gets no requests before its checks pass: ${asked}`,
+    cause: `it gets no requests before its checks pass: ${checkList}`,
     remedy: "see why in the application, or correct the check",
   });
 }
@@ -138,12 +166,12 @@ function examineChecks(state: ApplicationState, findings: Findings): Found {
  * Formats a check as its flag. The command of an exec check is omitted, because it may contain a
  * password and findings are sent to other members.
  */
-function written({ kind, target }: ApplicationCheck): string {
+function formatCheck({ kind, target }: ApplicationCheck): string {
   return kind === "exec" ? "-check-exec" : `-check-${kind} ${target}`;
 }
 
 /** Returns the loopback port that a check connects to, if any. */
-function checkedPort({ kind, target }: ApplicationCheck): number | undefined {
-  const own = /^(?:http:\/\/)?(?:127\.0\.0\.1|localhost|\[::1\]|::1):(\d+)(?:\/|$)/.exec(target);
-  return kind === "exec" || own === null ? undefined : Number(own[1]);
+function getLocalCheckPort({ kind, target }: ApplicationCheck): number | undefined {
+  const match = /^(?:http:\/\/)?(?:127\.0\.0\.1|localhost|\[::1\]|::1):(\d+)(?:\/|$)/.exec(target);
+  return kind === "exec" || match === null ? undefined : Number(match[1]);
 }

@@ -1,31 +1,31 @@
 import type { OperatorError } from "../base/errors.js";
 import type { LbConfig } from "../lb/config/config.js";
 import type { Environment } from "../system/process-group.js";
-import type { Found } from "./finding.js";
-import type { HandlerSetup } from "./handlers.js";
+import type { FindingList } from "./finding.js";
+import type { ConfiguredHandler } from "./handlers.js";
 import type { HostPort } from "./ports.js";
 import type { SeedDeps } from "./seeds.js";
 
-export const defaultRpc: HostPort = { host: "127.0.0.1", port: 7_373 };
+export const defaultRpcAddress: HostPort = { host: "127.0.0.1", port: 7_373 };
 
 /** The inputs of one doctor run. */
-export interface Examination {
-  readonly plan: PlannedAgent;
+export interface DoctorOptions {
+  readonly plan: AgentConfigSummary;
   /** RPC address and auth token of the running agent. */
   readonly target: HostPort & { readonly authKey: string };
   /** Set if SERF_RPC_ADDR applies but is invalid. No agent is contacted in that case. */
-  readonly wrongAddress: OperatorError | undefined;
+  readonly addressError: OperatorError | undefined;
   readonly env: Environment;
-  readonly folder: string;
+  readonly cwd: string;
   readonly proxyConfigs: readonly string[];
   readonly keepalived: string | undefined;
   readonly services: readonly string[];
-  readonly tries: boolean;
+  readonly startServices: boolean;
   readonly timeout: number;
 }
 
-export interface Diagnosis {
-  readonly findings: Found;
+export interface DoctorReport {
+  readonly findings: FindingList;
   /** Titles of the checks that timed out and therefore have no findings. */
   readonly cutOff: readonly string[];
 }
@@ -33,7 +33,7 @@ export interface Diagnosis {
 /**
  * A group of checks that runs concurrently with the others. The title is reported if it times out.
  */
-export type ExaminedPart = readonly [title: string, findings: Found | Promise<Found>];
+export type CheckTask = readonly [title: string, findings: FindingList | Promise<FindingList>];
 
 /** A configuration error, with the facts that determine the suggested fix. */
 export interface ConfigProblem {
@@ -48,16 +48,16 @@ export interface ConfigProblem {
  * The configuration that an agent would start with, along with the parsers that only the agent's
  * code provides.
  */
-export interface PlannedAgent extends SeedDeps {
+export interface AgentConfigSummary extends SeedDeps {
   /** Whether any flag, file or environment variable configures more than the RPC address. */
-  readonly isGiven: boolean;
+  readonly isConfigured: boolean;
   /**
    * Appends the configuration flags of this invocation to `command`, for use in a remedy. Secret
    * flags are omitted.
    */
   withFlags(command: string): string;
   /** Configuration errors, one line each. */
-  readonly faults: readonly ConfigProblem[];
+  readonly errors: readonly ConfigProblem[];
   readonly warnings: readonly string[];
   /** RPC address in the form that clients use, or undefined if it is not configured. */
   readonly rpc: HostPort | undefined;
@@ -65,9 +65,9 @@ export interface PlannedAgent extends SeedDeps {
   /** Gossip bind address, or undefined if it cannot be determined. */
   readonly gossip: HostPort | undefined;
   /** Event handler specifications, as written in the configuration. */
-  readonly handlerTexts: readonly string[];
+  readonly handlerSpecs: readonly string[];
   readonly seeds: readonly string[];
   readonly lb: LbConfig | undefined;
   /** Parses `-event-handler` values, skipping invalid ones. */
-  parseHandlers(texts: readonly string[]): readonly HandlerSetup[];
+  parseHandlers(specs: readonly string[]): readonly ConfiguredHandler[];
 }

@@ -1,146 +1,175 @@
 import { formatHostPort } from "../base/address.js";
 import { asOperatorError, OperatorError } from "../base/errors.js";
 import { resolvesWithin } from "../system/timers.js";
-import { type Contact, examineAgent, reachAgent } from "./agent-contact.js";
-import { examineApplication } from "./application.js";
-import { examineCluster } from "./cluster.js";
+import { type AgentConnection, checkAgent, connectToAgent } from "./agent-contact.js";
+import { checkApplication } from "./application.js";
+import { checkCluster } from "./cluster.js";
 import {
+  type AgentConfigSummary,
+  type CheckTask,
   type ConfigProblem,
-  type Diagnosis,
-  defaultRpc,
-  type Examination,
-  type ExaminedPart,
-  type PlannedAgent,
+  type DoctorOptions,
+  type DoctorReport,
+  defaultRpcAddress,
 } from "./examination.js";
-import { type Finding, Findings, type Found, pathWord } from "./finding.js";
-import { examineHandler, examineRuns, type HandlerSetup } from "./handlers.js";
-import { examineNames } from "./names.js";
-import { examinePorts } from "./ports.js";
-import { systemFolders } from "./programs.js";
-import { proxyParts } from "./proxies.js";
-import { examineSeeds } from "./seeds.js";
-import { examineService } from "./service.js";
-import { examineKeepalived } from "./shared-address.js";
+import { type Finding, FindingCollector, type FindingList, quotePath } from "./finding.js";
+import { type ConfiguredHandler, checkHandler, checkHandlerRuns } from "./handlers.js";
+import { checkDnsResolution } from "./names.js";
+import { checkPortsAvailable } from "./ports.js";
+import { systemSearchPath } from "./programs.js";
+import { createProxyTasks } from "./proxies.js";
+import { checkSeeds } from "./seeds.js";
+import { checkService } from "./service.js";
+import { checkKeepalived } from "./shared-address.js";
 
 /** Runs all applicable checks concurrently and collects their findings. */
-export async function examine(examination: Examination): Promise<Diagnosis> {
-  const reached =
-    examination.wrongAddress ?? (await reachAgent(examination).catch(asOperatorError));
-  const contact = reached instanceof OperatorError ? undefined : reached;
+export async function runChecks(options: DoctorOptions): Promise<DoctorReport> {
+  const connectResult =
+    options.addressError ?? (await connectToAgent(options).catch(asOperatorError));
+  const connection = connectResult instanceof OperatorError ? undefined : connectResult;
   try {
-    const parts: ExaminedPart[] = [
-      ["the configuration", examineConfig(examination.plan)],
-      ["the agent", examineAgent(examination, reached)],
-      ...examinedParts(examination, contact),
+    const tasks: CheckTask[] = [
+      ["the configuration", checkAgentConfig(options.plan)],
+      ["the agent", checkAgent(options, connectResult)],
+      ...createCheckTasks(options, connection),
     ];
-    const { cutOff, findings } = await gather(parts, examination.timeout);
-    return { findings: findings.map((one) => addressed(one, examination)), cutOff };
+    const { cutOff, findings } = await collectFindings(tasks, options.timeout);
+    return { findings: findings.map((finding) => addRpcAddrToRemedy(finding, options)), cutOff };
   } finally {
-    contact?.agent.close();
+    connection?.agent.close();
   }
 }
 
-const clientCommand =
+const clientCommandPattern =
   /gossipd (handlers(?: (?:log|rerun))?|lb (?:accept|resume|status)|members|join|keys|why|force-leave|ready|info)\b/g;
 
 /**
  * Adds `-rpc-addr` to the commands in a remedy if the agent is not at the default address, so that
  * they can be pasted as is.
  */
-function addressed(finding: Finding, { target: { host, port } }: Examination): Finding {
-  if (host === defaultRpc.host && port === defaultRpc.port) return finding;
+function addRpcAddrToRemedy(finding: Finding, { target: { host, port } }: DoctorOptions): Finding {
+  if (host === defaultRpcAddress.host && port === defaultRpcAddress.port) return finding;
   const flag = `-rpc-addr=${formatHostPort(host, port)}`;
   const remedy = finding.remedy.map((line) =>
-    line.startsWith("on ") ? line : line.replaceAll(clientCommand, `gossipd $1 ${flag}`),
+    line.startsWith("on ") ? line : line.replaceAll(clientCommandPattern, `gossipd $1 ${flag}`),
   );
   return { ...finding, remedy };
 }
 
 /** Collects the findings of the tasks that finish within `timeout`. */
-async function gather(parts: readonly ExaminedPart[], timeout: number): Promise<Diagnosis> {
+async function collectFindings(
+  tasks: readonly CheckTask[],
+  timeout: number,
+): Promise<DoctorReport> {
   const findings: Finding[] = [];
-  const open = new Set(parts);
-  const all = parts.map(async (part) => {
-    const [title, found] = part;
+  const pending = new Set(tasks);
+  const completions = tasks.map(async (task) => {
+    const [title, result] = task;
     // If the agent disappears during the run, fail only this task.
-    const failed = (thrown: unknown) =>
-      new Findings("agent", title).fail(
-        `could not be looked at: ${asOperatorError(thrown).message}`,
+    const reportError = (error: unknown) =>
+      new FindingCollector("agent", title).fail(
+        `could not be looked at: ${asOperatorError(error).message}`,
       );
-    findings.push(...(await Promise.resolve(found).catch(failed)));
-    open.delete(part);
+    findings.push(...(await Promise.resolve(result).catch(reportError)));
+    pending.delete(task);
   });
-  await resolvesWithin(timeout, Promise.all(all));
-  return { findings: [...findings], cutOff: [...open].map(([title]) => title) };
+  await resolvesWithin(timeout, Promise.all(completions));
+  return { findings: [...findings], cutOff: [...pending].map(([title]) => title) };
 }
 
-function* examinedParts(examination: Examination, contact?: Contact): Generator<ExaminedPart> {
-  const { env, folder, keepalived, plan, services, tries } = examination;
-  const { application, members, runs, self, setup } = contact ?? {};
-  const ownPath = env.PATH ?? systemFolders;
+function* createCheckTasks(
+  options: DoctorOptions,
+  connection?: AgentConnection,
+): Generator<CheckTask> {
+  const { env, cwd, keepalived, plan, services, startServices } = options;
+  const { application, members, handlerStates, self, setup } = connection ?? {};
+  const ownPath = env.PATH ?? systemSearchPath;
   // Prefer the running agent's PATH and working directory, because it runs the handlers and config
   // validators.
-  const place = { path: setup?.environment.PATH ?? ownPath, folder: setup?.folder ?? folder };
-  const handlers = handlersOf(plan, contact);
+  const commandEnv = { path: setup?.environment.PATH ?? ownPath, cwd: setup?.folder ?? cwd };
+  const handlers = resolveHandlers(plan, connection);
   if (application !== undefined) {
     const portTag = members?.find(({ name }) => name === self)?.tags.get("port");
-    const path = setup?.environment.PATH ?? systemFolders;
-    yield ["the application", examineApplication(application, path, portTag)];
+    const path = setup?.environment.PATH ?? systemSearchPath;
+    yield ["the application", checkApplication(application, path, portTag)];
   }
   for (const command of services) {
-    yield [`service ${command}`, examineService(command, { path: ownPath, folder }, tries)];
+    yield [`service ${command}`, checkService(command, { path: ownPath, cwd }, startServices)];
   }
-  for (const one of handlers) yield [`handler ${one.script}`, examineHandler(one, place)];
-  yield ["runs of handlers", runs?.flatMap((one) => examineRuns(one, Date.now())) ?? []];
-  if (contact === undefined && plan.isGiven) {
-    if (plan.gossip !== undefined) yield ["ports of gossip", examinePorts("gossip", plan.gossip)];
-    yield ["port of the RPC", examinePorts("RPC", plan.rpc ?? defaultRpc)];
+  for (const handler of handlers)
+    yield [`handler ${handler.script}`, checkHandler(handler, commandEnv)];
+  yield [
+    "runs of handlers",
+    handlerStates?.flatMap((state) => checkHandlerRuns(state, Date.now())) ?? [],
+  ];
+  if (connection === undefined && plan.isConfigured) {
+    if (plan.gossip !== undefined)
+      yield ["ports of gossip", checkPortsAvailable("gossip", plan.gossip)];
+    yield ["port of the RPC", checkPortsAvailable("RPC", plan.rpc ?? defaultRpcAddress)];
   }
-  if (plan.seeds.length > 0) yield ["members to join", examineSeeds(plan.seeds, plan)];
-  if (contact !== undefined) yield* clusterParts(contact);
+  if (plan.seeds.length > 0) yield ["members to join", checkSeeds(plan.seeds, plan)];
+  if (connection !== undefined) yield* createClusterTasks(connection);
   const variables = { ...env, ...setup?.environment };
-  yield* proxyParts({ ...examination, ...place, contact, handlers, variables });
-  if (keepalived !== undefined) yield ["keepalived", examineKeepalived(keepalived, place.path)];
+  yield* createProxyTasks({
+    ...options,
+    ...commandEnv,
+    connection,
+    handlers,
+    handlerEnv: variables,
+  });
+  if (keepalived !== undefined) yield ["keepalived", checkKeepalived(keepalived, commandEnv.path)];
 }
 
 /** Returns the handlers of the running agent, or else the configured handlers. */
-function handlersOf(plan: PlannedAgent, contact: Contact | undefined): readonly HandlerSetup[] {
-  if (contact?.setup) return contact.runs ?? plan.parseHandlers(contact.setup.handlers);
-  const planned = plan.parseHandlers(plan.handlerTexts);
+function resolveHandlers(
+  plan: AgentConfigSummary,
+  connection: AgentConnection | undefined,
+): readonly ConfiguredHandler[] {
+  if (connection?.setup)
+    return connection.handlerStates ?? plan.parseHandlers(connection.setup.handlers);
+  const planned = plan.parseHandlers(plan.handlerSpecs);
   if (planned.length > 0) return planned;
-  const listed = contact?.stats.get("event_handlers") ?? [];
+  const listed = connection?.stats.get("event_handlers") ?? [];
   return [...listed].map(([filter, script]) => ({ filters: [filter.replace(/:$/, "")], script }));
 }
 
-function* clusterParts(contact: Contact): Generator<ExaminedPart> {
-  const { agent, self, setup } = contact;
+function* createClusterTasks(connection: AgentConnection): Generator<CheckTask> {
+  const { agent, self, setup } = connection;
   // An agent whose host has changed address is unreachable anyway, so do not blame the network.
-  const matters = ({ check }: Finding) => check !== "reach" || setup?.successor === undefined;
-  yield ["the cluster", examineCluster(contact).then((found) => found.filter(matters))];
+  const isRelevant = ({ check }: Finding) => check !== "reach" || setup?.successor === undefined;
+  yield ["the cluster", checkCluster(connection).then((findings) => findings.filter(isRelevant))];
   if (setup === undefined) return;
-  const asked = agent.askIfSupported("resolve", { name: `${self}.node` });
-  yield ["names in DNS", asked.then(examineNames)];
+  const resolution = agent.askIfSupported("resolve", { name: `${self}.node` });
+  yield ["names in DNS", resolution.then(checkDnsResolution)];
 }
 
-function examineConfig({ faults, isGiven, warnings, withFlags }: PlannedAgent): Found {
-  const findings = new Findings("config", "configuration of the agent");
+function checkAgentConfig({
+  errors,
+  isConfigured,
+  warnings,
+  withFlags,
+}: AgentConfigSummary): FindingList {
+  const findings = new FindingCollector("config", "configuration of the agent");
   const show = withFlags("gossipd config show");
-  for (const problem of faults) {
-    findings.fail(problem.line, { remedy: remedyOfConfig(problem, show) });
+  for (const problem of errors) {
+    findings.fail(problem.line, { remedy: suggestConfigRemedy(problem, show) });
   }
   for (const line of warnings) findings.warn(line.replace(/^Warning: /, ""));
-  if (isGiven || findings.hasFaults) return findings.orOk("is valid");
+  if (isConfigured || findings.hasProblems) return findings.okIfNoProblems("is valid");
   return findings.skip("none was given: -config-file or flags of the agent");
 }
 
 /**
  * Configuration errors already state the expected value, so the remedy only points to the source.
  */
-function remedyOfConfig({ file, isKeyError }: ConfigProblem, show: string): readonly string[] {
+function suggestConfigRemedy(
+  { file, isKeyError }: ConfigProblem,
+  showCommand: string,
+): readonly string[] {
   return [
     ...(isKeyError ? ["a key that is one: gossipd keygen, the same on all members"] : []),
     file === undefined
-      ? `correct it; where each value comes from: ${show}`
-      : `correct it in ${file}, then: gossipd config check -config-file ${pathWord(file)}`,
+      ? `correct it; where each value comes from: ${showCommand}`
+      : `correct it in ${file}, then: gossipd config check -config-file ${quotePath(file)}`,
   ];
 }

@@ -36,7 +36,7 @@ export const causalOrder = [
 export type CheckName = (typeof causalOrder)[number];
 
 /** Outcome of a check. `skipped` means that it could not run or did not apply. */
-export type Result = "ok" | "warn" | "fail" | "skipped";
+export type CheckResult = "ok" | "warn" | "fail" | "skipped";
 
 /**
  * The result of one check. Its strings may contain untrusted input and must be escaped when
@@ -46,7 +46,7 @@ export interface Finding {
   readonly check: CheckName;
   /** Subject of the check, such as `handler /etc/gossipd/haproxy.sh`. */
   readonly about: string;
-  readonly result: Result;
+  readonly result: CheckResult;
   /** One-line summary of the result. */
   readonly found: string;
   /** The cause, or null if it is obvious or unknown. */
@@ -55,9 +55,9 @@ export interface Finding {
   readonly remedy: readonly string[];
 }
 
-export type Found = readonly Finding[];
+export type FindingList = readonly Finding[];
 
-export interface Details {
+export interface FindingDetails {
   readonly cause?: string | undefined;
   readonly remedy?: string | readonly string[];
 }
@@ -66,70 +66,73 @@ export interface Details {
  * Collects the findings of one check about one subject. Each method that adds a finding returns all
  * findings so far.
  */
-export class Findings {
+export class FindingCollector {
   readonly all: Finding[] = [];
-  readonly ok = this.#adding("ok");
-  readonly warn = this.#adding("warn");
-  readonly fail = this.#adding("fail");
-  readonly skip = this.#adding("skipped");
+  readonly ok = this.#createAdder("ok");
+  readonly warn = this.#createAdder("warn");
+  readonly fail = this.#createAdder("fail");
+  readonly skip = this.#createAdder("skipped");
   readonly #check: CheckName;
-  readonly #about: string;
-  readonly #parent: Findings | undefined;
+  readonly #subject: string;
+  readonly #parent: FindingCollector | undefined;
 
-  constructor(check: CheckName, about: string, parent?: Findings) {
+  constructor(check: CheckName, subject: string, parent?: FindingCollector) {
     this.#check = check;
-    this.#about = about;
+    this.#subject = subject;
     this.#parent = parent;
   }
 
   /**
    * Returns a child collector for another subject. Its findings are also added to this collector.
    */
-  about(about: string, check = this.#check): Findings {
-    return new Findings(check, about, this);
+  forSubject(forSubject: string, check = this.#check): FindingCollector {
+    return new FindingCollector(check, forSubject, this);
   }
 
-  include(found: Found): Found {
-    this.all.push(...found);
-    this.#parent?.include(found);
+  addAll(findings: FindingList): FindingList {
+    this.all.push(...findings);
+    this.#parent?.addAll(findings);
     return this.all;
   }
 
   /** Adds an `ok` finding unless there is a warning or failure, and returns all findings. */
-  orOk(found: string): Found {
-    return this.hasFaults ? this.all : this.ok(found);
+  okIfNoProblems(summary: string): FindingList {
+    return this.hasProblems ? this.all : this.ok(summary);
   }
 
   /** Whether any finding is a warning or a failure. */
-  get hasFaults(): boolean {
+  get hasProblems(): boolean {
     return this.all.some(({ result }) => result === "fail" || result === "warn");
   }
 
-  #adding(result: Result) {
-    return (found: string, { cause, remedy = [] }: Details = {}): Found => {
-      const what = { check: this.#check, about: this.#about, result, found };
-      return this.include([{ ...what, cause: cause ?? null, remedy: [remedy].flat() }]);
+  #createAdder(result: CheckResult) {
+    return (found: string, { cause, remedy = [] }: FindingDetails = {}): FindingList => {
+      const base = { check: this.#check, about: this.#subject, result, found };
+      return this.addAll([{ ...base, cause: cause ?? null, remedy: [remedy].flat() }]);
     };
   }
 }
 
-export function asWarning(finding: Finding): Finding {
+export function downgradeToWarning(finding: Finding): Finding {
   return finding.result === "fail" ? { ...finding, result: "warn" } : finding;
 }
 
 /** Joins the first `limit` names with commas. */
-export function nameList(some: readonly { readonly name: string }[], most = some.length): string {
-  const names = some.slice(0, most).map(({ name }) => name);
+export function formatNameList(
+  items: readonly { readonly name: string }[],
+  limit = items.length,
+): string {
+  const names = items.slice(0, limit).map(({ name }) => name);
   return names.join(", ");
 }
 
 /** Quotes a path for the shell and ensures that it cannot be mistaken for a flag. */
-export function pathWord(path: string): string {
-  return shellQuoteIfNeeded(notFlag(path));
+export function quotePath(path: string): string {
+  return shellQuoteIfNeeded(escapeLeadingDash(path));
 }
 
 /** Prefixes a path that starts with `-` with `./`. */
-export function notFlag(path: string): string {
+export function escapeLeadingDash(path: string): string {
   return path.startsWith("-") ? `./${path}` : path;
 }
 
@@ -137,6 +140,6 @@ export function notFlag(path: string): string {
  * Quotes a positional argument for a command that supports `--`, as gossipd's commands do. Node
  * names are untrusted, so a member could be called `-prune`.
  */
-export function operand(text: string): string {
+export function quoteOperand(text: string): string {
   return text.startsWith("-") ? `-- ${shellQuoteIfNeeded(text)}` : shellQuoteIfNeeded(text);
 }

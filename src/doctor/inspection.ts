@@ -1,9 +1,9 @@
 import type { HaproxyConfig, NginxConfig } from "../lb/config/config.js";
 import type { ConfigServer } from "../lb/haproxy/config-servers.js";
-import type { Found } from "./finding.js";
+import type { FindingList } from "./finding.js";
 
 /** A proxy to check. Its config file may be managed by gossipd, by a handler or by hand. */
-export interface ProxyQuestion {
+export interface ProxyCheckContext {
   readonly file: string;
   /** Explicit proxy settings. Missing values are taken from the running process. */
   readonly proxy: { readonly kind: "haproxy" | "nginx" } & Partial<
@@ -15,11 +15,11 @@ export interface ProxyQuestion {
   /** Pools that need a managed block in the file. Empty if no markers are required. */
   readonly pools: readonly string[];
   /** Reload instruction to show in remedies. */
-  readonly reload: string;
+  readonly reloadRemedy: string;
   /** Cause to report if a pool that should have been populated has no servers. */
   readonly emptyCause: string;
   /** Whether the managing balancer reports that the proxy is in sync. */
-  readonly isServed?: boolean;
+  readonly isInSync?: boolean;
 }
 
 /** An HAProxy backend or nginx upstream, as defined in the config file. */
@@ -28,19 +28,19 @@ export interface ServerGroup {
   /** The enabled servers. */
   readonly servers: readonly Pick<ConfigServer, "name" | "line" | "host" | "port">[];
   /** Describes what the file contains if there is no enabled server. */
-  readonly instead: string;
+  readonly emptyDescription: string;
   readonly remedy?: string;
 }
 
 /** Proxy-specific checks for one config file. */
-export interface Inspection {
+export interface ProxyInspection {
   /** Executable of the running proxy, or undefined if no process was found. */
   readonly program: string | undefined;
   /** Runs the proxy's config validation. Throws `OperatorError` with its output on failure. */
-  check(binary: string): Promise<void>;
+  validateConfig(binary: string): Promise<void>;
   /** Throws `OperatorError` if the file has no managed block for one of the pools. */
-  findPlaces(): void;
+  validateMarkers(): void;
   /** Checks that the proxy is running and has loaded the current file. */
-  examineRunning(binary: string | undefined): Promise<Found>;
+  checkProcess(binary: string | undefined): Promise<FindingList>;
   readonly groups: readonly ServerGroup[];
 }

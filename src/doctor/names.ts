@@ -1,9 +1,9 @@
 import { lookup } from "node:dns/promises";
 import type { Resolution } from "../observe/resolution.js";
-import { Findings, type Found } from "./finding.js";
+import { FindingCollector, type FindingList } from "./finding.js";
 
 /** Resolves a name through the system resolver. The trailing dot disables search domains. */
-async function systemLookUp(name: string): Promise<readonly string[]> {
+async function systemLookup(name: string): Promise<readonly string[]> {
   return (await lookup(`${name}.`, { all: true })).map(({ address }) => address);
 }
 
@@ -11,19 +11,22 @@ async function systemLookUp(name: string): Promise<readonly string[]> {
  * Checks that the system resolver can find members, if the agent serves DNS. `resolution` is the
  * agent's result for its own node name, or undefined if the agent is too old to report it.
  */
-export async function examineNames(resolution?: Resolution, lookUp = systemLookUp): Promise<Found> {
-  const { name = "", places: [place] = [], servers: [server] = [] } = resolution ?? {};
+export async function checkDnsResolution(
+  resolution?: Resolution,
+  resolveName = systemLookup,
+): Promise<FindingList> {
+  const { name = "", places: [record] = [], servers: [server] = [] } = resolution ?? {};
   // A node name that is not a valid host name cannot be resolved.
-  if (server === undefined || place?.target !== name) return [];
-  const findings = new Findings("names", "names of the members in DNS");
-  const found = await lookUp(name).catch(() => undefined);
-  if (found?.includes(place.ip)) return findings.ok(`programs on this machine find ${name}`);
+  if (server === undefined || record?.target !== name) return [];
+  const findings = new FindingCollector("names", "names of the members in DNS");
+  const addresses = await resolveName(name).catch(() => undefined);
+  if (addresses?.includes(record.ip)) return findings.ok(`programs on this machine find ${name}`);
   const domain = name.slice(name.lastIndexOf(".node.") + ".node.".length);
   const [host, port] = server.replace(/^0\.0\.0\.0:|^\[::\]:/, "127.0.0.1:").split(/:(?=\d+$)/);
-  const what = found
-    ? `find ${name} at ${found.join(", ")}, not at ${place.ip}`
+  const problem = addresses
+    ? `find ${name} at ${addresses.join(", ")}, not at ${record.ip}`
     : `do not find ${name}`;
-  return findings.warn(`programs on this machine ${what}`, {
+  return findings.warn(`programs on this machine ${problem}`, {
     cause: `the agent answers at ${host}:${port}, but the system's resolver does not ask there for ${domain}`,
     remedy: [
       `systemd-resolved, under [Resolve]: DNS=${host}:${port}, Domains=~${domain}, DNSSEC=no`,

@@ -9,40 +9,46 @@ import {
   type NginxInstallation,
 } from "../lb/nginx/installation.js";
 import { parseUpstreams } from "../lb/nginx/lines.js";
-import { Findings, type Found } from "./finding.js";
-import type { Inspection, ProxyQuestion } from "./inspection.js";
+import { FindingCollector, type FindingList } from "./finding.js";
+import type { ProxyCheckContext, ProxyInspection } from "./inspection.js";
 
-export async function inspectNginx(question: ProxyQuestion, text: string): Promise<Inspection> {
-  const { checkTimeout: timeout, file, pools, proxy } = question;
+export async function inspectNginx(
+  context: ProxyCheckContext,
+  text: string,
+): Promise<ProxyInspection> {
+  const { checkTimeout: timeout, file, pools, proxy } = context;
   const start = await findNginxLaunch(file, timeout);
-  const find = (binary?: string) =>
+  const locateInstallation = (binary?: string) =>
     findInstallation({ ...proxy, binary }, file, text, start, timeout);
   return {
     program: start.program,
-    check: async (binary) => {
-      const { mainFile } = await find(binary);
+    validateConfig: async (binary) => {
+      const { mainFile } = await locateInstallation(binary);
       await validateNginxConfig({ binary, file, staged: file, mainFile, timeout });
     },
-    findPlaces: () => void findBlocks(text, pools, { file }),
-    examineRunning: async (binary) => {
+    validateMarkers: () => void findBlocks(text, pools, { file }),
+    checkProcess: async (binary) => {
       // Config validation already reports why the installation cannot be found.
-      const found = await find(binary).catch(ignoreOperatorError);
-      return found === undefined ? [] : examineProcess(found);
+      const installation = await locateInstallation(binary).catch(ignoreOperatorError);
+      return installation === undefined ? [] : checkNginxProcess(installation);
     },
-    groups: parseUpstreams(text).map((one) => ({ ...one, instead: "no server that is not down" })),
+    groups: parseUpstreams(text).map((upstream) => ({
+      ...upstream,
+      emptyDescription: "no server that is not down",
+    })),
   };
 }
 
-async function examineProcess({ mainFile, master }: NginxInstallation): Promise<Found> {
-  const findings = new Findings("proxy-process", "nginx's process");
+async function checkNginxProcess({ mainFile, master }: NginxInstallation): Promise<FindingList> {
+  const findings = new FindingCollector("proxy-process", "nginx's process");
   const text =
     typeof master === "number" ? `${master}` : await readFile(master, "utf8").catch(() => "");
   const pid = Number(text.trim());
-  const found = pid > 0 ? await findNginxProcesses(pid) : undefined;
-  if (found !== undefined) return findings.ok(`it runs, as process ${pid}`);
-  const what = text
+  const processes = pid > 0 ? await findNginxProcesses(pid) : undefined;
+  if (processes !== undefined) return findings.ok(`it runs, as process ${pid}`);
+  const problem = text
     ? `process ${text.trim()} of ${master} is none of nginx`
     : `there is no pid file ${master}`;
   const remedy = `start it: nginx -c ${mainFile}   (or: systemctl start nginx)`;
-  return findings.fail(`nginx is not running: ${what}`, { remedy });
+  return findings.fail(`nginx is not running: ${problem}`, { remedy });
 }

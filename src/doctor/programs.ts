@@ -1,24 +1,24 @@
 import { dirname } from "node:path";
 import { findInPath, getPathKind } from "../system/paths.js";
-import { type Findings, pathWord } from "./finding.js";
-import { whyMissing } from "./paths.js";
+import { type FindingCollector, quotePath } from "./finding.js";
+import { explainMissingPath } from "./paths.js";
 
 /** The working directory and PATH with which a command runs. */
-export interface CommandPlace {
-  readonly folder: string;
+export interface CommandEnv {
+  readonly cwd: string;
   readonly path: string;
 }
 
 /** System program directories, which an unprivileged user's PATH may omit. */
-export const systemFolders = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
+export const systemSearchPath = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
 
 /** Like {@link findInPath}, but also searches the system directories. */
 export function findProgram(name: string, path: string): string | undefined {
-  return findInPath(name, `${path}:${systemFolders}`);
+  return findInPath(name, `${path}:${systemSearchPath}`);
 }
 
 /** Returns the dynamic loader (PT_INTERP) of an ELF executable, or undefined if it has none. */
-export function elfLoader(program: Buffer): string | undefined {
+export function readElfInterpreter(program: Buffer): string | undefined {
   const isElf = program.length >= 64 && program.toString("latin1", 0, 4) === "\x7fELF";
   // Only 64-bit little-endian executables are supported.
   if (!isElf || program[4] !== 2 || program[5] !== 1) return undefined;
@@ -26,18 +26,18 @@ export function elfLoader(program: Buffer): string | undefined {
   const size = program.readUInt16LE(54);
   const count = program.readUInt16LE(56);
   for (let index = 0; index < count; index += 1) {
-    const at = offset + index * size;
-    if (at + 40 > program.length) return undefined;
-    if (program.readUInt32LE(at) !== 3) continue;
-    const start = Number(program.readBigUInt64LE(at + 8));
-    const length = Number(program.readBigUInt64LE(at + 32));
+    const headerOffset = offset + index * size;
+    if (headerOffset + 40 > program.length) return undefined;
+    if (program.readUInt32LE(headerOffset) !== 3) continue;
+    const start = Number(program.readBigUInt64LE(headerOffset + 8));
+    const length = Number(program.readBigUInt64LE(headerOffset + 32));
     return program.toString("latin1", start, start + length).replace(/\0.*$/s, "");
   }
   return undefined;
 }
 
 /** Returns an install command for a missing program. */
-export function howToInstall(name: string): string {
+export function formatInstallRemedy(name: string): string {
   if (!["haproxy", "keepalived", "nginx"].includes(name)) return `install ${name}`;
   return `apt-get install ${name}   (or: apk add ${name}, dnf install ${name})`;
 }
@@ -49,31 +49,32 @@ export function howToInstall(name: string): string {
 export function findProxyProgram(
   binary: string,
   path: string,
-  findings: Findings,
+  findings: FindingCollector,
 ): string | undefined {
   const found = findInPath(binary, path);
   if (found !== undefined) return found;
   if (binary.includes("/")) {
-    const cause = getPathKind(binary) === "missing" ? whyMissing(binary) : "it is not executable";
+    const cause =
+      getPathKind(binary) === "missing" ? explainMissingPath(binary) : "it is not executable";
     findings.fail(`there is no program ${binary}`, {
       cause,
       remedy: [
         `give the path of the program as "binary" of the balancer`,
-        `chmod +x ${pathWord(binary)}, if that is it`,
+        `chmod +x ${quotePath(binary)}, if that is it`,
       ],
     });
     return undefined;
   }
-  const elsewhere = findInPath(binary, systemFolders);
-  if (elsewhere !== undefined) {
-    findings.warn(`${binary} is at ${elsewhere}, but not in the PATH of the agent (${path})`, {
-      remedy: `start the agent with PATH=$PATH:${dirname(elsewhere)}, or give "binary": "${elsewhere}"`,
+  const systemPath = findInPath(binary, systemSearchPath);
+  if (systemPath !== undefined) {
+    findings.warn(`${binary} is at ${systemPath}, but not in the PATH of the agent (${path})`, {
+      remedy: `start the agent with PATH=$PATH:${dirname(systemPath)}, or give "binary": "${systemPath}"`,
     });
-    return elsewhere;
+    return systemPath;
   }
   findings.fail(`there is no program ${binary} on this machine`, {
     cause: "without it the configuration is neither checked nor served",
-    remedy: [howToInstall(binary), `or, if it is elsewhere, give its path as "binary"`],
+    remedy: [formatInstallRemedy(binary), `or, if it is elsewhere, give its path as "binary"`],
   });
   return undefined;
 }

@@ -1,27 +1,27 @@
 import { asOperatorError, catchOperatorError, type OperatorError } from "../base/errors.js";
 import { readTextAnyEncoding } from "../files/read-text.js";
-import { Findings, type Found } from "./finding.js";
+import { FindingCollector, type FindingList } from "./finding.js";
 import { inspectHaproxy } from "./haproxy.js";
-import type { Inspection, ProxyQuestion } from "./inspection.js";
+import type { ProxyCheckContext, ProxyInspection } from "./inspection.js";
 import { inspectNginx } from "./nginx.js";
-import { isReadableFile } from "./paths.js";
+import { checkReadableFile } from "./paths.js";
 import { findProxyProgram } from "./programs.js";
-import { examineServers, type ServerDeps } from "./servers.js";
+import { checkServers, type ServerDeps } from "./servers.js";
 
-const kinds = {
+const proxyKinds = {
   haproxy: {
     inspect: inspectHaproxy,
     title: "HAProxy",
     sample: "handlers/haproxy.cfg",
     group: "backend",
     status: 503,
-    checker: "-c -f",
+    validateFlags: "-c -f",
     /**
      * Extracts the line number from a validation error. `fixVerb` introduces that line in the
      * remedy.
      */
-    line: /:(\d+)\]/,
-    mend: "change",
+    linePattern: /:(\d+)\]/,
+    fixVerb: "change",
   },
   nginx: {
     inspect: inspectNginx,
@@ -29,96 +29,110 @@ const kinds = {
     sample: "handlers/nginx.conf",
     group: "upstream",
     status: 502,
-    checker: "-t -c",
-    line: /:(\d+)\D*$/,
-    mend: "look at",
+    validateFlags: "-t -c",
+    linePattern: /:(\d+)\D*$/,
+    fixVerb: "look at",
   },
 } as const;
 
 /** Checks a proxy end to end: its executable, config file, process and servers. */
-export async function examineProxy(question: ProxyQuestion, deps: ServerDeps): Promise<Found> {
-  const { file, path, proxy } = question;
-  const { inspect, sample, title } = kinds[proxy.kind];
-  const config = new Findings("proxy-config", file);
-  const isThere = isReadableFile(file, config, sample);
-  const text = isThere ? await readTextAnyEncoding(file) : "";
-  const inspection = await inspect(question, text);
-  const program = new Findings("proxy-program", title);
-  const named = proxy.binary ?? inspection.program ?? proxy.kind;
-  const binary = findProxyProgram(named, path, program);
-  program.orOk(`is at ${binary}`);
-  if (!isThere) return [...program.all, ...config.all];
+export async function checkProxy(
+  context: ProxyCheckContext,
+  deps: ServerDeps,
+): Promise<FindingList> {
+  const { file, path, proxy } = context;
+  const { inspect, sample, title } = proxyKinds[proxy.kind];
+  const config = new FindingCollector("proxy-config", file);
+  const isReadable = checkReadableFile(file, config, sample);
+  const text = isReadable ? await readTextAnyEncoding(file) : "";
+  const inspection = await inspect(context, text);
+  const program = new FindingCollector("proxy-program", title);
+  const binaryName = proxy.binary ?? inspection.program ?? proxy.kind;
+  const binary = findProxyProgram(binaryName, path, program);
+  program.okIfNoProblems(`is at ${binary}`);
+  if (!isReadable) return [...program.all, ...config.all];
   if (binary !== undefined) {
-    const refusal = await inspection.check(binary).catch(asOperatorError);
-    if (refusal) config.fail(refusal.message, explainRefusal(refusal, binary, text, question));
+    const validationError = await inspection.validateConfig(binary).catch(asOperatorError);
+    if (validationError)
+      config.fail(
+        validationError.message,
+        explainValidationError(validationError, binary, text, context),
+      );
   }
-  examineMarkers(inspection, text, question, config);
-  config.orOk(`${title} accepts it`);
-  const running = await inspection.examineRunning(binary);
-  const groups = await examineGroups(inspection, question, deps);
+  checkMarkers(inspection, text, context, config);
+  config.okIfNoProblems(`${title} accepts it`);
+  const running = await inspection.checkProcess(binary);
+  const groups = await checkServerGroups(inspection, context, deps);
   return [...program.all, ...config.all, ...running, ...groups];
 }
 
-async function examineGroups(
-  { groups }: Inspection,
-  { emptyCause, file, proxy }: ProxyQuestion,
+async function checkServerGroups(
+  { groups }: ProxyInspection,
+  { emptyCause, file, proxy }: ProxyCheckContext,
   deps: ServerDeps,
-): Promise<Found> {
-  const { group, status, title } = kinds[proxy.kind];
-  const places = groups.flatMap(({ name, servers }) =>
-    servers.map((one) => ({
-      ...one,
-      name: `${name}/${one.name}`,
-      where: `line ${one.line} of ${file}`,
+): Promise<FindingList> {
+  const { group, status, title } = proxyKinds[proxy.kind];
+  const targets = groups.flatMap(({ name, servers }) =>
+    servers.map((server) => ({
+      ...server,
+      name: `${name}/${server.name}`,
+      location: `line ${server.line} of ${file}`,
     })),
   );
-  const examined = await examineServers(places, deps);
-  const rest = [...examined];
-  const fails = `${title} answers ${status}, since`;
-  const pools = groups.flatMap(({ instead, name, remedy = [], servers }) => {
-    const pool = new Findings("pool", `${group} ${name} of ${file}`);
-    const all = servers.length;
-    if (all === 0) return pool.fail(`${fails} it has ${instead}`, { cause: emptyCause, remedy });
-    const own = rest.splice(0, all);
-    const up = own.filter(([first]) => first?.result === "ok").length;
-    const untried = own.length < all ? `; ${all - own.length} were not tried` : "";
-    if (up > 0) return pool.ok(`${up} of ${all} servers accept connections${untried}`);
+  const results = await checkServers(targets, deps);
+  const remaining = [...results];
+  const prefix = `${title} answers ${status}, since`;
+  const pools = groups.flatMap(({ emptyDescription, name, remedy = [], servers }) => {
+    const pool = new FindingCollector("pool", `${group} ${name} of ${file}`);
+    const total = servers.length;
+    if (total === 0)
+      return pool.fail(`${prefix} it has ${emptyDescription}`, { cause: emptyCause, remedy });
+    const groupResults = remaining.splice(0, total);
+    const up = groupResults.filter(([first]) => first?.result === "ok").length;
+    const untried =
+      groupResults.length < total ? `; ${total - groupResults.length} were not tried` : "";
+    if (up > 0) return pool.ok(`${up} of ${total} servers accept connections${untried}`);
     if (untried) return pool.skip(`the file has too many servers to try all${untried}`);
-    const faults = own.map((findings) => findings.find(({ result }) => result === "fail"));
-    const cause = [...new Set(faults.flatMap((fault) => fault?.found ?? []))].join("; ");
-    return pool.fail(`${fails} none of its ${all} servers accepts connections`, { cause });
+    const failures = groupResults.map((findings) =>
+      findings.find(({ result }) => result === "fail"),
+    );
+    const cause = [...new Set(failures.flatMap((failure) => failure?.found ?? []))].join("; ");
+    return pool.fail(`${prefix} none of its ${total} servers accepts connections`, { cause });
   });
-  return [...examined.flat(), ...pools];
+  return [...results.flat(), ...pools];
 }
 
-function explainRefusal(
-  { code, message: words }: OperatorError,
+function explainValidationError(
+  { code, message }: OperatorError,
   binary: string,
   text: string,
-  question: ProxyQuestion,
+  context: ProxyCheckContext,
 ) {
-  const { file, proxy } = question;
-  const { checker, line: named, mend, title } = kinds[proxy.kind];
-  const number = Number(named.exec(words)?.[1]);
-  const line = text.split("\n")[number - 1]?.trim();
+  const { file, proxy } = context;
+  const { validateFlags, linePattern: named, fixVerb, title } = proxyKinds[proxy.kind];
+  const lineNumber = Number(named.exec(message)?.[1]);
+  const line = text.split("\n")[lineNumber - 1]?.trim();
   const cause =
     code === "GOSSIPD_ERR_HOST_NOT_FOUND"
       ? "a name that nobody knows keeps HAProxy from starting; write addresses, or: init-addr last,libc,none"
       : `until that is right ${title} starts with nothing, and a running one keeps what it had`;
-  const change = line ? [`${mend} line ${number} of ${file}: ${line.slice(0, 120)}`] : [];
-  return { cause, remedy: [...change, `then: ${binary} ${checker} ${proxy.mainFile || file}`] };
+  const change = line ? [`${fixVerb} line ${lineNumber} of ${file}: ${line.slice(0, 120)}`] : [];
+  return {
+    cause,
+    remedy: [...change, `then: ${binary} ${validateFlags} ${proxy.mainFile || file}`],
+  };
 }
 
-function examineMarkers(
-  inspection: Inspection,
+function checkMarkers(
+  inspection: ProxyInspection,
   text: string,
-  { pools, proxy }: ProxyQuestion,
-  findings: Findings,
+  { pools, proxy }: ProxyCheckContext,
+  findings: FindingCollector,
 ): void {
-  const { group } = kinds[proxy.kind];
-  const fault = pools.length > 0 && catchOperatorError(inspection.findPlaces);
-  if (fault instanceof Error) {
-    findings.fail(fault.message, {
+  const { group } = proxyKinds[proxy.kind];
+  const markerError = pools.length > 0 && catchOperatorError(inspection.validateMarkers);
+  if (markerError instanceof Error) {
+    findings.fail(markerError.message, {
       cause: "without markers gossipd does not know which lines are its own",
       remedy: pools.map(
         (pool) =>
@@ -127,9 +141,9 @@ function examineMarkers(
     });
   }
   if (pools.length > 0) return;
-  const count = (word: string): number =>
+  const countMarkers = (word: string): number =>
     text.match(new RegExp(`^[ \\t]*# gossipd ${word}\\b`, "gm"))?.length ?? 0;
-  const [begins, ends] = [count("begin"), count("end")];
+  const [begins, ends] = [countMarkers("begin"), countMarkers("end")];
   if (begins === ends) return;
   findings.fail(`has ${begins} lines "# gossipd begin" and ${ends} "# gossipd end"`, {
     cause: "the handler refuses to write a file in which it cannot tell its own lines",

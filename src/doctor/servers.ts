@@ -10,16 +10,16 @@ import {
   readListeningSockets,
 } from "../system/listeners.js";
 import { raceTimeout } from "../system/timers.js";
-import { Findings, type Found, operand } from "./finding.js";
-import type { Applications, Peers } from "./peers.js";
-import { machineIps } from "./ports.js";
+import { FindingCollector, type FindingList, quoteOperand } from "./finding.js";
+import type { ApplicationProblemCache, PeerClient } from "./peers.js";
+import { listLocalIps } from "./ports.js";
 
 /** A server entry in a proxy's config file. */
-export interface ServerPlace {
+export interface ConfiguredServer {
   /** Name of the server in the config file. */
   readonly name: string;
   /** Location for messages, such as `line 12 of /etc/haproxy/haproxy.cfg`. */
-  readonly where: string;
+  readonly location: string;
   readonly host: string;
   readonly port: number;
 }
@@ -29,19 +29,19 @@ type ServerOwner = Pick<Member, "name" | "address" | "status" | "tags">;
 export interface ServerDeps {
   /** Members that may own a server. Empty if there is no agent. */
   readonly members: readonly ServerOwner[];
-  readonly peers: Pick<Peers, "port"> | undefined;
-  readonly applications: Applications;
+  readonly peers: Pick<PeerClient, "queryPortState"> | undefined;
+  readonly applications: ApplicationProblemCache;
   /** Local ports that belong to agents or balancers and therefore cannot be a backend service. */
-  readonly ownPorts: ReadonlySet<number>;
+  readonly reservedPorts: ReadonlySet<number>;
 }
 
 const dialTimeout = 2_000;
 
 /** Maximum number of concurrent connection attempts. */
-const atOnce = 32;
+const maxConcurrentDials = 32;
 
 /** Maximum number of servers to check. */
-const mostServers = 256;
+const maxCheckedServers = 256;
 
 /**
  * `closed` means that the server accepted the connection and closed it immediately without sending
@@ -53,174 +53,195 @@ type DialResult = "answers" | "refused" | "silent" | "unreachable" | "closed";
  * Time to hold a connection open to detect an immediate close. A service that sends data or waits
  * is healthy.
  */
-const lookLonger = 60;
+const closeDetectionDelay = 60;
 
 /**
  * Connects to the first {@link maxCheckedServers} servers and returns their findings in order. The
  * first finding of each server gives its overall result.
  */
-export async function examineServers(
-  servers: readonly ServerPlace[],
+export async function checkServers(
+  servers: readonly ConfiguredServer[],
   deps: ServerDeps,
-): Promise<readonly Found[]> {
-  const examined: Found[] = [];
+): Promise<readonly FindingList[]> {
+  const results: FindingList[] = [];
   const listeners = await readListeningSockets();
-  const around = { ...deps, listeners, known: new Set(servers.map(({ port }) => port)) };
-  const looked = servers.slice(0, mostServers);
-  for (let at = 0; at < looked.length; at += atOnce) {
-    const some = looked.slice(at, at + atOnce);
-    examined.push(...(await Promise.all(some.map((server) => examineServer(server, around)))));
+  const shared = { ...deps, listeners, configuredPorts: new Set(servers.map(({ port }) => port)) };
+  const selected = servers.slice(0, maxCheckedServers);
+  for (let start = 0; start < selected.length; start += maxConcurrentDials) {
+    const batch = selected.slice(start, start + maxConcurrentDials);
+    results.push(...(await Promise.all(batch.map((server) => checkServer(server, shared)))));
   }
-  return examined;
+  return results;
 }
 
 /** State shared by all server checks. */
-interface Around extends ServerDeps {
+interface SharedServerContext extends ServerDeps {
   readonly listeners: readonly ListeningSocket[] | undefined;
   /** Ports of all configured servers. */
-  readonly known: ReadonlySet<number>;
+  readonly configuredPorts: ReadonlySet<number>;
 }
 
 /** A server with its resolved address, and the collector for its findings. */
-interface ServerLook extends Around, ServerPlace {
+interface ServerCheckContext extends SharedServerContext, ConfiguredServer {
   readonly ip: string;
   readonly owner: ServerOwner | undefined;
-  readonly findings: Findings;
+  readonly findings: FindingCollector;
 }
 
-async function examineServer(server: ServerPlace, around: Around): Promise<Found> {
-  const { host, name, port, where } = server;
-  const findings = new Findings("backend", `server ${name} at ${formatHostPort(host, port)}`);
+async function checkServer(
+  server: ConfiguredServer,
+  shared: SharedServerContext,
+): Promise<FindingList> {
+  const { host, name, port, location } = server;
+  const findings = new FindingCollector(
+    "backend",
+    `server ${name} at ${formatHostPort(host, port)}`,
+  );
   const ip = canonicalIp(host) ?? (await lookup(host).catch(() => undefined))?.address;
   if (ip === undefined) {
     return findings.fail(`the name ${host} is not known`, {
       cause: "HAProxy looks names up when it starts, and refuses to start without",
-      remedy: `write the address in ${where}; gossipd members shows it`,
+      remedy: `write the address in ${location}; gossipd members shows it`,
     });
   }
-  const dialled = port === 0 ? "refused" : await dial(ip, port);
-  const look = { ...around, ...server, ip, owner: ownerAt(ip, around), findings };
-  return explainDialResult(dialled, look);
+  const dialResult = port === 0 ? "refused" : await dial(ip, port);
+  const context = { ...shared, ...server, ip, owner: findMemberAt(ip, shared), findings };
+  return reportDialResult(dialResult, context);
 }
 
 /** Returns the member at `ip`, preferring an alive one. */
-function ownerAt(ip: string, { members }: ServerDeps): ServerOwner | undefined {
-  const found = members.filter(({ address }) => formatIp(address.ip) === ip);
-  const [member = found[0], second] = found.filter(({ status }) => status === "alive");
+function findMemberAt(ip: string, { members }: ServerDeps): ServerOwner | undefined {
+  const matches = members.filter(({ address }) => formatIp(address.ip) === ip);
+  const [member = matches[0], second] = matches.filter(({ status }) => status === "alive");
   // If several alive members share the address, the owner is ambiguous.
   return second === undefined ? member : undefined;
 }
 
-async function explainDialResult(dialled: DialResult, look: ServerLook): Promise<Found> {
-  const { findings, host, ip, owner, port } = look;
-  const who = owner === undefined ? "" : `, which is member ${owner.name} (${owner.status})`;
-  switch (dialled) {
+async function reportDialResult(
+  dialResult: DialResult,
+  context: ServerCheckContext,
+): Promise<FindingList> {
+  const { findings, host, ip, owner, port } = context;
+  const ownerNote = owner === undefined ? "" : `, which is member ${owner.name} (${owner.status})`;
+  switch (dialResult) {
     case "answers":
       return findings.ok("accepts connections");
     case "refused":
-      return explainRefusal(look);
+      return reportRefused(context);
     case "closed":
       return findings.warn("accepts connections and cuts them at once", {
         cause: "the service may speak another protocol there (TLS?), or want something first",
       });
     case "silent":
       return findings.fail("does not answer: packets to it get lost", {
-        cause: `a firewall drops them, the address is another machine's, or the machine is gone${who}`,
+        cause: `a firewall drops them, the address is another machine's, or the machine is gone${ownerNote}`,
         remedy: [
           ...(owner?.status === "failed"
-            ? [`start ${owner.name} again, or: gossipd force-leave ${operand(owner.name)}`]
+            ? [`start ${owner.name} again, or: gossipd force-leave ${quoteOperand(owner.name)}`]
             : []),
-          `let TCP port ${port} through on ${owner?.name ?? host}; check: nc -vz ${operand(host)} ${port}`,
+          `let TCP port ${port} through on ${owner?.name ?? host}; check: nc -vz ${quoteOperand(host)} ${port}`,
         ],
       });
     case "unreachable":
       return findings.fail("there is no way to it from here", {
-        cause: `no route to its network, or a firewall refuses${who}`,
+        cause: `no route to its network, or a firewall refuses${ownerNote}`,
         remedy: `ip route get ${ip}`,
       });
   }
 }
 
-async function explainRefusal(look: ServerLook): Promise<Found> {
-  const { applications, findings, ip, known, listeners, owner, port } = look;
+async function reportRefused(context: ServerCheckContext): Promise<FindingList> {
+  const { applications, findings, ip, configuredPorts, listeners, owner, port } = context;
   const node = owner?.status === "alive" ? owner.name : undefined;
-  if (node !== undefined && (await applications.faultsOf(node)).length > 0) {
+  if (node !== undefined && (await applications.getProblems(node)).length > 0) {
     const cause = `the application of ${node} is at fault, which is told by its agent`;
-    findings.fail(nothingListens(port), { cause });
-    return findings.include(await applications.tell(node));
+    findings.fail(formatNotListening(port), { cause });
+    return findings.addAll(await applications.reportOnce(node));
   }
-  if (isLocal(ip) && listeners !== undefined) return explainLocalRefusal(look, listeners);
-  const state = node === undefined ? undefined : await look.peers?.port(node, port);
+  if (isLocalIp(ip) && listeners !== undefined) return reportLocalRefused(context, listeners);
+  const state = node === undefined ? undefined : await context.peers?.queryPortState(node, port);
   if (state?.listens === "loopback") {
-    const found = `connection refused: on ${node} the service listens on port ${port} of 127.0.0.1 alone`;
-    return findings.fail(found, { remedy: `on ${node} have it listen on 0.0.0.0 or ${ip}` });
+    const summary = `connection refused: on ${node} the service listens on port ${port} of 127.0.0.1 alone`;
+    return findings.fail(summary, { remedy: `on ${node} have it listen on 0.0.0.0 or ${ip}` });
   }
   if (state?.listens === "yes") {
-    const found = `connection refused, though ${node} says that something listens on port ${port}`;
-    return findings.fail(found, {
+    const summary = `connection refused, though ${node} says that something listens on port ${port}`;
+    return findings.fail(summary, {
       cause: "a firewall refuses, or the address leads to another machine",
       remedy: `let TCP port ${port} through on ${node}: iptables -S, nft list ruleset`,
     });
   }
-  const others = (state?.others ?? []).filter(
-    (one) => !known.has(one) && one !== owner?.address.port && one !== 7_373,
+  const otherPorts = (state?.others ?? []).filter(
+    (candidate) =>
+      !configuredPorts.has(candidate) && candidate !== owner?.address.port && candidate !== 7_373,
   );
-  return explainClosedPort(look, others.map(String), others);
+  return reportClosedPort(context, otherPorts.map(String), otherPorts);
 }
 
 /** For a local address, uses /proc to find other listening ports that may be the service. */
-async function explainLocalRefusal(
-  look: ServerLook,
-  all: readonly ListeningSocket[],
-): Promise<Found> {
-  const { findings, ip, known, ownPorts } = look;
-  const here = filterListenersByIp(all, ip);
-  const narrow = all.find((one) => one.port === look.port && !here.includes(one));
-  if (narrow !== undefined) {
-    const found = `connection refused: the service listens on port ${look.port} of ${narrow.ip} alone`;
-    const remedy = `have it listen on ${ip} or 0.0.0.0, or give ${narrow.ip} as its address`;
-    return findings.fail(found, { remedy });
+async function reportLocalRefused(
+  context: ServerCheckContext,
+  listeners: readonly ListeningSocket[],
+): Promise<FindingList> {
+  const { findings, ip, configuredPorts, reservedPorts } = context;
+  const atAddress = filterListenersByIp(listeners, ip);
+  const misbound = listeners.find(
+    (socket) => socket.port === context.port && !atAddress.includes(socket),
+  );
+  if (misbound !== undefined) {
+    const summary = `connection refused: the service listens on port ${context.port} of ${misbound.ip} alone`;
+    const remedy = `have it listen on ${ip} or 0.0.0.0, or give ${misbound.ip} as its address`;
+    return findings.fail(summary, { remedy });
   }
-  const others = here.filter(
-    ({ port }) => !known.has(port) && !ownPorts.has(port) && port !== look.owner?.address.port,
+  const candidates = atAddress.filter(
+    ({ port }) =>
+      !configuredPorts.has(port) &&
+      !reservedPorts.has(port) &&
+      port !== context.owner?.address.port,
   );
-  const exact = others.filter((one) => one.ip === ip);
-  const ports = new Map((exact.length > 0 ? exact : others).map((one) => [one.port, one]));
-  const some = [...ports.values()].sort((one, other) => one.port - other.port).slice(0, 8);
+  const exact = candidates.filter((socket) => socket.ip === ip);
+  const ports = new Map(
+    (exact.length > 0 ? exact : candidates).map((socket) => [socket.port, socket]),
+  );
+  const sample = [...ports.values()].sort((a, b) => a.port - b.port).slice(0, 8);
   const owned = await Promise.all(
-    some.map(async (one) => ({ ...one, by: await findSocketOwner(one) })),
+    sample.map(async (socket) => ({ ...socket, owningProcess: await findSocketOwner(socket) })),
   );
-  const open = owned.filter(({ by }) => !/^(haproxy|nginx|sshd|systemd)/.test(by?.name ?? ""));
-  const shown = open.map(({ by, port }) =>
-    by ? `${port} (${by.name}, process ${by.pid})` : String(port),
+  const open = owned.filter(
+    ({ owningProcess }) => !/^(haproxy|nginx|sshd|systemd)/.test(owningProcess?.name ?? ""),
+  );
+  const shown = open.map(({ owningProcess, port }) =>
+    owningProcess ? `${port} (${owningProcess.name}, process ${owningProcess.pid})` : String(port),
   );
   // Wildcard listeners are common, so suggest one only if its process is known.
-  const likely = open.filter((one) => one.ip === ip || one.by).map(({ port }) => port);
-  return explainClosedPort(look, shown, likely);
+  const likely = open
+    .filter((socket) => socket.ip === ip || socket.owningProcess)
+    .map(({ port }) => port);
+  return reportClosedPort(context, shown, likely);
 }
 
 /**
  * `open` describes the host's other open ports. If `likely` has exactly one entry, that port is
  * suggested as the service.
  */
-function explainClosedPort(
-  look: ServerLook,
+function reportClosedPort(
+  context: ServerCheckContext,
   open: readonly string[],
   likely: readonly number[],
-): Found {
-  const { findings, owner, port, where } = look;
-  const on = owner === undefined ? "there" : `on ${owner.name}`;
-  const start = `start the service ${on}, and look at what it says when it ends at once`;
-  const search = `to find a missing program, file or folder, ${on}: gossipd doctor -service 'THE COMMAND LINE THAT STARTS IT'`;
+): FindingList {
+  const { findings, owner, port, location } = context;
+  const onHost = owner === undefined ? "there" : `on ${owner.name}`;
+  const start = `start the service ${onHost}, and look at what it says when it ends at once`;
+  const search = `to find a missing program, file or folder, ${onHost}: gossipd doctor -service 'THE COMMAND LINE THAT STARTS IT'`;
   if (likely.length === 1) {
-    const only = String(likely[0]);
+    const likelyPort = String(likely[0]);
     const change =
       owner?.tags.get("port") === String(port)
-        ? `${on}: gossipd tags -set port=${only}`
-        : `change ${where}: port ${only} in place of ${port}`;
-    const shown = open.find((one) => one.startsWith(only)) ?? only;
-    return findings.fail(nothingListens(port), {
-      cause: `the port may be wrong: ${shown} is open ${on}, and ${port} is not`,
+        ? `${onHost}: gossipd tags -set port=${likelyPort}`
+        : `change ${location}: port ${likelyPort} in place of ${port}`;
+    const shown = open.find((description) => description.startsWith(likelyPort)) ?? likelyPort;
+    return findings.fail(formatNotListening(port), {
+      cause: `the port may be wrong: ${shown} is open ${onHost}, and ${port} is not`,
       remedy: [`if that is the service, ${change}`, `else ${start}`, search],
     });
   }
@@ -228,12 +249,12 @@ function explainClosedPort(
   if (owner !== undefined && owner.status !== "alive") {
     cause = `member ${owner.name} is ${owner.status}: its agent does not run either`;
   } else if (open.length > 0) {
-    cause = `the service is not running, or on another port; open ${on}: ${open.join(", ")}`;
+    cause = `the service is not running, or on another port; open ${onHost}: ${open.join(", ")}`;
   }
-  return findings.fail(nothingListens(port), { cause, remedy: [start, search] });
+  return findings.fail(formatNotListening(port), { cause, remedy: [start, search] });
 }
 
-function nothingListens(port: number): string {
+function formatNotListening(port: number): string {
   return `connection refused: nothing listens on port ${port} there`;
 }
 
@@ -241,19 +262,19 @@ function nothingListens(port: number): string {
 async function dial(host: string, port: number): Promise<DialResult> {
   const socket = connect({ host, port });
   const result = new Promise<DialResult>((resolve) => {
-    let stands = false;
+    let connected = false;
     socket.once("connect", () => {
-      stands = true;
-      setTimeout(() => resolve("answers"), lookLonger);
+      connected = true;
+      setTimeout(() => resolve("answers"), closeDetectionDelay);
     });
     socket.once("data", () => resolve("answers"));
     socket.once("end", () => resolve("closed"));
-    socket.once("error", (error) => resolve(stands ? "closed" : classifySocketError(error)));
+    socket.once("error", (error) => resolve(connected ? "closed" : classifySocketError(error)));
   });
   return (await raceTimeout(dialTimeout, result).finally(() => socket.destroy())) ?? "silent";
 }
 
-function isLocal(ip: string): boolean {
+function isLocalIp(ip: string): boolean {
   if (/^127\./.test(ip) || ip === "::1") return true;
-  return machineIps().some((address) => address.replace(/%.*$/, "") === ip);
+  return listLocalIps().some((address) => address.replace(/%.*$/, "") === ip);
 }

@@ -7,54 +7,56 @@ import type { LbStatus } from "../lb/report/status.js";
 import { runProgram } from "../lb/run-program.js";
 import { parseVipClaim, vipClaimTag } from "../lb/vip-claim.js";
 import { getPathKind } from "../system/paths.js";
-import { Findings, type Found } from "./finding.js";
-import { isReadableFile } from "./paths.js";
-import { findProgram, howToInstall } from "./programs.js";
+import { FindingCollector, type FindingList } from "./finding.js";
+import { checkReadableFile } from "./paths.js";
+import { findProgram, formatInstallRemedy } from "./programs.js";
 
 /** Checks the prerequisites, status and ownership of the virtual IP. */
-export function examineVirtualIp(
+export function checkVirtualIp(
   { virtualIp: config }: LbConfig,
   path: string,
   view: ClusterView | undefined,
   status: LbStatus | undefined,
-): Found {
+): FindingList {
   if (config === undefined) return [];
   const ip = stripPrefixLength(config);
-  const findings = new Findings("virtual-ip", `address ${config.address}`);
+  const findings = new FindingCollector("virtual-ip", `address ${config.address}`);
   if (findProgram("ip", path) === undefined) {
     findings.fail("there is no program ip to put it on an interface", {
       remedy: "apt-get install iproute2   (or: apk add iproute2, dnf install iproute)",
     });
   }
-  const own = status?.virtualIp ?? undefined;
-  if (own !== undefined && own.trouble !== null) {
-    findings.fail(own.trouble, {
+  const local = status?.virtualIp ?? undefined;
+  if (local !== undefined && local.trouble !== null) {
+    findings.fail(local.trouble, {
       remedy:
         "run the agent as root or with CAP_NET_ADMIN (a container: --cap-add NET_ADMIN), and see: ip addr",
     });
   }
-  if (own !== undefined && own.interface === null) {
+  if (local !== undefined && local.interface === null) {
     findings.fail(`no interface here has a network with ${ip} in it`, {
       remedy: 'name one: "interface" of virtual_ip, and see: ip addr',
     });
   }
-  if (own?.cutOff === true) {
+  if (local?.cutOff === true) {
     findings.fail("is not taken here: fewer than half of the members are seen from here", {
       remedy:
         "if those who are missed will not come back: gossipd force-leave NODE, for each of them",
     });
-  } else if (own?.state === "unfit" && own.trouble === null) {
-    findings.warn(`could not be taken here: ${own.reason}`, { remedy: "gossipd lb status" });
+  } else if (local?.state === "unfit" && local.trouble === null) {
+    findings.warn(`could not be taken here: ${local.reason}`, { remedy: "gossipd lb status" });
   }
-  if (view !== undefined) examineClaims(ip, view, own?.reason, findings);
-  return findings.orOk(own === undefined ? "one member has it" : `${own.holder} has it`);
+  if (view !== undefined) checkVirtualIpClaims(ip, view, local?.reason, findings);
+  return findings.okIfNoProblems(
+    local === undefined ? "one member has it" : `${local.holder} has it`,
+  );
 }
 
-function examineClaims(
+function checkVirtualIpClaims(
   ip: string,
   { members, self }: ClusterView,
   reason: string | undefined,
-  findings: Findings,
+  findings: FindingCollector,
 ): void {
   const claims = members.flatMap(({ name, status, tags }) => {
     const claim = status === "alive" ? parseVipClaim(tags.get(vipClaimTag)) : undefined;
@@ -80,35 +82,39 @@ function examineClaims(
 }
 
 /** Timeout for `keepalived -t`. */
-const checkTimeout = 10_000;
+const validationTimeout = 10_000;
 
 /**
  * Checks a keepalived config for problems that would prevent failover when the local proxy dies.
  */
-export async function examineKeepalived(file: string, path: string): Promise<Found> {
-  const findings = new Findings("keepalived", file);
-  if (!isReadableFile(file, findings, "handlers/lb/keepalived.conf")) return findings.all;
+export async function checkKeepalived(file: string, path: string): Promise<FindingList> {
+  const findings = new FindingCollector("keepalived", file);
+  if (!checkReadableFile(file, findings, "handlers/lb/keepalived.conf")) return findings.all;
   const text = await readTextAnyEncoding(file);
-  await checkWords(file, path, findings);
-  for (const block of blocksOf(text)) {
-    if (/^vrrp_script\b/.test(block.title)) examineScript(block, file, path, findings);
-    if (/^vrrp_instance\b/.test(block.title)) examineInstance(block, file, findings);
-    if (/^(vrrp_)?track_file\b/.test(block.title)) examineTrackFile(block, findings);
+  await validateKeepalivedConfig(file, path, findings);
+  for (const block of parseKeepalivedBlocks(text)) {
+    if (/^vrrp_script\b/.test(block.title)) checkVrrpScript(block, file, path, findings);
+    if (/^vrrp_instance\b/.test(block.title)) checkVrrpInstance(block, file, findings);
+    if (/^(vrrp_)?track_file\b/.test(block.title)) checkTrackFile(block, findings);
   }
-  return findings.orOk("nothing in it keeps the address from moving");
+  return findings.okIfNoProblems("nothing in it keeps the address from moving");
 }
 
-async function checkWords(file: string, path: string, findings: Findings): Promise<void> {
+async function validateKeepalivedConfig(
+  file: string,
+  path: string,
+  findings: FindingCollector,
+): Promise<void> {
   const program = findProgram("keepalived", path);
   if (program === undefined) {
-    const remedy = howToInstall("keepalived");
+    const remedy = formatInstallRemedy("keepalived");
     findings.fail("there is no program keepalived on this machine", { remedy });
     return;
   }
   const argv = [program, "-t", "-f", file];
-  const { failure, output } = await runProgram(argv, { timeout: checkTimeout });
+  const { failure, output } = await runProgram(argv, { timeout: validationTimeout });
   if (failure === undefined) return;
-  const [line, ...more] = output.split("\n").filter((one) => one.trim() !== "");
+  const [line, ...more] = output.split("\n").filter((text) => text.trim() !== "");
   // keepalived still runs the scripts, so this is only a warning.
   if (line !== undefined && more.length === 0 && line.startsWith("SECURITY VIOLATION")) {
     findings.warn("its scripts are run without a look at who may change them", {
@@ -129,12 +135,12 @@ interface KeepalivedBlock {
 }
 
 /** Returns the top-level blocks of a keepalived config. */
-function blocksOf(text: string): readonly KeepalivedBlock[] {
+function parseKeepalivedBlocks(text: string): readonly KeepalivedBlock[] {
   const blocks: KeepalivedBlock[] = [];
   let depth = 0;
   let current: KeepalivedBlock | undefined;
-  for (const [index, whole] of text.split("\n").entries()) {
-    const code = whole.replace(/[#!].*$/, "");
+  for (const [index, rawLine] of text.split("\n").entries()) {
+    const code = rawLine.replace(/[#!].*$/, "");
     if (depth === 0 && code.includes("{")) {
       current = { title: code.replace(/\{.*$/, "").trim(), body: code, line: index + 1 };
     } else if (current !== undefined) current.body += `\n${code}`;
@@ -147,21 +153,21 @@ function blocksOf(text: string): readonly KeepalivedBlock[] {
   return blocks;
 }
 
-function examineScript(
+function checkVrrpScript(
   block: KeepalivedBlock,
   file: string,
   path: string,
-  findings: Findings,
+  findings: FindingCollector,
 ): void {
   const { body, line, title } = block;
   const script = /^\s*script\s+(?:"([^"]*)"|(\S.*))$/m.exec(body);
   const command = script?.[1] ?? script?.[2] ?? "";
   const weight = Number(/^\s*weight\s+(-?\d+)/m.exec(body)?.[1] ?? 0);
   const [program = ""] = parseFirstCommand(command).words;
-  const isThere = program.includes("/")
+  const exists = program.includes("/")
     ? getPathKind(program) === "file"
     : findProgram(program, path) !== undefined;
-  if (program !== "" && !isThere) {
+  if (program !== "" && !exists) {
     findings.fail(`${title} runs ${program}, which is not there`, {
       cause: "a check that cannot be run fails always",
       remedy: `install ${program}, or correct the script of ${title} in ${file}`,
@@ -179,14 +185,18 @@ function examineScript(
     });
   }
   if (/\b(killall|pkill|kill)\s+-0\b/.test(command)) {
-    const found = `${title} asks with kill -0, which takes a zombie and a proxy that hangs for a living one`;
-    findings.warn(found, {
+    const summary = `${title} asks with kill -0, which takes a zombie and a proxy that hangs for a living one`;
+    findings.warn(summary, {
       remedy: `script "/etc/gossipd/check-haproxy.sh" as in handlers/lb/check-haproxy.sh, which asks HAProxy itself`,
     });
   }
 }
 
-function examineInstance({ body, title }: KeepalivedBlock, file: string, findings: Findings): void {
+function checkVrrpInstance(
+  { body, title }: KeepalivedBlock,
+  file: string,
+  findings: FindingCollector,
+): void {
   const name = /^\s*interface\s+(\S+)/m.exec(body)?.[1];
   const known = Object.keys(networkInterfaces());
   if (name !== undefined && !known.includes(name)) {
@@ -201,7 +211,7 @@ function examineInstance({ body, title }: KeepalivedBlock, file: string, finding
   }
 }
 
-function examineTrackFile({ body, title }: KeepalivedBlock, findings: Findings): void {
+function checkTrackFile({ body, title }: KeepalivedBlock, findings: FindingCollector): void {
   const path = /^\s*file\s+"?([^"\s]+)/m.exec(body)?.[1];
   if (path === undefined || getPathKind(path) === "file") return;
   findings.warn(`${title} reads ${path}, which is not there`, {

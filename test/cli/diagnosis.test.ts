@@ -4,19 +4,19 @@ import { diagnosisJson, diagnosisText, exitCodeOf } from "../../src/cli/commands
 import {
   type CheckName,
   type Finding,
-  Findings,
-  operand,
-  pathWord,
+  FindingCollector,
+  quoteOperand,
+  quotePath,
 } from "../../src/doctor/finding.js";
 
 function fault(check: CheckName, about: string): readonly Finding[] {
-  const findings = new Findings(check, about);
+  const findings = new FindingCollector(check, about);
   findings.fail(`${about} is wrong`, { cause: "because", remedy: ["do this", "then that"] });
   return findings.all;
 }
 
 function well(): readonly Finding[] {
-  const findings = new Findings("members", "members");
+  const findings = new FindingCollector("members", "members");
   findings.ok("3");
   findings.skip("no key");
   return findings.all;
@@ -53,7 +53,7 @@ test("lists a pool failure as a cause when it is the only failure", () => {
 });
 
 test('does not print "No fault found" when there are warnings', () => {
-  const findings = new Findings("members", "member web1");
+  const findings = new FindingCollector("members", "member web1");
   findings.warn("is taken for failed");
   const text = diagnosisText({ findings: findings.all, cutOff: [] }, false);
   expect(text).toBe(`To be looked at:
@@ -103,11 +103,15 @@ test("escapes control characters in findings and quotes shell arguments", () => 
 });
 
 test("quotes paths and names with a leading dash so that they are not parsed as flags", () => {
-  expect(["-rf", "-a b", "/etc/-x", "x-"].map(pathWord)).toEqual([
+  expect(["-rf", "-a b", "/etc/-x", "x-"].map(quotePath)).toEqual([
     "./-rf",
     "'./-a b'",
     "/etc/-x",
     "x-",
   ]);
-  expect(["-prune", "-$(x)", "web-1"].map(operand)).toEqual(["-- -prune", "-- '-$(x)'", "web-1"]);
+  expect(["-prune", "-$(x)", "web-1"].map(quoteOperand)).toEqual([
+    "-- -prune",
+    "-- '-$(x)'",
+    "web-1",
+  ]);
 });

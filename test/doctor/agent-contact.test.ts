@@ -1,8 +1,8 @@
 import { Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { asOperatorError } from "../../src/base/errors.js";
-import { examineAgent, reachAgent } from "../../src/doctor/agent-contact.js";
-import type { Examination } from "../../src/doctor/examination.js";
+import { checkAgent, connectToAgent } from "../../src/doctor/agent-contact.js";
+import type { DoctorOptions } from "../../src/doctor/examination.js";
 import { Bench } from "../rpc/bench.js";
 
 /** Refuses every connection of this test before any DNS lookup or network traffic. */
@@ -13,10 +13,10 @@ function refuseConnections(): void {
   onTestFinished(() => spy.mockRestore());
 }
 
-async function diagnose(target: Examination["target"]) {
-  const options = { target, plan: { isGiven: false }, proxyConfigs: [], services: [] };
-  const examination = options as unknown as Examination;
-  return examineAgent(examination, await reachAgent(examination).catch(asOperatorError));
+async function diagnose(target: DoctorOptions["target"]) {
+  const options = { target, plan: { isConfigured: false }, proxyConfigs: [], services: [] };
+  const examination = options as unknown as DoctorOptions;
+  return checkAgent(examination, await connectToAgent(examination).catch(asOperatorError));
 }
 
 test("reports a stopped agent at auth-1:7373 as not running, not as an auth failure", async () => {

@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
-import { examineApplication, readPortTag } from "../../src/doctor/application.js";
+import { checkApplication, parsePortTag } from "../../src/doctor/application.js";
 import type { ApplicationState } from "../../src/observe/setup.js";
 import { closedPort } from "../support/ports.js";
 import { Folder, told, words } from "./files.js";
@@ -22,7 +22,7 @@ const ended: ApplicationState = {
 
 async function examined(over: Partial<ApplicationState>, port?: number) {
   const portTag = port?.toString();
-  return await examineApplication({ ...ended, ...over }, "/usr/bin:/bin", portTag);
+  return await checkApplication({ ...ended, ...over }, "/usr/bin:/bin", portTag);
 }
 
 /** Spawns a process that listens on a free port, and returns that port. */
@@ -134,5 +134,5 @@ test.for([
   ["80x", undefined],
   [undefined, undefined],
 ] as const)("parses the tag port=%s as %s", ([text, port]) => {
-  expect(readPortTag(text)).toBe(port);
+  expect(parsePortTag(text)).toBe(port);
 });

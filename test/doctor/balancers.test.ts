@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { examineBalancers } from "../../src/doctor/balancers.js";
-import { Applications } from "../../src/doctor/peers.js";
+import { checkBalancers } from "../../src/doctor/balancers.js";
+import { ApplicationProblemCache } from "../../src/doctor/peers.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
 import type { StatusResponse } from "../../src/lb/questions.js";
 import { tempDir } from "../agent/temp-dir.js";
@@ -23,19 +23,19 @@ async function examined(answers: readonly StatusResponse[], isOurs: boolean): Pr
   const binary = join(folder, "haproxy");
   const balancers = [{ config: join(folder, "none", "haproxy.cfg"), binary, pools }];
   const file = join(tempDir({ "lb.json": JSON.stringify({ balancers }) }), "lb.json");
-  const findings = await examineBalancers({
+  const findings = await checkBalancers({
     config: readLbConfig(file),
     path: "/nowhere",
     view: undefined,
     deps: {
-      applications: new Applications(undefined),
+      applications: new ApplicationProblemCache(undefined),
       peers: undefined,
-      ownPorts: new Set(),
+      reservedPorts: new Set(),
       members: [],
     },
     status: undefined,
-    told: answers,
-    isOurs,
+    agentStatuses: answers,
+    hasAgentAccess: isOurs,
     file,
   });
   return `${words(findings)}\n${told(findings).join("\n")}`;

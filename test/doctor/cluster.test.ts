@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import type { KeyReport } from "../../src/base/key-report.js";
 import type { MemberStatus } from "../../src/base/member.js";
-import { examineCluster } from "../../src/doctor/cluster.js";
-import { Findings } from "../../src/doctor/finding.js";
-import { isReadableFile } from "../../src/doctor/paths.js";
-import { Peers } from "../../src/doctor/peers.js";
+import { checkCluster } from "../../src/doctor/cluster.js";
+import { FindingCollector } from "../../src/doctor/finding.js";
+import { checkReadableFile } from "../../src/doctor/paths.js";
+import { PeerClient } from "../../src/doctor/peers.js";
 import type { AgentEvent } from "../../src/observe/deed.js";
 import type { Reachability } from "../../src/observe/reach.js";
 import { RpcClient } from "../../src/rpc/client.js";
@@ -78,8 +78,8 @@ async function examined(scene: Scene = {}) {
   try {
     const { encrypted = false, seeds = [] } = scene;
     const members = await agent.members();
-    const peers = new Peers(agent, "self", connect);
-    return await examineCluster({ agent, self: "self", members, peers, encrypted, seeds });
+    const peers = new PeerClient(agent, "self", connect);
+    return await checkCluster({ agent, self: "self", members, peers, encrypted, seeds });
   } finally {
     agent.close();
   }
@@ -102,8 +102,8 @@ test("puts -- before a member name that looks like a flag in remedies", async ()
 });
 
 test("prefixes ./ to a file name that looks like a flag in remedies", () => {
-  const findings = new Findings("proxy-files", "file");
-  expect(isReadableFile("-no-such", findings, "handlers/haproxy.cfg")).toBe(false);
+  const findings = new FindingCollector("proxy-files", "file");
+  expect(checkReadableFile("-no-such", findings, "handlers/haproxy.cfg")).toBe(false);
   expect(words(findings.all)).toMatch(/install -D \/\S+\/handlers\/haproxy\.cfg \.\/-no-such/);
 });
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { getProgramName, parseFirstCommand } from "../../src/base/shell-words.js";
-import { examineHandler, examineRuns } from "../../src/doctor/handlers.js";
+import { checkHandler, checkHandlerRuns } from "../../src/doctor/handlers.js";
 import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
 import { Folder, told, words } from "./files.js";
@@ -31,7 +31,7 @@ test.for([
 const path = "/usr/local/bin:/usr/bin:/bin";
 
 async function examined(script: string, folder = "/", pathOf = path) {
-  return await examineHandler({ filters: ["*"], script }, { folder, path: pathOf });
+  return await checkHandler({ filters: ["*"], script }, { cwd: folder, path: pathOf });
 }
 
 describe("checkHandler", () => {
@@ -174,8 +174,8 @@ const failed = (fields: Partial<HandlerRun>): HandlerState => ({
 
 describe("checkHandlerRuns", () => {
   test("passes a successful handler and skips one that has not run", () => {
-    expect(told(examineRuns(state, now))).toEqual(["ok: 1 runs, the last one ended well"]);
-    expect(told(examineRuns({ ...state, lastRun: null }, now))).toEqual([
+    expect(told(checkHandlerRuns(state, now))).toEqual(["ok: 1 runs, the last one ended well"]);
+    expect(told(checkHandlerRuns({ ...state, lastRun: null }, now))).toEqual([
       "skipped: it has not been run yet",
     ]);
   });
@@ -200,16 +200,16 @@ describe("checkHandlerRuns", () => {
     [{ result: "timed out", tookMillis: 60_000 }, ["longer than handler_timeout"]],
     [{ result: "interrupted" }, ["under way when the agent ended"]],
   ] as const)("explains the failed run %j", ([fields, expected]) => {
-    const text = words(examineRuns(failed(fields), now));
+    const text = words(checkHandlerRuns(failed(fields), now));
     for (const part of expected) expect(text).toContain(part);
   });
 
   test("warns about hanging runs, slow runs and missed membership changes", () => {
     const hangs = { ...state, running: { ...run, result: "running" as const, tookMillis: null } };
-    expect(words(examineRuns(hangs, now))).toContain("has not ended for 1m");
+    expect(words(checkHandlerRuns(hangs, now))).toContain("has not ended for 1m");
     const slow = { ...state, times: { sumMillis: 9_000, buckets: [] } };
-    expect(words(examineRuns(slow, now))).toContain("9s on average");
+    expect(words(checkHandlerRuns(slow, now))).toContain("9s on average");
     const seen = { present: 1, gone: ["old"], unknown: ["web2"] };
-    expect(words(examineRuns({ ...state, seen }, now))).toContain("web2 joined, old is gone");
+    expect(words(checkHandlerRuns({ ...state, seen }, now))).toContain("web2 joined, old is gone");
   });
 });

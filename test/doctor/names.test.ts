@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { examineNames } from "../../src/doctor/names.js";
+import { checkDnsResolution } from "../../src/doctor/names.js";
 import type { Resolution } from "../../src/observe/resolution.js";
 import { told, words } from "./files.js";
 
@@ -15,14 +15,14 @@ const resolution: Resolution = {
 
 test("passes when the system resolver returns the member's address", async () => {
   const lookUp = async (): Promise<string[]> => ["10.0.0.1"];
-  expect(told(await examineNames(resolution, lookUp))).toEqual([
+  expect(told(await checkDnsResolution(resolution, lookUp))).toEqual([
     `ok: programs on this machine find ${name}`,
   ]);
 });
 
 test("suggests resolver configuration when the lookup fails", async () => {
   const lookUp = () => Promise.reject(new Error("ENOTFOUND"));
-  const found = words(await examineNames(resolution, lookUp));
+  const found = words(await checkDnsResolution(resolution, lookUp));
   expect(found).toContain(`programs on this machine do not find ${name}`);
   expect(found).toContain("does not ask there for my.cluster");
   expect(found).toContain("DNS=127.0.0.1:8600, Domains=~my.cluster");
@@ -33,6 +33,6 @@ test("skips the check without a DNS server or a valid host name", async () => {
   const lookUp = () => expect.fail("it was looked up");
   const places = [{ ...resolution.places[0], target: "0a000001.addr.my.cluster" }];
   for (const one of [{ ...resolution, servers: [] }, { ...resolution, places }, undefined]) {
-    expect(await examineNames(one as Resolution, lookUp)).toEqual([]);
+    expect(await checkDnsResolution(one as Resolution, lookUp)).toEqual([]);
   }
 });

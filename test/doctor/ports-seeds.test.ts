@@ -4,8 +4,8 @@ import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { probeReach } from "../../src/agent/net/reach-probe.js";
 import { formatAddress } from "../../src/base/address.js";
-import { examinePorts } from "../../src/doctor/ports.js";
-import { examineSeeds, type SeedDeps } from "../../src/doctor/seeds.js";
+import { checkPortsAvailable } from "../../src/doctor/ports.js";
+import { checkSeeds, type SeedDeps } from "../../src/doctor/seeds.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { ipOf, startMember } from "../agent/loopback-member.js";
@@ -24,7 +24,7 @@ async function listen(): Promise<number> {
 test("passes for free ports and releases them afterwards", async () => {
   const port = 7_946;
   for (const _ of [1, 2]) {
-    expect(told(await examinePorts("gossip", { host, port }))).toEqual([
+    expect(told(await checkPortsAvailable("gossip", { host, port }))).toEqual([
       "ok: TCP and UDP are free",
     ]);
   }
@@ -32,7 +32,7 @@ test("passes for free ports and releases them afterwards", async () => {
 
 test("names the process that holds a TCP port", async () => {
   const port = await listen();
-  const found = words(await examinePorts("gossip", { host, port }));
+  const found = words(await checkPortsAvailable("gossip", { host, port }));
   expect(found).toContain(`TCP port ${port} is taken by node`);
   expect(found).toContain(`process ${process.pid}`);
   expect(found).toContain(`-bind ${host}:${port + 1}`);
@@ -43,13 +43,13 @@ test("reports a port that is in use for UDP only", async () => {
   await once(socket, "listening");
   onTestFinished(() => void socket.close());
   const { port } = socket.address();
-  const found = words(await examinePorts("gossip", { host, port }));
+  const found = words(await checkPortsAvailable("gossip", { host, port }));
   expect(found).toContain(`UDP port ${port} is taken`);
   expect(found).not.toContain("TCP port");
 });
 
 test("lists the local addresses when the bind address is not local", async () => {
-  const found = words(await examinePorts("gossip", { host: "192.0.2.7", port: 7_946 }));
+  const found = words(await checkPortsAvailable("gossip", { host: "192.0.2.7", port: 7_946 }));
   expect(found).toContain("192.0.2.7 is no address of this machine");
   expect(found).toContain("127.0.0.1");
 });
@@ -71,41 +71,39 @@ function deps(keyring?: Keyring): SeedDeps {
 
 test("passes for a seed that responds over TCP and UDP", async () => {
   const seed = formatAddress((await startMember("a", "127.0.0.1")).address);
-  expect(told(await examineSeeds([seed], deps()))).toEqual([
+  expect(told(await checkSeeds([seed], deps()))).toEqual([
     `ok: an agent answers at ${seed}, over TCP and UDP`,
   ]);
 });
 
 test("reports an unresolvable seed, a closed port and a listener that is not an agent", async () => {
   const port = await listen();
-  expect(words(await examineSeeds(["nowhere"], deps()))).toContain("getent hosts nowhere");
-  const refused = words(await examineSeeds(["127.31.7.10:9"], deps()));
+  expect(words(await checkSeeds(["nowhere"], deps()))).toContain("getent hosts nowhere");
+  const refused = words(await checkSeeds(["127.31.7.10:9"], deps()));
   expect(refused).toContain("nothing listens at 127.31.7.10:9");
-  const other = words(await examineSeeds([`${host}:${port}`], deps()));
+  const other = words(await checkSeeds([`${host}:${port}`], deps()));
   expect(other).toContain("or what listens there is no agent");
 });
 
 test("downgrades unreachable seeds to warnings when one seed responds", async () => {
   const seed = formatAddress((await startMember("a", "127.0.0.1")).address);
-  const found = await examineSeeds([seed, "nowhere"], deps());
+  const found = await checkSeeds([seed, "nowhere"], deps());
   expect(found.map(({ result }) => result).sort()).toEqual(["ok", "warn"]);
 });
 
 test("distinguishes mismatched keys from encryption on only one side", async () => {
   const plain = formatAddress((await startMember("a", "127.0.0.1")).address);
   const sealed = formatAddress((await startMember("b", "127.0.0.1", { keyring: key(1) })).address);
-  expect(words(await examineSeeds([sealed], deps(key(2))))).toContain("its keys are others");
-  expect(words(await examineSeeds([sealed], deps()))).toContain(
-    "it encrypts, and this one does not",
-  );
-  expect(words(await examineSeeds([plain], deps(key(2))))).toContain(
+  expect(words(await checkSeeds([sealed], deps(key(2))))).toContain("its keys are others");
+  expect(words(await checkSeeds([sealed], deps()))).toContain("it encrypts, and this one does not");
+  expect(words(await checkSeeds([plain], deps(key(2))))).toContain(
     "does not encrypt, but this agent does",
   );
-  expect(words(await examineSeeds([sealed], deps(key(1))))).toBe("");
+  expect(words(await checkSeeds([sealed], deps(key(1))))).toBe("");
 });
 
 test("passes an IPv6 address to nc without brackets in the remedy", async () => {
-  const found = await examineSeeds(["db"], {
+  const found = await checkSeeds(["db"], {
     encrypted: false,
     resolveSeed: async () => [{ ip: ipOf("2001:db8::1"), port: 7_946 }],
     probe: async (to) => ({ address: formatAddress(to), tcp: "silent", udp: "silent" }),

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { Applications } from "../../src/doctor/peers.js";
-import { examineProxy } from "../../src/doctor/proxy.js";
+import { ApplicationProblemCache } from "../../src/doctor/peers.js";
+import { checkProxy } from "../../src/doctor/proxy.js";
 import { Folder, told } from "./files.js";
 
 test("does not count untested servers as healthy in a large pool", async () => {
@@ -14,13 +14,13 @@ test("does not count untested servers as healthy in a large pool", async () => {
   const folder = new Folder();
   const file = folder.file("nginx.conf", pools.join(""));
   const proxy = { kind: "nginx", binary: folder.file("nginx", "#!/bin/sh\n") } as const;
-  const findings = await examineProxy(
-    { file, proxy, path: "", checkTimeout: 5_000, pools: [], reload: "", emptyCause: "" },
+  const findings = await checkProxy(
+    { file, proxy, path: "", checkTimeout: 5_000, pools: [], reloadRemedy: "", emptyCause: "" },
     {
       members: [],
       peers: undefined,
-      applications: new Applications(undefined),
-      ownPorts: new Set(),
+      applications: new ApplicationProblemCache(undefined),
+      reservedPorts: new Set(),
     },
   );
   expect(told(findings.filter(({ check }) => check === "pool"))).toEqual([

@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { Applications } from "../../src/doctor/peers.js";
-import { examineServers, type ServerDeps } from "../../src/doctor/servers.js";
+import { ApplicationProblemCache } from "../../src/doctor/peers.js";
+import { checkServers, type ServerDeps } from "../../src/doctor/servers.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { getPortState, parseListeningSockets } from "../../src/system/listeners.js";
 import { ipOf } from "../agent/loopback-member.js";
@@ -20,15 +20,15 @@ async function open(server: Server, host = ip, port = 0): Promise<number> {
 }
 
 const nobody: ServerDeps = {
-  applications: new Applications(undefined),
-  ownPorts: new Set([7_946]),
+  applications: new ApplicationProblemCache(undefined),
+  reservedPorts: new Set([7_946]),
   members: [],
   peers: undefined,
 };
 
 async function examined(host: string, port: number, deps: Partial<ServerDeps> = {}) {
-  const server = { name: "web/one", where: "line 9 of x.cfg", host, port };
-  const [examined] = await examineServers([server], { ...nobody, ...deps });
+  const server = { name: "web/one", location: "line 9 of x.cfg", host, port };
+  const [examined] = await checkServers([server], { ...nobody, ...deps });
   return examined ?? [];
 }
 
@@ -68,7 +68,7 @@ test("suggests another open port at the same address", async () => {
   expect(file).toContain(`change line 9 of x.cfg: port ${right} in place of ${wrong}`);
   const tag = words(await examined(ip, wrong, web1({ tags: new Map([["port", String(wrong)]]) })));
   expect(tag).toContain(`on web1: gossipd tags -set port=${right}`);
-  const own = await examined(ip, wrong, { ownPorts: new Set([right]) });
+  const own = await examined(ip, wrong, { reservedPorts: new Set([right]) });
   // Another local program may listen on a wildcard address and be suggested, so check only this
   // port.
   expect(words(own)).not.toContain(`${right} (node`);
@@ -99,7 +99,9 @@ test("reports a member's application problems once, instead of generic advice", 
     cause: null,
     remedy: ["cp /opt/y /opt/x"],
   };
-  const applications = new Applications({ application: async () => [fault] });
+  const applications = new ApplicationProblemCache({
+    queryApplicationProblems: async () => [fault],
+  });
   const deps = { ...web1(), applications };
   const found = words(await examined(ip, closedPort, deps));
   expect(found).toContain(

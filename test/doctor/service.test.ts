@@ -1,12 +1,12 @@
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { examineService } from "../../src/doctor/service.js";
+import { checkService } from "../../src/doctor/service.js";
 import { Folder, told, words } from "./files.js";
 
 async function examined(command: string, folder: Folder, tries = false) {
   const path = "/usr/bin:/bin";
-  return await examineService(command, { path, folder: folder.path }, tries);
+  return await checkService(command, { path, cwd: folder.path }, tries);
 }
 
 async function open(port = 0): Promise<number> {

@@ -1,6 +1,6 @@
 import type { Bytes } from "../../base/units.js";
-import { examineApplication } from "../../doctor/application.js";
-import type { Finding, Found } from "../../doctor/finding.js";
+import { checkApplication } from "../../doctor/application.js";
+import type { Finding, FindingList } from "../../doctor/finding.js";
 import type { ReachResponse } from "../../observe/reach.js";
 import type { ApplicationProblem, ApplicationState } from "../../observe/setup.js";
 import { defaultSearchPath } from "../../system/paths.js";
@@ -17,7 +17,7 @@ const maxRemedies = 4;
  * `port` tag.
  */
 export function findingsAbout(state: ApplicationState, portTag: string | undefined) {
-  return examineApplication(state, process.env.PATH ?? defaultSearchPath, portTag);
+  return checkApplication(state, process.env.PATH ?? defaultSearchPath, portTag);
 }
 
 /**
@@ -27,7 +27,7 @@ export function findingsAbout(state: ApplicationState, portTag: string | undefin
  */
 export function packReport(
   answer: ReachResponse,
-  findings: Found,
+  findings: FindingList,
   skip: number,
   room: number,
 ): Bytes {

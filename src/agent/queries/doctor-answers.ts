@@ -3,7 +3,7 @@ import { asNumberInRange, parseObject } from "../../base/json-object.js";
 import { lazyImport } from "../../base/late-module.js";
 import type { Member } from "../../base/member.js";
 import type { Bytes } from "../../base/units.js";
-import type { Found } from "../../doctor/finding.js";
+import type { FindingList } from "../../doctor/finding.js";
 import {
   type PortState,
   type Reachability,
@@ -44,7 +44,7 @@ const maxQuestionBytes = 1_024;
 export function answerDoctor({ peers, topics }: Insight, parts: DoctorParts): void {
   const { application, keyring, members, self, setup } = parts;
   let answering = 0;
-  let faults: { readonly at: number; readonly found: Promise<Found> } | undefined;
+  let faults: { readonly at: number; readonly found: Promise<FindingList> } | undefined;
 
   topics.on("setup", setup);
   topics.on("application", () => ({ application: application() ?? null }));

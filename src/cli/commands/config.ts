@@ -44,9 +44,9 @@ const checkCommand: Command = {
 async function handlerWarnings({ handlers }: Config, { env }: Terminal): Promise<string[]> {
   const scripts = listConfiguredScripts(handlers).filter(({ script }) => script.includes("/"));
   if (scripts.length === 0) return [];
-  const { examineHandler } = await import("../../doctor/handlers.js");
-  const place = { folder: process.cwd(), path: env.PATH ?? defaultSearchPath };
-  const findings = await Promise.all(scripts.map((script) => examineHandler(script, place)));
+  const { checkHandler } = await import("../../doctor/handlers.js");
+  const place = { cwd: process.cwd(), path: env.PATH ?? defaultSearchPath };
+  const findings = await Promise.all(scripts.map((script) => checkHandler(script, place)));
   const faults = findings.flat().filter(({ result }) => result === "fail");
   return faults.map(({ about, found }) => `Warning: ${about}: ${found}`);
 }

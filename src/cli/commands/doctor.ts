@@ -18,10 +18,14 @@ import {
 import { pluralize } from "../../base/phrases.js";
 import { shellQuoteIfNeeded, stripQuotes } from "../../base/shell-words.js";
 import { seconds } from "../../base/units.js";
-import { type Diagnosis, defaultRpc, type PlannedAgent } from "../../doctor/examination.js";
-import { examine } from "../../doctor/examine.js";
+import {
+  type AgentConfigSummary,
+  type DoctorReport,
+  defaultRpcAddress,
+} from "../../doctor/examination.js";
+import { runChecks } from "../../doctor/examine.js";
 import { causalOrder, type Finding } from "../../doctor/finding.js";
-import type { HandlerSetup } from "../../doctor/handlers.js";
+import type { ConfiguredHandler } from "../../doctor/handlers.js";
 import { handlerKey, parseHandler } from "../../handlers/dispatch/handler-spec.js";
 import { type Arguments, type Command, flags, type OptionSpec, type Terminal } from "../command.js";
 import { escapeControls, formatOption, outputFormat, toJson } from "../output.js";
@@ -74,16 +78,16 @@ export const doctorCommand: Command = {
     const authKey = args.text("rpc-auth") ?? plan.rpcAuth ?? env.SERF_RPC_AUTH ?? "";
     const rpc = plan.rpc ?? catchOperatorError(() => rpcOfClients(env));
     const isWrong = rpc instanceof OperatorError;
-    const diagnosis = await examine({
+    const diagnosis = await runChecks({
       plan,
-      target: { ...(isWrong ? defaultRpc : rpc), authKey },
-      wrongAddress: isWrong ? rpc : undefined,
+      target: { ...(isWrong ? defaultRpcAddress : rpc), authKey },
+      addressError: isWrong ? rpc : undefined,
       env,
-      folder: process.cwd(),
+      cwd: process.cwd(),
       proxyConfigs: args.texts("proxy-config"),
       keepalived: args.text("keepalived"),
       services: args.texts("service"),
-      tries: args.isOn("try"),
+      startServices: args.isOn("try"),
       timeout: args.duration("timeout") ?? defaultTimeout,
     });
     const write = format === "json" ? diagnosisJson : diagnosisText;
@@ -95,7 +99,7 @@ export const doctorCommand: Command = {
 /** Timeout for pinging a seed. */
 const probeTimeout = seconds(1);
 
-async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent> {
+async function planOf(args: Arguments, terminal: Terminal): Promise<AgentConfigSummary> {
   const given = givenToAgent(args, terminal);
   const { config, problems } = await checkConfig(given);
   const { origins, settings } = config;
@@ -106,14 +110,14 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<PlannedAgent
   const rpc = isDefault ? undefined : tryOrUndefined(() => splitRpcAddress(settings.rpcAddr));
   const isGiven = isAboutAgent(given.flags, terminal.env);
   return {
-    isGiven,
+    isConfigured: isGiven,
     withFlags: (command) => withFlags(command, given.flags),
-    faults: isGiven ? problems : [],
+    errors: isGiven ? problems : [],
     warnings: isGiven ? config.warnings : [],
     rpc: rpc && { host: clientHost(rpc.host), port: rpc.port },
     rpcAuth: settings.rpcAuth || undefined,
     gossip: bind && { host: formatIp(bind.address.ip), port: bind.address.port },
-    handlerTexts: settings.eventHandlers,
+    handlerSpecs: settings.eventHandlers,
     // Skip seed commands, which only the agent should execute.
     seeds: [...settings.startJoin, ...settings.retryJoin].filter((one) => !seedCommand(one)),
     encrypted: keyring !== undefined,
@@ -148,10 +152,10 @@ function isAboutAgent(given: readonly GivenFlag[], env: Terminal["env"]): boolea
  * Returns the RPC address that clients use if no flag sets it. Throws `OperatorError` if
  * SERF_RPC_ADDR is invalid.
  */
-function rpcOfClients(env: Terminal["env"]): typeof defaultRpc {
+function rpcOfClients(env: Terminal["env"]): typeof defaultRpcAddress {
   const address = stripQuotes(env.SERF_RPC_ADDR ?? "");
-  const { host, port } = address === "" ? defaultRpc : splitRpcAddress(address);
-  return { host: host || defaultRpc.host, port };
+  const { host, port } = address === "" ? defaultRpcAddress : splitRpcAddress(address);
+  return { host: host || defaultRpcAddress.host, port };
 }
 
 function clientHost(host: string): string {
@@ -160,7 +164,7 @@ function clientHost(host: string): string {
 }
 
 /** Parses handler specifications and merges the filters of those that run the same script. */
-function setupsOf(texts: readonly string[]): readonly HandlerSetup[] {
+function setupsOf(texts: readonly string[]): readonly ConfiguredHandler[] {
   const specs = texts.flatMap((text) => tryOrUndefined(() => parseHandler(text)) ?? []);
   return [...groupBy(specs, ({ script }) => script)].map(([script, group]) => ({
     filters: group.map((spec) => handlerKey(spec).replace(/:$/, "")),
@@ -168,12 +172,12 @@ function setupsOf(texts: readonly string[]): readonly HandlerSetup[] {
   }));
 }
 
-function verdictOf({ findings, cutOff }: Diagnosis): keyof typeof exitCodes {
+function verdictOf({ findings, cutOff }: DoctorReport): keyof typeof exitCodes {
   if (findings.some(({ result }) => result === "fail")) return "faults";
   return cutOff.length > 0 ? "unable" : "well";
 }
 
-export function exitCodeOf(diagnosis: Diagnosis): number {
+export function exitCodeOf(diagnosis: DoctorReport): number {
   return exitCodes[verdictOf(diagnosis)];
 }
 
@@ -187,7 +191,7 @@ function inOrder(findings: readonly Finding[]): readonly Finding[] {
   );
 }
 
-export function diagnosisJson(diagnosis: Diagnosis): string {
+export function diagnosisJson(diagnosis: DoctorReport): string {
   const { cutOff, findings } = diagnosis;
   const verdict = verdictOf(diagnosis);
   return `${toJson({ verdict, cutOff, findings: inOrder(findings) })}\n`;
@@ -197,7 +201,7 @@ export function diagnosisJson(diagnosis: Diagnosis): string {
  * Renders the human-readable report: first the symptoms that clients see, then each problem with
  * its cause and remedy.
  */
-export function diagnosisText(diagnosis: Diagnosis, verbose: boolean): string {
+export function diagnosisText(diagnosis: DoctorReport, verbose: boolean): string {
   const findings = inOrder(diagnosis.findings);
   const of = (result: Finding["result"]): readonly Finding[] =>
     findings.filter((one) => one.result === result);
