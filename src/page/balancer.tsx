@@ -1,17 +1,23 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import type { BalancerStatus } from "../lb/report/status.js";
-import { abridged, ago, howMany, printable, span } from "./format.js";
+import {
+  formatAgo,
+  formatCoarseDuration,
+  pluralize,
+  sanitizeText,
+  truncateMiddle,
+} from "./format.js";
 import { memo, useAgentNow } from "./hooks.js";
-import { differingOf, PoolServers } from "./pool.js";
-import { memberNames } from "./words.js";
+import { findDriftedServers, PoolServers } from "./pool.js";
+import { formatMemberNames } from "./words.js";
 
 interface BalancerProps {
   readonly balancer: BalancerStatus;
-  readonly chosen: string | undefined;
+  readonly selected: string | undefined;
 }
 
-const conditionWords: Readonly<Record<BalancerStatus["condition"], string>> = {
+const conditionLabels: Readonly<Record<BalancerStatus["condition"], string>> = {
   "warming up": "starting",
   paused: "paused",
   working: "changing",
@@ -25,45 +31,53 @@ const conditionWords: Readonly<Record<BalancerStatus["condition"], string>> = {
  * expands on a problem and stays open until the user closes it.
  */
 export const BalancerCard = memo(function BalancerCard(props: BalancerProps): JSX.Element {
-  const { balancer, chosen } = props;
+  const { balancer, selected } = props;
   const now = useAgentNow();
   const { name, kind, condition, dryRun, file, ok, pools, appliedAt } = balancer;
-  const known = balancer.process !== null;
-  const differing = differingOf(pools, known).length;
-  const isWrong = !ok || !known || differing > 0;
+  const isProxyReachable = balancer.process !== null;
+  const driftCount = findDriftedServers(pools, isProxyReachable).length;
+  const hasProblem = !ok || !isProxyReachable || driftCount > 0;
   const card = useRef<HTMLDetailsElement>(null);
   useEffect(() => {
-    if (isWrong && card.current !== null) card.current.open = true;
-  }, [isWrong]);
-  const tone = isWrong || condition !== "in step" ? "warn" : "good";
+    if (hasProblem && card.current !== null) card.current.open = true;
+  }, [hasProblem]);
+  const tone = hasProblem || condition !== "in step" ? "warn" : "good";
   const servers = pools.reduce((sum, pool) => sum + pool.servers.length, 0);
-  const byTrouble = pools.toSorted(
-    (one, other) => differingOf([other], known).length - differingOf([one], known).length,
+  const poolsByDrift = pools.toSorted(
+    (a, b) =>
+      findDriftedServers([b], isProxyReachable).length -
+      findDriftedServers([a], isProxyReachable).length,
   );
   return (
     <details
       ref={card}
       class="card balancer"
-      aria-label={`Balancer ${printable(name)}`}
+      aria-label={`Balancer ${sanitizeText(name)}`}
       data-balancer={name}
     >
       <summary>
-        <h2>Balancer {printable(name)}</h2>
+        <h2>Balancer {sanitizeText(name)}</h2>
         <span class={`pill ${ok ? tone : "bad"}`} data-condition={condition}>
-          {differing > 0 ? `${differing} not as wanted` : conditionWords[condition]}
+          {driftCount > 0 ? `${driftCount} not as wanted` : conditionLabels[condition]}
         </span>
         <small>
-          {printable(kind)}, {howMany(servers, "server")}
+          {sanitizeText(kind)}, {pluralize(servers, "server")}
           {dryRun && ", dry run: nothing is written"}
-          {appliedAt !== null && `, confirmed ${ago(now - Date.parse(appliedAt))}`}
+          {appliedAt !== null && `, confirmed ${formatAgo(now - Date.parse(appliedAt))}`}
         </small>
       </summary>
       <Notices balancer={balancer} now={now} />
-      {byTrouble.map((pool) => (
-        <PoolServers key={pool.name} pool={pool} known={known} chosen={chosen} now={now} />
+      {poolsByDrift.map((pool) => (
+        <PoolServers
+          key={pool.name}
+          pool={pool}
+          isProxyReachable={isProxyReachable}
+          selected={selected}
+          now={now}
+        />
       ))}
       <p class="nothing">
-        {pools.length === 0 && "It has no pools yet. "}Written to {printable(file)}
+        {pools.length === 0 && "It has no pools yet. "}Written to {sanitizeText(file)}
       </p>
     </details>
   );
@@ -76,35 +90,39 @@ function Notices({ balancer, now }: { balancer: BalancerStatus; now: number }): 
   const add = (tone: string, title: string, text: string) =>
     notices.push(
       <li class={tone}>
-        <b>{title}</b> <span>{printable(text)}</span>
+        <b>{title}</b> <span>{sanitizeText(text)}</span>
       </li>,
     );
-  const left = (until: string) => span(Date.parse(until) - now);
+  const formatRemaining = (until: string) => formatCoarseDuration(Date.parse(until) - now);
 
   if (reason !== null) add("bad", "Problem", reason);
   if (next !== null && condition !== "in step") {
     const wait = next.at === null ? 0 : Date.parse(next.at) - now;
-    const when = wait < 1_000 ? "" : `, in ${span(wait)}`;
+    const when = wait < 1_000 ? "" : `, in ${formatCoarseDuration(wait)}`;
     add("info", "Next", `${next.what}${when}; waits for ${next.waitsFor}`);
   }
-  for (const wait of waits.slice(0, mostNotices)) add("info", "Waits", wait);
-  for (const { pool, kind, nodes, reason: why, until } of holds.slice(0, mostNotices)) {
-    const whom = nodes.length > 0 ? ` (${memberNames(nodes)})` : "";
-    const howLong = until === null ? "" : `, for ${left(until)}`;
-    add("warn", "Held", `${pool}, ${kind}: ${why}${whom}${howLong}`);
+  for (const wait of waits.slice(0, maxNotices)) add("info", "Waits", wait);
+  for (const { pool, kind, nodes, reason: detail, until } of holds.slice(0, maxNotices)) {
+    const nodeList = nodes.length > 0 ? ` (${formatMemberNames(nodes)})` : "";
+    const duration = until === null ? "" : `, for ${formatRemaining(until)}`;
+    add("warn", "Held", `${pool}, ${kind}: ${detail}${nodeList}${duration}`);
   }
-  for (const { node, until } of damped.slice(0, mostNotices)) {
+  for (const { node, until } of damped.slice(0, maxNotices)) {
     if (until === null) continue;
-    add("warn", "Damped", `${node} comes and goes: held out for ${left(until)}`);
+    add("warn", "Damped", `${node} comes and goes: held out for ${formatRemaining(until)}`);
   }
-  for (const { pool, node, reason: why } of refused.slice(0, mostNotices)) {
-    add("warn", "Refused", `${abridged(node, 60)} in ${pool}: ${why}`);
+  for (const { pool, node, reason: detail } of refused.slice(0, maxNotices)) {
+    add("warn", "Refused", `${truncateMiddle(node, 60)} in ${pool}: ${detail}`);
   }
   if (lingering > 0) {
-    const old = howMany(lingering, "process", "processes");
-    add("info", "Old ones", `${old} of earlier configurations still serve their last connections`);
+    const oldWorkers = pluralize(lingering, "process", "processes");
+    add(
+      "info",
+      "Old ones",
+      `${oldWorkers} of earlier configurations still serve their last connections`,
+    );
   }
   return notices.length === 0 ? null : <ul class="notices">{notices}</ul>;
 }
 
-const mostNotices = 8;
+const maxNotices = 8;

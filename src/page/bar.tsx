@@ -1,31 +1,31 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { printable, span } from "./format.js";
+import { formatCoarseDuration, sanitizeText } from "./format.js";
 import { useNow } from "./hooks.js";
-import type { LinkState } from "./state.js";
+import type { ConnectionState } from "./state.js";
 
 type Theme = "system" | "light" | "dark";
 
-const key = "gossipd-theme";
+const themeStorageKey = "gossipd-theme";
 
-interface BarProps {
+interface TopBarProps {
   /** Name of the agent, or undefined until it is known. */
   readonly name: string | undefined;
-  readonly connection: LinkState;
+  readonly connection: ConnectionState;
   readonly onRetry: () => void;
   readonly onLegend: () => void;
 }
 
 /** The page header, with the agent's name and the connection status. */
-export function Bar({ name, connection, onRetry, onLegend }: BarProps): JSX.Element {
+export function TopBar({ name, connection, onRetry, onLegend }: TopBarProps): JSX.Element {
   return (
     <div class="bar">
       <h1>
-        <Mark />
+        <Logo />
         gossipd
-        {name !== undefined && <span class="of clip">{printable(name)}</span>}
+        {name !== undefined && <span class="of clip">{sanitizeText(name)}</span>}
       </h1>
-      <Liveness connection={connection} onRetry={onRetry} />
+      <ConnectionStatus connection={connection} onRetry={onRetry} />
       <ThemeButton />
       <button
         type="button"
@@ -40,7 +40,7 @@ export function Bar({ name, connection, onRetry, onLegend }: BarProps): JSX.Elem
   );
 }
 
-function Mark(): JSX.Element {
+function Logo(): JSX.Element {
   return (
     <svg class="mark" viewBox="-12 -12 24 24" aria-hidden="true">
       <circle r="8" />
@@ -62,13 +62,13 @@ function ThemeButton(): JSX.Element {
     if (theme === "system") delete document.documentElement.dataset.theme;
     else document.documentElement.dataset.theme = theme;
     try {
-      localStorage.setItem(key, theme);
+      localStorage.setItem(themeStorageKey, theme);
     } catch {
       // Storage is unavailable, so the choice lasts only for this visit.
     }
   }, [theme]);
   const title = `Light or dark: ${themeTitles[theme]}`;
-  const change = () => setTheme(themeAfter(theme));
+  const change = () => setTheme(getNextTheme(theme));
   return (
     <button type="button" class="round" aria-label={title} title={title} onClick={change}>
       <svg class="icon" viewBox="-10 -10 20 20" aria-hidden="true">
@@ -80,7 +80,10 @@ function ThemeButton(): JSX.Element {
 }
 
 /** Shows whether the page is live, or for how long it has been disconnected. */
-function Liveness({ connection, onRetry }: Pick<BarProps, "connection" | "onRetry">): JSX.Element {
+function ConnectionStatus({
+  connection,
+  onRetry,
+}: Pick<TopBarProps, "connection" | "onRetry">): JSX.Element {
   const now = useNow();
   if (connection.kind !== "lost") {
     return (
@@ -94,7 +97,7 @@ function Liveness({ connection, onRetry }: Pick<BarProps, "connection" | "onRetr
   return (
     <div class="connection" data-connection="lost" title={connection.reason}>
       <i aria-hidden="true" />
-      Lost for {span(now - connection.since)}
+      Lost for {formatCoarseDuration(now - connection.since)}
       {wait === 0 ? ", connecting" : `, again in ${wait} s`}
       <button type="button" class="quiet" onClick={onRetry}>
         Now
@@ -107,7 +110,7 @@ function Liveness({ connection, onRetry }: Pick<BarProps, "connection" | "onRetr
  * Returns the next theme. The opposite of the system theme comes first, so that the first click has
  * a visible effect.
  */
-function themeAfter(theme: Theme): Theme {
+function getNextTheme(theme: Theme): Theme {
   const dark = matchMedia("(prefers-color-scheme: dark)").matches;
   const order: Theme[] = dark ? ["system", "light", "dark"] : ["system", "dark", "light"];
   return order[order.indexOf(theme) + 1] ?? "system";
@@ -115,8 +118,8 @@ function themeAfter(theme: Theme): Theme {
 
 function readTheme(): Theme {
   try {
-    const kept = localStorage.getItem(key);
-    return kept === "light" || kept === "dark" ? kept : "system";
+    const stored = localStorage.getItem(themeStorageKey);
+    return stored === "light" || stored === "dark" ? stored : "system";
   } catch {
     return "system";
   }

@@ -5,73 +5,75 @@
 import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import type { MemberInfo } from "../observe/member-info.js";
-import { abridged, printable, timeTaken } from "./format.js";
+import { formatElapsed, sanitizeText, truncateMiddle } from "./format.js";
 import { memo, useActions, useSize } from "./hooks.js";
-import { StandingIcon } from "./inline.js";
-import { cellsFor, type Detail, lanesOf, mostLetters } from "./lanes.js";
-import { countStandings, rttOf, type ShownStatus, standingOf } from "./members.js";
+import { StatusIcon } from "./inline.js";
+import { chooseCellLayout, type DetailLevel, groupIntoLanes, maxNameChars } from "./lanes.js";
+import { countByStatus, type DisplayStatus, getDisplayStatus, getRtt } from "./members.js";
 
 interface BoardProps {
   readonly members: readonly MemberInfo[];
   readonly self: string;
-  readonly chosen: string | undefined;
+  readonly selected: string | undefined;
   /** The tag by which members are grouped. */
   readonly tag: string | undefined;
 }
 
-const laneTitle = 124;
+const laneTitleWidth = 124;
 
 /** A grid of all members, with one lane per value of a tag. */
 export const Board = memo(function Board(props: BoardProps): JSX.Element {
-  const { members, self, chosen, tag } = props;
-  const { choose } = useActions();
-  const [place, { width }] = useSize<HTMLDivElement>();
-  const lanes = useMemo(() => lanesOf(members, tag), [members, tag]);
-  const beside = tag === undefined || width < 560 ? 0 : laneTitle;
-  const room = Math.max(160, width - 32 - beside);
-  const cells = useMemo(() => cellsFor(lanes, room), [lanes, room]);
+  const { members, self, selected, tag } = props;
+  const { select } = useActions();
+  const [containerRef, { width }] = useSize<HTMLDivElement>();
+  const lanes = useMemo(() => groupIntoLanes(members, tag), [members, tag]);
+  const titleWidth = tag === undefined || width < 560 ? 0 : laneTitleWidth;
+  const availableWidth = Math.max(160, width - 32 - titleWidth);
+  const cells = useMemo(() => chooseCellLayout(lanes, availableWidth), [lanes, availableWidth]);
 
   const onKeyDown = (event: KeyboardEvent) => {
-    const options = [...(place.current?.querySelectorAll<HTMLElement>("[data-member]") ?? [])];
-    const next = neighbour(options, chosen, event.key);
+    const options = [
+      ...(containerRef.current?.querySelectorAll<HTMLElement>("[data-member]") ?? []),
+    ];
+    const next = findNeighbour(options, selected, event.key);
     if (next === undefined) return;
     event.preventDefault();
     next.scrollIntoView({ block: "nearest" });
-    choose(next.dataset.member ?? "");
+    select(next.dataset.member ?? "");
   };
 
   return (
     <div
-      ref={place}
+      ref={containerRef}
       class={`board ${cells.detail}`}
       role="listbox"
       tabIndex={0}
       aria-label="Members; arrow keys choose one"
-      aria-activedescendant={chosen === undefined ? undefined : "chosen-member"}
+      aria-activedescendant={selected === undefined ? undefined : "chosen-member"}
       style={{ "--cell": `${cells.width}px` }}
       onKeyDown={onKeyDown}
     >
       {width > 0 &&
-        lanes.map(({ value, members: those }) => (
-          <div key={value} class="lane" role="group" aria-label={laneName(tag, value)}>
+        lanes.map(({ value, members: laneMembers }) => (
+          <div key={value} class="lane" role="group" aria-label={formatLaneName(tag, value)}>
             {tag !== undefined && (
               <div class="title" aria-hidden="true">
-                <b class="clip" title={printable(value)}>
-                  {laneName(tag, value)}
+                <b class="clip" title={sanitizeText(value)}>
+                  {formatLaneName(tag, value)}
                 </b>
-                <small>{summaryOf(those)}</small>
+                <small>{summarizeLane(laneMembers)}</small>
               </div>
             )}
             <div class="cells">
-              {those.map((member) => (
+              {laneMembers.map((member) => (
                 <Cell
                   key={member.name}
                   name={member.name}
-                  standing={standingOf(member)}
+                  status={getDisplayStatus(member)}
                   detail={cells.detail}
-                  own={member.name === self}
-                  chosen={member.name === chosen}
-                  note={cellNote(member, member.name === self)}
+                  isSelf={member.name === self}
+                  selected={member.name === selected}
+                  note={formatCellNote(member, member.name === self)}
                 />
               ))}
             </div>
@@ -81,35 +83,35 @@ export const Board = memo(function Board(props: BoardProps): JSX.Element {
   );
 });
 
-function laneName(tag: string | undefined, value: string): string {
-  if (value !== "") return printable(value);
-  return tag === undefined ? "All" : `no ${printable(tag)}`;
+function formatLaneName(tag: string | undefined, value: string): string {
+  if (value !== "") return sanitizeText(value);
+  return tag === undefined ? "All" : `no ${sanitizeText(tag)}`;
 }
 
-function summaryOf(members: readonly MemberInfo[]): string {
-  const { failed, suspected } = countStandings(members);
+function summarizeLane(members: readonly MemberInfo[]): string {
+  const { failed, suspected } = countByStatus(members);
   if (failed > 0) return `${failed} failed of ${members.length}`;
   return suspected > 0 ? `${suspected} suspected of ${members.length}` : String(members.length);
 }
 
-function cellNote(member: MemberInfo, own: boolean): string {
-  const standing = standingOf(member);
-  if (standing !== "alive") return standing;
-  if (own) return "this agent";
-  const rtt = rttOf(member);
-  return rtt === undefined ? "alive" : timeTaken(rtt);
+function formatCellNote(member: MemberInfo, isSelf: boolean): string {
+  const status = getDisplayStatus(member);
+  if (status !== "alive") return status;
+  if (isSelf) return "this agent";
+  const rtt = getRtt(member);
+  return rtt === undefined ? "alive" : formatElapsed(rtt);
 }
 
 /**
  * Returns the cell that a navigation key moves to. Up and down select the nearest cell in the
  * adjacent row.
  */
-function neighbour(
+function findNeighbour(
   options: readonly HTMLElement[],
-  chosen: string | undefined,
+  selected: string | undefined,
   key: string,
 ): HTMLElement | undefined {
-  const index = options.findIndex(({ dataset }) => dataset.member === chosen);
+  const index = options.findIndex(({ dataset }) => dataset.member === selected);
   const from = options[index];
   if (key === "Home" || (from === undefined && key.startsWith("Arrow"))) return options[0];
   if (key === "End") return options.at(-1);
@@ -118,44 +120,46 @@ function neighbour(
   if ((key !== "ArrowUp" && key !== "ArrowDown") || from === undefined) return undefined;
   const { left, top } = from.getBoundingClientRect();
   const down = key === "ArrowDown" ? 1 : -1;
-  const away = (option: HTMLElement) => {
-    const place = option.getBoundingClientRect();
-    const rows = (place.top - top) * down;
-    return rows > 2 ? rows * 10_000 + Math.abs(place.left - left) : Number.POSITIVE_INFINITY;
+  const getDistance = (option: HTMLElement) => {
+    const rect = option.getBoundingClientRect();
+    const rows = (rect.top - top) * down;
+    return rows > 2 ? rows * 10_000 + Math.abs(rect.left - left) : Number.POSITIVE_INFINITY;
   };
-  const distances = options.map(away);
-  const least = Math.min(...distances);
-  return least === Number.POSITIVE_INFINITY ? undefined : options[distances.indexOf(least)];
+  const distances = options.map(getDistance);
+  const minDistance = Math.min(...distances);
+  return minDistance === Number.POSITIVE_INFINITY
+    ? undefined
+    : options[distances.indexOf(minDistance)];
 }
 
 interface CellProps {
   readonly name: string;
-  readonly standing: ShownStatus;
-  readonly detail: Detail;
-  readonly own: boolean;
-  readonly chosen: boolean;
+  readonly status: DisplayStatus;
+  readonly detail: DetailLevel;
+  readonly isSelf: boolean;
+  readonly selected: boolean;
   readonly note: string;
 }
 
 const Cell = memo(function Cell(props: CellProps): JSX.Element {
-  const { name, standing, detail, own, chosen, note } = props;
-  const { choose } = useActions();
+  const { name, status, detail, isSelf, selected, note } = props;
+  const { select } = useActions();
   // Failed and suspected members keep their name even when the others are drawn as dots.
-  const isDot = detail === "dot" && standing !== "failed" && standing !== "suspected";
+  const isDot = detail === "dot" && status !== "failed" && status !== "suspected";
   return (
     <div
-      id={chosen ? "chosen-member" : undefined}
+      id={selected ? "chosen-member" : undefined}
       role="option"
-      aria-selected={chosen}
-      aria-label={`${printable(name)}, ${standing}`}
-      title={`${printable(name)} · ${note}`}
-      class={`cell ${standing}${isDot ? " dot" : ""}${own ? " own" : ""}`}
+      aria-selected={selected}
+      aria-label={`${sanitizeText(name)}, ${status}`}
+      title={`${sanitizeText(name)} · ${note}`}
+      class={`cell ${status}${isDot ? " dot" : ""}${isSelf ? " own" : ""}`}
       data-member={name}
-      data-standing={standing}
-      onClick={() => choose(name)}
+      data-standing={status}
+      onClick={() => select(name)}
     >
-      {!isDot && detail !== "small" && <StandingIcon standing={standing} />}
-      {!isDot && <span class="clip">{abridged(printable(name), mostLetters)}</span>}
+      {!isDot && detail !== "small" && <StatusIcon status={status} />}
+      {!isDot && <span class="clip">{truncateMiddle(sanitizeText(name), maxNameChars)}</span>}
       {detail === "full" && <small class="clip">{note}</small>}
     </div>
   );

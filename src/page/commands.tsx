@@ -4,19 +4,19 @@ import { shellQuoteIfNeeded } from "../base/shell-words.js";
 import type { SelfInfo } from "../observe/member-info.js";
 
 /** A command to copy, with where to run it and any prerequisites. */
-export interface Advice {
+export interface SuggestedCommand {
   readonly where: string;
   readonly command: string;
   readonly hints: readonly string[];
 }
 
-type AgentFacts = Pick<SelfInfo, "address" | "encrypted" | "name" | "profile" | "rpc" | "rpcAuth">;
+type AgentInfo = Pick<SelfInfo, "address" | "encrypted" | "name" | "profile" | "rpc" | "rpcAuth">;
 
 /**
  * Returns the `gossipd why` command for a member, or undefined if the agent has RPC disabled or the
  * name is unsafe to pass.
  */
-export function whyAdvice(agent: AgentFacts, member: string): Advice | undefined {
+export function suggestWhyCommand(agent: AgentInfo, member: string): SuggestedCommand | undefined {
   const { name, rpc, rpcAuth } = agent;
   if (rpc === "" || /^-|\p{C}/u.test(member)) return undefined;
   const address = rpc === "127.0.0.1:7373" ? "" : ` -rpc-addr=${shellQuoteIfNeeded(rpc)}`;
@@ -28,24 +28,29 @@ export function whyAdvice(agent: AgentFacts, member: string): Advice | undefined
 }
 
 /** Returns the command with which another agent can join this one. */
-export function joinAdvice({ address, encrypted, profile, rpc }: AgentFacts): Advice {
-  const timing = profile === "lan" ? "" : ` -profile=${shellQuoteIfNeeded(profile)}`;
-  const key = encrypted
+export function suggestJoinCommand({
+  address,
+  encrypted,
+  profile,
+  rpc,
+}: AgentInfo): SuggestedCommand {
+  const profileFlag = profile === "lan" ? "" : ` -profile=${shellQuoteIfNeeded(profile)}`;
+  const keyHints = encrypted
     ? ["The gossip is encrypted: export GOSSIPD_ENCRYPT_KEY with the same key before."]
     : [];
   if (!isOnLoopback(address)) {
     return {
       where: "On another machine:",
-      command: `gossipd agent${timing} -join=${shellQuoteIfNeeded(address)}`,
-      hints: [...key, `It has to reach ${address} over UDP and TCP.`],
+      command: `gossipd agent${profileFlag} -join=${shellQuoteIfNeeded(address)}`,
+      hints: [...keyHints, `It has to reach ${address} over UDP and TCP.`],
     };
   }
-  const commands = next(rpc === "" ? "127.0.0.1:7373" : rpc);
+  const rpcAddress = incrementPort(rpc === "" ? "127.0.0.1:7373" : rpc);
   return {
     where: "On this machine, in another terminal:",
-    command: `gossipd agent -node=second${timing} -bind=${shellQuoteIfNeeded(next(address))} -rpc-addr=${shellQuoteIfNeeded(commands)} -join=${shellQuoteIfNeeded(address)}`,
+    command: `gossipd agent -node=second${profileFlag} -bind=${shellQuoteIfNeeded(incrementPort(address))} -rpc-addr=${shellQuoteIfNeeded(rpcAddress)} -join=${shellQuoteIfNeeded(address)}`,
     hints: [
-      ...key,
+      ...keyHints,
       `Other machines cannot reach ${address}: for them start this agent with -bind=ITS-ADDRESS.`,
     ],
   };
@@ -56,26 +61,26 @@ function isOnLoopback(address: string): boolean {
 }
 
 /** Returns the same address with the port increased by one. */
-function next(address: string): string {
+function incrementPort(address: string): string {
   return address.replace(/\d+$/, (port) => String(Number(port) + 1));
 }
 
 /** Renders a command with a copy button. */
-export function CopyableCommand({ advice }: { advice: Advice }): JSX.Element {
-  const text = useRef<HTMLElement>(null);
+export function CopyableCommand({ suggestion }: { suggestion: SuggestedCommand }): JSX.Element {
+  const codeRef = useRef<HTMLElement>(null);
   const [copied, setCopied] = useState("");
-  const { where, command, hints } = advice;
+  const { where, command, hints } = suggestion;
   const copy = () => {
-    if (text.current === null) return;
+    if (codeRef.current === null) return;
     // The Clipboard API is not available to pages served over plain HTTP.
-    getSelection()?.selectAllChildren(text.current);
+    getSelection()?.selectAllChildren(codeRef.current);
     if (document.execCommand("copy")) setCopied(command);
   };
   return (
     <div class="command">
       <p>{where}</p>
       <div>
-        <code ref={text}>{command}</code>
+        <code ref={codeRef}>{command}</code>
         <button type="button" class="quiet" onClick={copy}>
           {copied === command ? "Copied" : "Copy"}
         </button>

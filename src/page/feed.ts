@@ -2,35 +2,41 @@ import { errorMessage } from "../base/errors.js";
 import type { LbStatus } from "../lb/report/status.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import type { HistoryEntryJson } from "../observe/topics.js";
-import { nothingKnown, type PageState, withEvent, withMembers, withPast } from "./state.js";
+import {
+  applyHistory,
+  applyMembers,
+  applyStreamEvent,
+  initialPageState,
+  type PageState,
+} from "./state.js";
 
-const firstWait = 500;
-const longestWait = 5_000;
+const initialBackoff = 500;
+const maxBackoff = 5_000;
 
 /**
  * The stream counts as dead after this long without data. The agent sends keep-alive comments more
  * often.
  */
-const longestSilence = 45_000;
-const longestAnswer = 10_000;
+const streamIdleTimeout = 45_000;
+const requestTimeout = 10_000;
 
 /** RTTs and live proxy state are not sent as events, so the page polls for them. */
-const askEvery = 5_000;
+const pollInterval = 5_000;
 /** Clusters with more members than this are polled less often. */
-const many = 200;
-const askEveryOfMany = 15_000;
+const largeClusterSize = 200;
+const largeClusterPollInterval = 15_000;
 
 /**
  * The page also refreshes shortly after an event, because events and poll responses can arrive out
  * of order.
  */
-const confirmAfter = 1_000;
+const refreshDelay = 1_000;
 
 /**
  * A hidden tab closes its stream after this long, because browsers limit connections per origin
  * across all tabs.
  */
-const hiddenFor = 60_000;
+const hiddenTabTimeout = 60_000;
 
 /** One server-sent event. */
 interface StreamEvent {
@@ -44,185 +50,191 @@ interface StreamEvent {
  * reconnects with backoff whenever the stream ends.
  */
 export class PageFeed {
-  readonly #draw: (state: PageState) => void;
-  #state = nothingKnown;
-  #willDraw = false;
-  #wait = firstWait;
+  readonly #render: (state: PageState) => void;
+  #state = initialPageState;
+  #renderScheduled = false;
+  #backoff = initialBackoff;
   /** Start time of the agent process whose event history is loaded. */
-  #recordOf: string | undefined;
-  #soon: number | undefined;
-  #hidden: number | undefined;
+  #historyEpoch: string | undefined;
+  #refreshTimer: number | undefined;
+  #hiddenTimer: number | undefined;
   #stream: AbortController | undefined;
-  #endPause = (): void => {};
+  #cancelBackoff = (): void => {};
 
-  constructor(draw: (state: PageState) => void) {
-    this.#draw = draw;
+  constructor(render: (state: PageState) => void) {
+    this.#render = render;
   }
 
   async run(): Promise<never> {
-    this.#draw(this.#state);
-    document.addEventListener("visibilitychange", () => this.#watch());
+    this.#render(this.#state);
+    document.addEventListener("visibilitychange", () => this.#onVisibilityChange());
     addEventListener("online", this.retry);
-    this.#watch();
+    this.#onVisibilityChange();
     for (;;) {
-      const reason = await this.#once().catch(whyLost);
-      clearTimeout(this.#soon);
-      this.#soon = undefined;
-      await this.#pause(reason);
+      const reason = await this.#runStream().catch(describeDisconnect);
+      clearTimeout(this.#refreshTimer);
+      this.#refreshTimer = undefined;
+      await this.#waitBeforeRetry(reason);
     }
   }
 
   /** Reconnects immediately if the page is waiting to retry. */
-  readonly retry = (): void => this.#endPause();
+  readonly retry = (): void => this.#cancelBackoff();
 
   /**
    * Applies a state change and renders at most once per frame, so that a burst of events causes a
    * single render.
    */
-  #update(news: Partial<PageState>): void {
-    this.#state = { ...this.#state, ...news };
-    if (this.#willDraw) return;
-    this.#willDraw = true;
-    const draw = () => {
-      this.#willDraw = false;
-      this.#draw(this.#state);
+  #update(patch: Partial<PageState>): void {
+    this.#state = { ...this.#state, ...patch };
+    if (this.#renderScheduled) return;
+    this.#renderScheduled = true;
+    const render = () => {
+      this.#renderScheduled = false;
+      this.#render(this.#state);
     };
     // `requestAnimationFrame` does not fire in a hidden tab.
-    if (document.hidden) setTimeout(draw, 1_000);
-    else requestAnimationFrame(draw);
+    if (document.hidden) setTimeout(render, 1_000);
+    else requestAnimationFrame(render);
   }
 
-  async #pause(reason: string): Promise<void> {
+  async #waitBeforeRetry(reason: string): Promise<void> {
     const { connection } = this.#state;
     const since = connection.kind === "lost" ? connection.since : Date.now();
-    const wait = this.#wait;
-    this.#wait = Math.min(longestWait, wait * 1.6);
+    const wait = this.#backoff;
+    this.#backoff = Math.min(maxBackoff, wait * 1.6);
     this.#update({ connection: { kind: "lost", since, retryAt: Date.now() + wait, reason } });
     await new Promise<void>((resolve) => {
-      this.#endPause = resolve;
+      this.#cancelBackoff = resolve;
       // A hidden tab does not reconnect until it becomes visible.
       if (!document.hidden) setTimeout(resolve, wait);
     });
   }
 
   /** Consumes one event stream until it ends, and returns the reason. */
-  async #once(): Promise<string> {
+  async #runStream(): Promise<string> {
     const stream = new AbortController();
     this.#stream = stream;
-    let silence = setTimeout(() => stream.abort(new Error("it does not answer")), longestAnswer);
+    let idleTimer = setTimeout(() => stream.abort(new Error("it does not answer")), requestTimeout);
     try {
-      const answer = await fetch("v1/events", { signal: stream.signal, cache: "no-store" });
-      if (!answer.ok || answer.body === null) throw await refusalIn(answer);
+      const response = await fetch("v1/events", { signal: stream.signal, cache: "no-store" });
+      if (!response.ok || response.body === null) throw await toResponseError(response);
       const reader = new EventStreamReader();
       const decoder = new TextDecoder();
-      const pieces = answer.body.getReader();
+      const chunks = response.body.getReader();
       // Events stay buffered in the connection until the snapshot has been loaded.
-      await this.#askAll(stream);
-      this.#wait = firstWait;
+      await this.#loadSnapshot(stream);
+      this.#backoff = initialBackoff;
       this.#update({ connection: { kind: "live" } });
-      this.#keepAsking(stream).catch((error: unknown) => stream.abort(error));
+      this.#poll(stream).catch((error: unknown) => stream.abort(error));
       for (;;) {
-        clearTimeout(silence);
-        silence = setTimeout(() => stream.abort(new Error("it fell silent")), longestSilence);
-        const { done, value } = await pieces.read();
+        clearTimeout(idleTimer);
+        idleTimer = setTimeout(() => stream.abort(new Error("it fell silent")), streamIdleTimeout);
+        const { done, value } = await chunks.read();
         if (done) return "it ended the connection";
         for (const { name, data } of reader.read(decoder.decode(value, { stream: true }))) {
           if (name === "reset") return "it has forgotten what happened meanwhile";
-          this.#update(withEvent(this.#state, JSON.parse(data)));
-          this.#confirmSoon(stream);
+          this.#update(applyStreamEvent(this.#state, JSON.parse(data)));
+          this.#scheduleRefresh(stream);
         }
       }
     } finally {
-      clearTimeout(silence);
+      clearTimeout(idleTimer);
       stream.abort();
     }
   }
 
-  #confirmSoon(stream: AbortController): void {
-    this.#soon ??= setTimeout(() => {
-      this.#soon = undefined;
-      this.#ask(stream).catch((error: unknown) => stream.abort(error));
-    }, confirmAfter);
+  #scheduleRefresh(stream: AbortController): void {
+    this.#refreshTimer ??= setTimeout(() => {
+      this.#refreshTimer = undefined;
+      this.#refresh(stream).catch((error: unknown) => stream.abort(error));
+    }, refreshDelay);
   }
 
-  async #keepAsking(stream: AbortController): Promise<void> {
+  async #poll(stream: AbortController): Promise<void> {
     for (;;) {
-      const every = this.#state.members.size > many ? askEveryOfMany : askEvery;
-      await new Promise((resolve) => setTimeout(resolve, every));
+      const interval =
+        this.#state.members.size > largeClusterSize ? largeClusterPollInterval : pollInterval;
+      await new Promise((resolve) => setTimeout(resolve, interval));
       if (stream.signal.aborted) return;
-      if (!document.hidden) await this.#ask(stream);
+      if (!document.hidden) await this.#refresh(stream);
     }
   }
 
   /** Loads the current state and any history entries that the page does not have yet. */
-  async #askAll(stream: AbortController): Promise<void> {
+  async #loadSnapshot(stream: AbortController): Promise<void> {
     const self = await this.#get<SelfInfo>("v1/self", stream);
-    const known = this.#recordOf === self.startedAt ? this.#state.happenings : [];
+    const known = this.#historyEpoch === self.startedAt ? this.#state.history : [];
     const after = known.at(-1)?.seq ?? 0;
-    const [past] = await Promise.all([
+    const [history] = await Promise.all([
       this.#get<{ readonly entries: readonly HistoryEntryJson[] }>(
         `v1/chronicle?after=${after}`,
         stream,
       ),
-      this.#ask(stream, self),
+      this.#refresh(stream, self),
     ]);
-    this.#recordOf = self.startedAt;
-    this.#update(withPast(this.#state, after, past.entries));
+    this.#historyEpoch = self.startedAt;
+    this.#update(applyHistory(this.#state, after, history.entries));
   }
 
   /**
    * Fetches the current state. Pass `knownSelf` to reuse a `/v1/self` response that was just
    * fetched.
    */
-  async #ask(stream: AbortController, fresh?: SelfInfo): Promise<void> {
-    const self = fresh ?? (await this.#get<SelfInfo>("v1/self", stream));
+  async #refresh(stream: AbortController, knownSelf?: SelfInfo): Promise<void> {
+    const self = knownSelf ?? (await this.#get<SelfInfo>("v1/self", stream));
     // The agent was restarted with a different version, so load that version's page.
     if ((this.#state.self ?? self).version !== self.version) location.reload();
     const [members, lb] = await Promise.all([
       this.#get<readonly MemberInfo[]>("v1/members", stream),
-      self.balancers.length > 0 ? this.#get<LbStatus>("v1/lb", stream).catch(orNone) : undefined,
+      self.balancers.length > 0
+        ? this.#get<LbStatus>("v1/lb", stream).catch(ignoreNotFound)
+        : undefined,
     ]);
     this.#update({ self, lb: lb?.balancers.length === 0 ? undefined : lb });
-    this.#update(withMembers(this.#state, "all", members));
+    this.#update(applyMembers(this.#state, "all", members));
   }
 
   async #get<Body>(path: string, { signal }: AbortController): Promise<Body> {
-    const within = AbortSignal.any([signal, AbortSignal.timeout(longestAnswer)]);
-    const answer = await fetch(path, { signal: within, cache: "no-store" });
-    if (!answer.ok) throw await refusalIn(answer);
+    const timeoutSignal = AbortSignal.any([signal, AbortSignal.timeout(requestTimeout)]);
+    const response = await fetch(path, { signal: timeoutSignal, cache: "no-store" });
+    if (!response.ok) throw await toResponseError(response);
     // The Date header is truncated to whole seconds, so add half a second.
-    const ahead = Date.parse(answer.headers.get("date") ?? "") + 500 - Date.now();
-    if (!Number.isNaN(ahead)) this.#update({ clockAhead: Math.abs(ahead) < 3_000 ? 0 : ahead });
-    return (await answer.json()) as Body;
+    const skew = Date.parse(response.headers.get("date") ?? "") + 500 - Date.now();
+    if (!Number.isNaN(skew)) this.#update({ clockAhead: Math.abs(skew) < 3_000 ? 0 : skew });
+    return (await response.json()) as Body;
   }
 
-  #watch(): void {
-    clearTimeout(this.#hidden);
+  #onVisibilityChange(): void {
+    clearTimeout(this.#hiddenTimer);
     if (document.hidden) {
-      this.#hidden = setTimeout(() => this.#stream?.abort(new Error("nobody looks")), hiddenFor);
+      this.#hiddenTimer = setTimeout(
+        () => this.#stream?.abort(new Error("nobody looks")),
+        hiddenTabTimeout,
+      );
     } else {
-      this.#wait = firstWait;
+      this.#backoff = initialBackoff;
       this.retry();
-      if (this.#stream?.signal.aborted === false) this.#confirmSoon(this.#stream);
+      if (this.#stream?.signal.aborted === false) this.#scheduleRefresh(this.#stream);
     }
   }
 }
 
-class NotFound extends Error {}
+class NotFoundError extends Error {}
 
 /** Swallows a 404, which means that the agent runs no balancer. */
-function orNone(error: unknown): undefined {
-  if (!(error instanceof NotFound)) throw error;
+function ignoreNotFound(error: unknown): undefined {
+  if (!(error instanceof NotFoundError)) throw error;
 }
 
-async function refusalIn(answer: Response): Promise<Error> {
-  const body: { error?: { message?: string } } | null = await answer.json().catch(() => null);
-  const message = body?.error?.message ?? `it answered ${answer.status}`;
-  return answer.status === 404 ? new NotFound(message) : new Error(message);
+async function toResponseError(response: Response): Promise<Error> {
+  const body: { error?: { message?: string } } | null = await response.json().catch(() => null);
+  const message = body?.error?.message ?? `it answered ${response.status}`;
+  return response.status === 404 ? new NotFoundError(message) : new Error(message);
 }
 
 /** `fetch` throws a `TypeError` if it cannot connect. */
-function whyLost(error: unknown): string {
+function describeDisconnect(error: unknown): string {
   return error instanceof TypeError ? "it cannot be reached" : errorMessage(error);
 }
 
@@ -234,13 +246,13 @@ function whyLost(error: unknown): string {
  */
 export class EventStreamReader {
   /** The last line received, if it is not terminated yet. */
-  #rest = "";
+  #partialLine = "";
   #name = "";
   readonly #data: string[] = [];
 
   read(text: string): readonly StreamEvent[] {
-    const lines = (this.#rest + text).split(/\r\n|\n|\r(?!$)/);
-    this.#rest = lines.pop() ?? "";
+    const lines = (this.#partialLine + text).split(/\r\n|\n|\r(?!$)/);
+    this.#partialLine = lines.pop() ?? "";
     const events: StreamEvent[] = [];
     for (const line of lines) {
       const [, field, value = ""] = /^([^:]*):? ?(.*)$/s.exec(line) ?? [];

@@ -2,24 +2,29 @@
  * Formats a duration with up to two units: `0.4 ms`, `12 ms`, `1.4 s`, `2 min 3 s`, `3 h 20 min`,
  * `2 d 4 h`.
  */
-export function timeTaken(millis: number): string {
+export function formatElapsed(millis: number): string {
   if (!Number.isFinite(millis) || millis < 0) return "–";
   if (millis < 9.95) return `${oneDecimal(millis)} ms`;
   if (millis < 999.5) return `${Math.round(millis)} ms`;
   const seconds = millis / 1_000;
   if (seconds < 9.95) return `${oneDecimal(seconds)} s`;
-  const whole = Math.round(seconds);
-  if (whole < 60) return `${whole} s`;
-  if (whole < 3_600) return two(whole, 60, "min", "s");
-  const minutes = Math.round(whole / 60);
-  if (minutes < 24 * 60) return two(minutes, 60, "h", "min");
-  return two(Math.round(minutes / 60), 24, "d", "h");
+  const wholeSeconds = Math.round(seconds);
+  if (wholeSeconds < 60) return `${wholeSeconds} s`;
+  if (wholeSeconds < 3_600) return formatTwoUnits(wholeSeconds, 60, "min", "s");
+  const minutes = Math.round(wholeSeconds / 60);
+  if (minutes < 24 * 60) return formatTwoUnits(minutes, 60, "h", "min");
+  return formatTwoUnits(Math.round(minutes / 60), 24, "d", "h");
 }
 
-function two(count: number, per: number, large: string, small: string): string {
-  const rest = count % per;
-  const whole = `${Math.floor(count / per)} ${large}`;
-  return rest === 0 ? whole : `${whole} ${rest} ${small}`;
+function formatTwoUnits(
+  count: number,
+  ratio: number,
+  majorUnit: string,
+  minorUnit: string,
+): string {
+  const rest = count % ratio;
+  const major = `${Math.floor(count / ratio)} ${majorUnit}`;
+  return rest === 0 ? major : `${major} ${rest} ${minorUnit}`;
 }
 
 function oneDecimal(value: number): string {
@@ -27,13 +32,13 @@ function oneDecimal(value: number): string {
 }
 
 /** Formats an age as `now`, `12 s ago` or `3 min ago`. */
-export function ago(millis: number): string {
+export function formatAgo(millis: number): string {
   if (millis < 2_000) return "now";
-  return `${span(millis)} ago`;
+  return `${formatCoarseDuration(millis)} ago`;
 }
 
 /** Formats a duration in a single unit, rounded down: `12 s`, `3 min`, `5 h`, `2 d`. */
-export function span(millis: number): string {
+export function formatCoarseDuration(millis: number): string {
   const seconds = Math.max(0, Math.floor(millis / 1_000));
   if (seconds < 60) return `${seconds} s`;
   if (seconds < 3_600) return `${Math.floor(seconds / 60)} min`;
@@ -42,12 +47,12 @@ export function span(millis: number): string {
 }
 
 /** Formats a local time in 24-hour form, such as `14:03:07`. */
-export function clockTime(at: number): string {
+export function formatClockTime(at: number): string {
   return new Date(at).toTimeString().slice(0, 8);
 }
 
 /** Formats a local date, such as `22 Dec 2026`. */
-export function dayOf(at: number): string {
+export function formatDay(at: number): string {
   return new Date(at).toLocaleDateString("en-GB", {
     day: "numeric",
     month: "short",
@@ -56,11 +61,11 @@ export function dayOf(at: number): string {
 }
 
 /** Formats a count with its noun, such as `1 member` or `1,000 members`. */
-export function howMany(count: number, one: string, many = `${one}s`): string {
-  return `${thousands(count)} ${count === 1 ? one : many}`;
+export function pluralize(count: number, singular: string, plural = `${singular}s`): string {
+  return `${formatNumber(count)} ${count === 1 ? singular : plural}`;
 }
 
-export function thousands(count: number): string {
+export function formatNumber(count: number): string {
   return count.toLocaleString("en");
 }
 
@@ -68,18 +73,18 @@ export function thousands(count: number): string {
  * Truncates `text` in the middle, as in `web-3…eu-1`, because the ends of a name are the most
  * distinctive.
  */
-export function abridged(text: string, atMost: number): string {
-  const letters = [...text];
-  if (letters.length <= atMost) return text;
-  const kept = atMost - 1;
+export function truncateMiddle(text: string, maxLength: number): string {
+  const chars = [...text];
+  if (chars.length <= maxLength) return text;
+  const kept = maxLength - 1;
   const head = Math.ceil(kept * 0.6);
-  return `${letters.slice(0, head).join("")}…${letters.slice(letters.length - (kept - head)).join("")}`;
+  return `${chars.slice(0, head).join("")}…${chars.slice(chars.length - (kept - head)).join("")}`;
 }
 
 /**
  * Replaces control and bidirectional formatting characters with U+FFFD, so that a malicious name
  * cannot disrupt the display.
  */
-export function printable(text: string): string {
+export function sanitizeText(text: string): string {
   return text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, "\u{fffd}");
 }

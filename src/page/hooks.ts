@@ -2,35 +2,36 @@ import { Component, type ComponentChild, createContext, type FunctionComponent }
 import { useContext, useEffect, useMemo, useRef, useState } from "preact/hooks";
 
 /** User actions that are available wherever the page shows a member or a tag. */
-export const ReaderActions = createContext({
+export const ActionsContext = createContext({
   /** Selects a member, or clears the selection. */
-  choose: (_name: string | undefined) => {},
+  select: (_name: string | undefined) => {},
   searchFor: (_text: string) => {},
 });
 
-export const useActions = () => useContext(ReaderActions);
+export const useActions = () => useContext(ActionsContext);
 
 /** How far the agent's clock is ahead of the browser's, in milliseconds. */
-export const ClockAhead = createContext(0);
+export const ClockSkewContext = createContext(0);
 
 /** Like {@link useNow}, but returns the time on the agent's clock. */
-export const useAgentNow = (every?: number) => useNow(every) + useContext(ClockAhead);
+export const useAgentNow = (intervalMillis?: number) =>
+  useNow(intervalMillis) + useContext(ClockSkewContext);
 
 /**
  * Returns the browser's current time and re-renders every `intervalMillis`, for relative
  * timestamps.
  */
-export function useNow(every = 1_000): number {
+export function useNow(intervalMillis = 1_000): number {
   const [now, setNow] = useState(Date.now);
   useEffect(() => {
-    const timer = setInterval(() => setNow(Date.now()), every);
+    const timer = setInterval(() => setNow(Date.now()), intervalMillis);
     return () => clearInterval(timer);
-  }, [every]);
+  }, [intervalMillis]);
   return now;
 }
 
 /** Returns true if the viewport is as narrow as a phone's. */
-export function useNarrow(): boolean {
+export function useIsNarrowViewport(): boolean {
   const query = useMemo(() => matchMedia("(width <= 620px)"), []);
   const [narrow, setNarrow] = useState(query.matches);
   useEffect(() => {
@@ -42,11 +43,11 @@ export function useNarrow(): boolean {
 }
 
 /** Returns a ref and the size of its element. The size is zero until the first measurement. */
-export function useSize<Kind extends HTMLElement>() {
-  const place = useRef<Kind | null>(null);
+export function useSize<T extends HTMLElement>() {
+  const ref = useRef<T | null>(null);
   const [size, setSize] = useState({ width: 0, height: 0 });
   useEffect(() => {
-    const element = place.current;
+    const element = ref.current;
     if (element === null) return;
     const measure = () => setSize({ width: element.clientWidth, height: element.clientHeight });
     const observer = new ResizeObserver(measure);
@@ -54,22 +55,22 @@ export function useSize<Kind extends HTMLElement>() {
     measure();
     return () => observer.disconnect();
   }, []);
-  return [place, size] as const;
+  return [ref, size] as const;
 }
 
 /** Wraps a component so that it re-renders only when a prop changes (shallow comparison). */
 export function memo<Props extends object>(
-  draw: (props: Props) => ComponentChild,
+  renderComponent: (props: Props) => ComponentChild,
 ): FunctionComponent<Props> {
-  class Remembered extends Component<Props> {
+  class Memoized extends Component<Props> {
     override shouldComponentUpdate(next: Readonly<Props>): boolean {
       const keys = Object.keys({ ...this.props, ...next }) as (keyof Props)[];
       return keys.some((key) => this.props[key] !== next[key]);
     }
 
     render(props: Props): ComponentChild {
-      return draw(props);
+      return renderComponent(props);
     }
   }
-  return Remembered as unknown as FunctionComponent<Props>;
+  return Memoized as unknown as FunctionComponent<Props>;
 }

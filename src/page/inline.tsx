@@ -1,22 +1,22 @@
 import type { ComponentProps, JSX } from "preact";
 import { sortedByKey } from "../base/compare-texts.js";
-import { abridged, printable } from "./format.js";
+import { sanitizeText, truncateMiddle } from "./format.js";
 import { useActions } from "./hooks.js";
-import type { ShownStatus } from "./members.js";
-import type { Part } from "./words.js";
+import type { DisplayStatus } from "./members.js";
+import type { SentencePart } from "./words.js";
 
 /** Renders a sentence in which member names are clickable. */
-export function Sentence({ parts }: { parts: readonly Part[] }): (JSX.Element | string)[] {
+export function Sentence({ parts }: { parts: readonly SentencePart[] }): (JSX.Element | string)[] {
   return parts.map((part) =>
-    typeof part === "string" ? printable(part) : <MemberName name={part.member} />,
+    typeof part === "string" ? sanitizeText(part) : <MemberName name={part.member} />,
   );
 }
 
 export function MemberName({ name, atMost }: { name: string; atMost?: number }): JSX.Element {
-  const { choose } = useActions();
+  const { select } = useActions();
   return (
-    <button type="button" class="name" onClick={() => choose(name)}>
-      {abridged(printable(name), atMost ?? name.length)}
+    <button type="button" class="name" onClick={() => select(name)}>
+      {truncateMiddle(sanitizeText(name), atMost ?? name.length)}
     </button>
   );
 }
@@ -31,8 +31,8 @@ export function TagButtons({ tags }: { tags: Readonly<Record<string, string>> })
     };
     return (
       <button key={key} type="button" class="tag" tabIndex={-1} onClick={search}>
-        <span>{printable(key)}</span>
-        {printable(value)}
+        <span>{sanitizeText(key)}</span>
+        {sanitizeText(value)}
       </button>
     );
   });
@@ -44,22 +44,22 @@ export function Toggle({ isOn, ...rest }: ComponentProps<"button"> & { isOn: boo
 }
 
 const radius = 6.5;
-const inner = radius * 0.42;
+const markRadius = radius * 0.42;
 
 /** A distinct shape for each status, so that colour is not the only cue. */
-const marks: Partial<Record<ShownStatus, string>> = {
-  failed: `M${-inner},${-inner}L${inner},${inner}M${inner},${-inner}L${-inner},${inner}`,
-  suspected: `M0,${-inner * 1.1}V${inner * 0.25}M0,${inner * 1.05}V${inner * 1.06}`,
+const marks: Partial<Record<DisplayStatus, string>> = {
+  failed: `M${-markRadius},${-markRadius}L${markRadius},${markRadius}M${markRadius},${-markRadius}L${-markRadius},${markRadius}`,
+  suspected: `M0,${-markRadius * 1.1}V${markRadius * 0.25}M0,${markRadius * 1.05}V${markRadius * 1.06}`,
   leaving: `M0,${-radius}A${radius},${radius} 0 0 1 0,${radius}Z`,
 };
 
-export function StandingIcon({ standing }: { standing: ShownStatus }): JSX.Element {
+export function StatusIcon({ status }: { status: DisplayStatus }): JSX.Element {
   return (
     <svg class="icon" viewBox="-10 -10 20 20" aria-hidden="true">
-      <g class={`glyph ${standing}`}>
-        {standing === "suspected" && <circle class="halo" r={radius * 1.45} />}
-        <circle r={standing === "left" ? radius - 0.75 : radius} />
-        {standing in marks && <path d={marks[standing]} />}
+      <g class={`glyph ${status}`}>
+        {status === "suspected" && <circle class="halo" r={radius * 1.45} />}
+        <circle r={status === "left" ? radius - 0.75 : radius} />
+        {status in marks && <path d={marks[status]} />}
       </g>
     </svg>
   );

@@ -1,6 +1,6 @@
 import { groupBy } from "../base/collections.js";
 import type { MemberInfo } from "../observe/member-info.js";
-import { compareNames, compareNaturally, tagOf } from "./members.js";
+import { compareNames, compareNaturally, getTag } from "./members.js";
 
 /** The members that share one value of the grouping tag. */
 interface Lane {
@@ -8,49 +8,52 @@ interface Lane {
   readonly members: readonly MemberInfo[];
 }
 
-const mostLanes = 40;
-const mostTags = 12;
+const maxLanes = 40;
+const maxTags = 12;
 
 /**
  * Returns the tags that are useful for grouping: those with at least two distinct values, but not
  * too many.
  */
-export function arrangingTags(members: readonly MemberInfo[]): readonly string[] {
+export function findGroupingTags(members: readonly MemberInfo[]): readonly string[] {
   const values = new Map<string, Set<string>>();
   for (const { tags } of members) {
     for (const [key, value] of Object.entries(tags)) {
       const seen = values.get(key) ?? new Set();
-      if (seen.size <= mostLanes) values.set(key, seen.add(value));
+      if (seen.size <= maxLanes) values.set(key, seen.add(value));
     }
   }
-  const most = Math.min(mostLanes, Math.max(4, members.length / 2));
+  const maxValues = Math.min(maxLanes, Math.max(4, members.length / 2));
   return [...values]
-    .filter(([, { size }]) => size >= 2 && size <= most)
+    .filter(([, { size }]) => size >= 2 && size <= maxValues)
     .map(([key]) => key)
     .sort(compareNaturally)
-    .slice(0, mostTags);
+    .slice(0, maxTags);
 }
 
 /**
  * Groups members into sorted lanes by the value of `tag`, with untagged members last. Returns a
  * single lane if `tag` is undefined.
  */
-export function lanesOf(members: readonly MemberInfo[], tag: string | undefined): readonly Lane[] {
-  const laneOf = (member: MemberInfo) => (tag === undefined ? undefined : tagOf(member, tag)) ?? "";
-  return [...groupBy(members.toSorted(compareNames), laneOf)]
-    .map(([value, those]) => ({ value, members: those }))
+export function groupIntoLanes(
+  members: readonly MemberInfo[],
+  tag: string | undefined,
+): readonly Lane[] {
+  const getLaneValue = (member: MemberInfo) =>
+    (tag === undefined ? undefined : getTag(member, tag)) ?? "";
+  return [...groupBy(members.toSorted(compareNames), getLaneValue)]
+    .map(([value, laneMembers]) => ({ value, members: laneMembers }))
     .sort(
-      (one, other) =>
-        Number(one.value === "") - Number(other.value === "") ||
-        compareNaturally(one.value, other.value),
+      (a, b) =>
+        Number(a.value === "") - Number(b.value === "") || compareNaturally(a.value, b.value),
     );
 }
 
 /** Level of detail of a member cell: two lines, the name, the name in small type, or a dot. */
-export type Detail = "full" | "name" | "small" | "dot";
+export type DetailLevel = "full" | "name" | "small" | "dot";
 
-export interface Cells {
-  readonly detail: Detail;
+export interface CellLayout {
+  readonly detail: DetailLevel;
   /** Cell width in pixels. */
   readonly width: number;
 }
@@ -61,25 +64,25 @@ export interface Cells {
  * board height above which the next level is used. It is larger for the compact levels, because
  * keeping names visible is worth some scrolling.
  */
-const sizes = [
+const cellSizes = [
   { detail: "full", letter: 8.9, beside: 46, least: 150, height: 54, most: 400 },
   { detail: "name", letter: 8.9, beside: 42, least: 90, height: 34, most: 620 },
   { detail: "small", letter: 7.1, beside: 18, least: 44, height: 23, most: 900 },
 ] as const;
 
 /** Longer names are truncated in the middle. */
-export const mostLetters = 30;
+export const maxNameChars = 30;
 
 /**
  * Returns the most detailed cell layout that fits, so that the board works for three members as
  * well as for a thousand.
  */
-export function cellsFor(lanes: readonly Lane[], roomWidth: number): Cells {
-  const letters = lanes.flatMap(({ members }) => members.map(({ name }) => name.length));
-  const longest = Math.min(mostLetters, Math.max(...letters, 1));
-  for (const { beside, detail, height, least, letter, most } of sizes) {
-    const width = Math.min(roomWidth, Math.max(least, Math.ceil(longest * letter + beside)));
-    const columns = Math.max(1, Math.floor(roomWidth / width));
+export function chooseCellLayout(lanes: readonly Lane[], availableWidth: number): CellLayout {
+  const nameLengths = lanes.flatMap(({ members }) => members.map(({ name }) => name.length));
+  const longest = Math.min(maxNameChars, Math.max(...nameLengths, 1));
+  for (const { beside, detail, height, least, letter, most } of cellSizes) {
+    const width = Math.min(availableWidth, Math.max(least, Math.ceil(longest * letter + beside)));
+    const columns = Math.max(1, Math.floor(availableWidth / width));
     const rows = lanes.reduce((sum, { members }) => sum + Math.ceil(members.length / columns), 0);
     if (rows * height + lanes.length * 12 <= most) return { detail, width };
   }

@@ -1,9 +1,9 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
-import { StandingIcon } from "./inline.js";
-import { type ShownStatus, standings } from "./members.js";
+import { StatusIcon } from "./inline.js";
+import { type DisplayStatus, displayStatuses } from "./members.js";
 
-const meanings: Readonly<Record<ShownStatus, string>> = {
+const statusDescriptions: Readonly<Record<DisplayStatus, string>> = {
   alive: "answers this agent, or others say that it answers them",
   suspected: "does not answer; unless it does within seconds, it counts as failed",
   leaving: "said that it leaves, and tells the others",
@@ -11,7 +11,7 @@ const meanings: Readonly<Record<ShownStatus, string>> = {
   failed: "did not answer; the agents try to reach it for a day",
 };
 
-const keys: readonly (readonly [string, string])[] = [
+const shortcuts: readonly (readonly [string, string])[] = [
   ["/", "search: name, address or tag, as role=web"],
   ["← → ↑ ↓", "choose a member"],
   ["Home End", "the first and the last one"],
@@ -42,24 +42,24 @@ export function Legend({ onClose }: { onClose: () => void }): JSX.Element {
         </button>
       </header>
       <dl class="signs">
-        {standings.map((standing) => (
+        {displayStatuses.map((status) => (
           <>
             <dt>
-              <StandingIcon standing={standing} /> {standing}
+              <StatusIcon status={status} /> {status}
             </dt>
-            <dd>{meanings[standing]}</dd>
+            <dd>{statusDescriptions[status]}</dd>
           </>
         ))}
       </dl>
       <dl class="keys">
-        {keys.map(([key, what]) => (
+        {shortcuts.map(([key, description]) => (
           <>
             <dt>
-              {key.split(" ").map((one) => (
-                <kbd key={one}>{one}</kbd>
+              {key.split(" ").map((keyName) => (
+                <kbd key={keyName}>{keyName}</kbd>
               ))}
             </dt>
-            <dd>{what}</dd>
+            <dd>{description}</dd>
           </>
         ))}
       </dl>

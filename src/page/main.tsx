@@ -1,47 +1,47 @@
 import { type JSX, render } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { BalancerCard } from "./balancer.js";
-import { Bar } from "./bar.js";
+import { TopBar } from "./bar.js";
 import { PageFeed } from "./feed.js";
-import { printable } from "./format.js";
-import { ClockAhead, ReaderActions, useNarrow } from "./hooks.js";
+import { sanitizeText } from "./format.js";
+import { ActionsContext, ClockSkewContext, useIsNarrowViewport } from "./hooks.js";
 import { Legend } from "./legend.js";
 import { MemberDetails } from "./member-details.js";
-import { everyone, type Search, standingOf } from "./members.js";
+import { emptySearch, getDisplayStatus, type MemberSearch } from "./members.js";
 import { MembersCard } from "./members-card.js";
-import { findingsOf, Overview } from "./overview.js";
+import { buildHeadlines, Overview } from "./overview.js";
 import type { PageState } from "./state.js";
 import { Timeline } from "./timeline.js";
-import { plainText } from "./words.js";
+import { toPlainText } from "./words.js";
 
 function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX.Element {
-  const [chosen, choose] = useState<string>();
-  const [search, setSearch] = useState<Search>(everyone);
-  const [legend, setLegend] = useState(false);
-  const box = useRef<HTMLInputElement>(null);
-  const isPhone = useNarrow();
+  const [selected, select] = useState<string>();
+  const [search, setSearch] = useState<MemberSearch>(emptySearch);
+  const [isLegendOpen, setLegendOpen] = useState(false);
+  const searchInputRef = useRef<HTMLInputElement>(null);
+  const isPhone = useIsNarrowViewport();
 
-  const { self, lb, connection, happenings, members: watched } = state;
+  const { self, lb, connection, history, members: watched } = state;
   const members = useMemo(() => Array.from(watched.values(), ({ info }) => info), [watched]);
-  const [first] = findingsOf(state, members);
-  const headline = printable(plainText(first?.parts ?? []));
-  const member = chosen === undefined ? undefined : watched.get(chosen);
-  const searchFor = (text: string) => setSearch({ text, standings: [] });
-  const actions = useMemo(() => ({ choose, searchFor }), []);
+  const [first] = buildHeadlines(state, members);
+  const headline = sanitizeText(toPlainText(first?.parts ?? []));
+  const member = selected === undefined ? undefined : watched.get(selected);
+  const searchFor = (text: string) => setSearch({ text, statuses: [] });
+  const actions = useMemo(() => ({ select, searchFor }), []);
 
   const onKeyDown = (event: KeyboardEvent) => {
-    if (event.ctrlKey || event.metaKey || event.altKey || legend) return;
+    if (event.ctrlKey || event.metaKey || event.altKey || isLegendOpen) return;
     const typing = event.target instanceof HTMLInputElement && event.target.type !== "checkbox";
     if (event.key === "Escape") {
-      if (typing) box.current?.blur();
-      if (chosen !== undefined && !typing) choose(undefined);
-      else setSearch(everyone);
+      if (typing) searchInputRef.current?.blur();
+      if (selected !== undefined && !typing) select(undefined);
+      else setSearch(emptySearch);
     } else if (!typing && event.key === "/") {
       event.preventDefault();
-      box.current?.focus();
-      box.current?.select();
+      searchInputRef.current?.focus();
+      searchInputRef.current?.select();
     } else if (!typing && event.key === "?") {
-      setLegend(true);
+      setLegendOpen(true);
     }
   };
   useLayoutEffect(() => {
@@ -49,22 +49,22 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
     return () => removeEventListener("keydown", onKeyDown);
   });
 
-  const name = printable(self?.name ?? "");
-  const isWell = first?.tone === "good";
+  const name = sanitizeText(self?.name ?? "");
+  const isHealthy = first?.tone === "good";
   useEffect(() => {
-    if (name !== "") document.title = `${isWell ? "" : `${headline} · `}${name} · gossipd`;
-  }, [name, isWell, headline]);
+    if (name !== "") document.title = `${isHealthy ? "" : `${headline} · `}${name} · gossipd`;
+  }, [name, isHealthy, headline]);
 
   const balancers = lb?.balancers.map((balancer) => (
-    <BalancerCard key={balancer.name} balancer={balancer} chosen={chosen} />
+    <BalancerCard key={balancer.name} balancer={balancer} selected={selected} />
   ));
   return (
-    <ReaderActions value={actions}>
-      <Bar
+    <ActionsContext value={actions}>
+      <TopBar
         name={self?.name}
         connection={connection}
         onRetry={onRetry}
-        onLegend={() => setLegend(true)}
+        onLegend={() => setLegendOpen(true)}
       />
       {self === undefined ? (
         <main class="waiting">
@@ -82,16 +82,16 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
             <MembersCard
               members={members}
               self={self}
-              chosen={chosen}
+              selected={selected}
               search={search}
-              box={box}
+              searchInputRef={searchInputRef}
               onSearch={setSearch}
             />
             {isPhone && balancers}
           </div>
           <div class="past">
             {member !== undefined && <MemberDetails member={member} self={self} />}
-            <Timeline happenings={happenings} members={watched} self={self.name} about={chosen} />
+            <Timeline history={history} members={watched} self={self.name} memberName={selected} />
           </div>
         </main>
       )}
@@ -99,19 +99,20 @@ function App({ state, onRetry }: { state: PageState; onRetry: () => void }): JSX
         {headline}
       </p>
       <p class="hidden" role="status">
-        {member !== undefined && `${printable(member.info.name)}, ${standingOf(member.info)}`}
+        {member !== undefined &&
+          `${sanitizeText(member.info.name)}, ${getDisplayStatus(member.info)}`}
       </p>
-      {legend && <Legend onClose={() => setLegend(false)} />}
-    </ReaderActions>
+      {isLegendOpen && <Legend onClose={() => setLegendOpen(false)} />}
+    </ActionsContext>
   );
 }
 
-const place = document.getElementById("page");
-if (place !== null) {
-  place.replaceChildren();
+const root = document.getElementById("page");
+if (root !== null) {
+  root.replaceChildren();
   const feed = new PageFeed((state) => {
     const app = <App state={state} onRetry={feed.retry} />;
-    render(<ClockAhead value={state.clockAhead}>{app}</ClockAhead>, place);
+    render(<ClockSkewContext value={state.clockAhead}>{app}</ClockSkewContext>, root);
   });
   void feed.run();
 }

@@ -1,35 +1,41 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useContext } from "preact/hooks";
 import type { SelfInfo } from "../observe/member-info.js";
-import { CopyableCommand, whyAdvice } from "./commands.js";
-import { ago, howMany, printable, span, timeTaken } from "./format.js";
-import { ClockAhead, useActions, useNow } from "./hooks.js";
-import { Sentence, StandingIcon, TagButtons } from "./inline.js";
-import { standingOf } from "./members.js";
+import { CopyableCommand, suggestWhyCommand } from "./commands.js";
+import {
+  formatAgo,
+  formatCoarseDuration,
+  formatElapsed,
+  pluralize,
+  sanitizeText,
+} from "./format.js";
+import { ClockSkewContext, useActions, useNow } from "./hooks.js";
+import { Sentence, StatusIcon, TagButtons } from "./inline.js";
+import { getDisplayStatus } from "./members.js";
 import type { WatchedMember } from "./state.js";
-import type { Part } from "./words.js";
+import type { SentencePart } from "./words.js";
 
 const [width, height] = [120, 28];
 
 /** Shows everything that the agent knows about one member. */
 export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }): JSX.Element {
   const { self } = props;
-  const { change, info: member, times } = props.member;
-  const { choose } = useActions();
+  const { change, info: member, rttSamples } = props.member;
+  const { select } = useActions();
   const now = useNow();
-  const agentNow = now + useContext(ClockAhead);
+  const agentNow = now + useContext(ClockSkewContext);
   const { name, address, tags, rttMillis, lastRttMillis, lastAckedAt, lostProbes } = member;
   const { suspectedBy, suspectedSince } = member;
-  const standing = standingOf(member);
+  const status = getDisplayStatus(member);
   const isSelf = name === self.name;
-  const advice = isSelf ? undefined : whyAdvice(self, name);
+  const suggestion = isSelf ? undefined : suggestWhyCommand(self, name);
   return (
-    <section class="card details" aria-label={`Member ${printable(name)}`} data-details={name}>
+    <section class="card details" aria-label={`Member ${sanitizeText(name)}`} data-details={name}>
       <header>
         <h2>
-          <StandingIcon standing={standing} />
-          <span class="clip" title={printable(name)}>
-            {printable(name)}
+          <StatusIcon status={status} />
+          <span class="clip" title={sanitizeText(name)}>
+            {sanitizeText(name)}
           </span>
         </h2>
         <button
@@ -37,19 +43,20 @@ export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }):
           class="quiet"
           aria-label="Close"
           title="Close (Esc)"
-          onClick={() => choose(undefined)}
+          onClick={() => select(undefined)}
         >
           ✕
         </button>
       </header>
       <dl>
         <Term title="Status">
-          <span class={`standing ${standing}`}>{standing}</span>
+          <span class={`standing ${status}`}>{status}</span>
           {suspectedBy.length > 0 && (
             <>
               {" by "}
-              <Sentence parts={commaList(suspectedBy)} />
-              {suspectedSince !== null && ` for ${span(agentNow - Date.parse(suspectedSince))}`}
+              <Sentence parts={toCommaList(suspectedBy)} />
+              {suspectedSince !== null &&
+                ` for ${formatCoarseDuration(agentNow - Date.parse(suspectedSince))}`}
             </>
           )}
         </Term>
@@ -61,16 +68,16 @@ export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }):
         ) : (
           <>
             <Term title="Round trip">
-              {lastRttMillis === null ? "not measured lately" : timeTaken(lastRttMillis)}
-              {rttMillis !== null && <small> estimated {timeTaken(rttMillis)}</small>}
-              <RttCurve times={times} />
+              {lastRttMillis === null ? "not measured lately" : formatElapsed(lastRttMillis)}
+              {rttMillis !== null && <small> estimated {formatElapsed(rttMillis)}</small>}
+              <RttSparkline rttSamples={rttSamples} />
             </Term>
             <Term title="Last answer">
               {lastAckedAt === null
                 ? "no ping of this agent lately"
-                : ago(agentNow - Date.parse(lastAckedAt))}
+                : formatAgo(agentNow - Date.parse(lastAckedAt))}
               {lostProbes > 0 && (
-                <span class="warn"> {howMany(lostProbes, "ping")} without an answer</span>
+                <span class="warn"> {pluralize(lostProbes, "ping")} without an answer</span>
               )}
             </Term>
           </>
@@ -80,11 +87,11 @@ export function MemberDetails(props: { member: WatchedMember; self: SelfInfo }):
         </Term>
         {change !== undefined && (
           <Term title="Changed">
-            {printable(change.words)} <small>{ago(now - change.at)}</small>
+            {sanitizeText(change.description)} <small>{formatAgo(now - change.at)}</small>
           </Term>
         )}
       </dl>
-      {advice !== undefined && <CopyableCommand advice={advice} />}
+      {suggestion !== undefined && <CopyableCommand suggestion={suggestion} />}
     </section>
   );
 }
@@ -98,18 +105,18 @@ function Term({ title, children }: { title: string; children: ComponentChildren 
   );
 }
 
-function commaList(names: readonly string[]): readonly Part[] {
+function toCommaList(names: readonly string[]): readonly SentencePart[] {
   return names.flatMap((member, index) => (index === 0 ? [{ member }] : [", ", { member }]));
 }
 
 /** Plots the RTT samples collected since the page was opened, newest on the right. */
-function RttCurve({ times }: { times: readonly number[] }): JSX.Element | null {
-  if (times.length < 2) return null;
-  const most = Math.max(...times);
-  const step = width / (times.length - 1);
-  const yOf = (time: number): number => height - 3 - (time / most) * (height - 8);
-  const line = times
-    .map((time, at) => `${(at * step).toFixed(1)},${yOf(time).toFixed(1)}`)
+function RttSparkline({ rttSamples }: { rttSamples: readonly number[] }): JSX.Element | null {
+  if (rttSamples.length < 2) return null;
+  const maxRtt = Math.max(...rttSamples);
+  const step = width / (rttSamples.length - 1);
+  const toY = (time: number): number => height - 3 - (time / maxRtt) * (height - 8);
+  const line = rttSamples
+    .map((time, index) => `${(index * step).toFixed(1)},${toY(time).toFixed(1)}`)
     .join(" ");
   return (
     <svg
@@ -118,11 +125,11 @@ function RttCurve({ times }: { times: readonly number[] }): JSX.Element | null {
       height={height}
       viewBox={`-3 0 ${width + 6} ${height}`}
       role="img"
-      aria-label={`The last ${times.length} round trips, at most ${timeTaken(most)}`}
+      aria-label={`The last ${rttSamples.length} round trips, at most ${formatElapsed(maxRtt)}`}
     >
       <polygon points={`0,${height} ${line} ${width},${height}`} />
       <polyline points={line} />
-      <circle cx={width} cy={yOf(times.at(-1) ?? 0)} r={2.5} />
+      <circle cx={width} cy={toY(rttSamples.at(-1) ?? 0)} r={2.5} />
     </svg>
   );
 }

@@ -6,15 +6,21 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { MemberInfo } from "../observe/member-info.js";
-import { ago, printable, timeTaken } from "./format.js";
+import { formatAgo, formatElapsed, sanitizeText } from "./format.js";
 import { memo, useActions, useAgentNow, useSize } from "./hooks.js";
-import { StandingIcon, TagButtons } from "./inline.js";
-import { rttOf, type SortColumn, type Sorting, sorted, standingOf } from "./members.js";
+import { StatusIcon, TagButtons } from "./inline.js";
+import {
+  getDisplayStatus,
+  getRtt,
+  type SortColumn,
+  type SortOrder,
+  sortMembers,
+} from "./members.js";
 
 interface ListProps {
   readonly members: readonly MemberInfo[];
   readonly self: string;
-  readonly chosen: string | undefined;
+  readonly selected: string | undefined;
   /** On phones, each member takes two lines. */
   readonly isPhone: boolean;
 }
@@ -24,7 +30,7 @@ const rowHeights = { wide: 36, phone: 56 } as const;
 /**
  * Number of extra rows rendered above and below the viewport, so that fast scrolling shows no gaps.
  */
-const spare = 4;
+const overscanRows = 4;
 
 const columns: readonly { readonly column: SortColumn; readonly title: string }[] = [
   { column: "name", title: "Member" },
@@ -39,37 +45,37 @@ const arrows = { ascending: " ↑", descending: " ↓", none: "" };
 
 /** A virtualised table of members that renders only the visible rows. */
 export const MemberList = memo(function MemberList(props: ListProps): JSX.Element {
-  const { members, self, chosen, isPhone } = props;
-  const { choose } = useActions();
+  const { members, self, selected, isPhone } = props;
+  const { select } = useActions();
   const rowHeight = isPhone ? rowHeights.phone : rowHeights.wide;
-  const [place, { height }] = useSize<HTMLDivElement>();
+  const [scrollRef, { height }] = useSize<HTMLDivElement>();
   const [top, setTop] = useState(0);
-  const [sorting, setSorting] = useState<Sorting>({ column: "standing", descending: false });
+  const [sorting, setSorting] = useState<SortOrder>({ column: "standing", descending: false });
   const sortedAs = sorting.descending ? "descending" : "ascending";
-  const rows = useMemo(() => sorted(members, sorting), [members, sorting]);
+  const rows = useMemo(() => sortMembers(members, sorting), [members, sorting]);
   const now = useAgentNow();
-  const index = rows.findIndex(({ name }) => name === chosen);
+  const index = rows.findIndex(({ name }) => name === selected);
 
   useEffect(() => {
-    const element = place.current;
+    const element = scrollRef.current;
     if (element === null || index < 0) return;
     const [first, last] = [index * rowHeight, (index + 1) * rowHeight];
     if (first < element.scrollTop) element.scrollTop = first;
     else if (last > element.scrollTop + element.clientHeight) {
       element.scrollTop = last - element.clientHeight;
     }
-  }, [chosen]);
+  }, [selected]);
 
-  const from = Math.max(0, Math.floor(top / rowHeight) - spare);
-  const to = Math.min(rows.length, Math.ceil((top + (height || 600)) / rowHeight) + spare);
+  const from = Math.max(0, Math.floor(top / rowHeight) - overscanRows);
+  const to = Math.min(rows.length, Math.ceil((top + (height || 600)) / rowHeight) + overscanRows);
 
   // Keys repeat with this period so that rows are recycled while scrolling, which is cheaper than
   // recreating them.
-  const drawn = Math.ceil((height || 600) / rowHeight) + 2 * spare + 1;
+  const poolSize = Math.ceil((height || 600) / rowHeight) + 2 * overscanRows + 1;
 
   const onKeyDown = (event: KeyboardEvent) => {
     const page = Math.max(1, Math.floor(height / rowHeight) - 1);
-    const wanted = {
+    const targetIndex = {
       ArrowDown: index + 1,
       ArrowUp: index - 1,
       PageDown: index + page,
@@ -77,9 +83,9 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
       Home: 0,
       End: rows.length - 1,
     }[event.key];
-    if (wanted === undefined || rows.length === 0) return;
+    if (targetIndex === undefined || rows.length === 0) return;
     event.preventDefault();
-    choose(rows[Math.max(0, Math.min(rows.length - 1, wanted))]?.name);
+    select(rows[Math.max(0, Math.min(rows.length - 1, targetIndex))]?.name);
   };
 
   return (
@@ -102,7 +108,7 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
         </div>
       </div>
       <div
-        ref={place}
+        ref={scrollRef}
         class="rows"
         role="rowgroup"
         tabIndex={0}
@@ -113,13 +119,13 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
         <div style={{ height: `${rows.length * rowHeight}px` }}>
           {rows.slice(from, to).map((member, offset) => (
             <Row
-              key={(from + offset) % drawn}
+              key={(from + offset) % poolSize}
               member={member}
               index={from + offset}
               top={(from + offset) * rowHeight}
-              own={member.name === self}
-              chosen={member.name === chosen}
-              answered={answeredOf(member, now)}
+              isSelf={member.name === self}
+              selected={member.name === selected}
+              lastAck={formatLastAck(member, now)}
             />
           ))}
         </div>
@@ -128,8 +134,8 @@ export const MemberList = memo(function MemberList(props: ListProps): JSX.Elemen
   );
 });
 
-function answeredOf({ lastAckedAt }: MemberInfo, now: number): string {
-  return lastAckedAt === null ? "" : ago(now - Date.parse(lastAckedAt));
+function formatLastAck({ lastAckedAt }: MemberInfo, now: number): string {
+  return lastAckedAt === null ? "" : formatAgo(now - Date.parse(lastAckedAt));
 }
 
 interface RowProps {
@@ -137,41 +143,41 @@ interface RowProps {
   readonly index: number;
   /** Vertical offset in pixels. */
   readonly top: number;
-  readonly own: boolean;
-  readonly chosen: boolean;
-  readonly answered: string;
+  readonly isSelf: boolean;
+  readonly selected: boolean;
+  readonly lastAck: string;
 }
 
 const Row = memo(function Row(props: RowProps): JSX.Element {
-  const { member, index, own, chosen, top, answered } = props;
-  const { choose } = useActions();
+  const { member, index, isSelf, selected, top, lastAck } = props;
+  const { select } = useActions();
   const { name, address, tags } = member;
-  const { role = "", ...others } = tags;
-  const standing = standingOf(member);
-  const rtt = standing === "failed" || standing === "left" ? undefined : rttOf(member);
+  const { role = "", ...otherTags } = tags;
+  const status = getDisplayStatus(member);
+  const rtt = status === "failed" || status === "left" ? undefined : getRtt(member);
   return (
     <div
-      class={`row${chosen ? " chosen" : ""}`}
+      class={`row${selected ? " chosen" : ""}`}
       role="row"
       aria-rowindex={index + 2}
-      aria-selected={chosen}
+      aria-selected={selected}
       data-member={name}
-      data-standing={standing}
+      data-standing={status}
       style={{ transform: `translateY(${top}px)` }}
-      onClick={() => choose(name)}
+      onClick={() => select(name)}
     >
-      <div role="gridcell" class="name" title={printable(name)}>
-        <StandingIcon standing={standing} />
-        <span class="clip">{printable(name)}</span>
-        {own && <span class="badge">this agent</span>}
+      <div role="gridcell" class="name" title={sanitizeText(name)}>
+        <StatusIcon status={status} />
+        <span class="clip">{sanitizeText(name)}</span>
+        {isSelf && <span class="badge">this agent</span>}
       </div>
-      <GridCell kind={`standing ${standing}`}>{standing}</GridCell>
-      <GridCell kind="role">{printable(role)}</GridCell>
+      <GridCell kind={`standing ${status}`}>{status}</GridCell>
+      <GridCell kind="role">{sanitizeText(role)}</GridCell>
       <GridCell kind="address">{address}</GridCell>
-      <GridCell kind="rtt">{rtt !== undefined && <span>{timeTaken(rtt)}</span>}</GridCell>
-      <GridCell kind="heard">{answered}</GridCell>
+      <GridCell kind="rtt">{rtt !== undefined && <span>{formatElapsed(rtt)}</span>}</GridCell>
+      <GridCell kind="heard">{lastAck}</GridCell>
       <GridCell kind="tags">
-        <TagButtons tags={others} />
+        <TagButtons tags={otherTags} />
       </GridCell>
     </div>
   );

@@ -2,76 +2,76 @@ import type { JSX, RefObject } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import { Board } from "./board.js";
-import { CopyableCommand, joinAdvice } from "./commands.js";
-import { howMany, printable, thousands } from "./format.js";
-import { useNarrow } from "./hooks.js";
-import { StandingIcon, Toggle } from "./inline.js";
-import { arrangingTags } from "./lanes.js";
+import { CopyableCommand, suggestJoinCommand } from "./commands.js";
+import { formatNumber, pluralize, sanitizeText } from "./format.js";
+import { useIsNarrowViewport } from "./hooks.js";
+import { StatusIcon, Toggle } from "./inline.js";
+import { findGroupingTags } from "./lanes.js";
 import { MemberList } from "./member-list.js";
 import {
-  countStandings,
-  everyone,
-  isNarrow,
-  type Search,
-  type ShownStatus,
-  searchTest,
-  standings,
+  countByStatus,
+  createSearchFilter,
+  type DisplayStatus,
+  displayStatuses,
+  emptySearch,
+  isSearchActive,
+  type MemberSearch,
 } from "./members.js";
 
 interface MembersProps {
   readonly members: readonly MemberInfo[];
   readonly self: SelfInfo;
-  readonly chosen: string | undefined;
-  readonly search: Search;
+  readonly selected: string | undefined;
+  readonly search: MemberSearch;
   /** Ref of the search input. */
-  readonly box: RefObject<HTMLInputElement | null>;
-  readonly onSearch: (search: Search) => void;
+  readonly searchInputRef: RefObject<HTMLInputElement | null>;
+  readonly onSearch: (search: MemberSearch) => void;
 }
 
 const views = { board: "Groups", list: "List" } as const;
 
 /** Shows the members as a grouped board or as a list. */
 export function MembersCard(props: MembersProps): JSX.Element {
-  const { members, self, chosen, search, box, onSearch } = props;
-  const isPhone = useNarrow();
-  const [wanted, setView] = useState<keyof typeof views>();
-  const view = wanted ?? (isPhone ? "list" : "board");
-  const [wantedTag, setTag] = useState("role");
-  const tags = useMemo(() => arrangingTags(members), [members]);
-  const tag = tags.includes(wantedTag) ? wantedTag : undefined;
-  const found = useMemo(
-    () => (isNarrow(search) ? members.filter(searchTest(search)) : members),
+  const { members, self, selected, search, searchInputRef, onSearch } = props;
+  const isPhone = useIsNarrowViewport();
+  const [preferredView, setView] = useState<keyof typeof views>();
+  const view = preferredView ?? (isPhone ? "list" : "board");
+  const [preferredTag, setTag] = useState("role");
+  const tags = useMemo(() => findGroupingTags(members), [members]);
+  const tag = tags.includes(preferredTag) ? preferredTag : undefined;
+  const matches = useMemo(
+    () => (isSearchActive(search) ? members.filter(createSearchFilter(search)) : members),
     [members, search],
   );
-  const counts = countStandings(members);
-  const toggle = (standing: ShownStatus) => {
-    const others = search.standings.filter((one) => one !== standing);
-    const isOn = others.length < search.standings.length;
-    onSearch({ ...search, standings: isOn ? others : [...others, standing] });
+  const counts = countByStatus(members);
+  const toggle = (status: DisplayStatus) => {
+    const remaining = search.statuses.filter((option) => option !== status);
+    const isOn = remaining.length < search.statuses.length;
+    onSearch({ ...search, statuses: isOn ? remaining : [...remaining, status] });
   };
   return (
     <section class="card members" aria-label="Members">
       <header>
-        <h2>{howMany(members.length, "member")}</h2>
+        <h2>{pluralize(members.length, "member")}</h2>
         <fieldset class="counts" aria-label="Show members by status">
-          {standings
-            .filter((standing) => standing !== "alive" && counts[standing] > 0)
-            .map((standing) => (
+          {displayStatuses
+            .filter((status) => status !== "alive" && counts[status] > 0)
+            .map((status) => (
               <Toggle
-                key={standing}
-                class={standing}
-                isOn={search.standings.includes(standing)}
-                data-count={standing}
-                onClick={() => toggle(standing)}
+                key={status}
+                class={status}
+                isOn={search.statuses.includes(status)}
+                data-count={status}
+                onClick={() => toggle(status)}
               >
-                <StandingIcon standing={standing} />
-                {thousands(counts[standing])} {standing}
+                <StatusIcon status={status} />
+                {formatNumber(counts[status])} {status}
               </Toggle>
             ))}
         </fieldset>
         <div class="tools">
           <input
-            ref={box}
+            ref={searchInputRef}
             type="search"
             placeholder="Search, or role=web"
             aria-label="Search members by name, address or tag"
@@ -86,40 +86,40 @@ export function MembersCard(props: MembersProps): JSX.Element {
               onChange={(event) => setTag(event.currentTarget.value)}
             >
               <option value="">by name</option>
-              {tags.map((one) => (
-                <option key={one} value={one}>
-                  by {printable(one)}
+              {tags.map((option) => (
+                <option key={option} value={option}>
+                  by {sanitizeText(option)}
                 </option>
               ))}
             </select>
           )}
           <fieldset class="choice" aria-label="View">
-            {(["board", "list"] as const).map((one) => (
-              <Toggle key={one} isOn={view === one} onClick={() => setView(one)}>
-                {views[one]}
+            {(["board", "list"] as const).map((option) => (
+              <Toggle key={option} isOn={view === option} onClick={() => setView(option)}>
+                {views[option]}
               </Toggle>
             ))}
           </fieldset>
         </div>
       </header>
-      {found !== members && (
+      {matches !== members && (
         <p class="found">
-          {thousands(found.length)} of {howMany(members.length, "member")}
-          <button type="button" class="quiet" onClick={() => onSearch(everyone)}>
+          {formatNumber(matches.length)} of {pluralize(members.length, "member")}
+          <button type="button" class="quiet" onClick={() => onSearch(emptySearch)}>
             Show all
           </button>
         </p>
       )}
       {view === "board" ? (
-        <Board members={found} self={self.name} chosen={chosen} tag={tag} />
+        <Board members={matches} self={self.name} selected={selected} tag={tag} />
       ) : (
-        <MemberList members={found} self={self.name} chosen={chosen} isPhone={isPhone} />
+        <MemberList members={matches} self={self.name} selected={selected} isPhone={isPhone} />
       )}
-      {found.length === 0 && <p class="nothing">No member fits.</p>}
+      {matches.length === 0 && <p class="nothing">No member fits.</p>}
       {members.length - counts.left === 1 && (
         <div class="join">
           <h3>Let a second member join</h3>
-          <CopyableCommand advice={joinAdvice(self)} />
+          <CopyableCommand suggestion={suggestJoinCommand(self)} />
         </div>
       )}
     </section>

@@ -1,25 +1,25 @@
 import type { MemberInfo } from "../observe/member-info.js";
 
 /** The displayed statuses, in display order. */
-export const standings = ["alive", "suspected", "failed", "leaving", "left"] as const;
+export const displayStatuses = ["alive", "suspected", "failed", "leaving", "left"] as const;
 
 /** A member's displayed status, which treats "suspected" as a status of its own. */
-export type ShownStatus = (typeof standings)[number];
+export type DisplayStatus = (typeof displayStatuses)[number];
 
-export function standingOf({ status, suspectedBy }: MemberInfo): ShownStatus {
+export function getDisplayStatus({ status, suspectedBy }: MemberInfo): DisplayStatus {
   if (status === "failed" || status === "left") return status;
   if (suspectedBy.length > 0) return "suspected";
   return status === "leaving" ? "leaving" : "alive";
 }
 
 /** Returns a tag's value, ignoring inherited properties such as `constructor`. */
-export function tagOf({ tags }: MemberInfo, key: string): string | undefined {
+export function getTag({ tags }: MemberInfo, key: string): string | undefined {
   return Object.hasOwn(tags, key) ? tags[key] : undefined;
 }
 
-export function countStandings(members: Iterable<MemberInfo>): Record<ShownStatus, number> {
+export function countByStatus(members: Iterable<MemberInfo>): Record<DisplayStatus, number> {
   const counts = { alive: 0, suspected: 0, leaving: 0, left: 0, failed: 0 };
-  for (const member of members) counts[standingOf(member)] += 1;
+  for (const member of members) counts[getDisplayStatus(member)] += 1;
   return counts;
 }
 
@@ -27,45 +27,48 @@ export function countStandings(members: Iterable<MemberInfo>): Record<ShownStatu
  * A member filter. Every word in `text` must match, and the status must be in `statuses` unless
  * that is empty.
  */
-export interface Search {
+export interface MemberSearch {
   readonly text: string;
-  readonly standings: readonly ShownStatus[];
+  readonly statuses: readonly DisplayStatus[];
 }
 
-export const everyone: Search = { text: "", standings: [] };
+export const emptySearch: MemberSearch = { text: "", statuses: [] };
 
-export function isNarrow({ text, standings }: Search): boolean {
-  return standings.length > 0 || text.trim() !== "";
+export function isSearchActive({ text, statuses }: MemberSearch): boolean {
+  return statuses.length > 0 || text.trim() !== "";
 }
 
 /**
  * Returns a predicate for a search. A term like `role=web` matches a tag; any other term matches a
  * substring of the name, the address or a tag.
  */
-export function searchTest({ text, standings }: Search): (member: MemberInfo) => boolean {
-  const words = text.toLowerCase().split(/\s+/).filter(Boolean);
+export function createSearchFilter({
+  text,
+  statuses,
+}: MemberSearch): (member: MemberInfo) => boolean {
+  const terms = text.toLowerCase().split(/\s+/).filter(Boolean);
   return (member) => {
-    if (standings.length > 0 && !standings.includes(standingOf(member))) return false;
-    return words.every((word) => hasWord(member, word));
+    if (statuses.length > 0 && !statuses.includes(getDisplayStatus(member))) return false;
+    return terms.every((term) => matchesTerm(member, term));
   };
 }
 
-function hasWord({ name, address, tags }: MemberInfo, word: string): boolean {
-  const equals = word.indexOf("=");
+function matchesTerm({ name, address, tags }: MemberInfo, term: string): boolean {
+  const equals = term.indexOf("=");
   if (equals > 0) {
-    const [key, value] = [word.slice(0, equals), word.slice(equals + 1)];
+    const [key, value] = [term.slice(0, equals), term.slice(equals + 1)];
     return Object.entries(tags).some(
       ([name, tag]) => name.toLowerCase() === key && tag.toLowerCase().startsWith(value),
     );
   }
-  if (name.toLowerCase().includes(word) || address.includes(word)) return true;
-  return Object.entries(tags).some(([key, tag]) => `${key}=${tag}`.toLowerCase().includes(word));
+  if (name.toLowerCase().includes(term) || address.includes(term)) return true;
+  return Object.entries(tags).some(([key, tag]) => `${key}=${tag}`.toLowerCase().includes(term));
 }
 
 /** A sortable column of the member list. */
 export type SortColumn = keyof typeof sortKeys;
 
-export interface Sorting {
+export interface SortOrder {
   readonly column: SortColumn;
   readonly descending: boolean;
 }
@@ -73,39 +76,39 @@ export interface Sorting {
 /** Natural sort order, which puts `web-2` before `web-10`. */
 export const compareNaturally = new Intl.Collator("en", { numeric: true }).compare;
 
-export function compareNames(one: MemberInfo, other: MemberInfo): number {
-  return compareNaturally(one.name, other.name);
+export function compareNames(a: MemberInfo, b: MemberInfo): number {
+  return compareNaturally(a.name, b.name);
 }
 
 /** Statuses that need the operator's attention sort first. */
-const byUrgency: readonly ShownStatus[] = ["failed", "suspected", "leaving", "left", "alive"];
+const byUrgency: readonly DisplayStatus[] = ["failed", "suspected", "leaving", "left", "alive"];
 
 /** The sort key of each column, or undefined if the value is unknown. */
 const sortKeys = {
   name: ({ name }) => name,
-  standing: (member) => byUrgency.indexOf(standingOf(member)),
+  standing: (member) => byUrgency.indexOf(getDisplayStatus(member)),
   role: ({ tags }) => tags.role || undefined,
   address: ({ address }) => address,
-  rtt: rttOf,
+  rtt: getRtt,
   heard: ({ lastAckedAt }) => (lastAckedAt === null ? undefined : -Date.parse(lastAckedAt)),
 } satisfies Record<string, (member: MemberInfo) => string | number | undefined>;
 
 /** Sorts members by a column. Unknown values come last in both directions. */
-export function sorted(members: readonly MemberInfo[], sorting: Sorting): readonly MemberInfo[] {
-  const keyOf = sortKeys[sorting.column];
+export function sortMembers(
+  members: readonly MemberInfo[],
+  sorting: SortOrder,
+): readonly MemberInfo[] {
+  const getSortKey = sortKeys[sorting.column];
   const sign = sorting.descending ? -1 : 1;
-  const compare = (one?: string | number, other?: string | number): number => {
-    if (typeof one === "number" && typeof other === "number") return sign * (one - other);
-    if (typeof one === "string" && typeof other === "string")
-      return sign * compareNaturally(one, other);
-    return Number(one === undefined) - Number(other === undefined);
+  const compare = (a?: string | number, b?: string | number): number => {
+    if (typeof a === "number" && typeof b === "number") return sign * (a - b);
+    if (typeof a === "string" && typeof b === "string") return sign * compareNaturally(a, b);
+    return Number(a === undefined) - Number(b === undefined);
   };
-  return members.toSorted(
-    (one, other) => compare(keyOf(one), keyOf(other)) || compareNames(one, other),
-  );
+  return members.toSorted((a, b) => compare(getSortKey(a), getSortKey(b)) || compareNames(a, b));
 }
 
 /** Returns the measured RTT, falling back to the estimate from network coordinates. */
-export function rttOf({ lastRttMillis, rttMillis }: MemberInfo): number | undefined {
+export function getRtt({ lastRttMillis, rttMillis }: MemberInfo): number | undefined {
   return lastRttMillis ?? rttMillis ?? undefined;
 }

@@ -2,13 +2,25 @@ import type { JSX } from "preact";
 import type { ServerStatus } from "../lb/report/status.js";
 import type { HistoryEntry } from "../observe/chronicle.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
-import { abridged, ago, howMany, printable, span, thousands } from "./format.js";
+import {
+  formatAgo,
+  formatCoarseDuration,
+  formatNumber,
+  pluralize,
+  sanitizeText,
+  truncateMiddle,
+} from "./format.js";
 import { useAgentNow } from "./hooks.js";
 import { Sentence } from "./inline.js";
-import { standingOf } from "./members.js";
-import { differingOf } from "./pool.js";
+import { getDisplayStatus } from "./members.js";
+import { findDriftedServers } from "./pool.js";
 import type { PageState } from "./state.js";
-import { failureCause, memberNames, memberParts, type Part } from "./words.js";
+import {
+  formatMemberList,
+  formatMemberNames,
+  getFailureCause,
+  type SentencePart,
+} from "./words.js";
 
 interface OverviewProps {
   readonly state: PageState;
@@ -16,16 +28,16 @@ interface OverviewProps {
   readonly members: readonly MemberInfo[];
 }
 
-const mostFindings = 4;
+const maxHeadlines = 4;
 
 /** Shows the current problems, or that there are none, and which agent is reporting them. */
 export function Overview({ state, self, members }: OverviewProps): JSX.Element {
   const now = useAgentNow();
-  const findings = findingsOf(state, members, now);
+  const headlines = buildHeadlines(state, members, now);
   const { address, dns = [], encrypted, health, name, startedAt, version } = self;
   const facts = [
     address,
-    `up ${span(now - Date.parse(startedAt))}`,
+    `up ${formatCoarseDuration(now - Date.parse(startedAt))}`,
     encrypted ? "encrypted" : "not encrypted",
     ...dns.map((at) => `DNS at ${at}`),
     ...(health === 0 ? [] : ["slow itself, so it gives others more time"]),
@@ -33,7 +45,7 @@ export function Overview({ state, self, members }: OverviewProps): JSX.Element {
   ];
   return (
     <section class="overview" aria-label="Overview">
-      {findings.slice(0, mostFindings).map(({ parts, tone }, index) => {
+      {headlines.slice(0, maxHeadlines).map(({ parts, tone }, index) => {
         const Line = index === 0 ? "h2" : "p";
         return (
           <Line class={`finding ${tone}`}>
@@ -43,7 +55,7 @@ export function Overview({ state, self, members }: OverviewProps): JSX.Element {
       })}
       <p class="vitals">
         <span>
-          As <b>{printable(name)}</b> sees it
+          As <b>{sanitizeText(name)}</b> sees it
         </span>
         {facts.map((fact) => (
           <span key={fact}>{fact}</span>
@@ -56,71 +68,78 @@ export function Overview({ state, self, members }: OverviewProps): JSX.Element {
 /** A one-line statement about the cluster's health. */
 interface Headline {
   readonly tone: "good" | "warn" | "bad";
-  readonly parts: readonly Part[];
+  readonly parts: readonly SentencePart[];
 }
 
 /** Older handler failures appear only in the timeline. */
-const recent = 3_600_000;
+const handlerFailureWindow = 3_600_000;
 
-type Known = Pick<PageState, "happenings" | "lb" | "self">;
+type HeadlineInput = Pick<PageState, "history" | "lb" | "self">;
 
 /**
  * Returns the most important problems, worst first, or a single all-clear line. `now` is on the
  * agent's clock; if it is omitted, the lines contain no relative times and so stay stable.
  */
-export function findingsOf(
-  { happenings, lb, self }: Known,
+export function buildHeadlines(
+  { history, lb, self }: HeadlineInput,
   members: readonly MemberInfo[],
   now?: number,
 ): readonly Headline[] {
-  const when = (at: number | undefined) =>
-    now === undefined || at === undefined ? "" : ` ${ago(now - at)}`;
-  const those = (standing: string) => members.filter((one) => standingOf(one) === standing);
-  const findings: Headline[] = [];
-  const add = (tone: Headline["tone"], ...parts: readonly Part[]) => findings.push({ tone, parts });
+  const formatWhen = (at: number | undefined) =>
+    now === undefined || at === undefined ? "" : ` ${formatAgo(now - at)}`;
+  const withStatus = (status: string) =>
+    members.filter((member) => getDisplayStatus(member) === status);
+  const headlines: Headline[] = [];
+  const add = (tone: Headline["tone"], ...parts: readonly SentencePart[]) =>
+    headlines.push({ tone, parts });
 
   if (self?.isolated === true) add("bad", "This agent hears no other member: it may be cut off");
   else if (self?.joined === false) add("warn", "This agent has not found the others yet");
-  const failures = failuresOf(those("failed"), happenings);
+  const failures = collectFailures(withStatus("failed"), history);
   const [last] = failures;
   if (last !== undefined) {
     const names = failures.map(({ name }) => name);
-    const alone = failures.length === 1;
-    const cause = alone && last.cause !== "" ? `: ${last.cause}` : "";
-    const begin = alone || when(last.at) === "" ? " failed" : " failed, the last one";
-    add("bad", ...memberParts(names), `${begin}${when(last.at)}${cause}`);
+    const isSingle = failures.length === 1;
+    const cause = isSingle && last.cause !== "" ? `: ${last.cause}` : "";
+    const verbPhrase = isSingle || formatWhen(last.at) === "" ? " failed" : " failed, the last one";
+    add("bad", ...formatMemberList(names), `${verbPhrase}${formatWhen(last.at)}${cause}`);
   }
   const { address, trouble } = lb?.virtualIp ?? {};
-  if (trouble) add("bad", `Shared address ${address}: ${abridged(trouble, 160)}`);
+  if (trouble) add("bad", `Shared address ${address}: ${truncateMiddle(trouble, 160)}`);
   for (const { name, ok, pools, process, reason } of lb?.balancers ?? []) {
-    const differing = differingOf(pools, process !== null);
-    const [one] = differing;
-    if (!ok) add("bad", `Balancer ${name}: ${abridged(reason ?? "it failed", 160)}`);
-    else if (differing.length === 1 && one) add("warn", `Balancer ${name} `, ...mismatch(one));
-    else if (one) {
-      const nodes = [...new Set(differing.map(({ node }) => node))].filter(Boolean);
-      const servers = howMany(differing.length, "server");
-      add("warn", `Balancer ${name} has ${servers} not as wanted: `, ...memberParts(nodes));
+    const drifted = findDriftedServers(pools, process !== null);
+    const [firstDrifted] = drifted;
+    if (!ok) add("bad", `Balancer ${name}: ${truncateMiddle(reason ?? "it failed", 160)}`);
+    else if (drifted.length === 1 && firstDrifted)
+      add("warn", `Balancer ${name} `, ...describeDrift(firstDrifted));
+    else if (firstDrifted) {
+      const nodes = [...new Set(drifted.map(({ node }) => node))].filter(Boolean);
+      const servers = pluralize(drifted.length, "server");
+      add("warn", `Balancer ${name} has ${servers} not as wanted: `, ...formatMemberList(nodes));
     }
   }
-  const suspects = those("suspected");
+  const suspects = withStatus("suspected");
   const [suspect] = suspects;
   if (suspect !== undefined) {
-    const by = suspects.length === 1 ? `, say ${memberNames(suspect.suspectedBy)}` : "";
+    const by = suspects.length === 1 ? `, say ${formatMemberNames(suspect.suspectedBy)}` : "";
     const verb = suspects.length === 1 ? " does not answer" : " do not answer";
-    add("warn", ...memberParts(suspects.map(({ name }) => name)), `${verb}${by}`);
+    add("warn", ...formatMemberList(suspects.map(({ name }) => name)), `${verb}${by}`);
   }
-  for (const { at, failure, script } of failedHandlers(happenings, now)) {
-    add("warn", `Handler ${script} failed${when(at)}: ${abridged(failure, 160)}`);
+  for (const { at, failure, script } of findFailedHandlers(history, now)) {
+    add("warn", `Handler ${script} failed${formatWhen(at)}: ${truncateMiddle(failure, 160)}`);
   }
-  const leaving = those("leaving").map(({ name }) => name);
+  const leaving = withStatus("leaving").map(({ name }) => name);
   if (leaving.length > 0) {
-    add("good", ...memberParts(leaving), leaving.length === 1 ? " is leaving" : " are leaving");
+    add(
+      "good",
+      ...formatMemberList(leaving),
+      leaving.length === 1 ? " is leaving" : " are leaving",
+    );
   }
-  if (findings.length > 0) return findings;
-  const alive = those("alive").length;
-  add("good", alive <= 1 ? "This agent is alone" : `All ${thousands(alive)} members are alive`);
-  return findings;
+  if (headlines.length > 0) return headlines;
+  const alive = withStatus("alive").length;
+  add("good", alive <= 1 ? "This agent is alone" : `All ${formatNumber(alive)} members are alive`);
+  return headlines;
 }
 
 interface Failure {
@@ -130,32 +149,35 @@ interface Failure {
 }
 
 /** Returns the time and cause of each failure, most recent first. */
-function failuresOf(failed: readonly MemberInfo[], happenings: readonly HistoryEntry[]): Failure[] {
+function collectFailures(
+  failed: readonly MemberInfo[],
+  history: readonly HistoryEntry[],
+): Failure[] {
   const failures = new Map<string, Failure>(failed.map(({ name }) => [name, { name, cause: "" }]));
-  for (const { at, deed } of happenings) {
+  for (const { at, deed } of history) {
     const failure = "node" in deed ? failures.get(deed.node) : undefined;
     if (failure === undefined) continue;
-    failure.cause = failureCause(deed) ?? failure.cause;
+    failure.cause = getFailureCause(deed) ?? failure.cause;
     if (deed.kind === "gone") failure.at = at;
   }
-  return [...failures.values()].sort((one, other) => (other.at ?? 0) - (one.at ?? 0));
+  return [...failures.values()].sort((a, b) => (b.at ?? 0) - (a.at ?? 0));
 }
 
-function mismatch({ desired, node, served }: ServerStatus): readonly Part[] {
-  const who: Part = node === "" ? "a server of no member" : { member: node };
+function describeDrift({ desired, node, served }: ServerStatus): readonly SentencePart[] {
+  const subject: SentencePart = node === "" ? "a server of no member" : { member: node };
   if (served === null || (desired?.admission === "ready" && served.state !== "ready")) {
-    return ["sends no requests to ", who, " yet"];
+    return ["sends no requests to ", subject, " yet"];
   }
-  if (desired?.admission === "ready") return ["gives ", who, " another share than wanted"];
+  if (desired?.admission === "ready") return ["gives ", subject, " another share than wanted"];
   const verb = served.state === "ready" ? "still sends requests to " : "still has ";
-  return [verb, who, ` (${desired?.cause ?? "gone"})`];
+  return [verb, subject, ` (${desired?.cause ?? "gone"})`];
 }
 
 /** Returns the handlers whose most recent run failed within `handlerFailureWindow`. */
-function failedHandlers(happenings: readonly HistoryEntry[], now: number | undefined) {
-  const since = (now ?? happenings.at(-1)?.at ?? 0) - recent;
+function findFailedHandlers(history: readonly HistoryEntry[], now: number | undefined) {
+  const since = (now ?? history.at(-1)?.at ?? 0) - handlerFailureWindow;
   const last = new Map<string, { at: number; script: string; failure: string }>();
-  for (const { at, deed } of happenings) {
+  for (const { at, deed } of history) {
     if (deed.kind !== "handler" || at < since) continue;
     if (deed.failure === undefined) last.delete(deed.script);
     else last.set(deed.script, { at, script: deed.script, failure: deed.failure });

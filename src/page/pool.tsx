@@ -2,60 +2,67 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { formatHostPort } from "../base/address.js";
 import type { PoolStatus, ServerStatus } from "../lb/report/status.js";
-import { howMany, printable, span } from "./format.js";
+import { formatCoarseDuration, pluralize, sanitizeText } from "./format.js";
 import { memo } from "./hooks.js";
 import { MemberName } from "./inline.js";
 
 /** Whether a server's live state matches its desired state. */
-export type Match = "same" | "differs" | "unknown";
+export type SyncStatus = "same" | "differs" | "unknown";
 
 /** The live proxy state that corresponds to each desired admin state. */
-const stateFor = { ready: "ready", drain: "drain", out: "maint" } as const;
+const expectedProxyStates = { ready: "ready", drain: "drain", out: "maint" } as const;
 
 /**
  * Compares a server's desired and live state. Returns `unknown` while the proxy is unreachable,
  * because the live state may be stale.
  */
-export function matchOf({ desired, served, weight }: ServerStatus, answers: boolean): Match {
-  if (!answers) return "unknown";
+export function getSyncStatus(
+  { desired, served, weight }: ServerStatus,
+  isProxyReachable: boolean,
+): SyncStatus {
+  if (!isProxyReachable) return "unknown";
   if (desired === null) return served === null || served.state === "maint" ? "same" : "differs";
   if (served === null) return desired.admission === "out" ? "same" : "differs";
-  if (served.state !== stateFor[desired.admission]) return "differs";
+  if (served.state !== expectedProxyStates[desired.admission]) return "differs";
   return desired.admission === "ready" && served.weight !== weight ? "differs" : "same";
 }
 
 /** Returns the servers whose live state differs from the desired state. */
-export function differingOf(pools: readonly PoolStatus[], answers: boolean): ServerStatus[] {
+export function findDriftedServers(
+  pools: readonly PoolStatus[],
+  isProxyReachable: boolean,
+): ServerStatus[] {
   return pools
     .flatMap(({ servers }) => servers)
-    .filter((server) => matchOf(server, answers) === "differs");
+    .filter((server) => getSyncStatus(server, isProxyReachable) === "differs");
 }
 
 interface PoolProps {
   readonly pool: PoolStatus;
-  readonly known: boolean;
-  readonly chosen: string | undefined;
+  readonly isProxyReachable: boolean;
+  readonly selected: string | undefined;
   readonly now: number;
 }
 
-const atOnce = 6;
+const initialRows = 6;
 
 /** A table of a pool's servers with their desired and live state. Drifted servers come first. */
-export function PoolServers({ pool, known, chosen, now }: PoolProps): JSX.Element {
-  const [most, setMost] = useState(atOnce);
+export function PoolServers({ pool, isProxyReachable, selected, now }: PoolProps): JSX.Element {
+  const [rowLimit, setRowLimit] = useState(initialRows);
   const { name, servers, free } = pool;
-  const differs = (server: ServerStatus) => Number(matchOf(server, known) === "differs");
-  const rows = servers.toSorted((one, other) => differs(other) - differs(one));
-  const rest = rows.length - most;
+  const differs = (server: ServerStatus) =>
+    Number(getSyncStatus(server, isProxyReachable) === "differs");
+  const rows = servers.toSorted((a, b) => differs(b) - differs(a));
+  const rest = rows.length - rowLimit;
   return (
     <div class="pool" data-pool={name}>
       <table>
         <caption>
-          {printable(name)}{" "}
+          {sanitizeText(name)}{" "}
           <small>
-            {howMany(servers.length, "server")}
+            {pluralize(servers.length, "server")}
             {free > 0 && `, room for ${free} more without a reload`}
-            {!known && <b class="warn"> · the proxy does not say what it serves</b>}
+            {!isProxyReachable && <b class="warn"> · the proxy does not say what it serves</b>}
           </small>
         </caption>
         {rows.length > 0 && (
@@ -78,20 +85,20 @@ export function PoolServers({ pool, known, chosen, now }: PoolProps): JSX.Elemen
           </thead>
         )}
         <tbody>
-          {rows.slice(0, most).map((server) => (
-            <Server
+          {rows.slice(0, rowLimit).map((server) => (
+            <ServerRow
               key={`${server.node} ${server.ip} ${server.port}`}
               server={server}
-              known={known}
-              chosen={server.node === chosen}
-              since={span(now - Date.parse(server.since))}
+              isProxyReachable={isProxyReachable}
+              selected={server.node === selected}
+              since={formatCoarseDuration(now - Date.parse(server.since))}
             />
           ))}
         </tbody>
       </table>
       {rest > 0 && (
-        <button type="button" class="more" onClick={() => setMost(most * 5)}>
-          Show {Math.min(most * 4, rest)} more
+        <button type="button" class="more" onClick={() => setRowLimit(rowLimit * 5)}>
+          Show {Math.min(rowLimit * 4, rest)} more
         </button>
       )}
     </div>
@@ -104,22 +111,22 @@ const matchSigns = {
   unknown: { sign: "?", title: "not known" },
 } as const;
 
-interface ServerProps {
+interface ServerRowProps {
   readonly server: ServerStatus;
-  readonly known: boolean;
-  readonly chosen: boolean;
+  readonly isProxyReachable: boolean;
+  readonly selected: boolean;
   readonly since: string;
 }
 
-const Server = memo(function Server(props: ServerProps): JSX.Element {
-  const { server, known, chosen, since } = props;
+const ServerRow = memo(function ServerRow(props: ServerRowProps): JSX.Element {
+  const { server, isProxyReachable, selected, since } = props;
   const { node, ip, port, weight, desired, served } = server;
-  const match = matchOf(server, known);
+  const match = getSyncStatus(server, isProxyReachable);
   const { sign, title } = matchSigns[match];
   // Weights are shown only if they differ.
-  const isWeighed = served !== null && served.weight !== weight;
+  const weightDiffers = served !== null && served.weight !== weight;
   return (
-    <tr class={`${match}${chosen ? " chosen" : ""}`} data-server={node} data-match={match}>
+    <tr class={`${match}${selected ? " chosen" : ""}`} data-server={node} data-match={match}>
       <th scope="row">
         {node === "" ? <em>no member's</em> : <MemberName name={node} atMost={40} />}
       </th>
@@ -131,7 +138,7 @@ const Server = memo(function Server(props: ServerProps): JSX.Element {
           state={desired?.admission ?? "gone"}
           notes={[
             desired === null || desired.cause === "alive" ? "" : desired.cause,
-            isWeighed && desired?.admission === "ready" ? `weight ${weight}` : "",
+            weightDiffers && desired?.admission === "ready" ? `weight ${weight}` : "",
           ]}
         />
       </td>
@@ -144,7 +151,7 @@ const Server = memo(function Server(props: ServerProps): JSX.Element {
           state={served?.state === "maint" ? "out" : (served?.state ?? "absent")}
           notes={[
             served?.name ?? "",
-            isWeighed && served?.state === "ready" ? `weight ${served.weight}` : "",
+            weightDiffers && served?.state === "ready" ? `weight ${served.weight}` : "",
           ]}
         />
         {served?.up === false && served.state !== "maint" && <span class="pill bad">down</span>}
@@ -159,7 +166,7 @@ function StateNote({ state, notes }: { state: string; notes: readonly string[] }
   return (
     <span class={`state ${state}`}>
       <i aria-hidden="true" />
-      {state} <small>{printable(notes.filter(Boolean).join(", "))}</small>
+      {state} <small>{sanitizeText(notes.filter(Boolean).join(", "))}</small>
     </span>
   );
 }

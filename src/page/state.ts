@@ -2,9 +2,9 @@ import type { LbStatus } from "../lb/report/status.js";
 import type { HistoryEntry } from "../observe/chronicle.js";
 import type { MemberInfo, SelfInfo } from "../observe/member-info.js";
 import type { HistoryEntryJson, StreamEvents } from "../observe/topics.js";
-import { tagOf } from "./members.js";
+import { getTag } from "./members.js";
 
-export type LinkState =
+export type ConnectionState =
   | { readonly kind: "connecting" }
   | { readonly kind: "live" }
   /**
@@ -20,12 +20,12 @@ export type LinkState =
 
 /** The page's copy of the cluster state. */
 export interface PageState {
-  readonly connection: LinkState;
+  readonly connection: ConnectionState;
   /** Undefined until the agent's first response. */
   readonly self: SelfInfo | undefined;
   readonly members: ReadonlyMap<string, WatchedMember>;
   /** The event history, oldest first. Holds at most {@link maxHistoryEntries}. */
-  readonly happenings: readonly HistoryEntry[];
+  readonly history: readonly HistoryEntry[];
   /** Undefined if it is not loaded yet or the agent runs no balancer. */
   readonly lb: LbStatus | undefined;
   /** How far the agent's clock is ahead of the browser's, in milliseconds. */
@@ -36,47 +36,47 @@ export interface PageState {
 export interface WatchedMember {
   readonly info: MemberInfo;
   /** Recent RTT samples, at most {@link maxRttSamples}. */
-  readonly times: readonly number[];
+  readonly rttSamples: readonly number[];
   /**
    * The last change of tags or address, such as `role: web → db`. `at` is on the browser's clock.
    */
-  readonly change: { readonly at: number; readonly words: string } | undefined;
+  readonly change: { readonly at: number; readonly description: string } | undefined;
 }
 
-export const nothingKnown: PageState = {
+export const initialPageState: PageState = {
   connection: { kind: "connecting" },
   self: undefined,
   members: new Map(),
-  happenings: [],
+  history: [],
   lb: undefined,
   clockAhead: 0,
 };
 
 /** Matches the capacity of the agent's event history. */
-const mostHappenings = 4_096;
+const maxHistoryEntries = 4_096;
 
 /** Number of RTT samples in a member's sparkline. */
-const mostTimes = 60;
+const maxRttSamples = 60;
 
 /**
  * Whether an update replaces the member list (`all`), upserts members (`some`) or removes reaped
  * ones (`forgotten`).
  */
-type Scope = "all" | "some" | "forgotten";
+type UpdateScope = "all" | "some" | "forgotten";
 
 /**
  * Applies a member update. All member changes go through this function, whether they come from
  * polling, a member event or a history entry.
  */
-export function withMembers(
+export function applyMembers(
   state: PageState,
-  scope: Scope,
-  news: readonly MemberInfo[],
+  scope: UpdateScope,
+  updates: readonly MemberInfo[],
 ): PageState {
   const members = new Map(scope === "all" ? [] : state.members);
-  for (const info of news) {
+  for (const info of updates) {
     if (scope === "forgotten") members.delete(info.name);
-    else members.set(info.name, watched(info, state.members.get(info.name)));
+    else members.set(info.name, updateWatchedMember(info, state.members.get(info.name)));
   }
   return { ...state, members };
 }
@@ -84,41 +84,44 @@ export function withMembers(
 /**
  * Replaces the history after sequence number `after` with `entries`. Pass 0 to replace all of it.
  */
-export function withPast(
+export function applyHistory(
   state: PageState,
   after: number,
-  news: readonly HistoryEntryJson[],
+  entries: readonly HistoryEntryJson[],
 ): PageState {
-  const known = state.happenings.filter(({ seq }) => seq <= after);
-  return { ...state, happenings: [...known, ...news.map(entryOf)].slice(-mostHappenings) };
+  const known = state.history.filter(({ seq }) => seq <= after);
+  return { ...state, history: [...known, ...entries.map(parseEntry)].slice(-maxHistoryEntries) };
 }
 
 /**
  * Applies a server-sent event. For a failure, the history entry arrives before the member event.
  */
-export function withEvent(state: PageState, event: StreamEvents[keyof StreamEvents]): PageState {
-  if ("deed" in event) return withEntry(state, entryOf(event));
+export function applyStreamEvent(
+  state: PageState,
+  event: StreamEvents[keyof StreamEvents],
+): PageState {
+  if ("deed" in event) return applyEntry(state, parseEntry(event));
   if (!("members" in event)) return state;
-  return withMembers(state, event.event === "member-reap" ? "forgotten" : "some", event.members);
+  return applyMembers(state, event.event === "member-reap" ? "forgotten" : "some", event.members);
 }
 
-function entryOf(entry: HistoryEntryJson): HistoryEntry {
+function parseEntry(entry: HistoryEntryJson): HistoryEntry {
   return { ...entry, at: Date.parse(entry.at) };
 }
 
 /** Appends a history entry and immediately updates the member that it concerns. */
-function withEntry(state: PageState, entry: HistoryEntry): PageState {
-  const last = state.happenings.at(-1);
+function applyEntry(state: PageState, entry: HistoryEntry): PageState {
+  const last = state.history.at(-1);
   // The same entry can arrive both in the history snapshot and on the stream.
   if (last !== undefined && entry.seq <= last.seq) return state;
-  const next = { ...state, happenings: [...state.happenings.slice(1 - mostHappenings), entry] };
+  const next = { ...state, history: [...state.history.slice(1 - maxHistoryEntries), entry] };
   const member = "node" in entry.deed ? state.members.get(entry.deed.node)?.info : undefined;
   if (member === undefined) return next;
-  const changed = changedBy(member, entry);
-  return changed === member ? next : withMembers(next, "some", [changed]);
+  const changed = applyEntryToMember(member, entry);
+  return changed === member ? next : applyMembers(next, "some", [changed]);
 }
 
-function changedBy(member: MemberInfo, { at, deed }: HistoryEntry): MemberInfo {
+function applyEntryToMember(member: MemberInfo, { at, deed }: HistoryEntry): MemberInfo {
   switch (deed.kind) {
     case "suspected":
     case "confirmed": {
@@ -138,28 +141,28 @@ function changedBy(member: MemberInfo, { at, deed }: HistoryEntry): MemberInfo {
   }
 }
 
-function watched(info: MemberInfo, before: WatchedMember | undefined): WatchedMember {
+function updateWatchedMember(info: MemberInfo, before: WatchedMember | undefined): WatchedMember {
   // Keep the object identity so that memoised components do not re-render.
   if (before !== undefined && JSON.stringify(before.info) === JSON.stringify(info)) return before;
-  const { change, times = [] } = before ?? {};
+  const { change, rttSamples = [] } = before ?? {};
   const { lastRttMillis: rtt, status } = info;
-  const isMeasured = status === "alive" && rtt !== null && rtt !== times.at(-1);
-  const words = before === undefined ? "" : changeWords(before.info, info);
+  const isMeasured = status === "alive" && rtt !== null && rtt !== rttSamples.at(-1);
+  const description = before === undefined ? "" : describeChange(before.info, info);
   return {
     info,
-    times: isMeasured ? [...times.slice(1 - mostTimes), rtt] : times,
-    change: words === "" ? change : { at: Date.now(), words },
+    rttSamples: isMeasured ? [...rttSamples.slice(1 - maxRttSamples), rtt] : rttSamples,
+    change: description === "" ? change : { at: Date.now(), description },
   };
 }
 
-function changeWords(before: MemberInfo, after: MemberInfo): string {
-  const words: string[] = [];
-  if (before.address !== after.address) words.push(`${before.address} → ${after.address}`);
+function describeChange(before: MemberInfo, after: MemberInfo): string {
+  const changes: string[] = [];
+  if (before.address !== after.address) changes.push(`${before.address} → ${after.address}`);
   for (const key of new Set([...Object.keys(before.tags), ...Object.keys(after.tags)])) {
-    const [old, now] = [tagOf(before, key), tagOf(after, key)];
+    const [old, now] = [getTag(before, key), getTag(after, key)];
     if (old === now) continue;
-    if (old === undefined) words.push(`${key}=${now} added`);
-    else words.push(now === undefined ? `${key}=${old} removed` : `${key}: ${old} → ${now}`);
+    if (old === undefined) changes.push(`${key}=${now} added`);
+    else changes.push(now === undefined ? `${key}=${old} removed` : `${key}: ${old} → ${now}`);
   }
-  return words.join(", ");
+  return changes.join(", ");
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { joinAdvice, whyAdvice } from "../../src/page/commands.js";
+import { suggestJoinCommand, suggestWhyCommand } from "../../src/page/commands.js";
 
 const agent = {
   name: "edge-1",
@@ -19,7 +19,7 @@ test.for<[Partial<typeof agent>, string, string | undefined]>([
   [{}, "-all", undefined],
   [{}, "a\nb", undefined],
 ])("with agent %o, the why command for %j is %s", ([traits, member, command]) => {
-  expect(whyAdvice({ ...agent, ...traits }, member)?.command).toBe(command);
+  expect(suggestWhyCommand({ ...agent, ...traits }, member)?.command).toBe(command);
 });
 
 test.for<[Partial<typeof agent>, string]>([
@@ -30,10 +30,14 @@ test.for<[Partial<typeof agent>, string]>([
     "gossipd agent -node=second -bind=127.0.0.1:7947 -rpc-addr=127.0.0.1:7374 -join=127.0.0.1:7946",
   ],
 ])("with agent %o, the join command is %s", ([traits, command]) => {
-  expect(joinAdvice({ ...agent, ...traits }).command).toBe(command);
+  expect(suggestJoinCommand({ ...agent, ...traits }).command).toBe(command);
 });
 
 test("adds hints for the RPC token and the encryption key", () => {
-  expect(whyAdvice({ ...agent, rpcAuth: true }, "a")?.hints.join()).toContain("SERF_RPC_AUTH");
-  expect(joinAdvice({ ...agent, encrypted: true }).hints.join()).toContain("GOSSIPD_ENCRYPT_KEY");
+  expect(suggestWhyCommand({ ...agent, rpcAuth: true }, "a")?.hints.join()).toContain(
+    "SERF_RPC_AUTH",
+  );
+  expect(suggestJoinCommand({ ...agent, encrypted: true }).hints.join()).toContain(
+    "GOSSIPD_ENCRYPT_KEY",
+  );
 });

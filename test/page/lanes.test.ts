@@ -1,12 +1,17 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { arrangingTags, cellsFor, type Detail, lanesOf } from "../../src/page/lanes.js";
+import {
+  chooseCellLayout,
+  type DetailLevel,
+  findGroupingTags,
+  groupIntoLanes,
+} from "../../src/page/lanes.js";
 import { manyMembers } from "../support/page-scenes.js";
 import { memberInfo } from "../support/scripted-agent.js";
 
 test("sorts members by name in natural order", () => {
   const members = ["web-10", "web-2", "db-1"].map((name) => memberInfo(name));
-  const [lane] = lanesOf(members, undefined);
+  const [lane] = groupIntoLanes(members, undefined);
   expect(lane?.members.map(({ name }) => name)).toEqual(["db-1", "web-2", "web-10"]);
 });
 
@@ -17,7 +22,7 @@ test("groups members by tag value, with untagged members last", () => {
     memberInfo("c", { tags: { role: "db" } }),
     memberInfo("d", { tags: { role: "web" } }),
   ];
-  const lanes = lanesOf(members, "role").map(
+  const lanes = groupIntoLanes(members, "role").map(
     (lane) => [lane.value, lane.members.map(({ name }) => name).join()] as const,
   );
   expect(lanes).toEqual([
@@ -29,17 +34,17 @@ test("groups members by tag value, with untagged members last", () => {
 
 test("does not treat the inherited constructor property as a tag", () => {
   const members = [memberInfo("a", { tags: { constructor: "x" } }), memberInfo("b")];
-  expect(lanesOf(members, "constructor").map(({ value }) => value)).toEqual(["x", ""]);
+  expect(groupIntoLanes(members, "constructor").map(({ value }) => value)).toEqual(["x", ""]);
 });
 
 test("offers a tag for grouping only if it has a few distinct values", () => {
   const members = Array.from({ length: 20 }, (_, index) =>
     memberInfo(`n${index}`, { tags: { id: String(index), role: index % 2 ? "a" : "b", all: "x" } }),
   );
-  expect(arrangingTags(members)).toEqual(["role"]);
+  expect(findGroupingTags(members)).toEqual(["role"]);
 });
 
-test.for<[number, number, Detail]>([
+test.for<[number, number, DetailLevel]>([
   [1, 640, "full"],
   [12, 640, "full"],
   [60, 640, "name"],
@@ -48,7 +53,7 @@ test.for<[number, number, Detail]>([
   [1_000, 640, "dot"],
   [1_000, 1_200, "dot"],
 ])("lays out %i members in %i pixels at detail level %s", ([count, width, detail]) => {
-  expect(cellsFor(lanesOf(manyMembers(count), "role"), width).detail).toBe(detail);
+  expect(chooseCellLayout(groupIntoLanes(manyMembers(count), "role"), width).detail).toBe(detail);
 });
 
 test("cells fit the available width and are wide enough for the names", () => {
@@ -57,11 +62,11 @@ test("cells fit the available width and are wide enough for the names", () => {
       fc.integer({ min: 160, max: 2_000 }),
       fc.array(fc.string({ minLength: 1, maxLength: 128 }), { minLength: 1, maxLength: 300 }),
       (width, names) => {
-        const lanes = lanesOf(
+        const lanes = groupIntoLanes(
           names.map((name) => memberInfo(name)),
           undefined,
         );
-        const cells = cellsFor(lanes, width);
+        const cells = chooseCellLayout(lanes, width);
         expect(cells.width).toBeLessThanOrEqual(width);
         const longest = Math.min(30, Math.max(...names.map(({ length }) => length)));
         if (cells.detail !== "dot") {

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
 import type { MemberInfo } from "../../src/observe/member-info.js";
 import {
-  isNarrow,
-  type ShownStatus,
+  createSearchFilter,
+  type DisplayStatus,
+  getDisplayStatus,
+  isSearchActive,
   type SortColumn,
-  searchTest,
-  sorted,
-  standingOf,
+  sortMembers,
 } from "../../src/page/members.js";
 import { memberInfo } from "../support/scripted-agent.js";
 
@@ -18,7 +18,7 @@ const members: readonly MemberInfo[] = [
   memberInfo("old", { status: "left", suspectedBy: ["web-9"], lastRttMillis: 9 }),
 ];
 
-test.for<[Partial<MemberInfo>, ShownStatus]>([
+test.for<[Partial<MemberInfo>, DisplayStatus]>([
   [{}, "alive"],
   [{ suspectedBy: ["a"] }, "suspected"],
   [{ status: "leaving", suspectedBy: ["a"] }, "suspected"],
@@ -26,11 +26,11 @@ test.for<[Partial<MemberInfo>, ShownStatus]>([
   [{ status: "failed", suspectedBy: ["a"] }, "failed"],
   [{ status: "none" }, "alive"],
 ])("a member with %o is displayed as %s", ([traits, standing]) => {
-  expect(standingOf(memberInfo("n", traits))).toBe(standing);
+  expect(getDisplayStatus(memberInfo("n", traits))).toBe(standing);
 });
 
 describe("member search", () => {
-  test.for<[string, readonly ShownStatus[], readonly string[]]>([
+  test.for<[string, readonly DisplayStatus[], readonly string[]]>([
     ["", [], ["web-10", "web-9", "db-1", "db-2", "old"]],
     ["WEB", [], ["web-10", "web-9"]],
     ["role=web dc=w", [], ["web-9"]],
@@ -41,13 +41,13 @@ describe("member search", () => {
     ["2", ["suspected"], ["db-2"]],
     ["nobody", [], []],
   ])("text %j with statuses %j matches %j", ([text, standings, names]) => {
-    const found = members.filter(searchTest({ text, standings }));
+    const found = members.filter(createSearchFilter({ text, statuses: standings }));
     expect(found.map(({ name }) => name)).toEqual(names);
   });
 
   test("treats a blank search as inactive", () => {
-    expect(isNarrow({ text: "  ", standings: [] })).toBe(false);
-    expect(isNarrow({ text: "a", standings: [] })).toBe(true);
+    expect(isSearchActive({ text: "  ", statuses: [] })).toBe(false);
+    expect(isSearchActive({ text: "a", statuses: [] })).toBe(true);
   });
 });
 
@@ -59,5 +59,5 @@ test.for<[SortColumn, boolean, readonly string[]]>([
   ["rtt", false, ["web-9", "db-2", "web-10", "old", "db-1"]],
   ["rtt", true, ["old", "web-10", "db-2", "web-9", "db-1"]],
 ])("sorting by %s (descending: %s) gives %j", ([column, descending, names]) => {
-  expect(sorted(members, { column, descending }).map(({ name }) => name)).toEqual(names);
+  expect(sortMembers(members, { column, descending }).map(({ name }) => name)).toEqual(names);
 });

@@ -3,10 +3,10 @@ import { expect, test } from "vitest";
 import type { ServerStatus } from "../../src/lb/report/status.js";
 import type { HistoryEntry } from "../../src/observe/chronicle.js";
 import { EventStreamReader } from "../../src/page/feed.js";
-import { abridged, ago, printable, timeTaken } from "../../src/page/format.js";
-import { differingOf, type Match, matchOf } from "../../src/page/pool.js";
-import { spanOf, timeSlotsOf } from "../../src/page/timeline.js";
-import { memberNames } from "../../src/page/words.js";
+import { formatAgo, formatElapsed, sanitizeText, truncateMiddle } from "../../src/page/format.js";
+import { findDriftedServers, getSyncStatus, type SyncStatus } from "../../src/page/pool.js";
+import { bucketByTime, chooseTimeRange } from "../../src/page/timeline.js";
+import { formatMemberNames } from "../../src/page/words.js";
 
 const ready = { name: "s01", state: "ready", weight: 10, up: true, inUse: 0 } as const;
 
@@ -24,7 +24,7 @@ const server: ServerStatus = {
 const out = { admission: "out", cause: "failed" } as const;
 const drain = { admission: "drain", cause: "suspected" } as const;
 
-test.for<[Partial<ServerStatus>, Match]>([
+test.for<[Partial<ServerStatus>, SyncStatus]>([
   [{}, "same"],
   [{ served: { ...ready, weight: 5 } }, "differs"],
   [{ served: { ...ready, state: "drain" } }, "differs"],
@@ -37,14 +37,14 @@ test.for<[Partial<ServerStatus>, Match]>([
   [{ desired: null }, "differs"],
   [{ desired: null, served: { ...ready, state: "maint" } }, "same"],
 ])("a server with %o has sync status %s", ([traits, match]) => {
-  expect(matchOf({ ...server, ...traits }, true)).toBe(match);
+  expect(getSyncStatus({ ...server, ...traits }, true)).toBe(match);
 });
 
 test("reports unknown status and no drift when the proxy is unreachable", () => {
   const pool = { name: "web", servers: [{ ...server, served: null }], free: 0 };
-  expect(matchOf({ ...server, served: null }, false)).toBe("unknown");
-  expect(differingOf([pool], false)).toEqual([]);
-  expect(differingOf([pool], true)).toEqual(pool.servers);
+  expect(getSyncStatus({ ...server, served: null }, false)).toBe("unknown");
+  expect(findDriftedServers([pool], false)).toEqual([]);
+  expect(findDriftedServers([pool], true)).toEqual(pool.servers);
 });
 
 test("EventStreamReader parses the same events regardless of chunk boundaries", () => {
@@ -81,17 +81,17 @@ test.for<[number, string]>([
   [100 * 3_600_000, "4 d 4 h"],
   [Number.NaN, "–"],
 ])("formats %d ms as %s", ([millis, text]) => {
-  expect(timeTaken(millis)).toBe(text);
+  expect(formatElapsed(millis)).toBe(text);
 });
 
 test("formats ages and name lists, truncates long names and replaces control characters", () => {
-  expect(ago(1_500)).toBe("now");
-  expect(ago(3 * 60_000)).toBe("3 min ago");
-  expect(memberNames(["a", "b", "c", "d"])).toBe("a, b and 2 more");
-  expect(memberNames(["a", "b"])).toBe("a and b");
-  expect(abridged("a-very-long-name-of-a-member", 12)).toBe("a-very-…mber");
-  expect([...abridged("👍".repeat(20), 5)].length).toBe(5);
-  expect(printable("a\u202eb\u0007")).toBe("a\u{fffd}b\u{fffd}");
+  expect(formatAgo(1_500)).toBe("now");
+  expect(formatAgo(3 * 60_000)).toBe("3 min ago");
+  expect(formatMemberNames(["a", "b", "c", "d"])).toBe("a, b and 2 more");
+  expect(formatMemberNames(["a", "b"])).toBe("a and b");
+  expect(truncateMiddle("a-very-long-name-of-a-member", 12)).toBe("a-very-…mber");
+  expect([...truncateMiddle("👍".repeat(20), 5)].length).toBe(5);
+  expect(sanitizeText("a\u202eb\u0007")).toBe("a\u{fffd}b\u{fffd}");
 });
 
 test("the activity chart picks a range that covers the history and buckets every entry", () => {
@@ -101,12 +101,12 @@ test("the activity chart picks a range that covers the history and buckets every
     deed: { kind: "leaving", node: "n" },
   });
   const happenings = [at(20 * 60_000, 1), at(10_000, 2), at(0, 3)];
-  const span = spanOf(happenings, 10_000_000);
+  const span = chooseTimeRange(happenings, 10_000_000);
   expect(span).toBe(3_600_000);
-  const slots = timeSlotsOf(happenings, 10_000_000, span, 60);
+  const slots = bucketByTime(happenings, 10_000_000, span, 60);
   expect(slots.length).toBe(60);
   expect(slots.reduce((sum, { total }) => sum + total, 0)).toBe(3);
-  const newest = timeSlotsOf(happenings, 9_990_000, 60_000, 60);
+  const newest = bucketByTime(happenings, 9_990_000, 60_000, 60);
   expect(newest.map(({ total }) => total).filter((total) => total > 0)).toEqual([2]);
   expect(newest.at(-1)?.total).toBe(2);
 });

@@ -3,11 +3,11 @@ import type { AgentEvent } from "../../src/observe/deed.js";
 import type { MemberInfo } from "../../src/observe/member-info.js";
 import type { HistoryEntryJson } from "../../src/observe/topics.js";
 import {
-  nothingKnown,
+  applyHistory,
+  applyMembers,
+  applyStreamEvent,
+  initialPageState,
   type PageState,
-  withEvent,
-  withMembers,
-  withPast,
 } from "../../src/page/state.js";
 import { memberInfo } from "../support/scripted-agent.js";
 
@@ -16,11 +16,11 @@ type Input = (state: PageState) => PageState;
 const advance = (state: PageState, input: Input): PageState => input(state);
 
 function after(...inputs: readonly Input[]): PageState {
-  return inputs.reduce(advance, nothingKnown);
+  return inputs.reduce(advance, initialPageState);
 }
 
 function everybody(...members: readonly MemberInfo[]): Input {
-  return (state) => withMembers(state, "all", members);
+  return (state) => applyMembers(state, "all", members);
 }
 
 function timed(seq: number, deed: AgentEvent): HistoryEntryJson {
@@ -28,7 +28,7 @@ function timed(seq: number, deed: AgentEvent): HistoryEntryJson {
 }
 
 function happened(seq: number, deed: AgentEvent): Input {
-  return (state) => withEvent(state, timed(seq, deed));
+  return (state) => applyStreamEvent(state, timed(seq, deed));
 }
 
 const suspected = (by: string): AgentEvent => ({
@@ -42,9 +42,9 @@ const suspected = (by: string): AgentEvent => ({
 test("a full update replaces members, a partial one upserts and a reap removes", () => {
   const state = after(everybody(memberInfo("a"), memberInfo("b")), everybody(memberInfo("b")));
   expect([...state.members.keys()]).toEqual(["b"]);
-  const more = withMembers(state, "some", [memberInfo("c")]);
+  const more = applyMembers(state, "some", [memberInfo("c")]);
   expect([...more.members.keys()]).toEqual(["b", "c"]);
-  expect([...withMembers(more, "forgotten", [memberInfo("b")]).members.keys()]).toEqual(["c"]);
+  expect([...applyMembers(more, "forgotten", [memberInfo("b")]).members.keys()]).toEqual(["c"]);
 });
 
 test("keeps the object identity of an unchanged member", () => {
@@ -84,35 +84,35 @@ test("applies suspicion, refutation and failure events to the member immediately
 });
 
 test("deduplicates entries from the history and the stream, and resets after an agent restart", () => {
-  const past: Input = (state) => withPast(state, 0, [timed(7, suspected("a"))]);
+  const past: Input = (state) => applyHistory(state, 0, [timed(7, suspected("a"))]);
   const state = after(past, happened(7, suspected("a")), happened(8, suspected("b")));
-  expect(state.happenings.map(({ seq }) => seq)).toEqual([7, 8]);
-  const anew = withPast(state, 0, []);
+  expect(state.history.map(({ seq }) => seq)).toEqual([7, 8]);
+  const anew = applyHistory(state, 0, []);
   const started: AgentEvent = { kind: "started", node: "n", address: "127.0.0.1:7946" };
-  expect(advance(anew, happened(1, started)).happenings.length).toBe(1);
+  expect(advance(anew, happened(1, started)).history.length).toBe(1);
 });
 
 test("appends missed entries after the known ones", () => {
   const missed = [9, 10].map((seq) => timed(seq, suspected("b")));
   const known = after(happened(7, suspected("a")), happened(8, suspected("b")));
-  const state = withPast(known, 8, missed);
-  expect(state.happenings.map(({ seq }) => seq)).toEqual([7, 8, 9, 10]);
+  const state = applyHistory(known, 8, missed);
+  expect(state.history.map(({ seq }) => seq)).toEqual([7, 8, 9, 10]);
 });
 
 test("caps the history and the RTT samples", () => {
   const past: Input = (state) =>
-    withPast(
+    applyHistory(
       state,
       0,
       Array.from({ length: 9_000 }, (_, seq) => timed(seq, suspected("a"))),
     );
   let state = after(past, happened(9_001, suspected("b")));
-  expect(state.happenings.length).toBe(4_096);
-  expect(state.happenings.at(-1)?.seq).toBe(9_001);
+  expect(state.history.length).toBe(4_096);
+  expect(state.history.at(-1)?.seq).toBe(9_001);
   for (let rtt = 0; rtt < 100; rtt += 1) {
     state = advance(state, everybody(memberInfo("a", { lastRttMillis: rtt })));
   }
-  expect(state.members.get("a")?.times.length).toBe(60);
+  expect(state.members.get("a")?.rttSamples.length).toBe(60);
 });
 
 test("describes the last change of tags and address", () => {
@@ -120,7 +120,7 @@ test("describes the last change of tags and address", () => {
     everybody(memberInfo("a", { tags: { role: "web", old: "1" } })),
     everybody(memberInfo("a", { tags: { role: "db", zone: "b" }, address: "10.0.0.9:1" })),
   );
-  expect(state.members.get("a")?.change?.words).toBe(
+  expect(state.members.get("a")?.change?.description).toBe(
     "10.0.0.1:7946 → 10.0.0.9:1, role: web → db, old=1 removed, zone=b added",
   );
 });

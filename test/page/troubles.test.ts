@@ -2,9 +2,9 @@ import { expect, test } from "vitest";
 import type { BalancerStatus } from "../../src/lb/report/status.js";
 import type { AgentEvent } from "../../src/observe/deed.js";
 import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
-import { findingsOf } from "../../src/page/overview.js";
-import { nothingKnown, type PageState } from "../../src/page/state.js";
-import { plainText } from "../../src/page/words.js";
+import { buildHeadlines } from "../../src/page/overview.js";
+import { initialPageState, type PageState } from "../../src/page/state.js";
+import { toPlainText } from "../../src/page/words.js";
 import { balancerStatus, serverStatus } from "../support/balancer-status.js";
 import { memberInfo } from "../support/scripted-agent.js";
 
@@ -30,8 +30,12 @@ function said(
   state: Partial<PageState> = {},
 ): readonly string[] {
   const happenings = past.map(([ago, deed], seq) => ({ seq, at: now - ago * 1_000, deed }));
-  const findings = findingsOf({ ...nothingKnown, self, happenings, ...state }, members, now);
-  return findings.map(({ parts, tone }) => `${tone}: ${plainText(parts)}`);
+  const findings = buildHeadlines(
+    { ...initialPageState, self, history: happenings, ...state },
+    members,
+    now,
+  );
+  return findings.map(({ parts, tone }) => `${tone}: ${toPlainText(parts)}`);
 }
 
 function balanced(parts: Partial<BalancerStatus>): Partial<PageState> {
@@ -114,6 +118,9 @@ test("reports a failed handler until it succeeds or an hour has passed", () => {
 
 test("omits relative times when now is not given", () => {
   const happenings = [{ seq: 1, at: 1, deed: { ...gone, node: "b", why: "refused" } as const }];
-  const [first] = findingsOf({ ...nothingKnown, self, happenings }, [a, failed(b)]);
-  expect(plainText(first?.parts ?? [])).toBe("b failed: its host refuses connections");
+  const [first] = buildHeadlines({ ...initialPageState, self, history: happenings }, [
+    a,
+    failed(b),
+  ]);
+  expect(toPlainText(first?.parts ?? [])).toBe("b failed: its host refuses connections");
 });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { AgentEvent } from "../../src/observe/deed.js";
-import { describeDeed, plainText } from "../../src/page/words.js";
+import { describeAgentEvent, toPlainText } from "../../src/page/words.js";
 
 const lost = {
   kind: "probe",
@@ -131,10 +131,12 @@ const told: readonly (readonly [AgentEvent, string])[] = [
 ];
 
 test.for(told)("case %# describes the event %o", ([deed, words]) => {
-  const { what, cause } = describeDeed(deed, "edge");
-  expect([plainText(what), plainText(cause)].filter(Boolean).join(": ")).toBe(words);
+  const { summary, cause } = describeAgentEvent(deed, "edge");
+  expect([toPlainText(summary), toPlainText(cause)].filter(Boolean).join(": ")).toBe(words);
 });
 
 test("describes an unknown event by its kind", () => {
-  expect(plainText(describeDeed({ kind: "teleported" } as never, "edge").what)).toBe("teleported");
+  expect(toPlainText(describeAgentEvent({ kind: "teleported" } as never, "edge").summary)).toBe(
+    "teleported",
+  );
 });
