@@ -4,19 +4,24 @@ import type { Warn } from "../base/trailing-data.js";
 import { type Millis, seconds } from "../base/units.js";
 import type { RpcApi } from "../rpc/api.js";
 import { resolvesWithin } from "../system/timers.js";
-import { agentApi } from "./api/rpc-api.js";
+import { createRpcApi } from "./api/rpc-api.js";
 import type { Config } from "./config/config.js";
-import { lbConfigOf } from "./config/lb-config.js";
-import { type AgentContext, type AgentHost, contextOf, type Opened } from "./context.js";
+import { loadLbConfig } from "./config/lb-config.js";
+import {
+  type AgentContext,
+  type AgentHost,
+  type AgentResources,
+  createAgentContext,
+} from "./context.js";
 import { recoverSnapshot } from "./disk/snapshot-recovery.js";
 import { openSinks } from "./metrics/metric-servers.js";
 import { Metrics } from "./metrics/metrics.js";
 import { now } from "./net/driver.js";
 import type { JoinOutcome } from "./net/join-targets.js";
-import { seekSeeds } from "./net/seed-sources.js";
+import { startSeedDiscovery } from "./net/seed-sources.js";
 import { closeSockets, openSockets } from "./net/sockets.js";
-import type { AgentPart } from "./part.js";
-import { partsOf } from "./part-list.js";
+import type { Component } from "./part.js";
+import { createComponents } from "./part-list.js";
 import { Drain } from "./services/drain.js";
 
 /**
@@ -34,14 +39,14 @@ export class Agent {
   /** The operations that the agent exposes to clients. */
   readonly api: RpcApi;
   readonly #drain: Drain;
-  readonly #parts: readonly AgentPart[];
+  readonly #components: readonly Component[];
   /** Components whose `onLeave` hook has not been called yet, in reverse start order. */
-  readonly #notWithdrawn: AgentPart[];
+  readonly #pendingLeaveHooks: Component[];
   #joining: Promise<unknown> = Promise.resolve();
   /** Set when a leave starts. Resolves when the only remaining step is to broadcast the leave. */
   #readyToLeave: Promise<void> | undefined;
-  #othersTold: Promise<void> | undefined;
-  #giveUpLeave: () => void = () => {};
+  #leaveBroadcast: Promise<void> | undefined;
+  #abortLeave: () => void = () => {};
   #isStopping = false;
   #stopped: Promise<void> | undefined;
 
@@ -51,40 +56,40 @@ export class Agent {
    */
   static async start(host: AgentHost): Promise<Agent> {
     const { logs, plan, title } = host;
-    logs.of("agent").info({}, `${title} agent starting`);
-    const sockets = await openSockets(plan.bind, plan.connections, logs.of("memberlist"));
+    logs.forComponent("agent").info({}, `${title} agent starting`);
+    const sockets = await openSockets(plan.bind, plan.connections, logs.forComponent("memberlist"));
     const metrics = new Metrics({
-      sinks: openSinks(plan.metricServers, logs.of("agent")),
+      sinks: openSinks(plan.metricServers, logs.forComponent("agent")),
       hostName: hostname(),
       clock: () => performance.timeOrigin + performance.now(),
       startedAt: performance.timeOrigin,
     });
-    let open: AgentPart[] = [
+    let cleanups: Component[] = [
       { stop: () => metrics.close() },
       { stop: () => closeSockets(sockets) },
     ];
     try {
       // Bind the sockets first. That fails if another agent with the same settings is already using
       // the snapshot file.
-      const snapshot = recoverSnapshot(plan.config.settings, logs.of("serf"), metrics);
-      open.push({ stop: () => snapshot?.file?.close() });
+      const snapshot = recoverSnapshot(plan.config.settings, logs.forComponent("serf"), metrics);
+      cleanups.push({ stop: () => snapshot?.file?.close() });
       const agent = new Agent(host, { sockets, metrics, snapshot });
-      open = [...agent.#parts];
-      for (const part of agent.#parts) await part.begin?.();
-      agent.#noteChange();
+      cleanups = [...agent.#components];
+      for (const component of agent.#components) await component.start?.();
+      agent.#notifyMembersChanged();
       return agent;
     } catch (error) {
-      await stopAll(open);
+      await stopAll(cleanups);
       throw error;
     }
   }
 
-  private constructor(host: AgentHost, opened: Opened) {
-    this.context = contextOf(host, opened, () => this.#noteChange());
-    this.api = agentApi(this.context, () => this.leave());
+  private constructor(host: AgentHost, resources: AgentResources) {
+    this.context = createAgentContext(host, resources, () => this.#notifyMembersChanged());
+    this.api = createRpcApi(this.context, () => this.leave());
     this.#drain = new Drain(this.context, this.api);
-    this.#parts = partsOf(this.context, this.api, () => this.isLeaving);
-    this.#notWithdrawn = this.#parts.toReversed();
+    this.#components = createComponents(this.context, this.api, () => this.isLeaving);
+    this.#pendingLeaveHooks = this.#components.toReversed();
   }
 
   /**
@@ -95,13 +100,13 @@ export class Agent {
     return this.#readyToLeave !== undefined;
   }
 
-  get #stays(): boolean {
+  get #isActive(): boolean {
     return !this.isLeaving && !this.#isStopping;
   }
 
   /** Starts the client listeners and mDNS discovery. Throws `OperatorError` on failure. */
-  async serve(): Promise<void> {
-    for (const part of this.#parts) if (this.#stays) await part.serve?.();
+  async listen(): Promise<void> {
+    for (const component of this.#components) if (this.#isActive) await component.listen?.();
   }
 
   /**
@@ -111,46 +116,46 @@ export class Agent {
    * Resolves with the outcome of the initial join, or undefined if there is nothing to join. If the
    * application exits on its own, a leave starts and `onLeave` is called.
    */
-  async enter(onLeave: () => void = () => {}): Promise<JoinOutcome | undefined> {
+  async startAndJoin(onLeave: () => void = () => {}): Promise<JoinOutcome | undefined> {
     if (this.isLeaving) return undefined;
-    this.#beginCompanion(onLeave);
-    const { join, live } = this.context;
-    const { replayOnJoin, startJoin } = live.settings;
+    this.#startApp(onLeave);
+    const { join, liveSettings } = this.context;
+    const { replayOnJoin, startJoin } = liveSettings.settings;
     const joining = startJoin.length === 0 ? undefined : join(startJoin, replayOnJoin);
     this.#joining = Promise.resolve(joining);
     const outcome = await joining;
-    if (this.#stays && outcome?.contacted !== 0) seekSeeds(this.context);
+    if (this.#isActive && outcome?.contacted !== 0) startSeedDiscovery(this.context);
     return outcome;
   }
 
-  #beginCompanion(onLeave: () => void): void {
-    const { companion, environment, log, tags } = this.context;
-    const tell = (state: string): void => {
-      tags.underlie(new Map([[stateTag, state]])).catch((thrown: unknown) => {
-        log.warn({ state, reason: String(thrown) }, "tag state could not be set");
+  #startApp(onLeave: () => void): void {
+    const { app, environment, log, tags } = this.context;
+    const setState = (state: string): void => {
+      tags.setDefaults(new Map([[stateTag, state]])).catch((error: unknown) => {
+        log.warn({ state, reason: String(error) }, "tag state could not be set");
       });
     };
-    const ended = (): void => {
-      if (!this.#stays) return;
+    const onExit = (): void => {
+      if (!this.#isActive) return;
       // Skip the drain, but wait for the join. A peer that learns of this member only after its
       // leave would mark it as failed.
-      this.#readyToLeave = resolvesWithin(joinGrace, this.#joining).then(() => this.#withdraw());
+      this.#readyToLeave = resolvesWithin(joinGrace, this.#joining).then(() => this.#notifyLeave());
       onLeave();
     };
-    companion?.begin({ log, environment: environment(), tell, ended });
+    app?.start({ log, environment: environment(), setState, onExit });
   }
 
-  #noteChange(): void {
-    for (const part of this.#parts) part.changed?.();
+  #notifyMembersChanged(): void {
+    for (const component of this.#components) component.onMembersChanged?.();
   }
 
   /** Applies a reloaded configuration. See `LiveSettings.reload` for the return value. */
   reload(config: Config, warn: Warn): string | undefined {
-    const { balancing, live, names } = this.context;
-    const fault = live.reload(config);
-    void balancing.reload(() => lbConfigOf(config, warn));
-    void names.reload(config.settings);
-    return fault;
+    const { lbComponent, liveSettings, dns } = this.context;
+    const levelError = liveSettings.reload(config);
+    void lbComponent.reload(() => loadLbConfig(config, warn));
+    void dns.reload(config.settings);
+    return levelError;
   }
 
   /**
@@ -161,33 +166,33 @@ export class Agent {
    * if the broadcast takes longer than `timeout`. The agent keeps serving clients until {@link
    * stop}.
    */
-  async leave(limit?: Millis): Promise<boolean> {
-    this.#readyToLeave ??= this.#drainAndEndCompanion();
+  async leave(timeout?: Millis): Promise<boolean> {
+    this.#readyToLeave ??= this.#drainAndStopApp();
     await this.#readyToLeave;
-    this.#othersTold ??= this.#tellOthers();
-    if (limit !== undefined) return await resolvesWithin(limit, this.#othersTold);
-    await this.#othersTold;
+    this.#leaveBroadcast ??= this.#broadcastLeave();
+    if (timeout !== undefined) return await resolvesWithin(timeout, this.#leaveBroadcast);
+    await this.#leaveBroadcast;
     return true;
   }
 
-  async #drainAndEndCompanion(): Promise<void> {
-    const began = now();
-    await this.#drain.begin();
-    this.#withdraw();
-    await this.context.companion?.end(now() - began);
+  async #drainAndStopApp(): Promise<void> {
+    const startedAt = now();
+    await this.#drain.start();
+    this.#notifyLeave();
+    await this.context.app?.stop(now() - startedAt);
   }
 
-  #withdraw(): void {
-    for (const part of this.#notWithdrawn.splice(0)) part.leaving?.();
+  #notifyLeave(): void {
+    for (const component of this.#pendingLeaveHooks.splice(0)) component.onLeave?.();
   }
 
-  #tellOthers(): Promise<void> {
-    const { chronicle, driver, log, serf } = this.context;
+  #broadcastLeave(): Promise<void> {
+    const { history, driver, log, serf } = this.context;
     log.info({}, "requesting graceful leave from Serf");
-    chronicle.record({ kind: "leaving", node: serf.local.name });
+    history.record({ kind: "leaving", node: serf.local.name });
     return new Promise((resolve) => {
-      this.#giveUpLeave = resolve;
-      driver.feed((at) => serf.leave(at, resolve));
+      this.#abortLeave = resolve;
+      driver.dispatch((at) => serf.leave(at, resolve));
     });
   }
 
@@ -199,31 +204,31 @@ export class Agent {
     // Set this first, because an application in restart backoff reports its exit synchronously from
     // within `#shutdown`.
     this.#isStopping = true;
-    this.#stopped ??= this.#end();
+    this.#stopped ??= this.#shutdown();
     return this.#stopped;
   }
 
-  async #end(): Promise<void> {
-    const { companion, driver, log, logs, serf } = this.context;
+  async #shutdown(): Promise<void> {
+    const { app, driver, log, logs, serf } = this.context;
     // This is a no-op after a leave, which has already stopped the application.
-    await companion?.end(undefined);
+    await app?.stop(undefined);
     log.info({}, "requesting serf shutdown");
     // Abort any leave that is in progress.
-    this.#othersTold ??= Promise.resolve();
+    this.#leaveBroadcast ??= Promise.resolve();
     this.#drain.stop();
-    this.#giveUpLeave();
-    this.#withdraw();
+    this.#abortLeave();
+    this.#notifyLeave();
     if (serf.state !== "left") {
-      logs.of("serf").warn({}, "Shutdown without a Leave");
+      logs.forComponent("serf").warn({}, "Shutdown without a Leave");
       // Stop gossiping before waiting for handlers, so that peers detect the failure without delay.
       await driver.stop();
     }
-    await stopAll(this.#parts);
+    await stopAll(this.#components);
     log.info({}, "shutdown complete");
   }
 }
 
 /** Stops the components in reverse order, so that each one stops before its dependencies. */
-async function stopAll(parts: readonly AgentPart[]): Promise<void> {
-  for (const part of parts.toReversed()) await part.stop?.();
+async function stopAll(components: readonly Component[]): Promise<void> {
+  for (const component of components.toReversed()) await component.stop?.();
 }

@@ -14,52 +14,52 @@ import { LiveSettings } from "./config/live-settings.js";
 import type { AgentFiles } from "./disk/agent-files.js";
 import { saveKeyring } from "./disk/keyring-file.js";
 import type { RecoveredSnapshot } from "./disk/snapshot-recovery.js";
-import type { Logs } from "./log/logs.js";
-import { Arrival } from "./member/arrival.js";
-import { TagKeeper, toldTags } from "./member/tag-keeper.js";
+import type { LogRouter } from "./log/logs.js";
+import { JoinState } from "./member/arrival.js";
+import { effectiveTags, LocalTags } from "./member/tag-keeper.js";
 import type { Metrics } from "./metrics/metrics.js";
-import { advertisedAddress, type ListenAddresses } from "./net/addresses.js";
+import { type ListenAddresses, resolveAdvertisedAddress } from "./net/addresses.js";
 import { Driver, now } from "./net/driver.js";
-import { nonce } from "./net/entropy.js";
+import { generateNonce } from "./net/entropy.js";
 import { isPublic } from "./net/ip-ranges.js";
-import { type JoinOutcome, joiner } from "./net/join-targets.js";
-import { LocalNetwork } from "./net/local-network.js";
-import { OwnAddress } from "./net/own-address.js";
+import { createJoiner, type JoinOutcome } from "./net/join-targets.js";
+import { MdnsComponent } from "./net/local-network.js";
+import { AddressMonitor } from "./net/own-address.js";
 import { openSockets, type Sockets } from "./net/sockets.js";
-import type { Companion } from "./part.js";
-import { type AgentPlan, serfConfig } from "./preflight/plan.js";
-import { type Insight, newInsight } from "./queries/insight.js";
-import { ownAnswers } from "./queries/own-answers.js";
-import { Balancing } from "./services/balancing.js";
-import { MemoryRelease, processMemory } from "./services/memory-release.js";
-import { Names } from "./services/names.js";
+import type { SupervisedApp } from "./part.js";
+import { type AgentPlan, buildSerfConfig } from "./preflight/plan.js";
+import { createIntrospection, type Introspection } from "./queries/insight.js";
+import { builtinQueryHandler } from "./queries/own-answers.js";
+import { LbComponent } from "./services/balancing.js";
+import { IdleGc, processMemory } from "./services/memory-release.js";
+import { DnsComponent } from "./services/names.js";
 
 /** Configuration and callbacks provided by the program that embeds the agent. */
 export interface AgentHost {
   readonly plan: AgentPlan;
   readonly files: AgentFiles;
-  readonly logs: Logs;
+  readonly logs: LogRouter;
   /** The program name used in log messages. */
   readonly title: string;
   /** Called when the program should stop the agent. */
   readonly exit: (outcome: "left" | "failed", reason: string) => void;
   /** Called once the RPC server is listening. If undefined, the agent does not serve RPC. */
-  readonly rpcServed?: () => void;
+  readonly onRpcListening?: () => void;
   /** The application supervised by `gossipd run`, if any. */
-  readonly companion?: Companion | undefined;
+  readonly app?: SupervisedApp | undefined;
   /** Whether the agent has the process to itself and may pause it to force a garbage collection. */
-  readonly hasProcess?: boolean;
+  readonly ownsProcess?: boolean;
 }
 
 /** Resources that are opened before the local node is created. */
-export interface Opened {
+export interface AgentResources {
   readonly sockets: Sockets;
   readonly metrics: Metrics;
   readonly snapshot: RecoveredSnapshot | undefined;
 }
 
 /** State and services shared by all agent components. */
-export interface AgentContext extends AgentHost, Opened, Insight {
+export interface AgentContext extends AgentHost, AgentResources, Introspection {
   /** The logger of the `agent` component. */
   readonly log: Log;
   /** The Serf state machine. Read it directly, but send it input only through `driver`. */
@@ -69,154 +69,168 @@ export interface AgentContext extends AgentHost, Opened, Insight {
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
   /** The current settings. Unlike `plan.config.settings`, they reflect configuration reloads. */
-  readonly live: LiveSettings;
+  readonly liveSettings: LiveSettings;
   /** The RPC and HTTP listen addresses. The listeners fill them in when they start. */
-  readonly served: ListenAddresses;
+  readonly listeners: ListenAddresses;
   /** The current bind and advertise addresses, which can change when the host's address does. */
-  readonly address: OwnAddress;
+  readonly addressMonitor: AddressMonitor;
   /** mDNS discovery. It is inactive unless `discover` is set. */
-  readonly network: LocalNetwork;
+  readonly mdns: MdnsComponent;
 
   /** Tracks whether the initial join has completed. */
-  readonly arrival: Arrival;
+  readonly joinState: JoinState;
   /** Resolves the addresses and joins the cluster through them. */
   readonly join: (addresses: readonly string[], replay: boolean) => Promise<JoinOutcome>;
   /** Records that a seed has responded, which completes the initial join. */
-  readonly noteContact: () => void;
+  readonly recordContact: () => void;
   /** Returns the member list, or undefined until the initial join has completed. */
   readonly members: () => readonly Member[] | undefined;
   /** Updates the local member's tags and the tags file. */
-  readonly tags: TagKeeper;
+  readonly tags: LocalTags;
 
   /** Dispatches Serf events to the log, RPC streams and event handlers. */
   readonly hub: EventHub;
   /** Returns the environment that event handlers and the supervised application inherit. */
   readonly environment: () => Environment;
   /** The DNS server. It is inactive unless `dns_addr` is set. */
-  readonly names: Names;
+  readonly dns: DnsComponent;
   /** The load balancer integration. It is inactive unless a load balancer is configured. */
-  readonly balancing: Balancing;
+  readonly lbComponent: LbComponent;
   /** Runs garbage collection while the agent is idle. Undefined if the agent is embedded in another program. */
-  readonly memory: MemoryRelease | undefined;
+  readonly idleGc: IdleGc | undefined;
 }
 
 /** The first stage of construction: the state machine exists, but is not attached to the sockets. */
 interface MemberStage
-  extends Insight,
-    Pick<AgentContext, "arrival" | "coordinates" | "log" | "memory" | "serf"> {
+  extends Introspection,
+    Pick<AgentContext, "joinState" | "coordinates" | "log" | "idleGc" | "serf"> {
   /** The gossip address at start-up, with the port that the system assigned. */
   readonly bound: Address;
   /** The default tags, which the configured tags override. */
-  readonly beneath: ReadonlyMap<string, string>;
+  readonly defaultTags: ReadonlyMap<string, string>;
 }
 
 /** The second stage of construction: the state machine is attached to the sockets and the event consumers. */
 interface ConnectedStage
-  extends Unconnected,
+  extends UnwiredMember,
     Pick<
       AgentContext,
-      "balancing" | "driver" | "environment" | "hub" | "members" | "names" | "served" | "tags"
+      "lbComponent" | "driver" | "environment" | "hub" | "members" | "dns" | "listeners" | "tags"
     > {}
 
 /**
  * Creates and wires up the local node without starting it. `onMembersChanged` is called when the
  * member list changes or becomes complete. Throws `OperatorError`.
  */
-export function contextOf(host: AgentHost, opened: Opened, noteChange: () => void): AgentContext {
-  const member = connect({ ...host, ...opened, ...makeMember(host, opened, noteChange) });
-  const { arrival, bound, driver, log, logs, plan, serf } = member;
+export function createAgentContext(
+  host: AgentHost,
+  resources: AgentResources,
+  onMembersChanged: () => void,
+): AgentContext {
+  const member = wireMember({
+    ...host,
+    ...resources,
+    ...createMember(host, resources, onMembersChanged),
+  });
+  const { joinState, bound, driver, log, logs, plan, serf } = member;
   const { settings } = plan.config;
-  const live = new LiveSettings(settings, member);
-  const network = new LocalNetwork({ live, logs, serf });
-  const address = new OwnAddress({
+  const liveSettings = new LiveSettings(settings, member);
+  const mdns = new MdnsComponent({ live: liveSettings, logs, serf });
+  const addressMonitor = new AddressMonitor({
     ...member,
     seeds: [...settings.startJoin, ...settings.retryJoin],
     move: (to) => {
-      driver.feed((at) => serf.move(at, to));
-      network.move();
+      driver.dispatch((at) => serf.move(at, to));
+      mdns.onAddressChanged();
     },
     listen: async (to) =>
-      await driver.replaceSockets(await openSockets(to, plan.connections, logs.of("memberlist"))),
+      await driver.replaceSockets(
+        await openSockets(to, plan.connections, logs.forComponent("memberlist")),
+      ),
   });
-  const noteContact = (): void => {
-    if (arrival.noteContact()) noteChange();
+  const recordContact = (): void => {
+    if (joinState.recordContact()) onMembersChanged();
   };
   const contact = (targets: readonly Address[], replay: boolean): Promise<JoinResult> =>
     new Promise((resolve) => {
       const done = (result: JoinResult): void => {
-        if (result.contacted > 0) noteContact();
+        if (result.contacted > 0) recordContact();
         resolve(result);
       };
-      driver.feed((at) => serf.join(at, targets, replay, done));
+      driver.dispatch((at) => serf.join(at, targets, replay, done));
     });
-  const join = joiner({ log, bindPort: bound.port, contact });
-  return { ...member, live, network, address, join, noteContact };
+  const join = createJoiner({ log, bindPort: bound.port, contact });
+  return { ...member, liveSettings, mdns, addressMonitor, join, recordContact };
 }
 
 /** Creates the Serf state machine and its observers. */
-function makeMember(
+function createMember(
   host: AgentHost,
-  { metrics, snapshot, sockets }: Opened,
-  noteChange: () => void,
+  { metrics, snapshot, sockets }: AgentResources,
+  onMembersChanged: () => void,
 ): MemberStage {
-  const { companion, files, logs, plan } = host;
+  const { app, files, logs, plan } = host;
   const { settings } = plan.config;
-  const log = logs.of("agent");
-  const swimLog = logs.of("memberlist");
+  const log = logs.forComponent("agent");
+  const swimLog = logs.forComponent("memberlist");
   const bound = { ip: plan.bind.ip, port: sockets.tcp.bound.port };
-  const advertised = advertisedAddress(plan.advertise, bound);
+  const advertised = resolveAdvertisedAddress(plan.advertise, bound);
   if (isPublic(advertised.ip) && files.keyring === undefined) {
     swimLog.warn({}, "Binding to public address without encryption!");
   }
-  const insight = newInsight();
+  const introspection = createIntrospection();
   // A member with a supervised application advertises `starting` until the application is ready.
-  const beneath = new Map<string, string>(companion === undefined ? [] : [[stateTag, "starting"]]);
-  const tags = toldTags({ beneath, kept: files.tags, passing: new Map() });
-  const own = { advertise: advertised, bindPort: bound.port, keyring: files.keyring, tags };
-  const memory =
-    host.hasProcess === true ? new MemoryRelease({ ...processMemory, now, schedule }) : undefined;
-  const serf = new Serf(serfConfig(plan, { ...own, snapshot: snapshot?.state }), {
+  const defaultTags = new Map<string, string>(app === undefined ? [] : [[stateTag, "starting"]]);
+  const tags = effectiveTags({
+    defaults: defaultTags,
+    persistent: files.tags,
+    transient: new Map(),
+  });
+  const localConfig = { advertise: advertised, bindPort: bound.port, keyring: files.keyring, tags };
+  const idleGc =
+    host.ownsProcess === true ? new IdleGc({ ...processMemory, now, schedule }) : undefined;
+  const serf = new Serf(buildSerfConfig(plan, { ...localConfig, snapshot: snapshot?.state }), {
     random: { next: Math.random },
-    logs: { serf: logs.of("serf"), swim: swimLog },
-    nonce,
+    logs: { serf: logs.forComponent("serf"), swim: swimLog },
+    nonce: generateNonce,
     meter: metrics,
     observe: (observation) => {
-      insight.chronicle.observe(observation);
-      if (observation.kind === "acked") memory?.noteAck();
+      introspection.history.observe(observation);
+      if (observation.kind === "acked") idleGc?.onAck();
     },
-    onMembersChanged: noteChange,
+    onMembersChanged,
     saveKeyring: (keys) => {
       if (settings.keyringFile !== "") saveKeyring(settings.keyringFile, keys);
     },
   });
-  const arrival = new Arrival(serf, settings, snapshot?.state.alive.keys() ?? [], now);
+  const joinState = new JoinState(serf, settings, snapshot?.state.alive.keys() ?? [], now);
   const coordinates = !settings.disableCoordinates;
-  return { ...insight, log, serf, arrival, bound, beneath, memory, coordinates };
+  return { ...introspection, log, serf, joinState, bound, defaultTags, idleGc, coordinates };
 }
 
-type Unconnected = AgentHost & Opened & MemberStage;
+type UnwiredMember = AgentHost & AgentResources & MemberStage;
 
 /**
  * Connects the Serf state machine to its sockets. Queries go to the built-in query handler first,
  * and all remaining events go to the event handlers.
  */
-function connect(member: Unconnected): ConnectedStage {
-  const { arrival, beneath, chronicle, files, log, logs, metrics, plan, serf } = member;
+function wireMember(member: UnwiredMember): ConnectedStage {
+  const { joinState, defaultTags, history, files, log, logs, metrics, plan, serf } = member;
   const { handlers, settings } = plan.config;
   /** Addresses of the client listeners. Empty until they are listening. */
-  const served: ListenAddresses = { rpc: "", http: [] };
+  const listeners: ListenAddresses = { rpc: "", http: [] };
   /** Returns the environment that handlers and the supervised application inherit. */
-  const environment = () => inheritedEnvironment(process.env, served.rpc);
+  const environment = () => inheritedEnvironment(process.env, listeners.rpc);
   /** Returns all members, or undefined while the member list may be incomplete. */
-  const members = () => (arrival.isComplete ? serf.members() : undefined);
+  const members = () => (joinState.hasJoined ? serf.members() : undefined);
   const respond: RpcApi["respond"] = (id, payload) =>
-    driver.feed((at) => serf.respond(at, id, payload));
+    driver.dispatch((at) => serf.respond(at, id, payload));
   const hub = new EventHub({
     log,
     now,
     self: () => serf.local,
     members,
-    record: (deed) => chronicle.record(deed),
+    record: (event) => history.record(event),
     journal: openJournal(member),
     respond,
     handlerTimeout: settings.handlerTimeout,
@@ -227,12 +241,12 @@ function connect(member: Unconnected): ConnectedStage {
   const driver = new Driver(serf, {
     ...member.sockets,
     onEvent: (event) => {
-      if (event.kind !== "query" || !takeQuery(event)) hub.dispatch(event);
+      if (event.kind !== "query" || !handleBuiltinQuery(event)) hub.dispatch(event);
     },
     onRecord: (record) => {
-      const begun = performance.now();
+      const startedAt = performance.now();
       member.snapshot?.file?.append(record);
-      metrics.sample("serf.snapshot.appendLine", performance.now() - begun);
+      metrics.sample("serf.snapshot.appendLine", performance.now() - startedAt);
     },
     onStop: (reason) => {
       log.error({}, `Agent has to stop: ${reason}`);
@@ -241,21 +255,36 @@ function connect(member: Unconnected): ConnectedStage {
   });
   const { nodeName: self, protocol, tags: configured, tagsFile: file } = settings;
   const initial = files.tags;
-  const tags = new TagKeeper({ serf, driver, protocol, file, configured, beneath, initial });
-  const view = { now, schedule, serf, isJoined: () => arrival.isComplete };
-  const names = new Names({ ...view, log: logs.of("agent.dns"), plan: plan.dns });
-  const balancing = new Balancing({
-    ...view,
-    log: logs.of("agent.lb"),
-    tags,
-    onReconciled: (round) => chronicle.record(round),
+  const tags = new LocalTags({
+    serf,
+    driver,
+    protocol,
+    file,
+    configured,
+    defaults: defaultTags,
+    initial,
   });
-  const takeQuery = ownAnswers({ log, self, tags, respond, balancing, peers: member.peers });
-  return { ...member, served, environment, members, hub, driver, tags, names, balancing };
+  const view = { now, schedule, serf, isJoined: () => joinState.hasJoined };
+  const dns = new DnsComponent({ ...view, log: logs.forComponent("agent.dns"), plan: plan.dns });
+  const lbComponent = new LbComponent({
+    ...view,
+    log: logs.forComponent("agent.lb"),
+    tags,
+    onReconciled: (round) => history.record(round),
+  });
+  const handleBuiltinQuery = builtinQueryHandler({
+    log,
+    self,
+    tags,
+    respond,
+    lbComponent,
+    peerQueries: member.peerQueries,
+  });
+  return { ...member, listeners, environment, members, hub, driver, tags, dns, lbComponent };
 }
 
 /** Opens the handler journal according to the settings. Throws `OperatorError`. */
-function openJournal({ chronicle, files, log, plan }: Unconnected): HandlerJournal {
+function openJournal({ history, files, log, plan }: UnwiredMember): HandlerJournal {
   const { encryptKey, handlerJournal, httpToken, rpcAuth } = plan.config.settings;
   return new HandlerJournal({
     log,
@@ -269,6 +298,6 @@ function openJournal({ chronicle, files, log, plan }: Unconnected): HandlerJourn
       httpToken,
       ...(files.keyring?.keys().map(encodeBase64) ?? []),
     ],
-    onRunFinished: (deed) => chronicle.record(deed),
+    onRunFinished: (event) => history.record(event),
   });
 }

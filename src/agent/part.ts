@@ -6,47 +6,47 @@ import type { ApplicationState } from "../observe/setup.js";
  * A part of the agent with lifecycle hooks. `start`, `listen` and `onMembersChanged` are called in
  * list order, `onLeave` and `stop` in reverse order.
  */
-export interface AgentPart {
+export interface Component {
   /** Called when the agent starts. Throws or rejects with `OperatorError` to abort startup. */
-  begin?(): void | Promise<void>;
+  start?(): void | Promise<void>;
   /**
    * Starts accepting requests from clients and other hosts. Rejects with `OperatorError` on
    * failure.
    */
-  serve?(): void | Promise<void>;
+  listen?(): void | Promise<void>;
   /** Called when the member list changes or becomes complete. */
-  changed?(): void;
+  onMembersChanged?(): void;
   /**
    * Called once when the agent starts to leave or shut down. The member list is unreliable from
    * then on.
    */
-  leaving?(): void;
+  onLeave?(): void;
   /** Releases the component's resources. All later components have already stopped. */
   stop?(): void | Promise<void>;
 }
 
 /** The agent services available to a {@link SupervisedApp}. */
-interface CompanionHost {
+interface SupervisedAppHost {
   readonly log: Log;
   /** The environment that the application inherits from the agent. */
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** Sets the state tag that balancers see, unless the operator or a drain overrides it. */
-  tell(state: "starting" | "ready"): void;
+  setState(state: "starting" | "ready"): void;
   /** Called when the application has exited or was stopped, and will not be restarted. */
-  ended(): void;
+  onExit(): void;
 }
 
 /** The application that `gossipd run` starts and stops together with the agent. */
-export interface Companion {
+export interface SupervisedApp {
   /** Starts the application. Called once the agent is running. */
-  begin(host: CompanionHost): void;
+  start(host: SupervisedAppHost): void;
   /** Forwards a signal to the application. */
   signal(signal: NodeJS.Signals): void;
   /**
    * Stops the application and resolves when it has exited. `elapsed` is the time since the member
    * started draining, or undefined if it did not drain. Idempotent.
    */
-  end(spent: Millis | undefined): Promise<void>;
+  stop(elapsed: Millis | undefined): Promise<void>;
   /** Kills the application immediately. */
   kill(): void;
   readonly state: ApplicationState;

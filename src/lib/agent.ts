@@ -95,7 +95,7 @@ export class Agent {
    * not set.
    */
   get rpcAddress(): string | undefined {
-    return this.#embedded.context.served.rpc || undefined;
+    return this.#embedded.context.listeners.rpc || undefined;
   }
 
   /**
@@ -113,8 +113,8 @@ export class Agent {
    * why each member is included or excluded. Does not require `dnsAddr`.
    */
   async resolve(name: string): Promise<Resolution> {
-    const { live, names } = this.#embedded.context;
-    return await this.#life.whileIt(() => names.resolve(textOf("name", name), live.settings));
+    const { liveSettings, dns } = this.#embedded.context;
+    return await this.#life.whileIt(() => dns.resolve(textOf("name", name), liveSettings.settings));
   }
 
   /** Returns the agent's statistics, as shown by `gossipd info`. */

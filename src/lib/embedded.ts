@@ -1,8 +1,13 @@
 import { Agent } from "../agent/agent.js";
-import { configOf } from "../agent/config/config.js";
-import { type Option, options, type Settings, type Values } from "../agent/config/settings.js";
+import { configFromValues } from "../agent/config/config.js";
+import {
+  options,
+  type PartialSettings,
+  type SettingOption,
+  type Settings,
+} from "../agent/config/settings.js";
 import { readAgentFiles } from "../agent/disk/agent-files.js";
-import { Logs } from "../agent/log/logs.js";
+import { LogRouter } from "../agent/log/logs.js";
 import { planAgent } from "../agent/preflight/plan.js";
 import { asOperatorError, OperatorError, withFallbackCode } from "../base/errors.js";
 import { isNonNegativeInteger, isObject, isStringArray } from "../base/json-object.js";
@@ -26,16 +31,16 @@ const ofProcesses: ReadonlySet<keyof Settings> = new Set([
 const renamed: Partial<Record<keyof Settings, string>> = { nodeName: "name", startJoin: "join" };
 
 /** Maps each library option name to its setting. */
-const settings: ReadonlyMap<string, Option> = new Map(
+const settings: ReadonlyMap<string, SettingOption> = new Map(
   options
-    .filter(({ field, ofRun }) => ofRun !== true && !ofProcesses.has(field))
+    .filter(({ field, runOnly }) => runOnly !== true && !ofProcesses.has(field))
     .map((option) => [renamed[option.field] ?? option.field, option]),
 );
 
 const isTime = (value: unknown): boolean => Number.isFinite(value) && Number(value) >= 0;
 
 /** The expected type and its predicate for each kind of setting. */
-const types: Record<Option["kind"], [wanted: string, fits: (value: unknown) => boolean]> = {
+const types: Record<SettingOption["kind"], [wanted: string, fits: (value: unknown) => boolean]> = {
   text: ["a string", (value) => typeof value === "string"],
   integer: ["a whole number, not negative", isNonNegativeInteger],
   duration: ["a time in milliseconds, not negative", isTime],
@@ -57,24 +62,24 @@ export async function startEmbedded(
   life: Life,
   tell: (event: ClusterEvent) => void,
 ): Promise<Agent> {
-  const config = await loadingConfig(() => configOf(optionLayer(options)));
+  const config = await loadingConfig(() => configFromValues(optionLayer(options)));
   const { settings } = config;
   const { log } = options;
   // Log lines arrive indented and newline-terminated.
-  const logs = new Logs(settings.logLevel, (text) => log?.(text.trim()));
+  const logs = new LogRouter(settings.logLevel, (text) => log?.(text.trim()));
   // Fall back to a process warning so that ignored keys or settings are noticed even without a
   // `log` option.
   const warn: Warn = (warning) => {
     if (log === undefined) process.emitWarning(warning.replace(/^Warning: /, ""), "GossipdWarning");
-    else logs.of("agent").warn({}, warning);
+    else logs.forComponent("agent").warn({}, warning);
   };
   logs.open();
   const plan = await loadingConfig(() => planAgent(config, warn));
   const files = await loadingConfig(() => readAgentFiles(settings, warn));
-  for (const warning of config.warnings) logs.of("agent").warn({}, warning);
-  for (const notice of plan.notices) logs.of("agent").info({}, notice);
+  for (const warning of config.warnings) logs.forComponent("agent").warn({}, warning);
+  for (const notice of plan.notices) logs.forComponent("agent").info({}, notice);
   const exit = (_outcome: string, reason: string): void => void life.end(reason);
-  const rpc = (options.rpcAddr ?? "") === "" ? {} : { rpcServed: () => {} };
+  const rpc = (options.rpcAddr ?? "") === "" ? {} : { onRpcListening: () => {} };
   const agent = await Agent.start({ plan, files, logs, title: "Gossipd", exit, ...rpc });
   try {
     life.begin(() => agent.stop());
@@ -86,8 +91,8 @@ export async function startEmbedded(
       const event = clusterEvent(record, answer);
       if (event !== undefined) tell(event);
     });
-    await agent.serve();
-    const { contacted, failures } = (await agent.enter()) ?? {};
+    await agent.listen();
+    const { contacted, failures } = (await agent.startAndJoin()) ?? {};
     if (contacted === 0)
       throw new OperatorError(`none could be joined: ${failures?.join("; ")}`, {
         code: "GOSSIPD_ERR_JOIN_FAILED",
@@ -114,7 +119,7 @@ async function loadingConfig<Result>(step: () => Result | Promise<Result>): Prom
  * Converts library options to a configuration layer. Throws {@link OperatorError} for an unknown
  * option or a value of the wrong type.
  */
-function optionLayer({ log, ...given }: AgentOptions): Values {
+function optionLayer({ log, ...given }: AgentOptions): PartialSettings {
   if (log !== undefined && typeof log !== "function") throw wrongOption("log", "a function", log);
   const values: Partial<Record<keyof Settings, unknown>> = {};
   for (const [name, value] of Object.entries(given)) {
@@ -131,7 +136,7 @@ function optionLayer({ log, ...given }: AgentOptions): Values {
     if (!fits(value)) throw wrongOption(name, wanted, value);
     values[option.field] = option.kind === "tags" ? new Map(Object.entries(value)) : value;
   }
-  return values as Values;
+  return values as PartialSettings;
 }
 
 /** The message includes only numeric values, because any other value may be a secret key. */

@@ -1,15 +1,15 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { LiveSettings } from "../../src/agent/config/live-settings.js";
 import { SnapshotFile } from "../../src/agent/disk/snapshot-file.js";
-import { MetricPoll } from "../../src/agent/metrics/metric-poll.js";
+import { MetricsPoller } from "../../src/agent/metrics/metric-poll.js";
 import { Metrics } from "../../src/agent/metrics/metrics.js";
 import { Driver } from "../../src/agent/net/driver.js";
-import { OwnAddress } from "../../src/agent/net/own-address.js";
-import type { Companion } from "../../src/agent/part.js";
+import { AddressMonitor } from "../../src/agent/net/own-address.js";
+import type { SupervisedApp } from "../../src/agent/part.js";
 import { runAgent } from "../../src/agent/run-agent.js";
-import { Balancing } from "../../src/agent/services/balancing.js";
+import { LbComponent } from "../../src/agent/services/balancing.js";
 import { Drain } from "../../src/agent/services/drain.js";
-import { Standing } from "../../src/agent/status/standing.js";
+import { SelfStatus } from "../../src/agent/status/standing.js";
 import { EventHub } from "../../src/handlers/dispatch/event-hub.js";
 import { HandlerJournal } from "../../src/handlers/journal/handler-journal.js";
 import { HttpServer } from "../../src/http/server.js";
@@ -25,13 +25,13 @@ const parts: Readonly<Record<string, { readonly of: object; readonly calls: read
     serf: { of: Serf.prototype, calls: ["start", "leave"] },
     driver: { of: Driver.prototype, calls: ["stop"] },
     metrics: { of: Metrics.prototype, calls: ["close"] },
-    poll: { of: MetricPoll.prototype, calls: ["stop"] },
+    poll: { of: MetricsPoller.prototype, calls: ["stop"] },
     snapshot: { of: SnapshotFile.prototype, calls: ["close"] },
-    standing: { of: Standing.prototype, calls: ["begin", "stop"] },
+    standing: { of: SelfStatus.prototype, calls: ["begin", "stop"] },
     hub: { of: EventHub.prototype, calls: ["setHandlers", "stop"] },
     journal: { of: HandlerJournal.prototype, calls: ["close"] },
-    balancing: { of: Balancing.prototype, calls: ["open", "start", "reload", "stop"] },
-    address: { of: OwnAddress.prototype, calls: ["begin", "stop"] },
+    balancing: { of: LbComponent.prototype, calls: ["open", "start", "reload", "stop"] },
+    address: { of: AddressMonitor.prototype, calls: ["begin", "stop"] },
     rpc: { of: RpcServer.prototype, calls: ["listen", "close"] },
     http: { of: HttpServer.prototype, calls: ["listen", "close"] },
     drain: { of: Drain.prototype, calls: ["begin", "stop"] },
@@ -66,7 +66,7 @@ function taken(): string {
  * the exit code. `onOutput` receives everything that the agent prints.
  */
 async function started(
-  companion?: Companion,
+  companion?: SupervisedApp,
   environment: Readonly<Record<string, string>> = {},
   hear: (text: string) => void = () => {},
 ): Promise<{ code: Promise<number> }> {
@@ -99,11 +99,11 @@ async function started(
 }
 
 /** Creates a fake application that exits as soon as it is stopped. */
-function application(): Companion {
+function application(): SupervisedApp {
   return {
-    begin: () => calls.push("companion.begin"),
+    start: () => calls.push("companion.begin"),
     signal: () => {},
-    end: async () => void calls.push("companion.end"),
+    stop: async () => void calls.push("companion.end"),
     kill: () => calls.push("companion.kill"),
     state: undefined as never,
     status: 7,

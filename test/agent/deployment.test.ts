@@ -3,7 +3,10 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parseAllDocuments } from "yaml";
-import { environmentLayer, isUnknownVariable } from "../../src/agent/config/environment-layer.js";
+import {
+  isUnknownVariable,
+  readEnvironmentLayer,
+} from "../../src/agent/config/environment-layer.js";
 import { parseArguments } from "../../src/cli/argv.js";
 import { registry } from "../../src/cli/registry.js";
 import { missingPrograms } from "../support/programs.js";
@@ -65,7 +68,10 @@ describe("Kubernetes manifest", () => {
     for (const [name] of environment)
       expect([name, isUnknownVariable(name, "x")]).toEqual([name, false]);
     const faults: string[] = [];
-    environmentLayer(Object.fromEntries(environment), ({ message }) => void faults.push(message));
+    readEnvironmentLayer(
+      Object.fromEntries(environment),
+      ({ message }) => void faults.push(message),
+    );
     expect(faults).toEqual([]);
   });
 

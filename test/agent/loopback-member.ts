@@ -1,6 +1,6 @@
 import { onTestFinished } from "vitest";
 import { Driver } from "../../src/agent/net/driver.js";
-import { nonce } from "../../src/agent/net/entropy.js";
+import { generateNonce } from "../../src/agent/net/entropy.js";
 import { openSockets, type Sockets } from "../../src/agent/net/sockets.js";
 import type { TcpLimits } from "../../src/agent/net/tcp.js";
 import { type Address, parseIp, toUnmappedIp } from "../../src/base/address.js";
@@ -61,7 +61,7 @@ export async function startMember(
     {
       random: { next: Math.random },
       logs: { serf: log, swim: log },
-      nonce,
+      nonce: generateNonce,
     },
   );
   const events: SerfEvent[] = [];
@@ -75,7 +75,7 @@ export async function startMember(
   driver.start();
   onTestFinished(() => driver.stop());
   const feed = <T>(input: (now: number, done: (value: T) => void) => void): Promise<T> =>
-    new Promise((resolve) => driver.feed((now) => input(now, resolve)));
+    new Promise((resolve) => driver.dispatch((now) => input(now, resolve)));
   return {
     serf,
     driver,

@@ -1,4 +1,4 @@
-import type { Handle, SnapshotDisk } from "../../src/agent/disk/snapshot-disk.js";
+import type { FileDescriptor, SnapshotDisk } from "../../src/agent/disk/snapshot-disk.js";
 import type { Bytes } from "../../src/base/units.js";
 
 /** Thrown to simulate a process crash during a disk call. */
@@ -39,7 +39,7 @@ export class MemoryDisk implements SnapshotDisk {
   free = Number.POSITIVE_INFINITY;
   /** Maps each method that should fail to its error code. */
   readonly refused = new Map<keyof SnapshotDisk, string>();
-  readonly #handles = new Map<Handle, Inode>();
+  readonly #handles = new Map<FileDescriptor, Inode>();
   #lastHandle = 2;
   readonly #syncs: (() => void)[] = [];
 
@@ -91,22 +91,22 @@ export class MemoryDisk implements SnapshotDisk {
     return path;
   }
 
-  open(path: string, mode: number): Handle {
+  open(path: string, mode: number): FileDescriptor {
     this.#call("open");
     return this.#handle(this.files.get(path) ?? this.#make(path, mode));
   }
 
-  create(path: string, mode: number): Handle {
+  create(path: string, mode: number): FileDescriptor {
     this.#call("create");
     return this.#handle(this.#make(path, mode));
   }
 
-  modeOf(path: string): number {
+  getMode(path: string): number {
     return this.#named(path).mode;
   }
 
   /** Performs a short write for anything longer than 8 bytes. */
-  write(file: Handle, bytes: Bytes): number {
+  write(file: FileDescriptor, bytes: Bytes): number {
     this.#call("write");
     const inode = this.#opened(file);
     const wanted = bytes.length > 8 ? bytes.length - 3 : bytes.length;
@@ -120,20 +120,20 @@ export class MemoryDisk implements SnapshotDisk {
     return done;
   }
 
-  truncate(file: Handle, length: number): void {
+  truncate(file: FileDescriptor, length: number): void {
     this.#call("truncate");
     const inode = this.#opened(file);
     this.free += inode.content.length - length;
     inode.content = inode.content.subarray(0, length);
   }
 
-  syncNow(file: Handle): void {
+  syncNow(file: FileDescriptor): void {
     this.#call("syncNow");
     const inode = this.#opened(file);
     inode.safe = inode.content;
   }
 
-  sync(file: Handle): Promise<void> {
+  sync(file: FileDescriptor): Promise<void> {
     this.#call("sync");
     const inode = this.#opened(file);
     const promise = new Promise<void>((resolve, reject) => {
@@ -147,7 +147,7 @@ export class MemoryDisk implements SnapshotDisk {
     return ending(promise);
   }
 
-  close(file: Handle): void {
+  close(file: FileDescriptor): void {
     this.#call("close");
     this.#opened(file);
     this.#handles.delete(file);
@@ -204,13 +204,13 @@ export class MemoryDisk implements SnapshotDisk {
     return inode;
   }
 
-  #handle(inode: Inode): Handle {
+  #handle(inode: Inode): FileDescriptor {
     this.#lastHandle += 1;
     this.#handles.set(this.#lastHandle, inode);
     return this.#lastHandle;
   }
 
-  #opened(file: Handle): Inode {
+  #opened(file: FileDescriptor): Inode {
     const inode = this.#handles.get(file);
     if (inode === undefined) throw systemError("EBADF");
     return inode;

@@ -1,5 +1,5 @@
 import type { MetricSource } from "../../src/agent/prometheus/family.js";
-import { openMetrics } from "../../src/agent/prometheus/open.js";
+import { createPrometheusExporter } from "../../src/agent/prometheus/open.js";
 import { EventHistory } from "../../src/observe/chronicle.js";
 import { readScrape } from "../support/scrape.js";
 import type { ClusterNode, SerfCluster } from "../support/serf-cluster.js";
@@ -18,12 +18,12 @@ export class ScrapedMember {
     this.node = cluster.add(name, {
       observe: (observation) => chronicle.observe(observation),
     });
-    const metrics = openMetrics({
+    const metrics = createPrometheusExporter({
       now: () => cluster.now,
       serf: this.node.serf,
-      arrival: { isComplete: true, isSettled: true },
+      joinState: { hasJoined: true, isSettled: true },
       loop: { delays: () => ({ p50: 0, p99: 0, max: 0 }) },
-      chronicle,
+      history: chronicle,
       driver: { sendErrors: 0 },
       hub: { counters: { dropped: 0, expired: 0, merged: 0 } },
       handlerStates: () => [],
@@ -31,9 +31,9 @@ export class ScrapedMember {
         counters: { accepted: 0, refused: 0, requests: 0, droppedRecords: 0 },
         connections: 0,
       },
-      balancing: { status: undefined },
+      lbComponent: { status: undefined },
       http: undefined,
-      names: { figures: undefined },
+      dns: { figures: undefined },
       ...parts,
     });
     this.text = async () => (await metrics()).text;

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { type AgentSignal, type Reaction, reactionTo } from "../../src/agent/run-agent.js";
+import { type AgentSignal, getSignalAction, type SignalAction } from "../../src/agent/run-agent.js";
 
 interface Row {
   readonly signal: AgentSignal;
   readonly leaveOnTerminate: boolean;
   readonly skipLeaveOnInterrupt: boolean;
-  readonly reaction: Reaction;
+  readonly reaction: SignalAction;
 }
 
 test.for<Row>([
@@ -17,6 +17,6 @@ test.for<Row>([
 ])(
   "maps $signal with leave_on_terminate $leaveOnTerminate and skip_leave_on_interrupt $skipLeaveOnInterrupt to $reaction",
   ({ signal, reaction, ...settings }) => {
-    expect(reactionTo(signal, settings)).toBe(reaction);
+    expect(getSignalAction(signal, settings)).toBe(reaction);
   },
 );

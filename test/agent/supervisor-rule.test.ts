@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { stopTime } from "../../src/agent/services/supervision.js";
+import { computeStopTimeout } from "../../src/agent/services/supervision.js";
 
 test.for([
   { spent: 0, given: 0, time: 7_000 },
@@ -10,6 +10,6 @@ test.for([
 ])(
   "after a $spent ms drain with stop_timeout $given ms, allows $time ms to stop",
   ({ given, spent, time }) => {
-    expect(stopTime({ stopTimeout: given }, spent)).toBe(time);
+    expect(computeStopTimeout({ stopTimeout: given }, spent)).toBe(time);
   },
 );

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { answerWhy } from "../../src/agent/queries/why-answers.js";
+import { handleWhyQuery } from "../../src/agent/queries/why-answers.js";
 import type { MemberStatus } from "../../src/base/member.js";
 import { EventHistory } from "../../src/observe/chronicle.js";
 import type { AgentEvent } from "../../src/observe/deed.js";
@@ -25,8 +25,8 @@ class Group {
       for (const [name, chronicle] of this.#tellers) {
         if (question.filterNodes.length > 0 && !question.filterNodes.includes(name)) continue;
         sink({ kind: "ack", from: name });
-        const parts = { chronicle, wallClock: Date.now, self: name, responseLimit: 1_024 };
-        const payload = answerWhy(parts, question.payload, "asker");
+        const parts = { history: chronicle, wallClock: Date.now, self: name, responseLimit: 1_024 };
+        const payload = handleWhyQuery(parts, question.payload, "asker");
         if (payload !== undefined) sink({ kind: "response", from: name, payload });
       }
       setTimeout(() => sink({ kind: "done" }), 50);

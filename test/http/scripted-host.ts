@@ -1,5 +1,5 @@
 import { onTestFinished } from "vitest";
-import { bareInfo } from "../../src/agent/status/member-infos.js";
+import { toBasicMemberInfo } from "../../src/agent/status/member-infos.js";
 import { OperatorError } from "../../src/base/errors.js";
 import type { Member } from "../../src/base/member.js";
 import type { HttpHost, HttpLimits } from "../../src/http/host.js";
@@ -54,7 +54,7 @@ const handler: Topics["handlers"]["answer"]["handlers"][number] = {
 };
 
 const suspected: MemberInfo = {
-  ...bareInfo(member("web2", { ip: [10, 0, 0, 2], tags: { role: "web" } })),
+  ...toBasicMemberInfo(member("web2", { ip: [10, 0, 0, 2], tags: { role: "web" } })),
   rttMillis: 1.25,
   lastRttMillis: 1.1,
   lastAckedAt: at,
@@ -66,7 +66,7 @@ const suspected: MemberInfo = {
 const place = { ip: "10.0.0.1", port: 8_080, weight: 100, target: "web1.node.gossipd" };
 
 const answers: { readonly [Name in TopicName]?: Topics[Name]["answer"] } = {
-  members: { members: [bareInfo(member("web1", { ip: [10, 0, 0, 1] })), suspected] },
+  members: { members: [toBasicMemberInfo(member("web1", { ip: [10, 0, 0, 1] })), suspected] },
   self: {
     name: "web1",
     address: "10.0.0.1:7946",
@@ -233,7 +233,7 @@ export class ScriptedHost implements HttpHost {
   }
 
   describe(members: readonly Member[]): readonly MemberInfo[] {
-    return members.map(bareInfo);
+    return members.map(toBasicMemberInfo);
   }
 
   readiness() {

@@ -1,4 +1,4 @@
-import { answerWhy } from "../../src/agent/queries/why-answers.js";
+import { handleWhyQuery } from "../../src/agent/queries/why-answers.js";
 import { formatAddress } from "../../src/base/address.js";
 import type { Millis } from "../../src/base/units.js";
 import { EventHistory } from "../../src/observe/chronicle.js";
@@ -87,12 +87,12 @@ export class Witnesses {
     return [...witnesses].map((name) => {
       const chronicle = this.#chronicles.get(name) ?? new EventHistory(() => 0);
       const wallClock = this.#clocks.get(name) ?? (() => 0);
-      const parts = { chronicle, wallClock, self: name, responseLimit: 1_024 };
+      const parts = { history: chronicle, wallClock, self: name, responseLimit: 1_024 };
       const items: ReportItem[] = [];
       let reach = 0;
       for (let page = 0; ; page += 1) {
         const question = encodeText(JSON.stringify({ node, within: 3_600_000, page }));
-        const bytes = answerWhy(parts, question, "asker") ?? new Uint8Array(0);
+        const bytes = handleWhyQuery(parts, question, "asker") ?? new Uint8Array(0);
         const answer = parseWhyResponse(decompressJson(bytes, dictionary), node, this.cluster.now);
         if (answer === undefined) throw new Error(`${name} gave no answer`);
         if (page === 0) reach = this.cluster.now - answer.reach;

@@ -1,4 +1,4 @@
-import { lbMembers } from "../../src/agent/member/member-list.js";
+import { getLbMembers } from "../../src/agent/member/member-list.js";
 import { formatIp } from "../../src/base/address.js";
 import { OperatorError } from "../../src/base/errors.js";
 import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
@@ -280,7 +280,7 @@ export class BalancedWorld {
   /** Passes the agent's member list to the balancer if it has changed. */
   #tell({ serf }: SimProcess): void {
     const { now } = this.world;
-    const members = lbMembers(serf).map(
+    const members = getLbMembers(serf).map(
       (member): LbMember => ({ ...member, ip: this.#homes.get(member.ip) ?? member.ip }),
     );
     const health = serf.health(now);

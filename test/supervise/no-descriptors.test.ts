@@ -1,6 +1,6 @@
 import { EventEmitter, once } from "node:events";
 import { afterAll, expect, test, vi } from "vitest";
-import { ownAddresses } from "../../src/agent/net/interfaces.js";
+import { getHostAddresses } from "../../src/agent/net/interfaces.js";
 import { LookupProcess } from "../../src/agent/net/lookup.js";
 import { OperatorError } from "../../src/base/errors.js";
 import type { VirtualIpConfig } from "../../src/lb/config/config.js";
@@ -58,8 +58,8 @@ test("reports a spawn failure from runProgram when file descriptors are exhauste
 
 test("fails each host lookup with EAI_AGAIN when file descriptors are exhausted", async () => {
   const apart = new LookupProcess();
-  expect(await apart.lookUp("web1")).toEqual({ code: "EAI_AGAIN", addresses: [] });
-  expect(await apart.lookUp("web1")).toEqual({ code: "EAI_AGAIN", addresses: [] });
+  expect(await apart.lookup("web1")).toEqual({ code: "EAI_AGAIN", addresses: [] });
+  expect(await apart.lookup("web1")).toEqual({ code: "EAI_AGAIN", addresses: [] });
 });
 
 test("keeps the last known virtual IP state when file descriptors are exhausted", () => {
@@ -69,7 +69,7 @@ test("keeps the last known virtual IP state when file descriptors are exhausted"
 });
 
 test("throws OperatorError when host addresses cannot be read for lack of file descriptors", () => {
-  expect(() => ownAddresses()).toThrow(OperatorError);
+  expect(() => getHostAddresses()).toThrow(OperatorError);
 });
 
 test("emits EMFILE for a foreground spawn when file descriptors are exhausted", async () => {

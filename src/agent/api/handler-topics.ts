@@ -12,29 +12,36 @@ import type { HandlerState, RerunResult, RunResult } from "../../observe/handler
 import type { Topics } from "../../observe/topics.js";
 import { raceTimeout } from "../../system/timers.js";
 import { now } from "../net/driver.js";
-import type { TopicAnswers } from "../queries/insight.js";
+import type { TopicRouter } from "../queries/insight.js";
 
-type Subject = { readonly hub: EventHub } & Pick<HandlerHost, "members">;
-type LogAsk = Partial<Topics["handlers-log"]["ask"]>;
-type RerunAsk = Partial<Topics["handlers-rerun"]["ask"]>;
+type HandlerTopicDeps = { readonly hub: EventHub } & Pick<HandlerHost, "members">;
+type LogParams = Partial<Topics["handlers-log"]["ask"]>;
+type RerunParams = Partial<Topics["handlers-rerun"]["ask"]>;
 
 /** Maximum time for which a rerun request waits for the run to finish. */
-const longestWait: Millis = 60_000;
+const maxRerunWait: Millis = 60_000;
 
 /**
  * Registers the `handlers`, `handlers-log` and `handlers-rerun` topics. Returns a function that
  * reports the state of each handler in configuration order.
  */
-export function answerAboutHandlers(topics: TopicAnswers, of: Subject): () => HandlerState[] {
-  const { journal } = of.hub;
-  const states = (): HandlerState[] => of.hub.scripts().map((script) => handlerState(of, script));
+export function registerHandlerTopics(
+  topics: TopicRouter,
+  deps: HandlerTopicDeps,
+): () => HandlerState[] {
+  const { journal } = deps.hub;
+  const states = (): HandlerState[] =>
+    deps.hub.scripts().map((script) => getHandlerState(deps, script));
   topics.on("handlers", () => ({ handlers: states(), journal: journal.path }));
-  topics.on("handlers-log", (ask) => ({ runs: chosenRuns(journal, ask).map(toHandlerRun) }));
-  topics.on("handlers-rerun", (ask) => rerun(of, ask));
+  topics.on("handlers-log", (params) => ({ runs: selectRuns(journal, params).map(toHandlerRun) }));
+  topics.on("handlers-rerun", (params) => rerun(deps, params));
   return states;
 }
 
-function handlerState({ hub, members }: Subject, configured: ConfiguredScript): HandlerState {
+function getHandlerState(
+  { hub, members }: HandlerTopicDeps,
+  configured: ConfiguredScript,
+): HandlerState {
   const { filters, coversAllMemberEvents, kind, retries, script } = configured;
   const { journal } = hub;
   const { backoff, waiting } = hub.getQueueStatus(configured);
@@ -43,7 +50,7 @@ function handlerState({ hub, members }: Subject, configured: ConfiguredScript): 
   const running = runs.findLast(({ end }) => end === undefined);
   const last = runs.findLast(({ end }) => end !== undefined);
   const success = journal.lastSuccess(configured);
-  const isQuiet = waiting === 0 && running === undefined && backoff === undefined;
+  const isIdle = waiting === 0 && running === undefined && backoff === undefined;
   return {
     script: journal.redactScript(script),
     filters,
@@ -59,38 +66,43 @@ function handlerState({ hub, members }: Subject, configured: ConfiguredScript): 
     lastRun: last === undefined ? null : toHandlerRun(last),
     lastSuccessAt: success === undefined ? null : formatIsoTime(success),
     seen: coversAllMemberEvents
-      ? journal.getSeenMembers(script, isQuiet ? members() : undefined)
+      ? journal.getSeenMembers(script, isIdle ? members() : undefined)
       : null,
   };
 }
 
-function chosenRuns(journal: HandlerJournal, ask: LogAsk): readonly RunRecord[] {
-  const { id, limit = Number.POSITIVE_INFINITY, node, results, script } = ask;
-  const { within: age = Number.POSITIVE_INFINITY } = ask;
-  refuseUnless(id === undefined || typeof id === "number", "id is no number");
-  refuseUnless(typeof limit === "number" && limit >= 0, "limit is no number");
-  refuseUnless(typeof age === "number", "within is no number of milliseconds");
-  refuseUnless(node === undefined || typeof node === "string", "node is no name");
-  refuseUnless(script === undefined || typeof script === "string", "script is no text");
-  refuseUnless(results === undefined || Array.isArray(results), "results is no list");
+function selectRuns(journal: HandlerJournal, params: LogParams): readonly RunRecord[] {
+  const { id, limit = Number.POSITIVE_INFINITY, node, results, script } = params;
+  const { within: age = Number.POSITIVE_INFINITY } = params;
+  ensure(id === undefined || typeof id === "number", "id is no number");
+  ensure(typeof limit === "number" && limit >= 0, "limit is no number");
+  ensure(typeof age === "number", "within is no number of milliseconds");
+  ensure(node === undefined || typeof node === "string", "node is no name");
+  ensure(script === undefined || typeof script === "string", "script is no text");
+  ensure(results === undefined || Array.isArray(results), "results is no list");
   const since = Date.now() - age;
   const wanted = results === undefined ? undefined : new Set<RunResult>(results);
-  const chosen = runsCalled(journal, script).filter(
+  const matching = findRunsByScript(journal, script).filter(
     (run) =>
       (id === undefined || run.id === id) &&
       (node === undefined || run.names.includes(node)) &&
       (wanted === undefined || wanted.has(run.end?.result ?? "running")) &&
       run.startedAt >= since,
   );
-  return chosen.slice(Math.max(0, chosen.length - limit));
+  return matching.slice(Math.max(0, matching.length - limit));
 }
 
-async function rerun({ hub, members }: Subject, ask: RerunAsk): Promise<RerunResult> {
-  const { wait = 0 } = ask;
-  refuseUnless(typeof wait === "number" && wait >= 0, "wait is no number of milliseconds");
-  const record = meantRun(hub, ask);
-  const handler = hub.scripts().find((one) => hub.journal.getHandlerRuns(one).includes(record));
-  refuseUnless(handler !== undefined, `'${record.script}' is no handler of this agent any more`);
+async function rerun(
+  { hub, members }: HandlerTopicDeps,
+  params: RerunParams,
+): Promise<RerunResult> {
+  const { wait = 0 } = params;
+  ensure(typeof wait === "number" && wait >= 0, "wait is no number of milliseconds");
+  const record = findRunToRepeat(hub, params);
+  const handler = hub
+    .scripts()
+    .find((script) => hub.journal.getHandlerRuns(script).includes(record));
+  ensure(handler !== undefined, `'${record.script}' is no handler of this agent any more`);
   const event = handler.kind === "state" ? undefined : eventForRerun(record, members() ?? []);
   if (event !== undefined && "refusal" in event) {
     throw new OperatorError(`run ${record.id} cannot be run again: ${event.refusal}`);
@@ -101,16 +113,20 @@ async function rerun({ hub, members }: Subject, ask: RerunAsk): Promise<RerunRes
       : hub.rerun(handler.script, { event, cause: "rerun", originalRunId: record.id });
   // A rerun that cannot be queued rejects immediately. A slow one keeps running after the wait
   // expires.
-  const id = await raceTimeout(Math.min(wait, longestWait), run);
-  const ended = id === undefined ? undefined : hub.journal.getRun(id);
-  const told = new Set(event && "members" in event ? event.members.map(({ name }) => name) : []);
+  const id = await raceTimeout(Math.min(wait, maxRerunWait), run);
+  const finished = id === undefined ? undefined : hub.journal.getRun(id);
+  const delivered = new Set(
+    event && "members" in event ? event.members.map(({ name }) => name) : [],
+  );
   return {
     script: record.script,
     event: record.event,
-    nodes: [...told].slice(0, maxListedNodes),
-    count: told.size,
-    leftOut: event ? record.names.filter((name) => !told.has(name)).slice(0, maxListedNodes) : [],
-    run: ended === undefined ? null : toHandlerRun(ended),
+    nodes: [...delivered].slice(0, maxListedNodes),
+    count: delivered.size,
+    leftOut: event
+      ? record.names.filter((name) => !delivered.has(name)).slice(0, maxListedNodes)
+      : [],
+    run: finished === undefined ? null : toHandlerRun(finished),
   };
 }
 
@@ -118,21 +134,23 @@ async function rerun({ hub, members }: Subject, ask: RerunAsk): Promise<RerunRes
  * Finds the run to repeat: the one with the given ID, or else the last failed run, or else the last
  * run of the named script.
  */
-function meantRun(hub: EventHub, { id, script }: RerunAsk): RunRecord {
+function findRunToRepeat(hub: EventHub, { id, script }: RerunParams): RunRecord {
   const { journal } = hub;
   if (id !== undefined) {
-    refuseUnless(typeof id === "number", "id is no number");
+    ensure(typeof id === "number", "id is no number");
     const run = journal.getRun(id);
-    refuseUnless(run !== undefined, `there is no run ${id} on record`);
+    ensure(run !== undefined, `there is no run ${id} on record`);
     return run;
   }
-  refuseUnless(script === undefined || typeof script === "string", "script is no text");
-  const ofConfigured = new Set(hub.scripts().flatMap((one) => journal.getHandlerRuns(one)));
-  const ended = runsCalled(journal, script).filter(({ end }) => end !== undefined);
-  const failed = ended.findLast((run) => run.end?.result !== "ok" && ofConfigured.has(run));
-  refuseUnless(failed !== undefined || script !== undefined, "no run on record has failed");
-  const run = failed ?? ended.at(-1);
-  refuseUnless(run !== undefined, `no run of '${script}' is on record`);
+  ensure(script === undefined || typeof script === "string", "script is no text");
+  const configuredRuns = new Set(
+    hub.scripts().flatMap((handler) => journal.getHandlerRuns(handler)),
+  );
+  const finished = findRunsByScript(journal, script).filter(({ end }) => end !== undefined);
+  const failed = finished.findLast((run) => run.end?.result !== "ok" && configuredRuns.has(run));
+  ensure(failed !== undefined || script !== undefined, "no run on record has failed");
+  const run = failed ?? finished.at(-1);
+  ensure(run !== undefined, `no run of '${script}' is on record`);
   return run;
 }
 
@@ -140,15 +158,18 @@ function meantRun(hub: EventHub, { id, script }: RerunAsk): RunRecord {
  * Returns the runs whose command line equals `script`, falling back to a match on the program name,
  * which is all that the HTTP API exposes. Returns all runs if `script` is undefined.
  */
-function runsCalled(journal: HandlerJournal, script: string | undefined): readonly RunRecord[] {
+function findRunsByScript(
+  journal: HandlerJournal,
+  script: string | undefined,
+): readonly RunRecord[] {
   if (script === undefined) return journal.runs();
   const name = journal.redactScript(script);
-  const same = journal.runs().filter((run) => run.script === name);
-  return same.length > 0
-    ? same
+  const exact = journal.runs().filter((run) => run.script === name);
+  return exact.length > 0
+    ? exact
     : journal.runs().filter((run) => getProgramName(run.script) === script);
 }
 
-function refuseUnless(isRight: boolean, fault: string): asserts isRight {
-  if (!isRight) throw new OperatorError(fault);
+function ensure(condition: boolean, message: string): asserts condition {
+  if (!condition) throw new OperatorError(message);
 }

@@ -7,93 +7,94 @@ import { type RpcApi, rejectedKeyReport, type Stats, type StreamRecord } from ".
 import type { SerfEvent } from "../../serf/events.js";
 import type { Serf } from "../../serf/serf.js";
 import { decodeKey } from "../disk/keyring-file.js";
-import type { Logs } from "../log/logs.js";
-import { memberList } from "../member/member-list.js";
-import type { TagKeeper } from "../member/tag-keeper.js";
+import type { LogRouter } from "../log/logs.js";
+import { createMemberLister } from "../member/member-list.js";
+import type { LocalTags } from "../member/tag-keeper.js";
 import { type Driver, now } from "../net/driver.js";
-import { failureList, type JoinOutcome } from "../net/join-targets.js";
-import type { TopicAnswers } from "../queries/insight.js";
-import type { Balancing } from "../services/balancing.js";
+import { formatErrorList, type JoinOutcome } from "../net/join-targets.js";
+import type { TopicRouter } from "../queries/insight.js";
+import type { LbComponent } from "../services/balancing.js";
 
 interface ApiContext {
   readonly log: Log;
-  readonly logs: Pick<Logs, "monitor" | "of">;
+  readonly logs: Pick<LogRouter, "monitor" | "forComponent">;
   readonly serf: Serf;
-  readonly driver: Pick<Driver, "command" | "feed">;
+  readonly driver: Pick<Driver, "runCommand" | "dispatch">;
   /** Whether network coordinates are enabled. */
   readonly coordinates: boolean;
   readonly join: (addresses: readonly string[], replay: boolean) => Promise<JoinOutcome>;
-  readonly tags: Pick<TagKeeper, "change">;
+  readonly tags: Pick<LocalTags, "update">;
   readonly hub: Pick<EventHub, "handlers" | "subscribe">;
-  readonly topics: Pick<TopicAnswers, "answer">;
-  readonly balancing: Pick<Balancing, "statusFile">;
+  readonly topics: Pick<TopicRouter, "dispatch">;
+  readonly lbComponent: Pick<LbComponent, "statusFile">;
 }
 
 /** Creates the API that RPC clients call. It keeps working after `leave` until the agent stops. */
-export function agentApi(context: ApiContext, leave: () => Promise<unknown>): RpcApi {
+export function createRpcApi(context: ApiContext, leave: () => Promise<unknown>): RpcApi {
   const { coordinates, driver, hub, join, log, logs, serf, tags, topics } = context;
   return {
-    members: memberList(serf),
-    setTags: (set, remove) => tags.change(set, remove),
-    stats: () => statsOf(context),
-    subscribe: (filter, sink) => hub.subscribe(filter, (event) => sink(streamRecord(event))),
+    members: createMemberLister(serf),
+    setTags: (set, remove) => tags.update(set, remove),
+    stats: () => collectStats(context),
+    subscribe: (filter, sink) => hub.subscribe(filter, (event) => sink(toStreamRecord(event))),
     monitor: (level, sink) => logs.monitor(level, sink),
     coordinate: (node) => (coordinates ? serf.coordinate(node) : undefined),
-    ask: (topic, body) => topics.answer(topic, body),
-    respond: (id, payload) => driver.feed((at) => serf.respond(at, id, payload)),
+    ask: (topic, body) => topics.dispatch(topic, body),
+    respond: (id, payload) => driver.dispatch((at) => serf.respond(at, id, payload)),
 
     async join(existing, replay) {
       const { contacted, failures } = await join(existing, replay);
       if (contacted === 0 && failures.length > 0)
-        throw new OperatorError(failureList(failures), { code: "GOSSIPD_ERR_JOIN_FAILED" });
+        throw new OperatorError(formatErrorList(failures), { code: "GOSSIPD_ERR_JOIN_FAILED" });
       return contacted;
     },
 
     async leave() {
-      logs.of("agent.ipc").info({}, "Graceful leave triggered");
+      logs.forComponent("agent.ipc").info({}, "Graceful leave triggered");
       await leave();
     },
 
     forceLeave(node, prune) {
       log.info({}, `Force leaving node: ${node}`);
-      return driver.command((at, done) => serf.forceLeave(at, node, prune, done));
+      return driver.runCommand((at, done) => serf.forceLeave(at, node, prune, done));
     },
 
     userEvent(name, payload, coalesce) {
       log.debug({ coalesce }, `Requesting user event send: ${name}`);
-      driver.feed((at) => serf.userEvent(at, name, payload, coalesce));
+      driver.dispatch((at) => serf.userEvent(at, name, payload, coalesce));
     },
 
-    query(question, sink) {
-      const { name, payload } = question;
+    query(request, sink) {
+      const { name, payload } = request;
       log.debug({}, `Requesting query send: ${name}`);
-      const asked = { ...question, payload: payload.length === 0 ? undefined : payload };
-      const running = driver.feed((at) =>
-        serf.query(at, asked, {
+      const params = { ...request, payload: payload.length === 0 ? undefined : payload };
+      const running = driver.dispatch((at) =>
+        serf.query(at, params, {
           handleAck: (_, from) => sink({ kind: "ack", from }),
-          handleResponse: (_, from, answer) => sink({ kind: "response", from, payload: answer }),
+          handleResponse: (_, from, response) =>
+            sink({ kind: "response", from, payload: response }),
           handleDone: () => sink({ kind: "done" }),
         }),
       );
-      return () => driver.feed((at) => running.end(at));
+      return () => driver.dispatch((at) => running.end(at));
     },
 
     async keys(operation, text) {
-      log.info({}, keyOperations[operation]);
+      log.info({}, keyOperationMessages[operation]);
       try {
         const key = operation === "list" ? undefined : decodeKey(text);
         return await new Promise((resolve) => {
-          driver.feed((at) => serf.keys(at, operation, key, resolve));
+          driver.dispatch((at) => serf.keys(at, operation, key, resolve));
         });
-      } catch (thrown) {
-        return rejectedKeyReport(asOperatorError(thrown).message);
+      } catch (error) {
+        return rejectedKeyReport(asOperatorError(error).message);
       }
     },
   };
 }
 
 /** Serf's log messages for the key operations. */
-const keyOperations: Readonly<Record<KeyOperation, string>> = {
+const keyOperationMessages: Readonly<Record<KeyOperation, string>> = {
   install: "Initiating key installation",
   use: "Initiating primary key change",
   remove: "Initiating key removal",
@@ -101,9 +102,9 @@ const keyOperations: Readonly<Record<KeyOperation, string>> = {
 };
 
 /** Collects the agent's stats under Serf's key names, which scripts depend on. */
-function statsOf({ balancing, coordinates, hub, serf }: ApiContext): Stats {
+function collectStats({ lbComponent, coordinates, hub, serf }: ApiContext): Stats {
   const stats = serf.stats();
-  const figures: [string, number | boolean][] = [
+  const serfStats: [string, number | boolean][] = [
     ["members", stats.members],
     ["failed", stats.failed],
     ["left", stats.left],
@@ -116,15 +117,15 @@ function statsOf({ balancing, coordinates, hub, serf }: ApiContext): Stats {
     ["query_queue", stats.queryQueue],
     ["encrypted", stats.encrypted],
   ];
-  if (coordinates) figures.push(["coordinate_resets", stats.coordinateResets]);
+  if (coordinates) serfStats.push(["coordinate_resets", stats.coordinateResets]);
   const sections = new Map<string, ReadonlyMap<string, string>>([
     ["agent", new Map([["name", serf.local.name]])],
     ["runtime", runtimeStats()],
-    ["serf", new Map(figures.map(([key, value]) => [key, String(value)]))],
+    ["serf", new Map(serfStats.map(([key, value]) => [key, String(value)]))],
     ["tags", serf.local.tags],
     ["event_handlers", hub.handlers()],
   ]);
-  const path = balancing.statusFile;
+  const path = lbComponent.statusFile;
   if (path !== undefined) sections.set("load_balancer", new Map([["status_file", path]]));
   return sections;
 }
@@ -133,19 +134,19 @@ function statsOf({ balancing, coordinates, hub, serf }: ApiContext): Stats {
 const goArchitectures: Readonly<Record<string, string>> = { x64: "amd64", ia32: "386" };
 
 function runtimeStats(): ReadonlyMap<string, string> {
-  const processors = String(availableParallelism());
+  const cpuCount = String(availableParallelism());
   return new Map([
     ["os", process.platform === "win32" ? "windows" : process.platform],
     ["arch", goArchitectures[arch()] ?? arch()],
     ["version", process.version],
-    ["max_procs", processors],
+    ["max_procs", cpuCount],
     // Active resources are the closest Node.js equivalent of goroutines.
     ["goroutines", String(process.getActiveResourcesInfo().length)],
-    ["cpu_count", processors],
+    ["cpu_count", cpuCount],
   ]);
 }
 
-function streamRecord(event: SerfEvent): StreamRecord {
+function toStreamRecord(event: SerfEvent): StreamRecord {
   switch (event.kind) {
     case "user":
       return event;

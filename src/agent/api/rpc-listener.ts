@@ -7,25 +7,29 @@ import {
 import type { Log } from "../../base/log.js";
 import type { RpcServer } from "../../rpc/server.js";
 import type { LiveSettings } from "../config/live-settings.js";
-import { isRpcOpen } from "../config/rpc-exposure.js";
-import { type ListenAddresses, localAddress, splitRpcAddress } from "../net/addresses.js";
-import type { AgentPart } from "../part.js";
+import { isRpcExposed } from "../config/rpc-exposure.js";
+import { type ListenAddresses, splitRpcAddress, toLocalClientAddress } from "../net/addresses.js";
+import type { Component } from "../part.js";
 
 export interface RpcListenerDeps {
   readonly log: Log;
-  readonly live: Pick<LiveSettings, "settings">;
+  readonly liveSettings: Pick<LiveSettings, "settings">;
   /** Receives the RPC address once the server is listening. */
-  readonly served: Pick<ListenAddresses, "rpc">;
+  readonly listeners: Pick<ListenAddresses, "rpc">;
 }
 
 /** Creates the component that binds the RPC server to `rpc_addr`. */
-export function rpcListener({ live, log, served }: RpcListenerDeps, server: RpcServer): AgentPart {
-  const serve = async (): Promise<void> => {
-    const { rpcAddr: address } = live.settings;
+export function createRpcListener(
+  { liveSettings, log, listeners }: RpcListenerDeps,
+  server: RpcServer,
+): Component {
+  const listen = async (): Promise<void> => {
+    const { rpcAddr: address } = liveSettings.settings;
     try {
       const { host, port } = withPrefix("listen tcp", () => splitRpcAddress(address));
-      const listening = host === "" ? listenEverywhere(server, port) : server.listen(host, port);
-      served.rpc = localAddress(host, await listening);
+      const listening =
+        host === "" ? listenOnAllAddresses(server, port) : server.listen(host, port);
+      listeners.rpc = toLocalClientAddress(host, await listening);
     } catch (error) {
       const { code, message: reason } = asOperatorError(error);
       throw new OperatorError(`Error starting RPC listener: ${reason}`, {
@@ -33,15 +37,15 @@ export function rpcListener({ live, log, served }: RpcListenerDeps, server: RpcS
         code: code === "GOSSIPD_ERR_ADDRESS_IN_USE" ? "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE" : code,
       });
     }
-    if (isRpcOpen(live.settings)) {
+    if (isRpcExposed(liveSettings.settings)) {
       log.warn({ address }, "other machines command this agent without a token, set rpc_auth");
     }
   };
-  return { serve, stop: () => server.close() };
+  return { listen, stop: () => server.close() };
 }
 
 /** Listens on all addresses: dual-stack if IPv6 is available, otherwise IPv4 only. */
-async function listenEverywhere(server: RpcServer, port: number): Promise<number> {
+async function listenOnAllAddresses(server: RpcServer, port: number): Promise<number> {
   const bound = await server.listen("::", port).catch(ignoreOperatorError);
   return bound ?? (await server.listen("0.0.0.0", port));
 }

@@ -9,45 +9,51 @@ import { suggest } from "../../base/suggest.js";
 import { type Warn, warnOfTrailingData } from "../../base/trailing-data.js";
 import { readTextFile } from "../../files/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
-import { orRefuse, type Refuse } from "./faults.js";
-import type { Layer } from "./merge.js";
-import { type Option, options, type Settings, type Values } from "./settings.js";
+import { type ConfigErrorHandler, tryOrReport } from "./faults.js";
+import type { ConfigLayer } from "./merge.js";
+import { options, type PartialSettings, type SettingOption, type Settings } from "./settings.js";
 
 /**
  * Reads configuration files in the given order. A directory expands to its `*.json` files in byte
  * order, without recursion. Error messages include the file name.
  */
-export function readConfigPaths(paths: readonly string[], refuse: Refuse, warn?: Warn): Layer[] {
-  const files = paths.flatMap((path) => orRefuse(refuse, () => configFiles(path)) ?? []);
-  return files.flatMap((path) => orRefuse(refuse, () => readConfigFile(path, refuse, warn)) ?? []);
+export function readConfigPaths(
+  paths: readonly string[],
+  onError: ConfigErrorHandler,
+  warn?: Warn,
+): ConfigLayer[] {
+  const files = paths.flatMap((path) => tryOrReport(onError, () => listConfigFiles(path)) ?? []);
+  return files.flatMap(
+    (path) => tryOrReport(onError, () => readConfigFile(path, onError, warn)) ?? [],
+  );
 }
 
-function configFiles(path: string): string[] {
+function listConfigFiles(path: string): string[] {
   if (!isDirectory(path)) return [path];
-  return reading(path, () => readdirSync(path))
+  return wrapReadError(path, () => readdirSync(path))
     .filter((name) => name.endsWith(".json"))
-    .sort((one, other) => Buffer.compare(Buffer.from(one), Buffer.from(other)))
+    .sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)))
     .map((name) => join(path, name))
     .filter((file) => !isDirectory(file));
 }
 
 function isDirectory(path: string): boolean {
-  return reading(path, () => statSync(path).isDirectory());
+  return wrapReadError(path, () => statSync(path).isDirectory());
 }
 
-function readConfigFile(path: string, refuse: Refuse, warn?: Warn): Layer {
-  const text = reading(path, () => readTextFile(path));
-  warnOfTrailingData({ path, text, knownKeys: knownNames("") }, warn);
-  const refuseContent: Refuse = (fault) => {
-    refuse(new OperatorError(`Error decoding '${path}': ${fault.message}`, { cause: fault }));
+function readConfigFile(path: string, onError: ConfigErrorHandler, warn?: Warn): ConfigLayer {
+  const text = wrapReadError(path, () => readTextFile(path));
+  warnOfTrailingData({ path, text, knownKeys: getKnownKeys("") }, warn);
+  const onDecodeError: ConfigErrorHandler = (error) => {
+    onError(new OperatorError(`Error decoding '${path}': ${error.message}`, { cause: error }));
   };
-  const object = orRefuse(refuseContent, () => parseFirstJson(text)) ?? null;
-  const { values, faults } = decodeValues(object);
-  if (faults.length > 0) refuseContent(new OperatorError(faults.join("; ")));
-  return { values, sourceOf: () => ({ kind: "file", name: path }) };
+  const object = tryOrReport(onDecodeError, () => parseFirstJson(text)) ?? null;
+  const { values, errors } = decodeValues(object);
+  if (errors.length > 0) onDecodeError(new OperatorError(errors.join("; ")));
+  return { values, getSource: () => ({ kind: "file", name: path }) };
 }
 
-function reading<T>(path: string, read: () => T): T {
+function wrapReadError<T>(path: string, read: () => T): T {
   return wrapSystemError(`Error reading '${path}': open ${path}`, read);
 }
 
@@ -55,67 +61,77 @@ function reading<T>(path: string, read: () => T): T {
  * Decodes a configuration object into settings. Keys are case-insensitive, types are strict, `null`
  * counts as absent, and unknown keys are errors. Returns all errors, sorted.
  */
-export function decodeValues(value: unknown): { values: Values; faults: readonly string[] } {
+export function decodeValues(value: unknown): {
+  values: PartialSettings;
+  errors: readonly string[];
+} {
   const values: Partial<Record<keyof Settings, unknown>> = {};
-  const faults: string[] = [];
+  const errors: string[] = [];
   if (value !== null) decodeObject("", value);
-  return { values: values as Values, faults: faults.sort() };
+  return { values: values as PartialSettings, errors: errors.sort() };
 
-  function decodeObject(path: string, given: unknown): void {
-    const object = readMap(path, given, faults);
+  function decodeObject(path: string, input: unknown): void {
+    const object = readMap(path, input, errors);
     const unused = new Set(Object.keys(object));
-    for (const name of knownNames(path)) {
-      const key = unused.has(name) ? name : findFolded(unused, name);
+    for (const name of getKnownKeys(path)) {
+      const key = unused.has(name) ? name : findIgnoringCase(unused, name);
       if (key === undefined) continue;
       unused.delete(key);
       if (object[key] === null) continue;
-      const full = path === "" ? name : `${path}.${name}`;
-      const option = options.find((one) => one.key === full);
-      if (option === undefined) decodeObject(full, object[key]);
+      const fullKey = path === "" ? name : `${path}.${name}`;
+      const option = options.find((candidate) => candidate.key === fullKey);
+      if (option === undefined) decodeObject(fullKey, object[key]);
       else {
-        const before = faults.length;
-        const decoded = decodeValue(option, full, object[key], faults);
-        if (faults.length === before && decoded !== undefined) values[option.field] = decoded;
+        const errorCount = errors.length;
+        const decoded = decodeValue(option, fullKey, object[key], errors);
+        if (errors.length === errorCount && decoded !== undefined) values[option.field] = decoded;
       }
     }
-    if (unused.size > 0) faults.push(invalidKeys(path, [...unused].sort()));
+    if (unused.size > 0) errors.push(formatInvalidKeys(path, [...unused].sort()));
   }
 }
 
 /**
  * Maximum number of invalid keys to list. A file with more is probably not a configuration file.
  */
-const shownKeys = 32;
+const maxListedKeys = 32;
 
 /** Formats Serf's invalid keys error and appends spelling suggestions. */
-function invalidKeys(path: string, keys: readonly string[]): string {
+function formatInvalidKeys(path: string, keys: readonly string[]): string {
   // A known key can be left over if the object contains it twice with different case.
-  const known = knownNames(path);
-  const unknown = keys.slice(0, shownKeys).filter((key) => findFolded(known, key) === undefined);
-  const near = unknown.flatMap((key) => suggest(key, known) ?? []);
-  const hint = near.map((key) => `"${key}"`).join(", ");
-  const text = `'${path}' has invalid keys: ${formatTruncatedList(keys, shownKeys)}`;
-  return hint === "" ? text : `${text}, did you mean ${hint}?`;
+  const known = getKnownKeys(path);
+  const unknown = keys
+    .slice(0, maxListedKeys)
+    .filter((key) => findIgnoringCase(known, key) === undefined);
+  const suggestions = unknown.flatMap((key) => suggest(key, known) ?? []);
+  const hint = suggestions.map((key) => `"${key}"`).join(", ");
+  const message = `'${path}' has invalid keys: ${formatTruncatedList(keys, maxListedKeys)}`;
+  return hint === "" ? message : `${message}, did you mean ${hint}?`;
 }
 
 /** Returns the keys allowed in the object at `path`, including those of nested objects. */
-function knownNames(path: string): Set<string> {
+function getKnownKeys(path: string): Set<string> {
   const prefix = path === "" ? "" : `${path}.`;
   const keys = options.flatMap(({ key }) => (key?.startsWith(prefix) ? [key] : []));
   return new Set(keys.map((key) => key.slice(prefix.length).split(".")[0] as string));
 }
 
-function findFolded(keys: Iterable<string>, name: string): string | undefined {
+function findIgnoringCase(keys: Iterable<string>, name: string): string | undefined {
   return [...keys].find((key) => key.toLowerCase() === name.toLowerCase());
 }
 
 /** Decodes one option value. The result is only valid if nothing was added to `errors`. */
-function decodeValue(option: Option, key: string, value: unknown, faults: string[]): unknown {
-  const expect = (type: string, isRight: boolean): unknown => {
-    if (!isRight) faults.push(wrongType(key, type, value, option.secret));
+function decodeValue(
+  option: SettingOption,
+  key: string,
+  value: unknown,
+  errors: string[],
+): unknown {
+  const expect = (type: string, isValid: boolean): unknown => {
+    if (!isValid) errors.push(formatTypeError(key, type, value, option.secret));
     return value;
   };
-  const refuse: Refuse = ({ message }) => faults.push(`'${key}': ${message}`);
+  const onError: ConfigErrorHandler = ({ message }) => errors.push(`'${key}': ${message}`);
   switch (option.kind) {
     case "text":
       return expect("string", typeof value === "string");
@@ -128,39 +144,39 @@ function decodeValue(option: Option, key: string, value: unknown, faults: string
     case "duration":
     case "limit":
       if (typeof value !== "string") return expect("string", false);
-      return value === "" ? undefined : orRefuse(refuse, () => parseDuration(value));
+      return value === "" ? undefined : tryOrReport(onError, () => parseDuration(value));
     case "list":
       if (!Array.isArray(value)) {
-        faults.push(`'${key}': source data must be an array or slice, got ${goKind(value)}`);
+        errors.push(`'${key}': source data must be an array or slice, got ${goKind(value)}`);
         return undefined;
       }
-      return value.map((item, index) => readString(`${key}[${index}]`, item, faults));
+      return value.map((item, index) => readString(`${key}[${index}]`, item, errors));
     case "tags": {
-      const tags = Object.entries(readMap(key, value, faults));
-      return new Map(tags.map(([tag, text]) => [tag, readString(`${key}[${tag}]`, text, faults)]));
+      const tags = Object.entries(readMap(key, value, errors));
+      return new Map(tags.map(([tag, text]) => [tag, readString(`${key}[${tag}]`, text, errors)]));
     }
     case "object":
-      return readMap(key, value, faults);
+      return readMap(key, value, errors);
   }
 }
 
-function readMap(path: string, value: unknown, faults: string[]): Record<string, unknown> {
+function readMap(path: string, value: unknown, errors: string[]): Record<string, unknown> {
   if (isObject(value)) return value;
-  faults.push(`'${path}' expected a map, got '${goKind(value)}'`);
+  errors.push(`'${path}' expected a map, got '${goKind(value)}'`);
   return {};
 }
 
 /** Reads a list item or map value. As in Go, `null` becomes the empty string. */
-function readString(path: string, value: unknown, faults: string[]): string {
+function readString(path: string, value: unknown, errors: string[]): string {
   if (typeof value === "string") return value;
-  if (value !== null) faults.push(wrongType(path, "string", value));
+  if (value !== null) errors.push(formatTypeError(path, "string", value));
   return "";
 }
 
-function wrongType(path: string, expected: string, value: unknown, isSecret = false): string {
-  const fault = `'${path}' expected type '${expected}', got unconvertible type '${goType(value)}'`;
-  if (isSecret) return fault;
-  return `${fault}, value: '${typeof value === "string" ? value : JSON.stringify(value)}'`;
+function formatTypeError(path: string, expected: string, value: unknown, isSecret = false): string {
+  const message = `'${path}' expected type '${expected}', got unconvertible type '${goType(value)}'`;
+  if (isSecret) return message;
+  return `${message}, value: '${typeof value === "string" ? value : JSON.stringify(value)}'`;
 }
 
 function goKind(value: unknown): string {

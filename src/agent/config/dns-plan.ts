@@ -2,8 +2,8 @@ import { OperatorError, withPrefix } from "../../base/errors.js";
 import { lazyImport } from "../../base/late-module.js";
 import type { NamingConfig } from "../../dns/directory.js";
 import type { Selector } from "../../lb/selector.js";
-import { parsePortAddress } from "../net/addresses.js";
-import { type IpRange, parseRange } from "../net/ip-ranges.js";
+import { parseListenAddress } from "../net/addresses.js";
+import { type IpRange, parseIpRange } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
 
 /** The validated DNS server configuration. */
@@ -24,20 +24,20 @@ const labelPattern = /^[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$/;
 const maxDomainLength = 120;
 
 /** Labels that have a built-in meaning and cannot be used as service names. See `Directory`. */
-const taken = ["node", "service", "addr", "tag", "balancer", "one", "ns"];
+const reservedLabels = ["node", "service", "addr", "tag", "balancer", "one", "ns"];
 
 /**
  * Parses the DNS settings. Returns undefined if DNS is disabled. Rejects with {@link
  * OperatorError}.
  */
-export async function dnsPlanOf(settings: Settings): Promise<DnsPlan | undefined> {
+export async function parseDnsPlan(settings: Settings): Promise<DnsPlan | undefined> {
   if (settings.dnsAddr.length === 0) return undefined;
   const { dnsAddr, dnsAllow, dnsTtl } = settings;
   return {
-    addresses: dnsAddr.map((text) => parsePortAddress("-dns-addr", text, "host:port or a port")),
+    addresses: dnsAddr.map((text) => parseListenAddress("-dns-addr", text, "host:port or a port")),
     ttl: Math.ceil(dnsTtl / 1_000),
-    allow: dnsAllow.map((text) => withPrefix("dns_allow", () => parseRange(text))),
-    ...(await namingOf(settings)),
+    allow: dnsAllow.map((text) => withPrefix("dns_allow", () => parseIpRange(text))),
+    ...(await parseDnsNaming(settings)),
   };
 }
 
@@ -45,10 +45,13 @@ export async function dnsPlanOf(settings: Settings): Promise<DnsPlan | undefined
  * Parses the DNS domain and service names, even if the DNS server is disabled. Rejects with {@link
  * OperatorError}.
  */
-export async function namingOf({ dnsDomain, dnsServices = {} }: Settings): Promise<NamingConfig> {
+export async function parseDnsNaming({
+  dnsDomain,
+  dnsServices = {},
+}: Settings): Promise<NamingConfig> {
   const domain = dnsDomain.toLowerCase().replace(/\.$/, "");
-  const isName = domain.split(".").every((label) => labelPattern.test(label));
-  if (!isName || domain.length > maxDomainLength) {
+  const isValid = domain.split(".").every((label) => labelPattern.test(label));
+  if (!isValid || domain.length > maxDomainLength) {
     throw new OperatorError(
       `dns_domain ${dnsDomain}: a domain has labels of letters, digits and dashes, at most ${maxDomainLength} characters`,
     );
@@ -59,16 +62,16 @@ export async function namingOf({ dnsDomain, dnsServices = {} }: Settings): Promi
   const services = new Map<string, Selector>();
   for (const [name, text] of Object.entries(dnsServices)) {
     const key = name.toLowerCase();
-    const where = `dns_services ${name}`;
-    if (!labelPattern.test(key) || key.startsWith("_") || taken.includes(key)) {
-      const others = taken.join(", ");
+    const errorPrefix = `dns_services ${name}`;
+    if (!labelPattern.test(key) || key.startsWith("_") || reservedLabels.includes(key)) {
+      const reserved = reservedLabels.join(", ");
       throw new OperatorError(
-        `${where}: a name has letters, digits and dashes, and is none of ${others}`,
+        `${errorPrefix}: a name has letters, digits and dashes, and is none of ${reserved}`,
       );
     }
-    if (typeof text !== "string") throw new OperatorError(`${where}: expected a selector`);
+    if (typeof text !== "string") throw new OperatorError(`${errorPrefix}: expected a selector`);
     const { parseSelector } = await lazyImport(() => import("../../lb/selector.js"));
-    const selector = withPrefix(where, () => parseSelector(text));
+    const selector = withPrefix(errorPrefix, () => parseSelector(text));
     services.set(key, selector);
   }
   return { domain, services };

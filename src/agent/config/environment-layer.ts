@@ -5,9 +5,15 @@ import { isStringArray, parseJson, parseObject } from "../../base/json-object.js
 import { stripQuotes } from "../../base/shell-words.js";
 import { suggest } from "../../base/suggest.js";
 import type { Environment } from "../../system/process-group.js";
-import { orRefuse, type Refuse } from "./faults.js";
-import type { Layer } from "./merge.js";
-import { type Option, options, type Settings, takesCommands, type Values } from "./settings.js";
+import { type ConfigErrorHandler, tryOrReport } from "./faults.js";
+import type { ConfigLayer } from "./merge.js";
+import {
+  isCommandOption,
+  options,
+  type PartialSettings,
+  type SettingOption,
+  type Settings,
+} from "./settings.js";
 
 const prefix = "GOSSIPD_";
 
@@ -28,18 +34,21 @@ const knownVariables = options.map(({ variable }) => variable);
  * syntax. A list is a JSON array or has one item per line, and addresses may also be
  * comma-separated. Tags are a JSON object, or `key=value` pairs separated by commas or newlines.
  */
-export function environmentLayer(environment: Environment, refuse: Refuse): Layer {
+export function readEnvironmentLayer(
+  environment: Environment,
+  onError: ConfigErrorHandler,
+): ConfigLayer {
   const values: Partial<Record<keyof Settings, unknown>> = {};
   for (const option of options) {
-    const given = environment[option.variable] ?? "";
-    const text = isLiteral(option, given) ? given : stripQuotes(given);
+    const raw = environment[option.variable] ?? "";
+    const text = shouldKeepQuotes(option, raw) ? raw : stripQuotes(raw);
     if (text === "") continue;
-    const value = orRefuse(refuse, () => readVariable(option, text));
+    const value = tryOrReport(onError, () => readVariable(option, text));
     if (value !== undefined) values[option.field] = value;
   }
   return {
-    values: values as Values,
-    sourceOf: ({ variable }) => ({ kind: "environment", name: variable }),
+    values: values as PartialSettings,
+    getSource: ({ variable }) => ({ kind: "environment", name: variable }),
   };
 }
 
@@ -51,8 +60,8 @@ export function unknownVariableWarnings(environment: Environment): string[] {
     value !== "" && isUnknownVariable(name, value) ? name : [],
   );
   return unknown.sort().map((name) => {
-    const near = suggest(name.slice(prefix.length), known);
-    const hint = near === undefined ? "" : `, did you mean ${prefix}${near}?`;
+    const suggestion = suggest(name.slice(prefix.length), known);
+    const hint = suggestion === undefined ? "" : `, did you mean ${prefix}${suggestion}?`;
     return `Warning: the environment variable ${name} is unknown${hint}`;
   });
 }
@@ -61,21 +70,21 @@ export function unknownVariableWarnings(environment: Environment): string[] {
  * Whether surrounding quotes must be preserved. Clients may use a secret with the same quotes, and
  * a command may need its quotes unless they enclose an event filter.
  */
-function isLiteral(option: Option, text: string): boolean {
+function shouldKeepQuotes(option: SettingOption, text: string): boolean {
   if (option.secret === true) return true;
-  return takesCommands(option) && !/^\s*["'][^\s/]*=/.test(text);
+  return isCommandOption(option) && !/^\s*["'][^\s/]*=/.test(text);
 }
 
 /**
  * Throws an error for an invalid variable. `found` is the offending part and defaults to the whole
  * value.
  */
-type Fail = (what: string, found?: string) => never;
+type Fail = (reason: string, found?: string) => never;
 
-function readVariable(option: Option, text: string): unknown {
-  const fail: Fail = (what, found = text) => {
+function readVariable(option: SettingOption, text: string): unknown {
+  const fail: Fail = (reason, found = text) => {
     throw new OperatorError(
-      `Invalid value ${JSON.stringify(found)} of ${option.variable}: ${what}`,
+      `Invalid value ${JSON.stringify(found)} of ${option.variable}: ${reason}`,
     );
   };
   switch (option.kind) {
@@ -104,15 +113,17 @@ function readVariable(option: Option, text: string): unknown {
   }
 }
 
-function readList(option: Option, text: string, fail: Fail): string[] {
-  const isAddresses = option.value === "address";
-  if (isAddresses ? /^\s*\[\s*["\]]/.test(text) : /^\s*\[/.test(text)) {
+function readList(option: SettingOption, text: string, fail: Fail): string[] {
+  const isAddressList = option.value === "address";
+  if (isAddressList ? /^\s*\[\s*["\]]/.test(text) : /^\s*\[/.test(text)) {
     const value = parseJson(text);
     return isStringArray(value)
       ? value
       : fail("expected a JSON array of strings, since it begins with [");
   }
-  return nonBlank(text.split("\n").flatMap((line) => (isAddresses ? splitAddresses(line) : line)));
+  return nonBlank(
+    text.split("\n").flatMap((line) => (isAddressList ? splitAddresses(line) : line)),
+  );
 }
 
 /**
@@ -120,8 +131,10 @@ function readList(option: Option, text: string, fail: Fail): string[] {
  * commas.
  */
 function splitAddresses(line: string): string[] {
-  const at = line.search(/(?<![^,\s])exec=/);
-  return at < 0 ? line.split(",") : [...line.slice(0, at).split(","), line.slice(at)];
+  const execIndex = line.search(/(?<![^,\s])exec=/);
+  return execIndex < 0
+    ? line.split(",")
+    : [...line.slice(0, execIndex).split(","), line.slice(execIndex)];
 }
 
 function readTags(text: string, fail: Fail): Map<string, unknown> {
@@ -132,9 +145,9 @@ function readTags(text: string, fail: Fail): Map<string, unknown> {
   }
   const tags = new Map<string, string>();
   for (const item of nonBlank(text.split(/[,\n]/))) {
-    const at = item.indexOf("=");
-    if (at < 1) fail("expected key=value; a value with a comma needs a JSON object", item);
-    tags.set(item.slice(0, at), item.slice(at + 1));
+    const separator = item.indexOf("=");
+    if (separator < 1) fail("expected key=value; a value with a comma needs a JSON object", item);
+    tags.set(item.slice(0, separator), item.slice(separator + 1));
   }
   return tags;
 }

@@ -1,29 +1,29 @@
 import { asOperatorError, type OperatorError } from "../../base/errors.js";
-import type { Source } from "./merge.js";
+import type { ConfigSource } from "./merge.js";
 
 /**
  * Receives a configuration error. Startup throws it, whereas `config check` collects it and
  * continues. `from` is the source of the value, if the message does not include it.
  */
-export type Refuse = (fault: OperatorError, from?: readonly Source[]) => void;
+export type ConfigErrorHandler = (error: OperatorError, from?: readonly ConfigSource[]) => void;
 
-export const refuseAtOnce: Refuse = (fault) => {
-  throw fault;
+export const throwConfigError: ConfigErrorHandler = (error) => {
+  throw error;
 };
 
 /**
  * Returns the result of `fn`. If it throws an `OperatorError`, passes the error to `onError` and
  * returns undefined.
  */
-export function orRefuse<T>(
-  refuse: Refuse,
-  step: () => T,
-  from?: readonly Source[],
+export function tryOrReport<T>(
+  onError: ConfigErrorHandler,
+  fn: () => T,
+  from?: readonly ConfigSource[],
 ): T | undefined {
   try {
-    return step();
+    return fn();
   } catch (error) {
-    refuse(asOperatorError(error), from);
+    onError(asOperatorError(error), from);
     return undefined;
   }
 }

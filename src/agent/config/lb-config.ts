@@ -11,16 +11,16 @@ import { describeSource } from "./merge.js";
  * set, returns undefined without importing any load balancer module. Rejects with an {@link
  * OperatorError} that has one line per error.
  */
-export async function lbConfigOf(
+export async function loadLbConfig(
   { origins, settings }: Config,
   warn?: Warn,
 ): Promise<LbConfig | undefined> {
   const { lbFile, loadBalancer } = settings;
   if (lbFile === "" && loadBalancer === undefined) return undefined;
   if (lbFile !== "" && loadBalancer !== undefined) {
-    const [one, other] = [origins.lbFile, origins.loadBalancer].map(describeSource);
+    const [fileSource, sectionSource] = [origins.lbFile, origins.loadBalancer].map(describeSource);
     throw new OperatorError(
-      `-lb (lb_file) and load_balancer say the same thing, only one may be given (${one}, ${other})`,
+      `-lb (lb_file) and load_balancer say the same thing, only one may be given (${fileSource}, ${sectionSource})`,
     );
   }
   const { decodeLbConfig, readLbConfig } = await lazyImport(
@@ -31,6 +31,6 @@ export async function lbConfigOf(
   // An embedding program passes the object directly, so it has no source to report.
   if (source.kind === "default") return decodeLbConfig(loadBalancer, "loadBalancer");
   if (source.kind !== "file") return decodeLbConfig(loadBalancer, describeSource(source));
-  const folder = dirname(resolve(source.name));
-  return decodeLbConfig(loadBalancer, `${source.name}: load_balancer`, folder);
+  const directory = dirname(resolve(source.name));
+  return decodeLbConfig(loadBalancer, `${source.name}: load_balancer`, directory);
 }

@@ -2,29 +2,29 @@ import { asOperatorError, catchOperatorError, OperatorError } from "../../base/e
 import type { Log } from "../../base/log.js";
 import type { EventHub } from "../../handlers/dispatch/event-hub.js";
 import { sameTags } from "../../serf/tags.js";
-import { moreVerbose, parseLevel } from "../log/log-levels.js";
-import type { Logs } from "../log/logs.js";
+import { moreVerboseLevel, parseLevel } from "../log/log-levels.js";
+import type { LogRouter } from "../log/logs.js";
 import type { Config } from "./config.js";
-import { options, type Settings, writtenValue } from "./settings.js";
-import { refuseTagsBesideFile } from "./tag-sources.js";
+import { options, type Settings, toDisplayValue } from "./settings.js";
+import { checkTagsFileConflict } from "./tag-sources.js";
 
 /** The components that a configuration reload updates. */
-export interface ReloadedParts {
+export interface LiveSettingsDeps {
   readonly hub: Pick<EventHub, "setHandlers">;
   /** Logger for the `agent` component. */
   readonly log: Log;
-  readonly logs: Pick<Logs, "setLevel">;
+  readonly logs: Pick<LogRouter, "setLevel">;
   readonly tags: { reconfigure(configured: Settings["tags"]): Promise<void> };
 }
 
 /** Holds the settings of a running agent and applies the reloadable ones on reload. */
 export class LiveSettings {
-  readonly #parts: ReloadedParts;
+  readonly #deps: LiveSettingsDeps;
   #settings: Settings;
 
-  constructor(settings: Settings, parts: ReloadedParts) {
+  constructor(settings: Settings, deps: LiveSettingsDeps) {
     this.#settings = settings;
-    this.#parts = parts;
+    this.#deps = deps;
   }
 
   get settings(): Settings {
@@ -38,28 +38,29 @@ export class LiveSettings {
    * If the new log level is invalid, keeps the old level, applies the rest and returns the error
    * message. Throws {@link OperatorError} only before changing anything.
    */
-  reload({ settings: given, handlers }: Config): string | undefined {
+  reload({ settings: requested, handlers }: Config): string | undefined {
     const before = this.#settings;
-    const { hub, log, logs } = this.#parts;
-    refuseTagsBesideFile({ ...given, tagsFile: before.tagsFile });
-    const level = catchOperatorError(() => parseLevel(given.logLevel));
-    const fault = level instanceof OperatorError ? level.message : undefined;
-    const settings = fault === undefined ? given : { ...given, logLevel: before.logLevel };
+    const { hub, log, logs } = this.#deps;
+    checkTagsFileConflict({ ...requested, tagsFile: before.tagsFile });
+    const level = catchOperatorError(() => parseLevel(requested.logLevel));
+    const levelError = level instanceof OperatorError ? level.message : undefined;
+    const settings =
+      levelError === undefined ? requested : { ...requested, logLevel: before.logLevel };
     hub.setHandlers(handlers);
-    this.#settings = reloadedSettings(before, settings);
+    this.#settings = mergeReloadable(before, settings);
     // Log the changes at the more verbose of the old and new levels, so that neither hides them.
-    logs.setLevel(moreVerbose(before.logLevel, settings.logLevel));
-    logReload(log, before, settings);
+    logs.setLevel(moreVerboseLevel(before.logLevel, settings.logLevel));
+    logSettingChanges(log, before, settings);
     logs.setLevel(settings.logLevel);
-    void this.#changeTags(before, settings);
-    return fault;
+    void this.#reloadTags(before, settings);
+    return levelError;
   }
 
-  async #changeTags(before: Settings, after: Settings): Promise<void> {
-    const { log, tags } = this.#parts;
+  async #reloadTags(before: Settings, after: Settings): Promise<void> {
+    const { log, tags } = this.#deps;
     try {
       await tags.reconfigure(after.tags);
-      logTags(log, before, after);
+      logTagChanges(log, before, after);
     } catch (error) {
       log.error({ reason: asOperatorError(error).message }, "tags could not be changed");
       // Restore the old tags so that the next reload reports the change again, unless a newer
@@ -72,35 +73,41 @@ export class LiveSettings {
 }
 
 /** Returns `before` with the reloadable settings replaced by those in `after`. */
-export function reloadedSettings(before: Settings, after: Settings): Settings {
-  const reloadable = options.filter(({ reloadable: taken }) => taken === true);
-  const taken = Object.fromEntries(reloadable.map(({ field }) => [field, after[field]]));
-  return { ...before, ...taken };
+export function mergeReloadable(before: Settings, after: Settings): Settings {
+  const reloadable = options.filter(({ reloadable: isReloadable }) => isReloadable === true);
+  const updates = Object.fromEntries(reloadable.map(({ field }) => [field, after[field]]));
+  return { ...before, ...updates };
 }
 
 /**
  * Logs one line per applied change and one line for all changes that require a restart. Tags are
  * logged separately by `logTagChanges`.
  */
-export function logReload(log: Log, before: Settings, after: Settings): void {
+export function logSettingChanges(log: Log, before: Settings, after: Settings): void {
   // A role change is logged as a change of the `role` tag.
-  const changed = options.filter(({ field }) => field !== "role" && differs(field, before, after));
+  const changed = options.filter(
+    ({ field }) => field !== "role" && hasChanged(field, before, after),
+  );
   for (const option of changed) {
     const { field, kind, reloadable } = option;
     if (reloadable !== true || field === "eventHandlers" || field === "tags") continue;
-    const [from, to] = [before, after].map((one) => String(writtenValue(option, one[field])));
+    const [from, to] = [before, after].map((settings) =>
+      String(toDisplayValue(option, settings[field])),
+    );
     // Object values are omitted. The component that uses them logs the effect.
     log.info({ setting: option.name, ...(kind !== "object" && { from, to }) }, "setting changed");
   }
-  if (differs("eventHandlers", before, after)) {
-    const removed = without(before.eventHandlers, after.eventHandlers);
-    const added = without(after.eventHandlers, before.eventHandlers);
+  if (hasChanged("eventHandlers", before, after)) {
+    const removed = subtract(before.eventHandlers, after.eventHandlers);
+    const added = subtract(after.eventHandlers, before.eventHandlers);
     for (const handler of removed) log.info({ handler }, "event handler removed");
     for (const handler of added) log.info({ handler }, "event handler added");
     if (removed.length + added.length === 0) log.info({}, "event handlers reordered");
   }
   // Log only the names, because the values may be secrets.
-  const needRestart = changed.filter((one) => one.reloadable !== true).map((one) => one.name);
+  const needRestart = changed
+    .filter((option) => option.reloadable !== true)
+    .map((option) => option.name);
   if (needRestart.length > 0) {
     log.warn({ settings: needRestart.join(" ") }, "settings changed that need a restart");
   }
@@ -108,24 +115,24 @@ export function logReload(log: Log, before: Settings, after: Settings): void {
 }
 
 /** Logs one line for each configured tag that changed. */
-export function logTags(log: Log, before: Settings, after: Settings): void {
+export function logTagChanges(log: Log, before: Settings, after: Settings): void {
   for (const tag of new Set([...before.tags.keys(), ...after.tags.keys()].sort())) {
     const [from, to] = [before.tags.get(tag), after.tags.get(tag)];
     if (from !== to) log.info({ tag, from, to }, "configured tag changed");
   }
 }
 
-function differs(field: keyof Settings, before: Settings, after: Settings): boolean {
+function hasChanged(field: keyof Settings, before: Settings, after: Settings): boolean {
   if (field === "tags") return !sameTags(before.tags, after.tags);
   return JSON.stringify(before[field]) !== JSON.stringify(after[field]);
 }
 
 /** Returns the multiset difference: each item in `toRemove` cancels one equal item in `list`. */
-function without(list: readonly string[], other: readonly string[]): string[] {
-  const left = [...other];
+function subtract(list: readonly string[], toRemove: readonly string[]): string[] {
+  const remaining = [...toRemove];
   return list.filter((item) => {
-    const index = left.indexOf(item);
-    if (index >= 0) left.splice(index, 1);
+    const index = remaining.indexOf(item);
+    if (index >= 0) remaining.splice(index, 1);
     return index < 0;
   });
 }

@@ -1,47 +1,47 @@
-import { type Option, options, type Settings, type Values } from "./settings.js";
+import { options, type PartialSettings, type SettingOption, type Settings } from "./settings.js";
 
 /** The source of a configuration value. */
-export type Source =
+export type ConfigSource =
   | { readonly kind: "default" }
   | { readonly kind: "file" | "environment" | "flag"; readonly name: string };
 
-export const defaultSource: Source = { kind: "default" };
+export const defaultSource: ConfigSource = { kind: "default" };
 
 type OriginOf<T> = T extends readonly string[]
-  ? readonly Source[]
+  ? readonly ConfigSource[]
   : T extends ReadonlyMap<string, string>
-    ? ReadonlyMap<string, Source>
-    : Source;
+    ? ReadonlyMap<string, ConfigSource>
+    : ConfigSource;
 
 /** The source of each setting. Lists have one source per item, and tags have one per key. */
 export type Origins = { readonly [Field in keyof Settings]: OriginOf<Settings[Field]> };
 
 /** Formats a source as `default`, `file PATH`, `environment VARIABLE` or `flag -NAME`. */
-export function describeSource(source: Source): string {
+export function describeSource(source: ConfigSource): string {
   return source.kind === "default" ? source.kind : `${source.kind} ${source.name}`;
 }
 
 /** Returns the distinct sources of one option in the order in which they were read. */
-export function sourcesOf(origin: Origins[keyof Settings]): Source[] {
+export function listSources(origin: Origins[keyof Settings]): ConfigSource[] {
   if ("kind" in origin) return [origin];
   const all = [...origin.values()];
-  const byText = new Map(all.map((source) => [describeSource(source), source]));
-  return [...byText.values()];
+  const byDescription = new Map(all.map((source) => [describeSource(source), source]));
+  return [...byDescription.values()];
 }
 
 /** The settings from one source: a file, the environment or the flags. */
-export interface Layer {
-  readonly values: Values;
-  sourceOf(option: Option): Source;
+export interface ConfigLayer {
+  readonly values: PartialSettings;
+  getSource(option: SettingOption): ConfigSource;
 }
 
 /** The merged settings and the source of each value. */
-export interface Merged {
+export interface MergedSettings {
   readonly settings: Settings;
   readonly origins: Origins;
 }
 
-export const defaults: Settings = Object.fromEntries(
+export const defaultSettings: Settings = Object.fromEntries(
   options.map((option) => [option.field, option.default]),
 ) as unknown as Settings;
 
@@ -49,37 +49,40 @@ export const defaults: Settings = Object.fromEntries(
  * Merges `layers` over the defaults in order. The option's kind determines how its values are
  * combined.
  */
-export function mergeLayers(layers: readonly Layer[]): Merged {
+export function mergeLayers(layers: readonly ConfigLayer[]): MergedSettings {
   const settings: Record<string, unknown> = {};
   const origins: Record<string, unknown> = {};
   for (const option of options) {
-    [settings[option.field], origins[option.field]] = merged(option, layers);
+    [settings[option.field], origins[option.field]] = mergeOption(option, layers);
   }
-  return { settings, origins } as Merged;
+  return { settings, origins } as MergedSettings;
 }
 
-function merged(option: Option, layers: readonly Layer[]): [value: unknown, origin: unknown] {
+function mergeOption(
+  option: SettingOption,
+  layers: readonly ConfigLayer[],
+): [value: unknown, origin: unknown] {
   if (option.kind === "list") {
-    const itemsOf = ({ values }: Layer) => values[option.field] ?? [];
-    const sources = layers.flatMap((layer) => itemsOf(layer).map(() => layer.sourceOf(option)));
-    return [layers.flatMap(itemsOf), sources];
+    const getItems = ({ values }: ConfigLayer) => values[option.field] ?? [];
+    const sources = layers.flatMap((layer) => getItems(layer).map(() => layer.getSource(option)));
+    return [layers.flatMap(getItems), sources];
   }
   if (option.kind === "tags") {
-    const tagsOf = ({ values }: Layer) => [...(values[option.field] ?? [])];
+    const getTags = ({ values }: ConfigLayer) => [...(values[option.field] ?? [])];
     const sources = layers.flatMap((layer) =>
-      tagsOf(layer).map(([name]) => [name, layer.sourceOf(option)] as const),
+      getTags(layer).map(([name]) => [name, layer.getSource(option)] as const),
     );
-    return [new Map(layers.flatMap(tagsOf)), new Map(sources)];
+    return [new Map(layers.flatMap(getTags)), new Map(sources)];
   }
-  const speaking = layers.filter(({ values }) => counts(option, values[option.field]));
+  const candidates = layers.filter(({ values }) => isSet(option, values[option.field]));
   // A switch cannot be turned off again, so its source is the first layer that enabled it.
-  const layer = speaking.at(option.kind === "switch" ? 0 : -1);
+  const layer = candidates.at(option.kind === "switch" ? 0 : -1);
   if (layer === undefined) return [option.default, defaultSource];
-  return [layer.values[option.field], layer.sourceOf(option)];
+  return [layer.values[option.field], layer.getSource(option)];
 }
 
 /** Whether a layer sets a scalar option. For most kinds, the zero value counts as unset. */
-function counts({ field, kind }: Option, value: unknown): boolean {
+function isSet({ field, kind }: SettingOption, value: unknown): boolean {
   if (value === undefined) return false;
   if (kind === "limit" || kind === "toggle") return true;
   // Serf also treats a negative protocol version as unset. Its other integers may be negative.

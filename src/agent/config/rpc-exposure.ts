@@ -3,7 +3,7 @@ import { isLoopback } from "../net/ip-ranges.js";
 import type { Settings } from "./settings.js";
 
 /** Whether the RPC listener accepts unauthenticated connections from other hosts. */
-export function isRpcOpen({ rpcAddr, rpcAuth }: Pick<Settings, "rpcAddr" | "rpcAuth">): boolean {
+export function isRpcExposed({ rpcAddr, rpcAuth }: Pick<Settings, "rpcAddr" | "rpcAuth">): boolean {
   if (rpcAddr === "" || rpcAuth !== "") return false;
   const [, v6, host = v6] = /^(?:\[(.*)\]|([^:]*)):[^:]+$/.exec(rpcAddr) ?? [];
   if (host === undefined) return false;

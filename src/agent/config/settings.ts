@@ -27,7 +27,7 @@ interface KindValues {
   readonly object: Readonly<Record<string, unknown>> | undefined;
 }
 
-const empty: KindValues = {
+const zeroValues: KindValues = {
   text: "",
   integer: 0,
   duration: 0,
@@ -40,7 +40,7 @@ const empty: KindValues = {
 };
 
 /** Declares a setting's kind, its flag, key and variable names, and its default. */
-interface SettingRow<Kind extends keyof KindValues> {
+interface SettingSpec<Kind extends keyof KindValues> {
   readonly kind: Kind;
   /**
    * The flag name without dashes, optionally followed by a space and the value placeholder for the
@@ -69,20 +69,20 @@ interface SettingRow<Kind extends keyof KindValues> {
    * The setting applies only to `gossipd run`. Other agents accept it from files and the
    * environment, but ignore it.
    */
-  readonly ofRun?: true;
+  readonly runOnly?: true;
   /** The flag sets the inverse of the setting. */
   readonly negated?: true;
 }
 
-type AnyRow = { [Kind in keyof KindValues]: SettingRow<Kind> }[keyof KindValues];
+type AnySettingSpec = { [Kind in keyof KindValues]: SettingSpec<Kind> }[keyof KindValues];
 
 /** Declares a feature that is enabled by default and disabled by its flag. */
-function onByDefault(key: string, flag: string): SettingRow<"toggle"> {
+function onByDefault(key: string, flag: string): SettingSpec<"toggle"> {
   return { kind: "toggle", flag, key, default: true, negated: true };
 }
 
 /** All agent settings. Their descriptions are in {@link help}. */
-const rows = {
+const settingSpecs = {
   bind: { kind: "text", flag: "bind ADDR", default: "0.0.0.0", value: "address" },
   interface: { kind: "text", flag: "iface NAME" },
   advertise: { kind: "text", flag: "advertise ADDR", value: "address" },
@@ -159,32 +159,37 @@ const rows = {
   syslogFacility: { kind: "text", default: "LOCAL0" },
   statsiteAddr: { kind: "text", value: "address" },
   statsdAddr: { kind: "text", value: "address" },
-  checkTcp: { kind: "list", flag: "check-tcp [HOST:]PORT", value: "address", ofRun: true },
-  checkHttp: { kind: "list", flag: "check-http [HOST:]PORT/PATH|URL", ofRun: true },
-  checkExec: { kind: "list", flag: "check-exec CMD", ofRun: true },
-  checkInterval: { kind: "duration", flag: "check-interval DURATION", default: 1_000, ofRun: true },
-  checkTimeout: { kind: "duration", flag: "check-timeout DURATION", default: 1_000, ofRun: true },
-  checkRise: { kind: "integer", flag: "check-rise COUNT", default: 1, ofRun: true },
-  checkFall: { kind: "integer", flag: "check-fall COUNT", default: 3, ofRun: true },
+  checkTcp: { kind: "list", flag: "check-tcp [HOST:]PORT", value: "address", runOnly: true },
+  checkHttp: { kind: "list", flag: "check-http [HOST:]PORT/PATH|URL", runOnly: true },
+  checkExec: { kind: "list", flag: "check-exec CMD", runOnly: true },
+  checkInterval: {
+    kind: "duration",
+    flag: "check-interval DURATION",
+    default: 1_000,
+    runOnly: true,
+  },
+  checkTimeout: { kind: "duration", flag: "check-timeout DURATION", default: 1_000, runOnly: true },
+  checkRise: { kind: "integer", flag: "check-rise COUNT", default: 1, runOnly: true },
+  checkFall: { kind: "integer", flag: "check-fall COUNT", default: 3, runOnly: true },
   restart: {
     kind: "text",
     flag: "restart no|on-failure[:N]|always",
     default: "no",
     value: ["no", "on-failure", "always"],
-    ofRun: true,
+    runOnly: true,
   },
-  stopSignal: { kind: "text", flag: "stop-signal SIGNAL", default: "SIGTERM", ofRun: true },
-  stopDelay: { kind: "limit", flag: "stop-delay DURATION", ofRun: true },
-  stopTimeout: { kind: "duration", flag: "stop-timeout DURATION", ofRun: true },
-} as const satisfies Readonly<Record<string, AnyRow>>;
+  stopSignal: { kind: "text", flag: "stop-signal SIGNAL", default: "SIGTERM", runOnly: true },
+  stopDelay: { kind: "limit", flag: "stop-delay DURATION", runOnly: true },
+  stopTimeout: { kind: "duration", flag: "stop-timeout DURATION", runOnly: true },
+} as const satisfies Readonly<Record<string, AnySettingSpec>>;
 
 /** The agent's settings after merging defaults, files, environment and flags. */
 export type Settings = {
-  readonly [Name in keyof typeof rows]: KindValues[(typeof rows)[Name]["kind"]];
+  readonly [Name in keyof typeof settingSpecs]: KindValues[(typeof settingSpecs)[Name]["kind"]];
 };
 
 /** The settings provided by a single source: a file, the environment, the flags or the defaults. */
-export type Values = Partial<Settings>;
+export type PartialSettings = Partial<Settings>;
 
 const help: Readonly<Record<keyof Settings, string>> = {
   bind: "Address to bind the gossip listeners (TCP and UDP) to: host, host:port, [v6] or [v6]:port. The port is 7946 if not given. Default 0.0.0.0:7946.",
@@ -296,8 +301,8 @@ const help: Readonly<Record<keyof Settings, string>> = {
  * The full description of a setting, used by the configuration layers, the help and shell
  * completion.
  */
-export type Option = {
-  [Field in keyof Settings]: Omit<SettingRow<(typeof rows)[Field]["kind"]>, "flag"> & {
+export type SettingOption = {
+  [Field in keyof Settings]: Omit<SettingSpec<(typeof settingSpecs)[Field]["kind"]>, "flag"> & {
     readonly field: Field;
     /** The config key, or the flag name if the setting has no key. */
     readonly name: string;
@@ -316,34 +321,34 @@ export type Option = {
   };
 }[keyof Settings];
 
-const configDir = {
+const configDirAlias = {
   flag: "config-dir",
   help: "Directory of which every file that ends in .json is read, in alphabetical order.",
 };
 
 /** All settings, in the order in which the help lists them. */
-export const options = Object.entries(rows).map(([field, row]) => {
-  const { flag: usage, key: givenKey, variable: givenVariable }: AnyRow = row;
+export const options = Object.entries(settingSpecs).map(([field, spec]) => {
+  const { flag: usage, key: explicitKey, variable: explicitVariable }: AnySettingSpec = spec;
   const [flag, placeholder] = usage?.split(/ (.*)/, 2) ?? [];
-  const key = givenVariable === undefined ? (givenKey ?? snakeCase(field)) : undefined;
-  const variable = givenVariable ?? `GOSSIPD_${key?.toUpperCase().replaceAll(".", "_")}`;
-  const alias = field === "configPaths" ? configDir : undefined;
+  const key = explicitVariable === undefined ? (explicitKey ?? toSnakeCase(field)) : undefined;
+  const variable = explicitVariable ?? `GOSSIPD_${key?.toUpperCase().replaceAll(".", "_")}`;
+  const alias = field === "configPaths" ? configDirAlias : undefined;
   const names = { field, name: key ?? flag, key, variable, flag, placeholder, alias };
-  return { default: empty[row.kind], ...row, ...names, help: help[field as keyof Settings] };
-}) as unknown as readonly Option[];
+  return { default: zeroValues[spec.kind], ...spec, ...names, help: help[field as keyof Settings] };
+}) as unknown as readonly SettingOption[];
 
 /** Whether the option's values are shell commands, in which quotes are significant. */
-export function takesCommands({ field }: Option): boolean {
+export function isCommandOption({ field }: SettingOption): boolean {
   return field === "eventHandlers" || field === "checkExec";
 }
 
 /** Converts a value to its configuration file form, with secrets redacted. */
-export function writtenValue({ kind, secret }: Option, value: unknown): unknown {
+export function toDisplayValue({ kind, secret }: SettingOption, value: unknown): unknown {
   if (secret === true && value !== "") return "(hidden)";
   if (kind === "duration" || kind === "limit") return formatDuration(value as number);
   return value instanceof Map ? Object.fromEntries(value) : (value ?? null);
 }
 
-function snakeCase(name: string): string {
+function toSnakeCase(name: string): string {
   return name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 }

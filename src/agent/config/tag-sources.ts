@@ -2,7 +2,7 @@ import { OperatorError } from "../../base/errors.js";
 import type { Settings } from "./settings.js";
 
 /** Throws {@link OperatorError} if both tags and a tags file are configured. */
-export function refuseTagsBesideFile({ tags, tagsFile }: Settings): void {
+export function checkTagsFileConflict({ tags, tagsFile }: Settings): void {
   if (tagsFile !== "" && tags.size > 0) {
     throw new OperatorError("Tags config not allowed while using tag files");
   }

@@ -6,7 +6,7 @@ import { readTextFileIfExists } from "../../files/read-text.js";
 import { wrapSystemError } from "../../system/system-errors.js";
 import type { Keyring } from "../../wire/keyring.js";
 import type { Settings } from "../config/settings.js";
-import { refuseTagsBesideFile } from "../config/tag-sources.js";
+import { checkTagsFileConflict } from "../config/tag-sources.js";
 import { loadKeyring } from "./keyring-file.js";
 import { replaceJsonValue } from "./replace-json.js";
 
@@ -21,7 +21,7 @@ export interface AgentFiles {
  * settings.
  */
 export function readAgentFiles(settings: Settings, warn?: Warn): AgentFiles {
-  refuseTagsBesideFile(settings);
+  checkTagsFileConflict(settings);
   return {
     tags: readTagsFile(settings.tagsFile, warn) ?? settings.tags,
     keyring: loadKeyring(settings, warn),
@@ -47,9 +47,9 @@ function decodeTags(value: unknown): ReadonlyMap<string, string> {
     throw new OperatorError("expected an object of strings");
   }
   const tags = Object.entries(value ?? {});
-  const odd = tags.find(([, text]) => typeof text !== "string");
-  if (odd !== undefined)
-    throw new OperatorError(`the value of ${JSON.stringify(odd[0])} is no string`);
+  const invalid = tags.find(([, tagValue]) => typeof tagValue !== "string");
+  if (invalid !== undefined)
+    throw new OperatorError(`the value of ${JSON.stringify(invalid[0])} is no string`);
   return new Map(tags);
 }
 

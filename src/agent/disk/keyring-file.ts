@@ -21,7 +21,7 @@ export function loadKeyring(
   warn?: Warn,
 ): Keyring | undefined {
   const { encryptKey, keyringFile } = settings;
-  if (keyringFile === "") return keyringOfKey(encryptKey);
+  if (keyringFile === "") return keyringFromKey(encryptKey);
   if (encryptKey !== "")
     throw new OperatorError("Encryption key not allowed while using a keyring");
   const keys = readKeyringFile(keyringFile, warn);
@@ -37,15 +37,15 @@ export function loadKeyring(
  * file gets mode 0600. Throws {@link OperatorError}.
  */
 export function saveKeyring(path: string, keys: readonly Bytes[]): void {
-  const failure = `Failed to write keyring file: open ${path}`;
-  wrapSystemError(failure, () => replaceJsonValue(path, keys.map(encodeBase64), "as before"));
+  const errorPrefix = `Failed to write keyring file: open ${path}`;
+  wrapSystemError(errorPrefix, () => replaceJsonValue(path, keys.map(encodeBase64), "as before"));
 }
 
 /**
  * Creates a keyring from the `-encrypt` value, or returns undefined if it is empty. Throws {@link
  * OperatorError} if the key is invalid.
  */
-export function keyringOfKey(text: string): Keyring | undefined {
+export function keyringFromKey(text: string): Keyring | undefined {
   if (text === "") return undefined;
   return withPrefix("Invalid encryption key", () => new Keyring([decodeKey(text)]));
 }
@@ -63,8 +63,8 @@ function readKeyringFile(path: string, warn?: Warn): readonly string[] {
  * the same message and byte offset as Go's decoder.
  */
 export function decodeKey(text: string): Bytes {
-  const fault = firstIllegalByte(Buffer.from(text).toString("latin1"));
-  if (fault !== undefined) throw new OperatorError(`illegal base64 data at input byte ${fault}`);
+  const offset = findIllegalByte(Buffer.from(text).toString("latin1"));
+  if (offset !== undefined) throw new OperatorError(`illegal base64 data at input byte ${offset}`);
   return new Uint8Array(Buffer.from(text, "base64"));
 }
 
@@ -72,16 +72,16 @@ export function decodeKey(text: string): Bytes {
  * Returns the offset at which Go's base64 decoder, which reads groups of four characters, reports
  * an error. `bytes` is a latin1 string with one character per byte.
  */
-function firstIllegalByte(bytes: string): number | undefined {
-  const places = Array.from(bytes.matchAll(/[^\r\n]/g), ({ index }) => index);
+function findIllegalByte(bytes: string): number | undefined {
+  const offsets = Array.from(bytes.matchAll(/[^\r\n]/g), ({ index }) => index);
   const text = bytes.replace(/[\r\n]/g, "");
   const digits = text.search(/[^A-Za-z0-9+/]|$/);
-  const inLast = digits % 4;
+  const remainder = digits % 4;
   // For truncated input, Go counts back from the end, including line breaks.
-  if (digits === text.length) return inLast === 0 ? undefined : bytes.length - inLast;
-  if (text[digits] !== "=" || inLast < 2) return places[digits];
-  if (inLast === 3) return places[digits + 1];
-  const second = places[digits + 1];
+  if (digits === text.length) return remainder === 0 ? undefined : bytes.length - remainder;
+  if (text[digits] !== "=" || remainder < 2) return offsets[digits];
+  if (remainder === 3) return offsets[digits + 1];
+  const second = offsets[digits + 1];
   if (second === undefined) return bytes.length;
-  return text[digits + 1] === "=" ? places[digits + 2] : second - 1;
+  return text[digits + 1] === "=" ? offsets[digits + 2] : second - 1;
 }

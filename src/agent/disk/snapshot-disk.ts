@@ -23,7 +23,7 @@ import type { Bytes } from "../../base/units.js";
 import { writeFileInPlace } from "../../files/in-place.js";
 
 /** A file descriptor. */
-export type Handle = number;
+export type FileDescriptor = number;
 
 /**
  * The file system operations that the snapshot needs. They throw system errors. Tests substitute an
@@ -48,24 +48,24 @@ export const systemDisk = {
   },
   realPath: (path: string): string => realpathSync(path),
   /** Opens a file for appending, creating it with `mode` if it does not exist. */
-  open: (path: string, mode: number): Handle => openSync(path, "a", mode),
+  open: (path: string, mode: number): FileDescriptor => openSync(path, "a", mode),
   /** Creates a new file, removing any existing one. */
-  create(path: string, mode: number): Handle {
+  create(path: string, mode: number): FileDescriptor {
     rmSync(path, { force: true });
     const file = openSync(path, "ax", mode);
     // Set the exact mode regardless of the umask, to match the file being replaced.
     fchmodSync(file, mode);
     return file;
   },
-  modeOf: (path: string): number => statSync(path).mode & 0o777,
+  getMode: (path: string): number => statSync(path).mode & 0o777,
   /** Appends to the file and returns the number of bytes written, which is at least one. */
-  write: (file: Handle, bytes: Bytes): number => writeSync(file, bytes),
-  truncate: (file: Handle, length: number): void => ftruncateSync(file, length),
+  write: (file: FileDescriptor, bytes: Bytes): number => writeSync(file, bytes),
+  truncate: (file: FileDescriptor, length: number): void => ftruncateSync(file, length),
   /** Flushes the file to stable storage synchronously. */
-  syncNow: (file: Handle): void => fsyncSync(file),
+  syncNow: (file: FileDescriptor): void => fsyncSync(file),
   /** Flushes the file to stable storage without blocking the event loop. */
-  sync: (file: Handle): Promise<void> => promisify(fsync)(file),
-  close: (file: Handle): void => closeSync(file),
+  sync: (file: FileDescriptor): Promise<void> => promisify(fsync)(file),
+  close: (file: FileDescriptor): void => closeSync(file),
   rename: (from: string, to: string): void => renameSync(from, to),
   /** Overwrites a file in place, for cases where it cannot be replaced by a rename. */
   rewrite: (path: string, bytes: Bytes): void => writeFileInPlace(path, bytes),
@@ -93,8 +93,8 @@ export function hasSnapshot(disk: SnapshotDisk, path: string): boolean {
 }
 
 /** Writes all of `bytes`, continuing after short writes, and returns their length. */
-export function writeAll(disk: SnapshotDisk, file: Handle, bytes: Bytes): number {
-  let done = 0;
-  while (done < bytes.length) done += disk.write(file, bytes.subarray(done));
+export function writeAll(disk: SnapshotDisk, file: FileDescriptor, bytes: Bytes): number {
+  let written = 0;
+  while (written < bytes.length) written += disk.write(file, bytes.subarray(written));
   return bytes.length;
 }

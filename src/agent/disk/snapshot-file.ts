@@ -14,7 +14,7 @@ import { trySyscall } from "../../system/paths.js";
 import { DiskErrorTracker } from "../../system/system-errors.js";
 import type { Schedule } from "../../system/timers.js";
 import { encodeText } from "../../wire/text.js";
-import { type Handle, type SnapshotDisk, writeAll } from "./snapshot-disk.js";
+import { type FileDescriptor, type SnapshotDisk, writeAll } from "./snapshot-disk.js";
 
 /** Maximum time for which lines are buffered, so that writes are batched. */
 const flushInterval: Millis = 500;
@@ -26,14 +26,14 @@ const retryInterval: Millis = seconds(5);
  * Maximum size of the write buffer. If it overflows while the disk is failing, the buffer is
  * dropped and the file must be rewritten.
  */
-const maxWaitingBytes = 1_048_576;
+const maxPendingBytes = 1_048_576;
 
 /** Returns the temporary path used during compaction. Serf uses the same name. */
-export function compactPath(path: string): string {
+export function getCompactPath(path: string): string {
   return `${path}.compact`;
 }
 
-export interface SnapshotSurroundings {
+export interface SnapshotFileDeps {
   readonly disk: SnapshotDisk;
   readonly log: Log;
   /** Records the duration of compactions. */
@@ -48,7 +48,7 @@ export interface OpenSnapshot {
   readonly path: string;
   /** The file mode, which compaction preserves. */
   readonly mode: number;
-  file: Handle;
+  file: FileDescriptor;
   /** Length of the file up to the end of the last complete line. */
   length: number;
   /** Whether a partial line follows `length` and still has to be truncated. */
@@ -59,13 +59,13 @@ export interface OpenSnapshot {
 
 /** A compacted file that has not yet replaced the snapshot. */
 interface Compaction {
-  readonly file: Handle;
-  readonly begunAt: Instant;
+  readonly file: FileDescriptor;
+  readonly startedAt: Instant;
   length: number;
   /**
    * Lines appended while the compacted file is being synced. Bounded by the duration of one fsync.
    */
-  readonly later: Bytes[];
+  readonly backlog: Bytes[];
 }
 
 /**
@@ -76,19 +76,19 @@ interface Compaction {
  * point. Compaction renames the new file over the old one, whereas Serf removes the old file first.
  */
 export class SnapshotFile {
-  readonly #surroundings: SnapshotSurroundings;
+  readonly #deps: SnapshotFileDeps;
   readonly #open: OpenSnapshot;
-  readonly #writing: DiskErrorTracker;
-  readonly #compacting: DiskErrorTracker;
+  readonly #writeErrors: DiskErrorTracker;
+  readonly #compactionErrors: DiskErrorTracker;
   /** Lines not yet written. Bounded by {@link maxPendingBytes} plus one line. */
-  #waiting: Bytes[] = [];
-  #waitingBytes = 0;
+  #pending: Bytes[] = [];
+  #pendingBytes = 0;
   /**
    * Whether buffered lines were dropped, so that only a full rewrite can bring the file up to date.
    */
-  #isBehind = false;
+  #needsRewrite = false;
   /** After a failed compaction, the file size above which compaction is retried. */
-  #compactAbove = 0;
+  #compactionRetryBytes = 0;
   #compaction: Compaction | undefined;
   /** Settles when the current compaction has finished. */
   #compacted: Promise<void> = Promise.resolve();
@@ -102,17 +102,17 @@ export class SnapshotFile {
   #isClosed = false;
 
   /** Takes ownership of `open`. */
-  constructor(open: OpenSnapshot, surroundings: SnapshotSurroundings) {
-    this.#surroundings = surroundings;
+  constructor(open: OpenSnapshot, deps: SnapshotFileDeps) {
+    this.#deps = deps;
     this.#open = open;
-    const troubleIfNot = (done: string): DiskErrorTracker =>
-      new DiskErrorTracker(surroundings.log, open.path, {
-        failed: `snapshot could not be ${done}`,
-        stillFailing: `snapshot is still not ${done}`,
-        recovered: `snapshot is ${done} again`,
+    const createTracker = (action: string): DiskErrorTracker =>
+      new DiskErrorTracker(deps.log, open.path, {
+        failed: `snapshot could not be ${action}`,
+        stillFailing: `snapshot is still not ${action}`,
+        recovered: `snapshot is ${action} again`,
       });
-    this.#writing = troubleIfNot("written");
-    this.#compacting = troubleIfNot("compacted");
+    this.#writeErrors = createTracker("written");
+    this.#compactionErrors = createTracker("compacted");
   }
 
   /**
@@ -124,139 +124,141 @@ export class SnapshotFile {
     if (line === undefined || this.#isClosed) return;
     this.#open.tally.add(record);
     const bytes = encodeText(line);
-    this.#waiting.push(bytes);
-    this.#waitingBytes += bytes.length;
-    this.#compaction?.later.push(bytes);
-    if (this.#waitingBytes > maxWaitingBytes) {
-      this.#dropWaiting();
-      this.#isBehind = true;
+    this.#pending.push(bytes);
+    this.#pendingBytes += bytes.length;
+    this.#compaction?.backlog.push(bytes);
+    if (this.#pendingBytes > maxPendingBytes) {
+      this.#clearPending();
+      this.#needsRewrite = true;
     }
     if (record.kind === "leave") {
       this.#hasLeft = true;
       this.#flush();
-    } else this.#flushSoon();
+    } else this.#scheduleFlush();
   }
 
   /** Flushes pending lines and closes the file. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#cancelFlush?.();
-    this.#writeForGood();
+    this.#flushAndSync();
     await this.#compacted;
-    this.#surroundings.disk.close(this.#open.file);
+    this.#deps.disk.close(this.#open.file);
   }
 
-  #writeForGood(): void {
-    const { disk } = this.#surroundings;
-    if (this.#isBehind) this.#tryCompaction(() => this.#rewrite());
-    this.#writing.attempt(() => {
-      if (this.#hasLines()) this.#writeWaiting();
+  #flushAndSync(): void {
+    const { disk } = this.#deps;
+    if (this.#needsRewrite) this.#tryCompaction(() => this.#compactSync());
+    this.#writeErrors.attempt(() => {
+      if (this.#hasPendingLines()) this.#writePending();
       disk.syncNow(this.#open.file);
     });
   }
 
-  #flushSoon(): void {
+  #scheduleFlush(): void {
     if (this.#cancelFlush !== undefined || this.#isClosed) return;
-    const { now, schedule } = this.#surroundings;
-    const isFailing = this.#writing.isFailing || (this.#isBehind && this.#compacting.isFailing);
-    const wait = this.#lastWrite + (isFailing ? retryInterval : flushInterval) - now();
-    if (wait <= 0) {
+    const { now, schedule } = this.#deps;
+    const isFailing =
+      this.#writeErrors.isFailing || (this.#needsRewrite && this.#compactionErrors.isFailing);
+    const delay = this.#lastWrite + (isFailing ? retryInterval : flushInterval) - now();
+    if (delay <= 0) {
       this.#flush();
       return;
     }
-    this.#cancelFlush = schedule(wait, () => {
+    this.#cancelFlush = schedule(delay, () => {
       this.#cancelFlush = undefined;
       this.#flush();
     });
   }
 
   #flush(): void {
-    this.#lastWrite = this.#surroundings.now();
+    this.#lastWrite = this.#deps.now();
     if (this.#hasLeft) {
-      this.#writeForGood();
+      this.#flushAndSync();
     } else {
-      if (this.#hasLines()) this.#writing.attempt(() => this.#writeWaiting());
+      if (this.#hasPendingLines()) this.#writeErrors.attempt(() => this.#writePending());
       if (this.#isCompactionDue()) this.#compact();
     }
-    if (this.#hasLines() || (this.#isBehind && this.#compaction === undefined)) this.#flushSoon();
+    if (this.#hasPendingLines() || (this.#needsRewrite && this.#compaction === undefined))
+      this.#scheduleFlush();
   }
 
   /**
    * Whether there are pending lines that can be appended. After lines were dropped, the file has to
    * be rewritten instead.
    */
-  #hasLines(): boolean {
-    return this.#waiting.length > 0 && !this.#isBehind;
+  #hasPendingLines(): boolean {
+    return this.#pending.length > 0 && !this.#needsRewrite;
   }
 
-  #writeWaiting(): void {
-    const { disk } = this.#surroundings;
-    const bytes = Buffer.concat(this.#waiting);
-    this.#cutOff();
+  #writePending(): void {
+    const { disk } = this.#deps;
+    const bytes = Buffer.concat(this.#pending);
+    this.#truncateTornLine();
     try {
       writeAll(disk, this.#open.file, bytes);
     } catch (error) {
       this.#open.torn = true;
       // The truncate may also fail on a failing disk. It is then retried before the next write.
-      trySyscall(() => this.#cutOff());
+      trySyscall(() => this.#truncateTornLine());
       throw error;
     }
     this.#open.length += bytes.length;
-    this.#dropWaiting();
+    this.#clearPending();
   }
 
   /** Removes a partially written line, so that the next line is not appended to it. */
-  #cutOff(): void {
+  #truncateTornLine(): void {
     if (!this.#open.torn) return;
-    this.#surroundings.disk.truncate(this.#open.file, this.#open.length);
+    this.#deps.disk.truncate(this.#open.file, this.#open.length);
     this.#open.torn = false;
   }
 
-  #dropWaiting(): void {
-    this.#waiting = [];
-    this.#waitingBytes = 0;
+  #clearPending(): void {
+    this.#pending = [];
+    this.#pendingBytes = 0;
   }
 
   #isCompactionDue(): boolean {
     if (this.#isClosed || this.#hasLeft || this.#compaction !== undefined) return false;
     const limit = Math.max(
       compactionThresholdBytes(this.#open.tally.alive.size),
-      this.#compactAbove,
+      this.#compactionRetryBytes,
     );
-    return this.#isBehind || this.#open.length > limit;
+    return this.#needsRewrite || this.#open.length > limit;
   }
 
   /** Starts a background compaction. The new file replaces the old one once it has been synced. */
   #compact(): void {
-    const isBegun = this.#tryCompaction(() => {
-      const compaction = this.#writeNew();
+    const started = this.#tryCompaction(() => {
+      const compaction = this.#writeCompactedFile();
       this.#compaction = compaction;
-      this.#compacted = this.#surroundings.disk.sync(compaction.file).then(
-        () => this.#conclude(compaction, undefined),
-        (error: unknown) => this.#conclude(compaction, error),
+      this.#compacted = this.#deps.disk.sync(compaction.file).then(
+        () => this.#finishCompaction(compaction, undefined),
+        (error: unknown) => this.#finishCompaction(compaction, error),
       );
     });
-    if (!isBegun) this.#postpone();
+    if (!started) this.#postponeCompaction();
   }
 
-  #conclude(compaction: Compaction, error: unknown): void {
+  #finishCompaction(compaction: Compaction, error: unknown): void {
     this.#compaction = undefined;
-    const isDone = this.#tryCompaction(() => {
+    const succeeded = this.#tryCompaction(() => {
       if (error !== undefined || this.#isClosed || this.#hasLeft) this.#discard(compaction);
-      else this.#putInPlace(compaction);
+      else this.#commitCompaction(compaction);
       if (error !== undefined) throw error;
     });
-    if (!isDone) this.#postpone();
+    if (!succeeded) this.#postponeCompaction();
   }
 
   /**
    * Runs a compaction step. Falls back to rewriting in place if the file cannot be replaced, for
    * example because it is a bind mount.
    */
-  #tryCompaction(step: () => void): boolean {
-    return this.#compacting.attempt(() => {
+  #tryCompaction(operation: () => void): boolean {
+    return this.#compactionErrors.attempt(() => {
       try {
-        step();
+        operation();
       } catch (error) {
         if (!requiresInPlaceWrite(errnoCode(error))) throw error;
         this.#compactInPlace();
@@ -265,68 +267,70 @@ export class SnapshotFile {
   }
 
   #compactInPlace(): void {
-    const { disk, meter, now } = this.#surroundings;
-    const begunAt = now();
-    const bytes = this.#shortest();
+    const { disk, meter, now } = this.#deps;
+    const startedAt = now();
+    const bytes = this.#encodeCompacted();
     disk.rewrite(this.#open.path, bytes);
-    this.#beginAnew(bytes.length);
-    meter?.sample("serf.snapshot.compact", now() - begunAt);
+    this.#resetAfterCompaction(bytes.length);
+    meter?.sample("serf.snapshot.compact", now() - startedAt);
   }
 
   /** Backs off after a failed compaction until the file has doubled in size. */
-  #postpone(): void {
-    this.#compactAbove = 2 * this.#open.length;
-    if (this.#isBehind) this.#flushSoon();
+  #postponeCompaction(): void {
+    this.#compactionRetryBytes = 2 * this.#open.length;
+    if (this.#needsRewrite) this.#scheduleFlush();
   }
 
   /** Compacts synchronously, blocking the event loop. */
-  #rewrite(): void {
-    const compaction = this.#writeNew();
-    this.#orDiscard(compaction, () => this.#surroundings.disk.syncNow(compaction.file));
-    this.#putInPlace(compaction);
+  #compactSync(): void {
+    const compaction = this.#writeCompactedFile();
+    this.#discardOnError(compaction, () => this.#deps.disk.syncNow(compaction.file));
+    this.#commitCompaction(compaction);
   }
 
-  #writeNew(): Compaction {
-    const { disk, now } = this.#surroundings;
-    const begunAt = now();
-    const file = disk.create(compactPath(this.#open.path), this.#open.mode);
-    const compaction = { file, begunAt, length: 0, later: [] };
-    compaction.length = this.#orDiscard(compaction, () => writeAll(disk, file, this.#shortest()));
+  #writeCompactedFile(): Compaction {
+    const { disk, now } = this.#deps;
+    const startedAt = now();
+    const file = disk.create(getCompactPath(this.#open.path), this.#open.mode);
+    const compaction = { file, startedAt, length: 0, backlog: [] };
+    compaction.length = this.#discardOnError(compaction, () =>
+      writeAll(disk, file, this.#encodeCompacted()),
+    );
     return compaction;
   }
 
-  #putInPlace(compaction: Compaction): void {
-    const { disk, meter, now } = this.#surroundings;
-    this.#orDiscard(compaction, () => {
-      compaction.length += writeAll(disk, compaction.file, Buffer.concat(compaction.later));
-      disk.rename(compactPath(this.#open.path), this.#open.path);
+  #commitCompaction(compaction: Compaction): void {
+    const { disk, meter, now } = this.#deps;
+    this.#discardOnError(compaction, () => {
+      compaction.length += writeAll(disk, compaction.file, Buffer.concat(compaction.backlog));
+      disk.rename(getCompactPath(this.#open.path), this.#open.path);
     });
     const old = this.#open.file;
     this.#open.file = compaction.file;
-    this.#beginAnew(compaction.length);
+    this.#resetAfterCompaction(compaction.length);
     disk.close(old);
-    meter?.sample("serf.snapshot.compact", now() - compaction.begunAt);
+    meter?.sample("serf.snapshot.compact", now() - compaction.startedAt);
   }
 
-  #shortest(): Bytes {
+  #encodeCompacted(): Bytes {
     return encodeText(compactSnapshot(this.#open.tally) + (this.#hasLeft ? "leave\n" : ""));
   }
 
   /**
    * Resets the write state after a compaction has produced an up-to-date file of `length` bytes.
    */
-  #beginAnew(length: number): void {
+  #resetAfterCompaction(length: number): void {
     this.#open.length = length;
     this.#open.torn = false;
-    this.#isBehind = false;
-    this.#compactAbove = 0;
-    this.#dropWaiting();
+    this.#needsRewrite = false;
+    this.#compactionRetryBytes = 0;
+    this.#clearPending();
   }
 
   /** Runs `operation` and discards the compacted file if it throws. */
-  #orDiscard<T>(compaction: Compaction, step: () => T): T {
+  #discardOnError<T>(compaction: Compaction, operation: () => T): T {
     try {
-      return step();
+      return operation();
     } catch (error) {
       this.#discard(compaction);
       throw error;
@@ -334,8 +338,8 @@ export class SnapshotFile {
   }
 
   #discard({ file }: Compaction): void {
-    const { disk } = this.#surroundings;
+    const { disk } = this.#deps;
     disk.close(file);
-    disk.remove(compactPath(this.#open.path));
+    disk.remove(getCompactPath(this.#open.path));
   }
 }

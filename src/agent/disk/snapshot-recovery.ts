@@ -19,7 +19,7 @@ import { decodeText, encodeText } from "../../wire/text.js";
 import type { Settings } from "../config/settings.js";
 import { now } from "../net/driver.js";
 import { hasSnapshot, type SnapshotDisk, systemDisk, writeAll } from "./snapshot-disk.js";
-import { compactPath, SnapshotFile, type SnapshotSurroundings } from "./snapshot-file.js";
+import { getCompactPath, SnapshotFile, type SnapshotFileDeps } from "./snapshot-file.js";
 
 /** The same mode as Serf uses, which makes the snapshot world-readable. */
 const defaultMode = 0o644;
@@ -34,7 +34,7 @@ const carriageReturn = 0x0d;
  * Maximum number of characters of an unrecognized line to log, enough to identify what the file
  * contains.
  */
-const shownCharacters = 200;
+const maxLoggedLineLength = 200;
 
 /** The snapshot as recovered at startup. */
 export interface RecoveredSnapshot {
@@ -47,7 +47,7 @@ export interface RecoveredSnapshot {
 }
 
 /** The snapshot's path and the dependencies needed to access it. */
-type SnapshotSite = SnapshotSurroundings & { readonly path: string };
+type RecoveryContext = SnapshotFileDeps & { readonly path: string };
 
 /**
  * Opens the configured snapshot, or returns undefined if none is configured. Throws {@link
@@ -60,8 +60,8 @@ export function recoverSnapshot(
 ): RecoveredSnapshot | undefined {
   const { rejoinAfterLeave, snapshotPath } = settings;
   if (snapshotPath === "") return undefined;
-  const surroundings = { disk: systemDisk, log, meter, now, schedule };
-  return openSnapshot(snapshotPath, rejoinAfterLeave, surroundings);
+  const deps = { disk: systemDisk, log, meter, now, schedule };
+  return openSnapshot(snapshotPath, rejoinAfterLeave, deps);
 }
 
 /**
@@ -76,37 +76,38 @@ export function recoverSnapshot(
 export function openSnapshot(
   path: string,
   rejoinAfterLeave: boolean,
-  surroundings: SnapshotSurroundings,
+  deps: SnapshotFileDeps,
 ): RecoveredSnapshot {
-  const { disk, log } = surroundings;
-  const site = { ...surroundings, path };
-  const isNew = prepare(site);
-  const found = isNew ? new Uint8Array() : read(site);
-  const bytes = unedited(found ?? new Uint8Array());
+  const { disk, log } = deps;
+  const ctx = { ...deps, path };
+  const isNew = prepareSnapshotPath(ctx);
+  const content = isNew ? new Uint8Array() : readSnapshot(ctx);
+  const bytes = normalizeEditorChanges(content ?? new Uint8Array());
   const end = bytes.lastIndexOf(lineFeed) + 1;
   const state = replaySnapshot(decodeText(bytes.subarray(0, end)), rejoinAfterLeave);
   for (const line of state.unknown) {
-    const shown = line.length > shownCharacters ? `${line.slice(0, shownCharacters)}...` : line;
-    log.warn({}, `Unrecognized snapshot line: ${shown}`);
+    const excerpt =
+      line.length > maxLoggedLineLength ? `${line.slice(0, maxLoggedLineLength)}...` : line;
+    log.warn({}, `Unrecognized snapshot line: ${excerpt}`);
   }
   const isTorn = bytes.length > end;
   if (isTorn) log.warn({ path }, "last snapshot line was not written to its end, left out");
-  if (found === undefined && !setAside(site)) return { state, file: undefined };
+  if (content === undefined && !quarantineSnapshot(ctx)) return { state, file: undefined };
   try {
-    const isDamaged = state.unknown.length > 0 || (found !== undefined && bytes !== found);
-    const length = isDamaged ? replaceDamaged(site, state) : end;
+    const isDamaged = state.unknown.length > 0 || (content !== undefined && bytes !== content);
+    const length = isDamaged ? replaceDamaged(ctx, state) : end;
     const file = disk.open(path, defaultMode);
-    const real = disk.realPath(path);
+    const realPath = disk.realPath(path);
     // Remove the leftover of an interrupted compaction.
-    disk.remove(compactPath(real));
+    disk.remove(getCompactPath(realPath));
     const tally = new SnapshotAccumulator(rejoinAfterLeave, state);
     const torn = isTorn && !isDamaged;
-    const open = { path: real, mode: disk.modeOf(real), file, length, torn, tally };
-    return { state, file: new SnapshotFile(open, surroundings) };
+    const open = { path: realPath, mode: disk.getMode(realPath), file, length, torn, tally };
+    return { state, file: new SnapshotFile(open, deps) };
   } catch (error) {
-    if (isNew) throw setupFailure(path, error);
-    const facts = { path, reason: describeOrRethrow(error) };
-    log.error(facts, "snapshot cannot be continued, nothing is recorded until the next start");
+    if (isNew) throw createSetupError(path, error);
+    const fields = { path, reason: describeOrRethrow(error) };
+    log.error(fields, "snapshot cannot be continued, nothing is recorded until the next start");
     return { state, file: undefined };
   }
 }
@@ -115,20 +116,20 @@ export function openSnapshot(
  * Recovers from an interrupted Serf compaction if necessary. Returns true if no snapshot exists
  * yet.
  */
-function prepare({ disk, log, path }: SnapshotSite): boolean {
+function prepareSnapshotPath({ disk, log, path }: RecoveryContext): boolean {
   try {
     if (hasSnapshot(disk, path)) return false;
     // Serf may have crashed between removing the old file and renaming the compacted one.
-    if (disk.kindOf(compactPath(path)) !== "file") return true;
-    disk.rename(compactPath(path), path);
+    if (disk.kindOf(getCompactPath(path)) !== "file") return true;
+    disk.rename(getCompactPath(path), path);
     log.warn({ path }, "snapshot was missing, a compacted one takes its place");
     return false;
   } catch (error) {
-    throw setupFailure(path, error);
+    throw createSetupError(path, error);
   }
 }
 
-function read({ disk, log, path }: SnapshotSite): Bytes | undefined {
+function readSnapshot({ disk, log, path }: RecoveryContext): Bytes | undefined {
   try {
     return disk.read(path, maxSnapshotBytes);
   } catch (error) {
@@ -138,11 +139,11 @@ function read({ disk, log, path }: SnapshotSite): Bytes | undefined {
 }
 
 /** Renames an unreadable snapshot to make way for a new one. Returns false if the rename fails. */
-function setAside({ disk, log, path }: SnapshotSite): boolean {
+function quarantineSnapshot({ disk, log, path }: RecoveryContext): boolean {
   try {
-    const kept = freeName(disk, path);
-    disk.rename(path, kept);
-    log.warn({ path, kept }, "snapshot kept aside, a new one is begun");
+    const backupPath = findBackupPath(disk, path);
+    disk.rename(path, backupPath);
+    log.warn({ path, kept: backupPath }, "snapshot kept aside, a new one is begun");
     return true;
   } catch (error) {
     const reason = describeOrRethrow(error);
@@ -155,28 +156,31 @@ function setAside({ disk, log, path }: SnapshotSite): boolean {
  * Backs up a corrupt snapshot and replaces it with the records that could be read. Returns the new
  * file's length.
  */
-function replaceDamaged({ disk, log, path: given }: SnapshotSite, replay: SnapshotReplay): number {
-  const path = disk.realPath(given);
-  const kept = freeName(disk, given);
-  const mode = disk.modeOf(path);
-  disk.duplicate(path, kept);
+function replaceDamaged(
+  { disk, log, path: configuredPath }: RecoveryContext,
+  replay: SnapshotReplay,
+): number {
+  const path = disk.realPath(configuredPath);
+  const backupPath = findBackupPath(disk, configuredPath);
+  const mode = disk.getMode(path);
+  disk.duplicate(path, backupPath);
   const bytes = encodeText(compactSnapshot(replay));
-  writeSafely(disk, compactPath(path), mode, bytes);
+  writeAndSync(disk, getCompactPath(path), mode, bytes);
   try {
-    disk.rename(compactPath(path), path);
+    disk.rename(getCompactPath(path), path);
   } catch (error) {
-    disk.remove(compactPath(path));
+    disk.remove(getCompactPath(path));
     if (!requiresInPlaceWrite(errnoCode(error))) throw error;
     // The backup may be a hard link to the file that is about to be overwritten, so replace it with
     // a copy.
-    writeSafely(disk, kept, mode, disk.read(path, maxSnapshotBytes));
+    writeAndSync(disk, backupPath, mode, disk.read(path, maxSnapshotBytes));
     disk.rewrite(path, bytes);
   }
-  log.warn({ path, kept }, "damaged snapshot kept aside");
+  log.warn({ path, kept: backupPath }, "damaged snapshot kept aside");
   return bytes.length;
 }
 
-function writeSafely(disk: SnapshotDisk, path: string, mode: number, bytes: Bytes): void {
+function writeAndSync(disk: SnapshotDisk, path: string, mode: number, bytes: Bytes): void {
   const file = disk.create(path, mode);
   try {
     writeAll(disk, file, bytes);
@@ -186,11 +190,11 @@ function writeSafely(disk: SnapshotDisk, path: string, mode: number, bytes: Byte
   }
 }
 
-function freeName(disk: SnapshotDisk, path: string): string {
+function findBackupPath(disk: SnapshotDisk, path: string): string {
   return quarantinePath(path, (name) => disk.kindOf(name) === "nothing");
 }
 
-function setupFailure(path: string, error: unknown): OperatorError {
+function createSetupError(path: string, error: unknown): OperatorError {
   const reason = `open ${path}: ${describeOrRethrow(error)}`;
   const message = `Error creating Serf: Failed to setup snapshot: failed to open snapshot: ${reason}`;
   return new OperatorError(message, { cause: error });
@@ -200,10 +204,10 @@ function setupFailure(path: string, error: unknown): OperatorError {
  * Strips a byte order mark and converts CRLF line endings that an editor may have added. Returns
  * the same object if nothing changed.
  */
-function unedited(bytes: Bytes): Bytes {
-  const own = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-  const unmarked = stripBom(own);
-  const end = unmarked.indexOf(lineFeed);
-  if (unmarked[end - 1] !== carriageReturn) return unmarked === own ? bytes : unmarked;
-  return Buffer.from(unmarked.toString("latin1").replaceAll("\r\n", "\n"), "latin1");
+function normalizeEditorChanges(bytes: Bytes): Bytes {
+  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+  const withoutBom = stripBom(buffer);
+  const end = withoutBom.indexOf(lineFeed);
+  if (withoutBom[end - 1] !== carriageReturn) return withoutBom === buffer ? bytes : withoutBom;
+  return Buffer.from(withoutBom.toString("latin1").replaceAll("\r\n", "\n"), "latin1");
 }

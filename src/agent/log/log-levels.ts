@@ -1,31 +1,31 @@
 import { OperatorError } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 
-export type Level = keyof Log;
+export type LogLevel = keyof Log;
 
 /** The log levels in ascending order of severity. */
-export const levels: readonly Level[] = ["trace", "debug", "info", "warn", "error"];
+export const logLevels: readonly LogLevel[] = ["trace", "debug", "info", "warn", "error"];
 
 /** Returns the level's label in log lines. */
-export function levelName(level: Level): string {
+export function formatLevel(level: LogLevel): string {
   return level === "error" ? "ERR" : level.toUpperCase();
 }
 
 /** Returns the level's rank. Higher is more severe. */
-export function severityOf(level: Level): number {
-  return levels.indexOf(level);
+export function getSeverity(level: LogLevel): number {
+  return logLevels.indexOf(level);
 }
 
 /** Looks up a level by its case-insensitive name. Returns undefined if it is unknown. */
-export function findLevel(text: string): Level | undefined {
-  return levels.find((level) => levelName(level) === text.toUpperCase());
+export function findLevel(text: string): LogLevel | undefined {
+  return logLevels.find((level) => formatLevel(level) === text.toUpperCase());
 }
 
 /** Parses a `-log-level` value. Throws {@link OperatorError} if it is unknown. */
-export function parseLevel(text: string): Level {
+export function parseLevel(text: string): LogLevel {
   const level = findLevel(text);
   if (level !== undefined) return level;
-  const valid = levels.map(levelName).join(" ");
+  const valid = logLevels.map(formatLevel).join(" ");
   throw new OperatorError(
     `Invalid log level: ${text.toUpperCase()}. Valid log levels are: [${valid}]`,
     { code: "GOSSIPD_ERR_INVALID_CONFIG" },
@@ -35,8 +35,8 @@ export function parseLevel(text: string): Level {
 /**
  * Returns the more verbose of two level names. Throws {@link OperatorError} if either is unknown.
  */
-export function moreVerbose(one: string, other: string): string {
-  return severityOf(parseLevel(one)) <= severityOf(parseLevel(other)) ? one : other;
+export function moreVerboseLevel(a: string, b: string): string {
+  return getSeverity(parseLevel(a)) <= getSeverity(parseLevel(b)) ? a : b;
 }
 
 /** The RFC 3164 facilities that Serf's `syslog_facility` accepts, indexed by code. */
@@ -53,7 +53,7 @@ const severityNames = ["emerg", "alert", "crit", "err", "warning", "notice", "in
  * Returns the code of a case-insensitive facility name. Throws {@link OperatorError} if it is
  * unknown.
  */
-export function facilityCode(name: string): number {
+export function parseSyslogFacility(name: string): number {
   const code = facilityNames.indexOf(name.toLowerCase());
   if (code < 0) throw new OperatorError(`invalid syslog facility: ${name}`);
   return code;
@@ -63,11 +63,11 @@ export function facilityCode(name: string): number {
  * Encodes a facility and level as a syslog priority. As in Serf, trace maps to debug, debug to
  * info, and info to notice.
  */
-export function priorityOf(facility: number, level: Level): number {
-  return 8 * facility + severityNames.indexOf("debug") - severityOf(level);
+export function toSyslogPriority(facility: number, level: LogLevel): number {
+  return 8 * facility + severityNames.indexOf("debug") - getSeverity(level);
 }
 
 /** Formats a priority for the `logger` command line, for example `local0.notice`. */
-export function priorityName(priority: number): string {
+export function formatSyslogPriority(priority: number): string {
   return `${facilityNames[priority >> 3]}.${severityNames[priority & 7]}`;
 }

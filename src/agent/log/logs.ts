@@ -6,25 +6,32 @@ import { formatLocalTime } from "../../system/timers.js";
 import { pino } from "pino/browser.js";
 import { OperatorError } from "../../base/errors.js";
 import type { Log, LogFields } from "../../base/log.js";
-import { findLevel, type Level, levelName, levels, parseLevel, severityOf } from "./log-levels.js";
+import {
+  findLevel,
+  formatLevel,
+  getSeverity,
+  type LogLevel,
+  logLevels,
+  parseLevel,
+} from "./log-levels.js";
 
 /** Number of recent records, of any level, that are replayed to a new `monitor` client. */
-const keptRecords = 512;
+const historySize = 512;
 
 /** Maximum number of lines buffered during startup. The oldest are dropped first. */
-const maxGated = 4_096;
+const maxBufferedLines = 4_096;
 
 /** Receives one formatted line without a trailing newline. */
 type LineSink = (line: string) => void;
 
 /** Receives each record that goes to stdout, without the timestamp, level label and newline. */
-type TextSink = (level: Level, text: string) => void;
+type TextSink = (level: LogLevel, text: string) => void;
 
 /** A log record before formatting. */
 interface LogRecord {
   /** Unix time in milliseconds. */
   readonly time: number;
-  readonly level: Level;
+  readonly level: LogLevel;
   /** The logging component, such as `agent`, `agent.ipc`, `serf` or `memberlist`. */
   readonly component: string;
   readonly fields: LogFields;
@@ -37,17 +44,17 @@ interface LogRecord {
  * Output to stdout is buffered until {@link open} is called, so that log lines do not interleave
  * with the startup banner.
  */
-export class Logs {
+export class LogRouter {
   readonly #write: (text: string) => void;
   #severity: number;
   /**
    * Lines buffered during startup, at most {@link maxBufferedLines}. Undefined after {@link open}.
    */
-  #gated: string[] | undefined = [];
+  #buffered: string[] | undefined = [];
   /** The last {@link historySize} records, oldest first. */
-  readonly #kept: LogRecord[] = [];
-  readonly #followers = new Set<{ readonly severity: number; readonly sink: LineSink }>();
-  #copy: TextSink | undefined;
+  readonly #history: LogRecord[] = [];
+  readonly #monitors = new Set<{ readonly severity: number; readonly sink: LineSink }>();
+  #copySink: TextSink | undefined;
 
   /**
    * `write` receives the text for stdout, including newlines. Throws `OperatorError` if the level
@@ -55,16 +62,16 @@ export class Logs {
    */
   constructor(level: string, write: (text: string) => void) {
     this.#write = write;
-    this.#severity = severityOf(parseLevel(level));
+    this.#severity = getSeverity(parseLevel(level));
   }
 
   /** Creates the logger for a component. */
-  of(component: string): Log {
-    const at = (level: Level) => (given: object) => {
-      const { msg: message = "", ...fields } = given as { msg?: string };
-      this.#take({ time: Date.now(), level, component, fields, message });
+  forComponent(component: string): Log {
+    const createWriter = (level: LogLevel) => (entry: object) => {
+      const { msg: message = "", ...fields } = entry as { msg?: string };
+      this.#dispatch({ time: Date.now(), level, component, fields, message });
     };
-    const write = Object.fromEntries(levels.map((level) => [level, at(level)]));
+    const write = Object.fromEntries(logLevels.map((level) => [level, createWriter(level)]));
     // Let pino pass every level. Filtering happens in `#dispatch`, because each monitor has its own
     // level.
     const formatters = { level: () => ({}) };
@@ -76,19 +83,19 @@ export class Logs {
    * unknown.
    */
   setLevel(level: string): void {
-    this.#severity = severityOf(parseLevel(level));
+    this.#severity = getSeverity(parseLevel(level));
   }
 
   /** Flushes the buffered lines and stops buffering. */
   open(): void {
-    const waiting = this.#gated ?? [];
-    this.#gated = undefined;
-    for (const line of waiting) this.#show(line);
+    const buffered = this.#buffered ?? [];
+    this.#buffered = undefined;
+    for (const line of buffered) this.#print(line);
   }
 
   /** Also sends all future stdout records to `sink`, without waiting for {@link open}. */
   copyTo(sink: TextSink): void {
-    this.#copy = sink;
+    this.#copySink = sink;
   }
 
   /**
@@ -96,35 +103,36 @@ export class Logs {
    * unsubscribe function.
    */
   monitor(level: string, sink: LineSink): () => void {
-    const least = findLevel(level);
-    if (least === undefined) throw new OperatorError(`Unknown log level: ${level.toUpperCase()}`);
-    const follower = { severity: severityOf(least), sink };
+    const minLevel = findLevel(level);
+    if (minLevel === undefined)
+      throw new OperatorError(`Unknown log level: ${level.toUpperCase()}`);
+    const monitor = { severity: getSeverity(minLevel), sink };
     // Iterate over a copy, because the sink may itself log.
-    for (const record of [...this.#kept]) {
-      if (severityOf(record.level) >= follower.severity) sink(formatLine(record));
+    for (const record of [...this.#history]) {
+      if (getSeverity(record.level) >= monitor.severity) sink(formatLine(record));
     }
-    this.#followers.add(follower);
-    return () => this.#followers.delete(follower);
+    this.#monitors.add(monitor);
+    return () => this.#monitors.delete(monitor);
   }
 
-  #take(record: LogRecord): void {
-    if (this.#kept.push(record) > keptRecords) this.#kept.shift();
-    const severity = severityOf(record.level);
+  #dispatch(record: LogRecord): void {
+    if (this.#history.push(record) > historySize) this.#history.shift();
+    const severity = getSeverity(record.level);
     let line: string | undefined;
     if (severity >= this.#severity) {
-      this.#copy?.(record.level, formatText(record));
+      this.#copySink?.(record.level, formatText(record));
       line = formatLine(record);
-      if (this.#gated === undefined) this.#show(line);
-      else if (this.#gated.push(line) > maxGated) this.#gated.shift();
+      if (this.#buffered === undefined) this.#print(line);
+      else if (this.#buffered.push(line) > maxBufferedLines) this.#buffered.shift();
     }
-    for (const follower of this.#followers) {
-      if (severity < follower.severity) continue;
+    for (const monitor of this.#monitors) {
+      if (severity < monitor.severity) continue;
       line ??= formatLine(record);
-      follower.sink(line);
+      monitor.sink(line);
     }
   }
 
-  #show(line: string): void {
+  #print(line: string): void {
     this.#write(`    ${line}\n`);
   }
 }
@@ -136,7 +144,7 @@ export class Logs {
  * Control characters are escaped, so that a name chosen by a peer cannot inject log lines.
  */
 export function formatLine(record: LogRecord): string {
-  return `${formatTime(record.time)} [${levelName(record.level)}] ${formatText(record)}`;
+  return `${formatTime(record.time)} [${formatLevel(record.level)}] ${formatText(record)}`;
 }
 
 /** Formats a record without the timestamp and level, which syslog adds itself. */
@@ -176,10 +184,10 @@ function quoteIfNeeded(text: string): string {
  * Matches control characters and line separators, including bidirectional overrides that would
  * reverse the displayed text.
  */
-const controls = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
+const controlCharacters = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
 
 function escapeForLog(text: string): string {
-  return text.replace(controls, (character) => {
+  return text.replace(controlCharacters, (character) => {
     if (character === "\n") return "\\n";
     if (character === "\t") return "\\t";
     return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;

@@ -6,26 +6,31 @@ import { NonBlockingWriter } from "../../base/record-outlet.js";
 import { errnoCode } from "../../base/system-texts.js";
 import { type Millis, seconds } from "../../base/units.js";
 import { tryConnect } from "../../system/listeners.js";
-import { facilityCode, type Level, priorityName, priorityOf } from "./log-levels.js";
+import {
+  formatSyslogPriority,
+  type LogLevel,
+  parseSyslogFacility,
+  toSyslogPriority,
+} from "./log-levels.js";
 
 /** Well-known syslog socket paths. As in Go, the first usable one wins. */
 const socketPaths = ["/dev/log", "/var/run/syslog", "/var/run/log"];
 
 /** The syslog tag. It is `serf` so that existing log filters keep working. */
-const identity = "serf";
+const syslogTag = "serf";
 
 /** Delay before reopening a closed stream. */
-const retryAfter: Millis = seconds(1);
+const reconnectDelay: Millis = seconds(1);
 
 /** The maximum message size passed to `logger --size`. */
-const maxLine = "64KiB";
+const maxMessageSize = "64KiB";
 
 /** A transport to the syslog daemon. `priority` encodes the facility and severity. */
 interface Transport {
   /** Whether one stream carries all priorities. If false, each priority needs its own stream. */
   readonly isShared: boolean;
   /** Returns the header to prepend to a line. */
-  headOf(priority: number): string;
+  formatHeader(priority: number): string;
   /** Opens an unref'd stream, or returns undefined if none can be opened. */
   open(priority: number, onEnd: () => void): Socket | undefined;
 }
@@ -37,14 +42,14 @@ interface Transport {
 export class Syslog {
   readonly #transport: Transport;
   readonly #facility: number;
-  readonly #wait: Millis;
+  readonly #retryDelay: Millis;
   /** Streams by priority. A shared transport uses the single key 0. */
   readonly #streams = new Map<number, { socket?: Socket | undefined; retryAt: number }>();
-  readonly #outlet = new NonBlockingWriter(
-    (lost) => `${this.#head}agent: lines for syslog were dropped count=${lost}\n`,
+  readonly #writer = new NonBlockingWriter(
+    (lost) => `${this.#lastHeader}agent: lines for syslog were dropped count=${lost}\n`,
   );
   /** The header of the most recent line, reused for the notice about dropped lines. */
-  #head = "";
+  #lastHeader = "";
 
   /**
    * Connects to the syslog daemon. Throws {@link OperatorError} if the facility is unknown or the
@@ -52,29 +57,29 @@ export class Syslog {
    */
   static async open(facility: string, paths: readonly string[] = socketPaths): Promise<Syslog> {
     try {
-      return new Syslog(facilityCode(facility), await findTransport(paths));
+      return new Syslog(parseSyslogFacility(facility), await findTransport(paths));
     } catch (error) {
       throw wrapOperatorError("Syslog setup failed", error);
     }
   }
 
-  constructor(facility: number, transport: Transport, wait = retryAfter) {
+  constructor(facility: number, transport: Transport, retryDelay = reconnectDelay) {
     this.#facility = facility;
     this.#transport = transport;
-    this.#wait = wait;
+    this.#retryDelay = retryDelay;
   }
 
   /** The number of lines dropped since the last successful write. */
   get dropped(): number {
-    return this.#outlet.dropped;
+    return this.#writer.dropped;
   }
 
   /** Writes one line. `text` must not contain a newline. */
-  write(level: Level, text: string): void {
-    const priority = priorityOf(this.#facility, level);
-    const socket = this.#socketFor(this.#transport.isShared ? 0 : priority);
-    this.#head = this.#transport.headOf(priority);
-    this.#outlet.write(socket, `${this.#head}${text}\n`);
+  write(level: LogLevel, text: string): void {
+    const priority = toSyslogPriority(this.#facility, level);
+    const socket = this.#getSocket(this.#transport.isShared ? 0 : priority);
+    this.#lastHeader = this.#transport.formatHeader(priority);
+    this.#writer.write(socket, `${this.#lastHeader}${text}\n`);
   }
 
   /** Flushes and closes all streams. */
@@ -82,14 +87,15 @@ export class Syslog {
     for (const { socket } of this.#streams.values()) socket?.end();
   }
 
-  #socketFor(key: number): Socket | undefined {
+  #getSocket(key: number): Socket | undefined {
     const now = performance.now();
-    const known = this.#streams.get(key);
-    if (known !== undefined && (known.socket || now < known.retryAt)) return known.socket;
-    const forget = (): void => {
+    const existing = this.#streams.get(key);
+    if (existing !== undefined && (existing.socket || now < existing.retryAt))
+      return existing.socket;
+    const onEnd = (): void => {
       stream.socket = undefined;
     };
-    const stream = { socket: this.#transport.open(key, forget), retryAt: now + this.#wait };
+    const stream = { socket: this.#transport.open(key, onEnd), retryAt: now + this.#retryDelay };
     this.#streams.set(key, stream);
     return stream.socket;
   }
@@ -101,30 +107,30 @@ export class Syslog {
  * to be compiled on every install.
  */
 async function findTransport(paths: readonly string[]): Promise<Transport> {
-  const tag = `${identity}[${process.pid}]`;
+  const tag = `${syslogTag}[${process.pid}]`;
   for (const path of paths) {
     if (!statSync(path, { throwIfNoEntry: false })?.isSocket()) continue;
-    const fault = await tryConnect({ path });
-    if (fault === undefined) return daemonStream(path, tag);
+    const error = await tryConnect({ path });
+    if (error === undefined) return createStreamTransport(path, tag);
     // EPROTOTYPE means that this is a datagram socket. Any other error means that no daemon is
     // listening.
-    if (errnoCode(fault) === "EPROTOTYPE") return loggerProgram(path, tag);
+    if (errnoCode(error) === "EPROTOTYPE") return createLoggerTransport(path, tag);
   }
   throw new OperatorError(`Unix syslog delivery error: nobody listens at ${paths.join(", ")}`);
 }
 
 /** Creates a transport for a daemon on a stream socket, as syslog-ng can be configured to use. */
-function daemonStream(path: string, tag: string): Transport {
+function createStreamTransport(path: string, tag: string): Transport {
   return {
     isShared: true,
-    headOf: (priority) => `<${priority}>${stamp(new Date())} ${tag}: `,
+    formatHeader: (priority) => `<${priority}>${formatTimestamp(new Date())} ${tag}: `,
     open: (_priority, onEnd) =>
       connect(path).on("error", onEnd).on("close", onEnd).resume().unref(),
   };
 }
 
 /** Formats an RFC 3164 timestamp, for example `Jan  2 15:04:05`. */
-function stamp(date: Date): string {
+function formatTimestamp(date: Date): string {
   // ECMAScript specifies this format regardless of locale: `Mon Jan 02 2006 15:04:05 GMT-0700`.
   const [, month, , , time] = date.toString().split(" ");
   return `${month} ${String(date.getDate()).padStart(2)} ${time}`;
@@ -137,7 +143,7 @@ function stamp(date: Date): string {
  * of all lines. Other versions, such as BusyBox, take the priority as an argument and need one
  * process per priority. Throws {@link OperatorError} if `logger` cannot be run.
  */
-export function loggerProgram(path: string, tag: string): Transport {
+export function createLoggerTransport(path: string, tag: string): Transport {
   const { error, stdout } = spawnSync("logger", ["--version"], { encoding: "utf8" });
   if (error !== undefined) {
     throw new OperatorError(
@@ -148,11 +154,11 @@ export function loggerProgram(path: string, tag: string): Transport {
   const isShared = stdout.includes("util-linux");
   return {
     isShared,
-    headOf: (priority) => (isShared ? `<${priority}>` : ""),
+    formatHeader: (priority) => (isShared ? `<${priority}>` : ""),
     open(priority, onEnd) {
       const flags = isShared
-        ? ["--prio-prefix", "--size", maxLine, "--socket", path, "--tag", tag]
-        : ["-t", tag, "-p", priorityName(priority)];
+        ? ["--prio-prefix", "--size", maxMessageSize, "--socket", path, "--tag", tag]
+        : ["-t", tag, "-p", formatSyslogPriority(priority)];
       // Detach the process so that Ctrl-C does not kill it while the agent is still logging its
       // shutdown.
       const child = spawn("logger", flags, { stdio: ["pipe", "ignore", "ignore"], detached: true });

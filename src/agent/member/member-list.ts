@@ -12,7 +12,7 @@ import type { Serf } from "../../serf/serf.js";
  *
  * Scripts poll this frequently and membership rarely changes, so the sort order is cached.
  */
-export function memberList(serf: Pick<Serf, "member" | "memberCount" | "members">) {
+export function createMemberLister(serf: Pick<Serf, "member" | "memberCount" | "members">) {
   /** The sorted member names from the previous call. */
   let names: readonly string[] = [];
   const sorted = (): readonly Member[] => {
@@ -23,29 +23,32 @@ export function memberList(serf: Pick<Serf, "member" | "memberCount" | "members"
     names = members.map(({ name }) => name);
     return members;
   };
-  return (filter?: MemberFilter) => (filter ? sorted().filter(memberPredicate(filter)) : sorted());
+  return (filter?: MemberFilter) =>
+    filter ? sorted().filter(compileMemberFilter(filter)) : sorted();
 }
 
 /**
  * Returns the members in the form used by the load balancer and DNS. Unchanged members keep their
  * object identity.
  */
-export function lbMembers(serf: Pick<Serf, "members" | "isSuspected">): readonly LbMember[] {
-  const members = serf.members().map(lbMember);
-  return members.map((one) => (serf.isSuspected(one.name) ? { ...one, suspected: true } : one));
+export function getLbMembers(serf: Pick<Serf, "members" | "isSuspected">): readonly LbMember[] {
+  const members = serf.members().map(toLbMember);
+  return members.map((member) =>
+    serf.isSuspected(member.name) ? { ...member, suspected: true } : member,
+  );
 }
 
 /**
  * Duplicates the conversion in lb/model.ts, so that an agent without a balancer does not load that
  * module.
  */
-const lbMember = weakMemoize(({ address, name, status, tags }: Member): LbMember => {
+const toLbMember = weakMemoize(({ address, name, status, tags }: Member): LbMember => {
   const { ip, port: gossipPort } = address;
   return { name, ip: formatIp(ip), gossipPort, tags, status, suspected: false };
 });
 
 /** Maximum length of a filter pattern, which bounds the size of the compiled regex. */
-const maxExpressionLength = 4_096;
+const maxPatternLength = 4_096;
 
 /**
  * Compiles the `members` filter into a predicate.
@@ -56,20 +59,23 @@ const maxExpressionLength = 4_096;
  *
  * Throws {@link OperatorError} if a pattern does not compile.
  */
-export function memberPredicate(filter: MemberFilter): (member: Member) => boolean {
-  const name = anchored("name", filter.name);
-  const status = anchored("status", filter.status);
-  const tags = Array.from(filter.tags, ([tag, text]) => ({ tag, test: anchored(tag, text) }));
+export function compileMemberFilter(filter: MemberFilter): (member: Member) => boolean {
+  const name = compileAnchored("name", filter.name);
+  const status = compileAnchored("status", filter.status);
+  const tags = Array.from(filter.tags, ([tag, text]) => ({
+    tag,
+    test: compileAnchored(tag, text),
+  }));
   return (member) =>
     name(member.name) &&
     status(member.status) &&
     tags.every(({ tag, test }) => test(member.tags.get(tag) ?? ""));
 }
 
-function anchored(what: string, text: string): (value: string) => boolean {
+function compileAnchored(field: string, text: string): (value: string) => boolean {
   if (text === "") return () => true;
-  if (text.length > maxExpressionLength) {
-    throw new OperatorError(`Failed to compile regex for ${what}: too long`, {
+  if (text.length > maxPatternLength) {
+    throw new OperatorError(`Failed to compile regex for ${field}: too long`, {
       code: "GOSSIPD_ERR_INVALID_FILTER",
     });
   }
@@ -79,7 +85,7 @@ function anchored(what: string, text: string): (value: string) => boolean {
   } catch (error) {
     // `compilePattern` only throws for invalid patterns.
     const reason = errorMessage(error);
-    throw new OperatorError(`Failed to compile regex for ${what}: ${reason}`, {
+    throw new OperatorError(`Failed to compile regex for ${field}: ${reason}`, {
       cause: error,
       code: "GOSSIPD_ERR_INVALID_FILTER",
     });

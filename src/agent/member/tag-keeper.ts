@@ -9,14 +9,14 @@ type Tags = ReadonlyMap<string, string>;
 /** The local member's tags, grouped by source. Each layer overrides the ones before it. */
 export interface TagLayers {
   /** Tags derived from the supervised application's state. Empty if there is no application. */
-  readonly beneath: Tags;
+  readonly defaults: Tags;
   /** Tags set by the operator, the configuration or the tags file. */
-  readonly kept: Tags;
+  readonly persistent: Tags;
   /** Tags that last only until the agent exits. */
-  readonly passing: Tags;
+  readonly transient: Tags;
 }
 
-export interface TagKeeperParts {
+export interface LocalTagsDeps {
   readonly serf: Serf;
   readonly driver: Driver;
   /** The Serf protocol version, which determines how tags are encoded. */
@@ -26,59 +26,66 @@ export interface TagKeeperParts {
   /** The tags from the configuration. Empty if a tags file is used. */
   readonly configured: Tags;
   /** The initial default tags. See {@link LocalTags.setDefaults}. */
-  readonly beneath: Tags;
+  readonly defaults: Tags;
   /** The initial persistent tags. */
   readonly initial: Tags;
 }
 
 /** Manages the local member's tags at runtime and keeps the tags file in sync. */
-export class TagKeeper {
-  readonly #parts: TagKeeperParts;
+export class LocalTags {
+  readonly #deps: LocalTagsDeps;
   #configured: Tags;
   #layers: TagLayers;
 
-  constructor(parts: TagKeeperParts) {
-    this.#parts = parts;
-    this.#configured = parts.configured;
-    const { beneath, initial } = parts;
-    this.#layers = { beneath, kept: withoutFindings(initial, beneath), passing: new Map() };
+  constructor(deps: LocalTagsDeps) {
+    this.#deps = deps;
+    this.#configured = deps.configured;
+    const { defaults, initial } = deps;
+    this.#layers = {
+      defaults,
+      persistent: omitManagedState(initial, defaults),
+      transient: new Map(),
+    };
   }
 
   /**
    * Removes the tags in `remove`, then applies those in `set`. Rejects with `OperatorError` if the
    * encoded tags are too large.
    */
-  async change(set: Tags, remove: readonly string[]): Promise<void> {
-    const { beneath } = this.#layers;
-    const wanted = new Map(this.#layers.kept);
-    const passing = new Map(this.#layers.passing);
-    for (const key of [...remove, ...set.keys()]) passing.delete(key);
-    for (const key of remove) wanted.delete(key);
-    for (const [key, value] of set) wanted.set(key, value);
-    const layers = { beneath, kept: withoutFindings(wanted, beneath), passing };
-    await this.#apply(layers, this.#parts.file);
+  async update(set: Tags, remove: readonly string[]): Promise<void> {
+    const { defaults } = this.#layers;
+    const persistent = new Map(this.#layers.persistent);
+    const transient = new Map(this.#layers.transient);
+    for (const key of [...remove, ...set.keys()]) transient.delete(key);
+    for (const key of remove) persistent.delete(key);
+    for (const [key, value] of set) persistent.set(key, value);
+    const layers = { defaults, persistent: omitManagedState(persistent, defaults), transient };
+    await this.#apply(layers, this.#deps.file);
   }
 
   /**
    * Sets default tags, which apply unless overridden by {@link update}, the configuration or {@link
    * setTransient}. See also {@link omitManagedState}.
    */
-  async underlie(set: Tags): Promise<void> {
-    const beneath = new Map([...this.#layers.beneath, ...set]);
-    this.#layers = { ...this.#layers, beneath };
-    if (sameTags(toldTags(this.#layers), this.#parts.serf.local.tags)) return;
-    await this.#apply({ ...this.#layers, kept: withoutFindings(this.#layers.kept, beneath) });
+  async setDefaults(set: Tags): Promise<void> {
+    const defaults = new Map([...this.#layers.defaults, ...set]);
+    this.#layers = { ...this.#layers, defaults };
+    if (sameTags(effectiveTags(this.#layers), this.#deps.serf.local.tags)) return;
+    await this.#apply({
+      ...this.#layers,
+      persistent: omitManagedState(this.#layers.persistent, defaults),
+    });
   }
 
   /**
    * Sets tags that are not persisted. An empty value removes the tag. A later {@link update} of the
    * same tag replaces it.
    */
-  async cover(set: Tags): Promise<void> {
-    const passing = new Map([...this.#layers.passing, ...set]);
-    for (const [key, value] of set) if (value === "") passing.delete(key);
-    if (sameTags(passing, this.#layers.passing)) return;
-    await this.#apply({ ...this.#layers, passing });
+  async setTransient(set: Tags): Promise<void> {
+    const transient = new Map([...this.#layers.transient, ...set]);
+    for (const [key, value] of set) if (value === "") transient.delete(key);
+    if (sameTags(transient, this.#layers.transient)) return;
+    await this.#apply({ ...this.#layers, transient });
   }
 
   /**
@@ -87,35 +94,35 @@ export class TagKeeper {
    * changes on reload.
    */
   async reconfigure(configured: Tags): Promise<void> {
-    const before = this.#configured;
-    const set = new Map([...configured].filter(([key, value]) => before.get(key) !== value));
-    const remove = [...before.keys()].filter((key) => !configured.has(key));
+    const previous = this.#configured;
+    const set = new Map([...configured].filter(([key, value]) => previous.get(key) !== value));
+    const remove = [...previous.keys()].filter((key) => !configured.has(key));
     this.#configured = configured;
     if (set.size === 0 && remove.length === 0) return;
     try {
-      await this.change(set, remove);
+      await this.update(set, remove);
     } catch (error) {
       // Roll back so that the next reload retries the same diff, unless a newer reload has already
       // run.
-      if (this.#configured === configured) this.#configured = before;
+      if (this.#configured === configured) this.#configured = previous;
       throw error;
     }
   }
 
   async #apply(layers: TagLayers, file = ""): Promise<void> {
-    const { driver, protocol, serf } = this.#parts;
-    const tags = toldTags(layers);
+    const { driver, protocol, serf } = this.#deps;
+    const tags = effectiveTags(layers);
     encodeLocalTags(tags, protocol);
     // Write the file first, so that a write error leaves the tags unchanged.
-    if (file !== "") writeTagsFile(file, layers.kept);
+    if (file !== "") writeTagsFile(file, layers.persistent);
     this.#layers = layers;
-    await driver.command((at, done) => serf.setTags(at, tags, done));
+    await driver.runCommand((at, done) => serf.setTags(at, tags, done));
   }
 }
 
 /** Merges the layers into the tags that are gossiped to other members. */
-export function toldTags({ beneath, kept, passing }: TagLayers): Tags {
-  return new Map([...beneath, ...withoutFindings(kept, beneath), ...passing]);
+export function effectiveTags({ defaults, persistent, transient }: TagLayers): Tags {
+  return new Map([...defaults, ...omitManagedState(persistent, defaults), ...transient]);
 }
 
 /**
@@ -123,7 +130,7 @@ export function toldTags({ beneath, kept, passing }: TagLayers): Tags {
  * application. Only states that take the member out of rotation, such as `maint`, override the
  * derived state.
  */
-function withoutFindings(kept: Tags, beneath: Tags): Tags {
-  if (!beneath.has(stateTag) || isOutOfService(kept)) return kept;
-  return new Map([...kept].filter(([name]) => name !== stateTag));
+function omitManagedState(persistent: Tags, defaults: Tags): Tags {
+  if (!defaults.has(stateTag) || isOutOfService(persistent)) return persistent;
+  return new Map([...persistent].filter(([name]) => name !== stateTag));
 }

@@ -3,25 +3,25 @@ import { seconds } from "../../base/units.js";
 import type { RpcCounters } from "../../rpc/host.js";
 import type { Serf } from "../../serf/serf.js";
 import { trySyscall } from "../../system/paths.js";
-import type { AgentPart } from "../part.js";
+import type { Component } from "../part.js";
 import type { Metrics } from "./metrics.js";
 
 /** Poll interval when a metrics sink is configured, the same as in go-metrics. */
-const period = seconds(1);
+const pollInterval = seconds(1);
 
 /**
  * Poll interval for member gauges, and for everything when there is no sink. It matches the
  * aggregation interval.
  */
-const rarely = seconds(10);
+const slowPollInterval = seconds(10);
 
 /**
  * Polls run this many milliseconds before an interval ends, so that their values are attributed to
  * that interval.
  */
-const lead = 50;
+const leadTime = 50;
 
-interface Polled {
+interface MetricsPollerDeps {
   readonly metrics: Metrics;
   readonly serf: Pick<
     Serf,
@@ -34,58 +34,61 @@ interface Polled {
  * Periodically collects the metrics that no component pushes: counter increments and runtime
  * statistics.
  */
-export class MetricPoll implements AgentPart {
-  readonly #parts: Polled;
-  readonly #last = new Map<string, number>();
+export class MetricsPoller implements Component {
+  readonly #deps: MetricsPollerDeps;
+  readonly #lastValues = new Map<string, number>();
   #timer: NodeJS.Timeout | undefined;
-  #collections: PerformanceObserver | undefined;
-  #sinceRare = rarely;
-  #collected = 0;
-  #collectedMillis = 0;
+  #gcObserver: PerformanceObserver | undefined;
+  #sinceSlowPoll = slowPollInterval;
+  #gcCount = 0;
+  #gcMillis = 0;
 
-  constructor(parts: Polled) {
-    this.#parts = parts;
+  constructor(deps: MetricsPollerDeps) {
+    this.#deps = deps;
   }
 
-  begin(): void {
+  start(): void {
     // Observing GC uses more memory than all other metrics together, so only do it if a sink is
     // configured.
-    if (this.#parts.metrics.sends) this.#collections = this.#observeCollections();
+    if (this.#deps.metrics.hasSinks) this.#gcObserver = this.#observeGc();
     this.#schedule();
   }
 
   /** Stops polling after a final poll of the counters. */
   stop(): void {
     clearTimeout(this.#timer);
-    this.#collections?.disconnect();
+    this.#gcObserver?.disconnect();
     this.#pollCounters();
   }
 
   #schedule(): void {
-    const wait = this.#parts.metrics.sends ? period : rarely;
-    const elapsed = (performance.timeOrigin + performance.now() + lead) % wait;
+    const interval = this.#deps.metrics.hasSinks ? pollInterval : slowPollInterval;
+    const elapsed = (performance.timeOrigin + performance.now() + leadTime) % interval;
     // If the timer fired slightly early, skip the deadline that it has just served.
-    const left = wait - elapsed;
-    this.#timer = setTimeout(() => this.#poll(wait), left < lead ? left + wait : left);
+    const remaining = interval - elapsed;
+    this.#timer = setTimeout(
+      () => this.#poll(interval),
+      remaining < leadTime ? remaining + interval : remaining,
+    );
   }
 
-  #poll(waited: number): void {
+  #poll(elapsed: number): void {
     this.#pollCounters();
     this.#pollRuntime();
-    this.#sinceRare += waited;
-    if (this.#sinceRare >= rarely) {
-      this.#sinceRare = 0;
+    this.#sinceSlowPoll += elapsed;
+    if (this.#sinceSlowPoll >= slowPollInterval) {
+      this.#sinceSlowPoll = 0;
       this.#pollMembers();
     }
     this.#schedule();
   }
 
-  #observeCollections(): PerformanceObserver {
+  #observeGc(): PerformanceObserver {
     const observer = new PerformanceObserver((list) => {
       for (const { duration } of list.getEntries()) {
-        this.#collected += 1;
-        this.#collectedMillis += duration;
-        this.#parts.metrics.sample("runtime.gc_pause_ns", Math.round(duration * 1e6));
+        this.#gcCount += 1;
+        this.#gcMillis += duration;
+        this.#deps.metrics.sample("runtime.gc_pause_ns", Math.round(duration * 1e6));
       }
     });
     observer.observe({ entryTypes: ["gc"] });
@@ -93,18 +96,18 @@ export class MetricPoll implements AgentPart {
   }
 
   #pollCounters(): void {
-    const { metrics } = this.#parts;
-    for (const [name, value] of countersOf(this.#parts)) {
-      const grown = value - (this.#last.get(name) ?? 0);
-      if (grown === 0) continue;
-      this.#last.set(name, value);
-      metrics.count(name, 1, grown);
+    const { metrics } = this.#deps;
+    for (const [name, value] of readCounters(this.#deps)) {
+      const delta = value - (this.#lastValues.get(name) ?? 0);
+      if (delta === 0) continue;
+      this.#lastValues.set(name, value);
+      metrics.count(name, 1, delta);
     }
   }
 
   /** Reports runtime statistics under the names of the closest Go runtime metrics. */
   #pollRuntime(): void {
-    const { metrics } = this.#parts;
+    const { metrics } = this.#deps;
     metrics.gauge("runtime.num_goroutines", process.getActiveResourcesInfo().length);
     // `memoryUsage` reads from /proc and throws if we ran out of file descriptors.
     trySyscall(() => {
@@ -112,13 +115,13 @@ export class MetricPoll implements AgentPart {
       metrics.gauge("runtime.alloc_bytes", heapUsed + external);
       metrics.gauge("runtime.sys_bytes", rss);
     });
-    if (this.#collections === undefined) return;
-    metrics.gauge("runtime.total_gc_pause_ns", Math.round(this.#collectedMillis * 1e6));
-    metrics.gauge("runtime.total_gc_runs", this.#collected);
+    if (this.#gcObserver === undefined) return;
+    metrics.gauge("runtime.total_gc_pause_ns", Math.round(this.#gcMillis * 1e6));
+    metrics.gauge("runtime.total_gc_runs", this.#gcCount);
   }
 
   #pollMembers(): void {
-    const { metrics, serf } = this.#parts;
+    const { metrics, serf } = this.#deps;
     metrics.gauge("memberlist.health.score", serf.stats().healthScore);
     for (const [state, count] of Object.entries(serf.countByState())) {
       metrics.gauge(`memberlist.node.instances.${state}`, count);
@@ -127,7 +130,7 @@ export class MetricPoll implements AgentPart {
 }
 
 /** Returns the current counter values under Serf's metric names. */
-function countersOf({ rpc, serf }: Polled): readonly (readonly [string, number])[] {
+function readCounters({ rpc, serf }: MetricsPollerDeps): readonly (readonly [string, number])[] {
   const { coordinateCounters: coordinates, counters, swimCounters: swim } = serf;
   return [
     ["agent.ipc.accept", rpc.accepted],

@@ -6,10 +6,10 @@ import type { Log } from "../../base/log.js";
 import { NonBlockingWriter } from "../../base/record-outlet.js";
 import { type Millis, minutes, seconds } from "../../base/units.js";
 import { describeSystemError } from "../../system/system-errors.js";
-import { orRefuse, type Refuse, refuseAtOnce } from "../config/faults.js";
+import { type ConfigErrorHandler, throwConfigError, tryOrReport } from "../config/faults.js";
 import type { Settings } from "../config/settings.js";
 import { splitRpcAddress } from "../net/addresses.js";
-import { lookupOne, socketLookup } from "../net/lookup.js";
+import { lookupPreferIpv4, socketLookup } from "../net/lookup.js";
 import type { MetricSink } from "./metrics.js";
 
 /** The configured metric servers. A server is undefined if its address is unset or invalid. */
@@ -22,13 +22,13 @@ export interface MetricServers {
  * Parses the statsd and statsite addresses. An invalid address is passed to `onError` and ignored.
  * Host names are resolved later and retried, so an unknown name is not an error.
  */
-export function metricServers(
+export function parseMetricServers(
   settings: Pick<Settings, "statsdAddr" | "statsiteAddr">,
-  refuse: Refuse = refuseAtOnce,
+  onError: ConfigErrorHandler = throwConfigError,
 ): MetricServers {
   return {
-    statsd: orRefuse(refuse, () => parseServer("statsd_addr", settings.statsdAddr)),
-    statsite: orRefuse(refuse, () => parseServer("statsite_addr", settings.statsiteAddr)),
+    statsd: tryOrReport(onError, () => parseServer("statsd_addr", settings.statsdAddr)),
+    statsite: tryOrReport(onError, () => parseServer("statsite_addr", settings.statsiteAddr)),
   };
 }
 
@@ -57,24 +57,24 @@ export interface MetricServer {
   readonly port: number;
 }
 
-interface ServerLink {
+interface ServerConnection {
   send(text: string): void;
   close(): void;
 }
 
 /** Maximum time for which lines are batched, the same as in go-metrics. */
-const patience: Millis = 100;
+const flushInterval: Millis = 100;
 
 /**
  * Batches metric lines into packets for a server. Lines are dropped while there is no connection.
  */
-class ServerSink implements MetricSink {
+class BatchingSink implements MetricSink {
   isClosed = false;
   readonly #maxBytes: number;
-  #link: ServerLink | undefined;
+  #connection: ServerConnection | undefined;
   /** The current batch. It only exceeds `maxBytes` if a single line does. */
-  #text = "";
-  #bytes = 0;
+  #batch = "";
+  #batchBytes = 0;
   #flushTimer: NodeJS.Timeout | undefined;
   #retryTimer: NodeJS.Timeout | undefined;
 
@@ -83,43 +83,43 @@ class ServerSink implements MetricSink {
   }
 
   get connected(): boolean {
-    return this.#link !== undefined;
+    return this.#connection !== undefined;
   }
 
   write(line: string): void {
     if (!this.connected) return;
     const bytes = Buffer.byteLength(line);
-    if (this.#bytes + bytes > this.#maxBytes) this.#flush();
-    this.#text += line;
-    this.#bytes += bytes;
-    this.#flushTimer ??= setTimeout(() => this.#flush(), patience);
+    if (this.#batchBytes + bytes > this.#maxBytes) this.#flush();
+    this.#batch += line;
+    this.#batchBytes += bytes;
+    this.#flushTimer ??= setTimeout(() => this.#flush(), flushInterval);
   }
 
-  attach(link: ServerLink): void {
-    if (this.isClosed) link.close();
-    else this.#link = link;
+  attach(connection: ServerConnection): void {
+    if (this.isClosed) connection.close();
+    else this.#connection = connection;
   }
 
   /** Schedules a reconnect after the connection was lost or could not be established. */
-  redial(dial: () => void, wait: Millis): void {
-    this.#link = undefined;
-    if (!this.isClosed) this.#retryTimer = setTimeout(dial, wait);
+  redial(dial: () => void, delay: Millis): void {
+    this.#connection = undefined;
+    if (!this.isClosed) this.#retryTimer = setTimeout(dial, delay);
   }
 
   close(): void {
     this.#flush();
     this.isClosed = true;
     clearTimeout(this.#retryTimer);
-    this.#link?.close();
-    this.#link = undefined;
+    this.#connection?.close();
+    this.#connection = undefined;
   }
 
   #flush(): void {
     clearTimeout(this.#flushTimer);
     this.#flushTimer = undefined;
-    if (this.#bytes > 0) this.#link?.send(this.#text);
-    this.#text = "";
-    this.#bytes = 0;
+    if (this.#batchBytes > 0) this.#connection?.send(this.#batch);
+    this.#batch = "";
+    this.#batchBytes = 0;
   }
 }
 
@@ -127,30 +127,30 @@ class ServerSink implements MetricSink {
 const maxPacketBytes = 1_400;
 
 /** Delay before retrying a failed DNS lookup or connect. */
-const retryAfter = seconds(10);
+const statsdRetryDelay = seconds(10);
 
 /**
  * An error after this long without errors counts as a new outage and is logged as a warning. A
  * successful send does not prove recovery, because sends to a closed UDP port only fail
  * intermittently.
  */
-const outage = minutes(1);
+const outageResetTime = minutes(1);
 
 /** Opens a statsd sink, which sends lines over UDP. Metrics are lost while the server is down. */
-export function openStatsd({ host, ip, port }: MetricServer, log: Log): ServerSink {
-  const sink = new ServerSink(maxPacketBytes);
-  let lastTrouble = Number.NEGATIVE_INFINITY;
-  const complain = (error: Error | null): void => {
+export function openStatsd({ host, ip, port }: MetricServer, log: Log): BatchingSink {
+  const sink = new BatchingSink(maxPacketBytes);
+  let lastErrorAt = Number.NEGATIVE_INFINITY;
+  const logError = (error: Error | null): void => {
     if (error === null || sink.isClosed) return;
-    const facts = { server: formatHostPort(host, port), reason: describeSystemError(error) };
+    const fields = { server: formatHostPort(host, port), reason: describeSystemError(error) };
     const now = performance.now();
-    if (now - lastTrouble > outage) log.warn(facts, "statsd server cannot be reached");
-    else log.debug(facts, "statsd server still cannot be reached");
-    lastTrouble = now;
+    if (now - lastErrorAt > outageResetTime) log.warn(fields, "statsd server cannot be reached");
+    else log.debug(fields, "statsd server still cannot be reached");
+    lastErrorAt = now;
   };
   const fail = (error: Error): void => {
-    complain(error);
-    sink.redial(dial, retryAfter);
+    logError(error);
+    sink.redial(dial, statsdRetryDelay);
   };
   const connectTo = (address: string): void => {
     const socket = createSocket(address.includes(":") ? "udp6" : "udp4");
@@ -160,13 +160,13 @@ export function openStatsd({ host, ip, port }: MetricServer, log: Log): ServerSi
     });
     socket.once("connect", () => {
       // Keep the socket on later errors. The port may be closed now and get a listener later.
-      socket.removeAllListeners("error").on("error", complain);
-      sink.attach({ send: (text) => socket.send(text, complain), close: () => socket.close() });
+      socket.removeAllListeners("error").on("error", logError);
+      sink.attach({ send: (text) => socket.send(text, logError), close: () => socket.close() });
     });
     socket.connect(port, address);
   };
   const dial = (): void => {
-    if (ip === undefined) lookupOne(host).then(formatIp).then(connectTo, fail);
+    if (ip === undefined) lookupPreferIpv4(host).then(formatIp).then(connectTo, fail);
     else connectTo(ip);
   };
   dial();
@@ -177,27 +177,31 @@ export function openStatsd({ host, ip, port }: MetricServer, log: Log): ServerSi
 const chunkBytes = 4_096;
 
 /** Maximum amount of data buffered for a slow server. */
-const maxWaitingBytes = 65_536;
+const maxBufferedBytes = 65_536;
 
 /** Initial reconnect delay, which doubles after each failure. */
-const firstRetry: Millis = seconds(1);
-const longestRetry: Millis = seconds(30);
+const initialBackoff: Millis = seconds(1);
+const maxBackoff: Millis = seconds(30);
 
 /** Opens a statsite sink, which sends lines over TCP and reconnects with exponential backoff. */
-export function openStatsite(address: MetricServer, log: Log, wait = firstRetry): ServerSink {
+export function openStatsite(
+  address: MetricServer,
+  log: Log,
+  baseDelay = initialBackoff,
+): BatchingSink {
   const { host, ip, port } = address;
   const server = formatHostPort(host, port);
-  const sink = new ServerSink(chunkBytes);
-  const outlet = new NonBlockingWriter((packets) => {
+  const sink = new BatchingSink(chunkBytes);
+  const writer = new NonBlockingWriter((packets) => {
     log.warn({ server, packets }, "statsite server was too slow, metrics lost");
     return "";
-  }, maxWaitingBytes);
+  }, maxBufferedBytes);
   let failures = 0;
   const dial = (): void => {
     const socket = connect({ host: ip ?? host, port, noDelay: true, lookup: socketLookup });
     socket.on("connect", () => {
       sink.attach({
-        send: (text) => outlet.write(socket, text),
+        send: (text) => writer.write(socket, text),
         close: () => socket.destroySoon(),
       });
       if (failures > 0 && !sink.isClosed) log.info({ server }, "statsite server is reached again");
@@ -210,7 +214,7 @@ export function openStatsite(address: MetricServer, log: Log, wait = firstRetry)
       if (sink.isClosed) return;
       const reason = socket.errored ? describeSystemError(socket.errored) : "connection closed";
       if (failures === 0) log.warn({ server, reason }, "statsite server cannot be reached");
-      sink.redial(dial, Math.min(wait * 2 ** failures, longestRetry));
+      sink.redial(dial, Math.min(baseDelay * 2 ** failures, maxBackoff));
       failures += 1;
     });
   };

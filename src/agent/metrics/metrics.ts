@@ -5,7 +5,7 @@ import { formatLocalTime } from "../../system/timers.js";
 
 /** Length of an aggregation interval. The last `retainedIntervals` intervals are kept. */
 const interval: Millis = seconds(10);
-const keptIntervals = 6;
+const retainedIntervals = 6;
 
 /** Prefix of all metric names. */
 const prefix = "serf-agent.";
@@ -61,36 +61,43 @@ export class Metrics implements Meter {
   }
 
   /** Whether any sink is configured. */
-  get sends(): boolean {
+  get hasSinks(): boolean {
     return this.#sinks.length > 0;
   }
 
   /** Records `times` increments of the counter, each of size `by`. */
   count(name: string, by = 1, times = 1): void {
     const time = this.#options.clock();
-    aggregateOf(this.#current(time).counters, keptName(prefix + name))?.add(by, time, times);
+    getOrCreateAggregate(this.#currentInterval(time).counters, sanitizeName(prefix + name))?.add(
+      by,
+      time,
+      times,
+    );
     this.#send(prefix + name, by * times, "c");
   }
 
   sample(name: string, value: number): void {
     const time = this.#options.clock();
-    aggregateOf(this.#current(time).samples, keptName(prefix + name))?.add(value, time);
+    getOrCreateAggregate(this.#currentInterval(time).samples, sanitizeName(prefix + name))?.add(
+      value,
+      time,
+    );
     this.#send(prefix + name, value, "ms");
   }
 
   gauge(name: string, value: number): void {
-    const { gauges } = this.#current(this.#options.clock());
-    const kept = keptName(this.#gaugePrefix + name);
-    if (gauges.size < maxNames || gauges.has(kept)) gauges.set(kept, value);
+    const { gauges } = this.#currentInterval(this.#options.clock());
+    const key = sanitizeName(this.#gaugePrefix + name);
+    if (gauges.size < maxNames || gauges.has(key)) gauges.set(key, value);
     this.#send(this.#gaugePrefix + name, value, "g");
   }
 
   /** Formats the metrics of all completed intervals. */
   dump(): string {
     const { clock, startedAt } = this.#options;
-    const running = intervalStart(clock());
-    const over = this.#intervals.filter(({ start }) => start < running);
-    return over.map((one) => formatInterval(one, startedAt)).join("");
+    const currentStart = intervalStart(clock());
+    const completed = this.#intervals.filter(({ start }) => start < currentStart);
+    return completed.map((entry) => formatInterval(entry, startedAt)).join("");
   }
 
   /** Flushes and closes the sinks. */
@@ -98,18 +105,18 @@ export class Metrics implements Meter {
     for (const sink of this.#sinks) sink.close();
   }
 
-  #current(time: number): MetricInterval {
+  #currentInterval(time: number): MetricInterval {
     const start = intervalStart(time);
     const last = this.#intervals.at(-1);
     if (last?.start === start) return last;
     const fresh = { start, gauges: new Map(), counters: new Map(), samples: new Map() };
-    if (this.#intervals.push(fresh) > keptIntervals) this.#intervals.shift();
+    if (this.#intervals.push(fresh) > retainedIntervals) this.#intervals.shift();
     return fresh;
   }
 
   #send(name: string, value: number, type: "c" | "g" | "ms"): void {
     if (this.#sinks.length === 0) return;
-    const line = `${sentName(name)}:${value.toFixed(6)}|${type}\n`;
+    const line = `${sanitizeStatsdName(name)}:${value.toFixed(6)}|${type}\n`;
     for (const sink of this.#sinks) sink.write(line);
   }
 }
@@ -123,7 +130,7 @@ function intervalStart(time: number): number {
  * Replaces spaces and control characters, because names can contain scripts and event names chosen
  * by peers.
  */
-function keptName(name: string): string {
+function sanitizeName(name: string): string {
   // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern exists to remove control characters
   return name.replace(/[\u0000- \u007f]/g, "_");
 }
@@ -132,8 +139,8 @@ function keptName(name: string): string {
  * Also replaces the statsd delimiters `:` and `|`. Serf does not replace `|`, which makes servers
  * misparse the line.
  */
-function sentName(name: string): string {
-  return keptName(name).replace(/[:|]/g, "_");
+function sanitizeStatsdName(name: string): string {
+  return sanitizeName(name).replace(/[:|]/g, "_");
 }
 
 /** Summary statistics of one counter or sample within an interval. */
@@ -157,17 +164,17 @@ class Aggregate {
   }
 
   /** The sample standard deviation, computed as in go-metrics. */
-  get deviation(): number {
+  get stddev(): number {
     const divisor = this.count * (this.count - 1);
     if (divisor === 0) return 0;
-    const squared = (this.count * this.#sumOfSquares - this.sum ** 2) / divisor;
-    return Math.sqrt(Math.max(0, squared));
+    const variance = (this.count * this.#sumOfSquares - this.sum ** 2) / divisor;
+    return Math.sqrt(Math.max(0, variance));
   }
 }
 
-function aggregateOf(table: Map<string, Aggregate>, name: string): Aggregate | undefined {
-  const known = table.get(name);
-  if (known !== undefined || table.size >= maxNames) return known;
+function getOrCreateAggregate(table: Map<string, Aggregate>, name: string): Aggregate | undefined {
+  const existing = table.get(name);
+  if (existing !== undefined || table.size >= maxNames) return existing;
   const fresh = new Aggregate();
   table.set(name, fresh);
   return fresh;
@@ -180,9 +187,15 @@ function aggregateOf(table: Map<string, Aggregate>, name: string): Aggregate | u
  * clock suffix.
  */
 function formatInterval({ counters, gauges, samples, start }: MetricInterval, startedAt: number) {
-  const head = `[${goTime(start)}]`;
-  const lines = <Value>(kind: string, table: Map<string, Value>, say: (value: Value) => string) =>
-    sortedByKey(table).map(([name, value]) => `${head}[${kind}] '${name}': ${say(value)}\n`);
+  const timestamp = `[${formatGoTime(start)}]`;
+  const lines = <Value>(
+    kind: string,
+    table: Map<string, Value>,
+    format: (value: Value) => string,
+  ) =>
+    sortedByKey(table).map(
+      ([name, value]) => `${timestamp}[${kind}] '${name}': ${format(value)}\n`,
+    );
   return [
     ...lines("G", gauges, (value) => value.toFixed(3)),
     ...lines("C", counters, (counter) => formatAggregate(counter, startedAt)),
@@ -192,29 +205,29 @@ function formatInterval({ counters, gauges, samples, start }: MetricInterval, st
 
 /** Formats an aggregate. If all values are equal, only the count and sum are shown. */
 function formatAggregate(aggregate: Aggregate, startedAt: number): string {
-  const { count, deviation, lastUpdated, max, min, sum } = aggregate;
+  const { count, stddev, lastUpdated, max, min, sum } = aggregate;
   const spread =
-    deviation === 0
+    stddev === 0
       ? ""
-      : ` Min: ${min.toFixed(3)} Mean: ${(sum / count).toFixed(3)} Max: ${max.toFixed(3)} Stddev: ${deviation.toFixed(3)}`;
-  const since = ((lastUpdated - startedAt) / 1_000).toFixed(9);
-  const when = `${goTime(lastUpdated)} m=+${since}`;
-  return `Count: ${count}${spread} Sum: ${sum.toFixed(3)} LastUpdated: ${when}`;
+      : ` Min: ${min.toFixed(3)} Mean: ${(sum / count).toFixed(3)} Max: ${max.toFixed(3)} Stddev: ${stddev.toFixed(3)}`;
+  const uptime = ((lastUpdated - startedAt) / 1_000).toFixed(9);
+  const updatedAt = `${formatGoTime(lastUpdated)} m=+${uptime}`;
+  return `Count: ${count}${spread} Sum: ${sum.toFixed(3)} LastUpdated: ${updatedAt}`;
 }
 
 /** Formats a local time in Go's default layout, `2006-01-02 15:04:05.999999999 -0700 MST`. */
-function goTime(time: number): string {
+function formatGoTime(time: number): string {
   const date = new Date(time);
   const micros = Math.floor(time * 1_000) % 1_000_000;
   const fraction = micros === 0 ? "" : `.${String(micros).padStart(6, "0")}`.replace(/0+$/, "");
-  return `${formatLocalTime(date, "-")}${fraction} ${zone(date)}`;
+  return `${formatLocalTime(date, "-")}${fraction} ${formatZone(date)}`;
 }
 
 /**
  * Formats the local UTC offset and zone abbreviation. Like Go, it repeats the offset if the zone
  * has no abbreviation.
  */
-function zone(date: Date): string {
+function formatZone(date: Date): string {
   // ECMAScript specifies this format regardless of locale: `15:04:05 GMT-0700`.
   const offset = date.toTimeString().slice(12, 17);
   const parts = new Intl.DateTimeFormat("en-GB", { timeZoneName: "short" }).formatToParts(date);

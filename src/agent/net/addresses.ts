@@ -11,12 +11,12 @@ import { OperatorError, withPrefix, withPrefixAsync } from "../../base/errors.js
 import type { Bytes } from "../../base/units.js";
 import { parsePortOrService } from "../../files/port-number.js";
 import type { HttpAddress } from "../../http/server.js";
-import { addressToAdvertise, interfaceAddresses, usableAddress } from "./interfaces.js";
+import { chooseAdvertiseIp, findBindAddress, getInterfaceAddresses } from "./interfaces.js";
 import { isUnspecified } from "./ip-ranges.js";
-import { holdFor, lookupOne } from "./lookup.js";
+import { keepAliveUntil, lookupPreferIpv4 } from "./lookup.js";
 
 /** Serf's default gossip port. */
-export const usualPort = 7946;
+export const defaultGossipPort = 7946;
 
 /**
  * Splits `host`, `host:port`, `[v6]` or `[v6]:port`. The port may be a service name. Throws {@link
@@ -27,8 +27,8 @@ export function splitHostPort(text: string): { host: string; port: number | unde
   if (bracketed !== null) return { host: bracketed[1] as string, port: parsePort(bracketed[2]) };
   const colons = text.split(":").length - 1;
   if (colons > 1 || /[[\]]/.test(text)) {
-    const fault = colons > 1 ? "too many colons in address" : "brackets do not match";
-    throw new OperatorError(`address ${text}: ${fault}`, { code: "GOSSIPD_ERR_INVALID_CONFIG" });
+    const reason = colons > 1 ? "too many colons in address" : "brackets do not match";
+    throw new OperatorError(`address ${text}: ${reason}`, { code: "GOSSIPD_ERR_INVALID_CONFIG" });
   }
   const [host, port] = text.split(":") as [string, string | undefined];
   return { host, port: parsePort(port) };
@@ -66,15 +66,15 @@ export function splitRpcAddress(text: string): { host: string; port: number } {
  * also returns the interface name and a notice for the operator. Throws {@link OperatorError}.
  */
 export async function resolveBind(settings: { readonly bind: string; readonly interface: string }) {
-  const { ip, port = usualPort } = await resolveOne("bind", settings.bind);
+  const { ip, port = defaultGossipPort } = await resolveHostPort("bind", settings.bind);
   const name = settings.interface;
   if (name === "") return { address: { ip, port }, notice: undefined };
   if (isUnspecified(ip)) {
-    const chosen = usableAddress(name);
+    const chosen = findBindAddress(name);
     const notice = `Using interface '${name}' address '${formatIp(chosen)}'`;
     return { address: { ip: chosen, port }, notice, chosenOf: name };
   }
-  if (!interfaceAddresses(name).some((one) => sameIp(one, ip))) {
+  if (!getInterfaceAddresses(name).some((candidate) => sameIp(candidate, ip))) {
     throw new OperatorError(`Interface '${name}' has no '${formatIp(ip)}' address`);
   }
   return { address: { ip, port }, notice: undefined };
@@ -84,7 +84,7 @@ export async function resolveBind(settings: { readonly bind: string; readonly in
  * The parts of the address that `-advertise` specifies. {@link resolveAdvertisedAddress} fills in
  * the rest.
  */
-export interface AdvertiseChoice {
+export interface AdvertiseSpec {
   readonly ip: Bytes | undefined;
   readonly port: number | undefined;
 }
@@ -95,9 +95,9 @@ export interface AdvertiseChoice {
  * A wildcard address and port 0 count as unset. Serf advertises them verbatim, which makes the
  * member unreachable.
  */
-export async function resolveAdvertise(text: string): Promise<AdvertiseChoice> {
+export async function resolveAdvertise(text: string): Promise<AdvertiseSpec> {
   if (text === "") return { ip: undefined, port: undefined };
-  const { ip, port } = await resolveOne("advertise", text);
+  const { ip, port } = await resolveHostPort("advertise", text);
   return { ip: isUnspecified(ip) ? undefined : ip, port: port === 0 ? undefined : port };
 }
 
@@ -106,15 +106,15 @@ export async function resolveAdvertise(text: string): Promise<AdvertiseChoice> {
  * the agent is bound to a wildcard address, one of the host's addresses is chosen. Throws {@link
  * OperatorError}.
  */
-export function advertisedAddress(choice: AdvertiseChoice, bound: Address): Address {
-  const port = choice.port ?? bound.port;
-  if (choice.ip !== undefined) return { ip: choice.ip, port };
+export function resolveAdvertisedAddress(spec: AdvertiseSpec, bound: Address): Address {
+  const port = spec.port ?? bound.port;
+  if (spec.ip !== undefined) return { ip: spec.ip, port };
   if (!isUnspecified(bound.ip)) return { ip: bound.ip, port };
-  const ip = addressToAdvertise();
+  const ip = chooseAdvertiseIp();
   if (ip === undefined) {
-    const where = formatAddress(bound);
+    const boundText = formatAddress(bound);
     throw new OperatorError(
-      `no address to advertise was found while bound to ${where}: give -advertise or -bind`,
+      `no address to advertise was found while bound to ${boundText}: give -advertise or -bind`,
     );
   }
   // Serf advertises an automatically chosen IPv4 address in its 16-byte form, and treats the two
@@ -122,11 +122,11 @@ export function advertisedAddress(choice: AdvertiseChoice, bound: Address): Addr
   return { ip: toMappedIp(ip), port };
 }
 
-function resolveOne(option: string, text: string): Promise<AdvertiseChoice & { ip: Bytes }> {
+function resolveHostPort(option: string, text: string): Promise<AdvertiseSpec & { ip: Bytes }> {
   return withPrefixAsync(`Invalid ${option} address`, async () => {
     const { host, port } = splitHostPort(text);
     const ip = host === "" ? new Uint8Array(4) : parseIp(host);
-    return { ip: ip ?? (await holdFor(lookupOne(host))), port };
+    return { ip: ip ?? (await keepAliveUntil(lookupPreferIpv4(host))), port };
   });
 }
 
@@ -140,7 +140,7 @@ export interface ListenAddresses {
  * Returns the address at which a local client reaches a listener on `host` and `port`. `host` may
  * be empty or a wildcard.
  */
-export function localAddress(host: string, port: number): string {
+export function toLocalClientAddress(host: string, port: number): string {
   const ip = parseIp(host);
   const unspecified = ip !== undefined && isUnspecified(ip);
   if (host === "" || (unspecified && ip.length === 4)) return `127.0.0.1:${port}`;
@@ -159,16 +159,16 @@ const defaultHost = "127.0.0.1";
  * 127.0.0.1. Throws {@link OperatorError}.
  */
 export function parseHttpAddress(text: string): HttpAddress {
-  if (text.startsWith("unix:")) return { kind: "unix", path: socketPath(text) };
+  if (text.startsWith("unix:")) return { kind: "unix", path: parseSocketPath(text) };
   const forms = "host:port, a port, or unix:/path";
-  return { kind: "tcp", ...parsePortAddress("-http-addr", text, forms) };
+  return { kind: "tcp", ...parseListenAddress("-http-addr", text, forms) };
 }
 
 /**
  * Parses `host:port`, `[v6]:port`, or `:port` or `port` for 127.0.0.1. Throws {@link
  * OperatorError}.
  */
-export function parsePortAddress(flag: string, text: string, forms: string) {
+export function parseListenAddress(flag: string, text: string, forms: string) {
   return withPrefix(`${flag} ${text}`, () => {
     const { host, port } = splitHostPort(/^\d+$/.test(text) ? `:${text}` : text);
     if (port === undefined) throw new OperatorError(`no port: say ${forms}`);
@@ -179,10 +179,10 @@ export function parsePortAddress(flag: string, text: string, forms: string) {
 /** Maximum length of a Unix socket path. libuv would silently truncate a longer one. */
 const maxPathBytes = 107;
 
-function socketPath(text: string): string {
+function parseSocketPath(text: string): string {
   const path = text.slice("unix:".length);
   const isAbsolute = path.startsWith("/");
   if (isAbsolute && Buffer.byteLength(path) <= maxPathBytes && !path.includes("\0")) return path;
-  const need = isAbsolute ? `at most ${maxPathBytes} bytes` : "absolute, as in unix:/path";
-  throw new OperatorError(`-http-addr ${text}: the path has to be ${need}`);
+  const requirement = isAbsolute ? `at most ${maxPathBytes} bytes` : "absolute, as in unix:/path";
+  throw new OperatorError(`-http-addr ${text}: the path has to be ${requirement}`);
 }

@@ -1,9 +1,9 @@
 import { rpcLimits } from "../../rpc/host.js";
 
 /** The maximum number of concurrent connections of each kind. */
-export type ConnectionLimits = Readonly<typeof usual>;
+export type ConnectionLimits = Readonly<typeof defaultLimits>;
 
-const usual = {
+const defaultLimits = {
   /** Inbound connections to the gossip port, including those that are closing. */
   gossip: 2_048,
   /** Outbound gossip connections. */
@@ -14,16 +14,19 @@ const usual = {
 };
 
 /** File descriptors reserved for the agent's files, handlers and proxy connections. */
-const ownDescriptors = 256;
+const reservedDescriptors = 256;
 
 /**
  * Returns the default connection limits, scaled down proportionally if the file descriptor limit
  * minus the reserve cannot cover them.
  */
-export function connectionLimits(descriptors: number, httpAddresses: number): ConnectionLimits {
-  const { dialled, gossip, http, rpc } = usual;
-  const free = descriptors - Math.min(ownDescriptors, descriptors / 2);
-  const share = Math.min(1, free / (gossip + dialled + rpc + http * httpAddresses));
-  const of = (count: number): number => Math.max(1, Math.floor(count * share));
-  return { gossip: of(gossip), dialled: of(dialled), rpc: of(rpc), http: of(http) };
+export function computeConnectionLimits(
+  descriptors: number,
+  httpAddresses: number,
+): ConnectionLimits {
+  const { dialled, gossip, http, rpc } = defaultLimits;
+  const free = descriptors - Math.min(reservedDescriptors, descriptors / 2);
+  const factor = Math.min(1, free / (gossip + dialled + rpc + http * httpAddresses));
+  const scale = (count: number): number => Math.max(1, Math.floor(count * factor));
+  return { gossip: scale(gossip), dialled: scale(dialled), rpc: scale(rpc), http: scale(http) };
 }

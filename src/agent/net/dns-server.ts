@@ -11,29 +11,29 @@ import { type DnsClient, type DnsResponse, handleDnsQuery, type Zone } from "../
 import { describeSystemError } from "../../system/system-errors.js";
 import type { Schedule } from "../../system/timers.js";
 import { isLoopback } from "./ip-ranges.js";
-import { IpTexts } from "./ip-text.js";
+import { IpStringCache } from "./ip-text.js";
 import { bindUdp } from "./sockets.js";
 
 /** Rate limit for DNS queries. Excess queries are dropped so that they cannot delay gossip. */
-const maxPerSecond = 10_000;
+const maxQueriesPerSecond = 10_000;
 
 /**
  * Maximum time for which a query is held while the agent is still joining. Clients retry after 5 s.
  */
-const patience: Millis = seconds(3);
+const joinWaitTimeout: Millis = seconds(3);
 
 /** Maximum number of held queries. Further queries get an immediate failure response. */
-const maxWaiting = 256;
+const maxPendingQueries = 256;
 
 const maxConnections = 64;
-const idleLimit: Millis = seconds(10);
-const maxQuestionBytes = 4_096;
+const idleTimeout: Millis = seconds(10);
+const maxQueryBytes = 4_096;
 
 /**
  * Backpressure threshold. Reading from a TCP client pauses while more response data than this is
  * buffered.
  */
-const maxUnreadBytes = 262_144;
+const maxBufferedBytes = 262_144;
 
 export interface DnsHost {
   readonly log: Log;
@@ -44,15 +44,15 @@ export interface DnsHost {
   readonly allows: (ip: Bytes) => boolean;
 }
 
-export type DnsFigures = Readonly<DnsServer["figures"]>;
+export type DnsStats = Readonly<DnsServer["stats"]>;
 
 /** Sends a response to the client. */
-type Tell = (bytes: Buffer) => void;
+type Reply = (bytes: Buffer) => void;
 
 /** A DNS server that listens on UDP and TCP. */
 export class DnsServer {
   /** Counters for the metrics endpoint. */
-  readonly figures = {
+  readonly stats = {
     /** Response counts, keyed by protocol and rcode separated by a space. */
     answers: new Map<string, number>(),
     truncated: 0,
@@ -65,15 +65,15 @@ export class DnsServer {
   readonly #host: DnsHost;
   readonly #listeners: (UdpSocket | Server)[] = [];
   readonly #connections: ConnectionLimiter<Socket>;
-  readonly #texts = new IpTexts(false);
+  readonly #ipCache = new IpStringCache(false);
   readonly #clients = new Set<Socket>();
   /**
    * Maps the retry function of each held query to the function that cancels its timeout. At most
    * {@link maxPendingQueries} entries.
    */
-  readonly #waiting = new Map<() => void, () => void>();
-  #second = 0;
-  #inSecond = 0;
+  readonly #pending = new Map<() => void, () => void>();
+  #windowSecond = 0;
+  #windowCount = 0;
   #isFlooded = false;
 
   constructor(host: DnsHost) {
@@ -89,107 +89,107 @@ export class DnsServer {
   /** Starts listening and resolves with the bound address. Rejects with {@link OperatorError}. */
   async listen({ host, port }: { readonly host: string; readonly port: number }): Promise<string> {
     try {
-      const server = createServer({ noDelay: true }, (socket) => this.#serve(socket));
+      const server = createServer({ noDelay: true }, (socket) => this.#handleConnection(socket));
       this.#listeners.push(server);
       await once(server.listen({ host, port, exclusive: true }), "listening");
       const { address, port: bound } = server.address() as AddressInfo;
       const udp = await bindUdp(address, bound);
       this.#listeners.push(udp);
       udp.on("message", (packet, from) => {
-        const ip = this.#texts.parse(from.address, from.port)?.ip;
+        const ip = this.#ipCache.parse(from.address, from.port)?.ip;
         // A datagram can have source port 0, and Node.js throws when sending to it.
         if (ip === undefined || from.port === 0) return;
-        this.#take(packet, ip, from.address, "udp", (bytes) => {
+        this.#handleQuery(packet, ip, from.address, "udp", (bytes) => {
           udp.send(bytes, from.port, from.address, ignore);
         });
       });
-      const note = (error: Error): void => {
+      const logError = (error: Error): void => {
         this.#host.log.debug({ reason: describeSystemError(error) }, "dns socket has trouble");
       };
-      server.on("error", note);
-      udp.on("error", note);
+      server.on("error", logError);
+      udp.on("error", logError);
       return formatHostPort(address, bound);
     } catch (error) {
       const hint = errnoCode(error) === "EACCES" ? "; ports below 1024 are root's, take 8600" : "";
-      const where = formatHostPort(host, port);
-      const message = `Error starting DNS listener: listen ${where}: ${describeSystemError(error)}${hint}`;
+      const listenAddress = formatHostPort(host, port);
+      const message = `Error starting DNS listener: listen ${listenAddress}: ${describeSystemError(error)}${hint}`;
       throw new OperatorError(message, { cause: error, code: listenErrorCode(error) });
     }
   }
 
   /** Retries the held queries, because the member list may now be complete. */
-  noteChange(): void {
-    for (const askAgain of this.#waiting.keys()) askAgain();
+  onMembersChanged(): void {
+    for (const retry of this.#pending.keys()) retry();
   }
 
   async close(): Promise<void> {
-    for (const cancel of this.#waiting.values()) cancel();
-    this.#waiting.clear();
+    for (const cancel of this.#pending.values()) cancel();
+    this.#pending.clear();
     for (const client of this.#clients) client.destroy();
     // Closing a listener that never opened may throw.
     await Promise.allSettled(
-      this.#listeners.map((one) => new Promise<void>((done) => one.close(() => done()))),
+      this.#listeners.map((listener) => new Promise<void>((done) => listener.close(() => done()))),
     );
   }
 
-  #take(
+  #handleQuery(
     packet: Bytes,
     address: Bytes,
     ip: string,
     protocol: DnsClient["protocol"],
-    reply: Tell,
+    reply: Reply,
   ): void {
     const { allows, schedule, zone } = this.#host;
     const isLocal = isLoopback(address);
     if (!isLocal && !allows(address)) {
-      this.figures.dropped.stranger += 1;
+      this.stats.dropped.stranger += 1;
       return;
     }
-    if (this.#isTooMuch()) return;
-    const asker: DnsClient = { ip, protocol, isLocal };
-    const ask = (): DnsResponse | undefined => handleDnsQuery(packet, asker, zone());
-    const said = ask();
-    if (said === undefined) return;
-    const tell = ({ bytes, isTruncated, rcode }: DnsResponse): void => {
+    if (this.#isRateLimited()) return;
+    const client: DnsClient = { ip, protocol, isLocal };
+    const resolve = (): DnsResponse | undefined => handleDnsQuery(packet, client, zone());
+    const response = resolve();
+    if (response === undefined) return;
+    const send = ({ bytes, isTruncated, rcode }: DnsResponse): void => {
       const key = `${protocol} ${rcode}`;
-      this.figures.answers.set(key, (this.figures.answers.get(key) ?? 0) + 1);
-      if (isTruncated) this.figures.truncated += 1;
+      this.stats.answers.set(key, (this.stats.answers.get(key) ?? 0) + 1);
+      if (isTruncated) this.stats.truncated += 1;
       reply(bytes);
     };
-    if (!said.isProvisional || this.#waiting.size >= maxWaiting) {
-      tell(said);
+    if (!response.isProvisional || this.#pending.size >= maxPendingQueries) {
+      send(response);
       return;
     }
-    const conclude = (last: DnsResponse): void => {
+    const finish = (finalResponse: DnsResponse): void => {
       cancel();
-      this.#waiting.delete(askAgain);
-      tell(last);
+      this.#pending.delete(retry);
+      send(finalResponse);
     };
-    const askAgain = (): void => {
-      const again = ask();
-      if (again?.isProvisional === false) conclude(again);
+    const retry = (): void => {
+      const latest = resolve();
+      if (latest?.isProvisional === false) finish(latest);
     };
-    const cancel = schedule(patience, () => conclude(said));
-    this.#waiting.set(askAgain, cancel);
+    const cancel = schedule(joinWaitTimeout, () => finish(response));
+    this.#pending.set(retry, cancel);
   }
 
   /**
    * Applies the per-second rate limit. It warns once per flood, and a flood ends after a second
    * within the limit.
    */
-  #isTooMuch(): boolean {
+  #isRateLimited(): boolean {
     const second = Math.floor(this.#host.now() / 1_000);
-    if (second !== this.#second) {
-      if (this.#inSecond <= maxPerSecond) this.#isFlooded = false;
-      this.#second = second;
-      this.#inSecond = 0;
+    if (second !== this.#windowSecond) {
+      if (this.#windowCount <= maxQueriesPerSecond) this.#isFlooded = false;
+      this.#windowSecond = second;
+      this.#windowCount = 0;
     }
-    this.#inSecond += 1;
-    if (this.#inSecond <= maxPerSecond) return false;
-    this.figures.dropped.limit += 1;
+    this.#windowCount += 1;
+    if (this.#windowCount <= maxQueriesPerSecond) return false;
+    this.stats.dropped.limit += 1;
     if (!this.#isFlooded) {
-      const facts = { limit: maxPerSecond };
-      this.#host.log.warn(facts, "too many dns questions in a second, the rest gets no answer");
+      const fields = { limit: maxQueriesPerSecond };
+      this.#host.log.warn(fields, "too many dns questions in a second, the rest gets no answer");
     }
     this.#isFlooded = true;
     return true;
@@ -198,9 +198,9 @@ export class DnsServer {
   /**
    * Serves a TCP client. Each message has a two-byte length prefix, and queries may be pipelined.
    */
-  #serve(socket: Socket): void {
+  #handleConnection(socket: Socket): void {
     const from = socket.remoteAddress ?? "";
-    const ip = this.#texts.parse(from, 0)?.ip;
+    const ip = this.#ipCache.parse(from, 0)?.ip;
     socket.on("error", ignore);
     if (ip === undefined) {
       socket.destroy();
@@ -208,7 +208,7 @@ export class DnsServer {
     }
     this.#clients.add(socket);
     this.#connections.admit(socket);
-    socket.setTimeout(idleLimit, () => socket.destroy());
+    socket.setTimeout(idleTimeout, () => socket.destroy());
     socket.on("close", () => {
       this.#clients.delete(socket);
       this.#connections.release(socket);
@@ -217,24 +217,24 @@ export class DnsServer {
       const length = Buffer.from([bytes.length >> 8, bytes.length & 255]);
       if (socket.writable) socket.write(Buffer.concat([length, bytes]));
     };
-    let rest: Buffer = Buffer.alloc(0);
+    let buffered: Buffer = Buffer.alloc(0);
     const read = (): void => {
-      while (rest.length >= 2) {
-        const end = 2 + rest.readUInt16BE(0);
-        if (end > maxQuestionBytes) socket.destroy();
-        if (rest.length < end || socket.destroyed) return;
-        if (socket.writableLength > maxUnreadBytes) {
+      while (buffered.length >= 2) {
+        const end = 2 + buffered.readUInt16BE(0);
+        if (end > maxQueryBytes) socket.destroy();
+        if (buffered.length < end || socket.destroyed) return;
+        if (socket.writableLength > maxBufferedBytes) {
           socket.pause();
           return;
         }
-        const packet = rest.subarray(2, end);
-        rest = rest.subarray(end);
-        this.#take(packet, ip, from, "tcp", reply);
+        const packet = buffered.subarray(2, end);
+        buffered = buffered.subarray(end);
+        this.#handleQuery(packet, ip, from, "tcp", reply);
       }
     };
     socket.on("data", (chunk: Buffer) => {
       this.#connections.touch(socket);
-      rest = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
+      buffered = buffered.length === 0 ? chunk : Buffer.concat([buffered, chunk]);
       read();
     });
     socket.on("drain", () => {

@@ -12,7 +12,7 @@ export function now(): Instant {
   return performance.now();
 }
 
-export interface DriverParts extends Sockets {
+export interface DriverDeps extends Sockets {
   /** Called for each Serf event. It must not block, and may call back into the driver. */
   readonly onEvent: (event: SerfEvent) => void;
   /** Called for each snapshot record, if a snapshot is configured. */
@@ -39,25 +39,25 @@ const maxReadTurns = 64;
  */
 export class Driver {
   readonly #serf: Serf;
-  readonly #parts: DriverParts;
+  readonly #deps: DriverDeps;
   #sockets: Sockets;
   #timer: NodeJS.Timeout | undefined;
   /** The deadline of the armed timer, or infinity if none is armed. */
   #armedFor: Instant = Number.POSITIVE_INFINITY;
   /** Total number of datagrams received. */
-  #datagrams = 0;
-  #settling = false;
+  #datagramCount = 0;
+  #isFlushing = false;
   #stopped: Promise<unknown> | undefined;
 
-  constructor(serf: Serf, parts: DriverParts) {
+  constructor(serf: Serf, deps: DriverDeps) {
     this.#serf = serf;
-    this.#parts = parts;
-    this.#sockets = parts;
+    this.#deps = deps;
+    this.#sockets = deps;
   }
 
   start(): void {
     this.#listen();
-    this.feed((at) => this.#serf.start(at));
+    this.dispatch((at) => this.#serf.start(at));
   }
 
   /**
@@ -82,15 +82,15 @@ export class Driver {
     const { udp, tcp } = this.#sockets;
     const serf = this.#serf;
     udp.start((from, payload) => {
-      this.#datagrams += 1;
-      this.feed((at) => serf.receivePacket(at, from, payload));
+      this.#datagramCount += 1;
+      this.dispatch((at) => serf.receivePacket(at, from, payload));
     });
     tcp.start({
-      accept: (from: Address) => this.feed((at) => serf.acceptStream(at, from)),
-      stands: (stream) => serf.streamConnected(stream),
-      receive: (stream, chunk) => this.feed((at) => serf.receiveStream(at, stream, chunk)),
+      accept: (from: Address) => this.dispatch((at) => serf.acceptStream(at, from)),
+      connected: (stream) => serf.streamConnected(stream),
+      receive: (stream, chunk) => this.dispatch((at) => serf.receiveStream(at, stream, chunk)),
       closed: (stream, reason, refused) =>
-        this.feed((at) => serf.streamClosed(at, stream, reason, refused)),
+        this.dispatch((at) => serf.streamClosed(at, stream, reason, refused)),
     });
   }
 
@@ -99,11 +99,11 @@ export class Driver {
    * for example an {@link OperatorError} from a command, the outputs are still executed before the
    * error propagates.
    */
-  feed<Result>(input: (now: Instant) => Result): Result {
+  dispatch<Result>(input: (now: Instant) => Result): Result {
     try {
       return input(now());
     } finally {
-      this.#settle();
+      this.#flushOutputs();
     }
   }
 
@@ -111,11 +111,11 @@ export class Driver {
    * Dispatches a command that completes asynchronously. Rejects with {@link OperatorError} if it
    * reports an error.
    */
-  command(input: (now: Instant, done: (fault?: string) => void) => void): Promise<void> {
+  runCommand(input: (now: Instant, done: (error?: string) => void) => void): Promise<void> {
     return new Promise((resolve, reject) => {
-      const done = (fault?: string) =>
-        fault === undefined ? resolve() : reject(new OperatorError(fault));
-      this.feed((at) => input(at, done));
+      const done = (error?: string) =>
+        error === undefined ? resolve() : reject(new OperatorError(error));
+      this.dispatch((at) => input(at, done));
     });
   }
 
@@ -126,22 +126,22 @@ export class Driver {
     await this.#stopped;
   }
 
-  #settle(): void {
+  #flushOutputs(): void {
     // Guard against reentrancy. If an event triggers another input, the outer loop executes its
     // outputs after the current ones.
-    if (this.#settling || this.#stopped !== undefined) return;
-    this.#settling = true;
+    if (this.#isFlushing || this.#stopped !== undefined) return;
+    this.#isFlushing = true;
     try {
       for (let outputs = this.#serf.drain(); outputs.length > 0; outputs = this.#serf.drain()) {
-        for (const output of outputs) this.#carryOut(output);
+        for (const output of outputs) this.#execute(output);
       }
     } finally {
-      this.#settling = false;
+      this.#isFlushing = false;
     }
-    this.#arm();
+    this.#armTimer();
   }
 
-  #carryOut(output: SerfOutput): void {
+  #execute(output: SerfOutput): void {
     const { tcp } = this.#sockets;
     switch (output.kind) {
       case "packet":
@@ -157,13 +157,13 @@ export class Driver {
         tcp.close(output.stream);
         return;
       case "event":
-        this.#parts.onEvent(output.event);
+        this.#deps.onEvent(output.event);
         return;
       case "record":
-        this.#parts.onRecord?.(output.record);
+        this.#deps.onRecord?.(output.record);
         return;
       case "stop":
-        this.#parts.onStop(output.reason);
+        this.#deps.onStop(output.reason);
     }
   }
 
@@ -178,7 +178,7 @@ export class Driver {
       return;
     }
     setImmediate(() => {
-      if (!this.#stopped) this.feed((at) => this.#serf.receivePacket(at, address, payload));
+      if (!this.#stopped) this.dispatch((at) => this.#serf.receivePacket(at, address, payload));
     });
   }
 
@@ -186,13 +186,13 @@ export class Driver {
    * Arms the timer for the next deadline. An early wakeup is harmless, so the timer is only reset
    * for an earlier deadline.
    */
-  #arm(): void {
+  #armTimer(): void {
     const deadline = this.#serf.deadline();
     if (deadline === undefined || deadline >= this.#armedFor) return;
     clearTimeout(this.#timer);
     this.#armedFor = deadline;
-    const wait = Math.min(Math.max(Math.ceil(deadline - now()), 0), maxTimerDelay);
-    this.#timer = setTimeout(() => this.#fire(maxReadTurns), wait);
+    const delay = Math.min(Math.max(Math.ceil(deadline - now()), 0), maxTimerDelay);
+    this.#timer = setTimeout(() => this.#onTimer(maxReadTurns), delay);
   }
 
   /**
@@ -200,15 +200,15 @@ export class Driver {
    * sockets, so after a stall, acks that are already in the receive buffer would otherwise count as
    * missing.
    */
-  #fire(turns: number): void {
-    const before = this.#datagrams;
+  #onTimer(remainingTurns: number): void {
+    const before = this.#datagramCount;
     setImmediate(() => {
-      if (this.#datagrams - before >= datagramsPerTurn && turns > 1) {
-        this.#fire(turns - 1);
+      if (this.#datagramCount - before >= datagramsPerTurn && remainingTurns > 1) {
+        this.#onTimer(remainingTurns - 1);
         return;
       }
       this.#armedFor = Number.POSITIVE_INFINITY;
-      if (!this.#stopped) this.feed((at) => this.#serf.handleTimeout(at));
+      if (!this.#stopped) this.dispatch((at) => this.#serf.handleTimeout(at));
     });
   }
 }

@@ -9,7 +9,7 @@ const pool = new Uint8Array(poolBytes);
 let used = poolBytes;
 
 /** Returns a fresh 96-bit random nonce for encryption. The caller owns the returned buffer. */
-export function nonce(): Bytes {
+export function generateNonce(): Bytes {
   if (used === poolBytes) {
     randomFillSync(pool);
     used = 0;

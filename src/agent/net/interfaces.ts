@@ -2,13 +2,13 @@ import { type NetworkInterfaceInfo, networkInterfaces } from "node:os";
 import { parseIp } from "../../base/address.js";
 import { errorMessage, OperatorError } from "../../base/errors.js";
 import type { Bytes } from "../../base/units.js";
-import { isLinkLocal, isPrivate, isRouted } from "./ip-ranges.js";
+import { isLinkLocal, isPrivate, isRoutable } from "./ip-ranges.js";
 
 /**
  * Returns the addresses of a network interface. Throws {@link OperatorError} if it does not exist.
  */
-export function interfaceAddresses(name: string): readonly Bytes[] {
-  const addresses = ipsOf(new Map(Object.entries(readInterfaces())).get(name));
+export function getInterfaceAddresses(name: string): readonly Bytes[] {
+  const addresses = parseInterfaceIps(new Map(Object.entries(readInterfaces())).get(name));
   if (addresses.length === 0) {
     throw new OperatorError(
       `Invalid network interface: route ip+net: no such network interface: '${name}'`,
@@ -21,8 +21,8 @@ export function interfaceAddresses(name: string): readonly Bytes[] {
  * Returns the interface's first address that is not link-local. Throws {@link OperatorError} if
  * there is none.
  */
-export function usableAddress(name: string): Bytes {
-  const ip = interfaceAddresses(name).find((one) => !isLinkLocal(one));
+export function findBindAddress(name: string): Bytes {
+  const ip = getInterfaceAddresses(name).find((candidate) => !isLinkLocal(candidate));
   if (ip !== undefined) return ip;
   throw new OperatorError(`Failed to find usable address for interface '${name}'`);
 }
@@ -31,12 +31,12 @@ export function usableAddress(name: string): Bytes {
  * Returns the addresses of all interfaces that are up, including loopback, in system order. Throws
  * {@link OperatorError}.
  */
-export function ownAddresses(): readonly Bytes[] {
-  return Object.values(readInterfaces()).flatMap((listed) => ipsOf(listed));
+export function getHostAddresses(): readonly Bytes[] {
+  return Object.values(readInterfaces()).flatMap((infos) => parseInterfaceIps(infos));
 }
 
-function ipsOf(listed: readonly NetworkInterfaceInfo[] = []): Bytes[] {
-  return listed.flatMap(({ address }) => parseIp(address.replace(/%.*$/, "")) ?? []);
+function parseInterfaceIps(infos: readonly NetworkInterfaceInfo[] = []): Bytes[] {
+  return infos.flatMap(({ address }) => parseIp(address.replace(/%.*$/, "")) ?? []);
 }
 
 function readInterfaces(): ReturnType<typeof networkInterfaces> {
@@ -56,8 +56,8 @@ function readInterfaces(): ReturnType<typeof networkInterfaces> {
  *
  * Serf fails if there is no private address, and may prefer IPv6.
  */
-export function addressToAdvertise(candidates = ownAddresses()): Bytes | undefined {
-  const usable = candidates.filter(isRouted);
+export function chooseAdvertiseIp(candidates = getHostAddresses()): Bytes | undefined {
+  const usable = candidates.filter(isRoutable);
   const best = usable.some(isPrivate) ? usable.filter(isPrivate) : usable;
   return best.find((ip) => ip.length === 4) ?? best[0];
 }

@@ -7,21 +7,25 @@ export interface IpRange {
   readonly bits: number;
 }
 
-export const isLoopback = among("127.0.0.0/8 ::1/128");
-export const isLinkLocal = among("169.254.0.0/16 fe80::/10");
+export const isLoopback = createRangeMatcher("127.0.0.0/8 ::1/128");
+export const isLinkLocal = createRangeMatcher("169.254.0.0/16 fe80::/10");
 /** Matches the private ranges of RFC 1918, RFC 6598 and RFC 4193. */
-export const isPrivate = among("10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 100.64.0.0/10 fc00::/7");
+export const isPrivate = createRangeMatcher(
+  "10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 100.64.0.0/10 fc00::/7",
+);
 /**
  * Matches the documentation and benchmarking ranges (RFC 5737, RFC 3849, RFC 2544), which are not
  * routed on the Internet.
  */
-const isReserved = among("192.0.2.0/24 198.51.100.0/24 203.0.113.0/24 198.18.0.0/15 2001:db8::/32");
+const isReserved = createRangeMatcher(
+  "192.0.2.0/24 198.51.100.0/24 203.0.113.0/24 198.18.0.0/15 2001:db8::/32",
+);
 /** Whether the address is neither loopback nor link-local. */
-export const isRouted = (ip: Bytes): boolean => !isLoopback(ip) && !isLinkLocal(ip);
+export const isRoutable = (ip: Bytes): boolean => !isLoopback(ip) && !isLinkLocal(ip);
 
 /** Whether the address is routable on the Internet. */
 export function isPublic(ip: Bytes): boolean {
-  return isRouted(ip) && !isPrivate(ip) && !isReserved(ip);
+  return isRoutable(ip) && !isPrivate(ip) && !isReserved(ip);
 }
 
 /** Whether the address is the wildcard `0.0.0.0` or `::`. */
@@ -30,13 +34,13 @@ export function isUnspecified(ip: Bytes): boolean {
 }
 
 /** Creates a predicate that matches a space-separated list of CIDR ranges. */
-function among(networks: string): (ip: Bytes) => boolean {
-  const ranges = networks.split(" ").map(parseRange);
-  return (ip) => isIn(ranges, ip);
+function createRangeMatcher(networks: string): (ip: Bytes) => boolean {
+  const ranges = networks.split(" ").map(parseIpRange);
+  return (ip) => isInRanges(ranges, ip);
 }
 
 /** Parses a CIDR range such as `10.0.0.0/8`, or a single address. Throws {@link OperatorError}. */
-export function parseRange(text: string): IpRange {
+export function parseIpRange(text: string): IpRange {
   const [, address = "", length] = /^([^/]*)(?:\/(\d{1,3}))?$/.exec(text) ?? [];
   const ip = parseIp(address);
   const bits = Number(length ?? 8 * (ip?.length ?? 0));
@@ -44,14 +48,17 @@ export function parseRange(text: string): IpRange {
   throw new OperatorError(`${text} is no address and no network such as 10.0.0.0/8`);
 }
 
-export function isIn(list: readonly IpRange[], address: Bytes): boolean {
+export function isInRanges(ranges: readonly IpRange[], address: Bytes): boolean {
   const ip = toUnmappedIp(address);
-  return list.some((range) => range.ip.length === ip.length && sharesPrefix(range, ip));
+  return ranges.some((range) => range.ip.length === ip.length && sharesPrefix(range, ip));
 }
 
-function sharesPrefix({ ip, bits }: IpRange, other: Bytes): boolean {
-  const whole = bits >> 3;
-  for (let index = 0; index < whole; index += 1) if (ip[index] !== other[index]) return false;
-  const rest = bits & 7;
-  return rest === 0 || ((ip[whole] as number) ^ (other[whole] as number)) >> (8 - rest) === 0;
+function sharesPrefix({ ip, bits }: IpRange, address: Bytes): boolean {
+  const fullBytes = bits >> 3;
+  for (let index = 0; index < fullBytes; index += 1) if (ip[index] !== address[index]) return false;
+  const remainingBits = bits & 7;
+  return (
+    remainingBits === 0 ||
+    ((ip[fullBytes] as number) ^ (address[fullBytes] as number)) >> (8 - remainingBits) === 0
+  );
 }

@@ -2,13 +2,13 @@ import { type Address, formatIp, parseIp, toUnmappedIp } from "../../base/addres
 import type { Bytes } from "../../base/units.js";
 
 /** Maximum number of cached parse results. The cache is cleared when it is full. */
-const maxRemembered = 8_192;
+const maxCacheSize = 8_192;
 
 /**
  * Converts between binary IP addresses and the strings that Node.js sockets use. Results are
  * cached, because every packet needs a conversion and the same addresses recur.
  */
-export class IpTexts {
+export class IpStringCache {
   /**
    * Whether the socket is dual-stack, in which case IPv4 addresses are formatted as IPv4-mapped
    * IPv6.
@@ -29,10 +29,10 @@ export class IpTexts {
   parse(text: string, port: number): Address | undefined {
     let ip = this.#parsed.get(text);
     if (ip === undefined) {
-      const found = parseIp(text.replace(/%.*$/, ""));
-      if (found === undefined) return undefined;
-      if (this.#parsed.size >= maxRemembered) this.#parsed.clear();
-      ip = toUnmappedIp(found);
+      const parsed = parseIp(text.replace(/%.*$/, ""));
+      if (parsed === undefined) return undefined;
+      if (this.#parsed.size >= maxCacheSize) this.#parsed.clear();
+      ip = toUnmappedIp(parsed);
       this.#parsed.set(text, ip);
     }
     return { ip, port };

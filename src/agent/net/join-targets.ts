@@ -10,9 +10,9 @@ import {
 import { asOperatorError, OperatorError, withPrefixAsync } from "../../base/errors.js";
 import type { Log } from "../../base/log.js";
 import type { JoinResult } from "../../swim/join.js";
-import { splitHostPort, usualPort } from "./addresses.js";
+import { defaultGossipPort, splitHostPort } from "./addresses.js";
 import { isLoopback } from "./ip-ranges.js";
-import { lookupHost, lookupService } from "./lookup.js";
+import { lookupHost, lookupSrv } from "./lookup.js";
 
 /** The result of a join. The join failed if `contacted` is 0. */
 export interface JoinOutcome {
@@ -27,7 +27,7 @@ export interface JoinOutcome {
  */
 export type FindMembers = () => Promise<readonly Address[]>;
 
-export interface JoinerParts {
+export interface JoinerDeps {
   /** Logger for the `agent` component. */
   readonly log: Log;
   /** The default port for addresses without one. */
@@ -43,22 +43,24 @@ export interface JoinerParts {
  * address is contacted as soon as it resolves, so that a slow DNS lookup does not delay the others.
  * The function rejects with `OperatorError` if the agent is leaving.
  */
-export function joiner({ bindPort, contact, log }: JoinerParts) {
+export function createJoiner({ bindPort, contact, log }: JoinerDeps) {
   return async (addresses: readonly string[], replay: boolean): Promise<JoinOutcome> => {
     log.info({}, `joining: [${addresses.join(" ")}] replay: ${replay}`);
     const tried = new Set<string>();
     const joins = addresses.map(async (text) => {
-      const found = await resolveTargets([text], bindPort);
-      const targets = found.targets.filter((address) => !tried.has(formatAddress(address)));
+      const resolved = await resolveTargets([text], bindPort);
+      const targets = resolved.targets.filter((address) => !tried.has(formatAddress(address)));
       for (const address of targets) tried.add(formatAddress(address));
-      return { unresolved: found.failures, ...(await contact(targets, replay)) };
+      return { unresolved: resolved.failures, ...(await contact(targets, replay)) };
     });
     const results = await Promise.all(joins);
     const contacted = results.reduce((sum, result) => sum + result.contacted, 0);
-    const silent = results.flatMap((result) => result.failures);
+    const unreachable = results.flatMap((result) => result.failures);
     const failures = [
       ...results.flatMap(({ unresolved }) => unresolved),
-      ...silent.map(({ address, reason }) => `Failed to join ${formatIp(address.ip)}: ${reason}`),
+      ...unreachable.map(
+        ({ address, reason }) => `Failed to join ${formatIp(address.ip)}: ${reason}`,
+      ),
     ];
     if (contacted > 0) log.info({}, `joined: ${contacted} nodes`);
     if (failures.length > 0) log.warn({}, `error joining: ${failures.join("; ")}`);
@@ -67,7 +69,7 @@ export function joiner({ bindPort, contact, log }: JoinerParts) {
 }
 
 /** Formats errors as Serf's agent and CLI print them: a count followed by a bulleted list. */
-export function failureList(failures: readonly string[]): string {
+export function formatErrorList(failures: readonly string[]): string {
   const count = failures.length === 1 ? "1 error occurred:" : `${failures.length} errors occurred:`;
   return `${count}\n${failures.map((line) => `\t* ${line}\n`).join("")}\n`;
 }
@@ -79,14 +81,14 @@ export function failureList(failures: readonly string[]): string {
  */
 export async function resolveTargets(addresses: readonly string[], defaultPort: number) {
   const failures: string[] = [];
-  const found = addresses.map((text) =>
+  const lookups = addresses.map((text) =>
     resolveTarget(text, defaultPort).catch((error: unknown) => {
       failures.push(asOperatorError(error).message);
       return [];
     }),
   );
-  const all = (await Promise.all(found)).flat();
-  const unique = new Map(all.map((one) => [formatAddress(one), one]));
+  const all = (await Promise.all(lookups)).flat();
+  const unique = new Map(all.map((target) => [formatAddress(target), target]));
   return { targets: [...unique.values()], failures };
 }
 
@@ -96,19 +98,19 @@ export async function resolveTargets(addresses: readonly string[], defaultPort: 
  */
 export function resolveTarget(text: string, defaultPort: number): Promise<Address[]> {
   return withPrefixAsync(`Failed to resolve ${text}`, async () => {
-    const service = serviceIn(text);
+    const service = parseSrvName(text);
     if (service !== undefined) return await resolveService(service);
     const { host, port } = parseTarget(text, defaultPort);
     const ip = parseIp(host);
     const ips = ip === undefined ? await lookupHost(host) : [ip];
-    return ips.map((one) => ({ ip: one, port }));
+    return ips.map((resolvedIp) => ({ ip: resolvedIp, port }));
   });
 }
 
 /** Returns the SRV name in an address, or undefined if the address is a plain host. */
-function serviceIn(text: string): string | undefined {
-  const [, marked, bare] = /^(?:dnssrv\+(.+)|(_[^/:]+))$/.exec(text) ?? [];
-  return marked ?? bare;
+function parseSrvName(text: string): string | undefined {
+  const [, prefixedName, bareName] = /^(?:dnssrv\+(.+)|(_[^/:]+))$/.exec(text) ?? [];
+  return prefixedName ?? bareName;
 }
 
 /**
@@ -116,15 +118,15 @@ function serviceIn(text: string): string | undefined {
  * all of them fail.
  */
 async function resolveService(service: string): Promise<Address[]> {
-  const records = await lookupService(service);
-  const found = await Promise.allSettled(
+  const records = await lookupSrv(service);
+  const results = await Promise.allSettled(
     records.map(async ({ name, port }) => {
       const ips = await lookupHost(name);
       return ips.map((ip) => ({ ip, port }));
     }),
   );
-  const targets = found.flatMap((one) => (one.status === "fulfilled" ? one.value : []));
-  const [failed] = found.filter((one) => one.status === "rejected");
+  const targets = results.flatMap((result) => (result.status === "fulfilled" ? result.value : []));
+  const [failed] = results.filter((result) => result.status === "rejected");
   if (targets.length === 0 && failed !== undefined) throw failed.reason;
   return targets;
 }
@@ -134,7 +136,7 @@ async function resolveService(service: string): Promise<Address[]> {
  * need brackets.
  */
 export function parseTarget(text: string, defaultPort: number) {
-  if (seedCommand(text) !== undefined) {
+  if (parseSeedCommand(text) !== undefined) {
     throw new OperatorError("only the agent's own -retry-join may be a command");
   }
   const slash = text.indexOf("/");
@@ -151,16 +153,16 @@ export function parseTarget(text: string, defaultPort: number) {
  * Returns a warning for each seed that can only be this agent itself. This happens when several
  * agents share a host and the seed's port was omitted.
  */
-export function ownSeeds(seeds: readonly string[], { ip, port }: Address): string[] {
-  if (port === usualPort || port === 0) return [];
+export function findSelfSeedWarnings(seeds: readonly string[], { ip, port }: Address): string[] {
+  if (port === defaultGossipPort || port === 0) return [];
   return seeds.flatMap((text) => {
     const host = text.slice(text.indexOf("/") + 1);
     // Parsing also fails for a seed with an explicit port, which needs no warning.
-    const found = parseIp(host === "localhost" ? "127.0.0.1" : host);
-    if (found === undefined || !(isLoopback(found) || sameIp(found, ip))) return [];
-    const meant = formatHostPort(host, usualPort);
+    const seedIp = parseIp(host === "localhost" ? "127.0.0.1" : host);
+    if (seedIp === undefined || !(isLoopback(seedIp) || sameIp(seedIp, ip))) return [];
+    const suggestion = formatHostPort(host, defaultGossipPort);
     return [
-      `Warning: ${text} is this agent itself: without a port a seed is sought at its own, ${port}. Did you mean ${meant}?`,
+      `Warning: ${text} is this agent itself: without a port a seed is sought at its own, ${port}. Did you mean ${suggestion}?`,
     ];
   });
 }
@@ -168,6 +170,6 @@ export function ownSeeds(seeds: readonly string[], { ip, port }: Address): strin
 /**
  * Returns the shell command of an `exec=` entry in `-retry-join`, or undefined for other entries.
  */
-export function seedCommand(entry: string): string | undefined {
+export function parseSeedCommand(entry: string): string | undefined {
   return /^exec=(.*)$/s.exec(entry)?.[1];
 }

@@ -1,8 +1,8 @@
 import { hostname } from "node:os";
 import type { Address } from "../../base/address.js";
 import { errorMessage } from "../../base/errors.js";
-import type { Logs } from "../log/logs.js";
-import type { AgentPart } from "../part.js";
+import type { LogRouter } from "../log/logs.js";
+import type { Component } from "../part.js";
 import type { FindMembers } from "./join-targets.js";
 import type { Discovery } from "./mdns.js";
 
@@ -16,8 +16,8 @@ interface DiscoverySettings {
   readonly mdnsDisableIpv6: boolean;
 }
 
-export interface LocalNetworkParts {
-  readonly logs: Pick<Logs, "of">;
+export interface MdnsComponentDeps {
+  readonly logs: Pick<LogRouter, "forComponent">;
   readonly live: { readonly settings: DiscoverySettings };
   readonly serf: { readonly local: { readonly address: Address } };
 }
@@ -26,13 +26,13 @@ export interface LocalNetworkParts {
  * Discovers other members and announces this one over mDNS. The mDNS code is loaded only if
  * `discover` is set.
  */
-export class LocalNetwork implements AgentPart {
-  readonly #parts: LocalNetworkParts;
+export class MdnsComponent implements Component {
+  readonly #deps: MdnsComponentDeps;
   #discovery: Discovery | undefined;
   #hasLeft = false;
 
-  constructor(parts: LocalNetworkParts) {
-    this.#parts = parts;
+  constructor(deps: MdnsComponentDeps) {
+    this.#deps = deps;
   }
 
   /**
@@ -43,22 +43,23 @@ export class LocalNetwork implements AgentPart {
     return this.#discovery && (async () => (await this.#discovery?.find()) ?? []);
   }
 
-  async serve(): Promise<void> {
-    const { live, logs, serf } = this.#parts;
-    const { discover: cluster, nodeName, ...other } = live.settings;
+  async listen(): Promise<void> {
+    const { live, logs, serf } = this.#deps;
+    const { discover: cluster, nodeName, ...settings } = live.settings;
     if (cluster === "") return;
-    const { discover } = await import("./mdns.js");
-    const name = other.mdnsInterface || other.interface;
-    if (name !== "") logs.of("agent").info({}, `Starting mDNS listener on interface ${name}`);
-    const discovery = await discover({
-      log: logs.of("agent.mdns"),
+    const { startDiscovery } = await import("./mdns.js");
+    const name = settings.mdnsInterface || settings.interface;
+    if (name !== "")
+      logs.forComponent("agent").info({}, `Starting mDNS listener on interface ${name}`);
+    const discovery = await startDiscovery({
+      log: logs.forComponent("agent.mdns"),
       cluster,
       nodeName,
       hostName: hostname(),
       advertised: serf.local.address,
       interface: name,
-      ipv4: !other.mdnsDisableIpv4,
-      ipv6: !other.mdnsDisableIpv6,
+      ipv4: !settings.mdnsDisableIpv4,
+      ipv6: !settings.mdnsDisableIpv6,
     });
     if (this.#hasLeft) discovery.close();
     else this.#discovery = discovery;
@@ -68,16 +69,16 @@ export class LocalNetwork implements AgentPart {
    * Restarts discovery after the agent's address has changed, so that the new address is announced
    * on its network.
    */
-  move(): void {
+  onAddressChanged(): void {
     if (this.#discovery === undefined) return;
     this.#discovery.close();
     this.#discovery = undefined;
-    this.serve().catch((thrown: unknown) => {
-      this.#parts.logs.of("agent").error({}, errorMessage(thrown));
+    this.listen().catch((error: unknown) => {
+      this.#deps.logs.forComponent("agent").error({}, errorMessage(error));
     });
   }
 
-  leaving(): void {
+  onLeave(): void {
     this.#hasLeft = true;
     this.#discovery?.close();
     // Seed discovery continues until the application has exited, and another query would open new

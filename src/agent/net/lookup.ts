@@ -13,7 +13,7 @@ import { type Bytes, type Millis, maxTimerDelay } from "../../base/units.js";
  * A name server that does not respond within this time may block the system resolver for much
  * longer.
  */
-const answerTime: Millis = 300;
+const nameServerTimeout: Millis = 300;
 
 /**
  * Resolves a host name to all its addresses with the system resolver, which also reads `/etc/hosts`
@@ -22,10 +22,12 @@ const answerTime: Millis = 300;
  * A pending lookup does not keep the process alive. See {@link keepAliveUntil}.
  */
 export async function lookupHost(host: string): Promise<readonly Bytes[]> {
-  const isHere = !isNode(process.execPath) || (await isAnswered(host));
-  const { addresses, code } = await (isHere ? lookUp(host) : apart.lookUp(host));
+  const inProcess = !isNodeBinary(process.execPath) || (await isNameServerResponsive(host));
+  const { addresses, code } = await (inProcess
+    ? lookupInProcess(host)
+    : lookupProcess.lookup(host));
   if (code !== undefined)
-    throw new OperatorError(`lookup ${host}: ${lookupReason(code)}`, {
+    throw new OperatorError(`lookup ${host}: ${describeLookupError(code)}`, {
       code: "GOSSIPD_ERR_HOST_NOT_FOUND",
     });
   const ips = addresses.flatMap(({ address }) => parseIp(address) ?? []);
@@ -35,23 +37,23 @@ export async function lookupHost(host: string): Promise<readonly Bytes[]> {
 }
 
 /** Resolves a host name to one address, preferring IPv4 as Go does. */
-export async function lookupOne(host: string): Promise<Bytes> {
+export async function lookupPreferIpv4(host: string): Promise<Bytes> {
   const ips = await lookupHost(host);
   return ips.find((ip) => ip.length === 4) ?? (ips[0] as Bytes);
 }
 
 /** Timeout per name server for SRV lookups. */
-const serviceTime: Millis = 2_000;
-const serviceTries = 2;
+const srvTimeout: Millis = 2_000;
+const srvAttempts = 2;
 
 /** Returns a service's SRV records in priority order. Throws {@link OperatorError}. */
-export async function lookupService(service: string): Promise<readonly SrvRecord[]> {
-  const resolver = new Resolver({ timeout: serviceTime, tries: serviceTries });
+export async function lookupSrv(service: string): Promise<readonly SrvRecord[]> {
+  const resolver = new Resolver({ timeout: srvTimeout, tries: srvAttempts });
   try {
     const records = await resolver.resolveSrv(service);
-    return records.toSorted((one, other) => one.priority - other.priority);
+    return records.toSorted((a, b) => a.priority - b.priority);
   } catch (error) {
-    const reason = lookupReason(errnoCode(error) ?? errorMessage(error));
+    const reason = describeLookupError(errnoCode(error) ?? errorMessage(error));
     throw new OperatorError(`lookup ${service}: ${reason}`, { cause: error });
   }
 }
@@ -60,15 +62,15 @@ export async function lookupService(service: string): Promise<readonly SrvRecord
  * Keeps the event loop alive until `promise` settles. Before the agent listens, there may be no
  * other active handle.
  */
-export async function holdFor<Result>(work: Promise<Result>): Promise<Result> {
-  const hold = setInterval(() => {}, maxTimerDelay);
-  return await work.finally(() => clearInterval(hold));
+export async function keepAliveUntil<Result>(promise: Promise<Result>): Promise<Result> {
+  const timer = setInterval(() => {}, maxTimerDelay);
+  return await promise.finally(() => clearInterval(timer));
 }
 
 /** Whether a name server responds in time. An NXDOMAIN response also counts. */
-async function isAnswered(host: string): Promise<boolean> {
-  const resolver = new Resolver({ timeout: answerTime, tries: 1 });
-  const timer = setTimeout(() => resolver.cancel(), answerTime);
+async function isNameServerResponsive(host: string): Promise<boolean> {
+  const resolver = new Resolver({ timeout: nameServerTimeout, tries: 1 });
+  const timer = setTimeout(() => resolver.cancel(), nameServerTimeout);
   try {
     await resolver.resolve4(host);
     return true;
@@ -80,7 +82,7 @@ async function isAnswered(host: string): Promise<boolean> {
   }
 }
 
-async function lookUp(host: string): Promise<FoundHost> {
+async function lookupInProcess(host: string): Promise<LookupResult> {
   try {
     return { code: undefined, addresses: await lookup(host, { all: true, verbatim: true }) };
   } catch (error) {
@@ -88,7 +90,7 @@ async function lookUp(host: string): Promise<FoundHost> {
   }
 }
 
-function lookupReason(code: string): string {
+function describeLookupError(code: string): string {
   if (code === "ENOTFOUND" || code === "ENODATA") return "no such host";
   return code === "EAI_AGAIN" ? "temporary failure in name resolution" : code;
 }
@@ -97,16 +99,16 @@ function lookupReason(code: string): string {
 export const socketLookup: LookupFunction = (host, { all }, done) => {
   lookupHost(host).then(
     (ips) => {
-      const found = ips.map((ip) => ({ address: formatIp(ip), family: ip.length === 4 ? 4 : 6 }));
-      const [{ address, family } = { address: "", family: 0 }] = found;
-      if (all) done(null, found);
+      const results = ips.map((ip) => ({ address: formatIp(ip), family: ip.length === 4 ? 4 : 6 }));
+      const [{ address, family } = { address: "", family: 0 }] = results;
+      if (all) done(null, results);
       else done(null, address, family);
     },
     (error: Error) => done(error, ""),
   );
 };
 
-interface FoundHost {
+interface LookupResult {
   /** The resolver's error code, or undefined on success. */
   readonly code: string | undefined;
   readonly addresses: readonly { readonly address: string }[];
@@ -116,7 +118,7 @@ interface FoundHost {
  * Source of the lookup child process. It kills itself when the agent disconnects, even during a
  * lookup.
  */
-const program = `const { lookup } = require("node:dns");
+const childSource = `const { lookup } = require("node:dns");
 process.on("disconnect", () => process.kill(process.pid, "SIGKILL"));
 process.on("message", (host) =>
   lookup(host, { all: true, verbatim: true }, (error, addresses = []) =>
@@ -126,7 +128,7 @@ process.on("message", (host) =>
  * Whether `path` is a plain Node.js binary that can run `-e` scripts. A single executable
  * application that embeds gossipd would start itself again instead.
  */
-export function isNode(path: string): boolean {
+export function isNodeBinary(path: string): boolean {
   return /^node(js)?[-\d.]*$/.test(basename(path));
 }
 
@@ -139,38 +141,38 @@ export function isNode(path: string): boolean {
 export class LookupProcess {
   #process: ChildProcess | undefined;
   /** Pending lookups by host name. Concurrent lookups of the same host share one request. */
-  readonly #waiting = new Map<string, ReturnType<typeof deferred<FoundHost>>>();
+  readonly #pending = new Map<string, ReturnType<typeof deferred<LookupResult>>>();
 
-  async lookUp(host: string): Promise<FoundHost> {
-    const known = this.#waiting.get(host);
-    if (known !== undefined) return await known.promise;
-    const answer = deferred<FoundHost>();
-    this.#waiting.set(host, answer);
+  async lookup(host: string): Promise<LookupResult> {
+    const existing = this.#pending.get(host);
+    if (existing !== undefined) return await existing.promise;
+    const result = deferred<LookupResult>();
+    this.#pending.set(host, result);
     this.#process ??= this.#start();
     // If the spawn failed for lack of file descriptors, there is no IPC channel and the error
     // handler settles the lookup.
     if (this.#process.connected) this.#process.send(host, () => {});
-    return await answer.promise;
+    return await result.promise;
   }
 
   #start(): ChildProcess {
-    const child = spawn(process.execPath, ["-e", program], {
+    const child = spawn(process.execPath, ["-e", childSource], {
       // Clear NODE_OPTIONS, which may preload modules meant for the main program.
       env: { ...process.env, NODE_OPTIONS: "" },
       stdio: ["ignore", "ignore", "ignore", "ipc"],
     });
-    const end = (): void => {
+    const onExit = (): void => {
       if (this.#process !== child) return;
       this.#process = undefined;
-      for (const host of this.#waiting.keys()) {
+      for (const host of this.#pending.keys()) {
         this.#settle(host, { code: "EAI_AGAIN", addresses: [] });
       }
     };
-    child.on("error", end);
-    child.on("exit", end);
-    child.on("message", ({ host, ...found }: FoundHost & { readonly host: string }) => {
-      this.#settle(host, found);
-      if (this.#waiting.size > 0) return;
+    child.on("error", onExit);
+    child.on("exit", onExit);
+    child.on("message", ({ host, ...result }: LookupResult & { readonly host: string }) => {
+      this.#settle(host, result);
+      if (this.#pending.size > 0) return;
       this.#process = undefined;
       child.disconnect();
     });
@@ -180,10 +182,10 @@ export class LookupProcess {
     return child;
   }
 
-  #settle(host: string, found: FoundHost): void {
-    this.#waiting.get(host)?.resolve(found);
-    this.#waiting.delete(host);
+  #settle(host: string, result: LookupResult): void {
+    this.#pending.get(host)?.resolve(result);
+    this.#pending.delete(host);
   }
 }
 
-const apart = new LookupProcess();
+const lookupProcess = new LookupProcess();

@@ -18,18 +18,18 @@ const maxNameBytes = 253;
 const maxInstanceBytes = 128;
 
 /** The DNS-SD service enumeration name (RFC 6763 section 9). */
-const catalogue = "_services._dns-sd._udp.local";
+const serviceEnumerationName = "_services._dns-sd._udp.local";
 
 /**
  * Returns the mDNS service name for a cluster. Throws {@link OperatorError} if it is not a valid
  * DNS name.
  */
-export function serviceName(cluster: string): string {
+export function getMdnsServiceName(cluster: string): string {
   const name = `_serf_${cluster}._tcp.local`;
   const fits = (label: string): boolean =>
     label !== "" && Buffer.byteLength(label) <= maxLabelBytes;
-  const whole = Buffer.byteLength(name) + maxInstanceBytes <= maxNameBytes;
-  if (whole && name.split(".").every(fits)) return name;
+  const fitsName = Buffer.byteLength(name) + maxInstanceBytes <= maxNameBytes;
+  if (fitsName && name.split(".").every(fits)) return name;
   throw new OperatorError(
     `-discover: '${cluster}' cannot be part of a DNS name: parts between dots have 1 to ${maxLabelBytes} bytes, "_serf_" included`,
   );
@@ -46,26 +46,29 @@ export interface Announcement {
  * Creates a function that returns this member's records for an mDNS question, or none if the
  * question is unrelated. The records are the same as Serf's.
  */
-export function answersOf({ advertised, cluster, hostName, nodeName }: Announcement) {
-  const service = serviceName(cluster);
-  const name = `${instanceLabels(nodeName)}.${service}`;
+export function createMdnsResponder({ advertised, cluster, hostName, nodeName }: Announcement) {
+  const service = getMdnsServiceName(cluster);
+  const name = `${toInstanceName(nodeName)}.${service}`;
   const data = toUnmappedIp(advertised.ip);
-  const place = { priority: 10, weight: 1, port: advertised.port, target: hostName };
-  const listed: DnsRecord = { name: catalogue, type: "PTR", ttl, data: service };
+  const srvData = { priority: 10, weight: 1, port: advertised.port, target: hostName };
+  const enumeration: DnsRecord = { name: serviceEnumerationName, type: "PTR", ttl, data: service };
   const pointer: DnsRecord = { name: service, type: "PTR", ttl, data: name };
-  const server: DnsRecord = { name, type: "SRV", ttl, data: place };
+  const server: DnsRecord = { name, type: "SRV", ttl, data: srvData };
   const address: DnsRecord = { name: hostName, type: data.length === 4 ? "A" : "AAAA", ttl, data };
   const text: DnsRecord = { name, type: "TXT", ttl, data: [`Serf '${cluster}' cluster`] };
-  return ({ name: asked, type }: Pick<DnsQuestion, "name" | "type">): readonly DnsRecord[] => {
+  return ({
+    name: queriedName,
+    type,
+  }: Pick<DnsQuestion, "name" | "type">): readonly DnsRecord[] => {
     const isWanted = (record: DnsRecord): boolean => type === "ANY" || type === record.type;
-    switch (comparable(asked)) {
-      case comparable(service):
+    switch (normalizeName(queriedName)) {
+      case normalizeName(service):
         return isWanted(pointer) ? [pointer, server, address, text] : [];
-      case comparable(catalogue):
-        return [listed].filter(isWanted);
-      case comparable(name):
+      case normalizeName(serviceEnumerationName):
+        return [enumeration].filter(isWanted);
+      case normalizeName(name):
         return type === "SRV" ? [server, address] : [server, address, text].filter(isWanted);
-      case comparable(hostName):
+      case normalizeName(hostName):
         return [address].filter(isWanted);
       default:
         return [];
@@ -74,16 +77,16 @@ export function answersOf({ advertised, cluster, hostName, nodeName }: Announcem
 }
 
 /** Extracts the peer addresses for a service from the records of one packet. */
-export function peersIn(records: readonly DnsRecord[], service: string): Address[] {
-  const suffix = `.${comparable(service)}`;
+export function extractPeers(records: readonly DnsRecord[], service: string): Address[] {
+  const suffix = `.${normalizeName(service)}`;
   const hosts = new Map<string, Bytes>();
   for (const { data, name, type } of records) {
-    const host = comparable(name);
+    const host = normalizeName(name);
     if ((type === "A" || type === "AAAA") && !hosts.has(host)) hosts.set(host, data);
   }
   const peers = records.flatMap(({ data, name, type }) => {
-    if (type !== "SRV" || !comparable(name).endsWith(suffix)) return [];
-    const ip = hosts.get(comparable(data.target));
+    if (type !== "SRV" || !normalizeName(name).endsWith(suffix)) return [];
+    const ip = hosts.get(normalizeName(data.target));
     return ip === undefined || data.port === 0 ? [] : { ip, port: data.port };
   });
   return peers.slice(0, maxPeersPerPacket);
@@ -94,23 +97,23 @@ export function peersIn(records: readonly DnsRecord[], service: string): Address
  * as in Serf. RFC 6763 requires a single label, but peers ignore this name. Empty labels are
  * dropped and long names are truncated.
  */
-function instanceLabels(nodeName: string): string {
-  let left = maxInstanceBytes;
+function toInstanceName(nodeName: string): string {
+  let remaining = maxInstanceBytes;
   const labels = nodeName.split(".").flatMap((part) => {
-    const label = leadingBytes(part, Math.min(maxLabelBytes, left - 1));
-    left -= Buffer.byteLength(label) + 1;
+    const label = truncateUtf8(part, Math.min(maxLabelBytes, remaining - 1));
+    remaining -= Buffer.byteLength(label) + 1;
     return label === "" ? [] : [label];
   });
   return labels.length === 0 ? "_" : labels.join(".");
 }
 
 /** Truncates a string to `maxBytes` of UTF-8 at a character boundary. */
-function leadingBytes(text: string, maxBytes: number): string {
-  const room = new Uint8Array(Math.max(0, maxBytes));
-  return text.slice(0, new TextEncoder().encodeInto(text, room).read);
+function truncateUtf8(text: string, maxBytes: number): string {
+  const buffer = new Uint8Array(Math.max(0, maxBytes));
+  return text.slice(0, new TextEncoder().encodeInto(text, buffer).read);
 }
 
 /** Normalizes a DNS name for case-insensitive comparison. */
-function comparable(name: string): string {
+function normalizeName(name: string): string {
   return name.toLowerCase().replace(/\.$/, "");
 }

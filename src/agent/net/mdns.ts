@@ -17,13 +17,18 @@ import {
 } from "../../dns/write-message.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { FindMembers } from "./join-targets.js";
-import { type Announcement, answersOf, peersIn, serviceName } from "./mdns-records.js";
+import {
+  type Announcement,
+  createMdnsResponder,
+  extractPeers,
+  getMdnsServiceName,
+} from "./mdns-records.js";
 
 /** How long to wait for responses. Later responses are included in the next poll. */
-const answerTime: Millis = 200;
+const responseTimeout: Millis = 200;
 
 /** Maximum number of peers collected per poll. The rest are learned through gossip. */
-const maxFound = 1_024;
+const maxPeers = 1_024;
 
 const port = 5_353;
 
@@ -31,10 +36,10 @@ const port = 5_353;
 const maxPacketBytes = 9_000;
 
 /** Interval for checking for network interfaces that appeared after startup. */
-const interfacesInterval: Millis = seconds(5);
+const interfacePollInterval: Millis = seconds(5);
 
 /** A multicast group and the interface to use for it: one interface, or all interfaces for IPv4. */
-interface Way {
+interface MulticastLink {
   readonly type: "udp4" | "udp6";
   readonly group: string;
   /**
@@ -57,41 +62,41 @@ interface DiscoveryOptions extends Announcement {
   readonly ipv6: boolean;
 }
 
-type MdnsAnswers = ReturnType<typeof answersOf>;
+type MdnsResponder = ReturnType<typeof createMdnsResponder>;
 
-type TakeRecords = (records: readonly DnsRecord[]) => void;
+type RecordsListener = (records: readonly DnsRecord[]) => void;
 
 /**
  * Queries for `service` and passes responses to `onRecords` until the next query. Rejects if the
  * query could not be sent on any interface.
  */
-type Ask = (service: string, take: TakeRecords) => Promise<void>;
+type SendQuery = (service: string, onRecords: RecordsListener) => Promise<void>;
 
-export type Discovery = Awaited<ReturnType<typeof discover>>;
+export type Discovery = Awaited<ReturnType<typeof startDiscovery>>;
 
 /**
  * Starts answering mDNS queries and returns a function that discovers the cluster's members. Throws
  * {@link OperatorError}.
  */
-export async function discover(options: DiscoveryOptions) {
+export async function startDiscovery(options: DiscoveryOptions) {
   const { ipv4, ipv6, log } = options;
   const responders = await openResponders(options);
-  const askers: Socket[] = [];
-  const ask: Ask = async (service, take) => {
-    for (const socket of askers.splice(0)) socket.close();
+  const querySockets: Socket[] = [];
+  const sendQuery: SendQuery = async (service, onRecords) => {
+    for (const socket of querySockets.splice(0)) socket.close();
     if (!ipv4 && !ipv6) throw new OperatorError("both IPv4 and IPv6 are disabled for mDNS");
-    const asked = waysOf(options).map(async (way) => {
+    const sends = listLinks(options).map(async (link) => {
       // Query from an ephemeral port, as Serf does, so that responses go to the agent and not to
       // other programs that share port 5353.
-      const socket = createSocket(way.type);
-      askers.push(socket);
+      const socket = createSocket(link.type);
+      querySockets.push(socket);
       socket.on("message", (packet) => {
         const message = readHeader(packet)?.isResponse === true ? readMessage(packet) : undefined;
-        if (message !== undefined) take(message.records);
+        if (message !== undefined) onRecords(message.records);
       });
-      await askOn(socket, way, service, log);
+      await sendQueryOn(socket, link, service, log);
     });
-    const results = await Promise.allSettled(asked);
+    const results = await Promise.allSettled(sends);
     const failures = results.filter((result) => result.status === "rejected");
     for (const { reason } of failures) {
       log.debug({ reason: describeSystemError(reason) }, "nobody could be asked");
@@ -99,51 +104,59 @@ export async function discover(options: DiscoveryOptions) {
     if (failures.length === results.length) throw failures[0]?.reason ?? new Error("no interface");
   };
   const close = (): void => {
-    for (const socket of [...askers.splice(0), ...responders]) socket.close();
+    for (const socket of [...querySockets.splice(0), ...responders]) socket.close();
   };
-  return { find: finder(options, ask), close };
+  return { find: createPeerFinder(options, sendQuery), close };
 }
 
 /**
  * Creates the function that polls for members. Serf tries each discovered address only once,
  * whereas gossipd treats it like any other seed.
  */
-export function finder({ advertised, cluster }: Announcement, ask: Ask): FindMembers {
-  const service = serviceName(cluster);
+export function createPeerFinder(
+  { advertised, cluster }: Announcement,
+  sendQuery: SendQuery,
+): FindMembers {
+  const service = getMdnsServiceName(cluster);
   const found = new Map<string, Address>();
-  const take: TakeRecords = (records) => {
-    for (const address of peersIn(records, service)) {
+  const onRecords: RecordsListener = (records) => {
+    for (const address of extractPeers(records, service)) {
       // Ignore the agent's own response.
-      if (sameAddress(address, advertised) || found.size >= maxFound) continue;
+      if (sameAddress(address, advertised) || found.size >= maxPeers) continue;
       found.set(formatAddress(address), address);
     }
   };
   return async () => {
-    await ask(service, take).catch((error: unknown) => {
+    await sendQuery(service, onRecords).catch((error: unknown) => {
       throw new OperatorError(`Failed to poll for new hosts: ${describeSystemError(error)}`);
     });
-    await sleep(answerTime);
+    await sleep(responseTimeout);
     const targets = [...found.values()];
     found.clear();
     return targets;
   };
 }
 
-async function askOn(socket: Socket, way: Way, service: string, log: Log): Promise<void> {
+async function sendQueryOn(
+  socket: Socket,
+  link: MulticastLink,
+  service: string,
+  log: Log,
+): Promise<void> {
   socket.bind(0);
   await once(socket, "listening");
-  prepareToSend(socket, way, log);
+  prepareToSend(socket, link, log);
   const id = 1 + Math.floor(Math.random() * 65_535);
-  const asked = {
+  const query = {
     id,
     flags: 0,
     questionSection: encodeQuestionSection(service, "PTR"),
     name: service,
     answers: [],
   };
-  const packet = writeMessage({ ...asked, maxBytes: maxPacketBytes });
+  const packet = writeMessage({ ...query, maxBytes: maxPacketBytes });
   await new Promise<void>((resolve, reject) => {
-    socket.send(packet, port, way.group, (error) => (error === null ? resolve() : reject(error)));
+    socket.send(packet, port, link.group, (error) => (error === null ? resolve() : reject(error)));
   });
 }
 
@@ -152,16 +165,16 @@ async function askOn(socket: Socket, way: Way, service: string, log: Log): Promi
  * opened.
  */
 async function openResponders(options: DiscoveryOptions): Promise<Socket[]> {
-  const answers = answersOf(options);
+  const responder = createMdnsResponder(options);
   const responders: Socket[] = [];
   const failures: string[] = [];
-  for (const way of waysOf({ ...options, ipv4: true, ipv6: true })) {
+  for (const link of listLinks({ ...options, ipv4: true, ipv6: true })) {
     try {
-      responders.push(await respond(way, answers, options.log));
+      responders.push(await openResponder(link, responder, options.log));
     } catch (error) {
       const reason = describeSystemError(error);
-      options.log.debug({ group: way.group, reason }, "multicast group cannot be listened to");
-      failures.push(`listen ${way.type} ${way.group}:${port}: ${reason}`);
+      options.log.debug({ group: link.group, reason }, "multicast group cannot be listened to");
+      failures.push(`listen ${link.type} ${link.group}:${port}: ${reason}`);
     }
   }
   if (responders.length > 0) return responders;
@@ -169,56 +182,60 @@ async function openResponders(options: DiscoveryOptions): Promise<Socket[]> {
   throw new OperatorError(`Error starting mDNS listener: ${reason}`);
 }
 
-async function respond(way: Way, answers: MdnsAnswers, log: Log): Promise<Socket> {
-  const socket = createSocket({ type: way.type, reuseAddr: true });
+async function openResponder(
+  link: MulticastLink,
+  responder: MdnsResponder,
+  log: Log,
+): Promise<Socket> {
+  const socket = createSocket({ type: link.type, reuseAddr: true });
   // Bind to the group address so that hosts outside the link cannot query us. Windows does not
   // support this.
-  socket.bind(port, platform() === "win32" ? way.interface : boundGroup(way));
+  socket.bind(port, platform() === "win32" ? link.interface : groupBindAddress(link));
   try {
     await once(socket, "listening");
-    joinGroup(socket, way, log);
+    joinGroup(socket, link, log);
   } catch (error) {
     socket.close();
     throw error;
   }
   socket.on("message", (packet, from) => {
-    const answer = answerTo(packet, from, answers);
-    if (answer === undefined) return;
-    if (from.port === port) socket.send(answer, port, way.group);
-    else socket.send(answer, from.port, from.address);
+    const response = buildResponse(packet, from, responder);
+    if (response === undefined) return;
+    if (from.port === port) socket.send(response, port, link.group);
+    else socket.send(response, from.port, from.address);
   });
   return socket;
 }
 
 /** Joins the multicast group on all selected interfaces, including those that appear later. */
-function joinGroup(socket: Socket, way: Way, log: Log): void {
+function joinGroup(socket: Socket, link: MulticastLink, log: Log): void {
   const joined = new Set<string>();
   const join = (): void => {
-    const ways = way.interface === undefined ? firstIpv4s() : [way.interface];
-    for (const one of ways.filter((address) => !joined.has(address))) {
+    const interfaces = link.interface === undefined ? firstIpv4PerInterface() : [link.interface];
+    for (const iface of interfaces.filter((address) => !joined.has(address))) {
       try {
-        socket.addMembership(way.group, one);
-        joined.add(one);
+        socket.addMembership(link.group, iface);
+        joined.add(iface);
       } catch (error) {
-        noteTrouble(log, error);
+        logSocketError(log, error);
       }
     }
   };
   join();
-  const timer = setInterval(join, interfacesInterval);
+  const timer = setInterval(join, interfacePollInterval);
   socket.on("close", () => clearInterval(timer));
   socket.setMulticastLoopback(true);
-  prepareToSend(socket, way, log);
+  prepareToSend(socket, link, log);
 }
 
 /** Configures a bound socket for sending to the multicast group. */
-function prepareToSend(socket: Socket, way: Way, log: Log): void {
-  socket.on("error", (error) => noteTrouble(log, error));
+function prepareToSend(socket: Socket, link: MulticastLink, log: Log): void {
+  socket.on("error", (error) => logSocketError(log, error));
   socket.setMulticastTTL(255);
-  if (way.interface !== undefined) socket.setMulticastInterface(way.interface);
+  if (link.interface !== undefined) socket.setMulticastInterface(link.interface);
 }
 
-function noteTrouble(log: Log, error: unknown): void {
+function logSocketError(log: Log, error: unknown): void {
   log.debug({ reason: describeSystemError(error) }, "mdns socket has trouble");
 }
 
@@ -226,46 +243,54 @@ function noteTrouble(log: Log, error: unknown): void {
  * Builds the response to a query. Returns undefined if no record matches or the source port is 0,
  * to which Node.js cannot send.
  */
-function answerTo(packet: Buffer, from: RemoteInfo, answers: MdnsAnswers): Buffer | undefined {
+function buildResponse(
+  packet: Buffer,
+  from: RemoteInfo,
+  responder: MdnsResponder,
+): Buffer | undefined {
   const header = from.port === 0 ? undefined : readHeader(packet);
   if (header === undefined || header.isResponse || header.opcode !== 0) return undefined;
   const message = readMessage(packet);
-  const records = new Set(message?.questions.flatMap(answers));
+  const records = new Set(message?.questions.flatMap(responder));
   if (message === undefined || records.size === 0) return undefined;
   // A query from another port is a legacy unicast query, whose response must repeat the ID and
   // question (RFC 6762 section 6.7).
-  const isPlain = from.port !== port;
+  const isLegacyUnicast = from.port !== port;
   return writeMessage({
-    id: isPlain ? header.id : 0,
+    id: isLegacyUnicast ? header.id : 0,
     flags: 0x8400,
-    questionSection: isPlain ? message.questionSection : emptyQuestionSection,
-    name: (isPlain && message.questions[0]?.name) || "",
+    questionSection: isLegacyUnicast ? message.questionSection : emptyQuestionSection,
+    name: (isLegacyUnicast && message.questions[0]?.name) || "",
     answers: [...records],
     maxBytes: maxPacketBytes,
   });
 }
 
-function waysOf({ interface: name, ipv4, ipv6 }: DiscoveryOptions): Way[] {
-  const ways: Way[] = [];
-  const chosen = Object.entries(networkInterfaces()).filter(([one]) => name === "" || one === name);
+function listLinks({ interface: name, ipv4, ipv6 }: DiscoveryOptions): MulticastLink[] {
+  const links: MulticastLink[] = [];
+  const selected = Object.entries(networkInterfaces()).filter(
+    ([ifaceName]) => name === "" || ifaceName === name,
+  );
   if (ipv4) {
     const type = "udp4";
     const group = "224.0.0.251";
-    const own = chosen.flatMap(([, addresses]) => addresses ?? []).filter(isIpv4)[0]?.address;
-    if (name === "") ways.push({ type, group, interface: undefined });
-    else if (own !== undefined) ways.push({ type, group, interface: own });
+    const localIp = selected.flatMap(([, addresses]) => addresses ?? []).filter(isIpv4)[0]?.address;
+    if (name === "") links.push({ type, group, interface: undefined });
+    else if (localIp !== undefined) links.push({ type, group, interface: localIp });
   }
-  if (!ipv6) return ways;
-  for (const [one, addresses = []] of chosen) {
-    const reaches = addresses.some(({ address, internal }) => isIPv6(address) && !internal);
-    if (reaches) ways.push({ type: "udp6", group: "ff02::fb", interface: `::%${one}` });
+  if (!ipv6) return links;
+  for (const [ifaceName, addresses = []] of selected) {
+    const hasIpv6 = addresses.some(({ address, internal }) => isIPv6(address) && !internal);
+    if (hasIpv6) links.push({ type: "udp6", group: "ff02::fb", interface: `::%${ifaceName}` });
   }
-  return ways;
+  return links;
 }
 
 /** Returns one IPv4 address per interface, because an interface can join a group only once. */
-function firstIpv4s(): string[] {
-  return Object.values(networkInterfaces()).flatMap((all) => all?.find(isIpv4)?.address ?? []);
+function firstIpv4PerInterface(): string[] {
+  return Object.values(networkInterfaces()).flatMap(
+    (addresses) => addresses?.find(isIpv4)?.address ?? [],
+  );
 }
 
 function isIpv4({ family }: { readonly family: string }): boolean {
@@ -273,6 +298,6 @@ function isIpv4({ family }: { readonly family: string }): boolean {
 }
 
 /** Returns the group address to bind to, with the zone ID for IPv6. */
-function boundGroup({ group, interface: address, type }: Way): string {
+function groupBindAddress({ group, interface: address, type }: MulticastLink): string {
   return type === "udp4" ? group : `${group}${address?.slice(2) ?? ""}`;
 }

@@ -6,23 +6,23 @@ import { type Bytes, type Millis, seconds } from "../../base/units.js";
 import type { EventHistory } from "../../observe/chronicle.js";
 import type { Serf } from "../../serf/serf.js";
 import { schedule } from "../../system/timers.js";
-import { addressToAdvertise, usableAddress } from "./interfaces.js";
-import { type RouteFinder, sourceTowards, systemRoutes } from "./route.js";
+import { chooseAdvertiseIp, findBindAddress } from "./interfaces.js";
+import { findSourceAddress, type RouteFinder, systemRoutes } from "./route.js";
 
 /**
  * Interval for polling the host's addresses. It is short enough to notice a change before peers
  * declare this member dead.
  */
-const interval: Millis = seconds(1);
+const pollInterval: Millis = seconds(1);
 
 /**
  * While no peer is alive, the advertise address is re-evaluated after this many polls even if the
  * host still has it.
  */
-const looksAlone = 10;
+const pollsBetweenReselects = 10;
 
 /** Timeout for resolving seed names. */
-const lookUpTime: Millis = seconds(1);
+const lookupTimeout: Millis = seconds(1);
 
 /** Determines whether the agent follows a change of the host's address. */
 interface AddressPolicy {
@@ -32,13 +32,13 @@ interface AddressPolicy {
   readonly choosesAddress: boolean;
 }
 
-export interface OwnAddressParts {
+export interface AddressMonitorDeps {
   readonly log: Log;
   readonly plan: AddressPolicy;
   /** The initial bind address. */
   readonly bound: Address;
   readonly serf: Pick<Serf, "local" | "members">;
-  readonly chronicle: Pick<EventHistory, "record">;
+  readonly history: Pick<EventHistory, "record">;
   readonly seeds: readonly string[];
   /** Advertises a new address to the cluster. */
   readonly move: (address: Address) => void;
@@ -53,19 +53,19 @@ export interface OwnAddressParts {
  * through DHCP or a container network change. An automatically chosen address follows the host. An
  * explicitly configured address is kept, and its loss is logged.
  */
-export class OwnAddress {
-  readonly #parts: Required<OwnAddressParts>;
+export class AddressMonitor {
+  readonly #deps: Required<AddressMonitorDeps>;
   #bound: Address;
-  #looks = 0;
+  #pollCount = 0;
   /** Whether the host had the advertised address at the last poll. Behind NAT it never does. */
-  #wasThere = false;
+  #hadAddress = false;
   #successor: Address | undefined;
   /** Cancels the next poll. Undefined while the monitor is stopped. */
-  #cancel: (() => void) | undefined;
+  #cancelPoll: (() => void) | undefined;
 
-  constructor(parts: OwnAddressParts) {
-    this.#parts = { routes: systemRoutes, schedule, ...parts };
-    this.#bound = parts.bound;
+  constructor(deps: AddressMonitorDeps) {
+    this.#deps = { routes: systemRoutes, schedule, ...deps };
+    this.#bound = deps.bound;
   }
 
   /** The current bind address. */
@@ -75,7 +75,7 @@ export class OwnAddress {
 
   /** The address currently advertised to peers. */
   get advertised(): Address {
-    return this.#parts.serf.local.address;
+    return this.#deps.serf.local.address;
   }
 
   /**
@@ -87,102 +87,106 @@ export class OwnAddress {
   }
 
   /** Starts polling the host's addresses. */
-  begin(): void {
-    this.#wasThere = this.#has(this.advertised.ip);
-    this.#wait();
+  start(): void {
+    this.#hadAddress = this.#hostHasIp(this.advertised.ip);
+    this.#schedulePoll();
   }
 
   stop(): void {
-    this.#cancel?.();
-    this.#cancel = undefined;
+    this.#cancelPoll?.();
+    this.#cancelPoll = undefined;
   }
 
-  #wait(): void {
-    this.#cancel = this.#parts.schedule(interval, () => void this.#look());
+  #schedulePoll(): void {
+    this.#cancelPoll = this.#deps.schedule(pollInterval, () => void this.#poll());
   }
 
-  async #look(): Promise<void> {
-    const { log, plan } = this.#parts;
-    this.#looks += 1;
+  async #poll(): Promise<void> {
+    const { log, plan } = this.#deps;
+    this.#pollCount += 1;
     try {
       if (plan.boundTo !== undefined) await this.#followInterface(plan.boundTo);
       else if (plan.choosesAddress) await this.#followHost();
-      else await this.#tellOfLoss();
-    } catch (thrown) {
+      else await this.#reportLostAddress();
+    } catch (error) {
       // This is expected between losing the old address and getting a new one.
-      log.debug({ reason: asOperatorError(thrown).message }, "this host has no other address yet");
+      log.debug({ reason: asOperatorError(error).message }, "this host has no other address yet");
     }
-    if (this.#cancel !== undefined) this.#wait();
+    if (this.#cancelPoll !== undefined) this.#schedulePoll();
   }
 
   async #followInterface(name: string): Promise<void> {
-    const { listen, log, plan } = this.#parts;
-    if (this.#has(this.#bound.ip)) return;
-    const bound = { ip: usableAddress(name), port: this.#bound.port };
+    const { listen, log, plan } = this.#deps;
+    if (this.#hostHasIp(this.#bound.ip)) return;
+    const bound = { ip: findBindAddress(name), port: this.#bound.port };
     await listen(bound);
     this.#bound = bound;
     log.info({}, `Using interface '${name}' address '${formatIp(bound.ip)}'`);
-    if (plan.choosesAddress) this.#move(bound.ip);
+    if (plan.choosesAddress) this.#advertise(bound.ip);
   }
 
   async #followHost(): Promise<void> {
     const { ip } = this.advertised;
-    const isAlone = (): boolean => this.#others().every(({ status }) => status !== "alive");
-    const isDue = this.#looks % looksAlone === 0 && isAlone();
-    if (this.#has(ip) && !isDue) return;
-    const chosen = await this.#choose();
+    const hasNoAlivePeers = (): boolean => this.#peers().every(({ status }) => status !== "alive");
+    const isDue = this.#pollCount % pollsBetweenReselects === 0 && hasNoAlivePeers();
+    if (this.#hostHasIp(ip) && !isDue) return;
+    const chosen = await this.#chooseAddress();
     // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
-    if (chosen !== undefined && !sameIp(chosen, ip)) this.#move(toMappedIp(chosen));
+    if (chosen !== undefined && !sameIp(chosen, ip)) this.#advertise(toMappedIp(chosen));
   }
 
-  async #tellOfLoss(): Promise<void> {
-    const { chronicle, log, serf } = this.#parts;
+  async #reportLostAddress(): Promise<void> {
+    const { history, log, serf } = this.#deps;
     const { ip, port } = this.advertised;
-    const isThere = this.#has(ip);
-    const isLost = this.#wasThere && !isThere;
-    if (isThere) this.#successor = undefined;
-    const other = isLost ? await this.#choose() : undefined;
+    const hasAddress = this.#hostHasIp(ip);
+    const isLost = this.#hadAddress && !hasAddress;
+    if (hasAddress) this.#successor = undefined;
+    const replacement = isLost ? await this.#chooseAddress() : undefined;
     // An address on a link that is down is not listed, but the route to the peers may still use it.
-    if (isLost && (other === undefined || sameIp(other, ip))) return;
-    this.#wasThere = isThere;
-    if (other === undefined) return;
-    this.#successor = { ip: other, port };
+    if (isLost && (replacement === undefined || sameIp(replacement, ip))) return;
+    this.#hadAddress = hasAddress;
+    if (replacement === undefined) return;
+    this.#successor = { ip: replacement, port };
     const [held, seen] = [formatAddress(this.advertised), formatAddress(this.#successor)];
     log.warn(
       { advertised: held, address: seen },
       "this host has another address than the one that -bind or -advertise says: others do not reach this agent; start it with the new one, or without, and it follows",
     );
-    chronicle.record({ kind: "strayed", node: serf.local.name, held, seen });
+    history.record({ kind: "strayed", node: serf.local.name, held, seen });
   }
 
   /**
    * Chooses the source address of the route to the peers or seeds. If there are neither, chooses
    * any routable address.
    */
-  async #choose(): Promise<Bytes | undefined> {
-    const { routes, seeds } = this.#parts;
-    const others = this.#others().map(({ address }) => address);
-    if (others.length === 0 && seeds.length === 0) return addressToAdvertise(routes.own());
-    const targets = others.length > 0 ? others : await routes.lookUp(seeds, lookUpTime);
-    return await sourceTowards(targets, routes);
+  async #chooseAddress(): Promise<Bytes | undefined> {
+    const { routes, seeds } = this.#deps;
+    const peerAddresses = this.#peers().map(({ address }) => address);
+    if (peerAddresses.length === 0 && seeds.length === 0)
+      return chooseAdvertiseIp(routes.hostAddresses());
+    const targets =
+      peerAddresses.length > 0 ? peerAddresses : await routes.resolveSeeds(seeds, lookupTimeout);
+    return await findSourceAddress(targets, routes);
   }
 
-  #move(ip: Bytes): void {
+  #advertise(ip: Bytes): void {
     // The monitor was stopped while the poll was in progress.
-    if (this.#cancel === undefined) return;
-    const { log, move } = this.#parts;
+    if (this.#cancelPoll === undefined) return;
+    const { log, move } = this.#deps;
     const address = { ip, port: this.advertised.port };
     const [from, to] = [this.advertised, address].map(formatAddress);
     log.info({}, `This host's address has changed: the others are told ${to}, not ${from}`);
     move(address);
   }
 
-  #has(ip: Bytes): boolean {
-    return this.#parts.routes.own().some((one) => sameIp(one, ip));
+  #hostHasIp(ip: Bytes): boolean {
+    return this.#deps.routes.hostAddresses().some((hostIp) => sameIp(hostIp, ip));
   }
 
-  #others(): readonly Member[] {
-    const { serf } = this.#parts;
-    return serf.members().filter((one) => one.name !== serf.local.name && one.status !== "left");
+  #peers(): readonly Member[] {
+    const { serf } = this.#deps;
+    return serf
+      .members()
+      .filter((member) => member.name !== serf.local.name && member.status !== "left");
   }
 }

@@ -9,7 +9,7 @@ import type { Keyring } from "../../wire/keyring.js";
 import { decodePacket, encodePacketMessage } from "../../wire/packet.js";
 import { StreamReader, sealStream } from "../../wire/stream.js";
 import type { Ping } from "../../wire/swim-messages.js";
-import { nonce } from "./entropy.js";
+import { generateNonce } from "./entropy.js";
 
 export interface ReachProbe {
   readonly address: Address;
@@ -23,7 +23,7 @@ export interface ReachProbe {
 export const probeTimeout: Millis = 900;
 
 /** Number of UDP pings, spread evenly over the timeout to tolerate packet loss. */
-const datagrams = 3;
+const udpAttempts = 3;
 
 const label = "";
 
@@ -51,41 +51,43 @@ export async function probePath(probe: ReachProbe): Promise<ProbedPath> {
   return { reach: { address: formatAddress(probe.address), tcp, udp }, seenAs };
 }
 
-type TcpAnswer = Pick<Reachability, "tcp"> & Pick<ProbedPath, "seenAs">;
+type TcpPingResult = Pick<Reachability, "tcp"> & Pick<ProbedPath, "seenAs">;
 
-function pingOverTcp({ address, keyring, timeout }: ReachProbe): Promise<TcpAnswer> {
+function pingOverTcp({ address, keyring, timeout }: ReachProbe): Promise<TcpPingResult> {
   return new Promise((resolve) => {
-    const secrets = { keyring, label, isInitiator: true };
-    const reader = new StreamReader(secrets);
+    const streamOptions = { keyring, label, isInitiator: true };
+    const reader = new StreamReader(streamOptions);
     const socket = connect({ host: formatIp(address.ip), port: address.port });
-    let stands = false;
-    const end = (tcp: PingOutcome, seenAs?: Bytes): void => {
+    let connected = false;
+    const finish = (tcp: PingOutcome, seenAs?: Bytes): void => {
       clearTimeout(timer);
       socket.destroy();
       resolve({ tcp, seenAs });
     };
-    const timer = setTimeout(() => end(stands ? "mute" : "silent"), timeout);
+    const timer = setTimeout(() => finish(connected ? "mute" : "silent"), timeout);
     socket.once("connect", () => {
-      stands = true;
-      socket.write(sealStream(ping(), { ...secrets, compression: false, nonce }));
+      connected = true;
+      socket.write(
+        sealStream(createPing(), { ...streamOptions, compression: false, nonce: generateNonce }),
+      );
     });
     socket.on("data", (chunk: Bytes) => {
       try {
         const message = reader.feed(chunk);
-        if (message?.kind === "ack") end("answers", addressIn(message.payload));
-        else if (message !== undefined) end("mute");
-      } catch (thrown) {
-        if (!(thrown instanceof DecodeError)) throw thrown;
-        end("mute");
+        if (message?.kind === "ack") finish("answers", parseAckAddress(message.payload));
+        else if (message !== undefined) finish("mute");
+      } catch (error) {
+        if (!(error instanceof DecodeError)) throw error;
+        finish("mute");
       }
     });
-    socket.once("error", (error) => end(stands ? "mute" : classifySocketError(error)));
-    socket.once("close", () => end(stands ? "mute" : "silent"));
+    socket.once("error", (error) => finish(connected ? "mute" : classifySocketError(error)));
+    socket.once("close", () => finish(connected ? "mute" : "silent"));
   });
 }
 
 /** Parses the IP address in an ack payload. The payload is untrusted, so its length is checked. */
-function addressIn(payload: Bytes | undefined): Bytes | undefined {
+function parseAckAddress(payload: Bytes | undefined): Bytes | undefined {
   if (payload?.length !== 4 && payload?.length !== 16) return undefined;
   return toUnmappedIp(Uint8Array.from(payload));
 }
@@ -96,44 +98,50 @@ function pingOverUdp({ address, keyring, timeout }: ReachProbe): Promise<PingOut
     const ip = toUnmappedIp(address.ip);
     const socket = createSocket(ip.length === 4 ? "udp4" : "udp6");
     let ended = false;
-    let refusal: PingOutcome | undefined;
-    const timers = [setTimeout(() => end(refusal ?? "silent"), timeout)];
-    const end = (reached: PingOutcome): void => {
+    let errorResult: PingOutcome | undefined;
+    const timers = [setTimeout(() => finish(errorResult ?? "silent"), timeout)];
+    const finish = (result: PingOutcome): void => {
       if (ended) return;
       ended = true;
       for (const timer of timers) clearTimeout(timer);
       socket.close();
-      resolve(reached);
+      resolve(result);
     };
-    const message = ping();
-    const sealing = { keyring, label, compression: false, checksum: false, nonce };
-    const noteError = (error: Error | null): void => {
-      if (error !== null) refusal = classifySocketError(error);
+    const message = createPing();
+    const sealOptions = {
+      keyring,
+      label,
+      compression: false,
+      checksum: false,
+      nonce: generateNonce,
     };
-    const send = () => socket.send(sealPacket(encodePacketMessage(message), sealing), noteError);
-    socket.on("error", noteError);
+    const onError = (error: Error | null): void => {
+      if (error !== null) errorResult = classifySocketError(error);
+    };
+    const send = () => socket.send(sealPacket(encodePacketMessage(message), sealOptions), onError);
+    socket.on("error", onError);
     socket.on("message", (packet) => {
-      if (confirms(packet, message.seq, keyring)) end("answers");
+      if (isMatchingAck(packet, message.seq, keyring)) finish("answers");
     });
     socket.connect(address.port, formatIp(ip), (error?: Error) => {
       if (error !== undefined) {
         // The socket cannot send if `connect` failed.
-        end(classifySocketError(error));
+        finish(classifySocketError(error));
         return;
       }
-      for (let number = 0; number < datagrams; number += 1) {
-        timers.push(setTimeout(send, (number * timeout) / datagrams));
+      for (let i = 0; i < udpAttempts; i += 1) {
+        timers.push(setTimeout(send, (i * timeout) / udpAttempts));
       }
     });
   });
 }
 
-function confirms(packet: Bytes, seq: number, keyring: Keyring | undefined): boolean {
+function isMatchingAck(packet: Bytes, seq: number, keyring: Keyring | undefined): boolean {
   try {
     const { messages } = decodePacket(openPacket(packet, { keyring, label }));
-    return messages.some((one) => one.kind === "ack" && one.seq === seq);
-  } catch (thrown) {
-    if (!(thrown instanceof DecodeError)) throw thrown;
+    return messages.some((message) => message.kind === "ack" && message.seq === seq);
+  } catch (error) {
+    if (!(error instanceof DecodeError)) throw error;
     return false;
   }
 }
@@ -142,7 +150,7 @@ function confirms(packet: Bytes, seq: number, keyring: Keyring | undefined): boo
  * Creates a ping that any node accepts. It has no target name and no source address, so the ack
  * goes to the sending socket.
  */
-function ping(): Ping {
-  const nowhere = { sourceIp: new Uint8Array(0), sourcePort: 0, sourceNode: "" };
-  return { kind: "ping", seq: Math.floor(Math.random() * 2 ** 31), node: "", ...nowhere };
+function createPing(): Ping {
+  const noSource = { sourceIp: new Uint8Array(0), sourcePort: 0, sourceNode: "" };
+  return { kind: "ping", seq: Math.floor(Math.random() * 2 ** 31), node: "", ...noSource };
 }

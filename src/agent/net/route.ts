@@ -3,22 +3,22 @@ import { type Address, formatIp, parseIp, sameIp, toUnmappedIp } from "../../bas
 import { type Bytes, type Instant, type Millis, seconds } from "../../base/units.js";
 import { tryConnect } from "../../system/listeners.js";
 import { raceTimeout } from "../../system/timers.js";
-import { usualPort } from "./addresses.js";
-import { ownAddresses } from "./interfaces.js";
-import { isRouted } from "./ip-ranges.js";
+import { defaultGossipPort } from "./addresses.js";
+import { getHostAddresses } from "./interfaces.js";
+import { isRoutable } from "./ip-ranges.js";
 import { resolveTargets } from "./join-targets.js";
 
 /**
  * How long to retry seed names that do not resolve yet, such as those of containers that start
  * together with the agent.
  */
-const patience: Millis = seconds(3);
+const seedLookupTimeout: Millis = seconds(3);
 
 /** Delay between lookup attempts. */
-const pause: Millis = 200;
+const lookupRetryDelay: Millis = 200;
 
 /** Timeout for connecting to a seed. */
-const answerTime: Millis = seconds(1);
+const connectTimeout: Millis = seconds(1);
 
 /** Maximum number of seed addresses to consider. */
 const maxTargets = 16;
@@ -34,34 +34,42 @@ export type RouteFinder = typeof systemRoutes;
  * This only consults the routing table. Seeds are contacted only if their routes have different
  * source addresses.
  */
-export async function addressTowards(
+export async function findAddressForSeeds(
   seeds: readonly string[],
   finder: RouteFinder = systemRoutes,
 ): Promise<Bytes | undefined> {
-  const usable = finder.own().filter(isRouted);
+  const usable = finder.hostAddresses().filter(isRoutable);
   if (seeds.length === 0 || usable.length < 2) return undefined;
-  return await sourceTowards(await lookUpPatiently(seeds, finder, hasTwoOfAKind(usable)), finder);
+  return await findSourceAddress(
+    await resolveSeedsWithRetry(seeds, finder, isMultiHomed(usable)),
+    finder,
+  );
 }
 
 /**
  * Returns the local source address of the routes to `targets`, or undefined if there is no route.
  * If the routes differ, the first reachable target decides.
  */
-export async function sourceTowards(
+export async function findSourceAddress(
   targets: readonly Address[],
   finder: RouteFinder,
 ): Promise<Bytes | undefined> {
   const routes = await Promise.all(
-    targets.slice(0, maxTargets).map(async (to) => ({ to, source: await finder.sourceFor(to) })),
+    targets
+      .slice(0, maxTargets)
+      .map(async (to) => ({ to, source: await finder.getSourceAddress(to) })),
   );
-  const ways = routes.flatMap(({ source, to }) =>
-    source && isRouted(source) ? { source, to } : [],
+  const usable = routes.flatMap(({ source, to }) =>
+    source && isRoutable(source) ? { source, to } : [],
   );
-  const [first] = ways;
+  const [first] = usable;
   if (first === undefined) return undefined;
-  if (ways.every(({ source }) => sameIp(source, first.source))) return first.source;
-  const asked = ways.map(({ source, to }) => ({ source, answer: finder.answers(to, answerTime) }));
-  for (const { answer, source } of asked) if (await answer) return source;
+  if (usable.every(({ source }) => sameIp(source, first.source))) return first.source;
+  const attempts = usable.map(({ source, to }) => ({
+    source,
+    answer: finder.canConnect(to, connectTimeout),
+  }));
+  for (const { answer, source } of attempts) if (await answer) return source;
   return first.source;
 }
 
@@ -69,7 +77,7 @@ export async function sourceTowards(
  * Whether the host has several addresses of one family. A single IPv4 and IPv6 pair usually belongs
  * to one network, so startup is not delayed to choose between them.
  */
-function hasTwoOfAKind(ips: readonly Bytes[]): boolean {
+function isMultiHomed(ips: readonly Bytes[]): boolean {
   const ipv4s = ips.filter(isIpv4).length;
   return ipv4s > 1 || ips.length - ipv4s > 1;
 }
@@ -82,45 +90,45 @@ function isIpv4(ip: Bytes): boolean {
  * Resolves the seeds, with IPv4 addresses first. If `shouldRetry` is set, retries until a name
  * resolves or the timeout expires.
  */
-async function lookUpPatiently(
+async function resolveSeedsWithRetry(
   seeds: readonly string[],
-  { lookUp, now, wait }: RouteFinder,
-  again: boolean,
+  { resolveSeeds, now, wait }: RouteFinder,
+  shouldRetry: boolean,
 ): Promise<readonly Address[]> {
-  const until = now() + patience;
+  const deadline = now() + seedLookupTimeout;
   for (;;) {
-    const found = await lookUp(seeds, until - now());
-    if (found.length > 0 || !again || now() + pause >= until) {
+    const found = await resolveSeeds(seeds, deadline - now());
+    if (found.length > 0 || !shouldRetry || now() + lookupRetryDelay >= deadline) {
       return [...found.filter(({ ip }) => isIpv4(ip)), ...found.filter(({ ip }) => !isIpv4(ip))];
     }
-    await wait(pause);
+    await wait(lookupRetryDelay);
   }
 }
 
 export const systemRoutes = {
   now: (): Instant => performance.now(),
   wait: (time: Millis): Promise<void> => new Promise((resolve) => setTimeout(resolve, time)),
-  own: ownAddresses,
+  hostAddresses: getHostAddresses,
   /** Resolves the seeds once. Returns an empty list on timeout. */
-  lookUp: async (seeds: readonly string[], time: Millis): Promise<readonly Address[]> => {
-    const found = await raceTimeout(time, resolveTargets(seeds, usualPort));
+  resolveSeeds: async (seeds: readonly string[], timeout: Millis): Promise<readonly Address[]> => {
+    const found = await raceTimeout(timeout, resolveTargets(seeds, defaultGossipPort));
     return found?.targets ?? [];
   },
   /** Returns the local source address of the route to `to`, or undefined if there is no route. */
-  sourceFor: (to: Address): Promise<Bytes | undefined> =>
+  getSourceAddress: (to: Address): Promise<Bytes | undefined> =>
     new Promise((resolve) => {
       const socket = createSocket(isIpv4(to.ip) ? "udp4" : "udp6");
-      const end = (source: Bytes | undefined): void => {
+      const finish = (source: Bytes | undefined): void => {
         socket.close();
         resolve(source);
       };
-      socket.once("error", () => end(undefined));
+      socket.once("error", () => finish(undefined));
       // Connecting a UDP socket sends nothing. It only performs a route lookup.
-      socket.connect(to.port || usualPort, formatIp(to.ip), (error?: Error) => {
-        end(error === undefined ? parseIp(socket.address().address) : undefined);
+      socket.connect(to.port || defaultGossipPort, formatIp(to.ip), (error?: Error) => {
+        finish(error === undefined ? parseIp(socket.address().address) : undefined);
       });
     }),
   /** Whether the address accepts a TCP connection. */
-  answers: async ({ ip, port }: Address, time: Millis): Promise<boolean> =>
-    (await tryConnect({ host: formatIp(ip), port }, time)) === undefined,
+  canConnect: async ({ ip, port }: Address, timeout: Millis): Promise<boolean> =>
+    (await tryConnect({ host: formatIp(ip), port }, timeout)) === undefined,
 };

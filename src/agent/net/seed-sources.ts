@@ -10,9 +10,14 @@ import { Child } from "../../system/child.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import { raceTimeout } from "../../system/timers.js";
 import type { Driver } from "./driver.js";
-import { type FindMembers, resolveTarget, resolveTargets, seedCommand } from "./join-targets.js";
-import type { LocalNetwork } from "./local-network.js";
-import type { OwnAddress } from "./own-address.js";
+import {
+  type FindMembers,
+  parseSeedCommand,
+  resolveTarget,
+  resolveTargets,
+} from "./join-targets.js";
+import type { MdnsComponent } from "./local-network.js";
+import type { AddressMonitor } from "./own-address.js";
 
 /** The settings that determine which seeds are contacted and how often. */
 interface SeedSettings {
@@ -27,13 +32,13 @@ interface SeedSettings {
 export interface SeedDeps {
   readonly log: Log;
   readonly serf: Pick<Serf, "joinSeeds">;
-  readonly driver: Pick<Driver, "feed">;
-  readonly live: { readonly settings: SeedSettings };
+  readonly driver: Pick<Driver, "dispatch">;
+  readonly liveSettings: { readonly settings: SeedSettings };
   /** The bound port is the default for seeds that are given without one. */
-  readonly address: Pick<OwnAddress, "bound">;
-  readonly network: Pick<LocalNetwork, "find">;
+  readonly addressMonitor: Pick<AddressMonitor, "bound">;
+  readonly mdns: Pick<MdnsComponent, "find">;
   /** Called when a seed has responded. */
-  readonly noteContact: () => void;
+  readonly recordContact: () => void;
   /** Called when `retry_max_attempts` is exhausted. */
   readonly exit: (outcome: "failed", reason: string) => void;
 }
@@ -41,29 +46,31 @@ export interface SeedDeps {
 const commandTimeout: Millis = seconds(10);
 
 /** Enough output for more than a thousand addresses. Only the tail of longer output is used. */
-const outputBytes = 64 * 1_024;
-const errorBytes = 1_024;
+const maxOutputBytes = 64 * 1_024;
+const maxStderrBytes = 1_024;
 
 /**
  * Starts joining, and later rejoining, the seeds from `retry_join`, `start_join` and `discover`.
  * All sources are polled with the same backoff (see {@link SeedSource}).
  */
-export function seekSeeds(context: SeedDeps): void {
-  const { address, driver, exit, live, log, network, noteContact, serf } = context;
-  const { discover, retryJoin, startJoin } = live.settings;
-  const { port } = address.bound;
-  const source = (text: string, find: FindMembers): SeedSource => ({
+export function startSeedDiscovery(context: SeedDeps): void {
+  const { addressMonitor, driver, exit, liveSettings, log, mdns, recordContact, serf } = context;
+  const { discover, retryJoin, startJoin } = liveSettings.settings;
+  const { port } = addressMonitor.bound;
+  const createSource = (text: string, find: FindMembers): SeedSource => ({
     text,
     resolve: async (_now, done) => {
       const found = await find().catch((error: unknown) => asOperatorError(error).message);
-      driver.feed((now) => done(now, found));
+      driver.dispatch((now) => done(now, found));
     },
   });
-  const awaited = retryJoin.map((text) => source(text, () => resolveRetry(text, port)));
-  const others = startJoin.map((text) => source(text, () => resolveTarget(text, port)));
-  if (network.find !== undefined) others.push(source(`mDNS cluster ${discover}`, network.find));
+  const awaited = retryJoin.map((text) =>
+    createSource(text, () => resolveRetryJoinEntry(text, port)),
+  );
+  const others = startJoin.map((text) => createSource(text, () => resolveTarget(text, port)));
+  if (mdns.find !== undefined) others.push(createSource(`mDNS cluster ${discover}`, mdns.find));
   if (awaited.length + others.length === 0) return;
-  const { replayOnJoin: replay, retryInterval: interval, retryMaxAttempts } = live.settings;
+  const { replayOnJoin: replay, retryInterval: interval, retryMaxAttempts } = liveSettings.settings;
   const onGiveUp = (): void => exit("failed", "none of the members to join could be reached");
   const plan = {
     required: awaited,
@@ -73,15 +80,15 @@ export function seekSeeds(context: SeedDeps): void {
     maxRetries: retryMaxAttempts,
     log,
   };
-  driver.feed((at) => serf.joinSeeds(at, { ...plan, onContact: noteContact, onGiveUp }));
+  driver.dispatch((at) => serf.joinSeeds(at, { ...plan, onContact: recordContact, onGiveUp }));
 }
 
 /**
  * Resolves one `-retry-join` entry, which may be an `exec=` command. Commands are only accepted
  * here, so that RPC clients cannot run them through `join`.
  */
-export async function resolveRetry(text: string, defaultPort: number): Promise<Address[]> {
-  const command = seedCommand(text);
+export async function resolveRetryJoinEntry(text: string, defaultPort: number): Promise<Address[]> {
+  const command = parseSeedCommand(text);
   if (command === undefined) return await resolveTarget(text, defaultPort);
   const { failures, targets } = await resolveTargets(await runSeedCommand(command), defaultPort);
   if (targets.length === 0 && failures.length > 0) throw new OperatorError(failures.join("; "));
@@ -94,26 +101,30 @@ export async function resolveRetry(text: string, defaultPort: number): Promise<A
  * fails.
  */
 async function runSeedCommand(command: string): Promise<string[]> {
-  const [output, errors] = [new OutputTail(outputBytes), new OutputTail(errorBytes)];
+  const [output, errors] = [new OutputTail(maxOutputBytes), new OutputTail(maxStderrBytes)];
   const child = new Child(["/bin/sh", "-c", command], {
     env: inheritedEnvironment(process.env, ""),
     onOutput: (chunk) => output.write(chunk),
     onStderr: (chunk) => errors.write(chunk),
     killOnExit: true,
   });
-  const end = await raceTimeout(commandTimeout, child.closed);
-  if (end?.status === 0) return tailText(output).split(/\s+/).filter(Boolean);
-  if (end === undefined) {
+  const result = await raceTimeout(commandTimeout, child.closed);
+  if (result?.status === 0) return tailToString(output).split(/\s+/).filter(Boolean);
+  if (result === undefined) {
     child.signal("SIGKILL");
     child.closeOutput();
   }
   const { spawnError, signal, status } = await child.closed;
-  const said = tailText(errors).trim().split("\n").at(-1);
+  const lastErrorLine = tailToString(errors).trim().split("\n").at(-1);
   const exit = signal ?? (spawnError ? describeSystemError(spawnError) : `exit status ${status}`);
-  const parts = [`exec=${command}`, end === undefined ? "it took too long" : exit, said];
+  const parts = [
+    `exec=${command}`,
+    result === undefined ? "it took too long" : exit,
+    lastErrorLine,
+  ];
   throw new OperatorError(parts.filter(Boolean).join(": "));
 }
 
-function tailText(tail: OutputTail): string {
+function tailToString(tail: OutputTail): string {
   return Buffer.from(tail.bytes()).toString();
 }

@@ -5,11 +5,11 @@ import type { Log } from "../../base/log.js";
 import { errnoCode } from "../../base/system-texts.js";
 import type { Bytes } from "../../base/units.js";
 import { describeSystemError } from "../../system/system-errors.js";
-import { IpTexts } from "./ip-text.js";
-import { type BoundTo, listenFailure, type TcpLimits, TcpStreams } from "./tcp.js";
+import { IpStringCache } from "./ip-text.js";
+import { type BoundAddress, createListenError, type TcpLimits, TcpStreams } from "./tcp.js";
 
 /** Number of ephemeral TCP ports to try until one is also free for UDP. */
-const maxTries = 10;
+const maxBindAttempts = 10;
 
 export interface Sockets {
   readonly tcp: TcpStreams;
@@ -21,14 +21,16 @@ export interface Sockets {
  * Throws {@link OperatorError}.
  */
 export async function openSockets(bind: Address, limits: TcpLimits, log: Log): Promise<Sockets> {
-  for (let tries = 1; ; tries += 1) {
+  for (let attempt = 1; ; attempt += 1) {
     const tcp = await TcpStreams.listen(bind, limits, log);
     try {
       return { tcp, udp: await UdpSocket.bind(tcp.bound, log) };
     } catch (error) {
       await tcp.stop();
-      const another = bind.port === 0 && errnoCode(error) === "EADDRINUSE" && tries < maxTries;
-      if (!another) throw listenFailure("UDP", { ip: bind.ip, port: tcp.bound.port }, error);
+      const shouldRetry =
+        bind.port === 0 && errnoCode(error) === "EADDRINUSE" && attempt < maxBindAttempts;
+      if (!shouldRetry)
+        throw createListenError("UDP", { ip: bind.ip, port: tcp.bound.port }, error);
     }
   }
 }
@@ -71,36 +73,36 @@ const receiveBufferBytes = 2 * 1_048_576;
 export class UdpSocket {
   sendErrors = 0;
   readonly #socket: Socket;
-  readonly #texts: IpTexts;
+  readonly #ipCache: IpStringCache;
   readonly #log: Log;
 
-  private constructor(socket: Socket, texts: IpTexts, log: Log) {
+  private constructor(socket: Socket, ipCache: IpStringCache, log: Log) {
     this.#socket = socket;
-    this.#texts = texts;
+    this.#ipCache = ipCache;
     this.#log = log;
-    socket.on("error", (error) => this.#note(error, "udp socket failed"));
+    socket.on("error", (error) => this.#recordError(error, "udp socket failed"));
   }
 
   /** Binds to the same address as the TCP listener. Rejects with the system error. */
-  static async bind({ dual, host, port }: BoundTo, log: Log): Promise<UdpSocket> {
+  static async bind({ dual, host, port }: BoundAddress, log: Log): Promise<UdpSocket> {
     const options = { ipv6Only: host.includes(":") && !dual, recvBufferSize: receiveBufferBytes };
-    return new UdpSocket(await bindUdp(host, port, options), new IpTexts(dual), log);
+    return new UdpSocket(await bindUdp(host, port, options), new IpStringCache(dual), log);
   }
 
   /** Starts passing datagrams to `receive`. Empty datagrams are dropped. */
   start(receive: (from: Address, payload: Bytes) => void): void {
     this.#socket.on("message", (payload, { address, port }) => {
-      const from = this.#texts.parse(address, port);
+      const from = this.#ipCache.parse(address, port);
       if (from !== undefined && payload.length > 0) receive(from, payload);
     });
   }
 
   send(to: Address, payload: Bytes): void {
     try {
-      this.#socket.send(payload, to.port, this.#texts.format(to.ip), this.#sent);
+      this.#socket.send(payload, to.port, this.#ipCache.format(to.ip), this.#onSent);
     } catch (error) {
       // `send` throws synchronously if a peer advertised an invalid port or address.
-      this.#note(error, "packet could not be sent");
+      this.#recordError(error, "packet could not be sent");
     }
   }
 
@@ -108,11 +110,11 @@ export class UdpSocket {
     await new Promise<void>((resolve) => this.#socket.close(resolve));
   }
 
-  readonly #sent = (error: Error | null): void => {
-    if (error !== null) this.#note(error, "packet could not be sent");
+  readonly #onSent = (error: Error | null): void => {
+    if (error !== null) this.#recordError(error, "packet could not be sent");
   };
 
-  #note(error: unknown, message: string): void {
+  #recordError(error: unknown, message: string): void {
     this.sendErrors += 1;
     this.#log.debug({ reason: describeSystemError(error) }, message);
   }

@@ -10,13 +10,13 @@ import type { StreamId } from "../../swim/host.js";
 import { describeSystemError } from "../../system/system-errors.js";
 import type { ConnectionLimits } from "./connection-limits.js";
 import { isUnspecified } from "./ip-ranges.js";
-import { IpTexts } from "./ip-text.js";
+import { IpStringCache } from "./ip-text.js";
 
 /** Maximum time for a closed stream to flush its pending writes. */
 const flushTimeout = 10_000;
 
 /** The address that a listener is bound to. */
-export interface BoundTo {
+export interface BoundAddress {
   /** The host in the form that Node.js sockets accept. */
   readonly host: string;
   readonly port: number;
@@ -29,7 +29,7 @@ export interface StreamHandler {
   /** Called for an inbound connection. Returning undefined rejects it. */
   accept(from: Address): StreamId | undefined;
   /** Called when an outbound connection is established. */
-  stands(stream: StreamId): void;
+  connected(stream: StreamId): void;
   receive(stream: StreamId, chunk: Bytes): void;
   /**
    * Called when a stream ends. An undefined `reason` means a clean EOF from the peer. See {@link
@@ -50,31 +50,31 @@ export class TcpStreams {
   /** All sockets, including closed streams that are still flushing. */
   readonly #sockets = new Set<Socket>();
   readonly #server: Server;
-  readonly #texts: IpTexts;
+  readonly #ipCache: IpStringCache;
   readonly #limits: TcpLimits;
   /**
    * Limits inbound connections. Any connection without pending writes can be evicted, because it
    * may be an unauthenticated client.
    */
-  readonly #places: ConnectionLimiter<Socket>;
-  readonly bound: BoundTo;
+  readonly #limiter: ConnectionLimiter<Socket>;
+  readonly bound: BoundAddress;
   #handler: StreamHandler | undefined;
   #outbound = 0;
 
-  private constructor(server: Server, bound: BoundTo, limits: TcpLimits, log: Log) {
+  private constructor(server: Server, bound: BoundAddress, limits: TcpLimits, log: Log) {
     this.#server = server;
     this.#limits = limits;
-    this.#places = new ConnectionLimiter({
+    this.#limiter = new ConnectionLimiter({
       limit: limits.gossip,
       canEvict: (socket) => socket.writableLength === 0,
       evict: (socket) => socket.destroy(),
       onFull: () => {
-        const facts = { connections: limits.gossip };
-        log.warn(facts, "too many connections to the gossip port, silent ones are closed");
+        const fields = { connections: limits.gossip };
+        log.warn(fields, "too many connections to the gossip port, silent ones are closed");
       },
     });
     this.bound = bound;
-    this.#texts = new IpTexts(bound.dual);
+    this.#ipCache = new IpStringCache(bound.dual);
     server.on("connection", (socket) => this.#accept(socket));
     server.on("error", (error) => {
       log.error({ reason: describeSystemError(error) }, "stream could not be accepted");
@@ -86,23 +86,23 @@ export class TcpStreams {
    * Throws {@link OperatorError}.
    */
   static async listen(address: Address, limits: TcpLimits, log: Log): Promise<TcpStreams> {
-    const everywhere = isUnspecified(address.ip);
+    const isWildcard = isUnspecified(address.ip);
     const server = createServer({ allowHalfOpen: true, noDelay: true });
     const hosts =
-      everywhere && address.ip.length === 4 ? ["::", "0.0.0.0"] : [formatIp(address.ip)];
+      isWildcard && address.ip.length === 4 ? ["::", "0.0.0.0"] : [formatIp(address.ip)];
     let failure: unknown;
     for (const host of hosts) {
       try {
         await once(server.listen({ host, port: address.port, exclusive: true }), "listening");
         const { port } = server.address() as AddressInfo;
-        const dual = everywhere && host === "::";
+        const dual = isWildcard && host === "::";
         return new TcpStreams(server, { host, port, dual }, limits, log);
       } catch (error) {
         failure = error;
         if (!["EAFNOSUPPORT", "EADDRNOTAVAIL"].includes(errnoCode(error) ?? "")) break;
       }
     }
-    throw listenFailure("TCP", address, failure);
+    throw createListenError("TCP", address, failure);
   }
 
   /** Starts accepting streams. Connections that arrive earlier are destroyed. */
@@ -114,7 +114,7 @@ export class TcpStreams {
     let socket: Socket;
     try {
       if (this.#outbound >= this.#limits.dialled) throw new Error("too many open connections");
-      const host = this.#texts.format(to.ip);
+      const host = this.#ipCache.format(to.ip);
       socket = connect({ host, port: to.port, allowHalfOpen: true, noDelay: true });
     } catch (error) {
       // `connect` also throws synchronously if a peer advertised an invalid port or address.
@@ -124,7 +124,7 @@ export class TcpStreams {
     }
     this.#outbound += 1;
     socket.on("connect", () => {
-      if (this.#open.has(stream)) this.#handler?.stands(stream);
+      if (this.#open.has(stream)) this.#handler?.connected(stream);
     });
     socket.on("close", () => {
       this.#outbound -= 1;
@@ -160,17 +160,17 @@ export class TcpStreams {
   }
 
   #accept(socket: Socket): void {
-    const from = this.#texts.parse(socket.remoteAddress ?? "", socket.remotePort ?? 0);
+    const from = this.#ipCache.parse(socket.remoteAddress ?? "", socket.remotePort ?? 0);
     const stream =
-      from !== undefined && this.#places.admit(socket) ? this.#handler?.accept(from) : undefined;
+      from !== undefined && this.#limiter.admit(socket) ? this.#handler?.accept(from) : undefined;
     if (from === undefined || stream === undefined) {
-      this.#places.release(socket);
+      this.#limiter.release(socket);
       socket.on("error", () => {});
       socket.destroy();
       return;
     }
-    socket.on("data", () => this.#places.touch(socket));
-    socket.on("close", () => this.#places.release(socket));
+    socket.on("data", () => this.#limiter.touch(socket));
+    socket.on("close", () => this.#limiter.release(socket));
     this.#attach(stream, socket, from);
   }
 
@@ -184,7 +184,7 @@ export class TcpStreams {
       if (this.#open.has(stream)) this.#handler?.closed(stream, undefined);
     });
     socket.on("error", (error) => {
-      const reason = failureText(socket, peer, error);
+      const reason = formatSocketError(socket, peer, error);
       if (!this.#open.delete(stream)) return;
       this.#handler?.closed(stream, reason, errnoCode(error) === "ECONNREFUSED");
     });
@@ -195,23 +195,27 @@ export class TcpStreams {
   }
 }
 
-export function listenFailure(kind: "TCP" | "UDP", at: Address, cause: unknown): OperatorError {
-  const where = `"${formatIp(at.ip)}" port ${at.port}`;
-  const reason = `listen ${kind.toLowerCase()} ${formatAddress(at)}: bind: ${describeSystemError(cause)}`;
+export function createListenError(
+  kind: "TCP" | "UDP",
+  address: Address,
+  cause: unknown,
+): OperatorError {
+  const location = `"${formatIp(address.ip)}" port ${address.port}`;
+  const reason = `listen ${kind.toLowerCase()} ${formatAddress(address)}: bind: ${describeSystemError(cause)}`;
   const code =
     errnoCode(cause) === "EADDRINUSE" ? "GOSSIPD_ERR_AGENT_ADDRESS_IN_USE" : listenErrorCode(cause);
-  return new OperatorError(`Failed to start ${kind} listener on ${where}: ${reason}`, {
+  return new OperatorError(`Failed to start ${kind} listener on ${location}: ${reason}`, {
     cause,
     code,
   });
 }
 
 /** Formats a socket error in Go's wording, which is what Serf users search for. */
-function failureText(socket: Socket, peer: Address, error: Error): string {
+function formatSocketError(socket: Socket, peer: Address, error: Error): string {
   const { syscall } = error as NodeJS.ErrnoException;
   if (syscall === "connect" || syscall === undefined) {
     return `dial tcp ${formatAddress(peer)}: connect: ${describeSystemError(error)}`;
   }
-  const ends = `${socket.localAddress ?? ""}:${socket.localPort ?? ""}->${formatAddress(peer)}`;
-  return `${syscall} tcp ${ends}: ${syscall}: ${describeSystemError(error)}`;
+  const endpoints = `${socket.localAddress ?? ""}:${socket.localPort ?? ""}->${formatAddress(peer)}`;
+  return `${syscall} tcp ${endpoints}: ${syscall}: ${describeSystemError(error)}`;
 }

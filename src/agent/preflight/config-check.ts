@@ -7,28 +7,28 @@ import { checkUserEventLimit } from "../../serf/user-events.js";
 import { parseChecks } from "../../supervise/checks.js";
 import { parseRestartPolicy, parseStopSignal } from "../../supervise/restart-policy.js";
 import { wrapSystemError } from "../../system/system-errors.js";
-import { type Config, type Given, loadConfig } from "../config/config.js";
-import { dnsPlanOf } from "../config/dns-plan.js";
-import { orRefuse } from "../config/faults.js";
-import { lbConfigOf } from "../config/lb-config.js";
-import { describeSource, type Source, sourcesOf } from "../config/merge.js";
-import { isRpcOpen } from "../config/rpc-exposure.js";
+import { type Config, type ConfigInputs, loadConfig } from "../config/config.js";
+import { parseDnsPlan } from "../config/dns-plan.js";
+import { tryOrReport } from "../config/faults.js";
+import { loadLbConfig } from "../config/lb-config.js";
+import { type ConfigSource, describeSource, listSources } from "../config/merge.js";
+import { isRpcExposed } from "../config/rpc-exposure.js";
 import type { Settings } from "../config/settings.js";
-import { refuseTagsBesideFile } from "../config/tag-sources.js";
+import { checkTagsFileConflict } from "../config/tag-sources.js";
 import { readTagsFile } from "../disk/agent-files.js";
 import { loadKeyring } from "../disk/keyring-file.js";
 import { hasSnapshot, systemDisk } from "../disk/snapshot-disk.js";
-import { facilityCode, parseLevel } from "../log/log-levels.js";
-import { metricServers } from "../metrics/metric-servers.js";
+import { parseLevel, parseSyslogFacility } from "../log/log-levels.js";
+import { parseMetricServers } from "../metrics/metric-servers.js";
 import {
-  advertisedAddress,
   parseHttpAddress,
   resolveAdvertise,
+  resolveAdvertisedAddress,
   resolveBind,
   splitRpcAddress,
 } from "../net/addresses.js";
-import { parseTarget, seedCommand } from "../net/join-targets.js";
-import { checkNodeName, checkProtocol, timingOf } from "./plan.js";
+import { parseSeedCommand, parseTarget } from "../net/join-targets.js";
+import { checkNodeName, checkProtocol, getProfileTiming } from "./plan.js";
 
 /** A validation that the agent performs on its settings at startup. */
 interface SettingCheck {
@@ -38,7 +38,7 @@ interface SettingCheck {
   readonly run: (settings: Settings, warn: Warn) => unknown;
 }
 
-function ofValue<Field extends keyof Settings>(
+function fieldCheck<Field extends keyof Settings>(
   field: Field,
   run: (value: Settings[Field]) => unknown,
 ): SettingCheck {
@@ -46,28 +46,30 @@ function ofValue<Field extends keyof Settings>(
 }
 
 const checks: readonly SettingCheck[] = [
-  ofValue("logLevel", parseLevel),
+  fieldCheck("logLevel", parseLevel),
   { fields: ["bind", "interface"], run: resolveBind },
-  ofValue("advertise", resolveAdvertise),
-  { fields: ["bind", "interface", "advertise"], run: findAdvertised },
+  fieldCheck("advertise", resolveAdvertise),
+  { fields: ["bind", "interface", "advertise"], run: checkAdvertiseAddress },
   { fields: ["encryptKey", "keyringFile"], run: loadKeyring },
-  { fields: ["profile"], run: timingOf },
+  { fields: ["profile"], run: getProfileTiming },
   { fields: ["protocol"], run: checkProtocol },
   { fields: ["nodeName", "validateNodeNames"], run: checkNodeName },
-  { fields: ["tags", "tagsFile"], run: refuseTagsBesideFile },
+  { fields: ["tags", "tagsFile"], run: checkTagsFileConflict },
   { fields: ["tagsFile"], run: ({ tagsFile }, warn) => readTagsFile(tagsFile, warn) },
-  { fields: ["tags", "tagsFile"], run: measureTags },
-  ofValue("rpcAddr", splitRpcAddress),
-  ofValue("httpAddr", (httpAddr) => httpAddr.map(parseHttpAddress)),
-  { fields: ["dnsAddr", "dnsDomain", "dnsServices", "dnsAllow"], run: dnsPlanOf },
-  ofValue("statsdAddr", (statsdAddr) => metricServers({ statsdAddr, statsiteAddr: "" })),
-  ofValue("statsiteAddr", (statsiteAddr) => metricServers({ statsdAddr: "", statsiteAddr })),
+  { fields: ["tags", "tagsFile"], run: checkTagsSize },
+  fieldCheck("rpcAddr", splitRpcAddress),
+  fieldCheck("httpAddr", (httpAddr) => httpAddr.map(parseHttpAddress)),
+  { fields: ["dnsAddr", "dnsDomain", "dnsServices", "dnsAllow"], run: parseDnsPlan },
+  fieldCheck("statsdAddr", (statsdAddr) => parseMetricServers({ statsdAddr, statsiteAddr: "" })),
+  fieldCheck("statsiteAddr", (statsiteAddr) =>
+    parseMetricServers({ statsdAddr: "", statsiteAddr }),
+  ),
   { fields: ["syslogFacility"], run: checkFacility },
   { fields: ["checkTcp", "checkHttp", "checkExec"], run: parseChecks },
-  ofValue("restart", parseRestartPolicy),
-  ofValue("stopSignal", parseStopSignal),
-  ofValue("snapshotPath", checkSnapshotPath),
-  ofValue("userEventSizeLimit", checkUserEventLimit),
+  fieldCheck("restart", parseRestartPolicy),
+  fieldCheck("stopSignal", parseStopSignal),
+  fieldCheck("snapshotPath", checkSnapshotPath),
+  fieldCheck("userEventSizeLimit", checkUserEventLimit),
 ];
 
 /**
@@ -78,17 +80,17 @@ const checks: readonly SettingCheck[] = [
  * Returns deduplicated one-line errors, each with the source of the offending value. No errors
  * means that the agent would start with all configured features.
  */
-export async function checkConfig(given: Given) {
-  const faults = new Map<string, { line: string; file: string | undefined; isKeyError: boolean }>();
-  const refuse = (
+export async function checkConfig(inputs: ConfigInputs) {
+  const errors = new Map<string, { line: string; file: string | undefined; isKeyError: boolean }>();
+  const onError = (
     { message }: OperatorError,
-    from: readonly Source[] = [],
+    from: readonly ConfigSource[] = [],
     isKeyError = false,
   ): void => {
-    if (faults.has(message)) return;
-    const named = from.filter(({ kind }) => kind !== "default").map(describeSource);
-    const line = named.length === 0 ? message : `${message} (${named.join(", ")})`;
-    faults.set(message, {
+    if (errors.has(message)) return;
+    const sources = from.filter(({ kind }) => kind !== "default").map(describeSource);
+    const line = sources.length === 0 ? message : `${message} (${sources.join(", ")})`;
+    errors.set(message, {
       line,
       file: sourceFile(from.find(({ kind }) => kind !== "default")),
       isKeyError,
@@ -96,44 +98,48 @@ export async function checkConfig(given: Given) {
   };
   const trailingData = new Set<string>();
   const warn: Warn = (warning) => trailingData.add(warning);
-  const config = loadConfig(given, refuse, warn);
+  const config = loadConfig(inputs, onError, warn);
   for (const { fields, run } of checks) {
     try {
       await run(config.settings, warn);
     } catch (error) {
-      const from = fields.flatMap((field) => sourcesOf(config.origins[field]));
-      refuse(asOperatorError(error), from, run === loadKeyring);
+      const from = fields.flatMap((field) => listSources(config.origins[field]));
+      onError(asOperatorError(error), from, run === loadKeyring);
     }
   }
   try {
-    await lbConfigOf(config, warn);
+    await loadLbConfig(config, warn);
   } catch (error) {
     // These messages already name their source.
     for (const line of asOperatorError(error).message.split("\n")) {
-      faults.set(line, { line, file: lbConfigFile(config), isKeyError: false });
+      errors.set(line, { line, file: lbConfigFile(config), isKeyError: false });
     }
   }
   for (const field of ["startJoin", "retryJoin"] as const) {
     for (const [index, text] of config.settings[field].entries()) {
-      orRefuse(refuse, () => checkSeed(field, text), config.origins[field].slice(index, index + 1));
+      tryOrReport(
+        onError,
+        () => checkSeed(field, text),
+        config.origins[field].slice(index, index + 1),
+      );
     }
   }
   const { rpcAddr } = config.settings;
-  const open = `Warning: rpc_addr ${rpcAddr} lets other machines command the agent without a token; set rpc_auth`;
+  const rpcWarning = `Warning: rpc_addr ${rpcAddr} lets other machines command the agent without a token; set rpc_auth`;
   const warnings = [
     ...trailingData,
     ...config.warnings,
-    ...(isRpcOpen(config.settings) ? [open] : []),
+    ...(isRpcExposed(config.settings) ? [rpcWarning] : []),
   ];
   return {
     config: { ...config, warnings },
-    faults: [...faults.values()].map(({ line }) => line),
-    problems: [...faults.values()],
+    faults: [...errors.values()].map(({ line }) => line),
+    problems: [...errors.values()],
     hasTrailingData: trailingData.size > 0,
   };
 }
 
-function sourceFile(source: Source | undefined): string | undefined {
+function sourceFile(source: ConfigSource | undefined): string | undefined {
   return source?.kind === "file" ? source.name : undefined;
 }
 
@@ -143,17 +149,17 @@ function lbConfigFile({ origins, settings }: Config): string | undefined {
   return existsSync(settings.lbFile) ? settings.lbFile : undefined;
 }
 
-async function findAdvertised(settings: Settings): Promise<void> {
+async function checkAdvertiseAddress(settings: Settings): Promise<void> {
   const { address } = await resolveBind(settings);
-  advertisedAddress(await resolveAdvertise(settings.advertise), address);
+  resolveAdvertisedAddress(await resolveAdvertise(settings.advertise), address);
 }
 
-function measureTags({ protocol, tags, tagsFile }: Settings): void {
+function checkTagsSize({ protocol, tags, tagsFile }: Settings): void {
   encodeLocalTags(readTagsFile(tagsFile) ?? tags, protocol);
 }
 
 function checkFacility({ enableSyslog, syslogFacility }: Settings): void {
-  if (enableSyslog) facilityCode(syslogFacility);
+  if (enableSyslog) parseSyslogFacility(syslogFacility);
 }
 
 /**
@@ -163,13 +169,13 @@ function checkFacility({ enableSyslog, syslogFacility }: Settings): void {
 function checkSnapshotPath(path: string): void {
   if (path === "") return;
   wrapSystemError(`failed to open snapshot: open ${path}`, () => {
-    const isThere = hasSnapshot(systemDisk, path);
+    const exists = hasSnapshot(systemDisk, path);
     accessSync(dirname(path), constants.W_OK | constants.X_OK);
-    if (isThere) accessSync(path, constants.R_OK | constants.W_OK);
+    if (exists) accessSync(path, constants.R_OK | constants.W_OK);
   });
 }
 
 function checkSeed(field: "startJoin" | "retryJoin", text: string): void {
-  if (field === "retryJoin" && seedCommand(text)) return;
+  if (field === "retryJoin" && parseSeedCommand(text)) return;
   withPrefix(`Failed to resolve ${text}`, () => parseTarget(text, 0));
 }

@@ -8,28 +8,28 @@ import { profiles, type Timing } from "../../swim/config.js";
 import { validateNodeName } from "../../swim/member.js";
 import { readOpenFilesLimit } from "../../system/processes.js";
 import type { Config } from "../config/config.js";
-import { type DnsPlan, dnsPlanOf } from "../config/dns-plan.js";
-import { lbConfigOf } from "../config/lb-config.js";
+import { type DnsPlan, parseDnsPlan } from "../config/dns-plan.js";
+import { loadLbConfig } from "../config/lb-config.js";
 import type { Settings } from "../config/settings.js";
-import { keyringOfKey } from "../disk/keyring-file.js";
-import { type MetricServers, metricServers } from "../metrics/metric-servers.js";
+import { keyringFromKey } from "../disk/keyring-file.js";
+import { type MetricServers, parseMetricServers } from "../metrics/metric-servers.js";
 import {
-  type AdvertiseChoice,
+  type AdvertiseSpec,
   parseHttpAddress,
   resolveAdvertise,
   resolveBind,
 } from "../net/addresses.js";
-import { type ConnectionLimits, connectionLimits } from "../net/connection-limits.js";
+import { type ConnectionLimits, computeConnectionLimits } from "../net/connection-limits.js";
 import { isUnspecified } from "../net/ip-ranges.js";
-import { ownSeeds } from "../net/join-targets.js";
-import { addressTowards } from "../net/route.js";
+import { findSelfSeedWarnings } from "../net/join-targets.js";
+import { findAddressForSeeds } from "../net/route.js";
 
 /** The resolved configuration that the agent needs before it opens any socket or file. */
 export interface AgentPlan {
   readonly config: Config;
   /** The address that the gossip sockets bind to. Port 0 lets the system choose. */
   readonly bind: Address;
-  readonly advertise: AdvertiseChoice;
+  readonly advertise: AdvertiseSpec;
   /**
    * The interface whose current address is bound. Undefined if the operator set an explicit or
    * wildcard bind address.
@@ -63,34 +63,37 @@ export async function planAgent(config: Config, warn?: Warn): Promise<AgentPlan>
   const seeds = [...settings.startJoin, ...settings.retryJoin];
   // If neither the bind nor the advertise address is set, advertise the source address of the route
   // to the seeds.
-  const isOpen = advertise.ip === undefined && isUnspecified(bind.ip);
-  const source = isOpen ? await addressTowards(seeds) : undefined;
-  const route = source && `Advertising '${formatIp(source)}', the address on the way to the seeds`;
+  const isAddressUnset = advertise.ip === undefined && isUnspecified(bind.ip);
+  const source = isAddressUnset ? await findAddressForSeeds(seeds) : undefined;
+  const routeNotice =
+    source && `Advertising '${formatIp(source)}', the address on the way to the seeds`;
   // Validate `-encrypt` early. The keyring itself is loaded later.
-  keyringOfKey(settings.encryptKey);
-  const timing = timingOf(settings);
-  const faults: string[] = [];
+  keyringFromKey(settings.encryptKey);
+  const timing = getProfileTiming(settings);
+  const warnings: string[] = [];
   // Serf silently ignores an invalid metrics address. We also start, but print a warning.
-  const servers = metricServers(settings, ({ message }) => faults.push(`Warning: ${message}`));
+  const servers = parseMetricServers(settings, ({ message }) =>
+    warnings.push(`Warning: ${message}`),
+  );
   const http = settings.httpAddr.map(parseHttpAddress);
-  const dns = await dnsPlanOf(settings);
-  const lb = await lbConfigOf(config, warn);
-  const notices = [notice, route, ...ownSeeds(seeds, bind), ...faults];
-  const descriptors = readOpenFilesLimit("self")?.soft ?? Number.POSITIVE_INFINITY;
+  const dns = await parseDnsPlan(settings);
+  const lb = await loadLbConfig(config, warn);
+  const notices = [notice, routeNotice, ...findSelfSeedWarnings(seeds, bind), ...warnings];
+  const maxOpenFiles = readOpenFilesLimit("self")?.soft ?? Number.POSITIVE_INFINITY;
   return {
     config,
     bind,
     // Automatically chosen addresses use the 16-byte form. See `resolveAdvertisedAddress`.
     advertise: source === undefined ? advertise : { ...advertise, ip: toMappedIp(source) },
     boundTo,
-    choosesAddress: isOpen || (advertise.ip === undefined && boundTo !== undefined),
+    choosesAddress: isAddressUnset || (advertise.ip === undefined && boundTo !== undefined),
     timing,
     metricServers: servers,
     http,
     dns,
-    connections: connectionLimits(descriptors, http.length),
+    connections: computeConnectionLimits(maxOpenFiles, http.length),
     lb,
-    notices: notices.filter((one) => one !== undefined),
+    notices: notices.filter((message) => message !== undefined),
   };
 }
 
@@ -98,28 +101,28 @@ export async function planAgent(config: Config, warn?: Warn): Promise<AgentPlan>
  * Returns the timing of the configured profile. Throws {@link OperatorError} if the profile is
  * unknown.
  */
-export function timingOf({ profile }: Pick<Settings, "profile">): Timing {
+export function getProfileTiming({ profile }: Pick<Settings, "profile">): Timing {
   if (Object.hasOwn(profiles, profile)) return profiles[profile as keyof typeof profiles];
   throw new OperatorError(`Unknown profile: ${profile}`);
 }
 
 /** The range of supported Serf protocol versions. */
-const protocols = { min: 2, max: 5 };
+const supportedProtocols = { min: 2, max: 5 };
 
 /**
  * Builds the configuration of the Serf state machine. Throws {@link OperatorError} if the protocol
  * version or node name is invalid.
  */
-export function serfConfig(
+export function buildSerfConfig(
   plan: AgentPlan,
-  own: Pick<SerfConfig, "advertise" | "bindPort" | "keyring" | "snapshot" | "tags">,
+  local: Pick<SerfConfig, "advertise" | "bindPort" | "keyring" | "snapshot" | "tags">,
 ): SerfConfig {
   const { settings } = plan.config;
   checkProtocol(settings);
   checkNodeName(settings);
   return {
     ...serfDefaults,
-    ...own,
+    ...local,
     name: settings.nodeName,
     timing: plan.timing,
     compression: settings.compression,
@@ -141,16 +144,16 @@ export function serfConfig(
 
 /** Throws {@link OperatorError} if the protocol version is not supported. */
 export function checkProtocol({ protocol }: Pick<Settings, "protocol">): void {
-  const { min, max } = protocols;
+  const { min, max } = supportedProtocols;
   if (protocol >= min && protocol <= max) return;
-  const fault = `Protocol version '${protocol}' too ${protocol < min ? "low" : "high"}`;
-  throw new OperatorError(`${fault}. Must be in range: [${min}, ${max}]`, {
+  const message = `Protocol version '${protocol}' too ${protocol < min ? "low" : "high"}`;
+  throw new OperatorError(`${message}. Must be in range: [${min}, ${max}]`, {
     code: "GOSSIPD_ERR_INVALID_CONFIG",
   });
 }
 
 /** Throws {@link OperatorError} if name validation is enabled and the node name is invalid. */
 export function checkNodeName(settings: Pick<Settings, "nodeName" | "validateNodeNames">): void {
-  const fault = settings.validateNodeNames ? validateNodeName(settings.nodeName) : undefined;
-  if (fault !== undefined) throw new OperatorError(fault);
+  const message = settings.validateNodeNames ? validateNodeName(settings.nodeName) : undefined;
+  if (message !== undefined) throw new OperatorError(message);
 }

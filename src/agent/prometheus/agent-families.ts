@@ -2,13 +2,13 @@ import { getProgramName } from "../../base/shell-words.js";
 import type { HandlerState } from "../../observe/handler-run.js";
 import { countOpenFiles } from "../../system/processes.js";
 import { packageVersion } from "../status/package-version.js";
-import { type Families, type Family, fieldFamilies } from "./family.js";
+import { fieldFamilies, type MetricFamilies, type MetricFamily } from "./family.js";
 
 /**
  * Process metrics under the standard Prometheus names. prom-client's default collectors would use
  * more memory than all other metrics together.
  */
-export const processFamilies: Families = {
+export const processFamilies: MetricFamilies = {
   "gossipd_build_info{version,node_version}": {
     help: "Always 1: the versions of this program and of what runs it",
     read: () => ({ [packageVersion]: { [process.versions.node]: 1 } }),
@@ -46,13 +46,13 @@ export const processFamilies: Families = {
 };
 
 /** Maximum number of distinct `script` label values. Scripts come from the configuration. */
-export const maxScripts = 64;
+export const maxScriptLabels = 64;
 
 /** Maximum length of the `script` label. */
 const maxScriptLength = 120;
 
 /** Event handler metrics. Run durations are recorded separately from the event history. */
-export const handlerFamilies: Families = {
+export const handlerFamilies: MetricFamilies = {
   "gossipd_handler_runs_total{script}": {
     help: "Runs of event handlers that have ended",
     read: perScript(({ counts }) => counts.runs),
@@ -87,7 +87,7 @@ export const handlerFamilies: Families = {
   },
   "gossipd_handler_events_lost_total{reason}": {
     help: "Events that no handler was told of: there was no room, or the time of a query was over",
-    read: ({ hub: { counters: of } }) => ({ dropped: of.dropped, expired: of.expired }),
+    read: ({ hub: { counters } }) => ({ dropped: counters.dropped, expired: counters.expired }),
   },
   gossipd_handler_changes_merged_total: {
     help: "Changes of members that newer ones replaced while they waited for a handler",
@@ -96,7 +96,7 @@ export const handlerFamilies: Families = {
 };
 
 /** Converts a program path to a label value by truncating it and replacing control characters. */
-export function scriptLabel(program: string): string {
+export function toScriptLabel(program: string): string {
   // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern exists to remove control characters
   return program.slice(0, maxScriptLength).replace(/[\u0000-\u001f\u007f]/g, " ");
 }
@@ -106,28 +106,28 @@ export function scriptLabel(program: string): string {
  * the event and state handlers of one script.
  */
 function perScript(
-  numberOf: (handler: HandlerState) => number,
-  together = (one: number, other: number): number => one + other,
-): Family["read"] {
+  getValue: (handler: HandlerState) => number,
+  combine = (a: number, b: number): number => a + b,
+): MetricFamily["read"] {
   return ({ handlerStates }) => {
     const byLabel = new Map<string, number>();
-    for (const handler of handlerStates().slice(0, maxScripts)) {
-      const label = scriptLabel(getProgramName(handler.script));
-      byLabel.set(label, together(byLabel.get(label) ?? 0, numberOf(handler)));
+    for (const handler of handlerStates().slice(0, maxScriptLabels)) {
+      const label = toScriptLabel(getProgramName(handler.script));
+      byLabel.set(label, combine(byLabel.get(label) ?? 0, getValue(handler)));
     }
     return [...byLabel];
   };
 }
 
 /** Metrics for RPC, HTTP and DNS clients. */
-export const clientFamilies: Families = {
+export const clientFamilies: MetricFamilies = {
   gossipd_rpc_clients: {
     help: "RPC clients that are connected",
     read: ({ rpc }) => rpc.connections,
   },
   "gossipd_rpc_clients_total{result}": {
     help: "RPC clients that connected",
-    read: ({ rpc: { counters: of } }) => ({ accepted: of.accepted, refused: of.refused }),
+    read: ({ rpc: { counters } }) => ({ accepted: counters.accepted, refused: counters.refused }),
   },
   ...fieldFamilies(({ rpc }) => rpc.counters, {
     requests: "gossipd_rpc_requests_total Commands of RPC clients",
@@ -143,13 +143,13 @@ export const clientFamilies: Families = {
   }),
   "gossipd_dns_answers_total{protocol,rcode}": {
     help: "Answers in DNS by protocol and response code",
-    read: ({ names }) =>
-      Array.from(names.figures?.answers ?? [], ([key, value]) => {
+    read: ({ dns }) =>
+      Array.from(dns.figures?.answers ?? [], ([key, value]) => {
         const [protocol = "", rcode = ""] = key.split(" ");
         return [protocol, { [rcode]: value }];
       }),
   },
-  ...fieldFamilies(({ names }) => names.figures, {
+  ...fieldFamilies(({ dns }) => dns.figures, {
     truncated:
       "gossipd_dns_truncated_total Answers in DNS that told of a part of the members only, as not all fitted",
     dropped:

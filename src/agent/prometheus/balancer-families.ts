@@ -6,7 +6,13 @@ import {
   type ServerStatus,
   type VirtualIpStatus,
 } from "../../lb/report/status.js";
-import { countsOf, each, type Families, fieldFamilies, type MetricSource } from "./family.js";
+import {
+  countByLabel,
+  familiesPerItem,
+  fieldFamilies,
+  type MetricFamilies,
+  type MetricSource,
+} from "./family.js";
 
 /**
  * Maximum number of pools exported per balancer. Pools come from the gossipd and proxy
@@ -19,18 +25,18 @@ const maxPools = 100;
  */
 const servedStates = ["ready", "drain", "maint", "down"] as const;
 
-const ofPool: Families<PoolStatus> = {
+const poolFamilies: MetricFamilies<PoolStatus> = {
   "gossipd_balancer_servers_wanted{admission}": {
     help: "Servers that a pool should have, by what they should get",
-    read: ({ servers }) => countsOf(adminStates, servers, ({ desired }) => desired?.admission),
+    read: ({ servers }) => countByLabel(adminStates, servers, ({ desired }) => desired?.admission),
   },
   "gossipd_balancer_servers_by_cause{cause}": {
     help: "Servers that a pool should have, by why they should get what they get",
-    read: ({ servers }) => countsOf(adminStateCauses, servers, ({ desired }) => desired?.cause),
+    read: ({ servers }) => countByLabel(adminStateCauses, servers, ({ desired }) => desired?.cause),
   },
   "gossipd_balancer_servers_served{state}": {
     help: "Servers of a pool as the proxy has them",
-    read: ({ servers }) => countsOf(servedStates, servers, servedState),
+    read: ({ servers }) => countByLabel(servedStates, servers, servedState),
   },
   gossipd_balancer_servers_missing: {
     help: "Servers that should get requests and do not",
@@ -42,10 +48,10 @@ const ofPool: Families<PoolStatus> = {
   },
 };
 
-const ofBalancer: Families<BalancerStatus> = {
+const perBalancerFamilies: MetricFamilies<BalancerStatus> = {
   gossipd_balancer_in_step: {
     help: "1 if the proxy was seen to serve what the members say",
-    read: (balancer) => (balancer.dryRun ? undefined : isInStep(balancer)),
+    read: (balancer) => (balancer.dryRun ? undefined : isInSync(balancer)),
   },
   gossipd_balancer_ok: {
     help: "0 if the last round failed or the proxy cannot be asked",
@@ -57,7 +63,8 @@ const ofBalancer: Families<BalancerStatus> = {
   },
   "gossipd_balancer_condition{condition}": {
     help: "1 of the condition that the balancer is in, 0 of the others",
-    read: ({ condition }) => balancerConditions.map((one) => [one, one === condition]),
+    read: ({ condition }) =>
+      balancerConditions.map((candidate) => [candidate, candidate === condition]),
   },
   ...fieldFamilies(({ counters }: BalancerStatus) => counters, {
     passes:
@@ -73,7 +80,7 @@ const ofBalancer: Families<BalancerStatus> = {
     drift:
       "gossipd_balancer_drift_total Times that the proxy or the file was not as it was left, and repaired",
   }),
-  ...each("pool", ({ pools }: BalancerStatus) => pools.slice(0, maxPools), ofPool),
+  ...familiesPerItem("pool", ({ pools }: BalancerStatus) => pools.slice(0, maxPools), poolFamilies),
   gossipd_balancer_waits: {
     help: "What only time ends, such as requests under way on a server that drains",
     read: ({ waits }) => waits.length,
@@ -97,7 +104,7 @@ const ofBalancer: Families<BalancerStatus> = {
 };
 
 /** Virtual IP metrics: which node holds the address and how often it has moved. */
-const ofVirtualIp: Families<VirtualIpStatus> = {
+const virtualIpFamilies: MetricFamilies<VirtualIpStatus> = {
   gossipd_virtual_ip_held: {
     help: "1 if the address is on an interface of this node",
     read: ({ state }) => state === "holds" || state === "yields",
@@ -117,21 +124,21 @@ const ofVirtualIp: Families<VirtualIpStatus> = {
 };
 
 /** Load balancer metrics: desired state, live state and reconciliation activity. */
-export const balancerFamilies: Families = {
-  ...each(
+export const balancerFamilies: MetricFamilies = {
+  ...familiesPerItem(
     "balancer",
-    ({ balancing }: MetricSource) => balancing.status?.balancers ?? [],
-    ofBalancer,
+    ({ lbComponent }: MetricSource) => lbComponent.status?.balancers ?? [],
+    perBalancerFamilies,
   ),
-  ...each("address", virtualIps, ofVirtualIp),
+  ...familiesPerItem("address", listVirtualIps, virtualIpFamilies),
 };
 
-function virtualIps({ balancing }: MetricSource): (VirtualIpStatus & { name: string })[] {
-  const status = balancing.status?.virtualIp;
+function listVirtualIps({ lbComponent }: MetricSource): (VirtualIpStatus & { name: string })[] {
+  const status = lbComponent.status?.virtualIp;
   return status ? [{ ...status, name: status.address }] : [];
 }
 
-function isInStep({ applied, ok, version }: BalancerStatus): boolean {
+function isInSync({ applied, ok, version }: BalancerStatus): boolean {
   return ok && version !== null && applied === version;
 }
 

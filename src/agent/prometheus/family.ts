@@ -7,7 +7,7 @@ import type { HandlerState } from "../../observe/handler-run.js";
 import type { LoopDelays } from "../../observe/member-info.js";
 import type { RpcCounters } from "../../rpc/host.js";
 import type { Serf } from "../../serf/serf.js";
-import type { DnsFigures } from "../net/dns-server.js";
+import type { DnsStats } from "../net/dns-server.js";
 
 /**
  * A sample value, or nested values keyed by the next label. Booleans are exported as 1 or 0.
@@ -21,10 +21,10 @@ export type MetricValue =
   | (readonly [value: string, MetricValue])[];
 
 /** A metric family, whose samples are read on each scrape. */
-export interface Family<Of = MetricSource> {
+export interface MetricFamily<Source = MetricSource> {
   /** The HELP text: one sentence without a trailing period. */
   readonly help: string;
-  readonly read: (of: Of) => MetricValue;
+  readonly read: (source: Source) => MetricValue;
 }
 
 /**
@@ -32,9 +32,9 @@ export interface Family<Of = MetricSource> {
  * base units, and a `_total` suffix for counters. All others are gauges. Label values never come
  * from other members, which keeps cardinality bounded.
  */
-export type Families<Of = MetricSource> = Readonly<Record<string, Family<Of>>>;
+export type MetricFamilies<Source = MetricSource> = Readonly<Record<string, MetricFamily<Source>>>;
 
-export function parseKey(key: string): { name: string; labels: string[] } {
+export function parseMetricKey(key: string): { name: string; labels: string[] } {
   const [name = "", ...labels] = key.match(/\w+/g) ?? [];
   return { name, labels };
 }
@@ -43,35 +43,36 @@ export function parseKey(key: string): { name: string; labels: string[] } {
  * Creates one family per field of the object that `select` returns. `rows` maps each field to its
  * metric key and help text, separated by a space.
  */
-export function fieldFamilies<Field extends string, Of = MetricSource>(
-  partOf: (of: Of) => NoInfer<Readonly<Record<Field, MetricValue>>> | undefined,
+export function fieldFamilies<Field extends string, Source = MetricSource>(
+  select: (source: Source) => NoInfer<Readonly<Record<Field, MetricValue>>> | undefined,
   rows: Readonly<Record<Field, string>>,
-): Families<Of> {
+): MetricFamilies<Source> {
   const families = Object.entries<string>(rows).map(([field, text]) => {
     const [key = "", help = ""] = text.split(/ (.*)/, 2);
-    return [key, { help, read: (of: Of) => partOf(of)?.[field as Field] }] as const;
+    return [key, { help, read: (source: Source) => select(source)?.[field as Field] }] as const;
   });
   return Object.fromEntries(families);
 }
 
 /** Counts `items` by label value, with an entry for each of `values`. */
-export function countsOf<Thing, Value extends string>(
+export function countByLabel<Item, Value extends string>(
   values: readonly Value[],
-  things: readonly Thing[],
-  readOf: (thing: Thing) => Value | undefined,
+  items: readonly Item[],
+  getLabel: (item: Item) => Value | undefined,
 ): MetricValue {
-  return values.map((value) => [value, things.filter((one) => readOf(one) === value).length]);
+  return values.map((value) => [value, items.filter((item) => getLabel(item) === value).length]);
 }
 
 /** Repeats `itemFamilies` for each item, with the item's name as an additional first label. */
-export function each<Of, Thing extends { readonly name: string }>(
+export function familiesPerItem<Source, Item extends { readonly name: string }>(
   label: string,
-  thingsOf: (of: Of) => readonly Thing[],
-  ofOne: Families<Thing>,
-): Families<Of> {
-  const families = Object.entries(ofOne).map(([key, { help, read }]) => {
-    const { labels, name } = parseKey(key);
-    const readAll = (of: Of): MetricValue => thingsOf(of).map((thing) => [thing.name, read(thing)]);
+  getItems: (source: Source) => readonly Item[],
+  itemFamilies: MetricFamilies<Item>,
+): MetricFamilies<Source> {
+  const families = Object.entries(itemFamilies).map(([key, { help, read }]) => {
+    const { labels, name } = parseMetricKey(key);
+    const readAll = (source: Source): MetricValue =>
+      getItems(source).map((item) => [item.name, read(item)]);
     return [`${name}{${[label, ...labels]}}`, { help, read: readAll }] as const;
   });
   return Object.fromEntries(families);
@@ -81,15 +82,15 @@ export function each<Of, Thing extends { readonly name: string }>(
 export interface MetricSource {
   readonly now: () => Instant;
   readonly serf: Serf;
-  readonly arrival: { readonly isComplete: boolean; readonly isSettled: boolean };
-  readonly chronicle: Pick<EventHistory, "subscribe" | "subscribeToRoundTrips" | "since">;
+  readonly joinState: { readonly hasJoined: boolean; readonly isSettled: boolean };
+  readonly history: Pick<EventHistory, "subscribe" | "subscribeToRoundTrips" | "since">;
   readonly driver: { readonly sendErrors: number };
   readonly hub: { readonly counters: QueueCounts };
   /** Returns the handler states in configuration order. */
   readonly handlerStates: () => readonly HandlerState[];
   readonly rpc: { readonly counters: Readonly<RpcCounters>; readonly connections: number };
-  readonly balancing: { readonly status: LbStatus | undefined };
+  readonly lbComponent: { readonly status: LbStatus | undefined };
   readonly loop: { delays(): LoopDelays };
   readonly http: Pick<HttpServer, "stats"> | undefined;
-  readonly names: { readonly figures: DnsFigures | undefined };
+  readonly dns: { readonly figures: DnsStats | undefined };
 }

@@ -1,13 +1,13 @@
 import type { TrafficCounter, TrafficStats } from "../../swim/counters.js";
-import { countsOf, type Families, fieldFamilies, type MetricValue } from "./family.js";
+import { countByLabel, fieldFamilies, type MetricFamilies, type MetricValue } from "./family.js";
 
 const statuses = ["alive", "leaving", "left", "failed"] as const;
 
-export const gossipFamilies: Families = {
+export const gossipFamilies: MetricFamilies = {
   // Membership and local health.
   "gossipd_members{status}": {
     help: "Members that are remembered, ourselves included, by status",
-    read: ({ serf }) => countsOf(statuses, serf.members(), ({ status }) => status),
+    read: ({ serf }) => countByLabel(statuses, serf.members(), ({ status }) => status),
   },
   gossipd_members_suspected: {
     help: "Members that are suspected of having failed",
@@ -15,17 +15,17 @@ export const gossipFamilies: Families = {
   },
   "gossipd_member_changes_total{change}": {
     help: "What became known of members since the start; a flap is one that came back soon after it had failed",
-    read: ({ serf: { counters: of } }) => ({
-      join: of.joins,
-      leave: of.leaves,
-      failed: of.failures,
-      update: of.updates,
-      reap: of.reaps,
-      flap: of.flaps,
+    read: ({ serf: { counters } }) => ({
+      join: counters.joins,
+      leave: counters.leaves,
+      failed: counters.failures,
+      update: counters.updates,
+      reap: counters.reaps,
+      flap: counters.flaps,
     }),
   },
-  ...fieldFamilies(({ arrival }) => arrival, {
-    isComplete:
+  ...fieldFamilies(({ joinState }) => joinState, {
+    hasJoined:
       "gossipd_joined 1 if the members that are seen are all there is, 0 while there is a seed to join",
     isSettled:
       "gossipd_settled 1 if joined, nobody is suspected, and for two seconds nothing has changed of the members",
@@ -45,10 +45,10 @@ export const gossipFamilies: Families = {
   // Failure detector. Probe outcomes are counted separately from the event history.
   "gossipd_claims_total{claim}": {
     help: "Claims of others that were believed",
-    read: ({ serf: { swimCounters: of } }) => ({
-      alive: of.aliveClaims,
-      suspect: of.suspectClaims,
-      dead: of.deadClaims,
+    read: ({ serf: { swimCounters: counters } }) => ({
+      alive: counters.aliveClaims,
+      suspect: counters.suspectClaims,
+      dead: counters.deadClaims,
     }),
   },
   ...fieldFamilies(({ serf }) => serf.swimCounters, {
@@ -70,11 +70,11 @@ export const gossipFamilies: Families = {
   // Network traffic and broadcast queues.
   "gossipd_packets_total{direction,kind}": {
     help: "Gossip packets over UDP, by what their first message is for",
-    read: ({ serf }) => byKind(packetsOf(serf.swimCounters.traffic), "count"),
+    read: ({ serf }) => byKind(packetTraffic(serf.swimCounters.traffic), "count"),
   },
   "gossipd_packet_bytes_total{direction,kind}": {
     help: "Bytes of gossip packets over UDP, without the headers of IP and UDP",
-    read: ({ serf }) => byKind(packetsOf(serf.swimCounters.traffic), "bytes"),
+    read: ({ serf }) => byKind(packetTraffic(serf.swimCounters.traffic), "bytes"),
   },
   gossipd_packet_send_errors_total: {
     help: "Packets that our own machine did not send",
@@ -82,16 +82,16 @@ export const gossipFamilies: Families = {
   },
   "gossipd_decode_failures_total{reason}": {
     help: "Packets and streams that were no message, by what was wrong with them",
-    read: ({ serf: { counters: of, swimCounters } }) => ({
+    read: ({ serf: { counters, swimCounters } }) => ({
       ...swimCounters.faults,
-      payload: of.undecodable,
+      payload: counters.undecodable,
     }),
   },
   "gossipd_streams_total{direction}": {
     help: "Gossip connections over TCP, by who began them",
-    read: ({ serf: { swimCounters: of } }) => ({
-      accepted: of.streamsAccepted,
-      dialled: of.streamsDialled,
+    read: ({ serf: { swimCounters: counters } }) => ({
+      accepted: counters.streamsAccepted,
+      dialled: counters.streamsDialled,
     }),
   },
   gossipd_streams: {
@@ -100,9 +100,9 @@ export const gossipFamilies: Families = {
   },
   "gossipd_stream_bytes_total{direction}": {
     help: "Bytes of gossip over TCP",
-    read: ({ serf: { swimCounters: of } }) => ({
-      received: of.streamBytesReceived,
-      sent: of.streamBytesSent,
+    read: ({ serf: { swimCounters: counters } }) => ({
+      received: counters.streamBytesReceived,
+      sent: counters.streamBytesSent,
     }),
   },
   "gossipd_stream_messages_total{direction,kind}": {
@@ -131,19 +131,25 @@ export const gossipFamilies: Families = {
   // User events, queries and responses.
   "gossipd_messages_ignored_total{reason}": {
     help: "User events and queries that were heard before, came too late or found no room",
-    read: ({ serf: { counters: of } }) => ({
-      duplicate: of.duplicates,
-      late: of.tooOld,
-      overflow: of.overflows,
+    read: ({ serf: { counters } }) => ({
+      duplicate: counters.duplicates,
+      late: counters.tooOld,
+      overflow: counters.overflows,
     }),
   },
   "gossipd_query_answers_received_total{answer}": {
     help: "Answers to queries of ours, each counted once",
-    read: ({ serf: { counters: of } }) => ({ ack: of.queryAcks, response: of.queryResponses }),
+    read: ({ serf: { counters } }) => ({
+      ack: counters.queryAcks,
+      response: counters.queryResponses,
+    }),
   },
   "gossipd_query_answers_sent_total{answer}": {
     help: "Answers of ours to queries",
-    read: ({ serf: { counters: of } }) => ({ ack: of.acksSent, response: of.responsesSent }),
+    read: ({ serf: { counters } }) => ({
+      ack: counters.acksSent,
+      response: counters.responsesSent,
+    }),
   },
   gossipd_queries_running: {
     help: "Queries of ours whose answers are awaited",
@@ -162,13 +168,13 @@ export const gossipFamilies: Families = {
 
 type Directions = Record<"received" | "sent", Readonly<Record<string, TrafficCounter>>>;
 
-function packetsOf({ received, sent }: TrafficStats): Directions {
+function packetTraffic({ received, sent }: TrafficStats): Directions {
   return { received, sent };
 }
 
-function byKind(directions: Directions, figure: keyof TrafficCounter): MetricValue {
+function byKind(directions: Directions, field: keyof TrafficCounter): MetricValue {
   return Object.entries(directions).map(([direction, kinds]) => [
     direction,
-    Object.entries(kinds).map(([kind, tally]) => [kind, tally[figure]]),
+    Object.entries(kinds).map(([kind, tally]) => [kind, tally[field]]),
   ]);
 }

@@ -2,14 +2,14 @@ import Counter from "prom-client/lib/counter.js";
 import Histogram from "prom-client/lib/histogram.js";
 import type Registry from "prom-client/lib/registry.js";
 import type { AgentEvent } from "../../observe/deed.js";
-import { maxScripts, scriptLabel } from "./agent-families.js";
-import { type MetricSource, parseKey } from "./family.js";
+import { maxScriptLabels, toScriptLabel } from "./agent-families.js";
+import { type MetricSource, parseMetricKey } from "./family.js";
 
 const roundTripBuckets = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1];
 const handlerBuckets = [0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60];
 
 /** A counter that is derived from agent events. */
-interface Sighting {
+interface EventCounter {
   readonly help: string;
   /**
    * The values of the counter's label, if it has one. Each is initialized to 0, so that the first
@@ -20,38 +20,38 @@ interface Sighting {
    * Returns false to ignore the event, true to count it, or the label value to count it under.
    * `self` is the local member's name.
    */
-  readonly read: (deed: AgentEvent, self: string) => string | boolean;
+  readonly read: (event: AgentEvent, self: string) => string | boolean;
 }
 
-const sightings: Readonly<Record<string, Sighting>> = {
+const eventCounters: Readonly<Record<string, EventCounter>> = {
   "gossipd_probe_troubles_total{outcome}": {
     help: "Probes that the direct ping alone did not answer in time, by what became of them",
     values: ["late", "helped", "tcp", "lost"],
-    read: (deed) => deed.kind === "probe" && deed.outcome,
+    read: (event) => event.kind === "probe" && event.outcome,
   },
   "gossipd_suspicions_total{by}": {
     help: "Suspicions that began here, by whose verdict they were",
     values: ["self", "others"],
-    read: (deed, self) => deed.kind === "suspected" && (deed.by === self ? "self" : "others"),
+    read: (event, self) => event.kind === "suspected" && (event.by === self ? "self" : "others"),
   },
   gossipd_suspicion_confirmations_total: {
     help: "Other members that suspected a suspect as well",
-    read: (deed) => deed.kind === "confirmed",
+    read: (event) => event.kind === "confirmed",
   },
   "gossipd_suspicions_cleared_total{why}": {
     help: "Suspicions that were over with the member still there",
     values: ["refuted", "we were cut off"],
-    read: (deed) => deed.kind === "cleared" && deed.why,
+    read: (event) => event.kind === "cleared" && event.why,
   },
   "gossipd_members_failed_total{why}": {
     help: "Members that counted as failed from then on, by what decided it",
     values: ["timeout", "refused", "told"],
-    read: (deed) => deed.kind === "gone" && deed.state === "failed" && deed.why,
+    read: (event) => event.kind === "gone" && event.state === "failed" && event.why,
   },
   "gossipd_stalls_total{how}": {
     help: "Times that our own process did not run for a while",
     values: ["paused", "busy", "clock"],
-    read: (deed) => deed.kind === "stalled" && deed.how,
+    read: (event) => event.kind === "stalled" && event.how,
   },
 };
 
@@ -59,7 +59,7 @@ const sightings: Readonly<Record<string, Sighting>> = {
  * Registers the event-based metrics. Counters include the events already in the history, but
  * round-trip times are only recorded from now on.
  */
-export function countSightings({ chronicle, serf }: MetricSource, registry: Registry): void {
+export function registerEventMetrics({ history, serf }: MetricSource, registry: Registry): void {
   const registers = [registry];
   const roundTrips = new Histogram({
     name: "gossipd_probe_round_trip_seconds",
@@ -67,8 +67,8 @@ export function countSightings({ chronicle, serf }: MetricSource, registry: Regi
     buckets: roundTripBuckets,
     registers,
   });
-  const counters = Object.entries(sightings).map(([key, { help, read, values = [] }]) => {
-    const { labels, name } = parseKey(key);
+  const counters = Object.entries(eventCounters).map(([key, { help, read, values = [] }]) => {
+    const { labels, name } = parseMetricKey(key);
     const counter = new Counter({ name, help, labelNames: labels, registers });
     for (const value of values) counter.labels(value).inc(0);
     return { counter, read };
@@ -85,18 +85,18 @@ export function countSightings({ chronicle, serf }: MetricSource, registry: Regi
    */
   const scripts = new Set<string>();
 
-  const count = (deed: AgentEvent): void => {
+  const count = (event: AgentEvent): void => {
     for (const { counter, read } of counters) {
-      const value = read(deed, serf.local.name);
+      const value = read(event, serf.local.name);
       if (value === true) counter.inc();
       else if (value !== false) counter.labels(value).inc();
     }
-    if (deed.kind !== "handler") return;
-    const label = scriptLabel(deed.script);
-    if (scripts.size < maxScripts) scripts.add(label);
-    handlerSeconds.observe({ script: scripts.has(label) ? label : "others" }, deed.took / 1_000);
+    if (event.kind !== "handler") return;
+    const label = toScriptLabel(event.script);
+    if (scripts.size < maxScriptLabels) scripts.add(label);
+    handlerSeconds.observe({ script: scripts.has(label) ? label : "others" }, event.took / 1_000);
   };
-  for (const { deed } of chronicle.since(Number.NEGATIVE_INFINITY)) count(deed);
-  chronicle.subscribe(({ deed }) => count(deed));
-  chronicle.subscribeToRoundTrips((rtt) => roundTrips.observe(rtt / 1_000));
+  for (const { deed: event } of history.since(Number.NEGATIVE_INFINITY)) count(event);
+  history.subscribe(({ deed: event }) => count(event));
+  history.subscribeToRoundTrips((rtt) => roundTrips.observe(rtt / 1_000));
 }

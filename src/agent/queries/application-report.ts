@@ -7,7 +7,7 @@ import { defaultSearchPath } from "../../system/paths.js";
 import { encodeText } from "../../wire/text.js";
 
 /** Longer strings are truncated. The limit fits a typical path. */
-const maxText = 200;
+const maxTextLength = 200;
 
 /** Maximum number of suggested fixes per finding. */
 const maxRemedies = 4;
@@ -16,7 +16,7 @@ const maxRemedies = 4;
  * Runs the doctor's checks on the supervised application. `portTag` is the value of the member's
  * `port` tag.
  */
-export function findingsAbout(state: ApplicationState, portTag: string | undefined) {
+export function diagnoseApplication(state: ApplicationState, portTag: string | undefined) {
   return checkApplication(state, process.env.PATH ?? defaultSearchPath, portTag);
 }
 
@@ -25,43 +25,50 @@ export function findingsAbout(state: ApplicationState, portTag: string | undefin
  * `maxBytes`. The requester pages through the rest. A finding that does not fit on its own is
  * shortened by dropping its cause, then its remedies.
  */
-export function packReport(
-  answer: ReachResponse,
+export function encodeApplicationReport(
+  response: ReachResponse,
   findings: FindingList,
   skip: number,
-  room: number,
+  maxBytes: number,
 ): Bytes {
-  const all = findings.filter(({ result }) => result === "fail").map(briefFault);
-  const packed = (faults: readonly ApplicationProblem[]): Bytes =>
-    encodeText(JSON.stringify({ ...answer, application: { count: all.length, faults } }));
-  const [first, ...rest] = all.slice(skip);
-  if (first === undefined) return packed([]);
-  const form = formsOf(first).find((one) => packed([one]).length <= room);
-  let best = packed(form === undefined ? [] : [form]);
+  const failures = findings.filter(({ result }) => result === "fail").map(truncateFinding);
+  const encode = (faults: readonly ApplicationProblem[]): Bytes =>
+    encodeText(JSON.stringify({ ...response, application: { count: failures.length, faults } }));
+  const [first, ...rest] = failures.slice(skip);
+  if (first === undefined) return encode([]);
+  const variant = shorterVariants(first).find(
+    (candidate) => encode([candidate]).length <= maxBytes,
+  );
+  let best = encode(variant === undefined ? [] : [variant]);
   for (let count = 1; count <= rest.length; count += 1) {
-    const bytes = packed([first, ...rest.slice(0, count)]);
-    if (bytes.length > room) break;
+    const bytes = encode([first, ...rest.slice(0, count)]);
+    if (bytes.length > maxBytes) break;
     best = bytes;
   }
   return best;
 }
 
-function briefFault({ about, cause, found, remedy }: Finding): ApplicationProblem {
+function truncateFinding({ about, cause, found, remedy }: Finding): ApplicationProblem {
   return {
-    about: briefText(about),
-    found: briefText(found),
-    cause: cause === null ? null : briefText(cause),
+    about: truncate(about),
+    found: truncate(found),
+    cause: cause === null ? null : truncate(cause),
     // Drop long commands instead of truncating them, because a partial command is worse than none.
-    remedy: remedy.filter((line) => line.length <= maxText).slice(0, maxRemedies),
+    remedy: remedy.filter((line) => line.length <= maxTextLength).slice(0, maxRemedies),
   };
 }
 
-function briefText(text: string): string {
-  return text.length <= maxText ? text : `${text.slice(0, maxText - 1)}…`;
+function truncate(text: string): string {
+  return text.length <= maxTextLength ? text : `${text.slice(0, maxTextLength - 1)}…`;
 }
 
 /** Returns progressively shorter variants of a finding. */
-function formsOf(fault: ApplicationProblem): readonly ApplicationProblem[] {
-  const bare = { ...fault, cause: null };
-  return [fault, bare, { ...bare, remedy: fault.remedy.slice(0, 1) }, { ...bare, remedy: [] }];
+function shorterVariants(finding: ApplicationProblem): readonly ApplicationProblem[] {
+  const withoutCause = { ...finding, cause: null };
+  return [
+    finding,
+    withoutCause,
+    { ...withoutCause, remedy: finding.remedy.slice(0, 1) },
+    { ...withoutCause, remedy: [] },
+  ];
 }

@@ -9,62 +9,62 @@ import { encodeText } from "../../wire/text.js";
  * The agent's event history and the request handlers that expose its state to the CLI, HTTP clients
  * and other agents.
  */
-export interface Insight {
-  readonly chronicle: EventHistory;
-  readonly topics: TopicAnswers;
+export interface Introspection {
+  readonly history: EventHistory;
+  readonly topics: TopicRouter;
   /**
    * Handlers for built-in queries, by query name. All names start with `gossipd-`. A Serf agent
    * passes such queries to its event handlers.
    */
-  readonly peers: Map<string, PeerAnswer>;
+  readonly peerQueries: Map<string, PeerQueryHandler>;
 }
 
 /**
  * Handles a query from another agent and returns the response, or undefined to send none. The
  * payload is untrusted.
  */
-export type PeerAnswer = (
+export type PeerQueryHandler = (
   payload: Bytes,
   from: string,
 ) => Bytes | undefined | Promise<Bytes | undefined>;
 
-type TopicAnswer<Name extends TopicName> = (
-  ask: Partial<Topics[Name]["ask"]>,
+type TopicHandler<Name extends TopicName> = (
+  params: Partial<Topics[Name]["ask"]>,
 ) => Topics[Name]["answer"] | Promise<Topics[Name]["answer"]>;
 
 /** Routes CLI and HTTP requests to the handler registered for their topic. */
-export class TopicAnswers {
-  readonly #answers = new Map<string, (ask: object) => unknown>();
+export class TopicRouter {
+  readonly #handlers = new Map<string, (params: object) => unknown>();
 
   /**
    * Registers the handler for a topic. Its parameters come from a client, so it must validate them
    * and throw {@link OperatorError} if they are invalid.
    */
-  on<Name extends TopicName>(topic: Name, answer: TopicAnswer<Name>): void {
-    this.#answers.set(topic, answer);
+  on<Name extends TopicName>(topic: Name, handler: TopicHandler<Name>): void {
+    this.#handlers.set(topic, handler);
   }
 
   /**
    * Dispatches a request. Rejects with {@link OperatorError} if the topic is unknown or the
    * parameters are invalid.
    */
-  async answer(topic: string, ask: object): Promise<unknown> {
-    const answer = this.#answers.get(topic);
-    if (answer === undefined) throw unsupportedTopicError(topic);
-    return await answer(ask);
+  async dispatch(topic: string, params: object): Promise<unknown> {
+    const handler = this.#handlers.get(topic);
+    if (handler === undefined) throw unsupportedTopicError(topic);
+    return await handler(params);
   }
 }
 
-export function newInsight(): Insight {
-  const chronicle = new EventHistory(() => Date.now());
-  const topics = new TopicAnswers();
+export function createIntrospection(): Introspection {
+  const history = new EventHistory(() => Date.now());
+  const topics = new TopicRouter();
   topics.on("chronicle", ({ node, within = Number.POSITIVE_INFINITY }) => {
     if (node !== undefined && typeof node !== "string") throw new OperatorError("node is no name");
     if (typeof within !== "number") throw new OperatorError("within is no number of milliseconds");
-    const entries = chronicle.since(Date.now() - within);
+    const entries = history.since(Date.now() - within);
     return { entries: node === undefined ? entries : filterEntriesByNode(entries, node) };
   });
-  return { chronicle, topics, peers: new Map() };
+  return { history, topics, peerQueries: new Map() };
 }
 
 /** The properties of the responding agent that determine how large a query response can be. */
@@ -82,6 +82,9 @@ export interface Responder {
 const overheadBytes = 160;
 
 /** Returns the maximum payload size of a response to `requester`. */
-export function roomFor(asker: string, { responseLimit, self }: Responder): number {
-  return responseLimit - overheadBytes - encodeText(self).length - encodeText(asker).length;
+export function maxResponsePayloadBytes(
+  requester: string,
+  { responseLimit, self }: Responder,
+): number {
+  return responseLimit - overheadBytes - encodeText(self).length - encodeText(requester).length;
 }

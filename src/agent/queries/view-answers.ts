@@ -9,30 +9,30 @@ import {
 } from "../../observe/view/view-exchange.js";
 import type { Serf } from "../../serf/serf.js";
 import { encodeText } from "../../wire/text.js";
-import type { Insight } from "./insight.js";
+import type { Introspection } from "./insight.js";
 
 /**
  * Size of a query response excluding the node name and the payload: numeric fields and field names.
  */
-const answerOverheadBytes = 80;
+const responseOverheadBytes = 80;
 
 /**
  * Registers the topic and peer query that report this agent's view of the membership, so that views
  * can be compared across the cluster.
  */
-export function answerViews(
-  insight: Insight,
+export function registerViewQueries(
+  introspection: Introspection,
   serf: Pick<Serf, "local" | "members">,
   responseSizeLimit: number,
 ): void {
-  const entryOf = weakMemoize(({ name, address, status, tags }: Member): ViewEntry => {
+  const toViewEntry = weakMemoize(({ name, address, status, tags }: Member): ViewEntry => {
     return { name, address: formatAddress(address), status, tags };
   });
-  const view = (): ViewDigest => new ViewDigest(serf.members().map(entryOf));
-  insight.topics.on("view", () => toDigestResponse(view()));
-  insight.peers.set(viewQuery, (payload) => {
-    const room = responseSizeLimit - answerOverheadBytes - encodeText(serf.local.name).length;
-    const answer = handleViewRequest(new TextDecoder().decode(payload), view(), room);
-    return answer === undefined ? undefined : encodeText(answer);
+  const view = (): ViewDigest => new ViewDigest(serf.members().map(toViewEntry));
+  introspection.topics.on("view", () => toDigestResponse(view()));
+  introspection.peerQueries.set(viewQuery, (payload) => {
+    const maxBytes = responseSizeLimit - responseOverheadBytes - encodeText(serf.local.name).length;
+    const response = handleViewRequest(new TextDecoder().decode(payload), view(), maxBytes);
+    return response === undefined ? undefined : encodeText(response);
   });
 }

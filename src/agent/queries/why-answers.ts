@@ -6,10 +6,10 @@ import { encodeWhyResponse, parseWhyRequest, whyDictionary } from "../../observe
 import { type ReportItem, selectFacts } from "../../observe/why/telling.js";
 import { compressJson } from "../../rpc/packed-json.js";
 import { decodeText, encodeText } from "../../wire/text.js";
-import { type Responder, roomFor } from "./insight.js";
+import { maxResponsePayloadBytes, type Responder } from "./insight.js";
 
-export interface WhyAnswersParts extends Responder {
-  readonly chronicle: EventHistory;
+export interface WhyQueryDeps extends Responder {
+  readonly history: EventHistory;
   readonly wallClock: () => WallTime;
 }
 
@@ -25,34 +25,39 @@ const maxItems = 128;
  * Answers the `gossipd-why` query with this agent's observations of a member. Returns undefined if
  * the request is invalid or not even an empty response fits.
  */
-export function answerWhy(parts: WhyAnswersParts, payload: Bytes, from: string): Bytes | undefined {
-  const question = parseWhyRequest(parseJson(decodeText(payload)));
-  if (question === undefined) return undefined;
-  const { chronicle, self, wallClock } = parts;
-  const { node, page, within } = question;
+export function handleWhyQuery(
+  deps: WhyQueryDeps,
+  payload: Bytes,
+  from: string,
+): Bytes | undefined {
+  const request = parseWhyRequest(parseJson(decodeText(payload)));
+  if (request === undefined) return undefined;
+  const { history, self, wallClock } = deps;
+  const { node, page, within } = request;
   const now = wallClock();
-  const room = roomFor(from, parts);
-  const reach = Math.min(within, now - (chronicle.since(0)[0]?.at ?? now));
+  const maxBytes = maxResponsePayloadBytes(from, deps);
+  const reach = Math.min(within, now - (history.since(0)[0]?.at ?? now));
   const pack = (items: readonly ReportItem[], more: boolean): Bytes =>
     compressJson(encodeWhyResponse({ reach, more, items }, node, now), dictionary);
-  const fits = (some: readonly ReportItem[]): boolean => pack(some, true).length <= room;
+  const fits = (subset: readonly ReportItem[]): boolean => pack(subset, true).length <= maxBytes;
   if (!fits([])) return undefined;
-  let rest = selectFacts(node, self, chronicle, now - within);
-  for (let skipped = 0; skipped < page; skipped += 1) rest = rest.slice(takenOf(rest, fits));
-  const taken = takenOf(rest, fits);
-  const own = rest.slice(0, taken).filter((item) => fits([item]));
-  return pack(own, taken < rest.length);
+  let remaining = selectFacts(node, self, history, now - within);
+  for (let skipped = 0; skipped < page; skipped += 1)
+    remaining = remaining.slice(countPageItems(remaining, fits));
+  const count = countPageItems(remaining, fits);
+  const pageItems = remaining.slice(0, count).filter((item) => fits([item]));
+  return pack(pageItems, count < remaining.length);
 }
 
 /**
  * Returns the number of items that belong on the next page. This is at least one, so that an
  * oversized item is skipped instead of blocking later pages.
  */
-function takenOf(
+function countPageItems(
   items: readonly ReportItem[],
-  fits: (some: readonly ReportItem[]) => boolean,
+  fits: (subset: readonly ReportItem[]) => boolean,
 ): number {
-  const most = Math.min(items.length, maxItems);
-  const leftOut = binarySearch(0, most, (count) => fits(items.slice(0, most - count)));
-  return Math.max(most - leftOut, Math.min(1, items.length));
+  const maxCount = Math.min(items.length, maxItems);
+  const omitted = binarySearch(0, maxCount, (count) => fits(items.slice(0, maxCount - count)));
+  return Math.max(maxCount - omitted, Math.min(1, items.length));
 }

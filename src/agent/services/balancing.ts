@@ -9,8 +9,8 @@ import type { LoadBalancer } from "../../lb/load-balancer.js";
 import type { LbStatus } from "../../lb/report/status.js";
 import type { Serf } from "../../serf/serf.js";
 import { resolvesWithin, type schedule } from "../../system/timers.js";
-import { lbMembers } from "../member/member-list.js";
-import type { TagKeeper } from "../member/tag-keeper.js";
+import { getLbMembers } from "../member/member-list.js";
+import type { LocalTags } from "../member/tag-keeper.js";
 
 /** Interval for polling local health, which changes without notification. */
 const healthInterval: Millis = seconds(1);
@@ -19,26 +19,26 @@ const healthInterval: Millis = seconds(1);
  * How long to wait at startup for another process, such as one finishing a reconciliation, to
  * release the state directory.
  */
-const openLimit: Millis = seconds(3);
+const openTimeout: Millis = seconds(3);
 
 /**
  * How long shutdown waits for a running reconciliation. An interrupted one is repaired at the next
  * start.
  */
-const stopLimit: Millis = seconds(5);
+const stopTimeout: Millis = seconds(5);
 
-export interface BalancingParts extends Pick<LbHost, "log" | "now" | "onReconciled" | "proxies"> {
+export interface LbComponentDeps extends Pick<LbHost, "log" | "now" | "onReconciled" | "proxies"> {
   readonly schedule: typeof schedule;
   readonly serf: Pick<Serf, "health" | "local" | "members" | "isSuspected">;
   /** Returns false while the member list may be incomplete. */
   readonly isJoined: () => boolean;
-  readonly tags: Pick<TagKeeper, "cover">;
+  readonly tags: Pick<LocalTags, "setTransient">;
 }
 
 /**
  * The load balancer and its lazily loaded modules. Exists only while load balancing is configured.
  */
-interface Open {
+interface LbInstance {
   readonly config: LbConfig;
   readonly loadBalancer: LoadBalancer;
   readonly questions: typeof import("../../lb/questions.js");
@@ -50,24 +50,24 @@ interface Open {
  *
  * The modules in src/lb are loaded only if load balancing is configured.
  */
-export class Balancing {
-  readonly #parts: BalancingParts;
-  #open: Open | undefined;
+export class LbComponent {
+  readonly #deps: LbComponentDeps;
+  #instance: LbInstance | undefined;
   /** Promise chain that serializes configuration reloads. */
-  #changing: Promise<void> = Promise.resolve();
+  #reloadQueue: Promise<void> = Promise.resolve();
   #isDirty = false;
   #isRunning = false;
   #stopped: Promise<void> | undefined;
   #cancelTick: () => void = () => {};
-  #toldHealth = "";
+  #lastHealth = "";
 
-  constructor(parts: BalancingParts) {
-    this.#parts = parts;
+  constructor(deps: LbComponentDeps) {
+    this.#deps = deps;
   }
 
   /** Opens the load balancer if `config` is defined. Rejects with {@link OperatorError}. */
   async open(config: LbConfig | undefined): Promise<void> {
-    this.#open = config && (await this.#opened(config));
+    this.#instance = config && (await this.#createInstance(config));
   }
 
   /**
@@ -75,15 +75,15 @@ export class Balancing {
    */
   start(): void {
     this.#isRunning = true;
-    this.#announce();
+    this.#setBalancerTag();
     this.#tick();
   }
 
   /** Schedules an asynchronous update after a membership change. */
-  noteChange(): void {
-    if (this.#open === undefined || this.#isDirty) return;
+  onMembersChanged(): void {
+    if (this.#instance === undefined || this.#isDirty) return;
     this.#isDirty = true;
-    setImmediate(() => this.#show());
+    setImmediate(() => this.#pushMembers());
   }
 
   /**
@@ -91,63 +91,68 @@ export class Balancing {
    * OperatorError}, logs the error and keeps the previous configuration.
    */
   reload(read: () => Promise<LbConfig | undefined>): Promise<void> {
-    const { log } = this.#parts;
-    this.#changing = this.#changing.then(async () => {
+    const { log } = this.#deps;
+    this.#reloadQueue = this.#reloadQueue.then(async () => {
       try {
         await this.#replace(await read());
-      } catch (thrown) {
-        if (!(thrown instanceof OperatorError)) throw thrown;
+      } catch (error) {
+        if (!(error instanceof OperatorError)) throw error;
         const message =
-          this.#open === undefined
+          this.#instance === undefined
             ? "load balancer configuration refused"
             : "load balancer configuration refused, the old one stays";
-        for (const reason of thrown.message.split("\n")) log.error({ reason }, message);
+        for (const reason of error.message.split("\n")) log.error({ reason }, message);
       }
     });
-    return this.#changing;
+    return this.#reloadQueue;
   }
 
   /**
    * Returns the response to a load balancing query, or undefined if this agent does not handle the
    * query.
    */
-  answer(name: string, payload: Bytes): string | undefined {
-    const open = this.#upToDate();
-    return open?.questions.handleLbQuery(open.loadBalancer, name, payload, this.#parts.now());
+  handleQuery(name: string, payload: Bytes): string | undefined {
+    const instance = this.#getFreshInstance();
+    return instance?.questions.handleLbQuery(
+      instance.loadBalancer,
+      name,
+      payload,
+      this.#deps.now(),
+    );
   }
 
   /** Executes a JSON-encoded command and returns a one-line summary. Throws `OperatorError`. */
-  order(text: string): string {
-    const open = this.#upToDate();
-    if (open === undefined) throw new OperatorError("no load balancer is kept here");
-    return open.loadBalancer.execute(open.questions.parseLbCommand(text, this.#parts.now()));
+  runCommand(json: string): string {
+    const instance = this.#getFreshInstance();
+    if (instance === undefined) throw new OperatorError("no load balancer is kept here");
+    return instance.loadBalancer.execute(instance.questions.parseLbCommand(json, this.#deps.now()));
   }
 
   /** Whether one of this agent's balancers routes requests to the local member. */
-  get servesItself(): boolean {
-    if (this.#open === undefined || this.#stopped !== undefined) return false;
-    const { loadBalancer } = this.#open;
+  get routesToSelf(): boolean {
+    if (this.#instance === undefined || this.#stopped !== undefined) return false;
+    const { loadBalancer } = this.#instance;
     if (!loadBalancer.includesSelf) return false;
     return loadBalancer
-      .drainStatus(this.#parts.serf.local.name)
+      .drainStatus(this.#deps.serf.local.name)
       .some(({ state }) => state !== "out");
   }
 
   /** Names of the managed balancers, excluding those in dry-run mode. */
   get names(): readonly string[] {
-    return this.#open?.loadBalancer.names ?? [];
+    return this.#instance?.loadBalancer.names ?? [];
   }
 
   /** The load balancer's status, or undefined if load balancing is not configured. */
   get status(): LbStatus | undefined {
-    return this.#open?.loadBalancer.status();
+    return this.#instance?.loadBalancer.status();
   }
 
   /**
    * Path of the status file that `info` reports, or undefined if load balancing is not configured.
    */
   get statusFile(): string | undefined {
-    return this.#open && join(this.#open.config.stateDir, "status.json");
+    return this.#instance && join(this.#instance.config.stateDir, "status.json");
   }
 
   /**
@@ -163,58 +168,58 @@ export class Balancing {
    * Flushes pending membership changes and returns the instance, if one is running. A querying
    * member has often just changed its own state.
    */
-  #upToDate(): Open | undefined {
-    if (this.#open === undefined || this.#stopped !== undefined) return undefined;
-    if (this.#isDirty) this.#show();
-    return this.#open;
+  #getFreshInstance(): LbInstance | undefined {
+    if (this.#instance === undefined || this.#stopped !== undefined) return undefined;
+    if (this.#isDirty) this.#pushMembers();
+    return this.#instance;
   }
 
   async #close(): Promise<void> {
     this.#cancelTick();
     // Wait for a pending reload, which may open a new load balancer.
-    const ended = this.#changing.then(() => this.#open?.loadBalancer.stop());
-    if (!(await resolvesWithin(stopLimit, ended))) {
-      this.#parts.log.warn({}, "load balancer is cut off in the middle of a round");
+    const stopped = this.#reloadQueue.then(() => this.#instance?.loadBalancer.stop());
+    if (!(await resolvesWithin(stopTimeout, stopped))) {
+      this.#deps.log.warn({}, "load balancer is cut off in the middle of a round");
     }
   }
 
-  async #opened(config: LbConfig): Promise<Open> {
+  async #createInstance(config: LbConfig): Promise<LbInstance> {
     const { LoadBalancer } = await lazyImport(() => import("../../lb/load-balancer.js"));
     const questions = await lazyImport(() => import("../../lb/questions.js"));
     const host: LbHost = {
-      ...this.#parts,
+      ...this.#deps,
       wallClock: () => new Date().toISOString(),
-      after: this.#parts.schedule,
-      publishClaim: (text) => this.#claim(text),
+      after: this.#deps.schedule,
+      publishClaim: (text) => this.#setVipTag(text),
     };
-    const loadBalancer = await LoadBalancer.open(config, host, "keep", openLimit);
+    const loadBalancer = await LoadBalancer.open(config, host, "keep", openTimeout);
     return { config, loadBalancer, questions };
   }
 
   async #replace(config: LbConfig | undefined): Promise<void> {
-    const before = this.#open;
+    const previous = this.#instance;
     if (this.#stopped !== undefined) return;
     // Comparing JSON is enough, because selectors and other non-JSON values are derived from
     // strings in the config.
-    if (JSON.stringify(config) === JSON.stringify(before?.config)) return;
-    const { log } = this.#parts;
+    if (JSON.stringify(config) === JSON.stringify(previous?.config)) return;
+    const { log } = this.#deps;
     // Stop the old instance first, because both use the same state directory and possibly the same
     // files.
-    this.#open = undefined;
-    await before?.loadBalancer.stop();
+    this.#instance = undefined;
+    await previous?.loadBalancer.stop();
     if (this.#stopped !== undefined) return;
     try {
-      this.#open = config && (await this.#opened(config));
+      this.#instance = config && (await this.#createInstance(config));
       log.info({ balancers: this.names.join(",") }, "load balancer configuration taken over");
-    } catch (thrown) {
-      this.#open = before && (await this.#openedAgain(before.config));
-      throw thrown;
+    } catch (error) {
+      this.#instance = previous && (await this.#reopen(previous.config));
+      throw error;
     } finally {
       // Withdraw from the virtual IP election, or the other balancers would keep counting on this
       // member.
-      if (before?.config.virtualIp && !this.#open?.config.virtualIp) this.#claim("");
-      this.#announce();
-      this.noteChange();
+      if (previous?.config.virtualIp && !this.#instance?.config.virtualIp) this.#setVipTag("");
+      this.#setBalancerTag();
+      this.onMembersChanged();
     }
   }
 
@@ -222,55 +227,56 @@ export class Balancing {
    * Reopens the previous configuration after a failed reload. Returns undefined on failure, so that
    * the next reload is applied even if the configuration is unchanged.
    */
-  async #openedAgain(config: LbConfig): Promise<Open | undefined> {
+  async #reopen(config: LbConfig): Promise<LbInstance | undefined> {
     try {
-      return await this.#opened(config);
-    } catch (thrown) {
-      const fields = { reason: asOperatorError(thrown).message };
-      this.#parts.log.error(fields, "load balancer cannot go on, the proxies stay as they are");
+      return await this.#createInstance(config);
+    } catch (error) {
+      const fields = { reason: asOperatorError(error).message };
+      this.#deps.log.error(fields, "load balancer cannot go on, the proxies stay as they are");
       return undefined;
     }
   }
 
-  #announce(): void {
-    const { log, tags } = this.#parts;
+  #setBalancerTag(): void {
+    const { log, tags } = this.#deps;
     if (!this.#isRunning || this.#stopped !== undefined) return;
     // Dry-run balancers are not advertised, so that draining members do not wait for them.
-    tags.cover(new Map([[balancerTag, this.names.join(",")]])).catch((thrown: unknown) => {
-      const reason = errorMessage(thrown);
+    tags.setTransient(new Map([[balancerTag, this.names.join(",")]])).catch((error: unknown) => {
+      const reason = errorMessage(error);
       log.warn({ reason }, "tag balancer cannot be set, drains do not wait for us");
     });
   }
 
-  #claim(text: string): void {
-    const { log, tags } = this.#parts;
-    tags.cover(new Map([["vip", text]])).catch((thrown: unknown) => {
+  #setVipTag(value: string): void {
+    const { log, tags } = this.#deps;
+    tags.setTransient(new Map([["vip", value]])).catch((error: unknown) => {
       log.error(
-        { reason: errorMessage(thrown) },
+        { reason: errorMessage(error) },
         "tag vip cannot be set, others may take the address",
       );
     });
   }
 
   #tick(): void {
-    this.#cancelTick = this.#parts.schedule(healthInterval, () => {
-      if (this.#open !== undefined && this.#health() !== this.#toldHealth) this.noteChange();
+    this.#cancelTick = this.#deps.schedule(healthInterval, () => {
+      if (this.#instance !== undefined && this.#serializeHealth() !== this.#lastHealth)
+        this.onMembersChanged();
       this.#tick();
     });
   }
 
-  #health(): string {
-    const { now, serf } = this.#parts;
+  #serializeHealth(): string {
+    const { now, serf } = this.#deps;
     return JSON.stringify(serf.health(now()));
   }
 
-  #show(): void {
+  #pushMembers(): void {
     this.#isDirty = false;
-    if (this.#open === undefined || !this.#isRunning || this.#stopped !== undefined) return;
-    this.#toldHealth = this.#health();
-    const { loadBalancer } = this.#open;
-    const { isJoined, now, serf } = this.#parts;
-    const members = lbMembers(serf);
+    if (this.#instance === undefined || !this.#isRunning || this.#stopped !== undefined) return;
+    this.#lastHealth = this.#serializeHealth();
+    const { loadBalancer } = this.#instance;
+    const { isJoined, now, serf } = this.#deps;
+    const members = getLbMembers(serf);
     // A lone member may be joined to a cluster later, so keep the existing servers until then. The
     // exception is a member that balances to itself.
     const joined = (members.length > 1 || loadBalancer.includesSelf) && isJoined();

@@ -10,19 +10,19 @@ import type { RpcClient } from "../../rpc/client.js";
 import type { Serf } from "../../serf/serf.js";
 import { schedule } from "../../system/timers.js";
 import type { LiveSettings } from "../config/live-settings.js";
-import type { TagKeeper } from "../member/tag-keeper.js";
+import type { LocalTags } from "../member/tag-keeper.js";
 import { now } from "../net/driver.js";
-import type { Companion } from "../part.js";
-import type { Balancing } from "./balancing.js";
+import type { SupervisedApp } from "../part.js";
+import type { LbComponent } from "./balancing.js";
 
 export interface DrainDeps {
   readonly log: Log;
   readonly serf: Pick<Serf, "local" | "members">;
-  readonly live: Pick<LiveSettings, "settings">;
-  readonly tags: Pick<TagKeeper, "cover">;
-  readonly balancing: Pick<Balancing, "servesItself">;
+  readonly liveSettings: Pick<LiveSettings, "settings">;
+  readonly tags: Pick<LocalTags, "setTransient">;
+  readonly lbComponent: Pick<LbComponent, "routesToSelf">;
   /** The supervised application, if there is one. */
-  readonly companion?: Companion | undefined;
+  readonly app?: SupervisedApp | undefined;
 }
 
 /**
@@ -50,29 +50,29 @@ export class Drain {
   }
 
   /** Resolves when all balancers have removed the member, or after `drain_timeout`. */
-  async begin(): Promise<void> {
-    const { companion, live, log } = this.#context;
-    const limit = live.settings.drainTimeout;
+  async start(): Promise<void> {
+    const { app, liveSettings, log } = this.#context;
+    const timeout = liveSettings.settings.drainTimeout;
     // A member with a supervised application advertises `draining` even if there are no balancers.
-    if (companion !== undefined) this.#sayDraining();
-    const balancers = limit > 0 ? this.#balancers().map(({ name }) => name) : [];
+    if (app !== undefined) this.#setDrainingTag();
+    const balancers = timeout > 0 ? this.#findBalancers().map(({ name }) => name) : [];
     if (balancers.length === 0) return;
     log.info({ balancers }, "waiting until load balancers send no requests here");
-    const begun = now();
-    this.#sayDraining();
+    const startedAt = now();
+    this.#setDrainingTag();
     try {
-      const answers = await this.#askBalancers(limit);
-      const took = Math.round(now() - begun);
-      for (const { balancer, done, inUse, member, state } of answers) {
+      const acks = await this.#waitForAcks(timeout);
+      const took = Math.round(now() - startedAt);
+      for (const { balancer, done, inUse, member, state } of acks) {
         if (done)
           log.info({ balancer, member, state, took }, "load balancer sends no requests here");
         else
           log.warn({ balancer, member, state, inUse, took }, "load balancer did not take us out");
       }
-    } catch (thrown) {
+    } catch (error) {
       // Continue the leave even if the query cannot be sent, for example because query_size_limit
       // is too small.
-      log.warn({ reason: asOperatorError(thrown).message }, "load balancers cannot be asked");
+      log.warn({ reason: asOperatorError(error).message }, "load balancers cannot be asked");
     }
   }
 
@@ -81,37 +81,37 @@ export class Drain {
     this.#cancelWait();
   }
 
-  #sayDraining(): void {
+  #setDrainingTag(): void {
     const { log, serf, tags } = this.#context;
     if (isOutOfService(serf.local.tags)) return;
-    tags.cover(new Map([[stateTag, "draining"]])).catch((thrown: unknown) => {
-      log.warn({ reason: String(thrown) }, "tag state could not be set");
+    tags.setTransient(new Map([[stateTag, "draining"]])).catch((error: unknown) => {
+      log.warn({ reason: String(error) }, "tag state could not be set");
     });
   }
 
-  #balancers() {
-    const { balancing, serf } = this.#context;
+  #findBalancers() {
+    const { lbComponent, serf } = this.#context;
     return serf
       .members()
       .filter(({ status, tags }) => status === "alive" && (tags.get(balancerTag) ?? "") !== "")
-      .filter(({ name }) => name !== serf.local.name || balancing.servesItself);
+      .filter(({ name }) => name !== serf.local.name || lbComponent.routesToSelf);
   }
 
-  async #askBalancers(limit: Millis): Promise<readonly BalancerAck[]> {
+  async #waitForAcks(timeout: Millis): Promise<readonly BalancerAck[]> {
     const { waitForBalancerAcks } = await this.#acknowledgement;
-    const query: RpcClient["query"] = async (question, sink) => {
-      const running = queryInProcess(this.#api, question, sink);
+    const query: RpcClient["query"] = async (request, sink) => {
+      const running = queryInProcess(this.#api, request, sink);
       this.#cancelWait = running.stop;
       return running;
     };
-    return await waitForBalancerAcks(this.#context.serf.local.name, "out", limit, {
+    return await waitForBalancerAcks(this.#context.serf.local.name, "out", timeout, {
       now,
       sleep: (delay) =>
         new Promise((resolve) => {
           this.#cancelWait = schedule(delay, resolve);
         }),
-      balancers: () => this.#balancers(),
-      query: (question, take) => queryMembers({ query }, question, take),
+      balancers: () => this.#findBalancers(),
+      query: (request, onResponse) => queryMembers({ query }, request, onResponse),
     });
   }
 }

@@ -2,27 +2,27 @@ import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { type Instant, type Millis, minutes, seconds } from "../../base/units.js";
 import type { Schedule } from "../../system/timers.js";
-import type { AgentPart } from "../part.js";
+import type { Component } from "../part.js";
 
 /** Time without membership changes after which startup or a mass join is considered finished. */
-const calm: Millis = seconds(3);
+const quietPeriod: Millis = seconds(3);
 
 /**
  * Interval between heap checks. An idle agent allocates so little that V8 may not collect for an
  * hour.
  */
-const period: Millis = minutes(5);
+const checkInterval: Millis = minutes(5);
 
 /** Minimum heap growth that justifies a collection. */
-const worthBytes = 0.75 * 2 ** 20;
+const minGrowthBytes = 0.75 * 2 ** 20;
 
 /**
  * Maximum time to wait for a probe ack before collecting. No probe is in flight right after an ack,
  * but a lone member never receives one.
  */
-const patience: Millis = seconds(3);
+const ackTimeout: Millis = seconds(3);
 
-export interface MemoryReleaseParts {
+export interface IdleGcDeps {
   readonly now: () => Instant;
   readonly schedule: Schedule;
   /** Returns the amount of memory currently committed for the heap. */
@@ -37,96 +37,97 @@ export interface MemoryReleaseParts {
  * V8 only collects under allocation pressure, so a mostly idle agent would keep its startup garbage
  * indefinitely. A collection pauses the process for about 40 ms.
  */
-export class MemoryRelease implements AgentPart {
-  readonly #parts: MemoryReleaseParts;
-  #keptBytes = 0;
+export class IdleGc implements Component {
+  readonly #deps: IdleGcDeps;
+  #baselineBytes = 0;
   #changedAt: Instant = 0;
   /** Time at which the pending timer (the next heap check or the ack timeout) fires. */
   #dueAt: Instant = 0;
-  #awaitsAck = false;
-  #cancel: () => void = () => {};
+  #isAwaitingAck = false;
+  #cancelTimer: () => void = () => {};
 
-  constructor(parts: MemoryReleaseParts) {
-    this.#parts = parts;
+  constructor(deps: IdleGcDeps) {
+    this.#deps = deps;
   }
 
-  begin(): void {
-    this.#lookIn(calm);
+  start(): void {
+    this.#scheduleCheck(quietPeriod);
   }
 
-  changed(): void {
-    this.#changedAt = this.#parts.now();
-    if (this.#awaitsAck || this.#dueAt > this.#changedAt + calm) this.#lookIn(calm);
-    this.#awaitsAck = false;
+  onMembersChanged(): void {
+    this.#changedAt = this.#deps.now();
+    if (this.#isAwaitingAck || this.#dueAt > this.#changedAt + quietPeriod)
+      this.#scheduleCheck(quietPeriod);
+    this.#isAwaitingAck = false;
   }
 
   /**
    * Called when a probe is acked. This is the safest time to pause, because the next probe is not
    * due yet.
    */
-  noteAck(): void {
+  onAck(): void {
     // Finish processing the packet that carried the ack first.
-    if (this.#awaitsAck) this.#after(0, () => this.#release());
+    if (this.#isAwaitingAck) this.#setTimer(0, () => this.#collect());
   }
 
   stop(): void {
-    this.#awaitsAck = false;
-    this.#cancel();
+    this.#isAwaitingAck = false;
+    this.#cancelTimer();
   }
 
-  #lookIn(delay: Millis): void {
-    this.#after(delay, () => this.#look());
+  #scheduleCheck(delay: Millis): void {
+    this.#setTimer(delay, () => this.#check());
   }
 
-  #after(delay: Millis, run: () => void): void {
-    this.#cancel();
-    this.#dueAt = this.#parts.now() + delay;
-    this.#cancel = this.#parts.schedule(delay, run);
+  #setTimer(delay: Millis, callback: () => void): void {
+    this.#cancelTimer();
+    this.#dueAt = this.#deps.now() + delay;
+    this.#cancelTimer = this.#deps.schedule(delay, callback);
   }
 
-  #look(): void {
-    const { heldBytes, now } = this.#parts;
-    const rest = this.#changedAt + calm - now();
-    if (rest > 0) this.#lookIn(rest);
-    else if (heldBytes() - this.#keptBytes < worthBytes) this.#lookIn(period);
+  #check(): void {
+    const { heldBytes, now } = this.#deps;
+    const remaining = this.#changedAt + quietPeriod - now();
+    if (remaining > 0) this.#scheduleCheck(remaining);
+    else if (heldBytes() - this.#baselineBytes < minGrowthBytes) this.#scheduleCheck(checkInterval);
     else {
-      this.#awaitsAck = true;
-      this.#after(patience, () => this.#release());
+      this.#isAwaitingAck = true;
+      this.#setTimer(ackTimeout, () => this.#collect());
     }
   }
 
-  #release(): void {
-    this.#awaitsAck = false;
-    this.#parts.collect();
-    this.#keptBytes = this.#parts.heldBytes();
-    this.#lookIn(period);
+  #collect(): void {
+    this.#isAwaitingAck = false;
+    this.#deps.collect();
+    this.#baselineBytes = this.#deps.heldBytes();
+    this.#scheduleCheck(checkInterval);
   }
 }
 
-const major = Number.parseInt(process.versions.node, 10);
+const nodeMajorVersion = Number.parseInt(process.versions.node, 10);
 
 /**
  * The Node.js versions with which the tuning flags in `collect` were measured. Together they save
  * 2.1 MB per agent in a cluster. Other versions of V8 may print an error for a flag they do not know.
  */
-const tunable: ReadonlySet<number> = new Set([24, 26]);
+const tunableVersions: ReadonlySet<number> = new Set([24, 26]);
 let isTuned = false;
 
 /** Heap measurement and garbage collection for the current process. */
-export const processMemory: Pick<MemoryReleaseParts, "collect" | "heldBytes"> = {
+export const processMemory: Pick<IdleGcDeps, "collect" | "heldBytes"> = {
   heldBytes: () => {
     const { malloced_memory, total_physical_size } = getHeapStatistics();
     return total_physical_size + malloced_memory;
   },
   collect: () => {
-    const tunes = !isTuned && tunable.has(major);
+    const shouldTune = !isTuned && tunableVersions.has(nodeMajorVersion);
     isTuned = true;
     // Start-up code never runs again, so flush its bytecode now instead of after six collections.
-    if (tunes) setFlagsFromString("--bytecode-old-age=1");
+    if (shouldTune) setFlagsFromString("--bytecode-old-age=1");
     collectAll();
     // Collect the young generation when it is 10 % full, before garbage has dirtied all of its pages.
     // On the command line, this flag would make V8 reject the code cache.
-    if (tunes) setFlagsFromString("--bytecode-old-age=6 --minor-gc-task-trigger=10");
+    if (shouldTune) setFlagsFromString("--bytecode-old-age=6 --minor-gc-task-trigger=10");
   },
 };
 
@@ -136,10 +137,10 @@ export const processMemory: Pick<MemoryReleaseParts, "collect" | "heldBytes"> = 
  */
 function collectAll(): void {
   setFlagsFromString("--expose-gc");
-  const collect: (how?: object) => void = runInNewContext("gc");
+  const collect: (options?: object) => void = runInNewContext("gc");
   // Restore the flag, because the code cache is only valid for the flags it was created with.
   setFlagsFromString("--no-expose-gc");
   // Only a last-resort collection returns free pages to the system, and Node.js 20 does not have it.
-  if (major === 20) collect();
+  if (nodeMajorVersion === 20) collect();
   else collect({ type: "major", execution: "sync", flavor: "last-resort" });
 }

@@ -9,14 +9,14 @@ import type { LbMember } from "../../lb/model.js";
 import type { Resolution } from "../../observe/resolution.js";
 import type { Serf } from "../../serf/serf.js";
 import type { Schedule } from "../../system/timers.js";
-import { type DnsPlan, dnsPlanOf, namingOf } from "../config/dns-plan.js";
+import { type DnsPlan, parseDnsNaming, parseDnsPlan } from "../config/dns-plan.js";
 import type { Settings } from "../config/settings.js";
-import { lbMembers } from "../member/member-list.js";
-import type { DnsFigures, DnsServer } from "../net/dns-server.js";
-import { isIn, isLinkLocal, isPrivate, isPublic, isUnspecified } from "../net/ip-ranges.js";
-import type { AgentPart } from "../part.js";
+import { getLbMembers } from "../member/member-list.js";
+import type { DnsServer, DnsStats } from "../net/dns-server.js";
+import { isInRanges, isLinkLocal, isPrivate, isPublic, isUnspecified } from "../net/ip-ranges.js";
+import type { Component } from "../part.js";
 
-export interface NamesParts {
+export interface DnsComponentDeps {
   /** Logger for the `agent.dns` component. */
   readonly log: Log;
   readonly now: () => Instant;
@@ -32,38 +32,38 @@ export interface NamesParts {
  * Serves member names over DNS. The modules in src/dns are loaded only if a DNS address is
  * configured or a client calls `resolve`.
  */
-export class Names implements AgentPart {
+export class DnsComponent implements Component {
   /** The addresses that the DNS server listens on, as `host:port`. */
   readonly addresses: string[] = [];
-  readonly #parts: NamesParts;
+  readonly #deps: DnsComponentDeps;
   /** The running server and its configuration. Undefined if DNS is disabled. */
-  #open: { readonly server: DnsServer; plan: DnsPlan } | undefined;
+  #listener: { readonly server: DnsServer; plan: DnsPlan } | undefined;
   /**
    * Cached DNS directory. It is built on the first query and invalidated when membership changes.
    */
   #directory: NameIndex | undefined;
   /** The members that were alive when the directory was last built, by name. */
-  #alive: ReadonlyMap<string, LbMember> = new Map();
+  #lastAlive: ReadonlyMap<string, LbMember> = new Map();
   /** Whether the directory was built while the local node was isolated. */
-  #isFromAlone = false;
+  #wasIsolated = false;
 
-  constructor(parts: NamesParts) {
-    this.#parts = parts;
+  constructor(deps: DnsComponentDeps) {
+    this.#deps = deps;
   }
 
   /** Starts the DNS server if one is configured. Rejects with {@link OperatorError}. */
-  async serve(): Promise<void> {
-    const { log, now, plan, schedule } = this.#parts;
+  async listen(): Promise<void> {
+    const { log, now, plan, schedule } = this.#deps;
     if (plan === undefined) return;
     const { DnsServer } = await lazyImport(() => import("../net/dns-server.js"));
     const { NameIndex } = await lazyImport(() => import("../../dns/directory.js"));
-    const zone = (): Zone => this.#zone(open.plan, NameIndex);
-    const allows = (ip: Bytes): boolean => mayAsk(open.plan, ip);
-    const open = { server: new DnsServer({ log, now, schedule, zone, allows }), plan };
-    this.#open = open;
+    const zone = (): Zone => this.#buildZone(listener.plan, NameIndex);
+    const allows = (ip: Bytes): boolean => isClientAllowed(listener.plan, ip);
+    const listener = { server: new DnsServer({ log, now, schedule, zone, allows }), plan };
+    this.#listener = listener;
     for (const address of plan.addresses) {
       const ip = parseIp(address.host);
-      this.addresses.push(await open.server.listen(address));
+      this.addresses.push(await listener.server.listen(address));
       if (ip !== undefined && isPublic(ip) && !isUnspecified(ip)) {
         log.warn({ address: address.host }, "dns is answered at a public address, see dns_allow");
       }
@@ -72,13 +72,13 @@ export class Names implements AgentPart {
   }
 
   /** The DNS server's counters, or undefined if DNS is disabled. */
-  get figures(): DnsFigures | undefined {
-    return this.#open?.server.figures;
+  get figures(): DnsStats | undefined {
+    return this.#listener?.server.stats;
   }
 
-  changed(): void {
+  onMembersChanged(): void {
     this.#directory = undefined;
-    this.#open?.server.noteChange();
+    this.#listener?.server.onMembersChanged();
   }
 
   /**
@@ -86,14 +86,14 @@ export class Names implements AgentPart {
    * previous ones are kept.
    */
   async reload(settings: Settings): Promise<void> {
-    if (this.#open === undefined) return;
+    if (this.#listener === undefined) return;
     try {
-      const plan = await dnsPlanOf({ ...settings, dnsAddr: ["0"] });
-      if (plan !== undefined) this.#open.plan = plan;
-      this.changed();
+      const plan = await parseDnsPlan({ ...settings, dnsAddr: ["0"] });
+      if (plan !== undefined) this.#listener.plan = plan;
+      this.onMembersChanged();
     } catch (error) {
       const reason = asOperatorError(error).message;
-      this.#parts.log.error({ reason }, "dns configuration refused, the old one stays");
+      this.#deps.log.error({ reason }, "dns configuration refused, the old one stays");
     }
   }
 
@@ -103,19 +103,20 @@ export class Names implements AgentPart {
    */
   async resolve(name: string, settings: Settings): Promise<Resolution> {
     const { explainResolution } = await lazyImport(() => import("../../dns/explain.js"));
-    const naming = this.#open?.plan ?? (await namingOf(settings));
-    return { ...explainResolution(naming, this.#view(), name), servers: this.addresses };
+    const naming = this.#listener?.plan ?? (await parseDnsNaming(settings));
+    return { ...explainResolution(naming, this.#buildView(), name), servers: this.addresses };
   }
 
   async stop(): Promise<void> {
-    await this.#open?.server.close();
+    await this.#listener?.server.close();
   }
 
-  #zone({ domain, ttl, ...naming }: DnsPlan, Loaded: typeof NameIndex): Zone {
-    const { isJoined, now, serf } = this.#parts;
-    const isStale = this.#isFromAlone && !serf.health(now()).isolated;
+  #buildZone({ domain, ttl, ...naming }: DnsPlan, DirectoryClass: typeof NameIndex): Zone {
+    const { isJoined, now, serf } = this.#deps;
+    const isStale = this.#wasIsolated && !serf.health(now()).isolated;
     if (isStale || !isJoined()) this.#directory = undefined;
-    if (isJoined()) this.#directory ??= new Loaded({ domain, ...naming }, this.#view());
+    if (isJoined())
+      this.#directory ??= new DirectoryClass({ domain, ...naming }, this.#buildView());
     return { domain, ttl, directory: this.#directory, random: { next: Math.random } };
   }
 
@@ -123,20 +124,20 @@ export class Names implements AgentPart {
    * Returns the members to serve. While the local node is isolated, the failures it detects may be
    * caused by its own partition, so those members keep their last alive state.
    */
-  #view(): DnsView {
-    const { now, serf } = this.#parts;
-    const isAlone = serf.health(now()).isolated;
-    const members = lbMembers(serf).map((member) => {
-      const before = member.status === "failed" ? this.#alive.get(member.name) : undefined;
-      return isAlone && before !== undefined ? before : member;
+  #buildView(): DnsView {
+    const { now, serf } = this.#deps;
+    const isIsolated = serf.health(now()).isolated;
+    const members = getLbMembers(serf).map((member) => {
+      const lastAlive = member.status === "failed" ? this.#lastAlive.get(member.name) : undefined;
+      return isIsolated && lastAlive !== undefined ? lastAlive : member;
     });
     const alive = members.filter(({ status }) => status === "alive");
-    this.#alive = new Map(alive.map((member) => [member.name, member]));
-    this.#isFromAlone = isAlone;
+    this.#lastAlive = new Map(alive.map((member) => [member.name, member]));
+    this.#wasIsolated = isIsolated;
     return { self: serf.local.name, members };
   }
 }
 
-function mayAsk({ allow }: DnsPlan, ip: Bytes): boolean {
-  return allow.length === 0 ? isPrivate(ip) || isLinkLocal(ip) : isIn(allow, ip);
+function isClientAllowed({ allow }: DnsPlan, ip: Bytes): boolean {
+  return allow.length === 0 ? isPrivate(ip) || isLinkLocal(ip) : isInRanges(allow, ip);
 }

@@ -9,33 +9,37 @@ import { initialSupervisorState, Supervisor } from "../../supervise/supervisor.j
 import { resolvesWithin, schedule } from "../../system/timers.js";
 import type { Settings } from "../config/settings.js";
 import { now } from "../net/driver.js";
-import type { Companion } from "../part.js";
+import type { SupervisedApp } from "../part.js";
 
 /** Creates the supervised application. Throws `OperatorError` if the settings are invalid. */
-export type CompanionMaker = (settings: Settings) => Companion;
+export type SupervisedAppFactory = (settings: Settings) => SupervisedApp;
 
 /**
  * Time budget for draining and stopping the application. Docker sends SIGKILL after 10 s. The drain
  * takes at most 6 s by default, and the final leave usually takes 2 s.
  */
-const timeToEnd: Millis = seconds(7);
+const shutdownBudget: Millis = seconds(7);
 
 /** Minimum time that the application gets to stop, regardless of how long the drain took. */
-const leastStopTime: Millis = seconds(1);
+const minStopTimeout: Millis = seconds(1);
 
 /** Returns a factory that runs `program` with `args` for the lifetime of the agent. */
-export function supervision(program: string, args: readonly string[]): CompanionMaker {
-  return (settings) => supervised(settings, program, args);
+export function createAppFactory(program: string, args: readonly string[]): SupervisedAppFactory {
+  return (settings) => createSupervisedApp(settings, program, args);
 }
 
-function supervised(settings: Settings, program: string, args: readonly string[]): Companion {
+function createSupervisedApp(
+  settings: Settings,
+  program: string,
+  args: readonly string[],
+): SupervisedApp {
   const checks = parseChecks(settings);
   const restart = parseRestartPolicy(settings.restart);
   const stopSignal = parseStopSignal(settings.stopSignal);
   const { checkInterval: interval, checkRise: rise, checkFall: fall } = settings;
-  const rule = { restart, hasChecks: checks.length > 0, interval, rise, fall };
+  const config = { restart, hasChecks: checks.length > 0, interval, rise, fall };
   let supervisor: Supervisor | undefined;
-  const over = deferred();
+  const exited = deferred();
   const kill = (): void => supervisor?.kill();
   return {
     stopSignal,
@@ -56,33 +60,33 @@ function supervised(settings: Settings, program: string, args: readonly string[]
       };
     },
 
-    begin({ ended, environment, log, tell }) {
-      const guard = new Watchdog();
+    start({ onExit, environment, log, setState }) {
+      const watchdog = new Watchdog();
       // Kill the application however the agent exits, including on an uncaught exception.
       process.once("exit", kill);
-      supervisor = new Supervisor(rule, {
+      supervisor = new Supervisor(config, {
         log,
         now,
         after: schedule,
-        start: () => new ProcessApplication({ program, args, environment }, guard),
+        start: () => new ProcessApplication({ program, args, environment }, watchdog),
         check: () => runChecks(checks, settings.checkTimeout, environment),
-        onReadyChange: (isReady) => tell(isReady ? "ready" : "starting"),
+        onReadyChange: (isReady) => setState(isReady ? "ready" : "starting"),
         onExit: () => {
           process.off("exit", kill);
-          guard.close();
-          over.resolve();
-          ended();
+          watchdog.close();
+          exited.resolve();
+          onExit();
         },
       });
       supervisor.start();
     },
 
-    async end(spent) {
+    async stop(elapsed) {
       if (supervisor === undefined) return;
-      const rest = spent === undefined ? 0 : Math.max(0, settings.stopDelay - spent);
-      if (rest > 0) await resolvesWithin(rest, over.promise);
-      supervisor.stop(stopSignal, stopTime(settings, (spent ?? 0) + rest));
-      await over.promise;
+      const delay = elapsed === undefined ? 0 : Math.max(0, settings.stopDelay - elapsed);
+      if (delay > 0) await resolvesWithin(delay, exited.promise);
+      supervisor.stop(stopSignal, computeStopTimeout(settings, (elapsed ?? 0) + delay));
+      await exited.promise;
     },
   };
 }
@@ -91,6 +95,9 @@ function supervised(settings: Settings, program: string, args: readonly string[]
  * Returns the application's grace period before SIGKILL, given the time elapsed since shutdown
  * began.
  */
-export function stopTime({ stopTimeout }: Pick<Settings, "stopTimeout">, spent: Millis): Millis {
-  return stopTimeout > 0 ? stopTimeout : Math.max(leastStopTime, timeToEnd - spent);
+export function computeStopTimeout(
+  { stopTimeout }: Pick<Settings, "stopTimeout">,
+  elapsed: Millis,
+): Millis {
+  return stopTimeout > 0 ? stopTimeout : Math.max(minStopTimeout, shutdownBudget - elapsed);
 }

@@ -9,11 +9,11 @@ import { formatIsoTime } from "../../observe/chronicle.js";
 import type { MemberCounts, MemberInfo } from "../../observe/member-info.js";
 import type { Topics } from "../../observe/topics.js";
 import type { Serf } from "../../serf/serf.js";
-import { memberPredicate } from "../member/member-list.js";
+import { compileMemberFilter } from "../member/member-list.js";
 
-interface MemberInfosParts {
+interface MemberInfoDeps {
   readonly serf: Pick<Serf, "local" | "member" | "members" | "rtt" | "suspicions">;
-  readonly chronicle: Pick<EventHistory, "lastRoundTrip" | "since">;
+  readonly history: Pick<EventHistory, "lastRoundTrip" | "since">;
   readonly now: () => Instant;
   readonly wallClock: () => WallTime;
   /**
@@ -24,20 +24,26 @@ interface MemberInfosParts {
 }
 
 /** Creates a provider of member details, including round-trip times, lost probes and suspicions. */
-export function memberInfos({ chronicle, coordinates, now, serf, wallClock }: MemberInfosParts) {
+export function createMemberInfoProvider({
+  history,
+  coordinates,
+  now,
+  serf,
+  wallClock,
+}: MemberInfoDeps) {
   return { matching, describe, counts };
 
   /**
    * Returns the members that match the filter, sorted by name. Throws {@link OperatorError} if the
    * filter is invalid.
    */
-  function matching(ask: Partial<Topics["members"]["ask"]>): readonly MemberInfo[] {
-    const isWanted = memberPredicate({
-      name: patternOf("name", ask.name),
-      status: patternOf("status", ask.status),
-      tags: tagPatternsOf(ask.tags),
+  function matching(filter: Partial<Topics["members"]["ask"]>): readonly MemberInfo[] {
+    const matchesFilter = compileMemberFilter({
+      name: parsePattern("name", filter.name),
+      status: parsePattern("status", filter.status),
+      tags: parseTagPatterns(filter.tags),
     });
-    return describe(serf.members().filter(isWanted));
+    return describe(serf.members().filter(matchesFilter));
   }
 
   /**
@@ -46,25 +52,25 @@ export function memberInfos({ chronicle, coordinates, now, serf, wallClock }: Me
    */
   function describe(members: readonly Member[]): readonly MemberInfo[] {
     const self = serf.local.name;
-    const suspicions = new Map(Array.from(serf.suspicions(), (one) => [one.node, one]));
-    const probes = chronicle.since(0).flatMap(({ deed }) => (deed.kind === "probe" ? deed : []));
-    const lost = countOccurrences(
-      probes.flatMap((one) => (one.outcome === "lost" ? one.node : [])),
+    const suspicions = new Map(Array.from(serf.suspicions(), (entry) => [entry.node, entry]));
+    const probes = history.since(0).flatMap(({ deed }) => (deed.kind === "probe" ? deed : []));
+    const lostCounts = countOccurrences(
+      probes.flatMap((probe) => (probe.outcome === "lost" ? probe.node : [])),
     );
-    return members.map((given) => {
-      const { name } = given;
+    return members.map((original) => {
+      const { name } = original;
       const member = serf.member(name);
-      if (member === undefined) return bareInfo(given);
+      if (member === undefined) return toBasicMemberInfo(original);
       const suspicion = suspicions.get(name);
       const rtt = coordinates && name !== self ? serf.rtt(self, name) : undefined;
-      const last = chronicle.lastRoundTrip(name);
+      const last = history.lastRoundTrip(name);
       const since = suspicion && wallClock() - (now() - suspicion.since);
       return {
-        ...bareInfo(member),
-        rttMillis: rounded(rtt),
-        lastRttMillis: rounded(last?.rtt),
+        ...toBasicMemberInfo(member),
+        rttMillis: roundRtt(rtt),
+        lastRttMillis: roundRtt(last?.rtt),
         lastAckedAt: last === undefined ? null : formatIsoTime(last.at),
-        lostProbes: lost.get(name) ?? 0,
+        lostProbes: lostCounts.get(name) ?? 0,
         suspectedBy: suspicion?.accusers ?? [],
         suspectedSince: since === undefined ? null : formatIsoTime(since),
       };
@@ -72,15 +78,15 @@ export function memberInfos({ chronicle, coordinates, now, serf, wallClock }: Me
   }
 
   function counts(): MemberCounts {
-    const found = { alive: 0, leaving: 0, left: 0, failed: 0, suspected: 0 };
-    for (const { status } of serf.members()) if (status !== "none") found[status] += 1;
-    for (const _ of serf.suspicions()) found.suspected += 1;
-    return found;
+    const totals = { alive: 0, leaving: 0, left: 0, failed: 0, suspected: 0 };
+    for (const { status } of serf.members()) if (status !== "none") totals[status] += 1;
+    for (const _ of serf.suspicions()) totals.suspected += 1;
+    return totals;
   }
 }
 
 /** Converts a member to a `MemberInfo` without any probe or suspicion data. */
-export function bareInfo(member: Member): MemberInfo {
+export function toBasicMemberInfo(member: Member): MemberInfo {
   const { address, delegate, name, protocol, status, tags } = member;
   return {
     name,
@@ -101,16 +107,18 @@ export function bareInfo(member: Member): MemberInfo {
 }
 
 /** Rounds to microseconds. Finer digits are noise. */
-function rounded(rtt: Millis | undefined): Millis | null {
+function roundRtt(rtt: Millis | undefined): Millis | null {
   return rtt === undefined ? null : Math.round(rtt * 1_000) / 1_000;
 }
 
-function patternOf(what: string, asked: unknown = ""): string {
-  if (typeof asked !== "string") throw new OperatorError(`${what} is no expression`);
-  return asked;
+function parsePattern(field: string, value: unknown = ""): string {
+  if (typeof value !== "string") throw new OperatorError(`${field} is no expression`);
+  return value;
 }
 
-function tagPatternsOf(asked: unknown = {}): ReadonlyMap<string, string> {
-  if (!isObject(asked)) throw new OperatorError("tags is no object of expressions");
-  return new Map(Object.entries(asked).map(([tag, text]) => [tag, patternOf(`tag ${tag}`, text)]));
+function parseTagPatterns(value: unknown = {}): ReadonlyMap<string, string> {
+  if (!isObject(value)) throw new OperatorError("tags is no object of expressions");
+  return new Map(
+    Object.entries(value).map(([tag, text]) => [tag, parsePattern(`tag ${tag}`, text)]),
+  );
 }

@@ -1,17 +1,17 @@
-import type { Given } from "../../agent/config/config.js";
-import { type Option, options } from "../../agent/config/settings.js";
+import type { ConfigInputs } from "../../agent/config/config.js";
+import { options, type SettingOption } from "../../agent/config/settings.js";
 import { runAgent } from "../../agent/run-agent.js";
 import type { Arguments, Command, OptionKind, OptionSpec, Terminal } from "../command.js";
 import { warnAsPidOne } from "../pid-one.js";
 
 /** Flags of `gossipd agent`. */
 export const agentOptions: readonly OptionSpec[] = options
-  .filter(({ ofRun }) => ofRun !== true)
+  .filter(({ runOnly }) => runOnly !== true)
   .flatMap(flagsOf);
 
 /** Flags that apply only to an agent with a supervised application (`gossipd run`). */
 export const applicationOptions: readonly OptionSpec[] = options
-  .filter(({ ofRun }) => ofRun === true)
+  .filter(({ runOnly }) => runOnly === true)
   .flatMap(flagsOf);
 
 export const agentCommand: Command = {
@@ -71,7 +71,7 @@ Environment variables:
 };
 
 /** Extracts the agent's configuration inputs (flags and environment) from a command line. */
-export function givenToAgent(args: Arguments, { env }: Terminal): Given {
+export function givenToAgent(args: Arguments, { env }: Terminal): ConfigInputs {
   const flags = args.given.flatMap(({ flag, value }) => {
     const option = options.find((one) => one.flag === flag || one.alias?.flag === flag);
     if (option === undefined) return [];
@@ -81,7 +81,7 @@ export function givenToAgent(args: Arguments, { env }: Terminal): Given {
 }
 
 /** Returns the flag of a configuration option and its alias, if any. */
-function flagsOf(option: Option): OptionSpec[] {
+function flagsOf(option: SettingOption): OptionSpec[] {
   const { alias, flag, help, kind, placeholder = "VALUE", value } = option;
   if (flag === undefined) return [];
   const shape = {
@@ -93,14 +93,14 @@ function flagsOf(option: Option): OptionSpec[] {
   return [{ flag, help }, ...(alias ? [alias] : [])].map((names) => ({ ...shape, ...names }));
 }
 
-function flagKind({ kind }: Option): OptionKind {
+function flagKind({ kind }: SettingOption): OptionKind {
   if (kind === "switch" || kind === "toggle") return "switch";
   return kind === "integer" ? "integer" : "text";
 }
 
 function keysOfFlags(): string {
-  const pairs = options.flatMap(({ flag, key, ofRun }) =>
-    flag === undefined || key === undefined || ofRun === true ? [] : [`${key} (-${flag})`],
+  const pairs = options.flatMap(({ flag, key, runOnly }) =>
+    flag === undefined || key === undefined || runOnly === true ? [] : [`${key} (-${flag})`],
   );
   return `${pairs.join(", ")},`;
 }

@@ -1,6 +1,6 @@
 import type { Config } from "../../agent/config/config.js";
-import { defaultSource, describeSource, type Source } from "../../agent/config/merge.js";
-import { type Option, options, writtenValue } from "../../agent/config/settings.js";
+import { type ConfigSource, defaultSource, describeSource } from "../../agent/config/merge.js";
+import { options, type SettingOption, toDisplayValue } from "../../agent/config/settings.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { listConfiguredScripts } from "../../handlers/dispatch/handler-spec.js";
 import { defaultSearchPath } from "../../system/paths.js";
@@ -88,13 +88,13 @@ type ShownSetting = ReturnType<typeof shownSetting>;
 
 /** One setting in the output of `config show -format json`. */
 type SettingJson = { readonly value: unknown } & (
-  | { readonly source: Source }
-  | { readonly sources: readonly Source[] | Readonly<Record<string, Source>> }
+  | { readonly source: ConfigSource }
+  | { readonly sources: readonly ConfigSource[] | Readonly<Record<string, ConfigSource>> }
 );
 
-function shownSetting(option: Option, { origins, settings }: Config) {
+function shownSetting(option: SettingOption, { origins, settings }: Config) {
   const { field, name } = option;
-  return { name, value: writtenValue(option, settings[field]), origin: origins[field] };
+  return { name, value: toDisplayValue(option, settings[field]), origin: origins[field] };
 }
 
 /**
@@ -108,7 +108,7 @@ function settingRows({ name, origin, value }: ShownSetting): string[][] {
   return items.map(([key, text]) => row(`${name}.${key}`, text, origin.get(key)));
 }
 
-function row(name: string, value: unknown, source: Source = defaultSource): string[] {
+function row(name: string, value: unknown, source: ConfigSource = defaultSource): string[] {
   return [name, JSON.stringify(value), describeSource(source)].map(escapeControls);
 }
 
@@ -116,5 +116,5 @@ function row(name: string, value: unknown, source: Source = defaultSource): stri
 function asJson({ name, origin, value }: ShownSetting): [string, SettingJson] {
   if (Array.isArray(origin)) return [name, { value, sources: origin }];
   if (origin instanceof Map) return [name, { value, sources: Object.fromEntries(origin) }];
-  return [name, { value, source: origin as Source }];
+  return [name, { value, source: origin as ConfigSource }];
 }

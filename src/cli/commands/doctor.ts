@@ -1,10 +1,10 @@
-import type { GivenFlag } from "../../agent/config/config.js";
-import { lbConfigOf } from "../../agent/config/lb-config.js";
+import type { ParsedFlag } from "../../agent/config/config.js";
+import { loadLbConfig } from "../../agent/config/lb-config.js";
 import { options } from "../../agent/config/settings.js";
 import { loadKeyring } from "../../agent/disk/keyring-file.js";
-import { resolveBind, splitRpcAddress, usualPort } from "../../agent/net/addresses.js";
-import { resolveTargets, seedCommand } from "../../agent/net/join-targets.js";
-import { holdFor } from "../../agent/net/lookup.js";
+import { defaultGossipPort, resolveBind, splitRpcAddress } from "../../agent/net/addresses.js";
+import { parseSeedCommand, resolveTargets } from "../../agent/net/join-targets.js";
+import { keepAliveUntil } from "../../agent/net/lookup.js";
 import { probeReach } from "../../agent/net/reach-probe.js";
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { formatIp } from "../../base/address.js";
@@ -119,13 +119,13 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<AgentConfigS
     gossip: bind && { host: formatIp(bind.address.ip), port: bind.address.port },
     handlerSpecs: settings.eventHandlers,
     // Skip seed commands, which only the agent should execute.
-    seeds: [...settings.startJoin, ...settings.retryJoin].filter((one) => !seedCommand(one)),
+    seeds: [...settings.startJoin, ...settings.retryJoin].filter((one) => !parseSeedCommand(one)),
     encrypted: keyring !== undefined,
-    lb: await lbConfigOf(config).catch(ignoreOperatorError),
+    lb: await loadLbConfig(config).catch(ignoreOperatorError),
     parseHandlers: setupsOf,
     resolveSeed: async (seed) => {
-      const found = resolveTargets([seed], bind?.address.port ?? usualPort);
-      const { failures, targets } = await holdFor(found);
+      const found = resolveTargets([seed], bind?.address.port ?? defaultGossipPort);
+      const { failures, targets } = await keepAliveUntil(found);
       return targets.length === 0 ? failures.join("; ") : targets;
     },
     probe: (address, plain) =>
@@ -133,7 +133,7 @@ async function planOf(args: Arguments, terminal: Terminal): Promise<AgentConfigS
   };
 }
 
-function withFlags(command: string, given: readonly GivenFlag[]): string {
+function withFlags(command: string, given: readonly ParsedFlag[]): string {
   const secrets = options.filter((one) => one.secret).flatMap((one) => [one.flag, one.alias?.flag]);
   if (given.some(({ flag }) => secrets.includes(flag))) return `${command}, with the same flags`;
   return [command, ...given.map(({ flag, value }) => shellQuoteIfNeeded(`-${flag}=${value}`))].join(
@@ -142,7 +142,7 @@ function withFlags(command: string, given: readonly GivenFlag[]): string {
 }
 
 /** Whether the flags or environment configure anything other than the RPC address and token. */
-function isAboutAgent(given: readonly GivenFlag[], env: Terminal["env"]): boolean {
+function isAboutAgent(given: readonly ParsedFlag[], env: Terminal["env"]): boolean {
   const isSet = (name: string): boolean => name.startsWith("GOSSIPD_") && env[name] !== "";
   const names = [...given.map(({ flag }) => flag), ...Object.keys(env).filter(isSet)];
   return names.some((name) => !/rpc[-_](addr|auth)$/i.test(name));

@@ -1,5 +1,5 @@
 import { runAgent } from "../../agent/run-agent.js";
-import { supervision } from "../../agent/services/supervision.js";
+import { createAppFactory } from "../../agent/services/supervision.js";
 import { UsageError } from "../argv.js";
 import type { Command } from "../command.js";
 import { warnAsPidOne } from "../pid-one.js";
@@ -63,6 +63,6 @@ Configuration:
     warnAsPidOne(err);
     terminal.outliveReaders();
     const own = { program: terminal.program, out: err, err };
-    return await runAgent(givenToAgent(args, terminal), own, supervision(program, rest));
+    return await runAgent(givenToAgent(args, terminal), own, createAppFactory(program, rest));
   },
 };

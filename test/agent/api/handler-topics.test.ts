@@ -1,8 +1,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { answerAboutHandlers } from "../../../src/agent/api/handler-topics.js";
-import { TopicAnswers } from "../../../src/agent/queries/insight.js";
+import { registerHandlerTopics } from "../../../src/agent/api/handler-topics.js";
+import { TopicRouter } from "../../../src/agent/queries/insight.js";
 import type { Member } from "../../../src/base/member.js";
 import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";
 import { until } from "../../../src/kit/waiting.js";
@@ -21,8 +21,8 @@ function asked(
   const now = (): number => performance.now();
   const journal = new HandlerJournal({ log: keptLog(), now, wallClock: () => Date.now(), path });
   const stage = hubWith(handlers, { journal, members: () => members });
-  const topics = new TopicAnswers();
-  answerAboutHandlers(topics, { hub: stage.hub, members: () => members });
+  const topics = new TopicRouter();
+  registerHandlerTopics(topics, { hub: stage.hub, members: () => members });
   return {
     ...stage,
     journal,
@@ -37,7 +37,7 @@ function asked(
       topic: Name,
       ask: Topics[Name]["ask"],
     ): Promise<Topics[Name]["answer"]> =>
-      (await topics.answer(topic, ask)) as Topics[Name]["answer"],
+      (await topics.dispatch(topic, ask)) as Topics[Name]["answer"],
   };
 }
 

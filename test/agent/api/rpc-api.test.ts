@@ -1,13 +1,13 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { agentApi } from "../../../src/agent/api/rpc-api.js";
-import { Logs } from "../../../src/agent/log/logs.js";
-import { memberPredicate } from "../../../src/agent/member/member-list.js";
-import { TagKeeper } from "../../../src/agent/member/tag-keeper.js";
+import { createRpcApi } from "../../../src/agent/api/rpc-api.js";
+import { LogRouter } from "../../../src/agent/log/logs.js";
+import { compileMemberFilter } from "../../../src/agent/member/member-list.js";
+import { LocalTags } from "../../../src/agent/member/tag-keeper.js";
 import { now } from "../../../src/agent/net/driver.js";
-import { joiner } from "../../../src/agent/net/join-targets.js";
-import { TopicAnswers } from "../../../src/agent/queries/insight.js";
+import { createJoiner } from "../../../src/agent/net/join-targets.js";
+import { TopicRouter } from "../../../src/agent/queries/insight.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { EventHub } from "../../../src/handlers/dispatch/event-hub.js";
 import { parseHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
@@ -20,8 +20,8 @@ import { tempDir } from "../temp-dir.js";
 interface ApiUnderTest {
   readonly api: RpcApi;
   readonly member: LoopbackMember;
-  readonly tags: TagKeeper;
-  readonly logs: Logs;
+  readonly tags: LocalTags;
+  readonly logs: LogRouter;
   readonly hub: EventHub;
 }
 
@@ -40,8 +40,8 @@ async function startApi(
   const initial = new Map(Object.entries(configured));
   const member = await startMember("a", "127.0.0.1", { tags: initial });
   const { driver, serf } = member;
-  const logs = new Logs("err", () => {});
-  const log = logs.of("agent");
+  const logs = new LogRouter("err", () => {});
+  const log = logs.forComponent("agent");
   const hub = new EventHub({
     log,
     now,
@@ -51,18 +51,18 @@ async function startApi(
     handlerTimeout: 1_000,
     environment: () => ({}),
   });
-  const joinAll = joiner({
+  const joinAll = createJoiner({
     log,
     bindPort: member.address.port,
     contact: (targets) => member.join(...targets),
   });
-  const tags = new TagKeeper({
+  const tags = new LocalTags({
     serf,
     driver,
     protocol: 5,
     file,
     configured: initial,
-    beneath: new Map(),
+    defaults: new Map(),
     initial: serf.local.tags,
   });
   const leave = (): Promise<void> => member.leave();
@@ -75,10 +75,10 @@ async function startApi(
     join: joinAll,
     tags,
     coordinates,
-    balancing: { statusFile },
-    topics: new TopicAnswers(),
+    lbComponent: { statusFile },
+    topics: new TopicRouter(),
   };
-  const api = agentApi(parts, leave);
+  const api = createRpcApi(parts, leave);
   return { api, member, tags, logs, hub };
 }
 
@@ -120,14 +120,14 @@ describe("RPC members", () => {
     "matches the filter name '$name', status '$status', tags $tags: $passes",
     ({ name, status, tags, passes }) => {
       const filter = { name, status, tags: new Map(Object.entries(tags)) };
-      expect(memberPredicate(filter)(web)).toBe(passes);
+      expect(compileMemberFilter(filter)(web)).toBe(passes);
     },
   );
 
   test.for(["(", "a{2000}", "x".repeat(5_000)])(
     "rejects a filter pattern that does not compile",
     (name) => {
-      expect(() => memberPredicate({ name, status: "", tags: new Map() })).toThrow(
+      expect(() => compileMemberFilter({ name, status: "", tags: new Map() })).toThrow(
         /^Failed to compile regex for name: /,
       );
     },
@@ -353,7 +353,7 @@ describe("RPC query", () => {
     await until("both are asked", () => [member, other].every(asked));
     const event = asked(other);
     if (event?.kind === "query") {
-      other.driver.feed((at) => other.serf.respond(at, event.id, Buffer.from("1\n")));
+      other.driver.dispatch((at) => other.serf.respond(at, event.id, Buffer.from("1\n")));
     }
     await until("it is over", () => over > 0);
     expect(records.at(-1)).toEqual({ kind: "done" });

@@ -1,16 +1,16 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { type Config, loadConfig } from "../../../src/agent/config/config.js";
-import { environmentLayer } from "../../../src/agent/config/environment-layer.js";
-import { refuseAtOnce } from "../../../src/agent/config/faults.js";
-import { options, type Values } from "../../../src/agent/config/settings.js";
+import { readEnvironmentLayer } from "../../../src/agent/config/environment-layer.js";
+import { throwConfigError } from "../../../src/agent/config/faults.js";
+import { options, type PartialSettings } from "../../../src/agent/config/settings.js";
 import { secretVariables } from "../../../src/handlers/script/handler-input.js";
 import { tempDir } from "../temp-dir.js";
 
 type Variables = Readonly<Record<string, string>>;
 
-function valuesOf(environment: Variables): Values {
-  return environmentLayer(environment, refuseAtOnce).values;
+function valuesOf(environment: Variables): PartialSettings {
+  return readEnvironmentLayer(environment, throwConfigError).values;
 }
 
 function configOf(environment: Variables, ...given: [string, string][]): Config {
@@ -57,7 +57,7 @@ describe("environment variables for options", () => {
   });
 });
 
-test.for<{ variables: Variables; values: Values }>([
+test.for<{ variables: Variables; values: PartialSettings }>([
   { variables: { GOSSIPD_BIND: "10.0.0.1" }, values: { bind: "10.0.0.1" } },
   { variables: { GOSSIPD_BIND: "" }, values: {} },
   { variables: { GOSSIPD_PROTOCOL: "0x4" }, values: { protocol: 4 } },

@@ -2,12 +2,12 @@ import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { decodeValues, readConfigPaths } from "../../../src/agent/config/config-file.js";
-import { refuseAtOnce } from "../../../src/agent/config/faults.js";
+import { throwConfigError } from "../../../src/agent/config/faults.js";
 import { mergeLayers } from "../../../src/agent/config/merge.js";
 import { options } from "../../../src/agent/config/settings.js";
 import { tempDir } from "../temp-dir.js";
 
-const read = (...paths: string[]) => readConfigPaths(paths, refuseAtOnce);
+const read = (...paths: string[]) => readConfigPaths(paths, throwConfigError);
 
 describe("decodeValues", () => {
   test("accepts the key of every option", () => {
@@ -39,7 +39,7 @@ describe("decodeValues", () => {
     { object: { msgpackusenewtimeformat: true }, values: { msgpackTimeFormat: true } },
     { object: { MDNS: { Interface: "eth0" } }, values: { mdnsInterface: "eth0" } },
   ])("matches keys case-insensitively in $object", ({ object, values }) => {
-    expect(decodeValues(object)).toEqual({ values, faults: [] });
+    expect(decodeValues(object)).toEqual({ values, errors: [] });
   });
 
   test.for([
@@ -61,7 +61,7 @@ describe("decodeValues", () => {
       values: { protocol: 4, retryMaxAttempts: -1 },
     },
   ])("decodes $object", ({ object, values }) => {
-    expect(decodeValues(object)).toEqual({ values, faults: [] });
+    expect(decodeValues(object)).toEqual({ values, errors: [] });
   });
 
   test.for([
@@ -72,17 +72,17 @@ describe("decodeValues", () => {
     { object: { leave_on_interrupt: true }, hint: "leave_on_interrupt" },
     { object: { dissable_ipv4: true }, hint: "dissable_ipv4" },
   ])("suggests a similar key for an unknown one: $hint", ({ object, hint }) => {
-    expect(decodeValues(object).faults).toEqual([`'' has invalid keys: ${hint}`]);
+    expect(decodeValues(object).errors).toEqual([`'' has invalid keys: ${hint}`]);
   });
 
   test("suggests only nested keys inside a nested object", () => {
-    expect(decodeValues({ mdns: { dissable_ipv4: true, bnid: 1 } }).faults).toEqual([
+    expect(decodeValues({ mdns: { dissable_ipv4: true, bnid: 1 } }).errors).toEqual([
       `'mdns' has invalid keys: bnid, dissable_ipv4, did you mean "disable_ipv4"?`,
     ]);
   });
 
   test("omits the value of a secret from type errors", () => {
-    expect(decodeValues({ encrypt_key: 12345, rpc_auth: ["s3cret"] }).faults).toEqual([
+    expect(decodeValues({ encrypt_key: 12345, rpc_auth: ["s3cret"] }).errors).toEqual([
       "'encrypt_key' expected type 'string', got unconvertible type 'float64'",
       "'rpc_auth' expected type 'string', got unconvertible type '[]interface {}'",
     ]);
@@ -147,7 +147,7 @@ describe("decodeValues", () => {
       fault: `'' has invalid keys: bogus; 'protocol' expected type 'int', ${got} 'string', value: 'x'`,
     },
   ])("rejects $object", ({ object, fault }) => {
-    expect(decodeValues(object).faults.join("; ")).toBe(fault);
+    expect(decodeValues(object).errors.join("; ")).toBe(fault);
   });
 });
 

@@ -3,18 +3,27 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import {
   type Config,
-  configOf as configOfAgent,
-  flagLayer,
-  type GivenFlag,
+  configFromValues as configOfAgent,
   loadConfig,
+  type ParsedFlag,
+  readFlagLayer,
 } from "../../../src/agent/config/config.js";
-import { refuseAtOnce } from "../../../src/agent/config/faults.js";
-import { defaults, type Layer, mergeLayers, type Source } from "../../../src/agent/config/merge.js";
-import { options, type Settings, type Values } from "../../../src/agent/config/settings.js";
+import { throwConfigError } from "../../../src/agent/config/faults.js";
+import {
+  type ConfigLayer,
+  type ConfigSource,
+  defaultSettings,
+  mergeLayers,
+} from "../../../src/agent/config/merge.js";
+import {
+  options,
+  type PartialSettings,
+  type Settings,
+} from "../../../src/agent/config/settings.js";
 import { tempDir } from "../temp-dir.js";
 
 /** Builds flags in the form that the command-line parser returns. */
-function flags(...given: [flag: string, value: string][]): GivenFlag[] {
+function flags(...given: [flag: string, value: string][]): ParsedFlag[] {
   return given.map(([flag, value]) => ({ flag, value }));
 }
 
@@ -53,105 +62,110 @@ describe("option table", () => {
   });
 });
 
-function layer(values: Values, source: Source = { kind: "file", name: "x" }): Layer {
-  return { values, sourceOf: () => source };
+function layer(
+  values: PartialSettings,
+  source: ConfigSource = { kind: "file", name: "x" },
+): ConfigLayer {
+  return { values, getSource: () => source };
 }
 
 describe("mergeLayers", () => {
-  test.for<{ rule: string; base: Values; over: Values; merged: Values }>([
-    {
-      rule: "a text that is not empty replaces",
-      base: { bind: "a" },
-      over: { bind: "b" },
-      merged: { bind: "b" },
-    },
-    {
-      rule: "an empty text does not",
-      base: { bind: "a" },
-      over: { bind: "" },
-      merged: { bind: "a" },
-    },
-    {
-      rule: "a number that is not zero replaces",
-      base: { querySizeLimit: 1 },
-      over: { querySizeLimit: 2 },
-      merged: { querySizeLimit: 2 },
-    },
-    {
-      rule: "zero does not",
-      base: { querySizeLimit: 1, retryInterval: 5 },
-      over: { querySizeLimit: 0, retryInterval: 0 },
-      merged: { querySizeLimit: 1, retryInterval: 5 },
-    },
-    {
-      rule: "a protocol below one does not",
-      base: { protocol: 5 },
-      over: { protocol: -3 },
-      merged: { protocol: 5 },
-    },
-    {
-      rule: "a switch turns on",
-      base: { replayOnJoin: false },
-      over: { replayOnJoin: true },
-      merged: { replayOnJoin: true },
-    },
-    {
-      rule: "a switch never turns off",
-      base: { skipLeaveOnInterrupt: true },
-      over: { skipLeaveOnInterrupt: false },
-      merged: { skipLeaveOnInterrupt: true },
-    },
-    {
-      rule: "the two toggles go both ways",
-      base: { leaveOnTerminate: true, compression: true },
-      over: { leaveOnTerminate: false, compression: false },
-      merged: { leaveOnTerminate: false, compression: false },
-    },
-    {
-      rule: "lists are appended",
-      base: { startJoin: ["a"], retryJoin: ["a"], eventHandlers: ["a"] },
-      over: { startJoin: ["b"], retryJoin: ["b"], eventHandlers: ["a"] },
-      merged: { startJoin: ["a", "b"], retryJoin: ["a", "b"], eventHandlers: ["a", "a"] },
-    },
-    {
-      rule: "tags are merged by key",
-      base: {
-        tags: new Map([
-          ["x", "1"],
-          ["y", "1"],
-        ]),
+  test.for<{ rule: string; base: PartialSettings; over: PartialSettings; merged: PartialSettings }>(
+    [
+      {
+        rule: "a text that is not empty replaces",
+        base: { bind: "a" },
+        over: { bind: "b" },
+        merged: { bind: "b" },
       },
-      over: {
-        tags: new Map([
-          ["y", "2"],
-          ["z", "2"],
-        ]),
+      {
+        rule: "an empty text does not",
+        base: { bind: "a" },
+        over: { bind: "" },
+        merged: { bind: "a" },
       },
-      merged: {
-        tags: new Map([
-          ["x", "1"],
-          ["y", "2"],
-          ["z", "2"],
-        ]),
+      {
+        rule: "a number that is not zero replaces",
+        base: { querySizeLimit: 1 },
+        over: { querySizeLimit: 2 },
+        merged: { querySizeLimit: 2 },
       },
-    },
-  ])("merges layers: $rule", ({ base, over, merged }) => {
+      {
+        rule: "zero does not",
+        base: { querySizeLimit: 1, retryInterval: 5 },
+        over: { querySizeLimit: 0, retryInterval: 0 },
+        merged: { querySizeLimit: 1, retryInterval: 5 },
+      },
+      {
+        rule: "a protocol below one does not",
+        base: { protocol: 5 },
+        over: { protocol: -3 },
+        merged: { protocol: 5 },
+      },
+      {
+        rule: "a switch turns on",
+        base: { replayOnJoin: false },
+        over: { replayOnJoin: true },
+        merged: { replayOnJoin: true },
+      },
+      {
+        rule: "a switch never turns off",
+        base: { skipLeaveOnInterrupt: true },
+        over: { skipLeaveOnInterrupt: false },
+        merged: { skipLeaveOnInterrupt: true },
+      },
+      {
+        rule: "the two toggles go both ways",
+        base: { leaveOnTerminate: true, compression: true },
+        over: { leaveOnTerminate: false, compression: false },
+        merged: { leaveOnTerminate: false, compression: false },
+      },
+      {
+        rule: "lists are appended",
+        base: { startJoin: ["a"], retryJoin: ["a"], eventHandlers: ["a"] },
+        over: { startJoin: ["b"], retryJoin: ["b"], eventHandlers: ["a"] },
+        merged: { startJoin: ["a", "b"], retryJoin: ["a", "b"], eventHandlers: ["a", "a"] },
+      },
+      {
+        rule: "tags are merged by key",
+        base: {
+          tags: new Map([
+            ["x", "1"],
+            ["y", "1"],
+          ]),
+        },
+        over: {
+          tags: new Map([
+            ["y", "2"],
+            ["z", "2"],
+          ]),
+        },
+        merged: {
+          tags: new Map([
+            ["x", "1"],
+            ["y", "2"],
+            ["z", "2"],
+          ]),
+        },
+      },
+    ],
+  )("merges layers: $rule", ({ base, over, merged }) => {
     expect(mergeLayers([layer(base), layer(over)]).settings).toMatchObject(merged);
   });
 
   test("records the source of each value, list item and tag", () => {
-    const [file, flag]: Source[] = [
+    const [file, flag]: ConfigSource[] = [
       { kind: "file", name: "f" },
       { kind: "flag", name: "-x" },
     ];
-    const one: Values = {
+    const one: PartialSettings = {
       bind: "a",
       replayOnJoin: true,
       retryMaxAttempts: 3,
       startJoin: ["a", "b"],
       tags: new Map(Object.entries({ x: "1", y: "1" })),
     };
-    const other: Values = {
+    const other: PartialSettings = {
       bind: "",
       replayOnJoin: true,
       retryMaxAttempts: 4,
@@ -225,7 +239,7 @@ describe("mergeLayers", () => {
 
 describe("default settings", () => {
   test("matches Serf's defaults except for leave_on_terminate", () => {
-    expect(defaults).toMatchObject({
+    expect(defaultSettings).toMatchObject({
       bind: "0.0.0.0",
       rpcAddr: "127.0.0.1:7373",
       logLevel: "INFO",
@@ -255,7 +269,7 @@ describe("default settings", () => {
 });
 
 describe("flag layer", () => {
-  test.for<{ given: [string, string][]; values: Values }>([
+  test.for<{ given: [string, string][]; values: PartialSettings }>([
     {
       given: [
         ["bind", "a"],
@@ -290,7 +304,7 @@ describe("flag layer", () => {
     { given: [["retry-interval", "1m"]], values: { retryInterval: 60_000 } },
     { given: [["protocol", "4"]], values: { protocol: 4 } },
   ])("parses the flags $given", ({ given, values }) => {
-    expect(flagLayer(flags(...given), refuseAtOnce).values).toEqual(values);
+    expect(readFlagLayer(flags(...given), throwConfigError).values).toEqual(values);
   });
 
   test.for<{ given: [string, string]; fault: string }>([
@@ -301,7 +315,7 @@ describe("flag layer", () => {
       fault: 'Error: -retry-interval: time: missing unit in duration "5"',
     },
   ])("rejects the flag $given", ({ given, fault }) => {
-    expect(() => flagLayer(flags(given), refuseAtOnce)).toThrow(fault);
+    expect(() => readFlagLayer(flags(given), throwConfigError)).toThrow(fault);
   });
 });
 

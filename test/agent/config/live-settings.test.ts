@@ -1,24 +1,28 @@
 import { expect, test } from "vitest";
-import { logReload, logTags, reloadedSettings } from "../../../src/agent/config/live-settings.js";
-import { defaults } from "../../../src/agent/config/merge.js";
-import { options, type Values } from "../../../src/agent/config/settings.js";
+import {
+  logSettingChanges,
+  logTagChanges,
+  mergeReloadable,
+} from "../../../src/agent/config/live-settings.js";
+import { defaultSettings } from "../../../src/agent/config/merge.js";
+import { options, type PartialSettings } from "../../../src/agent/config/settings.js";
 import { formatLine } from "../../../src/agent/log/logs.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
 /** Returns the lines that a reload logs, without timestamps. */
-function told(before: Values, after: Values): string[] {
+function told(before: PartialSettings, after: PartialSettings): string[] {
   const log = new RecordedLog();
-  const running = { ...defaults, ...before };
-  const configured = { ...defaults, ...after };
-  logReload(log, running, configured);
-  logTags(log, running, configured);
+  const running = { ...defaultSettings, ...before };
+  const configured = { ...defaultSettings, ...after };
+  logSettingChanges(log, running, configured);
+  logTagChanges(log, running, configured);
   const records = log.lines.map((line) => ({ ...line, time: 0, component: "agent" }));
   return records.map((record) => formatLine(record).slice("YYYY/MM/DD HH:MM:SS ".length));
 }
 
 const tags = (pairs: Record<string, string>) => new Map(Object.entries(pairs));
 
-test.for<{ before: Values; after: Values; lines: string[] }>([
+test.for<{ before: PartialSettings; after: PartialSettings; lines: string[] }>([
   {
     before: { logLevel: "info" },
     after: { logLevel: "debug", leaveOnTerminate: false },
@@ -72,9 +76,9 @@ test.for<{ before: Values; after: Values; lines: string[] }>([
 });
 
 test("keeps settings that need a restart and warns about them on every reload", () => {
-  const before = { ...defaults, bind: "a", logLevel: "info" };
-  const after = { ...defaults, bind: "b", logLevel: "warn" };
-  const taken = reloadedSettings(before, after);
+  const before = { ...defaultSettings, bind: "a", logLevel: "info" };
+  const after = { ...defaultSettings, bind: "b", logLevel: "warn" };
+  const taken = mergeReloadable(before, after);
   expect(taken).toMatchObject({ bind: "a", logLevel: "warn" });
   expect(told(taken, after)).toEqual([
     "[WARN] agent: settings changed that need a restart settings=bind",

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { isRpcOpen } from "../../../src/agent/config/rpc-exposure.js";
+import { isRpcExposed } from "../../../src/agent/config/rpc-exposure.js";
 
 test.for([
   ["127.0.0.1:7373", false],
@@ -13,6 +13,6 @@ test.for([
   ["10.0.0.5:7373", true],
   ["lb1.example:7373", true],
 ] as const)("reports RPC at '%s' without a token as exposed: %s", ([rpcAddr, isOpen]) => {
-  expect(isRpcOpen({ rpcAddr, rpcAuth: "" })).toBe(isOpen);
-  expect(isRpcOpen({ rpcAddr, rpcAuth: "token" })).toBe(false);
+  expect(isRpcExposed({ rpcAddr, rpcAuth: "" })).toBe(isOpen);
+  expect(isRpcExposed({ rpcAddr, rpcAuth: "token" })).toBe(false);
 });

@@ -1,7 +1,7 @@
 import { chmodSync, lstatSync, readdirSync, readFileSync, statSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { defaults } from "../../../src/agent/config/merge.js";
+import { defaultSettings } from "../../../src/agent/config/merge.js";
 import {
   readAgentFiles,
   readTagsFile,
@@ -72,13 +72,15 @@ describe("tags file", () => {
 
   test("loads the initial tags from the tags file if it exists", () => {
     const tagsFile = join(tempDir({ "tags.json": '{"a":"1"}' }), "tags.json");
-    expect(readAgentFiles({ ...defaults, tagsFile }).tags).toEqual(new Map([["a", "1"]]));
-    expect(readAgentFiles({ ...defaults, tagsFile: `${tagsFile}x` }).tags).toEqual(new Map());
+    expect(readAgentFiles({ ...defaultSettings, tagsFile }).tags).toEqual(new Map([["a", "1"]]));
+    expect(readAgentFiles({ ...defaultSettings, tagsFile: `${tagsFile}x` }).tags).toEqual(
+      new Map(),
+    );
   });
 
   test("rejects configured tags together with a tags file", () => {
     const tags = new Map([["a", "1"]]);
-    expect(() => readAgentFiles({ ...defaults, tags, tagsFile: "/tmp/x" })).toThrow(
+    expect(() => readAgentFiles({ ...defaultSettings, tags, tagsFile: "/tmp/x" })).toThrow(
       "Tags config not allowed while using tag files",
     );
   });

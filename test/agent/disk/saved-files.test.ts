@@ -3,7 +3,7 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { readConfigPaths } from "../../../src/agent/config/config-file.js";
-import { refuseAtOnce } from "../../../src/agent/config/faults.js";
+import { throwConfigError } from "../../../src/agent/config/faults.js";
 import { readTagsFile } from "../../../src/agent/disk/agent-files.js";
 import { loadKeyring } from "../../../src/agent/disk/keyring-file.js";
 import { readMembers } from "../../../src/cli/handlers/members-file.js";
@@ -30,7 +30,7 @@ const endings = fc.constantFrom("", "\n", "\n\n", " \n\t\n");
 const readers = [
   {
     file: "configuration",
-    read: (path: string) => readConfigPaths([path], refuseAtOnce),
+    read: (path: string) => readConfigPaths([path], throwConfigError),
     text: '{\n"node_name": "Zürich"\n}',
   },
   {

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { formatLine, Logs } from "../../../src/agent/log/logs.js";
+import { formatLine, LogRouter } from "../../../src/agent/log/logs.js";
 
 /** Creates a log router at `level` and a function that returns its output without timestamps. */
-function logsAt(level: string): { logs: Logs; written: () => string[] } {
+function logsAt(level: string): { logs: LogRouter; written: () => string[] } {
   const texts: string[] = [];
-  const logs = new Logs(level, (text) => texts.push(text));
+  const logs = new LogRouter(level, (text) => texts.push(text));
   return { logs, written: () => texts.map(timeless) };
 }
 
@@ -58,7 +58,7 @@ describe("formatLine", () => {
 describe("log output to stdout", () => {
   test("buffers lines until open and then writes those at or above its level, indented", () => {
     const { logs, written } = logsAt("warn");
-    const log = logs.of("agent");
+    const log = logs.forComponent("agent");
     log.warn({}, "first");
     log.info({}, "too low");
     expect(written()).toEqual([]);
@@ -74,7 +74,7 @@ describe("log output to stdout", () => {
   test("applies a level change to the next line", () => {
     const { logs, written } = logsAt("INFO");
     logs.open();
-    const log = logs.of("serf");
+    const log = logs.forComponent("serf");
     log.debug({}, "before");
     logs.setLevel("Debug");
     log.debug({}, "after");
@@ -87,7 +87,7 @@ describe("log output to stdout", () => {
     expect(() => logs.setLevel("loud")).toThrow(
       "Invalid log level: LOUD. Valid log levels are: [TRACE DEBUG INFO WARN ERR]",
     );
-    logs.of("agent").warn({}, "too low");
+    logs.forComponent("agent").warn({}, "too low");
     expect(written()).toEqual([]);
   });
 
@@ -99,7 +99,7 @@ describe("log output to stdout", () => {
 describe("log monitor", () => {
   test("replays recent lines at the monitor's level and then streams new ones", () => {
     const { logs } = logsAt("err");
-    const log = logs.of("agent");
+    const log = logs.forComponent("agent");
     log.debug({}, "one");
     log.trace({}, "two");
     const seen: string[] = [];
@@ -114,7 +114,7 @@ describe("log monitor", () => {
 
   test("replays the last 512 lines in order", () => {
     const { logs } = logsAt("err");
-    const log = logs.of("agent");
+    const log = logs.forComponent("agent");
     for (let count = 1; count <= 700; count += 1) log.info({}, `line ${count}`);
     const seen: string[] = [];
     logs.monitor("TRACE", (line) => seen.push(line.replace(/.* /, "")));

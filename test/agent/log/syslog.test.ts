@@ -3,8 +3,8 @@ import { chmodSync, existsSync, readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { delimiter, join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
-import { Logs } from "../../../src/agent/log/logs.js";
-import { loggerProgram, Syslog } from "../../../src/agent/log/syslog.js";
+import { LogRouter } from "../../../src/agent/log/logs.js";
+import { createLoggerTransport, Syslog } from "../../../src/agent/log/syslog.js";
 import { until } from "../../../src/kit/waiting.js";
 import { missingPrograms } from "../../support/programs.js";
 import { tempDir } from "../temp-dir.js";
@@ -63,9 +63,9 @@ test("sends all priorities over one connection to a stream socket daemon", async
 
 test("copies log records to syslog immediately, without timestamp and level", () => {
   const lines: string[] = [];
-  const logs = new Logs("warn", () => {});
+  const logs = new LogRouter("warn", () => {});
   logs.copyTo((level, text) => lines.push(`${level} ${text}`));
-  const log = logs.of("agent");
+  const log = logs.forComponent("agent");
   log.info({}, "not shown");
   log.warn({ reason: "two words" }, "shown");
   log.error({}, "in\ntwo lines");
@@ -118,12 +118,12 @@ function textOf(directory: string, file: string): string {
 
 test("starts one logger process per priority when logger is not from util-linux", async () => {
   const directory = replaceLogger('[ "$1" = --version ] && exit 1; cat > "$2 $4"');
-  const program = new Syslog(16, loggerProgram("/no/log", "serf[7]"));
+  const program = new Syslog(16, createLoggerTransport("/no/log", "serf[7]"));
   onTestFinished(() => program.close());
   program.write("info", "one");
   program.write("warn", "two");
   program.write("info", "three");
-  const cron = new Syslog(9, loggerProgram("/no/log", "serf[7]"));
+  const cron = new Syslog(9, createLoggerTransport("/no/log", "serf[7]"));
   onTestFinished(() => cron.close());
   cron.write("error", "four");
   await until("all are written", () => textOf(directory, "serf[7] cron.err") !== "", { every: 10 });
@@ -138,7 +138,7 @@ test("restarts a logger process that exits and reports the number of dropped lin
   const directory = replaceLogger(
     '[ "$1" = --version ] && echo util-linux && exit; read -r line; echo "$line" >> out',
   );
-  const program = new Syslog(16, loggerProgram("/no/log", "serf[7]"), 300);
+  const program = new Syslog(16, createLoggerTransport("/no/log", "serf[7]"), 300);
   onTestFinished(() => program.close());
   program.write("info", "one");
   await until("it has ended", () => textOf(directory, "out") !== "", { every: 10 });
@@ -157,7 +157,7 @@ test("restarts a logger process that exits and reports the number of dropped lin
 
 test("drops lines instead of blocking when the logger process does not read", () => {
   replaceLogger('[ "$1" = --version ] && echo util-linux && exit; exec sleep 5');
-  const program = new Syslog(16, loggerProgram("/no/log", "serf[7]"));
+  const program = new Syslog(16, createLoggerTransport("/no/log", "serf[7]"));
   const before = process.memoryUsage().arrayBuffers;
   onTestFinished(() => program.close());
   const line = "x".repeat(1_000);
@@ -168,7 +168,7 @@ test("drops lines instead of blocking when the logger process does not read", ()
 
 test("throws when the logger program is missing", async () => {
   process.env.PATH = tempDir();
-  expect(() => loggerProgram("/no/log", "serf[7]")).toThrow(
+  expect(() => createLoggerTransport("/no/log", "serf[7]")).toThrow(
     '/no/log takes datagrams, which are sent with the program "logger"',
   );
 });

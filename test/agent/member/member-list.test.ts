@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { memberList } from "../../../src/agent/member/member-list.js";
+import { createMemberLister } from "../../../src/agent/member/member-list.js";
 import type { Member, MemberStatus } from "../../../src/base/member.js";
 
 const versions = { min: 1, max: 5, current: 2 };
@@ -34,7 +34,7 @@ class Table {
 
 test("reuses the sort order and unchanged member objects when the names are the same", () => {
   const table = new Table("c", "a", "b");
-  const list = memberList(table);
+  const list = createMemberLister(table);
   const before = list();
   table.held.set("b", member("b", "failed"));
   const after = list();
@@ -49,7 +49,7 @@ test("reuses the sort order and unchanged member objects when the names are the 
 
 test("detects added and removed members even if the count is unchanged", () => {
   const table = new Table("a", "b");
-  const list = memberList(table);
+  const list = createMemberLister(table);
   list();
   table.held.delete("b");
   table.held.set("0", member("0"));

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { TagKeeper } from "../../../src/agent/member/tag-keeper.js";
+import { LocalTags } from "../../../src/agent/member/tag-keeper.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { startMember } from "../loopback-member.js";
 import { tempDir } from "../temp-dir.js";
@@ -13,20 +13,20 @@ async function keeper(beneath: Pairs = {}, initial: Pairs = {}) {
   const configured = new Map(Object.entries({ role: "web", ...initial }));
   const { driver, serf } = await startMember("a", "127.0.0.1", { tags: configured });
   const file = join(tempDir(), "tags.json");
-  const tags = new TagKeeper({
+  const tags = new LocalTags({
     serf,
     driver,
     protocol: 5,
     file,
     configured,
-    beneath: new Map(Object.entries(beneath)),
+    defaults: new Map(Object.entries(beneath)),
     initial: serf.local.tags,
   });
   return {
     tags,
-    change: (set: Pairs, ...remove: string[]) => tags.change(new Map(Object.entries(set)), remove),
-    underlie: (set: Pairs) => tags.underlie(new Map(Object.entries(set))),
-    cover: (set: Pairs) => tags.cover(new Map(Object.entries(set))),
+    change: (set: Pairs, ...remove: string[]) => tags.update(new Map(Object.entries(set)), remove),
+    underlie: (set: Pairs) => tags.setDefaults(new Map(Object.entries(set))),
+    cover: (set: Pairs) => tags.setTransient(new Map(Object.entries(set))),
     /** Returns the advertised tags and the content of the tags file. */
     now: () => ({
       told: Object.fromEntries(serf.local.tags),

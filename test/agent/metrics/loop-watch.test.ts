@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { LoopWatch } from "../../../src/agent/metrics/loop-watch.js";
+import { EventLoopMonitor } from "../../../src/agent/metrics/loop-watch.js";
 
 interface Span {
   /** How late the next timer fires. */
@@ -17,8 +17,8 @@ function watched() {
   let processor = 0;
   let due: { readonly delay: number; readonly run: () => void } | undefined;
   const stalls: { how: string; took: number }[] = [];
-  const watch = new LoopWatch((stall) => stalls.push(stall), {
-    read: () => ({ at, wall, processor }),
+  const watch = new EventLoopMonitor((stall) => stalls.push(stall), {
+    read: () => ({ at, wall, cpuTime: processor }),
     schedule: (delay, run) => {
       due = { delay, run };
       return () => {
@@ -26,7 +26,7 @@ function watched() {
       };
     },
   });
-  watch.begin();
+  watch.start();
   const pass = ({ late, work = 0, jump = 0 }: Span): void => {
     if (due === undefined) throw new Error("nobody waits");
     const elapsed = due.delay + late;

@@ -36,7 +36,7 @@ const handler: HandlerState = {
 function everything(): ScrapedMember {
   const balancers = [balancerStatus()];
   const member = new ScrapedMember(new SerfCluster(), "a", {
-    balancing: {
+    lbComponent: {
       status: {
         at: "",
         keeper: null,

@@ -205,7 +205,7 @@ test.for(sightings)("counts the event %o in %s", async ([deed, name]) => {
 test("counts events recorded before the exporter was created", async () => {
   const chronicle = new EventHistory(() => 0);
   chronicle.record({ kind: "stalled", node: "a", how: "busy", took: 400 });
-  const member = new ScrapedMember(new SerfCluster(), "a", { chronicle });
+  const member = new ScrapedMember(new SerfCluster(), "a", { history: chronicle });
   chronicle.record({ kind: "stalled", node: "a", how: "busy", took: 400 });
   expect((await member.scrape()).get('gossipd_stalls_total{how="busy"}')).toBe(2);
 });
@@ -337,7 +337,7 @@ function balanced(...balancers: BalancerStatus[]): ScrapedMember {
     virtualIp: null,
     balancers,
   };
-  return new ScrapedMember(new SerfCluster(), "a", { balancing: { status } });
+  return new ScrapedMember(new SerfCluster(), "a", { lbComponent: { status } });
 }
 
 test.for(
@@ -400,7 +400,7 @@ test("exports a pool's servers by desired state, cause and live state", async ()
 test("reads the balancer status and handler states once per scrape", async () => {
   const asked = { balancing: 0, handlers: 0 };
   const member = new ScrapedMember(new SerfCluster(), "a", {
-    balancing: {
+    lbComponent: {
       get status() {
         asked.balancing += 1;
         return undefined;

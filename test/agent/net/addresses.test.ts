@@ -1,15 +1,19 @@
 import { networkInterfaces } from "node:os";
 import { describe, expect, test } from "vitest";
 import {
-  advertisedAddress,
-  localAddress,
   resolveAdvertise,
+  resolveAdvertisedAddress,
   resolveBind,
   splitHostPort,
+  toLocalClientAddress,
 } from "../../../src/agent/net/addresses.js";
-import { addressToAdvertise } from "../../../src/agent/net/interfaces.js";
+import { chooseAdvertiseIp } from "../../../src/agent/net/interfaces.js";
 import { isPublic } from "../../../src/agent/net/ip-ranges.js";
-import { ownSeeds, parseTarget, resolveTargets } from "../../../src/agent/net/join-targets.js";
+import {
+  findSelfSeedWarnings,
+  parseTarget,
+  resolveTargets,
+} from "../../../src/agent/net/join-targets.js";
 import { formatAddress, formatIp, parseIp } from "../../../src/base/address.js";
 import type { Bytes } from "../../../src/base/units.js";
 
@@ -102,14 +106,14 @@ describe("advertise address", () => {
     "completes the advertise address '$text' from the bind address",
     async ({ text, advertised }) => {
       const choice = await resolveAdvertise(text);
-      expect(formatAddress(advertisedAddress(choice, bound))).toBe(advertised);
+      expect(formatAddress(resolveAdvertisedAddress(choice, bound))).toBe(advertised);
     },
   );
 
   test("keeps an explicit IPv4 advertise address in its 4-byte form", async () => {
     const choice = await resolveAdvertise("10.0.0.1");
-    expect(advertisedAddress(choice, bound).ip).toEqual(ip("10.0.0.1"));
-    expect(advertisedAddress(await resolveAdvertise(""), bound).ip).toEqual(ip("127.0.0.5"));
+    expect(resolveAdvertisedAddress(choice, bound).ip).toEqual(ip("10.0.0.1"));
+    expect(resolveAdvertisedAddress(await resolveAdvertise(""), bound).ip).toEqual(ip("127.0.0.5"));
   });
 
   test("names the option when the advertise address is invalid", async () => {
@@ -130,7 +134,7 @@ describe("advertise address", () => {
   ])(
     "from the host addresses $hosts, advertises $chosen when bound to a wildcard",
     ({ hosts, chosen }) => {
-      const found = addressToAdvertise(hosts.map(ip));
+      const found = chooseAdvertiseIp(hosts.map(ip));
       expect(found === undefined ? undefined : formatIp(found)).toBe(chosen);
     },
   );
@@ -171,7 +175,9 @@ describe("join targets", () => {
   test("warns about a seed that can only be the agent itself and suggests the default port", () => {
     const seeds = ["127.0.0.1", "n/localhost", "10.0.0.1", "10.0.0.2", "web1", "127.0.0.1:7946"];
     const named = (port: number) =>
-      ownSeeds(seeds, { ip: ip("10.0.0.1"), port }).map((line) => /mean (\S+)\?/.exec(line)?.[1]);
+      findSelfSeedWarnings(seeds, { ip: ip("10.0.0.1"), port }).map(
+        (line) => /mean (\S+)\?/.exec(line)?.[1],
+      );
     expect(named(7947)).toEqual(["127.0.0.1:7946", "localhost:7946", "10.0.0.1:7946"]);
     expect(named(7946)).toEqual([]);
   });
@@ -206,5 +212,5 @@ test.for([
   { host: "2001:db8::5", address: "[2001:db8::5]:7373" },
   { host: "localhost", address: "localhost:7373" },
 ])("maps the listen host '$host' to the client address $address", ({ host, address }) => {
-  expect(localAddress(host, 7373)).toBe(address);
+  expect(toLocalClientAddress(host, 7373)).toBe(address);
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { connectionLimits } from "../../../src/agent/net/connection-limits.js";
+import { computeConnectionLimits } from "../../../src/agent/net/connection-limits.js";
 
 test.for([
   { descriptors: Number.POSITIVE_INFINITY, http: 1 },
@@ -9,7 +9,7 @@ test.for([
   "uses the default connection limits with $descriptors file descriptors",
   ({ descriptors, http }) => {
     const all = { gossip: 2_048, dialled: 512, rpc: 256, http: 1_200 };
-    expect(connectionLimits(descriptors, http)).toEqual(all);
+    expect(computeConnectionLimits(descriptors, http)).toEqual(all);
   },
 );
 
@@ -17,7 +17,7 @@ test.for([64, 256, 1_024, 4_096])(
   "reserves file descriptors for the agent when the limit is %i",
   (descriptors) => {
     for (const addresses of [0, 1, 3]) {
-      const { dialled, gossip, http, rpc } = connectionLimits(descriptors, addresses);
+      const { dialled, gossip, http, rpc } = computeConnectionLimits(descriptors, addresses);
       const taken = gossip + dialled + rpc + http * addresses;
       expect(descriptors - taken).toBeGreaterThanOrEqual(Math.min(256, descriptors / 2));
       expect(Math.min(dialled, gossip, http, rpc)).toBeGreaterThan(0);

@@ -42,7 +42,7 @@ test("serves UDP and TCP on one port and answers pipelined TCP queries", async (
   const [one, other] = await askTcp(address, ["A db1.node.gossipd", "A nosuch.gossipd"]);
   expect(one).toMatchObject({ answers: ["10.0.0.3"], rcode: "NOERROR" });
   expect(other?.rcode).toBe("NXDOMAIN");
-  expect(Object.fromEntries(server.figures.answers)).toEqual({
+  expect(Object.fromEntries(server.stats.answers)).toEqual({
     "udp NOERROR": 1,
     "tcp NOERROR": 1,
     "tcp NXDOMAIN": 1,
@@ -56,7 +56,7 @@ test("drops a query from source port 0", async () => {
   const { server } = await startServer().finally(() => unsubscribe("udp.socket", note));
   const from = { address: "127.0.0.1", family: "IPv4", port: 0, size: 30 };
   expect(sockets[0]?.emit("message", question("A web.gossipd"), from)).toBe(true);
-  expect(server.figures.answers.size).toBe(0);
+  expect(server.stats.answers.size).toBe(0);
 });
 
 test("holds a query until the member list is complete", async () => {
@@ -64,10 +64,10 @@ test("holds a query until the member list is complete", async () => {
   const asked = askUdp(address, "A db1.node.gossipd");
   await until("it waits", () => timers.size === 1);
   expect((await askUdp(address, "A example.com")).rcode).toBe("REFUSED");
-  server.noteChange();
+  server.onMembersChanged();
   expect(timers.size).toBe(1);
   state.isKnown = true;
-  server.noteChange();
+  server.onMembersChanged();
   expect((await asked).answers).toEqual(["10.0.0.3"]);
   expect(timers.size).toBe(0);
 });
@@ -84,7 +84,7 @@ test("drops queries above 10,000 per second and warns once", async () => {
   const { address, log, server, state } = await startServer();
   const many = Array.from({ length: 10_050 }, () => "A nosuch.gossipd");
   expect(await askTcp(address, many, 10_000)).toHaveLength(10_000);
-  await until("the rest is read", () => server.figures.dropped.limit === 50);
+  await until("the rest is read", () => server.stats.dropped.limit === 50);
   state.now += 1_000;
   expect((await askUdp(address, "A web.gossipd")).answers).toHaveLength(2);
   expect(log.at("warn")).toEqual(["too many dns questions in a second, the rest gets no answer"]);

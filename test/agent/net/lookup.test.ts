@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { isNode, LookupProcess, lookupHost } from "../../../src/agent/net/lookup.js";
+import { isNodeBinary, LookupProcess, lookupHost } from "../../../src/agent/net/lookup.js";
 
 test("resolves concurrent and repeated lookups in a child process", async () => {
   const apart = new LookupProcess();
-  const [one, other] = await Promise.all([apart.lookUp("localhost"), apart.lookUp("localhost")]);
+  const [one, other] = await Promise.all([apart.lookup("localhost"), apart.lookup("localhost")]);
   expect(one.addresses.map(({ address }) => address)).toContain("127.0.0.1");
   expect(other).toEqual(one);
-  const again = await apart.lookUp("localhost");
+  const again = await apart.lookup("localhost");
   expect(again).toEqual(one);
 });
 
@@ -18,7 +18,7 @@ test.for([
   ["/usr/lib/node-red/electron", false],
   ["/opt/node-red", false],
 ] as const)("detects whether %s is a Node.js binary: %j", ([path, expected]) => {
-  expect(isNode(path)).toBe(expected);
+  expect(isNodeBinary(path)).toBe(expected);
 });
 
 test("reports a failed lookup in Go's wording", async () => {

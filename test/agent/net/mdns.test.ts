@@ -1,6 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { finder } from "../../../src/agent/net/mdns.js";
-import { answersOf, peersIn, serviceName } from "../../../src/agent/net/mdns-records.js";
+import { createPeerFinder } from "../../../src/agent/net/mdns.js";
+import {
+  createMdnsResponder,
+  extractPeers,
+  getMdnsServiceName,
+} from "../../../src/agent/net/mdns-records.js";
 import { formatAddress, parseIp } from "../../../src/base/address.js";
 import type { Bytes } from "../../../src/base/units.js";
 import type { DnsRecord, RecordTypeName } from "../../../src/dns/records.js";
@@ -42,7 +46,7 @@ test.for<{ name: string; type: RecordTypeName; records: DnsRecord[] }>([
   { name: catalogue, type: "PTR", records: [listed] },
   { name: "vm", type: "A", records: [address] },
 ])("returns the expected records for a $type query for $name", ({ name, type, records }) => {
-  expect(answersOf(announcement)({ name, type })).toEqual(records);
+  expect(createMdnsResponder(announcement)({ name, type })).toEqual(records);
 });
 
 test.for([
@@ -50,7 +54,7 @@ test.for([
   { ip: "fd00::1", type: "AAAA", data: "fd00::1" },
 ] as const)("announces $ip as a record of type $type", ({ data, ip, type }) => {
   const here = { ...advertised, ip: parseIp(ip) as Bytes };
-  const answers = answersOf({ ...announcement, advertised: here });
+  const answers = createMdnsResponder({ ...announcement, advertised: here });
   expect(answers({ name: "vm", type })).toEqual([{ ...address, type, data: ipOf(data) }]);
 });
 
@@ -65,20 +69,23 @@ test.for([
     label: `${"x".repeat(60)}.${"x".repeat(60)}.xxxxx`,
   },
 ])("converts the node name $nodeName to valid DNS labels", ({ nodeName, label }) => {
-  const [first] = answersOf({ ...announcement, nodeName })({ name: service, type: "PTR" });
+  const [first] = createMdnsResponder({ ...announcement, nodeName })({
+    name: service,
+    type: "PTR",
+  });
   expect(first).toMatchObject({ data: `${label}.${service}` });
 });
 
 test.for([".", "a..b", "a.", "x".repeat(58), "a.".repeat(60).concat("a")])(
   "rejects the cluster name '%s'",
   (cluster) => {
-    expect(() => serviceName(cluster)).toThrow("cannot be part of a DNS name");
+    expect(() => getMdnsServiceName(cluster)).toThrow("cannot be part of a DNS name");
   },
 );
 
 describe("extractPeers", () => {
   const found = (records: readonly DnsRecord[]): string[] =>
-    peersIn(records, service).map(formatAddress);
+    extractPeers(records, service).map(formatAddress);
 
   test("combines SRV ports with the addresses of their target hosts", () => {
     expect(found([pointer, server, address, text])).toEqual(["10.77.0.1:7950"]);
@@ -105,7 +112,7 @@ describe("extractPeers", () => {
 
 /** Polls for peers, with each of `ips` responding immediately. */
 function foundOf(...ips: string[]) {
-  const find = finder(announcement, async (asked, hear) => {
+  const find = createPeerFinder(announcement, async (asked, hear) => {
     expect(asked).toBe(service);
     for (const ip of ips) hear([server, { ...address, data: ipOf(ip) } as DnsRecord]);
   });
@@ -118,6 +125,6 @@ test("deduplicates discovered peers and excludes the local agent", async () => {
 });
 
 test("rejects with the reason when no mDNS query can be sent", async () => {
-  const find = finder(announcement, () => Promise.reject(new Error("no interface")));
+  const find = createPeerFinder(announcement, () => Promise.reject(new Error("no interface")));
   await expect(find()).rejects.toThrow("Failed to poll for new hosts: no interface");
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { OwnAddress, type OwnAddressParts } from "../../../src/agent/net/own-address.js";
+import { AddressMonitor, type AddressMonitorDeps } from "../../../src/agent/net/own-address.js";
 import { type Address, formatAddress, formatIp } from "../../../src/base/address.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import type { Member } from "../../../src/base/member.js";
@@ -14,7 +14,7 @@ interface Host {
   readonly source?: string;
   readonly others?: Readonly<Record<string, Member["status"]>>;
   readonly seeds?: readonly string[];
-  readonly plan?: Partial<OwnAddressParts["plan"]>;
+  readonly plan?: Partial<AddressMonitorDeps["plan"]>;
 }
 
 /** An address monitor that initially advertises 10.0.0.1, on a fake host. */
@@ -23,7 +23,7 @@ class Bench {
   readonly told: string[] = [];
   readonly listened: string[] = [];
   readonly lost: string[] = [];
-  readonly own: OwnAddress;
+  readonly own: AddressMonitor;
   host: Host;
   #self: Member;
   #run: () => void = () => {};
@@ -35,7 +35,7 @@ class Bench {
       list.push(places.map(formatAddress).join(" "));
     };
     const self = (): Member => this.#self;
-    this.own = new OwnAddress({
+    this.own = new AddressMonitor({
       log: this.log,
       plan: { boundTo: undefined, choosesAddress: true, ...host.plan },
       bound: address("10.0.0.1:7946"),
@@ -54,7 +54,7 @@ class Bench {
         this.#self = { ...this.#self, address: to };
       },
       listen: async (to) => note(this.listened, to),
-      chronicle: {
+      history: {
         record: (deed) => {
           if (deed.kind === "strayed") this.lost.push(`${deed.held} ${deed.seen}`);
         },
@@ -62,10 +62,11 @@ class Bench {
       routes: {
         now: () => 0,
         wait: async () => {},
-        own: () => this.host.has.map(ipOf),
-        lookUp: async (seeds) => seeds.map(address),
-        sourceFor: async () => [this.host.source ?? this.host.has[0] ?? []].flat().map(ipOf)[0],
-        answers: async () => false,
+        hostAddresses: () => this.host.has.map(ipOf),
+        resolveSeeds: async (seeds) => seeds.map(address),
+        getSourceAddress: async () =>
+          [this.host.source ?? this.host.has[0] ?? []].flat().map(ipOf)[0],
+        canConnect: async () => false,
       },
       schedule: (_delay, run) => {
         this.#run = run;
@@ -74,7 +75,7 @@ class Bench {
         };
       },
     });
-    this.own.begin();
+    this.own.start();
   }
 
   async look(times = 1): Promise<void> {

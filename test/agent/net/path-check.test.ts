@@ -1,5 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { type PathFindings, pathCheck, pathFault } from "../../../src/agent/net/path-check.js";
+import {
+  createPathCheck,
+  diagnosePath,
+  type PathFindings,
+} from "../../../src/agent/net/path-check.js";
 import type { ProbedPath } from "../../../src/agent/net/reach-probe.js";
 import { parseIp } from "../../../src/base/address.js";
 import type { Log, LogFields } from "../../../src/base/log.js";
@@ -23,7 +27,7 @@ function path(tcp: PingOutcome, udp: PingOutcome, seenAs?: string): ProbedPath {
 function findings(probed: ProbedPath, heard = false): PathFindings {
   const advertised = { ip: ip("::ffff:172.17.0.2"), port: 7946 };
   const own = [ip("127.0.0.1"), ip("172.17.0.2"), ip("10.9.0.2")];
-  return { ...probed, member: "b", advertised, own, heard };
+  return { ...probed, member: "b", advertised, localIps: own, receivedUdp: heard };
 }
 
 describe("diagnosePath", () => {
@@ -39,7 +43,7 @@ describe("diagnosePath", () => {
   ] as const)(
     "names the cause for TCP %s, UDP %s, seen as %s, UDP received %s",
     ([tcp, udp, seenAs, heard, words]) => {
-      expect(pathFault(findings(path(tcp, udp, seenAs), heard))?.message).toMatch(words);
+      expect(diagnosePath(findings(path(tcp, udp, seenAs), heard))?.message).toMatch(words);
     },
   );
 
@@ -51,12 +55,12 @@ describe("diagnosePath", () => {
   ] as const)(
     "reports no problem for TCP %s, UDP %s, seen as %s, UDP received %s",
     ([tcp, udp, seenAs, heard]) => {
-      expect(pathFault(findings(path(tcp, udp, seenAs), heard))).toBeUndefined();
+      expect(diagnosePath(findings(path(tcp, udp, seenAs), heard))).toBeUndefined();
     },
   );
 
   test("includes the advertised and the observed address in the log fields", () => {
-    const fault = pathFault(findings(path("answers", "answers", "192.0.2.7")));
+    const fault = diagnosePath(findings(path("answers", "answers", "192.0.2.7")));
     const fields = { member: "b", advertised: "172.17.0.2:7946", seenAs: "192.0.2.7" };
     expect(fault?.fields).toEqual(fields);
   });
@@ -81,7 +85,7 @@ function check(probed: ProbedPath) {
   const local = { ...serf.local, address: findings(probed).advertised };
   const member = (name: string) => (name === "gone" ? undefined : other);
   const files = { tags: new Map(), keyring: undefined };
-  pathCheck({ chronicle, files, log, serf: { local, member } }, async () => {
+  createPathCheck({ history: chronicle, files, log, serf: { local, member } }, async () => {
     probes.push(now);
     return probed;
   });

@@ -1,5 +1,9 @@
 import { expect, test } from "vitest";
-import { addressTowards, type RouteFinder, systemRoutes } from "../../../src/agent/net/route.js";
+import {
+  findAddressForSeeds,
+  type RouteFinder,
+  systemRoutes,
+} from "../../../src/agent/net/route.js";
 import { formatIp, parseIp } from "../../../src/base/address.js";
 import type { Bytes } from "../../../src/base/units.js";
 
@@ -28,16 +32,16 @@ function network({ answering = [], knownAfter = 0, names, own, routes }: Scene) 
     wait: async (time) => {
       now += time;
     },
-    own: () => own.map(ip),
-    lookUp: async (seeds) => {
+    hostAddresses: () => own.map(ip),
+    resolveSeeds: async (seeds) => {
       const found = now < knownAfter ? [] : seeds.flatMap((seed) => names[seed] ?? []);
       return found.map((text) => ({ ip: ip(text), port: 7946 }));
     },
-    sourceFor: async (to) => {
+    getSourceAddress: async (to) => {
       const source = routes[formatIp(to.ip)];
       return source === undefined ? undefined : ip(source);
     },
-    answers: async (to) => {
+    canConnect: async (to) => {
       tried.push(formatIp(to.ip));
       return answering.includes(formatIp(to.ip));
     },
@@ -46,7 +50,7 @@ function network({ answering = [], knownAfter = 0, names, own, routes }: Scene) 
 }
 
 async function chosen(seeds: readonly string[], finder: RouteFinder): Promise<string | undefined> {
-  const found = await addressTowards(seeds, finder);
+  const found = await findAddressForSeeds(seeds, finder);
   return found === undefined ? undefined : formatIp(found);
 }
 
@@ -125,11 +129,11 @@ test("does not wait for a seed name when the host has one address per family", a
 });
 
 test("looks up routes, reachability and seed addresses on the real system", async () => {
-  const source = await systemRoutes.sourceFor({ ip: ip("127.9.9.9"), port: 7946 });
+  const source = await systemRoutes.getSourceAddress({ ip: ip("127.9.9.9"), port: 7946 });
   expect(source && formatIp(source)).toBe("127.0.0.1");
   const nowhere = { ip: ip("255.255.255.255"), port: 7946 };
-  expect(await systemRoutes.sourceFor(nowhere)).toBeUndefined();
-  expect(await systemRoutes.answers({ ip: ip("127.0.0.1"), port: 1 }, 500)).toBe(false);
-  const found = await systemRoutes.lookUp(["127.0.0.1", "[::1]:80"], 500);
+  expect(await systemRoutes.getSourceAddress(nowhere)).toBeUndefined();
+  expect(await systemRoutes.canConnect({ ip: ip("127.0.0.1"), port: 1 }, 500)).toBe(false);
+  const found = await systemRoutes.resolveSeeds(["127.0.0.1", "[::1]:80"], 500);
   expect(found.map(({ port }) => port)).toEqual([7946, 80]);
 });

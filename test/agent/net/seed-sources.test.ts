@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { resolveTargets } from "../../../src/agent/net/join-targets.js";
-import { resolveRetry } from "../../../src/agent/net/seed-sources.js";
+import { resolveRetryJoinEntry } from "../../../src/agent/net/seed-sources.js";
 import { formatAddress } from "../../../src/base/address.js";
 
 async function found(entry: string): Promise<string[]> {
-  return (await resolveRetry(entry, 7)).map(formatAddress);
+  return (await resolveRetryJoinEntry(entry, 7)).map(formatAddress);
 }
 
 test.for([

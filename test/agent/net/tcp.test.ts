@@ -23,7 +23,7 @@ async function endOf(host: string, port: number): Promise<End> {
   return new Promise((resolve) => {
     tcp.start({
       accept: () => undefined,
-      stands: () => {},
+      connected: () => {},
       receive: () => {},
       closed: (_stream, reason, refused) => resolve({ reason, refused }),
     });
@@ -58,7 +58,7 @@ test("evicts the least recently active connection at the connection limit", asyn
   const ended: number[] = [];
   const accept = (): number => ++streams;
   const closed = (stream: number): void => void ended.push(stream);
-  tcp.start({ accept, stands: () => {}, receive: () => {}, closed });
+  tcp.start({ accept, connected: () => {}, receive: () => {}, closed });
   for (let count = 1; count <= 4; count += 1) {
     const peer = connect(tcp.bound.port, "127.0.0.1").on("error", () => {});
     onTestFinished(() => void peer.destroy());

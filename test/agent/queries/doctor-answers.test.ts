@@ -3,8 +3,8 @@ import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { probePath, probeReach } from "../../../src/agent/net/reach-probe.js";
-import { answerDoctor } from "../../../src/agent/queries/doctor-answers.js";
-import { newInsight } from "../../../src/agent/queries/insight.js";
+import { registerDoctorQueries } from "../../../src/agent/queries/doctor-answers.js";
+import { createIntrospection } from "../../../src/agent/queries/insight.js";
 import type { Address } from "../../../src/base/address.js";
 import { freshIp } from "../../../src/kit/loopback.js";
 import type { Reachability, ReachResponse } from "../../../src/observe/reach.js";
@@ -109,14 +109,14 @@ test("reports UDP as silent and TCP as answering when only UDP is dropped", asyn
  * application.
  */
 function answersOf(members: readonly LoopbackMember[] = [], application?: ApplicationState) {
-  const insight = newInsight();
+  const insight = createIntrospection();
   const known = members.map(({ serf, address }) => ({ ...serf.local, address }));
-  answerDoctor(insight, {
+  registerDoctorQueries(insight, {
     ...own,
     members: () => known,
     application: () => application,
   });
-  const peer = insight.peers.get("gossipd-reach");
+  const peer = insight.peerQueries.get("gossipd-reach");
   return {
     topics: insight.topics,
     ask: async (question: unknown): Promise<ReachResponse | undefined> => {
@@ -132,8 +132,8 @@ test("probes a member by name and never an arbitrary address", async () => {
   const reach = { tcp: "answers", udp: "answers" };
   expect(await ask({ node: "b" })).toMatchObject({ alive: 1, reach, port: null });
   expect(await ask({ node: "127.0.0.1:22" })).toMatchObject({ reach: null });
-  expect(await topics.answer("reach", { node: "b" })).toMatchObject({ reach });
-  expect(await topics.answer("setup", {})).toEqual(setup);
+  expect(await topics.dispatch("reach", { node: "b" })).toMatchObject({ reach });
+  expect(await topics.dispatch("setup", {})).toEqual(setup);
 });
 
 test("reports whether a local port listens on all addresses, on loopback only or not at all", async () => {
@@ -158,9 +158,9 @@ test.for([
   ["a number of faults that is none", '{"application":-1}'],
   ["too long", JSON.stringify({ node: "x".repeat(2_000) })],
 ])("ignores an invalid reach request: %s", async ([, text]) => {
-  const insight = newInsight();
-  answerDoctor(insight, { ...own, members: () => [], application: () => undefined });
-  const answer = await insight.peers.get("gossipd-reach")?.(Buffer.from(text as string), "b");
+  const insight = createIntrospection();
+  registerDoctorQueries(insight, { ...own, members: () => [], application: () => undefined });
+  const answer = await insight.peerQueries.get("gossipd-reach")?.(Buffer.from(text as string), "b");
   expect(answer).toBeUndefined();
 });
 
@@ -184,13 +184,13 @@ const missing = (folders: number): ApplicationState => ({
 test("reports a null application when none is supervised", async () => {
   const { ask, topics } = answersOf();
   expect((await ask({ application: 0 }))?.application).toBeNull();
-  expect(await topics.answer("application", {})).toEqual({ application: null });
+  expect(await topics.dispatch("application", {})).toEqual({ application: null });
 });
 
 test("pages the application findings across several responses", async () => {
   const state = missing(9);
   const { ask, topics } = answersOf([], state);
-  expect(await topics.answer("application", {})).toEqual({ application: state });
+  expect(await topics.dispatch("application", {})).toEqual({ application: state });
   const found: string[] = [];
   for (let round = 0; round < 9 && found.length < 9; round += 1) {
     const answer = await ask({ application: found.length });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import type { PeerAnswer } from "../../../src/agent/queries/insight.js";
-import { ownAnswers } from "../../../src/agent/queries/own-answers.js";
+import type { PeerQueryHandler } from "../../../src/agent/queries/insight.js";
+import { builtinQueryHandler } from "../../../src/agent/queries/own-answers.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { until } from "../../../src/kit/waiting.js";
 import type { QueryEvent } from "../../../src/serf/events.js";
@@ -17,7 +17,7 @@ const query: QueryEvent = {
   from: "mallory",
 };
 
-function answering(answer: PeerAnswer): {
+function answering(answer: PeerQueryHandler): {
   readonly take: (query: QueryEvent) => boolean;
   readonly log: RecordedLog;
   readonly responses: string[];
@@ -25,13 +25,13 @@ function answering(answer: PeerAnswer): {
   const log = new RecordedLog();
   const peers = new Map([["gossipd-reach", answer]]);
   const responses: string[] = [];
-  const take = ownAnswers({
+  const take = builtinQueryHandler({
     log,
     self: "a",
-    tags: { change: () => Promise.resolve() },
+    tags: { update: () => Promise.resolve() },
     respond: (_id, payload) => void responses.push(decodeText(payload)),
-    peers,
-    balancing: { answer: () => undefined },
+    peerQueries: peers,
+    lbComponent: { handleQuery: () => undefined },
   });
   return { take, log, responses };
 }

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { answerWhy, type WhyAnswersParts } from "../../../src/agent/queries/why-answers.js";
+import { handleWhyQuery, type WhyQueryDeps } from "../../../src/agent/queries/why-answers.js";
 import { EventHistory } from "../../../src/observe/chronicle.js";
 import type { AgentEvent } from "../../../src/observe/deed.js";
 import { maxWhyPages } from "../../../src/observe/why/account.js";
@@ -16,11 +16,11 @@ const dictionary = encodeText(whyDictionary);
 class Teller {
   now = 1_000_000;
   readonly chronicle = new EventHistory(() => this.now);
-  readonly #parts: WhyAnswersParts;
+  readonly #parts: WhyQueryDeps;
 
   constructor(responseLimit = 1_024) {
     const { chronicle } = this;
-    this.#parts = { chronicle, wallClock: () => this.now, self: "a", responseLimit };
+    this.#parts = { history: chronicle, wallClock: () => this.now, self: "a", responseLimit };
   }
 
   tell(...deeds: readonly AgentEvent[]): void {
@@ -35,7 +35,7 @@ class Teller {
     within = 3_600_000,
   ): { bytes: number; more: boolean; items: readonly ReportItem[] } {
     const question = encodeText(JSON.stringify({ node: "web", within, page }));
-    const bytes = answerWhy(this.#parts, question, "asker");
+    const bytes = handleWhyQuery(this.#parts, question, "asker");
     const answer =
       bytes === undefined
         ? undefined
@@ -58,7 +58,7 @@ class Teller {
   }
 
   answerTo(payload: Uint8Array): Uint8Array | undefined {
-    return answerWhy(this.#parts, payload, "asker");
+    return handleWhyQuery(this.#parts, payload, "asker");
   }
 }
 

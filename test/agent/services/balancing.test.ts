@@ -2,9 +2,9 @@ import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "no
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import type { Config } from "../../../src/agent/config/config.js";
-import { configOf } from "../../../src/agent/config/config.js";
-import { lbConfigOf } from "../../../src/agent/config/lb-config.js";
-import { Balancing } from "../../../src/agent/services/balancing.js";
+import { configFromValues } from "../../../src/agent/config/config.js";
+import { loadLbConfig } from "../../../src/agent/config/lb-config.js";
+import { LbComponent } from "../../../src/agent/services/balancing.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import type { Member } from "../../../src/base/member.js";
 import { seconds } from "../../../src/base/units.js";
@@ -97,7 +97,7 @@ async function balancing() {
       },
       "test",
     );
-  const part = new Balancing({
+  const part = new LbComponent({
     log,
     now: () => host.now(),
     schedule: (delay, run) => host.after(delay, run),
@@ -109,7 +109,7 @@ async function balancing() {
     },
     isJoined: () => joined,
     tags: {
-      cover: async (set) => {
+      setTransient: async (set) => {
         tags.push(Object.fromEntries(set));
       },
     },
@@ -121,7 +121,7 @@ async function balancing() {
   });
   onTestFinished(() => part.stop());
   const ask = (name: string, payload = ""): unknown => {
-    const answer = part.answer(name, encoder.encode(payload));
+    const answer = part.handleQuery(name, encoder.encode(payload));
     return answer === undefined ? undefined : JSON.parse(answer);
   };
   return {
@@ -134,18 +134,18 @@ async function balancing() {
     ask,
     set: (...state: Member[]) => {
       members = [member("lb"), ...state];
-      part.noteChange();
+      part.onMembersChanged();
     },
     join: () => {
       joined = true;
-      part.noteChange();
+      part.onMembersChanged();
     },
     unjoin: () => {
       joined = false;
     },
     suspect: (name: string) => {
       suspects.add(name);
-      part.noteChange();
+      part.onMembersChanged();
     },
     feel: (now: typeof health) => {
       health = now;
@@ -425,30 +425,32 @@ describe("loadLbConfig", () => {
   });
 
   test("loads the same configuration from a section or a file, and none if both are absent", async () => {
-    expect(await lbConfigOf(configOf({}))).toBeUndefined();
+    expect(await loadLbConfig(configFromValues({}))).toBeUndefined();
     const folder = tempDir({ "lb.json": JSON.stringify(section) });
-    const inFile = await lbConfigOf(configOf({ lbFile: join(folder, "lb.json") }));
-    const inSection = await lbConfigOf(from(configOf({ loadBalancer: section }), "/etc/a.json"));
+    const inFile = await loadLbConfig(configFromValues({ lbFile: join(folder, "lb.json") }));
+    const inSection = await loadLbConfig(
+      from(configFromValues({ loadBalancer: section }), "/etc/a.json"),
+    );
     expect(inFile?.balancers[0]?.file).toBe("/etc/nginx/up.conf");
     expect(JSON.stringify(inSection)).toBe(JSON.stringify(inFile));
   });
 
   test("rejects lb_file and load_balancer together", async () => {
-    await expect(lbConfigOf(configOf({ lbFile: "x", loadBalancer: section }))).rejects.toThrow(
-      "-lb (lb_file) and load_balancer say the same thing",
-    );
+    await expect(
+      loadLbConfig(configFromValues({ lbFile: "x", loadBalancer: section })),
+    ).rejects.toThrow("-lb (lb_file) and load_balancer say the same thing");
   });
 
   test("includes the file name in configuration errors", async () => {
     const wrong = { balancers: [{ config: "/x.cfg", kind: "haproxy", poools: [] }] };
-    const config = from(configOf({ loadBalancer: wrong }), "/etc/a.json");
-    await expect(lbConfigOf(config)).rejects.toThrow(
+    const config = from(configFromValues({ loadBalancer: wrong }), "/etc/a.json");
+    await expect(loadLbConfig(config)).rejects.toThrow(
       /^\/etc\/a\.json: load_balancer: [\s\S]*poools/,
     );
     const folder = tempDir({});
     writeFileSync(join(folder, "lb.json"), "{");
-    await expect(lbConfigOf(configOf({ lbFile: join(folder, "lb.json") }))).rejects.toThrow(
-      join(folder, "lb.json"),
-    );
+    await expect(
+      loadLbConfig(configFromValues({ lbFile: join(folder, "lb.json") })),
+    ).rejects.toThrow(join(folder, "lb.json"));
   });
 });

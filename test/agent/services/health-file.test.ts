@@ -3,7 +3,7 @@ import { randomInt } from "node:crypto";
 import { existsSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { healthFile } from "../../../src/agent/services/health-file.js";
+import { createHealthFile } from "../../../src/agent/services/health-file.js";
 import type { HealthInput } from "../../../src/observe/health.js";
 import { asOrdinaryUser } from "../ordinary-user.js";
 
@@ -21,10 +21,10 @@ function agent(given: Partial<HealthInput> = {}) {
   const address = `127.0.0.1:${randomInt(2 ** 40)}`;
   const path = `/dev/shm/gossipd-health-${address}`;
   const env: NodeJS.ProcessEnv = { GOSSIPD_HEALTH_FILE: path };
-  const file = healthFile(env, { rpc: "127.0.0.1:7373" }, () => standing);
+  const file = createHealthFile(env, { rpc: "127.0.0.1:7373" }, () => standing);
   if (file === undefined) throw new Error("no file");
   onTestFinished(() => file.stop());
-  file.serve();
+  file.listen();
   const run = (...args: readonly string[]) => {
     const { status, stdout } = spawnSync("sh", [launcher, ...args], {
       env: { SERF_RPC_ADDR: address },
@@ -34,7 +34,7 @@ function agent(given: Partial<HealthInput> = {}) {
   };
   const become = (state: string): void => {
     standing = { ...standing, state };
-    file.changed();
+    file.onMembersChanged();
   };
   return { become, env, file, path, run };
 }
@@ -89,7 +89,7 @@ test("stops cleanly and removes its temporary file when another user owns the he
   const { file, path } = agent();
   const foreign = readFileSync(path);
   asOrdinaryUser(() => {
-    file.serve();
+    file.listen();
     file.stop();
   });
   if (process.geteuid?.() === 0) expect(readFileSync(path)).toEqual(foreign);
@@ -108,6 +108,6 @@ test("removes the health file on stop and hides its variable from handlers", () 
 test("writes no health file if the agent does not listen on the default RPC address", () => {
   const path = `/dev/shm/gossipd-health-${randomInt(2 ** 40)}`;
   const served = { rpc: "127.0.0.1:7374" };
-  healthFile({ GOSSIPD_HEALTH_FILE: path }, served, () => expect.fail("asked"))?.serve();
+  createHealthFile({ GOSSIPD_HEALTH_FILE: path }, served, () => expect.fail("asked"))?.listen();
   expect(existsSync(path)).toBe(false);
 });

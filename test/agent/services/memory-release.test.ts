@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { MemoryRelease, processMemory } from "../../../src/agent/services/memory-release.js";
+import { IdleGc, processMemory } from "../../../src/agent/services/memory-release.js";
 import { minutes, seconds } from "../../../src/base/units.js";
 
 const megabyte = 2 ** 20;
@@ -10,7 +10,7 @@ function process() {
   let due: { readonly at: number; readonly run: () => void } | undefined;
   const memory = { held: 20 * megabyte, needed: 10 * megabyte };
   const collections: number[] = [];
-  const release = new MemoryRelease({
+  const release = new IdleGc({
     now: () => at,
     schedule: (delay, run) => {
       const own = { at: at + delay, run };
@@ -40,39 +40,39 @@ function process() {
 
 test("collects right after the first probe ack that follows the quiet period", () => {
   const { collections, pass, release } = process();
-  release.begin();
-  release.noteAck();
+  release.start();
+  release.onAck();
   pass(seconds(3.5));
   expect(collections).toEqual([]);
-  release.noteAck();
+  release.onAck();
   pass(0);
   expect(collections).toEqual([seconds(3.5)]);
 });
 
 test("collects after the ack timeout when no ack arrives", () => {
   const { collections, pass, release } = process();
-  release.begin();
+  release.start();
   pass(seconds(10));
   expect(collections).toEqual([seconds(6)]);
 });
 
 test("postpones the collection if membership changes while waiting for an ack", () => {
   const { collections, pass, release } = process();
-  release.begin();
+  release.start();
   pass(seconds(4));
-  release.changed();
-  release.noteAck();
+  release.onMembersChanged();
+  release.onAck();
   pass(seconds(10));
   expect(collections).toEqual([seconds(10)]);
 });
 
 test("does not collect while members keep joining", () => {
   const { collections, memory, pass, release } = process();
-  release.begin();
+  release.start();
   pass(minutes(1));
   memory.held += 30 * megabyte;
   for (let member = 0; member < 20; member += 1) {
-    release.changed();
+    release.onMembersChanged();
     pass(seconds(1));
   }
   expect(collections).toHaveLength(1);
@@ -82,10 +82,10 @@ test("does not collect while members keep joining", () => {
 
 test("skips collection for small heap growth and collects once it exceeds the threshold", () => {
   const { collections, memory, pass, release } = process();
-  release.begin();
+  release.start();
   pass(minutes(1));
   memory.held += megabyte / 2;
-  release.changed();
+  release.onMembersChanged();
   pass(minutes(8));
   expect(collections).toHaveLength(1);
   memory.held += megabyte / 2;
@@ -95,10 +95,10 @@ test("skips collection for small heap growth and collects once it exceeds the th
 
 test("does not collect after stop", () => {
   const { collections, pass, release } = process();
-  release.begin();
+  release.start();
   pass(seconds(4));
   release.stop();
-  release.noteAck();
+  release.onAck();
   pass(minutes(10));
   expect(collections).toEqual([]);
 });

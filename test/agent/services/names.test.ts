@@ -1,8 +1,8 @@
 import { expect, onTestFinished, test } from "vitest";
-import { dnsPlanOf } from "../../../src/agent/config/dns-plan.js";
-import { defaults } from "../../../src/agent/config/merge.js";
+import { parseDnsPlan } from "../../../src/agent/config/dns-plan.js";
+import { defaultSettings } from "../../../src/agent/config/merge.js";
 import type { Settings } from "../../../src/agent/config/settings.js";
-import { Names } from "../../../src/agent/services/names.js";
+import { DnsComponent } from "../../../src/agent/services/names.js";
 import { parseIp } from "../../../src/base/address.js";
 import type { Member, MemberStatus } from "../../../src/base/member.js";
 import type { Bytes } from "../../../src/base/units.js";
@@ -26,8 +26,8 @@ const local = member("web1", 1);
 async function startNames(more: Partial<Settings> = {}) {
   const log = new RecordedLog();
   const group = { members: [local, member("web2", 2)], isIsolated: false };
-  const settings: Settings = { ...defaults, dnsAddr: ["127.0.0.1:0"], ...more };
-  const names = new Names({
+  const settings: Settings = { ...defaultSettings, dnsAddr: ["127.0.0.1:0"], ...more };
+  const names = new DnsComponent({
     log,
     now: () => 0,
     schedule: () => () => {},
@@ -38,9 +38,9 @@ async function startNames(more: Partial<Settings> = {}) {
       health: () => ({ isolated: group.isIsolated, awareness: 0 }),
     },
     isJoined: () => true,
-    plan: await dnsPlanOf(settings),
+    plan: await parseDnsPlan(settings),
   });
-  await names.serve();
+  await names.listen();
   onTestFinished(() => names.stop());
   const ask = async (text: string): Promise<readonly string[]> =>
     [...(await askUdp(names.addresses[0] as string, text)).answers].sort();
@@ -52,9 +52,9 @@ test("keeps serving a member that fails while the agent is isolated and drops it
   expect(await ask("A web.gossipd")).toEqual(["10.0.0.1", "10.0.0.2"]);
   group.isIsolated = true;
   group.members = [local, member("web2", 2, "failed")];
-  names.changed();
+  names.onMembersChanged();
   expect(await ask("A web.gossipd")).toEqual(["10.0.0.1", "10.0.0.2"]);
-  names.changed();
+  names.onMembersChanged();
   expect(await ask("A web2.node.gossipd")).toEqual(["10.0.0.2"]);
   group.isIsolated = false;
   expect(await ask("A web.gossipd")).toEqual(["10.0.0.1"]);
@@ -79,6 +79,6 @@ test.for([
   { dnsAllow: ["10.0.0.0/33"], fault: "dns_allow: 10.0.0.0/33 is no address and no network" },
   { dnsAddr: ["localhost"], fault: "-dns-addr localhost: no port: say host:port or a port" },
 ])("rejects invalid DNS settings with: $fault", async ({ fault, ...wrong }) => {
-  const settings = { ...defaults, dnsAddr: ["53"], ...wrong };
-  await expect(dnsPlanOf(settings)).rejects.toThrow(fault);
+  const settings = { ...defaultSettings, dnsAddr: ["53"], ...wrong };
+  await expect(parseDnsPlan(settings)).rejects.toThrow(fault);
 });

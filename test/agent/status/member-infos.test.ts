@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { memberInfos } from "../../../src/agent/status/member-infos.js";
+import { createMemberInfoProvider } from "../../../src/agent/status/member-infos.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { EventHistory } from "../../../src/observe/chronicle.js";
 import { type ClusterNode, SerfCluster } from "../../support/serf-cluster.js";
@@ -21,9 +21,9 @@ function group(coordinates = true) {
   );
   for (const other of others) cluster.join(other, first);
   cluster.run(20_000);
-  const infos = memberInfos({
+  const infos = createMemberInfoProvider({
     serf: first.serf,
-    chronicle,
+    history: chronicle,
     now: () => cluster.now,
     wallClock,
     coordinates,
@@ -80,9 +80,9 @@ describe("member info", () => {
 
   test("serializes a tag named __proto__ to JSON", () => {
     const { serf } = new SerfCluster().add("x", { tags: new Map([["__proto__", "y"]]) });
-    const own = memberInfos({
+    const own = createMemberInfoProvider({
       serf,
-      chronicle: new EventHistory(() => 0),
+      history: new EventHistory(() => 0),
       now: () => 0,
       wallClock: () => 0,
       coordinates: true,
