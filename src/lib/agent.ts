@@ -5,13 +5,20 @@ import type { Resolution } from "../observe/resolution.js";
 import type { RpcApi } from "../rpc/api.js";
 import { queryInProcess } from "../rpc/ask-members.js";
 import type { AgentOptions } from "./agent-options.js";
-import { flagOf, type Payload, pairsOf, textOf, textsOf, userEventOf } from "./arguments.js";
-import { checkListener, type EventName, type EventOf, type Listener } from "./events.js";
-import { Life } from "./life.js";
-import { Listeners } from "./listeners.js";
+import {
+  type Payload,
+  validateBoolean,
+  validateString,
+  validateStringArray,
+  validateStringRecord,
+  validateUserEventArgs,
+} from "./arguments.js";
+import { type EventName, type EventOf, type Listener, validateSubscription } from "./events.js";
+import { Lifecycle } from "./life.js";
+import { ListenerRegistry } from "./listeners.js";
 import {
   type Coordinate,
-  estimatedRtt,
+  estimateRtt,
   type Member,
   type MemberFilter,
   type Stats,
@@ -20,14 +27,14 @@ import {
 import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
 import {
   callWithRpcCode,
-  failJoin,
-  keyReportOf,
-  patternsOf,
-  publicMember,
-  publicStats,
-  questionOf,
-  repliesTo,
+  iterateReplies,
+  rethrowJoinError,
   rethrowWithRpcCode,
+  toKeyReport,
+  toPublicMember,
+  toPublicStats,
+  toRpcMemberFilter,
+  toRpcQuery,
 } from "./translation.js";
 
 /**
@@ -56,8 +63,8 @@ export class Agent {
    */
   readonly closed: Promise<string>;
   readonly #embedded: Embedded;
-  readonly #listeners: Listeners;
-  readonly #life: Life;
+  readonly #listeners: ListenerRegistry;
+  readonly #lifecycle: Lifecycle;
 
   /**
    * Starts an agent. Binds its sockets, starts the RPC server if `rpcAddr` is set, joins the `join`
@@ -71,23 +78,23 @@ export class Agent {
   static async start(options: AgentOptions = {}): Promise<Agent> {
     // Imported lazily so that applications that only use `RpcClient` do not load the agent.
     const { startEmbedded } = await import("./embedded.js");
-    const listeners = new Listeners();
-    const life = new Life();
-    const embedded = await startEmbedded(options, life, (event) => listeners.tell(event));
-    setImmediate(() => listeners.release());
-    return new Agent(embedded, listeners, life);
+    const listeners = new ListenerRegistry();
+    const lifecycle = new Lifecycle();
+    const embedded = await startEmbedded(options, lifecycle, (event) => listeners.emit(event));
+    setImmediate(() => listeners.flush());
+    return new Agent(embedded, listeners, lifecycle);
   }
 
-  private constructor(embedded: Embedded, listeners: Listeners, life: Life) {
+  private constructor(embedded: Embedded, listeners: ListenerRegistry, lifecycle: Lifecycle) {
     this.#embedded = embedded;
     this.#listeners = listeners;
-    this.#life = life;
-    this.closed = life.closed;
+    this.#lifecycle = lifecycle;
+    this.closed = lifecycle.closed;
   }
 
   /** The local member, with its current tags and advertised address. */
   get self(): Member {
-    return publicMember(this.#embedded.context.serf.local);
+    return toPublicMember(this.#embedded.context.serf.local);
   }
 
   /**
@@ -104,8 +111,8 @@ export class Agent {
    */
   members(filter?: MemberFilter): readonly Member[] {
     const { api } = this.#embedded;
-    const found = api.members(filter === undefined ? undefined : patternsOf(filter));
-    return found.map(publicMember);
+    const members = api.members(filter === undefined ? undefined : toRpcMemberFilter(filter));
+    return members.map(toPublicMember);
   }
 
   /**
@@ -114,12 +121,14 @@ export class Agent {
    */
   async resolve(name: string): Promise<Resolution> {
     const { liveSettings, dns } = this.#embedded.context;
-    return await this.#life.whileIt(() => dns.resolve(textOf("name", name), liveSettings.settings));
+    return await this.#lifecycle.runUntilClosed(() =>
+      dns.resolve(validateString("name", name), liveSettings.settings),
+    );
   }
 
   /** Returns the agent's statistics, as shown by `gossipd info`. */
   stats(): Stats {
-    return publicStats(this.#embedded.api.stats());
+    return toPublicStats(this.#embedded.api.stats());
   }
 
   /**
@@ -128,7 +137,7 @@ export class Agent {
    * unsubscribes. Throws an {@link OperatorError} if `name` is not a valid event name.
    */
   on<Name extends EventName>(name: Name, listener: Listener<EventOf<Name>>): () => void {
-    checkListener(name, listener);
+    validateSubscription(name, listener);
     return this.#listeners.add(name, listener);
   }
 
@@ -142,8 +151,10 @@ export class Agent {
     addresses: readonly string[],
     { replay = false }: { readonly replay?: boolean | undefined } = {},
   ): Promise<number> {
-    return await this.#ask((api) =>
-      api.join(textsOf("addresses", addresses), flagOf("replay", replay)).catch(failJoin),
+    return await this.#callApi((api) =>
+      api
+        .join(validateStringArray("addresses", addresses), validateBoolean("replay", replay))
+        .catch(rethrowJoinError),
     );
   }
 
@@ -152,8 +163,9 @@ export class Agent {
    * few seconds, and repeated calls wait for the first one to finish.
    */
   async leave(): Promise<void> {
-    if (!this.#life.isOver) await this.#life.whileIt(() => this.#embedded.leave());
-    await this.#life.end("left the cluster");
+    if (!this.#lifecycle.isClosed)
+      await this.#lifecycle.runUntilClosed(() => this.#embedded.leave());
+    await this.#lifecycle.close("left the cluster");
   }
 
   /**
@@ -161,7 +173,7 @@ export class Agent {
    * `failed`. Running handlers are allowed to finish.
    */
   async stop(): Promise<void> {
-    await this.#life.end("stopped");
+    await this.#lifecycle.close("stopped");
   }
 
   /** Calls {@link leave}. Supports `await using`. */
@@ -178,7 +190,9 @@ export class Agent {
     node: string,
     { prune = false }: { readonly prune?: boolean | undefined } = {},
   ): Promise<void> {
-    await this.#ask((api) => api.forceLeave(textOf("node", node), flagOf("prune", prune)));
+    await this.#callApi((api) =>
+      api.forceLeave(validateString("node", node), validateBoolean("prune", prune)),
+    );
   }
 
   /**
@@ -188,9 +202,9 @@ export class Agent {
    * `broadcastTimeout`.
    */
   async setTags(set: StringRecord, remove: readonly string[] = []): Promise<void> {
-    await this.#ask((api) => api.setTags(pairsOf("set", set), textsOf("remove", remove))).catch(
-      rethrowWithRpcCode,
-    );
+    await this.#callApi((api) =>
+      api.setTags(validateStringRecord("set", set), validateStringArray("remove", remove)),
+    ).catch(rethrowWithRpcCode);
   }
 
   /**
@@ -204,8 +218,10 @@ export class Agent {
     payload: Payload = "",
     { coalesce = true }: { readonly coalesce?: boolean | undefined } = {},
   ): Promise<void> {
-    this.#life.check();
-    callWithRpcCode(() => this.#embedded.api.userEvent(...userEventOf(name, payload, coalesce)));
+    this.#lifecycle.throwIfClosed();
+    callWithRpcCode(() =>
+      this.#embedded.api.userEvent(...validateUserEventArgs(name, payload, coalesce)),
+    );
   }
 
   /**
@@ -227,13 +243,13 @@ export class Agent {
     payload: Payload = "",
     options: QueryOptions = {},
   ): AsyncGenerator<QueryReply, void, undefined> {
-    return repliesTo(async (sink) => {
-      this.#life.check();
-      const question = questionOf(name, payload, options);
+    return iterateReplies(async (sink) => {
+      this.#lifecycle.throwIfClosed();
+      const params = toRpcQuery(name, payload, options);
       const { stop, done } = callWithRpcCode(() =>
-        queryInProcess(this.#embedded.api, question, sink),
+        queryInProcess(this.#embedded.api, params, sink),
       );
-      return { stop, done: this.#life.whileIt(() => done) };
+      return { stop, done: this.#lifecycle.runUntilClosed(() => done) };
     });
   }
 
@@ -242,42 +258,44 @@ export class Agent {
    * a {@link KeyError} if a member fails or does not respond, or if the cluster is not encrypted.
    */
   async installKey(key: string): Promise<KeyReport> {
-    return await this.#keys("install", key);
+    return await this.#runKeyOperation("install", key);
   }
 
   /** Makes `key` the primary encryption key on every member. The key must already be installed. */
   async useKey(key: string): Promise<KeyReport> {
-    return await this.#keys("use", key);
+    return await this.#runKeyOperation("use", key);
   }
 
   /** Removes `key` from every member's keyring. The primary key cannot be removed. */
   async removeKey(key: string): Promise<KeyReport> {
-    return await this.#keys("remove", key);
+    return await this.#runKeyOperation("remove", key);
   }
 
   /** Lists the installed keys, with the number of members that have each one. */
   async listKeys(): Promise<KeyReport> {
-    return await this.#keys("list", "");
+    return await this.#runKeyOperation("list", "");
   }
 
   /** Returns the Vivaldi network coordinate of `node`, or undefined if it is not known yet. */
   coordinate(node: string): Coordinate | undefined {
-    return this.#embedded.api.coordinate(textOf("node", node));
+    return this.#embedded.api.coordinate(validateString("node", node));
   }
 
   /**
    * Returns the estimated round-trip time in milliseconds between `node` and `otherNode`, which
    * defaults to the local member. Returns undefined if either coordinate is unknown.
    */
-  rtt(node: string, other: string = this.self.name): number | undefined {
-    return estimatedRtt(this.coordinate(node), this.coordinate(other));
+  rtt(node: string, otherNode: string = this.self.name): number | undefined {
+    return estimateRtt(this.coordinate(node), this.coordinate(otherNode));
   }
 
-  async #keys(operation: KeyOperation, key: string): Promise<KeyReport> {
-    return keyReportOf(await this.#ask((api) => api.keys(operation, textOf("key", key))));
+  async #runKeyOperation(operation: KeyOperation, key: string): Promise<KeyReport> {
+    return toKeyReport(
+      await this.#callApi((api) => api.keys(operation, validateString("key", key))),
+    );
   }
 
-  #ask<Result>(command: (api: RpcApi) => Promise<Result>): Promise<Result> {
-    return this.#life.whileIt(() => command(this.#embedded.api));
+  #callApi<Result>(command: (api: RpcApi) => Promise<Result>): Promise<Result> {
+    return this.#lifecycle.runUntilClosed(() => command(this.#embedded.api));
   }
 }

@@ -8,38 +8,41 @@ import type { StringRecord } from "./members.js";
  * Each function throws an {@link OperatorError} that names the argument.
  */
 
-export function textOf(name: string, value: string): string {
+export function validateString(name: string, value: string): string {
   if (typeof value === "string") return value;
-  throw wrongType(name, "a string");
+  throw invalidTypeError(name, "a string");
 }
 
-export function textsOf(name: string, value: readonly string[]): readonly string[] {
+export function validateStringArray(name: string, value: readonly string[]): readonly string[] {
   if (isStringArray(value)) return value;
-  throw wrongType(name, "a list of strings");
+  throw invalidTypeError(name, "a list of strings");
 }
 
-export function pairsOf(name: string, value: StringRecord): ReadonlyMap<string, string> {
-  if (isTextRecord(value)) return new Map(Object.entries(value));
-  throw wrongType(name, "an object of strings");
+export function validateStringRecord(
+  name: string,
+  value: StringRecord,
+): ReadonlyMap<string, string> {
+  if (isStringRecord(value)) return new Map(Object.entries(value));
+  throw invalidTypeError(name, "an object of strings");
 }
 
-export function flagOf(name: string, value: boolean): boolean {
+export function validateBoolean(name: string, value: boolean): boolean {
   if (typeof value === "boolean") return value;
-  throw wrongType(name, "a boolean");
+  throw invalidTypeError(name, "a boolean");
 }
 
-export function checkFunction(name: string, value: unknown): void {
-  if (typeof value !== "function") throw wrongType(name, "a function");
+export function validateFunction(name: string, value: unknown): void {
+  if (typeof value !== "function") throw invalidTypeError(name, "a function");
 }
 
-export function isTextRecord(value: unknown): value is Record<string, string> {
+export function isStringRecord(value: unknown): value is Record<string, string> {
   if (!isObject(value)) return false;
   return !(value instanceof Map) && isStringArray(Object.values(value));
 }
 
 /** The message omits the value because it may be a secret key. */
-function wrongType(name: string, wanted: string): OperatorError {
-  return new OperatorError(`${JSON.stringify(name)} must be ${wanted}`, {
+function invalidTypeError(name: string, expected: string): OperatorError {
+  return new OperatorError(`${JSON.stringify(name)} must be ${expected}`, {
     code: "GOSSIPD_ERR_INVALID_ARGUMENT",
   });
 }
@@ -54,12 +57,16 @@ export type Payload = Uint8Array | string;
  * Converts a payload to bytes. Throws {@link OperatorError} if it is neither a string nor a
  * Uint8Array.
  */
-export function bytesOf(payload: Payload): Uint8Array {
+export function encodePayload(payload: Payload): Uint8Array {
   if (typeof payload === "string") return new TextEncoder().encode(payload);
   if (payload instanceof Uint8Array) return payload;
-  throw wrongType("payload", "a string or bytes in a Uint8Array");
+  throw invalidTypeError("payload", "a string or bytes in a Uint8Array");
 }
 
-export function userEventOf(name: string, payload: Payload, coalesce: boolean) {
-  return [textOf("name", name), bytesOf(payload), flagOf("coalesce", coalesce)] as const;
+export function validateUserEventArgs(name: string, payload: Payload, coalesce: boolean) {
+  return [
+    validateString("name", name),
+    encodePayload(payload),
+    validateBoolean("coalesce", coalesce),
+  ] as const;
 }

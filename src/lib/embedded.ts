@@ -14,42 +14,48 @@ import { isNonNegativeInteger, isObject, isStringArray } from "../base/json-obje
 import { suggest } from "../base/suggest.js";
 import type { Warn } from "../base/trailing-data.js";
 import type { AgentOptions } from "./agent-options.js";
-import { isTextRecord } from "./arguments.js";
+import { isStringRecord } from "./arguments.js";
 import type { ClusterEvent } from "./events.js";
-import type { Life } from "./life.js";
-import { callWithRpcCode, clusterEvent } from "./translation.js";
+import type { Lifecycle } from "./life.js";
+import { callWithRpcCode, toClusterEvent } from "./translation.js";
 
 /**
  * Settings that apply only to a standalone agent process. The settings of `gossipd run` are
  * excluded separately.
  */
-const ofProcesses: ReadonlySet<keyof Settings> = new Set([
+const standaloneOnlySettings: ReadonlySet<keyof Settings> = new Set([
   ...(["configPaths", "role", "msgpackTimeFormat", "enableSyslog", "syslogFacility"] as const),
   ...(["leaveOnTerminate", "skipLeaveOnInterrupt"] as const),
 ]);
 
-const renamed: Partial<Record<keyof Settings, string>> = { nodeName: "name", startJoin: "join" };
+const optionAliases: Partial<Record<keyof Settings, string>> = {
+  nodeName: "name",
+  startJoin: "join",
+};
 
 /** Maps each library option name to its setting. */
-const settings: ReadonlyMap<string, SettingOption> = new Map(
+const optionsByName: ReadonlyMap<string, SettingOption> = new Map(
   options
-    .filter(({ field, runOnly }) => runOnly !== true && !ofProcesses.has(field))
-    .map((option) => [renamed[option.field] ?? option.field, option]),
+    .filter(({ field, runOnly }) => runOnly !== true && !standaloneOnlySettings.has(field))
+    .map((option) => [optionAliases[option.field] ?? option.field, option]),
 );
 
-const isTime = (value: unknown): boolean => Number.isFinite(value) && Number(value) >= 0;
+const isDuration = (value: unknown): boolean => Number.isFinite(value) && Number(value) >= 0;
 
 /** The expected type and its predicate for each kind of setting. */
-const types: Record<SettingOption["kind"], [wanted: string, fits: (value: unknown) => boolean]> = {
+const typeChecks: Record<
+  SettingOption["kind"],
+  [wanted: string, fits: (value: unknown) => boolean]
+> = {
   text: ["a string", (value) => typeof value === "string"],
   integer: ["a whole number, not negative", isNonNegativeInteger],
-  duration: ["a time in milliseconds, not negative", isTime],
-  limit: ["a time in milliseconds, not negative", isTime],
+  duration: ["a time in milliseconds, not negative", isDuration],
+  limit: ["a time in milliseconds, not negative", isDuration],
   switch: ["a boolean", (value) => typeof value === "boolean"],
   toggle: ["a boolean", (value) => typeof value === "boolean"],
   object: ["an object", isObject],
   list: ["a list of strings", isStringArray],
-  tags: ["an object of strings", isTextRecord],
+  tags: ["an object of strings", isStringRecord],
 };
 
 /**
@@ -59,10 +65,10 @@ const types: Record<SettingOption["kind"], [wanted: string, fits: (value: unknow
  */
 export async function startEmbedded(
   options: AgentOptions,
-  life: Life,
-  tell: (event: ClusterEvent) => void,
+  lifecycle: Lifecycle,
+  emit: (event: ClusterEvent) => void,
 ): Promise<Agent> {
-  const config = await loadingConfig(() => configFromValues(optionLayer(options)));
+  const config = await loadingConfig(() => configFromValues(toConfigLayer(options)));
   const { settings } = config;
   const { log } = options;
   // Log lines arrive indented and newline-terminated.
@@ -78,18 +84,18 @@ export async function startEmbedded(
   const files = await loadingConfig(() => readAgentFiles(settings, warn));
   for (const warning of config.warnings) logs.forComponent("agent").warn({}, warning);
   for (const notice of plan.notices) logs.forComponent("agent").info({}, notice);
-  const exit = (_outcome: string, reason: string): void => void life.end(reason);
+  const exit = (_outcome: string, reason: string): void => void lifecycle.close(reason);
   const rpc = (options.rpcAddr ?? "") === "" ? {} : { onRpcListening: () => {} };
   const agent = await Agent.start({ plan, files, logs, title: "Gossipd", exit, ...rpc });
   try {
-    life.begin(() => agent.stop());
-    const answer = async (id: number, payload: Uint8Array): Promise<void> => {
-      life.check();
+    lifecycle.onClose(() => agent.stop());
+    const respond = async (id: number, payload: Uint8Array): Promise<void> => {
+      lifecycle.throwIfClosed();
       callWithRpcCode(() => agent.api.respond(id, payload));
     };
     agent.api.subscribe("*", (record) => {
-      const event = clusterEvent(record, answer);
-      if (event !== undefined) tell(event);
+      const event = toClusterEvent(record, respond);
+      if (event !== undefined) emit(event);
     });
     await agent.listen();
     const { contacted, failures } = (await agent.startAndJoin()) ?? {};
@@ -98,10 +104,10 @@ export async function startEmbedded(
         code: "GOSSIPD_ERR_JOIN_FAILED",
       });
     // An RPC client may have told the agent to leave during the join.
-    life.check();
+    lifecycle.throwIfClosed();
     return agent;
   } catch (error) {
-    await life.end("the start failed");
+    await lifecycle.close("the start failed");
     throw error;
   }
 }
@@ -119,30 +125,31 @@ async function loadingConfig<Result>(step: () => Result | Promise<Result>): Prom
  * Converts library options to a configuration layer. Throws {@link OperatorError} for an unknown
  * option or a value of the wrong type.
  */
-function optionLayer({ log, ...given }: AgentOptions): PartialSettings {
-  if (log !== undefined && typeof log !== "function") throw wrongOption("log", "a function", log);
+function toConfigLayer({ log, ...rest }: AgentOptions): PartialSettings {
+  if (log !== undefined && typeof log !== "function")
+    throw invalidOptionError("log", "a function", log);
   const values: Partial<Record<keyof Settings, unknown>> = {};
-  for (const [name, value] of Object.entries(given)) {
-    const option = settings.get(name);
+  for (const [name, value] of Object.entries(rest)) {
+    const option = optionsByName.get(name);
     if (option === undefined) {
-      const near = suggest(name, ["log", ...settings.keys()]);
-      const hint = near === undefined ? "" : `, did you mean ${near}?`;
+      const suggestion = suggest(name, ["log", ...optionsByName.keys()]);
+      const hint = suggestion === undefined ? "" : `, did you mean ${suggestion}?`;
       throw new OperatorError(`there is no option ${JSON.stringify(name)}${hint}`, {
         code: "GOSSIPD_ERR_INVALID_ARGUMENT",
       });
     }
     if (value === undefined) continue;
-    const [wanted, fits] = types[option.kind];
-    if (!fits(value)) throw wrongOption(name, wanted, value);
+    const [expected, isValid] = typeChecks[option.kind];
+    if (!isValid(value)) throw invalidOptionError(name, expected, value);
     values[option.field] = option.kind === "tags" ? new Map(Object.entries(value)) : value;
   }
   return values as PartialSettings;
 }
 
 /** The message includes only numeric values, because any other value may be a secret key. */
-function wrongOption(name: string, wanted: string, value: unknown): OperatorError {
-  const found = typeof value === "number" ? `, not ${value}` : "";
-  return new OperatorError(`the option ${JSON.stringify(name)} must be ${wanted}${found}`, {
+function invalidOptionError(name: string, expected: string, value: unknown): OperatorError {
+  const actual = typeof value === "number" ? `, not ${value}` : "";
+  return new OperatorError(`the option ${JSON.stringify(name)} must be ${expected}${actual}`, {
     code: "GOSSIPD_ERR_INVALID_ARGUMENT",
   });
 }

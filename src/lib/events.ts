@@ -1,6 +1,6 @@
 import { OperatorError } from "../base/errors.js";
 import { memberEvents } from "../base/member.js";
-import { checkFunction, type Payload, textOf } from "./arguments.js";
+import { type Payload, validateFunction, validateString } from "./arguments.js";
 import type { Member } from "./members.js";
 
 /**
@@ -81,21 +81,24 @@ export type EventOf<Name extends EventName> = Name extends MemberEventType
  */
 export type Listener<Event> = (event: Event) => unknown;
 
-export function isMemberEvent(name: string): name is MemberEventType {
+export function isMemberEventType(name: string): name is MemberEventType {
   return memberEvents.some((type: MemberEventType) => type === name);
 }
 
 /** Validates the arguments of `on`. Throws {@link OperatorError} if either is invalid. */
-export function checkListener(name: string, listener: unknown): void {
-  if (!isMemberEvent(name) && !/^(?:\*|(?:user|query)(?::.+)?)$/s.test(textOf("name", name))) {
+export function validateSubscription(name: string, listener: unknown): void {
+  if (
+    !isMemberEventType(name) &&
+    !/^(?:\*|(?:user|query)(?::.+)?)$/s.test(validateString("name", name))
+  ) {
     throw new OperatorError(`there is no event ${JSON.stringify(name)} to listen to`, {
       code: "GOSSIPD_ERR_INVALID_ARGUMENT",
     });
   }
-  checkFunction("listener", listener);
+  validateFunction("listener", listener);
 }
 
-export function isWanted(name: EventName, event: ClusterEvent): boolean {
+export function matchesEventName(name: EventName, event: ClusterEvent): boolean {
   if (name === "*" || name === event.type) return true;
   return "name" in event && name === `${event.type}:${event.name}`;
 }

@@ -2,7 +2,7 @@ import { deferred } from "../base/deferred.js";
 import { OperatorError } from "../base/errors.js";
 
 /** Tracks whether an embedded agent is running, and rejects pending operations when it stops. */
-export class Life {
+export class Lifecycle {
   readonly #closed = deferred<string>();
   /** Resolves with the reason once shutdown is complete. */
   readonly closed = this.#closed.promise;
@@ -11,42 +11,42 @@ export class Life {
   /**
    * Reject functions of the pending operations. Bounded only by the application's concurrent calls.
    */
-  readonly #waiting = new Set<(error: OperatorError) => void>();
+  readonly #pending = new Set<(error: OperatorError) => void>();
 
-  get isOver(): boolean {
+  get isClosed(): boolean {
     return this.#reason !== undefined;
   }
 
   /** Registers the function that `close` calls to stop the agent. */
-  begin(stop: () => Promise<void>): void {
+  onClose(stop: () => Promise<void>): void {
     this.#stop = stop;
   }
 
   /** Throws {@link OperatorError} if `close` has been called. */
-  check(): void {
-    if (this.#reason !== undefined) throw this.#over(this.#reason);
+  throwIfClosed(): void {
+    if (this.#reason !== undefined) throw this.#closedError(this.#reason);
   }
 
   /**
    * Runs `operation` and resolves with its result. Rejects with {@link OperatorError} if the agent
    * stops first.
    */
-  async whileIt<Result>(work: () => Promise<Result>): Promise<Result> {
-    this.check();
-    const ended = deferred<never>();
-    this.#waiting.add(ended.reject);
+  async runUntilClosed<Result>(operation: () => Promise<Result>): Promise<Result> {
+    this.throwIfClosed();
+    const aborted = deferred<never>();
+    this.#pending.add(aborted.reject);
     try {
-      return await Promise.race([work(), ended.promise]);
+      return await Promise.race([operation(), aborted.promise]);
     } finally {
-      this.#waiting.delete(ended.reject);
+      this.#pending.delete(aborted.reject);
     }
   }
 
   /** Stops the agent. Repeated calls wait for the first one, whose reason is kept. */
-  async end(reason: string): Promise<void> {
+  async close(reason: string): Promise<void> {
     if (this.#reason === undefined) {
       this.#reason = reason;
-      for (const giveUp of this.#waiting) giveUp(this.#over(reason));
+      for (const reject of this.#pending) reject(this.#closedError(reason));
       try {
         await this.#stop();
       } finally {
@@ -56,7 +56,7 @@ export class Life {
     await this.closed;
   }
 
-  #over(reason: string): OperatorError {
+  #closedError(reason: string): OperatorError {
     return new OperatorError(`the agent has ended: ${reason}`, {
       code: "GOSSIPD_ERR_AGENT_STOPPED",
     });

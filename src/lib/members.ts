@@ -56,11 +56,11 @@ export interface Coordinate {
  * Returns the estimated round-trip time in milliseconds, or undefined if a coordinate is missing or
  * the dimensions differ.
  */
-export function estimatedRtt(
-  one: Coordinate | undefined,
-  other: Coordinate | undefined,
+export function estimateRtt(
+  a: Coordinate | undefined,
+  b: Coordinate | undefined,
 ): number | undefined {
-  if (one === undefined || other === undefined) return undefined;
-  if (one.vec.length !== other.vec.length) return undefined;
-  return distanceNanos(one, other) / nanosPerMilli;
+  if (a === undefined || b === undefined) return undefined;
+  if (a.vec.length !== b.vec.length) return undefined;
+  return distanceNanos(a, b) / nanosPerMilli;
 }

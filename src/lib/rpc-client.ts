@@ -4,19 +4,25 @@ import type { Resolution } from "../observe/resolution.js";
 import type { RpcClient as WireClient } from "../rpc/client.js";
 import type { RpcTarget } from "../rpc/connection.js";
 import {
-  checkFunction,
-  flagOf,
   type Payload,
-  pairsOf,
-  textOf,
-  textsOf,
-  userEventOf,
+  validateBoolean,
+  validateFunction,
+  validateString,
+  validateStringArray,
+  validateStringRecord,
+  validateUserEventArgs,
 } from "./arguments.js";
-import { checkListener, type EventName, type EventOf, isWanted, type Listener } from "./events.js";
-import { call } from "./listeners.js";
+import {
+  type EventName,
+  type EventOf,
+  type Listener,
+  matchesEventName,
+  validateSubscription,
+} from "./events.js";
+import { invokeListener } from "./listeners.js";
 import {
   type Coordinate,
-  estimatedRtt,
+  estimateRtt,
   type Member,
   type MemberFilter,
   type Stats,
@@ -24,14 +30,14 @@ import {
 } from "./members.js";
 import type { KeyReport, QueryOptions, QueryReply } from "./queries.js";
 import {
-  clusterEvent,
-  failJoin,
-  keyReportOf,
-  patternsOf,
-  publicMember,
-  publicStats,
-  questionOf,
-  repliesTo,
+  iterateReplies,
+  rethrowJoinError,
+  toClusterEvent,
+  toKeyReport,
+  toPublicMember,
+  toPublicStats,
+  toRpcMemberFilter,
+  toRpcQuery,
 } from "./translation.js";
 
 /** Address and credentials of an agent's RPC server. */
@@ -67,8 +73,8 @@ export class RpcClient {
    * OperatorError} if the agent does not respond within ten seconds or the key is wrong. If the
    * agent requires a key and none is given, the connection succeeds but every request rejects.
    */
-  static async connect(to: RpcAddress = {}): Promise<RpcClient> {
-    const target = rpcTarget(to);
+  static async connect(options: RpcAddress = {}): Promise<RpcClient> {
+    const target = parseRpcTarget(options);
     const wire = await import("../rpc/client.js");
     return new RpcClient(await wire.RpcClient.connect(target));
   }
@@ -83,8 +89,8 @@ export class RpcClient {
    * {@link OperatorError} if a pattern is invalid.
    */
   async members(filter?: MemberFilter): Promise<readonly Member[]> {
-    const patterns = filter === undefined ? undefined : patternsOf(filter);
-    return (await this.#connection.members(patterns)).map(publicMember);
+    const patterns = filter === undefined ? undefined : toRpcMemberFilter(filter);
+    return (await this.#connection.members(patterns)).map(toPublicMember);
   }
 
   /**
@@ -92,12 +98,12 @@ export class RpcClient {
    * why each member is included or excluded. Requires a gossipd agent, but not `dnsAddr`.
    */
   async resolve(name: string): Promise<Resolution> {
-    return await this.#connection.ask("resolve", { name: textOf("name", name) });
+    return await this.#connection.ask("resolve", { name: validateString("name", name) });
   }
 
   /** Returns the agent's statistics, as shown by `gossipd info`. */
   async stats(): Promise<Stats> {
-    return publicStats(await this.#connection.stats());
+    return toPublicStats(await this.#connection.stats());
   }
 
   /**
@@ -110,12 +116,12 @@ export class RpcClient {
     name: Name,
     listener: Listener<EventOf<Name>>,
   ): Promise<() => Promise<void>> {
-    checkListener(name, listener);
+    validateSubscription(name, listener);
     const connection = this.#connection;
-    return await this.#follow(name, listener, (tell) =>
-      connection.stream(streamFilter(name), (record) => {
-        const event = clusterEvent(record, (id, payload) => connection.respond(id, payload));
-        if (event !== undefined && isWanted(name, event)) tell(event as EventOf<Name>);
+    return await this.#subscribe(name, listener, (emit) =>
+      connection.stream(toStreamFilter(name), (record) => {
+        const event = toClusterEvent(record, (id, payload) => connection.respond(id, payload));
+        if (event !== undefined && matchesEventName(name, event)) emit(event as EventOf<Name>);
       }),
     );
   }
@@ -129,9 +135,9 @@ export class RpcClient {
     level: "trace" | "debug" | "info" | "warn" | "err",
     listener: Listener<string>,
   ): Promise<() => Promise<void>> {
-    checkFunction("listener", listener);
-    return await this.#follow("the log", listener, (tell) =>
-      this.#connection.monitor(textOf("level", level), tell),
+    validateFunction("listener", listener);
+    return await this.#subscribe("the log", listener, (emit) =>
+      this.#connection.monitor(validateString("level", level), emit),
     );
   }
 
@@ -145,8 +151,11 @@ export class RpcClient {
     addresses: readonly string[],
     { replay = false }: { readonly replay?: boolean | undefined } = {},
   ): Promise<number> {
-    const joined = this.#connection.join(textsOf("addresses", addresses), flagOf("replay", replay));
-    return await joined.catch(failJoin);
+    const joined = this.#connection.join(
+      validateStringArray("addresses", addresses),
+      validateBoolean("replay", replay),
+    );
+    return await joined.catch(rethrowJoinError);
   }
 
   /**
@@ -164,7 +173,10 @@ export class RpcClient {
     node: string,
     { prune = false }: { readonly prune?: boolean | undefined } = {},
   ): Promise<void> {
-    await this.#connection.forceLeave(textOf("node", node), flagOf("prune", prune));
+    await this.#connection.forceLeave(
+      validateString("node", node),
+      validateBoolean("prune", prune),
+    );
   }
 
   /**
@@ -172,7 +184,10 @@ export class RpcClient {
    * unchanged.
    */
   async setTags(set: StringRecord, remove: readonly string[] = []): Promise<void> {
-    await this.#connection.setTags(pairsOf("set", set), textsOf("remove", remove));
+    await this.#connection.setTags(
+      validateStringRecord("set", set),
+      validateStringArray("remove", remove),
+    );
   }
 
   /**
@@ -185,7 +200,7 @@ export class RpcClient {
     payload: Payload = "",
     { coalesce = true }: { readonly coalesce?: boolean | undefined } = {},
   ): Promise<void> {
-    await this.#connection.userEvent(...userEventOf(name, payload, coalesce));
+    await this.#connection.userEvent(...validateUserEventArgs(name, payload, coalesce));
   }
 
   /**
@@ -198,7 +213,9 @@ export class RpcClient {
     payload: Payload = "",
     options: QueryOptions = {},
   ): AsyncGenerator<QueryReply, void, undefined> {
-    return repliesTo((sink) => this.#connection.query(questionOf(name, payload, options), sink));
+    return iterateReplies((sink) =>
+      this.#connection.query(toRpcQuery(name, payload, options), sink),
+    );
   }
 
   /**
@@ -206,22 +223,22 @@ export class RpcClient {
    * a {@link KeyError} if a member fails or does not respond, or if the cluster is not encrypted.
    */
   async installKey(key: string): Promise<KeyReport> {
-    return keyReportOf(await this.#connection.keys("install", textOf("key", key)));
+    return toKeyReport(await this.#connection.keys("install", validateString("key", key)));
   }
 
   /** Makes `key` the primary encryption key on every member. The key must already be installed. */
   async useKey(key: string): Promise<KeyReport> {
-    return keyReportOf(await this.#connection.keys("use", textOf("key", key)));
+    return toKeyReport(await this.#connection.keys("use", validateString("key", key)));
   }
 
   /** Removes `key` from every member's keyring. The primary key cannot be removed. */
   async removeKey(key: string): Promise<KeyReport> {
-    return keyReportOf(await this.#connection.keys("remove", textOf("key", key)));
+    return toKeyReport(await this.#connection.keys("remove", validateString("key", key)));
   }
 
   /** Lists the installed keys, with the number of members that have each one. */
   async listKeys(): Promise<KeyReport> {
-    return keyReportOf(await this.#connection.keys("list"));
+    return toKeyReport(await this.#connection.keys("list"));
   }
 
   /**
@@ -229,16 +246,16 @@ export class RpcClient {
    * yet.
    */
   async coordinate(node: string): Promise<Coordinate | undefined> {
-    return await this.#connection.coordinate(textOf("node", node));
+    return await this.#connection.coordinate(validateString("node", node));
   }
 
   /**
    * Returns the estimated round-trip time in milliseconds between `node` and `otherNode`, which
    * defaults to the agent. Returns undefined if either coordinate is unknown.
    */
-  async rtt(node: string, other?: string): Promise<number | undefined> {
-    const far = other ?? (await this.stats()).agent?.name ?? "";
-    return estimatedRtt(await this.coordinate(node), await this.coordinate(far));
+  async rtt(node: string, otherNode?: string): Promise<number | undefined> {
+    const otherName = otherNode ?? (await this.stats()).agent?.name ?? "";
+    return estimateRtt(await this.coordinate(node), await this.coordinate(otherName));
   }
 
   /** Closes the connection and rejects all pending requests. */
@@ -255,18 +272,18 @@ export class RpcClient {
    * Opens a stream and passes its records to `listener`. Resolves with a function that stops the
    * stream.
    */
-  async #follow<Item>(
+  async #subscribe<Item>(
     name: string,
     listener: Listener<Item>,
-    open: (tell: (item: Item) => void) => Promise<number>,
+    open: (emit: (item: Item) => void) => Promise<number>,
   ) {
-    let isOver = false;
+    let isStopped = false;
     const seq = await open((item) => {
-      if (!isOver) call(name, listener, item);
+      if (!isStopped) invokeListener(name, listener, item);
     });
     return async () => {
-      if (isOver) return;
-      isOver = true;
+      if (isStopped) return;
+      isStopped = true;
       await this.#connection.stop(seq);
     };
   }
@@ -276,14 +293,14 @@ export class RpcClient {
  * RPC stream filters are comma-separated, so a name that contains a comma cannot be sent. In that
  * case, subscribes to the whole event type and leaves the filtering to the client.
  */
-function streamFilter(name: EventName): string {
+function toStreamFilter(name: EventName): string {
   return name.includes(",") ? name.slice(0, name.indexOf(":")) : name;
 }
 
 /**
  * Validates and parses the connection options. Throws {@link OperatorError} if they are invalid.
  */
-function rpcTarget({ address = "127.0.0.1:7373", authKey = "" }: RpcAddress): RpcTarget {
+function parseRpcTarget({ address = "127.0.0.1:7373", authKey = "" }: RpcAddress): RpcTarget {
   if (typeof authKey !== "string")
     throw new OperatorError('"authKey" must be a string', { code: "GOSSIPD_ERR_INVALID_ARGUMENT" });
   const [, bracketed, plain, digits] =

@@ -9,40 +9,57 @@ import type * as rpc from "../rpc/api.js";
 import type { RemoteQuery } from "../rpc/client.js";
 import { parseJoinFailures, rpcErrorCode } from "../rpc/errors.js";
 import { maxQueryTimeout, maxRelayFactor } from "../rpc/messages.js";
-import { bytesOf, flagOf, type Payload, pairsOf, textOf, textsOf } from "./arguments.js";
-import { type ClusterEvent, isMemberEvent } from "./events.js";
+import {
+  encodePayload,
+  type Payload,
+  validateBoolean,
+  validateString,
+  validateStringArray,
+  validateStringRecord,
+} from "./arguments.js";
+import { type ClusterEvent, isMemberEventType } from "./events.js";
 import type { Member, MemberFilter, Stats } from "./members.js";
 import { KeyError, type KeyReport, type QueryOptions, type QueryReply } from "./queries.js";
 
-export function publicMember({ name, address, tags, status }: ClusterMember): Member {
-  return { name, address: formatIp(address.ip), port: address.port, tags: recordOf(tags), status };
-}
-
-/** Throws {@link OperatorError} if a pattern is not a string. */
-export function patternsOf({ name = "", status = "", tags = {} }: MemberFilter): rpc.MemberFilter {
+export function toPublicMember({ name, address, tags, status }: ClusterMember): Member {
   return {
-    name: textOf("name", name),
-    status: textOf("status", status),
-    tags: pairsOf("tags", tags),
+    name,
+    address: formatIp(address.ip),
+    port: address.port,
+    tags: toFrozenRecord(tags),
+    status,
   };
 }
 
-export function publicStats(sections: rpc.Stats): Stats {
-  return recordOf([...sections].map(([name, pairs]) => [name, recordOf(pairs)]));
+/** Throws {@link OperatorError} if a pattern is not a string. */
+export function toRpcMemberFilter({
+  name = "",
+  status = "",
+  tags = {},
+}: MemberFilter): rpc.MemberFilter {
+  return {
+    name: validateString("name", name),
+    status: validateString("status", status),
+    tags: validateStringRecord("tags", tags),
+  };
+}
+
+export function toPublicStats(sections: rpc.Stats): Stats {
+  return toFrozenRecord([...sections].map(([name, pairs]) => [name, toFrozenRecord(pairs)]));
 }
 
 /**
  * Converts an RPC event to a public event, or returns undefined for an event type unknown to this
  * version. `sendResponse` implements `respond` on query events.
  */
-export function clusterEvent(
+export function toClusterEvent(
   event: rpc.RpcEvent,
-  answer: (id: number, payload: Uint8Array) => Promise<void>,
+  sendResponse: (id: number, payload: Uint8Array) => Promise<void>,
 ): ClusterEvent | undefined {
   switch (event.kind) {
     case "member": {
-      if (!isMemberEvent(event.event)) return undefined;
-      return { type: event.event, members: event.members.map(publicMember) };
+      if (!isMemberEventType(event.event)) return undefined;
+      return { type: event.event, members: event.members.map(toPublicMember) };
     }
     case "user": {
       const { name, payload, ltime, coalesce } = event;
@@ -50,12 +67,12 @@ export function clusterEvent(
     }
     case "query": {
       const { id, name, payload, ltime } = event;
-      const send = async (response: Payload) => await answer(id, bytesOf(response));
+      const send = async (response: Payload) => await sendResponse(id, encodePayload(response));
       const respond = (response: Payload): Promise<void> => {
-        const answered = send(response);
+        const sent = send(response);
         // Prevent an unhandled rejection. A caller that awaits the promise still sees the error.
-        answered.catch(() => {});
-        return answered;
+        sent.catch(() => {});
+        return sent;
       };
       return { type: "query", name, payload, ltime, respond };
     }
@@ -63,7 +80,7 @@ export function clusterEvent(
 }
 
 /** Throws {@link OperatorError} if an option is out of range or has the wrong type. */
-export function questionOf(
+export function toRpcQuery(
   name: string,
   payload: Payload,
   options: QueryOptions,
@@ -81,27 +98,27 @@ export function questionOf(
     });
   }
   return {
-    name: textOf("name", name),
-    payload: bytesOf(payload),
-    filterNodes: textsOf("filterNodes", filterNodes),
-    filterTags: pairsOf("filterTags", filterTags),
-    requestAck: flagOf("requestAck", requestAck),
+    name: validateString("name", name),
+    payload: encodePayload(payload),
+    filterNodes: validateStringArray("filterNodes", filterNodes),
+    filterTags: validateStringRecord("filterTags", filterTags),
+    requestAck: validateBoolean("requestAck", requestAck),
     relayFactor,
     timeout: timeout === 0 ? undefined : Math.min(timeout, maxQueryTimeout),
   };
 }
 
 /** Starts the query on first iteration and yields its replies until it ends. */
-export async function* repliesTo(
-  ask: (sink: (answer: rpc.RpcQueryReply) => void) => Promise<RemoteQuery>,
+export async function* iterateReplies(
+  startQuery: (sink: (reply: rpc.RpcQueryReply) => void) => Promise<RemoteQuery>,
 ): AsyncGenerator<QueryReply, void, undefined> {
   const query = new EventEmitter();
   /** Buffers at most one ack and one response per member. */
   const replies: AsyncIterable<QueryReply[]> = on(query, "reply", { close: ["over"] });
-  const { stop, done } = await ask((answer) => query.emit("reply", replyOf(answer)));
-  let isOver = false;
+  const { stop, done } = await startQuery((reply) => query.emit("reply", toQueryReply(reply)));
+  let isDone = false;
   const end = (): void => {
-    isOver = true;
+    isDone = true;
     query.emit("over");
   };
   done.then(end, end);
@@ -110,27 +127,27 @@ export async function* repliesTo(
     await done;
   } finally {
     // The caller has stopped iterating, so a failure to cancel the query does not matter.
-    if (!isOver) stop().catch(() => {});
+    if (!isDone) stop().catch(() => {});
   }
 }
 
-function replyOf(answer: rpc.RpcQueryReply): QueryReply {
-  const { kind, from } = answer;
-  return kind === "ack" ? { type: kind, from } : { type: kind, from, payload: answer.payload };
+function toQueryReply(reply: rpc.RpcQueryReply): QueryReply {
+  const { kind, from } = reply;
+  return kind === "ack" ? { type: kind, from } : { type: kind, from, payload: reply.payload };
 }
 
 /**
  * Converts the result of a keyring operation. Throws {@link KeyError} unless it succeeded on every
  * member.
  */
-export function keyReportOf({ messages, keys, error, ...counts }: ClusterKeyReport): KeyReport {
-  const report = { messages: recordOf(messages), keys: recordOf(keys), ...counts };
+export function toKeyReport({ messages, keys, error, ...counts }: ClusterKeyReport): KeyReport {
+  const report = { messages: toFrozenRecord(messages), keys: toFrozenRecord(keys), ...counts };
   if (error !== undefined) throw new KeyError(error, report);
   return report;
 }
 
 /** Rethrows a join failure with Serf's multi-line error list collapsed to a single line. */
-export function failJoin(cause: unknown): never {
+export function rethrowJoinError(cause: unknown): never {
   const { message } = asOperatorError(cause);
   const failures = parseJoinFailures(message);
   throw new OperatorError(failures.length === 0 ? message.trim() : failures.join("; "), { cause });
@@ -158,7 +175,7 @@ export function callWithRpcCode<Result>(call: () => Result): Result {
  * Builds a frozen object with a null prototype. Keys come from the network, and a member must not
  * appear to have an inherited tag such as `constructor`.
  */
-function recordOf<Value>(pairs: Iterable<[string, Value]>): Readonly<Record<string, Value>> {
+function toFrozenRecord<Value>(pairs: Iterable<[string, Value]>): Readonly<Record<string, Value>> {
   const record = Object.create(null) as Record<string, Value>;
   for (const [name, value] of pairs) record[name] = value;
   return Object.freeze(record);

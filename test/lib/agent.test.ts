@@ -12,7 +12,7 @@ import {
   OperatorError,
   RpcClient,
 } from "../../src/lib/index.js";
-import { Life } from "../../src/lib/life.js";
+import { Lifecycle } from "../../src/lib/life.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { embed, gossipOf } from "./embedding.js";
 
@@ -248,8 +248,8 @@ test("closes the statsd socket after a failed start", async () => {
 
 test("aborts startup and releases its ports when closed while starting", async () => {
   const bind = freshIp();
-  const life = new Life();
-  life.check = (): void => {
+  const life = new Lifecycle();
+  life.throwIfClosed = (): void => {
     throw new OperatorError("the agent has ended: told to", { code: "GOSSIPD_ERR_AGENT_STOPPED" });
   };
   const started = startEmbedded({ bind }, life, () => {});

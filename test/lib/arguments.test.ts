@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { OperatorError, RpcClient } from "../../src/lib/index.js";
-import { Life } from "../../src/lib/life.js";
+import { Lifecycle } from "../../src/lib/life.js";
 import { embed } from "./embedding.js";
 
 /** An agent or client as a plain JavaScript caller sees it. */
@@ -72,8 +72,8 @@ test("accepts a query timeout of Number.MAX_VALUE", async () => {
 });
 
 test("Lifecycle resolves closed even if the stop function rejects", async () => {
-  const life = new Life();
-  life.begin(() => Promise.reject(new Error("the disk is gone")));
-  await expect(life.end("stopped")).rejects.toThrow("the disk is gone");
+  const life = new Lifecycle();
+  life.onClose(() => Promise.reject(new Error("the disk is gone")));
+  await expect(life.close("stopped")).rejects.toThrow("the disk is gone");
   expect(await life.closed).toBe("stopped");
 });

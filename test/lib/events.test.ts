@@ -9,7 +9,7 @@ import {
   type QueryEvent,
   type UserEvent,
 } from "../../src/lib/index.js";
-import { Listeners } from "../../src/lib/listeners.js";
+import { ListenerRegistry } from "../../src/lib/listeners.js";
 import { embed, gossipOf } from "./embedding.js";
 
 const user = (name: string): UserEvent => ({
@@ -21,9 +21,9 @@ const user = (name: string): UserEvent => ({
 });
 
 /** Returns a registry that is no longer buffering events. */
-function open(): Listeners {
-  const listeners = new Listeners();
-  listeners.release();
+function open(): ListenerRegistry {
+  const listeners = new ListenerRegistry();
+  listeners.flush();
   return listeners;
 }
 
@@ -54,7 +54,7 @@ test.for<{ name: EventName; heard: readonly string[] }>([
   });
   const join: MemberEvent = { type: "member-join", members: [] };
   const query: QueryEvent = { ...user("a"), type: "query", respond: async () => {} };
-  for (const event of [join, user("a"), user("a,b"), query]) listeners.tell(event);
+  for (const event of [join, user("a"), user("a,b"), query]) listeners.emit(event);
   expect(told).toEqual(heard);
 });
 
@@ -69,19 +69,19 @@ test("skips listeners that are added or removed while an event is being dispatch
     remove();
   });
   removeOther = listeners.add("*", () => told.push("two"));
-  listeners.tell(user("a"));
+  listeners.emit(user("a"));
   expect(told).toEqual(["one"]);
-  listeners.tell(user("b"));
+  listeners.emit(user("b"));
   expect(told).toEqual(["one", "three"]);
 });
 
 test("drops the oldest event when more than 1,024 are buffered before flush", () => {
-  const listeners = new Listeners();
+  const listeners = new ListenerRegistry();
   const told: string[] = [];
   listeners.add("user", ({ name }) => told.push(name));
-  for (let count = 0; count <= 1_024; count += 1) listeners.tell(user(String(count)));
+  for (let count = 0; count <= 1_024; count += 1) listeners.emit(user(String(count)));
   expect(told).toEqual([]);
-  listeners.release();
+  listeners.flush();
   expect(told).toHaveLength(1_024);
   expect(told[0]).toBe("1");
 });
@@ -97,7 +97,7 @@ test("emits a process warning for a failing listener and still calls the others"
     throw new Error("later");
   });
   listeners.add("*", () => told.push("heard"));
-  listeners.tell(user("a"));
+  listeners.emit(user("a"));
   expect(told).toEqual(["heard"]);
   await until("both are warned of", () => warnings.length === 2);
   expect(warnings.map(({ message }) => message).sort()).toEqual([

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { OperatorError, type QueryReply } from "../../src/lib/index.js";
-import { repliesTo } from "../../src/lib/translation.js";
+import { iterateReplies } from "../../src/lib/translation.js";
 import type { RpcQueryReply } from "../../src/rpc/api.js";
 
 /** A fake query whose replies and completion the test controls. */
@@ -10,7 +10,7 @@ class ScriptedQuery {
   answer: (answer: RpcQueryReply) => void = () => {};
   end: () => void = () => {};
   fail: (error: Error) => void = () => {};
-  readonly replies = repliesTo(async (sink) => {
+  readonly replies = iterateReplies(async (sink) => {
     this.asked += 1;
     this.answer = sink;
     const done = new Promise<void>((resolve, reject) => {
