@@ -2,20 +2,20 @@ import { parseDuration } from "../base/duration.js";
 import { OperatorError, tryOrUndefined } from "../base/errors.js";
 import { parseBoolean, parseInteger } from "../base/go-values.js";
 import { type Millis, nanosPerMilli } from "../base/units.js";
-import type { Arguments, Command, OptionSpec } from "./command.js";
+import type { Command, OptionSpec, ParsedArgs } from "./command.js";
 
 /** Go's maximum duration: 2^63 nanoseconds. */
-const longestDuration: Millis = 2 ** 63 / nanosPerMilli;
+const maxDuration: Millis = 2 ** 63 / nanosPerMilli;
 
 /** An unknown flag or an invalid flag value. Messages match those of Go's flag package. */
 export class FlagError extends Error {
   override readonly name = "FlagError";
   /** Name of the flag, if the command does not define it. */
-  readonly unknown: string | undefined;
+  readonly unknownFlag: string | undefined;
 
-  constructor(message: string, unknown?: string) {
+  constructor(message: string, unknownFlag?: string) {
     super(message);
-    this.unknown = unknown;
+    this.unknownFlag = unknownFlag;
   }
 }
 
@@ -44,7 +44,7 @@ export class UsageError extends Error {
  * Number of positional arguments of `event` and `query`. The second is the payload, even if it
  * starts with a dash.
  */
-const nameAndPayload = 2;
+const nameAndPayloadCount = 2;
 
 /**
  * Parses a command's arguments with the syntax of Go's flag package: `-f v`, `-f=v`, `--f v` and
@@ -59,14 +59,14 @@ const nameAndPayload = 2;
 export function parseArguments(
   { options, subcommands, tail }: Pick<Command, "options" | "subcommands" | "tail">,
   argv: readonly string[],
-): Arguments {
+): ParsedArgs {
   if (tail === undefined && subcommands === undefined) return parseFlags(options, argv, true);
   const leading = parseFlags(options, argv, false);
   const { length, 1: payload = "" } = leading.positionals;
   // Never treat `-rpc-addr` or `-rpc-auth` as a payload, which would broadcast the token to the
   // cluster.
-  const isOurs = length > nameAndPayload || /^--?rpc-(addr|auth)=/.test(payload);
-  return tail === "payload" && isOurs ? parseFlags(options, argv, true) : leading;
+  const hasTrailingFlags = length > nameAndPayloadCount || /^--?rpc-(addr|auth)=/.test(payload);
+  return tail === "payload" && hasTrailingFlags ? parseFlags(options, argv, true) : leading;
 }
 
 /**
@@ -75,38 +75,38 @@ export function parseArguments(
 function parseFlags(
   options: readonly OptionSpec[],
   argv: readonly string[],
-  mixed: boolean,
-): Arguments {
-  const given: { flag: string; value: string }[] = [];
+  interspersed: boolean,
+): ParsedArgs {
+  const flags: { flag: string; value: string }[] = [];
   const positionals: string[] = [];
   const rest = [...argv];
   for (let argument = rest.shift(); argument !== undefined; argument = rest.shift()) {
     if (argument === "--") break;
     if (!argument.startsWith("-") || argument === "-") {
       positionals.push(argument);
-      if (mixed) continue;
+      if (interspersed) continue;
       break;
     }
     const [, flag, value] = /^--?([^-=][^=]*)(?:=(.*))?$/s.exec(argument) ?? [];
     if (flag === undefined) throw new FlagError(`bad flag syntax: ${argument}`);
     const option = options.find((candidate) => candidate.flag === flag);
-    if (option !== undefined) given.push({ flag, value: takeValue(option, value, rest) });
+    if (option !== undefined) flags.push({ flag, value: takeValue(option, value, rest) });
     else if (flag === "h" || flag === "help") throw new HelpWanted();
     else if (positionals.length > 0) positionals.push(argument);
     else throw new FlagError(`flag provided but not defined: -${flag}`, flag);
   }
-  return argumentsOf(given, [...positionals, ...rest]);
+  return createArguments(flags, [...positionals, ...rest]);
 }
 
 /**
  * Returns the validated value of a flag, which is `attached` with `=` or else consumed from `rest`.
  */
 function takeValue({ flag, kind }: OptionSpec, attached: string | undefined, rest: string[]) {
-  if (kind === "switch") return String(readSwitch(flag, attached ?? "true"));
+  if (kind === "switch") return String(parseBooleanFlag(flag, attached ?? "true"));
   const text = attached ?? rest.shift();
   if (text === undefined) throw new FlagError(`flag needs an argument: -${flag}`);
-  if (kind === "integer") readInteger(flag, text);
-  if (kind === "duration") readDuration(flag, text);
+  if (kind === "integer") parseIntegerFlag(flag, text);
+  if (kind === "duration") parseDurationFlag(flag, text);
   return text;
 }
 
@@ -114,7 +114,7 @@ function takeValue({ flag, kind }: OptionSpec, attached: string | undefined, res
  * Whether a help flag appears anywhere before `--`. As in Serf, this includes the position of
  * another flag's value.
  */
-export function asksForHelp(argv: readonly string[]): boolean {
+export function hasHelpFlag(argv: readonly string[]): boolean {
   const end = argv.indexOf("--");
   const searched = end < 0 ? argv : argv.slice(0, end);
   return searched.some((argument) => ["-h", "-help", "--help"].includes(argument));
@@ -124,9 +124,9 @@ export function asksForHelp(argv: readonly string[]): boolean {
  * Parses `key=value` strings. The value may contain further `=` signs. Throws `OperatorError` if a
  * key is missing.
  */
-export function parseTagPairs(texts: readonly string[]): Map<string, string> {
+export function parseTagPairs(values: readonly string[]): Map<string, string> {
   const pairs = new Map<string, string>();
-  for (const text of texts) {
+  for (const text of values) {
     const equals = text.indexOf("=");
     if (equals < 1) throw new OperatorError(`Error: Invalid tag: '${text}'`);
     pairs.set(text.slice(0, equals), text.slice(equals + 1));
@@ -134,55 +134,59 @@ export function parseTagPairs(texts: readonly string[]): Map<string, string> {
   return pairs;
 }
 
-function argumentsOf(given: Arguments["given"], positionals: readonly string[]): Arguments {
-  const texts = (flag: string) => given.filter((one) => one.flag === flag).map((one) => one.value);
+function createArguments(flags: ParsedArgs["flags"], positionals: readonly string[]): ParsedArgs {
+  const strings = (flag: string) =>
+    flags.filter((entry) => entry.flag === flag).map((entry) => entry.value);
   const last = <Value>(flag: string, read: (flag: string, text: string) => Value) => {
-    const text = texts(flag).at(-1);
+    const text = strings(flag).at(-1);
     return text === undefined ? undefined : read(flag, text);
   };
   return {
-    given,
+    flags,
     positionals,
-    texts,
-    text: (flag) => texts(flag).at(-1),
-    integer: (flag) => last(flag, readInteger),
-    duration: (flag) => last(flag, readDuration),
-    switched: (flag) => last(flag, readSwitch),
-    isOn: (flag) => last(flag, readSwitch) ?? false,
+    strings,
+    string: (flag) => strings(flag).at(-1),
+    integer: (flag) => last(flag, parseIntegerFlag),
+    duration: (flag) => last(flag, parseDurationFlag),
+    boolean: (flag) => last(flag, parseBooleanFlag),
+    isEnabled: (flag) => last(flag, parseBooleanFlag) ?? false,
   };
 }
 
-function readSwitch(flag: string, text: string): boolean {
+function parseBooleanFlag(flag: string, text: string): boolean {
   const value = parseBoolean(text);
   if (value !== undefined) return value;
   throw new FlagError(`invalid boolean value ${JSON.stringify(text)} for -${flag}: parse error`);
 }
 
-function readInteger(flag: string, text: string): number {
+function parseIntegerFlag(flag: string, text: string): number {
   const value = parseInteger(text);
   if (typeof value === "number") return value;
   throw new FlagError(`invalid value ${JSON.stringify(text)} for flag -${flag}: ${value}`);
 }
 
-function readDuration(flag: string, text: string): Millis {
+function parseDurationFlag(flag: string, text: string): Millis {
   const duration = tryOrUndefined(() => parseDuration(text));
-  if (duration !== undefined && Math.abs(duration) < longestDuration) return duration;
+  if (duration !== undefined && Math.abs(duration) < maxDuration) return duration;
   throw new FlagError(`invalid value ${JSON.stringify(text)} for flag -${flag}: parse error`);
 }
 
 /** Creates the error for an unknown subcommand, with a suggestion if there is a close match. */
-export async function unknownSubcommand(command: Command, given: string): Promise<UsageError> {
-  const near = await nearestName(given, command.subcommands ?? []);
-  const hint = near === undefined ? "" : `, did you mean ${near}?`;
-  return new UsageError(`There is no ${command.name} ${given}${hint}`);
+export async function createUnknownSubcommandError(
+  command: Command,
+  name: string,
+): Promise<UsageError> {
+  const suggestion = await suggestName(name, command.subcommands ?? []);
+  const hint = suggestion === undefined ? "" : `, did you mean ${suggestion}?`;
+  return new UsageError(`There is no ${command.name} ${name}${hint}`);
 }
 
 /**
  * Returns the known name closest to `input`. The matcher is imported lazily because only typos need
  * it.
  */
-export async function nearestName(given: string, known: readonly { readonly name: string }[]) {
+export async function suggestName(input: string, known: readonly { readonly name: string }[]) {
   const { suggest } = await import("../base/suggest.js");
   const names = known.map(({ name }) => name);
-  return suggest(given, names);
+  return suggest(input, names);
 }

@@ -6,33 +6,36 @@ import { collectResponses, type QueryRequest, queryMembers } from "../rpc/ask-me
 import type { RpcClient } from "../rpc/client.js";
 
 /** Returns the agent's node name. */
-export async function ownName(agent: RpcClient, failure = "Error querying agent"): Promise<string> {
-  const stats = await withPrefixAsync(failure, () => agent.stats());
+export async function fetchNodeName(
+  agent: RpcClient,
+  errorPrefix = "Error querying agent",
+): Promise<string> {
+  const stats = await withPrefixAsync(errorPrefix, () => agent.stats());
   return stats.get("agent")?.get("name") ?? "";
 }
 
 /** Returns the members known to the agent, optionally filtered. */
-export function membersOf(agent: RpcClient, filter?: MemberFilter): Promise<readonly Member[]> {
+export function fetchMembers(agent: RpcClient, filter?: MemberFilter): Promise<readonly Member[]> {
   return withPrefixAsync("Error retrieving members", () => agent.members(filter));
 }
 
-export function aliveNames(members: readonly Member[]): string[] {
+export function getAliveNames(members: readonly Member[]): string[] {
   return members.filter(({ status }) => status === "alive").map(({ name }) => name);
 }
 
 /** Calls {@link queryMembers} and adds Serf's error prefix on failure. */
-export function sendQuery(...asked: Parameters<typeof queryMembers>): Promise<void> {
-  return withPrefixAsync("Error sending query", () => queryMembers(...asked));
+export function sendQuery(...args: Parameters<typeof queryMembers>): Promise<void> {
+  return withPrefixAsync("Error sending query", () => queryMembers(...args));
 }
 
 /**
  * Queries gossipd members through a gossipd or Serf agent. Resolves with the responses, keyed by
  * node name.
  */
-export function askPeers(
+export function queryPeers(
   agent: RpcClient,
-  inquiry: QueryRequest,
+  request: QueryRequest,
 ): Promise<ReadonlyMap<string, Bytes>> {
-  const limited = { ...inquiry, timeout: seconds(3), afterAck: 500 };
+  const limited = { ...request, timeout: seconds(3), afterAck: 500 };
   return withPrefixAsync("Error sending query", () => collectResponses(agent, limited));
 }

@@ -43,7 +43,9 @@ const placeholders: Readonly<Record<string, Partial<OptionSpec>>> = {
  * whose type follows from its placeholder (see {@link placeholders}), and `-tag KEY=VALUE...` is
  * repeatable.
  */
-export function flags(table: Readonly<Record<`-${string}`, FlagHelp>>): readonly OptionSpec[] {
+export function defineFlags(
+  table: Readonly<Record<`-${string}`, FlagHelp>>,
+): readonly OptionSpec[] {
   return Object.entries(table).map(([synopsis, help]) => {
     const repeatable = synopsis.endsWith("...");
     const [flag = "", placeholder] = synopsis.slice(1).replace("...", "").split(" ");
@@ -56,18 +58,18 @@ export function flags(table: Readonly<Record<`-${string}`, FlagHelp>>): readonly
 /**
  * A parsed command line. Getters return the last value of a flag, or undefined if it was not set.
  */
-export interface Arguments {
+export interface ParsedArgs {
   /** All flags in command-line order. The `value` of a switch is `"true"` or `"false"`. */
-  readonly given: readonly { readonly flag: string; readonly value: string }[];
+  readonly flags: readonly { readonly flag: string; readonly value: string }[];
   readonly positionals: readonly string[];
-  text(flag: string): string | undefined;
+  string(flag: string): string | undefined;
   /** Returns every value of a repeatable flag, in order. */
-  texts(flag: string): readonly string[];
+  strings(flag: string): readonly string[];
   integer(flag: string): number | undefined;
   duration(flag: string): Millis | undefined;
-  switched(flag: string): boolean | undefined;
+  boolean(flag: string): boolean | undefined;
   /** Returns the value of a switch that defaults to false. */
-  isOn(flag: string): boolean;
+  isEnabled(flag: string): boolean;
 }
 
 /**
@@ -85,17 +87,17 @@ export interface Terminal {
    * Switches stdout and stderr to non-blocking log mode. The process then keeps running if a reader
    * exits or hangs or the disk fills up, and output that cannot be written is dropped.
    */
-  outliveReaders(): void;
+  enableLogMode(): void;
   /** Width of the terminal on stderr, or undefined if stderr is not a TTY. */
-  readonly errColumns: number | undefined;
+  readonly stderrColumns: number | undefined;
   /** Whether stdout is a colour-capable TTY and the user has not disabled colours. */
-  readonly outColours: boolean;
+  readonly useColours: boolean;
   /** Returns the full-screen terminal on stdin and stdout, or undefined if there is none. */
   screen(): Promise<Screen | undefined>;
   /** Registers a SIGINT handler, which replaces the default action of exiting. */
-  onInterrupt(run: () => void): void;
+  onInterrupt(handler: () => void): void;
   /** Registers a SIGTERM handler, which replaces the default action of exiting. */
-  onTerminate(run: () => void): void;
+  onTerminate(handler: () => void): void;
 }
 
 /** A terminal for full-screen interfaces. */
@@ -106,10 +108,10 @@ export interface Screen {
    * Enters full-screen mode. Returns a function that restores the terminal, which also happens on
    * process exit.
    */
-  open(user: ScreenUser): () => void;
+  open(listener: ScreenListener): () => void;
 }
 
-export interface ScreenUser {
+export interface ScreenListener {
   /**
    * Called with a character or a key name such as `up`, `page down` or `ctrl-c`. Ctrl-C does not
    * raise SIGINT in this mode.
@@ -127,7 +129,7 @@ export interface Command {
   /** The part of the usage line after the name, such as `[options] ADDR...`. */
   readonly usage: string;
   /** Description for the help page, which wraps it. */
-  readonly about: string;
+  readonly description: string;
   readonly options: readonly OptionSpec[];
   /** Shell completion hint for the positional arguments. */
   readonly positionals?: ValueHint;
@@ -147,7 +149,7 @@ export interface Command {
    * Runs the command and resolves with the exit code. If it throws an `OperatorError`, the message
    * is printed to stdout and the exit code is 1. A `UsageError` is also followed by the usage.
    */
-  run(args: Arguments, terminal: Terminal): Promise<number>;
+  run(args: ParsedArgs, terminal: Terminal): Promise<number>;
 }
 
 export interface Subcommand {

@@ -5,38 +5,39 @@ import { eventRecord } from "../rpc/messages.js";
  * Formats an event as `serf monitor` does, with one line per field and values in Go syntax. Fields
  * are sorted by name, as on the wire, whereas Serf prints them in random order.
  */
-export function eventInfo(event: RpcEvent): string {
+export function formatEventInfo(event: RpcEvent): string {
   const fields = Object.entries(eventRecord.encode(event) as object);
-  const lines = fields.map(([name, value]) => `\t${name}: ${topLevel(value)}\n`);
+  const lines = fields.map(([name, value]) => `\t${name}: ${formatGoField(value)}\n`);
   return `Event Info:\n${lines.join("")}`;
 }
 
-function topLevel(value: unknown): string {
+function formatGoField(value: unknown): string {
   if (value === null) return "<nil>";
-  return value instanceof Uint8Array ? `[]byte{${goBytes(value)}}` : literal(value);
+  return value instanceof Uint8Array ? `[]byte{${formatGoBytes(value)}}` : formatGoLiteral(value);
 }
 
 /**
  * Formats a value produced by the codecs as a Go literal. The only null that they produce is an
  * empty byte slice.
  */
-function literal(value: unknown): string {
-  if (typeof value === "string") return goQuoted(value);
-  if (typeof value === "number" || typeof value === "bigint") return goInteger(value);
+function formatGoLiteral(value: unknown): string {
+  if (typeof value === "string") return quoteGoString(value);
+  if (typeof value === "number" || typeof value === "bigint") return formatGoInteger(value);
   if (typeof value !== "object") return String(value);
-  if (value === null || value instanceof Uint8Array) return `[]uint8{${goBytes(value ?? [])}}`;
-  if (Array.isArray(value)) return `[]interface {}{${value.map(literal).join(", ")}}`;
+  if (value === null || value instanceof Uint8Array)
+    return `[]uint8{${formatGoBytes(value ?? [])}}`;
+  if (Array.isArray(value)) return `[]interface {}{${value.map(formatGoLiteral).join(", ")}}`;
   const entries = value instanceof Map ? [...value] : Object.entries(value);
-  const pairs = entries.map(([key, one]) => `${literal(key)}:${literal(one)}`);
+  const pairs = entries.map(([key, entry]) => `${formatGoLiteral(key)}:${formatGoLiteral(entry)}`);
   return `map[interface {}]interface {}{${pairs.join(", ")}}`;
 }
 
 /** Serf decodes integers above 127 as unsigned, which Go prints in hex here. */
-function goInteger(value: number | bigint): string {
+function formatGoInteger(value: number | bigint): string {
   return value <= 127 ? String(value) : `0x${value.toString(16)}`;
 }
 
-function goBytes(bytes: Iterable<number>): string {
+function formatGoBytes(bytes: Iterable<number>): string {
   return Array.from(bytes, (byte) => `0x${byte.toString(16)}`).join(", ");
 }
 
@@ -44,7 +45,7 @@ function goBytes(bytes: Iterable<number>): string {
  * Quotes a string as a Go literal. Everything except letters, marks, numbers, punctuation, symbols
  * and spaces is escaped.
  */
-export function goQuoted(text: string): string {
+export function quoteGoString(text: string): string {
   const escaped = text.replace(/[\\"]|[^\p{L}\p{M}\p{N}\p{P}\p{S} ]/gu, (character) => {
     const code = character.codePointAt(0) ?? 0;
     const hex = code.toString(16);

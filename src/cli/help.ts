@@ -1,6 +1,6 @@
 import { Command as HelpPage, Option } from "commander";
 import type { Command, OptionSpec } from "./command.js";
-import { layOut } from "./output.js";
+import { formatColumns } from "./output.js";
 
 const width = 80;
 
@@ -11,17 +11,17 @@ const width = 80;
  * `-flag=value` nor switches with an optional `=value`, and it reads `-abc` as three flags. It is
  * imported only here, where startup time does not matter.
  */
-export function commandHelp(program: string, command: Command): string {
+export function formatCommandHelp(program: string, command: Command): string {
   const page = new HelpPage(`${program} ${command.name}`)
     .usage(command.usage)
-    .description(command.about)
+    .description(command.description)
     .helpOption(false)
     .configureHelp({ helpWidth: width, optionTerm });
-  for (const option of command.options) page.addOption(declare(option));
+  for (const option of command.options) page.addOption(toCommanderOption(option));
   const { epilogue, subcommands = [] } = command;
   const parts = [page.helpInformation().trimEnd()];
   const rows = subcommands.map(({ name, summary }) => ["", name, summary]);
-  if (rows.length > 0) parts.push(`Commands:\n${layOut(rows)}`);
+  if (rows.length > 0) parts.push(`Commands:\n${formatColumns(rows)}`);
   if (epilogue !== undefined) parts.push(epilogue.trimEnd());
   return `${parts.join("\n\n")}\n`;
 }
@@ -30,17 +30,19 @@ export function commandHelp(program: string, command: Command): string {
  * Renders the brief help shown after a usage error: the usage line, the flags that `errorText`
  * mentions, and a pointer to `-h`.
  */
-export function shortHelp(program: string, command: Command, mistake: string): string {
-  const named = new Set(Array.from(mistake.matchAll(/(?<![\w-])-([a-z-]+)/g), ([, flag]) => flag));
-  return commandHelp(program, {
+export function formatShortHelp(program: string, command: Command, errorText: string): string {
+  const mentioned = new Set(
+    Array.from(errorText.matchAll(/(?<![\w-])-([a-z-]+)/g), ([, flag]) => flag),
+  );
+  return formatCommandHelp(program, {
     ...command,
-    about: "",
-    options: command.options.filter(({ flag }) => named.has(flag)),
+    description: "",
+    options: command.options.filter(({ flag }) => mentioned.has(flag)),
     epilogue: `More: ${program} ${command.name} -h`,
   });
 }
 
-function declare(option: OptionSpec): Option {
+function toCommanderOption(option: OptionSpec): Option {
   const value = option.kind === "switch" ? "" : ` <${option.placeholder ?? "VALUE"}>`;
   const repeat = option.repeatable === true ? " May be given several times." : "";
   return new Option(`--${option.flag}${value}`, option.help + repeat);

@@ -1,10 +1,12 @@
 import type { OptionSpec, Subcommand } from "./command.js";
-import { flattened, outlineOf } from "./completion/outline.js";
-import { registry } from "./registry.js";
+import { flattenCommandTree, loadCommandTree } from "./completion/outline.js";
+import { commandRegistry } from "./registry.js";
 
 /** Renders the gossipd(1) manual page in man(7) format from the help of every command. */
 export async function manPage(version: string): Promise<string> {
-  const sections = flattened(await outlineOf(registry)).map(commandSection);
+  const sections = flattenCommandTree(await loadCommandTree(commandRegistry)).map(
+    renderCommandSection,
+  );
   return `.TH GOSSIPD 1 "" "gossipd ${version}" "User Commands"
 .SH NAME
 gossipd \\- cluster membership, failure detection and event handlers
@@ -19,28 +21,29 @@ have failed, and run handlers at each change. The other commands ask an agent.
 ${sections.join("")}`;
 }
 
-function commandSection({ command, summary }: Subcommand): string {
-  const { about, epilogue, name, options, usage } = command;
-  const more = epilogue === undefined ? "" : `.PP\n.nf\n${roffText(epilogue.trimEnd())}\n.fi\n`;
-  return `.SS ${roffText(`gossipd ${name} ${usage}`)}
-${roffText(`${summary}.`)}
+function renderCommandSection({ command, summary }: Subcommand): string {
+  const { description, epilogue, name, options, usage } = command;
+  const epilogueSection =
+    epilogue === undefined ? "" : `.PP\n.nf\n${escapeRoff(epilogue.trimEnd())}\n.fi\n`;
+  return `.SS ${escapeRoff(`gossipd ${name} ${usage}`)}
+${escapeRoff(`${summary}.`)}
 .PP
-${roffText(about)}
-${options.map(optionParagraph).join("")}${more}`;
+${escapeRoff(description)}
+${options.map(renderOption).join("")}${epilogueSection}`;
 }
 
-function optionParagraph(option: OptionSpec): string {
+function renderOption(option: OptionSpec): string {
   const { flag, help, kind, placeholder = "VALUE", repeatable } = option;
-  const value = kind === "switch" ? "" : ` \\fI${roffText(placeholder)}\\fR`;
+  const value = kind === "switch" ? "" : ` \\fI${escapeRoff(placeholder)}\\fR`;
   const repeat = repeatable === true ? " May be given several times." : "";
-  return `.TP\n\\fB${roffText(`-${flag}`)}\\fR${value}\n${roffText(help + repeat)}\n`;
+  return `.TP\n\\fB${escapeRoff(`-${flag}`)}\\fR${value}\n${escapeRoff(help + repeat)}\n`;
 }
 
 /**
  * Escapes text for roff, so that no line is read as a request and hyphens can be pasted into a
  * shell.
  */
-function roffText(text: string): string {
+function escapeRoff(text: string): string {
   return text
     .replaceAll("\\", "\\e")
     .replaceAll("-", "\\-")

@@ -64,7 +64,7 @@ const shellIdentifier = /^[A-Za-z_]\w*$/;
  * PID 1 inherits every orphan in its container, and Node.js reaps only its own children, so orphans would
  * remain as zombies. Call this first: the kernel drops signals to PID 1 that have no handler.
  */
-export function leavePidOne(): void {
+export function handOverPidOne(): void {
   if (process.platform !== "linux") return;
   restartUnderInit(process, knownInits);
   exitOnSignals();
@@ -93,7 +93,7 @@ export function restartUnderInit(current: RestartableProcess, inits: readonly st
 }
 
 /** Prints a warning if the program is still PID 1. */
-export function warnAsPidOne(warn: (text: string) => void): void {
+export function warnIfPidOne(warn: (text: string) => void): void {
   if (process.pid !== 1) return;
   warn(
     "==> Warning: nobody reaps zombies here, as this is process 1 of its container: start it with an init such as tini, or by docker run --init\n",

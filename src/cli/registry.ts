@@ -1,7 +1,7 @@
 import type { CommandEntry } from "./command.js";
 
 /** Command summaries, grouped by task, with the most commonly used first. */
-const groups = {
+const commandGroups = {
   "Run a member": {
     agent: "Run a member of the cluster on this machine",
     run: "Run an application and the member that stands for it",
@@ -43,11 +43,12 @@ const groups = {
 };
 
 type KeysOfEach<Group> = Group extends object ? keyof Group : never;
-type RegisteredName = KeysOfEach<(typeof groups)[keyof typeof groups]>;
+type RegisteredName = KeysOfEach<(typeof commandGroups)[keyof typeof commandGroups]>;
 
 const loaders: Readonly<Record<RegisteredName, CommandEntry["load"]>> = {
   agent: async () => (await import("./commands/agent.js")).agentCommand,
-  completion: async () => (await import("./commands/completion.js")).completionCommand(registry),
+  completion: async () =>
+    (await import("./commands/completion.js")).createCompletionCommand(commandRegistry),
   config: async () => (await import("./commands/config.js")).configCommand,
   doctor: async () => (await import("./commands/doctor.js")).doctorCommand,
   event: async () => (await import("./commands/event.js")).eventCommand,
@@ -78,14 +79,14 @@ const loaders: Readonly<Record<RegisteredName, CommandEntry["load"]>> = {
   why: async () => (await import("./commands/why.js")).whyCommand,
 };
 
-export const registry: readonly CommandEntry[] = Object.values(groups)
+export const commandRegistry: readonly CommandEntry[] = Object.values(commandGroups)
   .flatMap((group) => Object.entries(group))
   .map(([name, summary]) => ({ name, summary, load: loaders[name as RegisteredName] }));
 
 /** Renders the top-level usage text, which lists all commands. */
-export function programUsage(program: string): string {
-  const width = Math.max(...registry.map(({ name }) => name.length));
-  const sections = Object.entries(groups).map(([title, group]) => {
+export function formatProgramUsage(program: string): string {
+  const width = Math.max(...commandRegistry.map(({ name }) => name.length));
+  const sections = Object.entries(commandGroups).map(([title, group]) => {
     const rows = Object.entries(group).map(
       ([name, summary]) => `    ${name.padEnd(width)}  ${summary}\n`,
     );

@@ -4,22 +4,22 @@ import { stripQuotes } from "../base/shell-words.js";
 import { parsePortOrService } from "../files/port-number.js";
 import { RpcClient } from "../rpc/client.js";
 import type { RpcTimeouts } from "../rpc/connection.js";
-import { type Arguments, flags, type OptionSpec, type Terminal } from "./command.js";
+import { defineFlags, type OptionSpec, type ParsedArgs, type Terminal } from "./command.js";
 
 const defaultAddress = "127.0.0.1:7373";
 
-const connectFailure = "Error connecting to Serf agent";
+const connectErrorPrefix = "Error connecting to Serf agent";
 
 /** Flags shared by every command that connects to an agent. */
-export const rpcOptions = flags({
+export const rpcOptions = defineFlags({
   "-rpc-addr HOST:PORT": `Where the agent listens for commands. Otherwise SERF_RPC_ADDR counts, then GOSSIPD_RPC_ADDR, then ${defaultAddress}.`,
   "-rpc-auth TOKEN":
     "The token that the agent asks for. Otherwise SERF_RPC_AUTH counts, then GOSSIPD_RPC_AUTH.",
 });
 
 /** Like {@link defineFlags}, but appends {@link rpcOptions}. */
-export function clientFlags(table: Parameters<typeof flags>[0]): readonly OptionSpec[] {
-  return [...flags(table), ...rpcOptions];
+export function defineClientFlags(table: Parameters<typeof defineFlags>[0]): readonly OptionSpec[] {
+  return [...defineFlags(table), ...rpcOptions];
 }
 
 /**
@@ -27,11 +27,11 @@ export function clientFlags(table: Parameters<typeof flags>[0]): readonly Option
  * printed separately to stderr.
  */
 class NoAgentError extends OperatorError {
-  readonly advice: string;
+  readonly hint: string;
 
   constructor(message: string, address: string, program: string) {
     super(message, { code: "GOSSIPD_ERR_CONNECTION_REFUSED" });
-    this.advice = `No agent runs at ${address}. Start one with "${program} agent", or say where it is: -rpc-addr HOST:PORT\n`;
+    this.hint = `No agent runs at ${address}. Start one with "${program} agent", or say where it is: -rpc-addr HOST:PORT\n`;
   }
 }
 
@@ -39,9 +39,9 @@ class NoAgentError extends OperatorError {
  * Returns the hint attached to `error` or to one of its causes, or an empty string if there is
  * none.
  */
-export function adviceFor(thrown: unknown): string {
-  if (thrown instanceof NoAgentError) return thrown.advice;
-  return thrown instanceof Error && thrown.cause !== undefined ? adviceFor(thrown.cause) : "";
+export function getErrorHint(error: unknown): string {
+  if (error instanceof NoAgentError) return error.hint;
+  return error instanceof Error && error.cause !== undefined ? getErrorHint(error.cause) : "";
 }
 
 /**
@@ -49,7 +49,7 @@ export function adviceFor(thrown: unknown): string {
  * connection. Throws `OperatorError` if it cannot connect.
  */
 export async function withAgent<T>(
-  args: Arguments,
+  args: ParsedArgs,
   terminal: Terminal,
   use: (agent: RpcClient) => Promise<T>,
   timeouts?: Partial<RpcTimeouts>,
@@ -67,34 +67,36 @@ export async function withAgent<T>(
  * connection.
  */
 export async function connectAgent(
-  args: Arguments,
+  args: ParsedArgs,
   { env, program }: Terminal,
   timeouts: Partial<RpcTimeouts> = {},
 ): Promise<RpcClient> {
   // An empty environment variable is treated as unset, but an empty flag is not.
-  const authKey = args.text("rpc-auth") ?? (env.SERF_RPC_AUTH || env.GOSSIPD_RPC_AUTH || "");
-  const { host, port } = agentAddress(args, env);
+  const authKey = args.string("rpc-auth") ?? (env.SERF_RPC_AUTH || env.GOSSIPD_RPC_AUTH || "");
+  const { host, port } = resolveAgentAddress(args, env);
   try {
     return await RpcClient.connect({ host, port, authKey, timeouts });
-  } catch (thrown) {
-    const fault = wrapOperatorError(connectFailure, thrown);
-    if (fault.code !== "GOSSIPD_ERR_CONNECTION_REFUSED") throw fault;
-    throw new NoAgentError(fault.message, formatHostPort(host, port), program);
+  } catch (cause) {
+    const error = wrapOperatorError(connectErrorPrefix, cause);
+    if (error.code !== "GOSSIPD_ERR_CONNECTION_REFUSED") throw error;
+    throw new NoAgentError(error.message, formatHostPort(host, port), program);
   }
 }
 
 /** Sends one request to the agent, and adds `errorPrefix` to the message if it fails. */
-export async function askAgent<T>(
-  args: Arguments,
+export async function callAgent<T>(
+  args: ParsedArgs,
   terminal: Terminal,
-  failure: string,
-  ask: (agent: RpcClient) => Promise<T>,
+  errorPrefix: string,
+  request: (agent: RpcClient) => Promise<T>,
 ): Promise<T> {
-  return await withAgent(args, terminal, (agent) => withPrefixAsync(failure, () => ask(agent)));
+  return await withAgent(args, terminal, (agent) =>
+    withPrefixAsync(errorPrefix, () => request(agent)),
+  );
 }
 
 /** Resolves on SIGINT, which then no longer terminates the process. */
-export function interrupted(terminal: Terminal): Promise<void> {
+export function waitForInterrupt(terminal: Terminal): Promise<void> {
   return new Promise((resolve) => terminal.onInterrupt(resolve));
 }
 
@@ -102,36 +104,46 @@ export function interrupted(terminal: Terminal): Promise<void> {
  * Resolves with the exit code of `run`, or with 1 on SIGINT. The handler is installed before `run`
  * starts.
  */
-export function unlessInterrupted(terminal: Terminal, run: () => Promise<number>): Promise<number> {
-  const stopped = interrupted(terminal).then(() => 1);
+export function runUntilInterrupted(
+  terminal: Terminal,
+  run: () => Promise<number>,
+): Promise<number> {
+  const stopped = waitForInterrupt(terminal).then(() => 1);
   return Promise.race([run(), stopped]);
 }
 
-function agentAddress(args: Arguments, env: Terminal["env"]): { host: string; port: number } {
-  const address = args.text("rpc-addr") ?? (stripQuotes(env.SERF_RPC_ADDR ?? "") || undefined);
+function resolveAgentAddress(
+  args: ParsedArgs,
+  env: Terminal["env"],
+): { host: string; port: number } {
+  const address = args.string("rpc-addr") ?? (stripQuotes(env.SERF_RPC_ADDR ?? "") || undefined);
   if (address !== undefined) return parseHostPort(address);
   // GOSSIPD_RPC_ADDR is the agent's bind address, so it may be a wildcard.
   const { host, port } = parseHostPort(stripQuotes(env.GOSSIPD_RPC_ADDR ?? "") || defaultAddress);
-  return { host: loopbackOf[host] ?? host, port };
+  return { host: loopbackByWildcard[host] ?? host, port };
 }
 
-const loopbackOf: Readonly<Record<string, string>> = { "0.0.0.0": "127.0.0.1", "::": "::1" };
+const loopbackByWildcard: Readonly<Record<string, string>> = {
+  "0.0.0.0": "127.0.0.1",
+  "::": "::1",
+};
 
 /**
  * Parses `host:port` or `[host]:port`. An empty host means localhost. Throws `OperatorError` if the
  * address is invalid.
  */
 function parseHostPort(address: string): { host: string; port: number } {
-  const wrong = (what: string) => new OperatorError(`${connectFailure}: dial tcp: ${what}`);
-  if (address === "") throw wrong("missing address");
+  const dialError = (reason: string) =>
+    new OperatorError(`${connectErrorPrefix}: dial tcp: ${reason}`);
+  if (address === "") throw dialError("missing address");
   const [, bracketed, plain, port] = /^(?:\[([^\]]*)\]|([^:[\]]*)):([^:]*)$/.exec(address) ?? [];
   if (port === undefined) {
-    const colons = !address.startsWith("[") && address.split(":").length > 2;
-    throw wrong(
-      `address ${address}: ${colons ? "too many colons in address" : "missing port in address"}`,
+    const hasTooManyColons = !address.startsWith("[") && address.split(":").length > 2;
+    throw dialError(
+      `address ${address}: ${hasTooManyColons ? "too many colons in address" : "missing port in address"}`,
     );
   }
-  const number = parsePortOrService(port) ?? Number.POSITIVE_INFINITY;
-  if (number > 65_535) throw wrong(`address ${port}: invalid port`);
-  return { host: bracketed || plain || "localhost", port: number };
+  const parsedPort = parsePortOrService(port) ?? Number.POSITIVE_INFINITY;
+  if (parsedPort > 65_535) throw dialError(`address ${port}: invalid port`);
+  return { host: bracketed || plain || "localhost", port: parsedPort };
 }

@@ -1,7 +1,7 @@
 import { OperatorError } from "../base/errors.js";
 import { hours, type Millis, seconds } from "../base/units.js";
 import type { ProfileName, SimulationJob } from "../sim/report/job.js";
-import { type Arguments, flags } from "./command.js";
+import { defineFlags, type ParsedArgs } from "./command.js";
 import { formatOption } from "./output.js";
 
 /**
@@ -20,40 +20,40 @@ const networks = {
 } as const;
 
 /** The network that each timing profile is tuned for. */
-const networkOf = { lan: "lan", wan: "wan", local: "loopback" } as const;
+const defaultNetworkByProfile = { lan: "lan", wan: "wan", local: "loopback" } as const;
 
 const profileNames: readonly ProfileName[] = ["lan", "wan", "local"];
 const networkNames = Object.keys(networks) as (keyof typeof networks)[];
-const starts = ["cold", "settled"] as const;
+const startModes = ["cold", "settled"] as const;
 
 /**
  * Bounds on the cluster size. A smaller cluster has no peers, and a larger one runs out of
  * addresses.
  */
-const [fewestNodes, mostNodes] = [2, 1_000_000];
+const [minNodes, maxNodes] = [2, 1_000_000];
 
 /**
  * Largest cluster that starts cold by default. The traffic of a simultaneous join grows
  * quadratically.
  */
-const mostColdNodes = 200;
+const maxColdStartNodes = 200;
 
 /**
  * Largest cluster that uses compression by default, as real agents do. Compression dominates the
  * simulation's run time.
  */
-const mostCompressingNodes = 100;
+const maxCompressingNodes = 100;
 
 /**
  * Maximum number of tracked pairs of a departing member and an observer. Each pair takes 9 bytes.
  */
-const mostPairs = 200_000_000;
+const maxObserverPairs = 200_000_000;
 
-const mostRepetitions = 1_000;
-const largestSeed = 2 ** 32 - 1;
+const maxRepetitions = 1_000;
+const maxSeed = 2 ** 32 - 1;
 const shareOrCount = "a share such as 5% or a number of members";
 
-export const simulateOptions = flags({
+export const simulateOptions = defineFlags({
   "-nodes LIST":
     "How many members, 100 by default; several sizes separated by commas are compared.",
   "-profile PROFILE": {
@@ -76,13 +76,13 @@ export const simulateOptions = flags({
   "-stall MEMBERS": "Who stands still for a while, from the moment of the kills; none by default.",
   "-stall-for DURATION": "How long they stand still, 10s by default.",
   "-start START": {
-    value: starts,
-    help: `cold: all members start at once and join the first. settled: they have known each other for long. By default cold up to ${mostColdNodes} members.`,
+    value: startModes,
+    help: `cold: all members start at once and join the first. settled: they have known each other for long. By default cold up to ${maxColdStartNodes} members.`,
   },
   "-steady DURATION": "How long the traffic is measured while nothing happens, 30s by default.",
   "-watch DURATION":
     "How long is watched after the kills. By default until all members know, and not longer than the longest suspicion.",
-  "-compress": `Compress as agents do. By default true if no group has more than ${mostCompressingNodes} members; it takes most of the time.`,
+  "-compress": `Compress as agents do. By default true if no group has more than ${maxCompressingNodes} members; it takes most of the time.`,
   "-disable-refusal-detection":
     "As with agents: wait for members whose hosts refuse connections as long as for silent ones.",
   "-seed NUMBER": "What chance is drawn from, 1 by default: the same seed gives the same figures.",
@@ -93,126 +93,137 @@ export const simulateOptions = flags({
 });
 
 /** Builds the simulation job from the flags. Throws {@link OperatorError} if a flag is invalid. */
-export function readJob(args: Arguments): SimulationJob {
-  const counts = nodesOf(args);
-  const seed = integerFlag(args, "seed", 0, largestSeed);
-  const repeat = integerFlag(args, "repeat", 1, mostRepetitions);
-  const profile = wordFlag(args, "profile", profileNames, "lan");
+export function parseSimulationJob(args: ParsedArgs): SimulationJob {
+  const counts = parseNodeCounts(args);
+  const seed = getIntegerInRange(args, "seed", 0, maxSeed);
+  const repeat = getIntegerInRange(args, "repeat", 1, maxRepetitions);
+  const profile = getEnumFlag(args, "profile", profileNames, "lan");
   const common = {
     profile,
-    conditions: networkConditions(args, profile),
-    refusals: !args.isOn("disable-refusal-detection"),
-    compression: args.switched("compress") ?? Math.max(...counts) <= mostCompressingNodes,
-    steady: durationFlag(args, "steady", seconds(30), 1_000),
-    killSpread: durationFlag(args, "kill-within", 0),
-    stallTime: durationFlag(args, "stall-for", seconds(10)),
-    watch: args.duration("watch") === undefined ? undefined : durationFlag(args, "watch", 0),
+    conditions: parseNetworkConditions(args, profile),
+    refusals: !args.isEnabled("disable-refusal-detection"),
+    compression: args.boolean("compress") ?? Math.max(...counts) <= maxCompressingNodes,
+    steady: getDurationInRange(args, "steady", seconds(30), 1_000),
+    killSpread: getDurationInRange(args, "kill-within", 0),
+    stallTime: getDurationInRange(args, "stall-for", seconds(10)),
+    watch: args.duration("watch") === undefined ? undefined : getDurationInRange(args, "watch", 0),
   };
   const sizes = counts.map((nodes) => ({
-    ...fatesOf(args, nodes),
-    start: wordFlag(args, "start", starts, nodes <= mostColdNodes ? "cold" : "settled"),
+    ...parseFaultCounts(args, nodes),
+    start: getEnumFlag(args, "start", startModes, nodes <= maxColdStartNodes ? "cold" : "settled"),
   }));
-  const others = Array.from({ length: repeat - 1 }, (_, index) => seed + index + 1);
-  return { common, sizes, seeds: [seed, ...others] };
+  const extraSeeds = Array.from({ length: repeat - 1 }, (_, index) => seed + index + 1);
+  return { common, sizes, seeds: [seed, ...extraSeeds] };
 }
 
-function nodesOf(args: Arguments): number[] {
-  const texts = (args.text("nodes") ?? "100").split(",");
-  return texts.map((text) => {
+function parseNodeCounts(args: ParsedArgs): number[] {
+  const values = (args.string("nodes") ?? "100").split(",");
+  return values.map((text) => {
     const nodes = /^\d{1,7}$/.test(text) ? Number(text) : 0;
-    if (nodes >= fewestNodes && nodes <= mostNodes) return nodes;
-    const range = `from ${fewestNodes} to ${mostNodes}`;
-    throw wrongFlag(args, "nodes", `numbers ${range} separated by commas`);
+    if (nodes >= minNodes && nodes <= maxNodes) return nodes;
+    const range = `from ${minNodes} to ${maxNodes}`;
+    throw invalidFlagError(args, "nodes", `numbers ${range} separated by commas`);
   });
 }
 
-function networkConditions(args: Arguments, profile: ProfileName) {
+function parseNetworkConditions(args: ParsedArgs, profile: ProfileName) {
   const { jitter, latency, tail } =
-    networks[wordFlag(args, "network", networkNames, networkOf[profile])];
+    networks[getEnumFlag(args, "network", networkNames, defaultNetworkByProfile[profile])];
   return {
-    latency: durationFlag(args, "latency", latency),
-    jitter: durationFlag(args, "jitter", jitter),
+    latency: getDurationInRange(args, "latency", latency),
+    jitter: getDurationInRange(args, "jitter", jitter),
     tail,
-    loss: lossOf(args),
+    loss: parseLossRate(args),
     duplication: 0,
     reordering: 0,
     reorderTime: 0,
   };
 }
 
-function lossOf(args: Arguments): number {
-  const text = args.text("loss") ?? "0";
-  const share = shareOf(text) ?? (/^(0|0?\.\d+)$/.test(text) ? Number(text) : undefined);
+function parseLossRate(args: ParsedArgs): number {
+  const text = args.string("loss") ?? "0";
+  const share = parsePercentage(text) ?? (/^(0|0?\.\d+)$/.test(text) ? Number(text) : undefined);
   if (share !== undefined && share <= 1) return share;
-  throw wrongFlag(args, "loss", "a share from 0% to 100%");
+  throw invalidFlagError(args, "loss", "a share from 0% to 100%");
 }
 
-function fatesOf(args: Arguments, nodes: number) {
-  const fates = {
+function parseFaultCounts(args: ParsedArgs, nodes: number) {
+  const counts = {
     nodes,
     // Very small clusters have no member to spare, so the defaults drop to zero.
-    killed: membersFlag(args, "kill", nodes, nodes < 3 ? 0 : 1),
-    hostsLost: membersFlag(args, "kill-hosts", nodes, 0),
-    leaving: membersFlag(args, "leave", nodes, nodes < 5 ? 0 : 1),
-    stalled: membersFlag(args, "stall", nodes, 0),
+    killed: parseMemberCount(args, "kill", nodes, nodes < 3 ? 0 : 1),
+    hostsLost: parseMemberCount(args, "kill-hosts", nodes, 0),
+    leaving: parseMemberCount(args, "leave", nodes, nodes < 5 ? 0 : 1),
+    stalled: parseMemberCount(args, "stall", nodes, 0),
   };
-  const gone = fates.killed + fates.hostsLost + fates.leaving + fates.stalled;
-  if (nodes - gone < 2) {
+  const affected = counts.killed + counts.hostsLost + counts.leaving + counts.stalled;
+  if (nodes - affected < 2) {
     throw new OperatorError(
-      `-nodes=${nodes}: ${gone} are killed, lost, leave or stand still; at least 2 others have to stay`,
+      `-nodes=${nodes}: ${affected} are killed, lost, leave or stand still; at least 2 others have to stay`,
     );
   }
-  if (gone * (nodes - gone) > mostPairs) {
+  if (affected * (nodes - affected) > maxObserverPairs) {
     throw new OperatorError(
-      `-nodes=${nodes}: that ${nodes - gone} members hear of ${gone} others cannot be kept; ask for fewer that go`,
+      `-nodes=${nodes}: that ${nodes - affected} members hear of ${affected} others cannot be kept; ask for fewer that go`,
     );
   }
-  return fates;
+  return counts;
 }
 
 /**
  * Parses a member count or a percentage of the cluster. A non-zero percentage yields at least one
  * member.
  */
-function membersFlag(args: Arguments, flag: string, nodes: number, usual: number): number {
-  const text = args.text(flag);
-  if (text === undefined) return usual;
+function parseMemberCount(
+  args: ParsedArgs,
+  flag: string,
+  nodes: number,
+  defaultValue: number,
+): number {
+  const text = args.string(flag);
+  if (text === undefined) return defaultValue;
   if (/^\d{1,7}$/.test(text)) return Number(text);
-  const share = shareOf(text);
-  if (share === undefined || share > 1) throw wrongFlag(args, flag, shareOrCount);
+  const share = parsePercentage(text);
+  if (share === undefined || share > 1) throw invalidFlagError(args, flag, shareOrCount);
   return share === 0 ? 0 : Math.max(1, Math.round(share * nodes));
 }
 
 /** Parses a percentage, so that `2%` becomes 0.02. */
-function shareOf(text: string): number | undefined {
+function parsePercentage(text: string): number | undefined {
   const [, digits] = /^(\d{1,3}(?:\.\d{0,6})?|\.\d{1,6})\s?%$/.exec(text) ?? [];
   return digits === undefined ? undefined : Number(digits) / 100;
 }
 
-function durationFlag(args: Arguments, flag: string, usual: Millis, least: Millis = 0): Millis {
-  const given = args.duration(flag) ?? usual;
-  if (given >= least && given <= hours(24)) return given;
-  throw wrongFlag(args, flag, `a time from ${least / 1_000}s to 24h`);
-}
-
-function integerFlag(args: Arguments, flag: string, least: number, most: number): number {
-  const given = args.integer(flag) ?? 1;
-  if (given >= least && given <= most) return given;
-  throw wrongFlag(args, flag, `a number from ${least} to ${most}`);
-}
-
-function wordFlag<Word extends string>(
-  args: Arguments,
+function getDurationInRange(
+  args: ParsedArgs,
   flag: string,
-  words: readonly Word[],
-  usual: Word,
-): Word {
-  const text = args.text(flag);
-  const found = text === undefined ? usual : words.find((one) => one === text);
-  if (found !== undefined) return found;
-  throw wrongFlag(args, flag, `${words.slice(0, -1).join(", ")} or ${words.at(-1)}`);
+  defaultValue: Millis,
+  min: Millis = 0,
+): Millis {
+  const value = args.duration(flag) ?? defaultValue;
+  if (value >= min && value <= hours(24)) return value;
+  throw invalidFlagError(args, flag, `a time from ${min / 1_000}s to 24h`);
 }
 
-function wrongFlag(args: Arguments, flag: string, right: string): OperatorError {
-  return new OperatorError(`-${flag}=${args.text(flag)}: has to be ${right}`);
+function getIntegerInRange(args: ParsedArgs, flag: string, min: number, max: number): number {
+  const value = args.integer(flag) ?? 1;
+  if (value >= min && value <= max) return value;
+  throw invalidFlagError(args, flag, `a number from ${min} to ${max}`);
+}
+
+function getEnumFlag<Choice extends string>(
+  args: ParsedArgs,
+  flag: string,
+  choices: readonly Choice[],
+  defaultValue: Choice,
+): Choice {
+  const text = args.string(flag);
+  const choice =
+    text === undefined ? defaultValue : choices.find((candidate) => candidate === text);
+  if (choice !== undefined) return choice;
+  throw invalidFlagError(args, flag, `${choices.slice(0, -1).join(", ")} or ${choices.at(-1)}`);
+}
+
+function invalidFlagError(args: ParsedArgs, flag: string, expected: string): OperatorError {
+  return new OperatorError(`-${flag}=${args.string(flag)}: has to be ${expected}`);
 }

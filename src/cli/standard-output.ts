@@ -13,7 +13,7 @@ type StandardStream = NodeJS.WriteStream & { readonly fd: number };
 /**
  * Whether to use colours: the stream is a capable TTY and NO_COLOR is not set (see no-color.org).
  */
-export function hasColours(isTerminal: boolean | undefined, env: NodeJS.ProcessEnv): boolean {
+export function supportsColours(isTerminal: boolean | undefined, env: NodeJS.ProcessEnv): boolean {
   return isTerminal === true && (env.NO_COLOR ?? "") === "" && env.TERM !== "dumb";
 }
 
@@ -23,26 +23,26 @@ export function hasColours(isTerminal: boolean | undefined, env: NodeJS.ProcessE
  */
 export class StandardOutput {
   readonly #stream: StandardStream;
-  readonly #onFault: (reason: Error) => void;
+  readonly #onError: (reason: Error) => void;
   /**
    * Whether the target is a file or device, for which the Node.js stream can silently write only
    * part of a chunk.
    */
   readonly #isFile: boolean;
-  #record: NonBlockingWriter | undefined;
+  #logWriter: NonBlockingWriter | undefined;
 
   /** `onError` is called when a write fails, except in log mode. */
-  constructor(stream: StandardStream, onFault: (error: Error) => void) {
+  constructor(stream: StandardStream, onError: (error: Error) => void) {
     this.#stream = stream;
-    this.#onFault = onFault;
+    this.#onError = onError;
     this.#isFile = !(stream instanceof Socket);
     stream.on("error", (error) => this.#fail(error));
   }
 
   write(text: string | Bytes): void {
-    if (this.#record !== undefined) {
-      const stream = this.#isFile ? fileStream(this.#stream.fd) : this.#stream;
-      this.#record.write(stream, typeof text === "string" ? text : Buffer.from(text).toString());
+    if (this.#logWriter !== undefined) {
+      const stream = this.#isFile ? createFileStream(this.#stream.fd) : this.#stream;
+      this.#logWriter.write(stream, typeof text === "string" ? text : Buffer.from(text).toString());
     } else if (this.#isFile) {
       const error = writeToFile(this.#stream.fd, text);
       if (error !== undefined) this.#fail(error);
@@ -53,8 +53,8 @@ export class StandardOutput {
    * Makes writes non-blocking, so that the process survives slow or closed readers by dropping
    * output.
    */
-  outlive(): void {
-    this.#record = new NonBlockingWriter(lossOf);
+  enableLogMode(): void {
+    this.#logWriter = new NonBlockingWriter(formatDroppedLinesWarning);
     // Node.js writes to TTYs synchronously, so a terminal paused with Ctrl-S would block the whole
     // process.
     const { _handle: handle } = this.#stream as { _handle?: { setBlocking?(on: boolean): void } };
@@ -62,11 +62,11 @@ export class StandardOutput {
   }
 
   #fail(error: Error): void {
-    if (this.#record === undefined) this.#onFault(error);
+    if (this.#logWriter === undefined) this.#onError(error);
   }
 }
 
-function fileStream(fd: number): TextStream {
+function createFileStream(fd: number): TextStream {
   return { writableLength: 0, write: (text, done) => done(writeToFile(fd, text)) };
 }
 
@@ -79,9 +79,9 @@ function writeToFile(fd: number, text: string | Bytes): Error | undefined {
   }
 }
 
-function lossOf(lines: number, error: Error | undefined): string {
+function formatDroppedLinesWarning(lines: number, error: Error | undefined): string {
   // A full disk may have left a partial line, so start a new one.
-  const [begin, reason] =
+  const [prefix, reason] =
     error === undefined ? ["", "the reader was too slow"] : ["\n", formatSystemError(error)];
-  return `${begin}==> Warning: log lines lost: ${lines} (${reason})\n`;
+  return `${prefix}==> Warning: log lines lost: ${lines} (${reason})\n`;
 }

@@ -2,20 +2,20 @@ import type { Terminal } from "./command.js";
 
 /** A single-line progress display on stderr. It does nothing if stderr is not a TTY. */
 export class StatusLine {
-  readonly #terminal: Pick<Terminal, "err" | "errColumns">;
+  readonly #terminal: Pick<Terminal, "err" | "stderrColumns">;
   #isShown = false;
 
-  constructor(terminal: Pick<Terminal, "err" | "errColumns">) {
+  constructor(terminal: Pick<Terminal, "err" | "stderrColumns">) {
     this.#terminal = terminal;
   }
 
   /** Replaces the current contents of the line. */
   show(text: string): void {
-    const { errColumns } = this.#terminal;
-    if (errColumns === undefined) return;
+    const { stderrColumns } = this.#terminal;
+    if (stderrColumns === undefined) return;
     this.#isShown = true;
     // Leave the last column empty, because filling it would wrap the line.
-    const shown = Array.from(text).slice(0, errColumns - 1);
+    const shown = Array.from(text).slice(0, stderrColumns - 1);
     this.#terminal.err(`\r${shown.join("")}\x1b[K`);
   }
 
@@ -27,7 +27,7 @@ export class StatusLine {
 }
 
 /** Delay in milliseconds before the progress bar appears, so that short runs show none. */
-const usualPatience = 700;
+const defaultShowDelay = 700;
 
 const barWidth = 24;
 
@@ -35,14 +35,14 @@ const barWidth = 24;
  * Returns a function that draws a progress bar in `line`. Its `done` argument is a fraction from 0
  * to 1.
  */
-export function progressBar(line: StatusLine, patience = usualPatience) {
-  const begun = performance.now();
-  return (done: number, what: string): void => {
-    const elapsed = performance.now() - begun;
-    if (elapsed < patience) return;
+export function createProgressBar(line: StatusLine, showDelay = defaultShowDelay) {
+  const startTime = performance.now();
+  return (done: number, label: string): void => {
+    const elapsed = performance.now() - startTime;
+    if (elapsed < showDelay) return;
     const filled = Math.min(barWidth, Math.floor(done * barWidth));
     const bar = "█".repeat(filled) + "░".repeat(barWidth - filled);
     const percent = `${Math.floor(done * 100)} %`.padStart(5);
-    line.show(`${bar} ${percent}  ${Math.round(elapsed / 1_000)} s  ${what}`);
+    line.show(`${bar} ${percent}  ${Math.round(elapsed / 1_000)} s  ${label}`);
   };
 }

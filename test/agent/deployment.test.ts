@@ -8,7 +8,7 @@ import {
   readEnvironmentLayer,
 } from "../../src/agent/config/environment-layer.js";
 import { parseArguments } from "../../src/cli/argv.js";
-import { registry } from "../../src/cli/registry.js";
+import { commandRegistry } from "../../src/cli/registry.js";
 import { missingPrograms } from "../support/programs.js";
 import { tempDir } from "./temp-dir.js";
 
@@ -21,7 +21,7 @@ function text(path: string): string {
 /** Throws if the arguments are not a valid gossipd command line. */
 async function checkCommand([program, name, ...rest]: readonly string[]): Promise<void> {
   expect(program).toBe("gossipd");
-  const command = await registry.find((one) => one.name === name)?.load();
+  const command = await commandRegistry.find((one) => one.name === name)?.load();
   if (command === undefined) throw new Error(`no command ${name}`);
   parseArguments(command, rest.at(-1) === "--" ? rest.slice(0, -1) : rest);
 }

@@ -15,7 +15,7 @@ function follow(bench: Bench, interval: number, isPatient = false) {
     connect: () => RpcClient.connect({ host: "127.0.0.1", port: bench.port, authKey: "" }),
     read: async (agent) => (await agent.members()).length,
     interval,
-    isPatient,
+    waitForAgent: isPatient,
     onState: (state) => states.push(state),
   };
   let stop = (): void => {};

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import {
-  asksForHelp,
   FlagError,
   HelpWanted,
+  hasHelpFlag,
   parseArguments,
   parseTagPairs,
 } from "../../src/cli/argv.js";
@@ -18,7 +18,7 @@ const options: readonly OptionSpec[] = [
 
 function parse(line: string, tail?: Command["tail"]): { given: string[]; rest: readonly string[] } {
   const command = tail === undefined ? { options } : { options, tail };
-  const { given, positionals } = parseArguments(command, line === "" ? [] : line.split(" "));
+  const { flags: given, positionals } = parseArguments(command, line === "" ? [] : line.split(" "));
   return { given: given.map(({ flag, value }) => `${flag}:${value}`), rest: positionals };
 }
 
@@ -120,10 +120,10 @@ test("returns the last value of a flag and all values of a repeatable flag", () 
     { options },
     "-name a -name b -tag x=1 -tag y=2 -detailed".split(" "),
   );
-  expect(args.text("name")).toBe("b");
-  expect(args.texts("tag")).toEqual(["x=1", "y=2"]);
-  expect(args.switched("detailed")).toBe(true);
-  expect([args.text("role"), args.integer("protocol"), args.switched("x")]).toEqual([
+  expect(args.string("name")).toBe("b");
+  expect(args.strings("tag")).toEqual(["x=1", "y=2"]);
+  expect(args.boolean("detailed")).toBe(true);
+  expect([args.string("role"), args.integer("protocol"), args.boolean("x")]).toEqual([
     undefined,
     undefined,
     undefined,
@@ -137,7 +137,7 @@ test.for([
   [["--", "-h"], false],
   [["-hh", "h", "help"], false],
 ] as const)("hasHelpFlag(%j) returns %s", ([argv, asks]) => {
-  expect(asksForHelp(argv)).toBe(asks);
+  expect(hasHelpFlag(argv)).toBe(asks);
 });
 
 test("splits a tag at the first equals sign and rejects an empty key", () => {

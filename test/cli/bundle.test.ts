@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Metafile } from "esbuild";
 import { describe, expect, test } from "vitest";
-import { registry } from "../../src/cli/registry.js";
+import { commandRegistry } from "../../src/cli/registry.js";
 import { packageRoot } from "../../src/kit/agent-program.js";
 
 const { inputs }: Metafile = JSON.parse(
@@ -26,7 +26,7 @@ function staticImportsOf(source: string): string[] {
 
 /** Returns the file that the registry imports for a command. */
 function sourceOf(command: string): string {
-  const load = registry.find(({ name }) => name === command)?.load;
+  const load = commandRegistry.find(({ name }) => name === command)?.load;
   return `src/cli/${/commands\/[\w-]+/.exec(String(load))?.[0]}.ts`;
 }
 
@@ -34,7 +34,7 @@ function matching(paths: readonly string[], pattern: RegExp): string[] {
   return paths.filter((path) => pattern.test(path));
 }
 
-const clients = registry
+const clients = commandRegistry
   .map(({ name }) => name)
   .filter((name) => !["agent", "config", "completion", "doctor", "run"].includes(name));
 

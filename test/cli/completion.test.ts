@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
-import { registry } from "../../src/cli/registry.js";
+import { commandRegistry } from "../../src/cli/registry.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
 async function completion(args: readonly string[], program = "gossipd") {
@@ -13,7 +13,7 @@ describe.for(["bash", "zsh", "fish"])("%s completion script", (shell) => {
   test("includes every command, subcommand and flag", async () => {
     const { code, stdout } = await completion([shell]);
     expect(code).toBe(0);
-    for (const entry of registry) {
+    for (const entry of commandRegistry) {
       expect(stdout).toContain(entry.name);
       const command = await entry.load();
       const all = [command, ...(command.subcommands ?? []).map((one) => one.command)];

@@ -1,6 +1,10 @@
 import { expect, test } from "vitest";
 import { shellQuoteIfNeeded } from "../../src/base/shell-words.js";
-import { diagnosisJson, diagnosisText, exitCodeOf } from "../../src/cli/commands/doctor.js";
+import {
+  formatDoctorJson,
+  formatDoctorText,
+  getDoctorExitCode,
+} from "../../src/cli/commands/doctor.js";
 import {
   type CheckName,
   type Finding,
@@ -29,7 +33,7 @@ test("prints symptoms first, then failures from cause to effect with their remed
     ...fault("handler", "h.sh"),
     ...well(),
   ];
-  expect(diagnosisText({ findings, cutOff: [] }, false)).toBe(`backend web: backend web is wrong
+  expect(formatDoctorText({ findings, cutOff: [] }, false)).toBe(`backend web: backend web is wrong
 
 2 faults, the likeliest cause of the others first:
 
@@ -48,14 +52,14 @@ test("prints symptoms first, then failures from cause to effect with their remed
 });
 
 test("lists a pool failure as a cause when it is the only failure", () => {
-  const text = diagnosisText({ findings: fault("pool", "backend web"), cutOff: [] }, false);
+  const text = formatDoctorText({ findings: fault("pool", "backend web"), cutOff: [] }, false);
   expect(text).toMatch(/^1 fault:\n\n1\. backend web: backend web is wrong\n/);
 });
 
 test('does not print "No fault found" when there are warnings', () => {
   const findings = new FindingCollector("members", "member web1");
   findings.warn("is taken for failed");
-  const text = diagnosisText({ findings: findings.all, cutOff: [] }, false);
+  const text = formatDoctorText({ findings: findings.all, cutOff: [] }, false);
   expect(text).toBe(`To be looked at:
 
 - member web1: is taken for failed
@@ -68,8 +72,8 @@ test("reports the verdict through the exit code, JSON and the summary line", () 
   const faults = { findings: fault("pool", "web"), cutOff: [] };
   const unable = { findings: well(), cutOff: ["the cluster"] };
   const fine = { findings: well(), cutOff: [] };
-  expect([fine, faults, unable].map(exitCodeOf)).toEqual([0, 1, 2]);
-  expect(JSON.parse(diagnosisJson(faults))).toEqual({
+  expect([fine, faults, unable].map(getDoctorExitCode)).toEqual([0, 1, 2]);
+  expect(JSON.parse(formatDoctorJson(faults))).toEqual({
     verdict: "faults",
     cutOff: [],
     findings: [
@@ -83,16 +87,19 @@ test("reports the verdict through the exit code, JSON and the summary line", () 
       },
     ],
   });
-  expect(diagnosisText(fine, true)).toBe(
+  expect(formatDoctorText(fine, true)).toBe(
     "well     members: 3\nskipped  members: no key\nNo fault found: 1 check well, 1 skipped.\n",
   );
-  expect(diagnosisText(unable, false)).toContain(
+  expect(formatDoctorText(unable, false)).toContain(
     "Not finished in time: the cluster\nUnable to tell",
   );
 });
 
 test("escapes control characters in findings and quotes shell arguments", () => {
-  const text = diagnosisText({ findings: fault("members", "a\u001b[2Jb\nc"), cutOff: [] }, false);
+  const text = formatDoctorText(
+    { findings: fault("members", "a\u001b[2Jb\nc"), cutOff: [] },
+    false,
+  );
   expect(text).toContain("a\\x1b[2Jb\\nc");
   expect(["web-1", "a b", "$(x)", "it's"].map(shellQuoteIfNeeded)).toEqual([
     "web-1",

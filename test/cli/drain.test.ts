@@ -119,7 +119,7 @@ test("drain rejects more than one node", async () => {
 test("drain shows a progress line on a TTY and clears it afterwards", async () => {
   const bench = await cluster(says("lb1", line("edge", "draining", 3)));
   const { ran, terminal } = begin(bench, "drain", "-timeout=20s");
-  terminal.errColumns = 60;
+  terminal.stderrColumns = 60;
   await until("a line", () => terminal.stderr !== "");
   expect(terminal.stderr).toBe("\rWaiting for edge on lb1 (draining, 3 requests under way)\x1b[K");
   bench.api.replies = [says("lb1", line("edge", "out")), done];

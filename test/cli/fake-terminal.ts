@@ -1,11 +1,11 @@
-import type { Screen, ScreenUser, Terminal } from "../../src/cli/command.js";
+import type { Screen, ScreenListener, Terminal } from "../../src/cli/command.js";
 
 /** A `Terminal` that records its output. */
 export class FakeTerminal implements Terminal {
   readonly program: string;
   readonly env: Readonly<Record<string, string | undefined>>;
-  errColumns: number | undefined;
-  outColours = false;
+  stderrColumns: number | undefined;
+  useColours = false;
   /** The screen that `screen()` returns. Undefined simulates a non-interactive terminal. */
   display: FakeScreen | undefined;
   stdout = "";
@@ -35,7 +35,7 @@ export class FakeTerminal implements Terminal {
 
   onTerminate(): void {}
 
-  outliveReaders(): void {}
+  enableLogMode(): void {}
 
   screen(): Promise<Screen | undefined> {
     return Promise.resolve(this.display);
@@ -47,9 +47,9 @@ export class FakeScreen implements Screen {
   columns = 80;
   rows = 10;
   /** Undefined while the screen is not open. */
-  user: ScreenUser | undefined;
+  user: ScreenListener | undefined;
 
-  open(user: ScreenUser): () => void {
+  open(user: ScreenListener): () => void {
     this.user = user;
     return () => {
       this.user = undefined;

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { givenArguments } from "../../src/cli/main.js";
+import { recoverRawArguments } from "../../src/cli/main.js";
 import { encodeText } from "../../src/wire/text.js";
 
 /**
@@ -11,7 +11,7 @@ async function read(given: readonly Buffer[], commandLine?: () => Buffer) {
   const known = given.map((bytes) => bytes.toString());
   const own = ["node", "--stack-size=900", "gossipd.js"].map((text) => Buffer.from(text));
   const line = () => Buffer.concat([...own, ...given].flatMap((one) => [one, Buffer.of(0)]));
-  const texts = await givenArguments(
+  const texts = await recoverRawArguments(
     known,
     (warning) => warnings.push(warning),
     commandLine ?? line,

@@ -11,9 +11,16 @@ import {
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { type BenchTask, givenTo, runBench } from "../../src/cli/handlers/bench.js";
-import { benchText, warningsOf } from "../../src/cli/handlers/bench-report.js";
-import { readMembers, sampleMembers } from "../../src/cli/handlers/members-file.js";
+import {
+  buildScriptInput,
+  type HandlerTestOptions,
+  runHandlerTest,
+} from "../../src/cli/handlers/bench.js";
+import {
+  collectHandlerTestWarnings,
+  formatHandlerTestReport,
+} from "../../src/cli/handlers/bench-report.js";
+import { readMembersFile, sampleMembers } from "../../src/cli/handlers/members-file.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { buildHandlerInput } from "../../src/handlers/script/handler-input.js";
 import { until } from "../../src/kit/waiting.js";
@@ -27,25 +34,25 @@ function folder(): string {
 }
 
 /** Runs a handler test in a watched directory, which the script sees as `$DIR`. */
-async function tried(script: string, more: Partial<BenchTask> = {}) {
+async function tried(script: string, more: Partial<HandlerTestOptions> = {}) {
   const dir = more.cwd ?? folder();
-  const task: BenchTask = {
+  const task: HandlerTestOptions = {
     script,
-    told: { kind: "member-join", members: sampleMembers },
+    event: { kind: "member-join", members: sampleMembers },
     self: { ...(sampleMembers[0] as (typeof sampleMembers)[0]), name: "me", tags: new Map() },
     environment: { PATH: process.env.PATH, DIR: dir, GOSSIPD_RPC_AUTH: "secret" },
     cwd: dir,
-    folders: [dir],
+    watchedDirectories: [dir],
     timeout: 10_000,
     hostile: true,
     ...more,
   };
-  const report = await runBench(task);
+  const report = await runHandlerTest(task);
   for (const { backup } of report.hostile?.putBack.left ?? []) {
     if (backup === null) continue;
     onTestFinished(() => rmSync(dirname(backup), { recursive: true, force: true }));
   }
-  const warnings = warningsOf(report);
+  const warnings = collectHandlerTestWarnings(report);
   return { dir, report, task, warnings, ids: warnings.map(({ id }) => id) };
 }
 
@@ -147,7 +154,7 @@ describe("handlers test warnings", () => {
 
 test("handlers test shows the diff of the first run only", async () => {
   const { dir, report, warnings } = await tried("cat >>list; rm -f none");
-  expect(await benchText(report, warnings)).toContain(`  created: ${dir}/list
+  expect(await formatHandlerTestReport(report, warnings)).toContain(`  created: ${dir}/list
     --- /dev/null
     +++ ${dir}/list
     @@ -0,0 +1,2 @@
@@ -217,11 +224,13 @@ describe("handlers test with hostile tags", () => {
   test("reports test data in a real file and saves the previous content", async () => {
     const { dir, ids, report, warnings } = await tried('{ cat; echo other; } >>"$DIR/list"');
     expect(ids).toEqual([]);
-    expect(await benchText(report, warnings)).toContain(`Action needed: ${dir}/list contains`);
+    expect(await formatHandlerTestReport(report, warnings)).toContain(
+      `Action needed: ${dir}/list contains`,
+    );
     const [change] = report.hostile?.putBack.left ?? [];
     expect(readFileSync(join(dir, "list"), "utf8")).toContain(report.hostile?.marker);
     expect(readFileSync(change?.backup ?? "", "utf8")).toBe(report.files[0]?.after);
-    expect(await benchText(report, warnings)).toContain(
+    expect(await formatHandlerTestReport(report, warnings)).toContain(
       `  not reverted: ${dir}/list (changed, and contains hostile test data)
     previous content: ${change?.backup}
 `,
@@ -298,8 +307,8 @@ describe("handlers test with concurrent writes by another program", () => {
 
 test("handlers test passes the same environment and stdin as the agent, without secrets", async () => {
   const { dir, task } = await tried('env >"$DIR/env"; cat >"$DIR/in"', { hostile: false });
-  const { environment, stdin } = givenTo(task);
-  expect(Buffer.from(stdin)).toEqual(Buffer.from(buildHandlerInput(task.told)));
+  const { environment, stdin } = buildScriptInput(task);
+  expect(Buffer.from(stdin)).toEqual(Buffer.from(buildHandlerInput(task.event)));
   expect(readFileSync(join(dir, "in"))).toEqual(Buffer.from(stdin));
   expect(environment.GOSSIPD_RPC_AUTH).toBeUndefined();
   const expected = Object.entries(environment).map(([name, value]) => `${name}=${value}`);
@@ -375,7 +384,7 @@ Standard input:
       ['[{"name":"a","ip":"1.2.3.4","port":70000}]', "member 1: port is none"],
     ] as const) {
       writeFileSync(path, text);
-      expect(() => readMembers(path), text).toThrow(`${path}: ${fault}`);
+      expect(() => readMembersFile(path), text).toThrow(`${path}: ${fault}`);
     }
     expect((await show("-event", "odd", "true")).stdout).toContain("-event: there is no odd");
     expect((await show("a", "b")).code).toBe(1);

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { stateText } from "../../src/cli/handlers/text.js";
-import { clockText } from "../../src/cli/output.js";
+import { formatHandlerStates } from "../../src/cli/handlers/text.js";
+import { formatTimestamp } from "../../src/cli/output.js";
 import type { HandlerRun, HandlerState, RerunResult } from "../../src/observe/handler-run.js";
 import { Bench } from "../rpc/bench.js";
 import { run } from "./run-command.js";
@@ -60,7 +60,7 @@ test("handlers prints each handler's activity, last run and known members", () =
     }),
     stateOf({ lastRun: null, resting: { attempt: 3, until: new Date(now + 2_000).toISOString() } }),
   ];
-  expect(stateText({ handlers: states, journal: "/var/j" }, now)).toBe(`\
+  expect(formatHandlerStates({ handlers: states, journal: "/var/j" }, now)).toBe(`\
 retry:member-join,member-leave=b\\x1b[2J
   now           runs for member-join w\\x201,w2,w3 and 2 more, since 1m1s (run 9); 4 waiting
   last run      7: member-join w\\x201,w2,w3 and 2 more: failed (exit status 3) in 120ms, 1m1s ago
@@ -126,7 +126,7 @@ test("handlers log sends the filters and prints one row per run", async () => {
     results: ["failed", "timed out", "stopped", "interrupted"],
   };
   expect(bench.api.calls).toEqual([`ask handlers-log ${JSON.stringify(asked)}`]);
-  const stdout = ran.stdout.replaceAll(new RegExp(clockText(at, Date.now()), "g"), "TIME");
+  const stdout = ran.stdout.replaceAll(new RegExp(formatTimestamp(at, Date.now()), "g"), "TIME");
   expect({ ...ran, stdout }).toEqual({
     code: 0,
     stderr: "",

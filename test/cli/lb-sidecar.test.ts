@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { Sidecar, type SidecarParts } from "../../src/cli/lb/watch.js";
+import { Sidecar, type SidecarDeps } from "../../src/cli/lb/watch.js";
 import { until } from "../../src/kit/waiting.js";
 import type { LbCommand } from "../../src/lb/host.js";
 import type { ClusterView } from "../../src/lb/model.js";
@@ -34,7 +34,7 @@ class Watched {
 
   constructor(
     agent: Bench,
-    parts: Partial<SidecarParts> = {},
+    parts: Partial<SidecarDeps> = {},
     kept = { names: ["edge", "api"], includesSelf: false },
   ) {
     this.agent = agent;
@@ -66,7 +66,7 @@ class Watched {
       },
       settleTime: 40,
       settleLimit: 2_000,
-      poll: 5_000,
+      pollInterval: 5_000,
       log: this.log,
       now: () => performance.now(),
       after: (delay, run) => {
@@ -143,7 +143,7 @@ test("re-reads the member list after any member event, ignoring the event's cont
 
 test("detects a change without an event by polling", async () => {
   const agent = await agentWith(lb, web1);
-  const watched = new Watched(agent, { poll: 50 });
+  const watched = new Watched(agent, { pollInterval: 50 });
   await watched.sees("one server", () => watched.names.length === 2);
   agent.api.known = [lb, web1, web2];
   await watched.sees("the other server", () => watched.names.includes("web2"));
@@ -175,7 +175,7 @@ describe("balancer tag", () => {
       ["agent", new Map([["name", "lb1"]])],
       ["tags", new Map([["balancer", "edge,api"]])],
     ]);
-    const watched = new Watched(agent, { poll: 50 });
+    const watched = new Watched(agent, { pollInterval: 50 });
     await until("members were read again", () => watched.views.length > 2);
     expect(agent.api.calls).toEqual([]);
   });
@@ -183,7 +183,7 @@ describe("balancer tag", () => {
   test("logs a warning and keeps running when the tag cannot be set", async () => {
     const agent = await agentWith(lb, web1);
     agent.api.failure = "tags are too long";
-    const watched = new Watched(agent, { poll: 50 });
+    const watched = new Watched(agent, { pollInterval: 50 });
     await until("it is told", () => watched.log.at("warn").includes("tag balancer cannot be set"));
     agent.api.known = [lb, web1, web2];
     await watched.sees("the other server", () => watched.names.includes("web2"));
@@ -284,7 +284,7 @@ describe("sidecar with an unreachable agent", () => {
     let polls = 0;
     const watched = new Watched(agent, {
       connect: () => RpcClient.connect({ host: "127.0.0.1", port, authKey: "" }),
-      poll: 21,
+      pollInterval: 21,
       after: (delay, run) => {
         if (delay === 21) polls += 1;
         const timer = setTimeout(run, delay);

@@ -5,10 +5,10 @@ import { join } from "node:path";
 import fc from "fast-check";
 import { describe, expect, onTestFinished, test } from "vitest";
 import {
-  membersCsv,
-  membersEnv,
-  membersHosts,
-  renderMembers,
+  formatMembersCsv,
+  formatMembersEnv,
+  formatMembersHosts,
+  renderMembersTemplate,
 } from "../../src/cli/members/formats.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
@@ -47,7 +47,9 @@ describe("members -format=csv", () => {
     ["=HYPERLINK(1)", "'=HYPERLINK(1)"],
     [" a", '" a"'],
   ] as const)("encodes the name %j as the cell %s", ([name, cell]) => {
-    expect(membersCsv([member(name)]).split("\r\n")[1]).toBe(`${cell},127.0.0.1,7946,alive,5,{}`);
+    expect(formatMembersCsv([member(name)]).split("\r\n")[1]).toBe(
+      `${cell},127.0.0.1,7946,alive,5,{}`,
+    );
   });
 
   test("produces one six-cell record for any name and tags", () => {
@@ -57,7 +59,7 @@ describe("members -format=csv", () => {
         fc.string({ unit: anyCharacter }),
         fc.string({ unit: anyCharacter }),
         (name, tag) => {
-          const lines = membersCsv([member(name, { tags: { [tag]: name } })]).split("\r\n");
+          const lines = formatMembersCsv([member(name, { tags: { [tag]: name } })]).split("\r\n");
           expect(lines).toHaveLength(3);
           expect(lines[1]).toMatch(record);
         },
@@ -96,7 +98,7 @@ describe("members -format=hosts", () => {
     "a\u001b[2J",
     "x".repeat(64),
   ])("omits the name %j with a warning", (name) => {
-    const { text, warnings } = membersHosts([member(name), member("web")]);
+    const { text, warnings } = formatMembersHosts([member(name), member("web")]);
     expect(text).toBe("127.0.0.1\tweb\n");
     expect(warnings).toEqual([expect.stringMatching(/^"[\x20-\x7eé]*" is left out: /)]);
   });
@@ -106,7 +108,7 @@ describe("members -format=hosts", () => {
     { names: ["DB", "Db"], written: "" },
     { names: ["DB"], written: "127.0.0.1\tDB\n" },
   ])("keeps only the lower-case name when $names collide by case", ({ names, written }) => {
-    const { text, warnings } = membersHosts(names.map((name) => member(name)));
+    const { text, warnings } = formatMembersHosts(names.map((name) => member(name)));
     expect(text).toBe(written);
     expect(warnings).toHaveLength(names.length - (written === "" ? 0 : 1));
   });
@@ -174,7 +176,7 @@ describe("members -format=env", () => {
   });
 
   test("keeps the first of two tags that map to the same variable", () => {
-    const { text, warnings } = membersEnv([member("a", { tags: { "x-y": "1", x_y: "2" } })]);
+    const { text, warnings } = formatMembersEnv([member("a", { tags: { "x-y": "1", x_y: "2" } })]);
     expect(text).toContain("TAG_X_Y='1'\n");
     expect(text).not.toContain("'2'");
     expect(warnings).toEqual([
@@ -193,7 +195,7 @@ describe("members -format=env", () => {
       "",
     ];
     const members = nasty.map((text) => member(`n${text}`, { tags: { "k;$(x)": text } }));
-    const { text } = membersEnv(members);
+    const { text } = formatMembersEnv(members);
     const prints = nasty.map(
       (_, index) =>
         `printf '%s\\0%s\\0' "$GOSSIPD_MEMBER_${index + 1}_NAME" "$GOSSIPD_MEMBER_${index + 1}_TAG_K___X_"`,
@@ -227,7 +229,7 @@ describe("members -format=template", () => {
 
   test("escapes output unless the json, shell or raw filter is used", async () => {
     const hostile = [member("a\n\u001b[2J'b")];
-    const made = (text: string) => renderMembers(hostile, text);
+    const made = (text: string) => renderMembersTemplate(hostile, text);
     expect(await made("{{ members[0].name }}")).toBe("a\\n\\x1b[2J'b\n");
     expect(await made("{{ members[0].name | json }}")).toBe('"a\\n\\u001b[2J\'b"\n');
     expect(await made("{{ members[0].name | shell }}")).toBe("'a\n\u001b[2J'\\''b'\n");
@@ -259,9 +261,12 @@ describe("members -format=template", () => {
 
   test("does not expose prototypes or evaluate template syntax in member names", async () => {
     const template = "{{ members[0].name }} {{ members[0].tags.constructor }}";
-    const made = renderMembers([member("{{ 1 }}")], template);
+    const made = renderMembersTemplate([member("{{ 1 }}")], template);
     await expect(made).rejects.toThrow("undefined variable");
-    const plain = await renderMembers([member("{{ 1 }}{% raw %}")], "{{ members[0].name }}");
+    const plain = await renderMembersTemplate(
+      [member("{{ 1 }}{% raw %}")],
+      "{{ members[0].name }}",
+    );
     expect(plain).toBe("{{ 1 }}{% raw %}\n");
   });
 });

@@ -1,7 +1,7 @@
 import { stripVTControlCharacters } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
-import { memberChanges } from "../../src/cli/members/changes.js";
+import { diffMemberLists } from "../../src/cli/members/changes.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
@@ -28,8 +28,8 @@ test.for([
   [web, "", web],
 ] as const)("diffMemberLists describes change %# of %s", ([before, words, after]) => {
   const list = (one: typeof before) => (one === undefined ? [] : [one]);
-  const changes = memberChanges(list(before), list(after));
-  expect(changes.map((one) => `${one.member.name}: ${one.words}`).join()).toBe(words);
+  const changes = diffMemberLists(list(before), list(after));
+  expect(changes.map((one) => `${one.member.name}: ${one.description}`).join()).toBe(words);
 });
 
 function tellOf(bench: Bench): void {
@@ -111,7 +111,7 @@ function watched(bench: Bench, columns: number, rows: number) {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${bench.port}` });
   const screen = new FakeScreen();
   terminal.display = screen;
-  terminal.outColours = true;
+  terminal.useColours = true;
   Object.assign(screen, { columns, rows });
   const ran = runCommandLine(["members", "-watch"], terminal);
   /** Returns the lines of the latest frame, without colours. */

@@ -1,6 +1,12 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { escapeControls, escapeField, layOut, toJson, toObject } from "../../src/cli/output.js";
+import {
+  escapeControls,
+  escapeField,
+  formatColumns,
+  toJson,
+  toSortedObject,
+} from "../../src/cli/output.js";
 import { anyCharacter } from "../support/seed.js";
 
 test("formatColumns pads every column except the last to its widest cell", () => {
@@ -9,14 +15,14 @@ test("formatColumns pads every column except the last to its widest cell", () =>
     ["long-name", "10.0.0.2:1", "leaving", "k=v"],
     ["é", "10.0.0.3:7946", "left", ""],
   ];
-  expect(layOut(rows)).toBe(
+  expect(formatColumns(rows)).toBe(
     [
       "a          10.0.0.1:7946  alive    ",
       "long-name  10.0.0.2:1     leaving  k=v",
       "é          10.0.0.3:7946  left",
     ].join("\n"),
   );
-  expect(layOut([])).toBe("");
+  expect(formatColumns([])).toBe("");
 });
 
 test.for([
@@ -50,5 +56,5 @@ test("toSortedObject sorts keys and supports __proto__", () => {
     ["__proto__", "2"],
     ["a", "3"],
   ]);
-  expect(toJson(toObject(pairs))).toBe('{\n  "__proto__": "2",\n  "a": "3",\n  "b": "1"\n}');
+  expect(toJson(toSortedObject(pairs))).toBe('{\n  "__proto__": "2",\n  "a": "3",\n  "b": "1"\n}');
 });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
-import { registry } from "../../src/cli/registry.js";
+import { commandRegistry } from "../../src/cli/registry.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
 async function run(line: string, program = "gossipd"): Promise<FakeTerminal & { code: number }> {
@@ -35,7 +35,7 @@ test("the usage lists all commands in groups within 80 columns", async () => {
     "Operate",
   ]);
   const names = Array.from(stdout.matchAll(/^ {4}(\S+) +\S/gm), ([, name]) => name);
-  expect(names).toEqual(registry.map(({ name }) => name));
+  expect(names).toEqual(commandRegistry.map(({ name }) => name));
   expect(stdout.split("\n").filter((line) => line.length > 80)).toEqual([]);
 });
 
@@ -144,7 +144,7 @@ test("keygen prints 32 random bytes in base64", async () => {
   expect([one.code, other.code]).toEqual([0, 0]);
 });
 
-test.for(registry.map(({ name }) => name))(
+test.for(commandRegistry.map(({ name }) => name))(
   "the help of %s fits in 80 columns and has no doubled full stops",
   async (name) => {
     const { stdout } = await run(`${name} -h`);

@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parseArguments } from "../../src/cli/argv.js";
 import { runCommandLine } from "../../src/cli/main.js";
-import { readJob, simulateOptions } from "../../src/cli/simulate-options.js";
-import { progressBar, StatusLine } from "../../src/cli/status-line.js";
+import { parseSimulationJob, simulateOptions } from "../../src/cli/simulate-options.js";
+import { createProgressBar, StatusLine } from "../../src/cli/status-line.js";
 import type { Plot } from "../../src/sim/report/plots.js";
 import { simulate as simulation } from "../../src/sim/report/simulation.js";
 import {
@@ -226,7 +226,7 @@ test("simulate rejects a positional argument and prints the usage", async () => 
 
 test("simulate reports a cluster that exceeds the memory limit", async () => {
   const worker = new URL("../../dist/bundle/simulate/worker.js", import.meta.url);
-  const job = readJob(parseArguments({ options: simulateOptions }, ["-nodes=2000"]));
+  const job = parseSimulationJob(parseArguments({ options: simulateOptions }, ["-nodes=2000"]));
   const never = new Promise<void>(() => {});
   const ran = simulation(worker, job, never, () => {}, 50 * 2 ** 20);
   await expect(ran).rejects.toThrow(
@@ -248,9 +248,9 @@ test("simulate exits with 130 and produces no output when interrupted", async ()
 describe("progress bar", () => {
   test("fits the terminal width and is erased by clear()", () => {
     const terminal = new FakeTerminal();
-    terminal.errColumns = 40;
+    terminal.stderrColumns = 40;
     const line = new StatusLine(terminal);
-    progressBar(line, 0)(0.5, "1,000 members, seed 1");
+    createProgressBar(line, 0)(0.5, "1,000 members, seed 1");
     const erased = "\x1b[K";
     expect(terminal.stderr).toMatch(/^\r█{12}░{12} {2}50 % {2}0 s/);
     expect(terminal.stderr).toHaveLength("\r".length + 39 + erased.length);
@@ -262,9 +262,9 @@ describe("progress bar", () => {
   test("draws nothing when stderr is not a TTY or the run is short", () => {
     const terminal = new FakeTerminal();
     const line = new StatusLine(terminal);
-    progressBar(line, 0)(0.5, "");
-    terminal.errColumns = 80;
-    progressBar(line)(0.5, "");
+    createProgressBar(line, 0)(0.5, "");
+    terminal.stderrColumns = 80;
+    createProgressBar(line)(0.5, "");
     line.clear();
     expect(terminal.stderr).toBe("");
   });

@@ -32,7 +32,7 @@ test("StandardOutput writes a file completely or reports the error", () => {
 
 test("StandardOutput ignores write errors in log mode", () => {
   const { faults, output } = outputTo("/dev/full");
-  output.outlive();
+  output.enableLogMode();
   for (let line = 0; line < 3; line += 1) output.write(`${line}\n`);
   expect(faults).toEqual([]);
 });

@@ -1,8 +1,8 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, test } from "vitest";
-import { tableLines } from "../../src/cli/live/table.js";
-import { pressedKeys } from "../../src/cli/live/tty-screen.js";
-import { hasColours } from "../../src/cli/standard-output.js";
+import { renderTable } from "../../src/cli/live/table.js";
+import { parseKeys } from "../../src/cli/live/tty-screen.js";
+import { supportsColours } from "../../src/cli/standard-output.js";
 import { until } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
@@ -17,7 +17,7 @@ test.for([
   [true, { NO_COLOR: "" }, true],
   [true, { TERM: "dumb" }, false],
 ] as const)("supportsColours(%s, %j) returns %s", ([isTerminal, env, colours]) => {
-  expect(hasColours(isTerminal, env)).toBe(colours);
+  expect(supportsColours(isTerminal, env)).toBe(colours);
 });
 
 test.for([
@@ -31,13 +31,13 @@ test.for([
   ["\u001b[1;5C\u001b[200~", []],
   ["é\u0000", ["é"]],
 ] as const)("parseKeys parses %j as %j", ([text, keys]) => {
-  expect(pressedKeys(text)).toEqual(keys);
+  expect(parseKeys(text)).toEqual(keys);
 });
 
 test("renderTable truncates lines to the terminal width", () => {
-  const columns = [{ title: "NAME" }, { title: "N", right: true }, { title: "TAGS" }];
+  const columns = [{ title: "NAME" }, { title: "N", alignRight: true }, { title: "TAGS" }];
   const rows = [[{ text: "web" }, { text: "10" }, { text: "role=web" }]];
-  const lines = (width: number) => tableLines(columns, rows, width, (text) => text);
+  const lines = (width: number) => renderTable(columns, rows, width, (text) => text);
   expect(lines(80)).toEqual(["NAME   N  TAGS", "web   10  role=web"]);
   expect(lines(13)).toEqual(["NAME   N  TA…", "web   10  ro…"]);
   expect(lines(7)).toEqual(["NAME  …", "web   …"]);

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { stripVTControlCharacters } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
-import { memberLines } from "../../src/cli/top/lines.js";
+import { renderMemberTable } from "../../src/cli/top/lines.js";
 import { until } from "../../src/kit/waiting.js";
 import type { LbStatus } from "../../src/lb/report/status.js";
 import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
@@ -205,7 +205,7 @@ test("top shortens long names to fit all columns in 80 characters", () => {
   const members = ["k2x9p", "q8w4z"].map((end) => ({
     ...info(name(end), { address: "10.100.200.30:7946", tags: { role: "web" } }),
   }));
-  const lines = memberLines(members, "trouble", new Date(), 80, String);
+  const lines = renderMemberTable(members, "trouble", new Date(), 80, String);
   expect(lines.every((line) => line.length <= 80)).toBe(true);
   expect(lines[0]).toMatch(/^NAME .* TAGS$/);
   // The shared domain is dropped before the part that distinguishes the names.
@@ -246,7 +246,7 @@ test("top refreshes in colour on a TTY until q is pressed", async () => {
   const screen = new FakeScreen();
   Object.assign(screen, { columns: 70, rows: 12 });
   terminal.display = screen;
-  terminal.outColours = true;
+  terminal.useColours = true;
   const ran = runCommandLine(["top", "-interval=200ms"], terminal);
   const shown = (): string[] => {
     const last = terminal.stdout.split("\u001b[H").at(-1) ?? "";

@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
 import { runCommandLine } from "../../src/cli/main.js";
-import { hasSettled } from "../../src/cli/wait-conditions.js";
+import { createSettledCondition } from "../../src/cli/wait-conditions.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { until } from "../../src/kit/waiting.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
@@ -104,7 +104,7 @@ test("wait keeps retrying while the agent is not running or restarts", async () 
   const { host, port } = bench;
   await bench.server.close();
   const { ran, terminal } = begin(bench, "wait", "-members=2");
-  terminal.errColumns = 200;
+  terminal.stderrColumns = 200;
   await until("it waits", () => terminal.stderr.includes("connection refused"));
   const first = new Bench({});
   first.api.known = [web("a")];
@@ -148,7 +148,7 @@ test("wait reports the connection error and a hint on timeout when no agent is r
 test("wait shows a progress line truncated to the terminal width", async () => {
   const bench = await benchWith(web("a"));
   const { ran, terminal } = begin(bench, "wait", "-members=2", "-timeout=10s");
-  terminal.errColumns = 30;
+  terminal.stderrColumns = 30;
   await until("it says so", () => terminal.stderr !== "");
   terminal.interrupt();
   expect((await ran).code).toBe(1);
@@ -174,10 +174,10 @@ describe("wait -settled", () => {
     const agent = await RpcClient.connect({ host: "127.0.0.1", port: bench.port, authKey: "" });
     onTestFinished(() => agent.close());
     let now = 0;
-    const condition = hasSettled(() => now);
+    const condition = createSettledCondition(() => now);
     const look = async (at: number) => {
       now = at;
-      return (await condition(agent)).holds;
+      return (await condition(agent)).isMet;
     };
     expect(await look(0)).toBe(false);
     expect(await look(1_900)).toBe(false);

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import manifest from "../../package.json" with { type: "json" };
 import { FlagError, HelpWanted, parseArguments } from "../../src/cli/argv.js";
 import type { Command } from "../../src/cli/command.js";
-import { registry } from "../../src/cli/registry.js";
+import { commandRegistry } from "../../src/cli/registry.js";
 import { blocksOf, pages, root, textOf } from "../support/pages.js";
 
 /** Returns the anchors that Git hosts generate for the page's headings. */
@@ -58,7 +58,7 @@ function commandsIn(page: string): string[] {
 /** Returns an error message if the command or one of its flags does not exist. */
 async function faultOf(line: string): Promise<string | undefined> {
   const [name, ...words] = line.replaceAll(/'[^']*'|"[^"]*"/g, "TEXT").split(/\s+/);
-  const command = await registry.find((entry) => entry.name === name)?.load();
+  const command = await commandRegistry.find((entry) => entry.name === name)?.load();
   if (command === undefined) return `no command ${name}`;
   const inner = command.subcommands?.find((one) => words[0] === one.name)?.command;
   return flagFault(inner ?? command, inner === undefined ? words : words.slice(1));
@@ -71,7 +71,7 @@ function flagFault(command: Command, words: readonly string[]): string | undefin
   } catch (thrown) {
     if (thrown instanceof HelpWanted) return undefined;
     // Prose may omit a flag's value or use a placeholder, so only unknown flags are errors.
-    if (thrown instanceof FlagError) return thrown.unknown && `no flag -${thrown.unknown}`;
+    if (thrown instanceof FlagError) return thrown.unknownFlag && `no flag -${thrown.unknownFlag}`;
     throw thrown;
   }
 }

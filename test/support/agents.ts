@@ -1,4 +1,4 @@
-import { memberObject } from "../../src/cli/members/list.js";
+import { toMemberJson } from "../../src/cli/members/list.js";
 import {
   AgentProgram,
   type AgentProgramOptions,
@@ -60,7 +60,7 @@ export async function membersAt(ip: string): Promise<CliMember[]> {
   const client = await RpcClient.connect({ host: ip, port: rpcPort, authKey: "" });
   try {
     const members = await client.members();
-    return members.map((member) => memberObject(member, { held: new Map() }) as CliMember);
+    return members.map((member) => toMemberJson(member, { held: new Map() }) as CliMember);
   } finally {
     client.close();
   }

@@ -1,23 +1,23 @@
 import type { ConfigInputs } from "../../agent/config/config.js";
 import { options, type SettingOption } from "../../agent/config/settings.js";
 import { runAgent } from "../../agent/run-agent.js";
-import type { Arguments, Command, OptionKind, OptionSpec, Terminal } from "../command.js";
-import { warnAsPidOne } from "../pid-one.js";
+import type { Command, OptionKind, OptionSpec, ParsedArgs, Terminal } from "../command.js";
+import { warnIfPidOne } from "../pid-one.js";
 
 /** Flags of `gossipd agent`. */
 export const agentOptions: readonly OptionSpec[] = options
   .filter(({ runOnly }) => runOnly !== true)
-  .flatMap(flagsOf);
+  .flatMap(toFlagSpecs);
 
 /** Flags that apply only to an agent with a supervised application (`gossipd run`). */
 export const applicationOptions: readonly OptionSpec[] = options
   .filter(({ runOnly }) => runOnly === true)
-  .flatMap(flagsOf);
+  .flatMap(toFlagSpecs);
 
 export const agentCommand: Command = {
   name: "agent",
   usage: "[options]",
-  about:
+  description:
     "Starts an agent and runs until it is told to stop. The agent is one member of the cluster: " +
     "it finds out who joins, leaves and fails, and runs event handlers.",
   options: agentOptions,
@@ -46,9 +46,9 @@ export const agentCommand: Command = {
 Configuration files:
 
   JSON objects. Every flag but -config-file and -config-dir has a key:
-${wrapped(keysOfFlags())}
+${wrapIndented(formatKeysWithFlags())}
   and there are keys without a flag:
-${keysAlone()}
+${formatKeysWithoutFlags()}
   Those of "run" may stand there, too.
 
 Environment variables:
@@ -64,16 +64,18 @@ Environment variables:
   "config check" says what is wrong with a configuration, "config show" where
   each value comes from.`,
   run: async (args, terminal) => {
-    warnAsPidOne((text) => terminal.err(text));
-    terminal.outliveReaders();
-    return await runAgent(givenToAgent(args, terminal), terminal);
+    warnIfPidOne((text) => terminal.err(text));
+    terminal.enableLogMode();
+    return await runAgent(toConfigInputs(args, terminal), terminal);
   },
 };
 
 /** Extracts the agent's configuration inputs (flags and environment) from a command line. */
-export function givenToAgent(args: Arguments, { env }: Terminal): ConfigInputs {
-  const flags = args.given.flatMap(({ flag, value }) => {
-    const option = options.find((one) => one.flag === flag || one.alias?.flag === flag);
+export function toConfigInputs(args: ParsedArgs, { env }: Terminal): ConfigInputs {
+  const flags = args.flags.flatMap(({ flag, value }) => {
+    const option = options.find(
+      (candidate) => candidate.flag === flag || candidate.alias?.flag === flag,
+    );
     if (option === undefined) return [];
     return { flag, value: option.kind === "integer" ? String(args.integer(flag)) : value };
   });
@@ -81,11 +83,11 @@ export function givenToAgent(args: Arguments, { env }: Terminal): ConfigInputs {
 }
 
 /** Returns the flag of a configuration option and its alias, if any. */
-function flagsOf(option: SettingOption): OptionSpec[] {
+function toFlagSpecs(option: SettingOption): OptionSpec[] {
   const { alias, flag, help, kind, placeholder = "VALUE", value } = option;
   if (flag === undefined) return [];
   const shape = {
-    kind: flagKind(option),
+    kind: toFlagKind(option),
     placeholder,
     repeatable: kind === "list" || kind === "tags",
     ...(value === undefined ? {} : { value }),
@@ -93,24 +95,24 @@ function flagsOf(option: SettingOption): OptionSpec[] {
   return [{ flag, help }, ...(alias ? [alias] : [])].map((names) => ({ ...shape, ...names }));
 }
 
-function flagKind({ kind }: SettingOption): OptionKind {
+function toFlagKind({ kind }: SettingOption): OptionKind {
   if (kind === "switch" || kind === "toggle") return "switch";
   return kind === "integer" ? "integer" : "text";
 }
 
-function keysOfFlags(): string {
+function formatKeysWithFlags(): string {
   const pairs = options.flatMap(({ flag, key, runOnly }) =>
     flag === undefined || key === undefined || runOnly === true ? [] : [`${key} (-${flag})`],
   );
   return `${pairs.join(", ")},`;
 }
 
-function keysAlone(): string {
-  const alone = options.filter(({ flag, key }) => flag === undefined && key !== undefined);
-  return alone.map(({ key, help }) => wrapped(`${key}: ${help}`)).join("\n");
+function formatKeysWithoutFlags(): string {
+  const fileOnly = options.filter(({ flag, key }) => flag === undefined && key !== undefined);
+  return fileOnly.map(({ key, help }) => wrapIndented(`${key}: ${help}`)).join("\n");
 }
 
 /** Wraps `text` to 80 columns with a hanging indent. */
-function wrapped(text: string): string {
+function wrapIndented(text: string): string {
   return `    ${text.match(/\S.{0,72}(?= |$)|\S+/g)?.join("\n      ")}`;
 }

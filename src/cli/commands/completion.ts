@@ -1,12 +1,18 @@
 import { OperatorError } from "../../base/errors.js";
 import { UsageError } from "../argv.js";
 import type { Command, CommandEntry } from "../command.js";
-import { bashScript } from "../completion/bash.js";
-import { fishScript } from "../completion/fish.js";
-import { outlineOf } from "../completion/outline.js";
-import { zshScript } from "../completion/zsh.js";
+import { generateBashCompletion } from "../completion/bash.js";
+import { generateFishCompletion } from "../completion/fish.js";
+import { loadCommandTree } from "../completion/outline.js";
+import { generateZshCompletion } from "../completion/zsh.js";
 
-const scripts = new Map(Object.entries({ bash: bashScript, zsh: zshScript, fish: fishScript }));
+const scripts = new Map(
+  Object.entries({
+    bash: generateBashCompletion,
+    zsh: generateZshCompletion,
+    fish: generateFishCompletion,
+  }),
+);
 
 const epilogue = `To enable it, once for the shell at hand or for every new one:
 
@@ -23,11 +29,11 @@ const epilogue = `To enable it, once for the shell at hand or for every new one:
  * Creates the `completion` command for the commands in `entries`, which include `completion`
  * itself.
  */
-export function completionCommand(entries: readonly CommandEntry[]): Command {
+export function createCompletionCommand(entries: readonly CommandEntry[]): Command {
   return {
     name: "completion",
     usage: "bash|zsh|fish",
-    about:
+    description:
       "Prints a script that makes a shell complete commands, flags, the values of some flags, files, " +
       "and the names of members where one is expected.",
     options: [],
@@ -40,7 +46,7 @@ export function completionCommand(entries: readonly CommandEntry[]): Command {
         throw new OperatorError(
           `There is no completion for ${JSON.stringify(shell)}, but for bash, zsh and fish.`,
         );
-      terminal.out(script(terminal.program, await outlineOf(entries)));
+      terminal.out(script(terminal.program, await loadCommandTree(entries)));
       return 0;
     },
   };

@@ -4,28 +4,32 @@ import { options, type SettingOption, toDisplayValue } from "../../agent/config/
 import { checkConfig } from "../../agent/preflight/config-check.js";
 import { listConfiguredScripts } from "../../handlers/dispatch/handler-spec.js";
 import { defaultSearchPath } from "../../system/paths.js";
-import { UsageError, unknownSubcommand } from "../argv.js";
+import { createUnknownSubcommandError, UsageError } from "../argv.js";
 import type { Command, OptionSpec, Terminal } from "../command.js";
-import { escapeControls, formatOption, layOut, printer } from "../output.js";
-import { agentOptions, applicationOptions, givenToAgent } from "./agent.js";
+import { createPrinter, escapeControls, formatColumns, formatOption } from "../output.js";
+import { agentOptions, applicationOptions, toConfigInputs } from "./agent.js";
 
 /** The flags of both `agent` and `run`. */
 const allOptions: readonly OptionSpec[] = [...agentOptions, ...applicationOptions];
 
-const about =
+const sharedDescription =
   "Takes the flags of the agent and of run, reads the same files and environment variables, and starts nothing.";
 
 const checkCommand: Command = {
   name: "config check",
   usage: "[agent options]",
-  about:
-    `Says whether an agent would start with this configuration. ${about} All that is wrong is ` +
+  description:
+    `Says whether an agent would start with this configuration. ${sharedDescription} All that is wrong is ` +
     "listed, a line each, with the file, variable or flag that it came from. The exit code is 1 then. " +
     "Warnings, such as of a handler whose script is missing, leave it 0.",
   options: allOptions,
   run: async (args, terminal) => {
-    const { config, faults, hasTrailingData } = await checkConfig(givenToAgent(args, terminal));
-    const lines = [...config.warnings, ...(await handlerWarnings(config, terminal)), ...faults];
+    const { config, faults, hasTrailingData } = await checkConfig(toConfigInputs(args, terminal));
+    const lines = [
+      ...config.warnings,
+      ...(await collectHandlerWarnings(config, terminal)),
+      ...faults,
+    ];
     for (const line of lines) terminal.out(`${escapeControls(line)}\n`);
     if (faults.length > 0) return 1;
     terminal.out(
@@ -41,30 +45,33 @@ const checkCommand: Command = {
  * Checks only handlers that are given by path, because the agent's PATH may differ from this one.
  * `doctor` checks the rest.
  */
-async function handlerWarnings({ handlers }: Config, { env }: Terminal): Promise<string[]> {
+async function collectHandlerWarnings({ handlers }: Config, { env }: Terminal): Promise<string[]> {
   const scripts = listConfiguredScripts(handlers).filter(({ script }) => script.includes("/"));
   if (scripts.length === 0) return [];
   const { checkHandler } = await import("../../doctor/handlers.js");
-  const place = { cwd: process.cwd(), path: env.PATH ?? defaultSearchPath };
-  const findings = await Promise.all(scripts.map((script) => checkHandler(script, place)));
-  const faults = findings.flat().filter(({ result }) => result === "fail");
-  return faults.map(({ about, found }) => `Warning: ${about}: ${found}`);
+  const commandEnv = { cwd: process.cwd(), path: env.PATH ?? defaultSearchPath };
+  const findings = await Promise.all(scripts.map((script) => checkHandler(script, commandEnv)));
+  const failures = findings.flat().filter(({ result }) => result === "fail");
+  return failures.map(({ about, found }) => `Warning: ${about}: ${found}`);
 }
 
 const showCommand: Command = {
   name: "config show",
   usage: "[agent options] [-format=FORMAT]",
-  about:
+  description:
     `Prints each value that an agent would have and where it comes from: a default, a file, an ` +
-    `environment variable or a flag. ${about} Of a list every item has a line, of the tags every key. ` +
+    `environment variable or a flag. ${sharedDescription} Of a list every item has a line, of the tags every key. ` +
     "Secrets are not shown. What is wrong is left out and listed on stderr as by check.",
   options: [...allOptions, formatOption],
   run: async (args, terminal) => {
-    const print = printer(args, terminal);
-    const { config, faults } = await checkConfig(givenToAgent(args, terminal));
+    const print = createPrinter(args, terminal);
+    const { config, faults } = await checkConfig(toConfigInputs(args, terminal));
     for (const line of [...config.warnings, ...faults]) terminal.err(`${escapeControls(line)}\n`);
-    const all = options.map((option) => shownSetting(option, config));
-    print(Object.fromEntries(all.map(asJson)), () => `${layOut(all.flatMap(settingRows))}\n`);
+    const settings = options.map((option) => describeSetting(option, config));
+    print(
+      Object.fromEntries(settings.map(toSettingJson)),
+      () => `${formatColumns(settings.flatMap(toSettingRows))}\n`,
+    );
     return faults.length === 0 ? 0 : 1;
   },
 };
@@ -72,19 +79,19 @@ const showCommand: Command = {
 export const configCommand: Command = {
   name: "config",
   usage: "check|show [agent options]",
-  about: `Checks or shows the configuration of an agent. ${about}`,
+  description: `Checks or shows the configuration of an agent. ${sharedDescription}`,
   options: [],
   subcommands: [
     { name: "check", summary: "Say what is wrong with a configuration", command: checkCommand },
     { name: "show", summary: "Print each value and where it came from", command: showCommand },
   ],
-  run: async ({ positionals: [given] }) => {
-    if (given === undefined) throw new UsageError("Say check or show.");
-    throw await unknownSubcommand(configCommand, given);
+  run: async ({ positionals: [subcommand] }) => {
+    if (subcommand === undefined) throw new UsageError("Say check or show.");
+    throw await createUnknownSubcommandError(configCommand, subcommand);
   },
 };
 
-type ShownSetting = ReturnType<typeof shownSetting>;
+type SettingView = ReturnType<typeof describeSetting>;
 
 /** One setting in the output of `config show -format json`. */
 type SettingJson = { readonly value: unknown } & (
@@ -92,7 +99,7 @@ type SettingJson = { readonly value: unknown } & (
   | { readonly sources: readonly ConfigSource[] | Readonly<Record<string, ConfigSource>> }
 );
 
-function shownSetting(option: SettingOption, { origins, settings }: Config) {
+function describeSetting(option: SettingOption, { origins, settings }: Config) {
   const { field, name } = option;
   return { name, value: toDisplayValue(option, settings[field]), origin: origins[field] };
 }
@@ -100,20 +107,20 @@ function shownSetting(option: SettingOption, { origins, settings }: Config) {
 /**
  * Returns one row for a scalar or an empty collection, and otherwise one row per list item or tag.
  */
-function settingRows({ name, origin, value }: ShownSetting): string[][] {
-  if ("kind" in origin) return [row(name, value, origin)];
+function toSettingRows({ name, origin, value }: SettingView): string[][] {
+  if ("kind" in origin) return [toRow(name, value, origin)];
   const items = Object.entries(value as object);
-  if (items.length === 0) return [row(name, value)];
-  if ("length" in origin) return items.map(([, item], index) => row(name, item, origin[index]));
-  return items.map(([key, text]) => row(`${name}.${key}`, text, origin.get(key)));
+  if (items.length === 0) return [toRow(name, value)];
+  if ("length" in origin) return items.map(([, item], index) => toRow(name, item, origin[index]));
+  return items.map(([key, text]) => toRow(`${name}.${key}`, text, origin.get(key)));
 }
 
-function row(name: string, value: unknown, source: ConfigSource = defaultSource): string[] {
+function toRow(name: string, value: unknown, source: ConfigSource = defaultSource): string[] {
   return [name, JSON.stringify(value), describeSource(source)].map(escapeControls);
 }
 
 /** A scalar has a `source`. Lists and tags have `sources`, with the same shape as the value. */
-function asJson({ name, origin, value }: ShownSetting): [string, SettingJson] {
+function toSettingJson({ name, origin, value }: SettingView): [string, SettingJson] {
   if (Array.isArray(origin)) return [name, { value, sources: origin }];
   if (origin instanceof Map) return [name, { value, sources: Object.fromEntries(origin) }];
   return [name, { value, source: origin as ConfigSource }];

@@ -27,14 +27,20 @@ import { runChecks } from "../../doctor/examine.js";
 import { causalOrder, type Finding } from "../../doctor/finding.js";
 import type { ConfiguredHandler } from "../../doctor/handlers.js";
 import { handlerKey, parseHandler } from "../../handlers/dispatch/handler-spec.js";
-import { type Arguments, type Command, flags, type OptionSpec, type Terminal } from "../command.js";
-import { escapeControls, formatOption, outputFormat, toJson } from "../output.js";
-import { agentOptions, givenToAgent } from "./agent.js";
+import {
+  type Command,
+  defineFlags,
+  type OptionSpec,
+  type ParsedArgs,
+  type Terminal,
+} from "../command.js";
+import { escapeControls, formatOption, parseOutputFormat, toJson } from "../output.js";
+import { agentOptions, toConfigInputs } from "./agent.js";
 
 const defaultTimeout = seconds(30);
 
-const ownOptions: readonly OptionSpec[] = [
-  ...flags({
+const doctorFlags: readonly OptionSpec[] = [
+  ...defineFlags({
     "-proxy-config FILE...":
       "The configuration file of an HAProxy or nginx that is kept by an event handler or by nobody. Without it those count that the agent's handlers name.",
     "-keepalived FILE": "The configuration file of a keepalived that moves a shared address.",
@@ -58,9 +64,9 @@ const exitCodes = { well: 0, faults: 1, unable: 2 };
 export const doctorCommand: Command = {
   name: "doctor",
   usage: "[options] [agent options]",
-  about:
+  description:
     "Looks for what keeps the cluster and its load balancers from working, and says for each fault the cause and the remedy; the likeliest root comes first. It asks the agent at -rpc-addr, and checks the configuration that an agent would have with these flags and files: ports, members to join, keys, handlers, load balancer. Nothing is changed. The exit code is 0 if no fault was found, 1 if one was, and 2 if that cannot be told.",
-  options: [...ownOptions, ...agentOptions],
+  options: [...doctorFlags, ...agentOptions],
   epilogue: `Examples:
 
   The agent on this machine, and all that it has to do with:
@@ -72,79 +78,84 @@ export const doctorCommand: Command = {
   A service does not start:
     gossipd doctor -service '/opt/app/bin/server --config /etc/app.yaml'`,
   run: async (args, terminal) => {
-    const format = outputFormat(args);
+    const format = parseOutputFormat(args);
     const { env } = terminal;
-    const plan = await planOf(args, terminal);
-    const authKey = args.text("rpc-auth") ?? plan.rpcAuth ?? env.SERF_RPC_AUTH ?? "";
-    const rpc = plan.rpc ?? catchOperatorError(() => rpcOfClients(env));
-    const isWrong = rpc instanceof OperatorError;
-    const diagnosis = await runChecks({
+    const plan = await summarizeAgentConfig(args, terminal);
+    const authKey = args.string("rpc-auth") ?? plan.rpcAuth ?? env.SERF_RPC_AUTH ?? "";
+    const rpc = plan.rpc ?? catchOperatorError(() => getClientRpcAddress(env));
+    const isInvalidAddress = rpc instanceof OperatorError;
+    const report = await runChecks({
       plan,
-      target: { ...(isWrong ? defaultRpcAddress : rpc), authKey },
-      addressError: isWrong ? rpc : undefined,
+      target: { ...(isInvalidAddress ? defaultRpcAddress : rpc), authKey },
+      addressError: isInvalidAddress ? rpc : undefined,
       env,
       cwd: process.cwd(),
-      proxyConfigs: args.texts("proxy-config"),
-      keepalived: args.text("keepalived"),
-      services: args.texts("service"),
-      startServices: args.isOn("try"),
+      proxyConfigs: args.strings("proxy-config"),
+      keepalived: args.string("keepalived"),
+      services: args.strings("service"),
+      startServices: args.isEnabled("try"),
       timeout: args.duration("timeout") ?? defaultTimeout,
     });
-    const write = format === "json" ? diagnosisJson : diagnosisText;
-    terminal.out(write(diagnosis, args.isOn("verbose")));
-    return exitCodeOf(diagnosis);
+    const render = format === "json" ? formatDoctorJson : formatDoctorText;
+    terminal.out(render(report, args.isEnabled("verbose")));
+    return getDoctorExitCode(report);
   },
 };
 
 /** Timeout for pinging a seed. */
 const probeTimeout = seconds(1);
 
-async function planOf(args: Arguments, terminal: Terminal): Promise<AgentConfigSummary> {
-  const given = givenToAgent(args, terminal);
-  const { config, problems } = await checkConfig(given);
+async function summarizeAgentConfig(
+  args: ParsedArgs,
+  terminal: Terminal,
+): Promise<AgentConfigSummary> {
+  const inputs = toConfigInputs(args, terminal);
+  const { config, problems } = await checkConfig(inputs);
   const { origins, settings } = config;
   // Errors are ignored here because `checkConfig` has already reported them.
   const bind = await resolveBind(settings).catch(ignoreOperatorError);
   const keyring = tryOrUndefined(() => loadKeyring(settings));
   const isDefault = origins.rpcAddr.kind === "default";
   const rpc = isDefault ? undefined : tryOrUndefined(() => splitRpcAddress(settings.rpcAddr));
-  const isGiven = isAboutAgent(given.flags, terminal.env);
+  const isConfigured = hasAgentConfig(inputs.flags, terminal.env);
   return {
-    isConfigured: isGiven,
-    withFlags: (command) => withFlags(command, given.flags),
-    errors: isGiven ? problems : [],
-    warnings: isGiven ? config.warnings : [],
-    rpc: rpc && { host: clientHost(rpc.host), port: rpc.port },
+    isConfigured,
+    withFlags: (command) => appendFlags(command, inputs.flags),
+    errors: isConfigured ? problems : [],
+    warnings: isConfigured ? config.warnings : [],
+    rpc: rpc && { host: toConnectHost(rpc.host), port: rpc.port },
     rpcAuth: settings.rpcAuth || undefined,
     gossip: bind && { host: formatIp(bind.address.ip), port: bind.address.port },
     handlerSpecs: settings.eventHandlers,
     // Skip seed commands, which only the agent should execute.
-    seeds: [...settings.startJoin, ...settings.retryJoin].filter((one) => !parseSeedCommand(one)),
+    seeds: [...settings.startJoin, ...settings.retryJoin].filter((seed) => !parseSeedCommand(seed)),
     encrypted: keyring !== undefined,
     lb: await loadLbConfig(config).catch(ignoreOperatorError),
-    parseHandlers: setupsOf,
+    parseHandlers: parseConfiguredHandlers,
     resolveSeed: async (seed) => {
-      const found = resolveTargets([seed], bind?.address.port ?? defaultGossipPort);
-      const { failures, targets } = await keepAliveUntil(found);
+      const resolution = resolveTargets([seed], bind?.address.port ?? defaultGossipPort);
+      const { failures, targets } = await keepAliveUntil(resolution);
       return targets.length === 0 ? failures.join("; ") : targets;
     },
-    probe: (address, plain) =>
-      probeReach({ address, keyring: plain ? undefined : keyring, timeout: probeTimeout }),
+    probe: (address, plaintext) =>
+      probeReach({ address, keyring: plaintext ? undefined : keyring, timeout: probeTimeout }),
   };
 }
 
-function withFlags(command: string, given: readonly ParsedFlag[]): string {
-  const secrets = options.filter((one) => one.secret).flatMap((one) => [one.flag, one.alias?.flag]);
-  if (given.some(({ flag }) => secrets.includes(flag))) return `${command}, with the same flags`;
-  return [command, ...given.map(({ flag, value }) => shellQuoteIfNeeded(`-${flag}=${value}`))].join(
+function appendFlags(command: string, flags: readonly ParsedFlag[]): string {
+  const secrets = options
+    .filter((option) => option.secret)
+    .flatMap((option) => [option.flag, option.alias?.flag]);
+  if (flags.some(({ flag }) => secrets.includes(flag))) return `${command}, with the same flags`;
+  return [command, ...flags.map(({ flag, value }) => shellQuoteIfNeeded(`-${flag}=${value}`))].join(
     " ",
   );
 }
 
 /** Whether the flags or environment configure anything other than the RPC address and token. */
-function isAboutAgent(given: readonly ParsedFlag[], env: Terminal["env"]): boolean {
+function hasAgentConfig(flags: readonly ParsedFlag[], env: Terminal["env"]): boolean {
   const isSet = (name: string): boolean => name.startsWith("GOSSIPD_") && env[name] !== "";
-  const names = [...given.map(({ flag }) => flag), ...Object.keys(env).filter(isSet)];
+  const names = [...flags.map(({ flag }) => flag), ...Object.keys(env).filter(isSet)];
   return names.some((name) => !/rpc[-_](addr|auth)$/i.test(name));
 }
 
@@ -152,100 +163,101 @@ function isAboutAgent(given: readonly ParsedFlag[], env: Terminal["env"]): boole
  * Returns the RPC address that clients use if no flag sets it. Throws `OperatorError` if
  * SERF_RPC_ADDR is invalid.
  */
-function rpcOfClients(env: Terminal["env"]): typeof defaultRpcAddress {
+function getClientRpcAddress(env: Terminal["env"]): typeof defaultRpcAddress {
   const address = stripQuotes(env.SERF_RPC_ADDR ?? "");
   const { host, port } = address === "" ? defaultRpcAddress : splitRpcAddress(address);
   return { host: host || defaultRpcAddress.host, port };
 }
 
-function clientHost(host: string): string {
+function toConnectHost(host: string): string {
   if (host === "" || host === "0.0.0.0") return "127.0.0.1";
   return host === "::" ? "::1" : host;
 }
 
 /** Parses handler specifications and merges the filters of those that run the same script. */
-function setupsOf(texts: readonly string[]): readonly ConfiguredHandler[] {
-  const specs = texts.flatMap((text) => tryOrUndefined(() => parseHandler(text)) ?? []);
+function parseConfiguredHandlers(values: readonly string[]): readonly ConfiguredHandler[] {
+  const specs = values.flatMap((text) => tryOrUndefined(() => parseHandler(text)) ?? []);
   return [...groupBy(specs, ({ script }) => script)].map(([script, group]) => ({
     filters: group.map((spec) => handlerKey(spec).replace(/:$/, "")),
     script,
   }));
 }
 
-function verdictOf({ findings, cutOff }: DoctorReport): keyof typeof exitCodes {
+function getVerdict({ findings, cutOff }: DoctorReport): keyof typeof exitCodes {
   if (findings.some(({ result }) => result === "fail")) return "faults";
   return cutOff.length > 0 ? "unable" : "well";
 }
 
-export function exitCodeOf(diagnosis: DoctorReport): number {
-  return exitCodes[verdictOf(diagnosis)];
+export function getDoctorExitCode(report: DoctorReport): number {
+  return exitCodes[getVerdict(report)];
 }
 
 /** Sorts findings by result (fail, warn, ok, skipped), and then from cause to effect. */
-function inOrder(findings: readonly Finding[]): readonly Finding[] {
+function sortFindings(findings: readonly Finding[]): readonly Finding[] {
   const results = ["fail", "warn", "ok", "skipped"];
   return findings.toSorted(
-    (one, other) =>
-      results.indexOf(one.result) - results.indexOf(other.result) ||
-      causalOrder.indexOf(one.check) - causalOrder.indexOf(other.check),
+    (a, b) =>
+      results.indexOf(a.result) - results.indexOf(b.result) ||
+      causalOrder.indexOf(a.check) - causalOrder.indexOf(b.check),
   );
 }
 
-export function diagnosisJson(diagnosis: DoctorReport): string {
-  const { cutOff, findings } = diagnosis;
-  const verdict = verdictOf(diagnosis);
-  return `${toJson({ verdict, cutOff, findings: inOrder(findings) })}\n`;
+export function formatDoctorJson(report: DoctorReport): string {
+  const { cutOff, findings } = report;
+  const verdict = getVerdict(report);
+  return `${toJson({ verdict, cutOff, findings: sortFindings(findings) })}\n`;
 }
 
 /**
  * Renders the human-readable report: first the symptoms that clients see, then each problem with
  * its cause and remedy.
  */
-export function diagnosisText(diagnosis: DoctorReport, verbose: boolean): string {
-  const findings = inOrder(diagnosis.findings);
-  const of = (result: Finding["result"]): readonly Finding[] =>
-    findings.filter((one) => one.result === result);
-  const faults = of("fail");
+export function formatDoctorText(report: DoctorReport, verbose: boolean): string {
+  const findings = sortFindings(report.findings);
+  const withResult = (result: Finding["result"]): readonly Finding[] =>
+    findings.filter((finding) => finding.result === result);
+  const failures = withResult("fail");
   // A pool without servers is a symptom, so list it separately unless it is the only kind of
   // failure.
-  const roots = faults.filter(({ check }) => check !== "pool");
-  const causes = roots.length === 0 ? faults : roots;
-  const symptoms = faults.filter((one) => !causes.includes(one));
+  const roots = failures.filter(({ check }) => check !== "pool");
+  const causes = roots.length === 0 ? failures : roots;
+  const symptoms = failures.filter((finding) => !causes.includes(finding));
   const lines = symptoms.map(({ about, found }) => `${about}: ${found}`);
   if (symptoms.length > 0) lines.push("");
   if (causes.length > 0) {
-    const first = causes.length === 1 ? "" : ", the likeliest cause of the others first";
-    lines.push(`${pluralize(causes.length, "fault")}${first}:`, "");
-    for (const [index, finding] of causes.entries()) lines.push(...block(finding, `${index + 1}.`));
+    const orderNote = causes.length === 1 ? "" : ", the likeliest cause of the others first";
+    lines.push(`${pluralize(causes.length, "fault")}${orderNote}:`, "");
+    for (const [index, finding] of causes.entries())
+      lines.push(...formatFinding(finding, `${index + 1}.`));
   }
-  const warnings = of("warn");
+  const warnings = withResult("warn");
   if (warnings.length > 0) {
     lines.push("To be looked at:", "");
-    for (const finding of warnings) lines.push(...block(finding, "-"));
+    for (const finding of warnings) lines.push(...formatFinding(finding, "-"));
   }
-  for (const check of diagnosis.cutOff) lines.push(`Not finished in time: ${check}`);
+  for (const check of report.cutOff) lines.push(`Not finished in time: ${check}`);
   if (verbose) {
-    for (const { about, found } of of("ok")) lines.push(`well     ${about}: ${found}`);
-    for (const { about, found } of of("skipped")) lines.push(`skipped  ${about}: ${found}`);
+    for (const { about, found } of withResult("ok")) lines.push(`well     ${about}: ${found}`);
+    for (const { about, found } of withResult("skipped")) lines.push(`skipped  ${about}: ${found}`);
   }
-  const [well, skipped] = [of("ok").length, of("skipped").length];
-  const more = verbose || well + skipped === 0 ? "" : "; -verbose lists them";
-  const openings = {
+  const [passed, skipped] = [withResult("ok").length, withResult("skipped").length];
+  const verboseHint = verbose || passed + skipped === 0 ? "" : "; -verbose lists them";
+  const prefixes = {
     well: warnings.length > 0 ? "Nothing else found: " : "No fault found: ",
     unable: "Unable to tell: ",
     faults: "",
   };
-  const counts = `${pluralize(well, "check")} well, ${skipped} skipped`;
-  lines.push(`${openings[verdictOf(diagnosis)]}${counts}${more}.`);
+  const counts = `${pluralize(passed, "check")} well, ${skipped} skipped`;
+  lines.push(`${prefixes[getVerdict(report)]}${counts}${verboseHint}.`);
   return `${lines.map(escapeControls).join("\n")}\n`;
 }
 
-function block({ about, found, cause, remedy }: Finding, mark: string): string[] {
-  const lead = " ".repeat(mark.length + 1);
-  const lines = [`${mark} ${about}: ${found}`];
-  if (cause !== null) lines.push(`${lead}cause:  ${cause}`);
+function formatFinding({ about, found, cause, remedy }: Finding, bullet: string): string[] {
+  const indent = " ".repeat(bullet.length + 1);
+  const lines = [`${bullet} ${about}: ${found}`];
+  if (cause !== null) lines.push(`${indent}cause:  ${cause}`);
   for (const [index, step] of remedy.entries()) {
-    lines.push(`${lead}${index === 0 ? "remedy:" : "       "} ${step}`);
+    lines.push(`${indent}${index === 0 ? "remedy:" : "       "} ${step}`);
   }
   return [...lines, ""];
 }

@@ -1,22 +1,22 @@
 import type { Bytes } from "../../base/units.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command, Terminal } from "../command.js";
-import { askAgent, clientFlags } from "../rpc-options.js";
+import type { Command, ParsedArgs, Terminal } from "../command.js";
+import { callAgent, defineClientFlags } from "../rpc-options.js";
 
 export const eventCommand: Command = {
   name: "event",
   usage: "[options] NAME [PAYLOAD]",
-  about:
+  description:
     "Sends a user event to all members. Their handlers and streams get it as user:NAME, the payload on standard input. Nobody answers.",
-  options: clientFlags({
+  options: defineClientFlags({
     "-coalesce":
       "Members that get several events of this name within a short time may deliver the last one alone. That is the default; -coalesce=false has each delivered.",
   }),
   tail: "payload",
   run: async (args, terminal) => {
-    const { name, payload } = await nameAndPayload(eventCommand, args, terminal);
-    const coalesce = args.switched("coalesce") ?? true;
-    await askAgent(args, terminal, "Error sending event", (agent) =>
+    const { name, payload } = await parseNameAndPayload(eventCommand, args, terminal);
+    const coalesce = args.boolean("coalesce") ?? true;
+    await callAgent(args, terminal, "Error sending event", (agent) =>
       agent.userEvent(name, payload, coalesce),
     );
     terminal.out(`Event '${name}' dispatched! Coalescing enabled: ${coalesce}\n`);
@@ -28,16 +28,16 @@ export const eventCommand: Command = {
  * Parses the `NAME [PAYLOAD]` arguments of `event` and `query`. Throws `UsageError` if the name is
  * missing or there are extra arguments.
  */
-export async function nameAndPayload(
+export async function parseNameAndPayload(
   { name: kind, options }: Command,
-  args: Arguments,
+  args: ParsedArgs,
   terminal: Terminal,
 ): Promise<{ name: string; payload: Bytes }> {
-  const [name, payload = "", ...more] = args.positionals;
+  const [name, payload = "", ...extra] = args.positionals;
   if (name === undefined) {
     throw new UsageError(`${kind === "event" ? "An event" : "A query"} name must be specified.`);
   }
-  if (more.length > 0) {
+  if (extra.length > 0) {
     throw new UsageError(
       "Too many command line arguments. Only a name and payload must be specified.",
     );

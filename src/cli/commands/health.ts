@@ -5,7 +5,7 @@ import { evaluateHealth, type HealthInput } from "../../observe/health.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
 import type { Command } from "../command.js";
-import { clientFlags, withAgent } from "../rpc-options.js";
+import { defineClientFlags, withAgent } from "../rpc-options.js";
 
 /** Kept short because Docker and Kubernetes kill a slow health check, which loses its output. */
 const defaultTimeout: Millis = seconds(3);
@@ -13,25 +13,29 @@ const defaultTimeout: Millis = seconds(3);
 export const healthCommand: Command = {
   name: "health",
   usage: "[options]",
-  about:
+  description:
     "Says in one line whether the local agent is well, for a container's HEALTHCHECK and for probes: it answers, it has joined a member if it was told whom to join, and its tag state is not 'starting', so that the application which it runs has passed its checks. The exit code is 0 if so, otherwise 1. That members fail or that nobody is heard any more is no fault of this one: it stays healthy.",
-  options: clientFlags({
+  options: defineClientFlags({
     "-ready":
       "Not while it is 'draining' or in 'maint' either: for a readiness probe, which decides about traffic.",
     "-timeout DURATION": `How long the agent may take for an answer. Default ${formatDuration(defaultTimeout)}.`,
   }),
   run: async (args, terminal) => {
     if (args.positionals.length > 0) throw new UsageError("Only the local agent can be asked.");
-    const patience = args.duration("timeout") ?? defaultTimeout;
-    const look = (agent: RpcClient) => withPrefixAsync("Error querying agent", () => lookAt(agent));
-    const facts = await withAgent(args, terminal, look, { connect: patience, answer: patience });
-    const { code, text } = evaluateHealth(facts, args.isOn("ready"));
+    const timeout = args.duration("timeout") ?? defaultTimeout;
+    const fetchFacts = (agent: RpcClient) =>
+      withPrefixAsync("Error querying agent", () => fetchHealthFacts(agent));
+    const facts = await withAgent(args, terminal, fetchFacts, {
+      connect: timeout,
+      answer: timeout,
+    });
+    const { code, text } = evaluateHealth(facts, args.isEnabled("ready"));
     terminal.out(`${text}\n`);
     return code;
   },
 };
 
-async function lookAt(agent: RpcClient): Promise<HealthInput> {
+async function fetchHealthFacts(agent: RpcClient): Promise<HealthInput> {
   const stats = await agent.stats();
   const name = stats.get("agent")?.get("name") ?? "";
   const state = stats.get("tags")?.get("state") ?? "";

@@ -3,25 +3,32 @@ import { withPrefixAsync } from "../../base/errors.js";
 import type { Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import type { Command, Terminal } from "../command.js";
-import { eventInfo } from "../go-syntax.js";
-import { escapeControls, formatOption, printer, toObject } from "../output.js";
-import { askAgent, clientFlags, interrupted, rpcOptions, withAgent } from "../rpc-options.js";
+import { formatEventInfo } from "../go-syntax.js";
+import { createPrinter, escapeControls, formatOption, toSortedObject } from "../output.js";
+import {
+  callAgent,
+  defineClientFlags,
+  rpcOptions,
+  waitForInterrupt,
+  withAgent,
+} from "../rpc-options.js";
 
 export const infoCommand: Command = {
   name: "info",
   usage: "[options]",
-  about: "Prints what the agent says about itself: counters, clocks, queues, tags and handlers.",
+  description:
+    "Prints what the agent says about itself: counters, clocks, queues, tags and handlers.",
   options: [formatOption, ...rpcOptions],
   run: async (args, terminal) => {
-    const stats = await askAgent(args, terminal, "Error querying agent", (agent) => agent.stats());
-    const sections = new Map([...stats].map(([name, pairs]) => [name, toObject(pairs)]));
-    const print = printer(args, terminal);
-    print(toObject(sections), () => statsText(stats));
+    const stats = await callAgent(args, terminal, "Error querying agent", (agent) => agent.stats());
+    const sections = new Map([...stats].map(([name, pairs]) => [name, toSortedObject(pairs)]));
+    const print = createPrinter(args, terminal);
+    print(toSortedObject(sections), () => formatStats(stats));
     return 0;
   },
 };
 
-function statsText(stats: Stats): string {
+function formatStats(stats: Stats): string {
   let text = "";
   for (const [section, pairs] of sortedByKey(stats)) {
     text += `${escapeControls(section)}:\n`;
@@ -32,7 +39,7 @@ function statsText(stats: Stats): string {
   return text;
 }
 
-const ended = `
+const remoteClosedMessage = `
 Remote side ended the monitor! This usually means that the
 remote side has exited or crashed.
 `;
@@ -40,29 +47,33 @@ remote side has exited or crashed.
 export const monitorCommand: Command = {
   name: "monitor",
   usage: "[options]",
-  about:
+  description:
     "Prints the latest log lines of the agent, then follows its log and its events until it is interrupted. Lines below the level of the agent's own log can be seen as well.",
-  options: clientFlags({
+  options: defineClientFlags({
     "-log-level LEVEL": {
       value: ["trace", "debug", "info", "warn", "err"],
       help: "The least level to show: trace, debug, info (the default), warn or err.",
     },
   }),
   run: async (args, terminal) => {
-    const level = args.text("log-level") ?? "INFO";
-    return await withAgent(args, terminal, (agent) => follow(agent, level, terminal));
+    const level = args.string("log-level") ?? "INFO";
+    return await withAgent(args, terminal, (agent) => streamLogsAndEvents(agent, level, terminal));
   },
 };
 
-async function follow(agent: RpcClient, level: string, terminal: Terminal): Promise<number> {
-  const stopped = interrupted(terminal).then(() => 0);
+async function streamLogsAndEvents(
+  agent: RpcClient,
+  level: string,
+  terminal: Terminal,
+): Promise<number> {
+  const stopped = waitForInterrupt(terminal).then(() => 0);
   await withPrefixAsync("Error starting stream", () =>
-    agent.stream("*", (event) => terminal.out(eventInfo(event))),
+    agent.stream("*", (event) => terminal.out(formatEventInfo(event))),
   );
   await withPrefixAsync("Error starting monitor", () =>
     agent.monitor(level, (line) => terminal.out(`${line}\n`)),
   );
   const code = await Promise.race([stopped, agent.closed.then(() => 1)]);
-  if (code !== 0) terminal.out(ended);
+  if (code !== 0) terminal.out(remoteClosedMessage);
   return code;
 }

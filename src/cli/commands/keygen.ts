@@ -7,7 +7,7 @@ const keyBytes = 32;
 export const keygenCommand: Command = {
   name: "keygen",
   usage: "",
-  about:
+  description:
     "Prints a new random key for the agent's -encrypt flag, in the base64 form that it takes. All members of a cluster need the same key.",
   options: [],
   run: async (_args, terminal) => {

@@ -3,12 +3,12 @@ import { asOperatorError, OperatorError } from "../../base/errors.js";
 import type { KeyOperation } from "../../base/key-report.js";
 import { rejectedKeyReport } from "../../rpc/api.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command } from "../command.js";
-import { escapeControls, escapeField, layOut } from "../output.js";
-import { clientFlags, withAgent } from "../rpc-options.js";
+import type { Command, ParsedArgs } from "../command.js";
+import { escapeControls, escapeField, formatColumns } from "../output.js";
+import { defineClientFlags, withAgent } from "../rpc-options.js";
 
 /** Progress, success and failure messages for each keyring operation. */
-const words = {
+const operationMessages = {
   install: {
     begins: "Installing key on all members...",
     succeeds: "Successfully installed key!",
@@ -34,9 +34,9 @@ const words = {
 export const keysCommand: Command = {
   name: "keys",
   usage: "[options]",
-  about:
+  description:
     "Changes the encryption keys on all members, or lists them. To replace a key, install the new one, use it, then remove the old one; each step can be repeated. If a member reports a failure, or does not answer, the exit code is 1.",
-  options: clientFlags({
+  options: defineClientFlags({
     "-install KEY":
       "Add a key, in base64, to the keyring of every member. It is understood from then on, but not used yet.",
     "-use KEY": "Encrypt with this key, which every member must have.",
@@ -44,21 +44,24 @@ export const keysCommand: Command = {
     "-list": "Show each key, and how many members have it.",
   }),
   run: async (args, terminal) => {
-    const operation = chosen(args);
-    const { begins, fails, succeeds } = words[operation];
-    const key = operation === "list" ? "" : args.text(operation);
+    const operation = parseKeyOperation(args);
+    const { begins, fails, succeeds } = operationMessages[operation];
+    const key = operation === "list" ? "" : args.string(operation);
     return await withAgent(args, terminal, async (agent) => {
       terminal.out(`==> ${begins}\n`);
       const { error, keys, messages, numNodes } = await agent
         .keys(operation, key)
-        .catch((thrown: unknown) => rejectedKeyReport(asOperatorError(thrown).message));
+        .catch((cause: unknown) => rejectedKeyReport(asOperatorError(cause).message));
       if (error !== undefined) {
-        terminal.out(failureText(messages));
+        terminal.out(formatFailures(messages));
         throw new OperatorError(`${fails}: ${error}`);
       }
       terminal.out(`==> ${succeeds}\n`);
-      const rows = sortedByKey(keys).map(([one, count]) => [one, `[${count}/${numNodes}]`]);
-      if (operation === "list") terminal.out(`\n${layOut(rows)}\n`);
+      const rows = sortedByKey(keys).map(([encodedKey, count]) => [
+        encodedKey,
+        `[${count}/${numNodes}]`,
+      ]);
+      if (operation === "list") terminal.out(`\n${formatColumns(rows)}\n`);
       return 0;
     });
   },
@@ -68,22 +71,22 @@ export const keysCommand: Command = {
  * Returns the operation selected by the flags. Throws `UsageError` if there is none and
  * `OperatorError` if there are several.
  */
-function chosen(args: Arguments): KeyOperation {
-  const changes = (["install", "use", "remove"] as const).filter((flag) => args.text(flag));
-  const wanted = args.isOn("list") ? ["list" as const, ...changes] : changes;
-  const [name] = wanted;
-  if (wanted.length > 1) {
+function parseKeyOperation(args: ParsedArgs): KeyOperation {
+  const changes = (["install", "use", "remove"] as const).filter((flag) => args.string(flag));
+  const operations = args.isEnabled("list") ? ["list" as const, ...changes] : changes;
+  const [name] = operations;
+  if (operations.length > 1) {
     throw new OperatorError("Only one of -install, -use, -remove, or -list allowed");
   }
   if (name === undefined) throw new UsageError("", "-install -use -remove -list");
   return name;
 }
 
-function failureText(messages: ReadonlyMap<string, string>): string {
+function formatFailures(messages: ReadonlyMap<string, string>): string {
   const rows = sortedByKey(messages).map(([node, message]) => [
     "failed:",
     escapeField(node),
     escapeControls(message),
   ]);
-  return rows.length === 0 ? "\n" : `${layOut(rows)}\n\n`;
+  return rows.length === 0 ? "\n" : `${formatColumns(rows)}\n\n`;
 }

@@ -1,6 +1,6 @@
-import { UsageError, unknownSubcommand } from "../argv.js";
+import { createUnknownSubcommandError, UsageError } from "../argv.js";
 import type { Command, Subcommand } from "../command.js";
-import { orderSubcommands } from "../lb/orders.js";
+import { controlSubcommands } from "../lb/orders.js";
 import { applyCommand, diffCommand, renderCommand } from "../lb/pass.js";
 import { statusCommand } from "../lb/status.js";
 import { watchCommand } from "../lb/watch.js";
@@ -11,18 +11,18 @@ const subcommands: readonly Subcommand[] = [
   { name: "render", summary: "Print what the proxy's file should hold", command: renderCommand },
   { name: "status", summary: "Show what is wanted and what is served", command: statusCommand },
   { name: "watch", summary: "Keep proxies in step, beside any agent", command: watchCommand },
-  ...orderSubcommands,
+  ...controlSubcommands,
 ];
 
 export const lbCommand: Command = {
   name: "lb",
   usage: "COMMAND [options]",
-  about:
+  description:
     "Keeps load balancers in step with the members of the cluster. An agent does that by itself with the section load_balancer in its configuration; these commands do it beside an agent, and show and steer what is done.",
   options: [],
   subcommands,
-  run: async ({ positionals: [given] }) => {
-    if (given === undefined) throw new UsageError("Say what to do.");
-    throw await unknownSubcommand(lbCommand, given);
+  run: async ({ positionals: [subcommand] }) => {
+    if (subcommand === undefined) throw new UsageError("Say what to do.");
+    throw await createUnknownSubcommandError(lbCommand, subcommand);
   },
 };

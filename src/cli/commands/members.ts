@@ -1,21 +1,21 @@
 import type { MemberFilter } from "../../rpc/api.js";
 import { parseTagPairs, UsageError } from "../argv.js";
-import { type Arguments, type Command, flags, type Terminal } from "../command.js";
-import { membersJson, membersText, readListing } from "../members/list.js";
-import { formatAmong } from "../output.js";
-import { clientFlags, withAgent } from "../rpc-options.js";
+import { type Command, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
+import { fetchMemberListing, formatMembersJson, formatMembersText } from "../members/list.js";
+import { validateFormat } from "../output.js";
+import { defineClientFlags, withAgent } from "../rpc-options.js";
 
 const formats = ["text", "json", "csv", "hosts", "env", "template"] as const;
 
 const roleWarning = "Deprecation warning: 'Role' has been replaced with 'Tags'\n";
 
-export const wholeMatch = "The pattern must match the whole text.";
+export const wholeMatchHelp = "The pattern must match the whole text.";
 
 /** Flags that filter the member list. */
-export const filterOptions = flags({
-  "-name REGEXP": `Only members whose name matches. ${wholeMatch}`,
+export const memberFilterOptions = defineFlags({
+  "-name REGEXP": `Only members whose name matches. ${wholeMatchHelp}`,
   "-status REGEXP": "Only members whose status (alive, leaving, left, failed) matches.",
-  "-tag KEY=REGEXP...": `Only members with a tag KEY that matches. ${wholeMatch}`,
+  "-tag KEY=REGEXP...": `Only members with a tag KEY that matches. ${wholeMatchHelp}`,
 });
 
 const epilogue = `Formats, all sorted by name:
@@ -43,10 +43,10 @@ not, and 2 if nobody else answered or the agent could not be asked.`;
 export const membersCommand: Command = {
   name: "members",
   usage: "[options]",
-  about:
+  description:
     "Lists the members that the agent knows, sorted by name: name, address, status and tags. Control characters are escaped, and blanks in a name too, so that every member has one row and every row the same columns; the JSON form has them as they are. Members that a load balancer of the agent holds out, because they came and went too often, say so.",
   options: [
-    ...flags({
+    ...defineFlags({
       "-detailed": "Add the protocol versions to the rows of the text format.",
       "-format FORMAT": {
         value: formats,
@@ -56,8 +56,8 @@ export const membersCommand: Command = {
       "-domain SUFFIX":
         "With the format hosts: also names with a dot, if they lie under this domain. Without it only names without a dot, as members choose their names themselves.",
     }),
-    ...filterOptions,
-    ...clientFlags({
+    ...memberFilterOptions,
+    ...defineClientFlags({
       "-role REGEXP": "The old form of -tag role=REGEXP.",
       "-agree":
         "Ask all members what they see instead, and name those that see something else, and what. Agents of Serf do not answer. Formats: text and json.",
@@ -68,24 +68,24 @@ export const membersCommand: Command = {
   epilogue,
   run: async (args, terminal) => {
     const format =
-      args.text("format") ?? (args.text("template") === undefined ? "text" : "template");
-    if (args.isOn("agree")) {
-      const shownAs = textOrJson(format, "-agree");
-      if (args.isOn("watch")) throw new UsageError("-agree and -watch do not go together.");
+      args.string("format") ?? (args.string("template") === undefined ? "text" : "template");
+    if (args.isEnabled("agree")) {
+      const displayFormat = requireTextOrJson(format, "-agree");
+      if (args.isEnabled("watch")) throw new UsageError("-agree and -watch do not go together.");
       const { showAgreement } = await import("../members/agreement-report.js");
-      return await showAgreement(shownAs, args, terminal);
+      return await showAgreement(displayFormat, args, terminal);
     }
     // Serf also prints this warning to stdout before JSON output, which breaks parsers, so use
     // stderr for non-text formats.
-    if (args.text("role")) terminal[format === "text" ? "out" : "err"](roleWarning);
-    const filter = filterOf(args);
-    if (args.text("domain") !== undefined && formatAmong(formats, format) !== "hosts") {
+    if (args.string("role")) terminal[format === "text" ? "out" : "err"](roleWarning);
+    const filter = parseMemberFilter(args);
+    if (args.string("domain") !== undefined && validateFormat(formats, format) !== "hosts") {
       throw new UsageError("-domain goes with -format hosts.");
     }
-    if (!args.isOn("watch")) return await listMembers(filter, format, args, terminal);
-    const shownAs = textOrJson(format, "-watch");
+    if (!args.isEnabled("watch")) return await listMembers(filter, format, args, terminal);
+    const displayFormat = requireTextOrJson(format, "-watch");
     const { watchMembers } = await import("../members/watch.js");
-    return await watchMembers(filter, shownAs, args, terminal);
+    return await watchMembers(filter, displayFormat, args, terminal);
   },
 };
 
@@ -93,11 +93,11 @@ export const membersCommand: Command = {
  * Builds a member filter from {@link memberFilterOptions} and the deprecated `-role` flag. Throws
  * `OperatorError` for an invalid tag.
  */
-export function filterOf(args: Arguments): MemberFilter {
-  const tags = parseTagPairs(args.texts("tag"));
-  const role = args.text("role");
+export function parseMemberFilter(args: ParsedArgs): MemberFilter {
+  const tags = parseTagPairs(args.strings("tag"));
+  const role = args.string("role");
   if (role) tags.set("role", role);
-  return { name: args.text("name") ?? "", status: args.text("status") ?? "", tags };
+  return { name: args.string("name") ?? "", status: args.string("status") ?? "", tags };
 }
 
 /**
@@ -106,30 +106,30 @@ export function filterOf(args: Arguments): MemberFilter {
  */
 async function listMembers(
   filter: MemberFilter,
-  given: string,
-  args: Arguments,
+  formatName: string,
+  args: ParsedArgs,
   terminal: Terminal,
 ): Promise<number> {
   // The hosts format lists only alive members unless `-status` says otherwise.
-  const status = given === "hosts" && filter.status === "" ? "alive" : filter.status;
-  const showsHolds = given === "text" || given === "json";
+  const status = formatName === "hosts" && filter.status === "" ? "alive" : filter.status;
+  const includeDamping = formatName === "text" || formatName === "json";
   const listing = await withAgent(args, terminal, (agent) =>
-    readListing(agent, { ...filter, status }, showsHolds),
+    fetchMemberListing(agent, { ...filter, status }, includeDamping),
   );
-  const format = formatAmong(formats, given);
-  if (format === "text") terminal.out(membersText(listing, args.isOn("detailed")));
-  else if (format === "json") terminal.out(membersJson(listing));
+  const format = validateFormat(formats, formatName);
+  if (format === "text") terminal.out(formatMembersText(listing, args.isEnabled("detailed")));
+  else if (format === "json") terminal.out(formatMembersJson(listing));
   else {
-    const { formatted } = await import("../members/formats.js");
-    const { text, warnings } = await formatted(listing.members, format, args);
+    const { formatMembersAs } = await import("../members/formats.js");
+    const { text, warnings } = await formatMembersAs(listing.members, format, args);
     for (const warning of warnings) terminal.err(`Warning: ${warning}\n`);
     terminal.out(text);
   }
   return 0;
 }
 
-function textOrJson(given: string, flag: string): "text" | "json" {
-  const format = formatAmong(formats, given);
+function requireTextOrJson(formatName: string, flag: string): "text" | "json" {
+  const format = validateFormat(formats, formatName);
   if (format === "text" || format === "json") return format;
   throw new UsageError(`${flag} goes with -format text and json.`);
 }

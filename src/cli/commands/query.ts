@@ -4,20 +4,20 @@ import type { QueryRequest } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { checkRelayFactor } from "../../rpc/messages.js";
 import { parseTagPairs } from "../argv.js";
-import { aliveNames, membersOf, sendQuery } from "../asking.js";
+import { fetchMembers, getAliveNames, sendQuery } from "../asking.js";
 import type { Command, Terminal } from "../command.js";
-import { escapeControls, formatOption, toJson, toObject } from "../output.js";
-import { clientFlags, unlessInterrupted, withAgent } from "../rpc-options.js";
-import { nameAndPayload } from "./event.js";
+import { escapeControls, formatOption, toJson, toSortedObject } from "../output.js";
+import { defineClientFlags, runUntilInterrupted, withAgent } from "../rpc-options.js";
+import { parseNameAndPayload } from "./event.js";
 
 const newline = "\n".charCodeAt(0);
 
 export const queryCommand: Command = {
   name: "query",
   usage: "[options] NAME [PAYLOAD]",
-  about:
+  description:
     "Asks the members a question and shows what their handlers of query:NAME answer, until the time is over. That nobody answers is no error.",
-  options: clientFlags({
+  options: defineClientFlags({
     "-format FORMAT": formatOption,
     "-node NAME...": { value: "member", help: "Ask only members of this name." },
     "-tag KEY=REGEXP...":
@@ -31,26 +31,28 @@ export const queryCommand: Command = {
   }),
   tail: "payload",
   run: async (args, terminal) => {
-    const filterTags = parseTagPairs(args.texts("tag"));
-    const { name, payload } = await nameAndPayload(queryCommand, args, terminal);
+    const filterTags = parseTagPairs(args.strings("tag"));
+    const { name, payload } = await parseNameAndPayload(queryCommand, args, terminal);
     const relayFactor = args.integer("relay-factor") ?? 0;
     checkRelayFactor(relayFactor);
-    const question: RpcQueryParams = {
+    const params: RpcQueryParams = {
       name,
       payload,
-      filterNodes: args.texts("node"),
+      filterNodes: args.strings("node"),
       filterTags,
-      requestAck: !args.isOn("no-ack"),
+      requestAck: !args.isEnabled("no-ack"),
       relayFactor,
       timeout: args.duration("timeout"),
     };
-    const format = args.text("format") ?? "text";
+    const format = args.string("format") ?? "text";
     return await withAgent(args, terminal, async (agent) => {
       if (!["text", "json"].includes(format)) throw new OperatorError(`Invalid format: ${format}`);
-      const ask = format === "json" ? askForJson : askForText;
-      return await unlessInterrupted(terminal, async () => {
-        const awaited = args.isOn("early") ? await namesOfAsked(agent, question) : undefined;
-        await ask(agent, { ...question, awaited }, terminal);
+      const runQuery = format === "json" ? runJsonQuery : runTextQuery;
+      return await runUntilInterrupted(terminal, async () => {
+        const awaited = args.isEnabled("early")
+          ? await fetchRecipientNames(agent, params)
+          : undefined;
+        await runQuery(agent, { ...params, awaited }, terminal);
         return 0;
       });
     });
@@ -58,55 +60,55 @@ export const queryCommand: Command = {
 };
 
 /** Returns the names of the alive members that match the query's filters. */
-async function namesOfAsked(agent: RpcClient, question: RpcQueryParams): Promise<string[]> {
+async function fetchRecipientNames(agent: RpcClient, params: RpcQueryParams): Promise<string[]> {
   // Member filters are anchored but query filters are not, so pad each pattern.
   const tags = new Map(
-    [...question.filterTags].map(([key, pattern]) => [key, `[\\s\\S]*(?:${pattern})[\\s\\S]*`]),
+    [...params.filterTags].map(([key, pattern]) => [key, `[\\s\\S]*(?:${pattern})[\\s\\S]*`]),
   );
-  const members = await membersOf(agent, { name: "", status: "alive", tags });
-  const nodes = question.filterNodes;
-  return aliveNames(members).filter((name) => nodes.length === 0 || nodes.includes(name));
+  const members = await fetchMembers(agent, { name: "", status: "alive", tags });
+  const nodes = params.filterNodes;
+  return getAliveNames(members).filter((name) => nodes.length === 0 || nodes.includes(name));
 }
 
 /** Prints each ack and response as it arrives, followed by the totals. */
-async function askForText(
+async function runTextQuery(
   agent: RpcClient,
-  inquiry: QueryRequest,
+  request: QueryRequest,
   terminal: Terminal,
 ): Promise<void> {
   const counts = { ack: 0, response: 0 };
-  const begin = (): void => terminal.out(`Query '${inquiry.name}' dispatched\n`);
-  const take = (answer: RpcQueryReply): void => {
-    counts[answer.kind] += 1;
-    terminal.out(answerLine(answer));
+  const onSent = (): void => terminal.out(`Query '${request.name}' dispatched\n`);
+  const onReply = (reply: RpcQueryReply): void => {
+    counts[reply.kind] += 1;
+    terminal.out(formatReply(reply));
   };
-  await sendQuery(agent, inquiry, take, begin);
-  if (inquiry.requestAck) terminal.out(`Total Acks: ${counts.ack}\n`);
+  await sendQuery(agent, request, onReply, onSent);
+  if (request.requestAck) terminal.out(`Total Acks: ${counts.ack}\n`);
   terminal.out(`Total Responses: ${counts.response}\n`);
 }
 
 /** Formats a reply. The payload is printed verbatim, with a newline appended if it has none. */
-function answerLine(answer: RpcQueryReply): string | Buffer {
-  const from = escapeControls(answer.from);
-  if (answer.kind === "ack") return `Ack from '${from}'\n`;
-  const end = Buffer.from(answer.payload.at(-1) === newline ? "" : "\n");
-  return Buffer.concat([Buffer.from(`Response from '${from}': `), answer.payload, end]);
+function formatReply(reply: RpcQueryReply): string | Buffer {
+  const from = escapeControls(reply.from);
+  if (reply.kind === "ack") return `Ack from '${from}'\n`;
+  const end = Buffer.from(reply.payload.at(-1) === newline ? "" : "\n");
+  return Buffer.concat([Buffer.from(`Response from '${from}': `), reply.payload, end]);
 }
 
 /**
  * Buffers the replies, which are bounded by the cluster size, and prints them as one JSON object.
  */
-async function askForJson(
+async function runJsonQuery(
   agent: RpcClient,
-  inquiry: QueryRequest,
+  request: QueryRequest,
   terminal: Terminal,
 ): Promise<void> {
   const acks: string[] = [];
   const responses = new Map<string, string>();
-  await sendQuery(agent, inquiry, (answer) => {
-    if (answer.kind === "ack") acks.push(answer.from);
-    else responses.set(answer.from, Buffer.from(answer.payload).toString());
+  await sendQuery(agent, request, (reply) => {
+    if (reply.kind === "ack") acks.push(reply.from);
+    else responses.set(reply.from, Buffer.from(reply.payload).toString());
   });
-  const answers = { Acks: acks.length === 0 ? null : acks, Responses: toObject(responses) };
-  terminal.out(`${toJson(answers)}\n`);
+  const result = { Acks: acks.length === 0 ? null : acks, Responses: toSortedObject(responses) };
+  terminal.out(`${toJson(result)}\n`);
 }

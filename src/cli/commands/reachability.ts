@@ -2,12 +2,12 @@ import { compareStrings } from "../../base/compare-texts.js";
 import { withPrefixAsync } from "../../base/errors.js";
 import type { RpcQueryReply } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { aliveNames, sendQuery } from "../asking.js";
-import type { Arguments, Command, Terminal } from "../command.js";
+import { getAliveNames, sendQuery } from "../asking.js";
+import type { Command, ParsedArgs, Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
-import { clientFlags, interrupted, withAgent } from "../rpc-options.js";
+import { defineClientFlags, waitForInterrupt, withAgent } from "../rpc-options.js";
 
-const advice = `
+const troubleshootingTips = `
 What to look at:
 * Can every member reach the address and port that each other one advertises?
 * Does an advertised address lead to the one that its agent is bound to?
@@ -19,16 +19,16 @@ What to look at:
 export const reachabilityCommand: Command = {
   name: "reachability",
   usage: "[options]",
-  about:
+  description:
     "Sends a ping through the cluster and compares who confirms it with who is thought to be alive. If they are not the same, the exit code is 1.",
-  options: clientFlags({
+  options: defineClientFlags({
     "-verbose": "Show each confirmation, and how long they took.",
     "-early":
       "End as soon as all live members have confirmed, instead of waiting for those who should not. Not in Serf.",
   }),
   run: (args, terminal) =>
     withAgent(args, terminal, (agent) => {
-      const stopped = interrupted(terminal).then(() => {
+      const stopped = waitForInterrupt(terminal).then(() => {
         terminal.out("Test interrupted\n");
         return 1;
       });
@@ -36,53 +36,58 @@ export const reachabilityCommand: Command = {
     }),
 };
 
-async function pingAll(agent: RpcClient, args: Arguments, terminal: Terminal): Promise<number> {
+async function pingAll(agent: RpcClient, args: ParsedArgs, terminal: Terminal): Promise<number> {
   const members = await withPrefixAsync("Error getting members", () => agent.members());
-  const live = aliveNames(members);
+  const live = getAliveNames(members);
   terminal.out(`Total members: ${members.length}, live members: ${live.length}\n`);
   const acked = new Set<string>();
   let count = 0;
-  let begunAt = 0;
+  let startedAt = 0;
   let lastAckAt: number | undefined;
-  const begin = (): void => {
+  const onSent = (): void => {
     terminal.out("Starting reachability test...\n");
-    begunAt = performance.now();
+    startedAt = performance.now();
   };
-  const take = ({ from }: RpcQueryReply): void => {
-    if (args.isOn("verbose")) terminal.out(`\tAck from '${escapeControls(from)}'\n`);
+  const onAck = ({ from }: RpcQueryReply): void => {
+    if (args.isEnabled("verbose")) terminal.out(`\tAck from '${escapeControls(from)}'\n`);
     if (acked.has(from)) terminal.out(`Duplicate response from '${escapeControls(from)}'\n`);
     acked.add(from);
     count += 1;
     lastAckAt = performance.now();
   };
   // Serf's built-in ping query, which every member acks and none responds to.
-  const ping = { name: "_serf_ping", awaited: args.isOn("early") ? live : undefined };
-  await sendQuery(agent, ping, take, begin);
-  if (args.isOn("verbose")) {
-    const ends = [performance.now(), lastAckAt ?? begunAt];
-    const [total, last] = ends.map((at) => ((at - begunAt) / 1_000).toFixed(2));
+  const ping = { name: "_serf_ping", awaited: args.isEnabled("early") ? live : undefined };
+  await sendQuery(agent, ping, onAck, onSent);
+  if (args.isEnabled("verbose")) {
+    const ends = [performance.now(), lastAckAt ?? startedAt];
+    const [total, last] = ends.map((at) => ((at - startedAt) / 1_000).toFixed(2));
     terminal.out(`Query time: ${total} sec, time to last response: ${last} sec\n`);
   }
-  const isRepeated = count > acked.size;
-  if (isRepeated) terminal.out("Who answers twice is two nodes: each needs a name of its own.\n");
-  terminal.out(comparison(live, acked, count));
-  return count === live.length && !isRepeated ? 0 : 1;
+  const hasDuplicates = count > acked.size;
+  if (hasDuplicates)
+    terminal.out("Who answers twice is two nodes: each needs a name of its own.\n");
+  terminal.out(formatAckSummary(live, acked, count));
+  return count === live.length && !hasDuplicates ? 0 : 1;
 }
 
 /** Compares the acks with the alive members. As in Serf, the verdict depends only on `count`. */
-function comparison(live: readonly string[], acked: ReadonlySet<string>, count: number): string {
+function formatAckSummary(
+  live: readonly string[],
+  acked: ReadonlySet<string>,
+  count: number,
+): string {
   if (count === live.length) return "Successfully contacted all live nodes\n";
   if (count > live.length) {
-    const unexpected = nameLines([...acked].filter((name) => !live.includes(name)));
+    const unexpected = formatNameLines([...acked].filter((name) => !live.includes(name)));
     return `Received more acks than live nodes! Acks from non-live nodes:
-${unexpected}It seems that members are taken for failed which are not.\n${advice}`;
+${unexpected}It seems that members are taken for failed which are not.\n${troubleshootingTips}`;
   }
-  const missing = nameLines(live.filter((name) => !acked.has(name)));
+  const missing = formatNameLines(live.filter((name) => !acked.has(name)));
   return `Received less acks than live nodes! Missing acks from:
-${missing}It seems that packets of the cluster are lost on their way.\n${advice}`;
+${missing}It seems that packets of the cluster are lost on their way.\n${troubleshootingTips}`;
 }
 
-function nameLines(names: readonly string[]): string {
+function formatNameLines(names: readonly string[]): string {
   return names
     .toSorted(compareStrings)
     .map((name) => `\t${escapeControls(name)}\n`)

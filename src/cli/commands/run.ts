@@ -2,13 +2,13 @@ import { runAgent } from "../../agent/run-agent.js";
 import { createAppFactory } from "../../agent/services/supervision.js";
 import { UsageError } from "../argv.js";
 import type { Command } from "../command.js";
-import { warnAsPidOne } from "../pid-one.js";
-import { agentOptions, applicationOptions, givenToAgent } from "./agent.js";
+import { warnIfPidOne } from "../pid-one.js";
+import { agentOptions, applicationOptions, toConfigInputs } from "./agent.js";
 
 export const runCommand: Command = {
   name: "run",
   usage: "[options] [agent options] -- APP [ARGS...]",
-  about:
+  description:
     "Runs an application together with an agent, a member of the cluster that stands for it: the " +
     "main process of a container. Others see the application as ready when it is, and load " +
     "balancers send nothing more before it is stopped.",
@@ -60,9 +60,13 @@ Configuration:
       throw new UsageError("Say which application to run: gossipd run [options] -- APP [ARGS...]");
     }
     const err = (text: string): void => terminal.err(text);
-    warnAsPidOne(err);
-    terminal.outliveReaders();
-    const own = { program: terminal.program, out: err, err };
-    return await runAgent(givenToAgent(args, terminal), own, createAppFactory(program, rest));
+    warnIfPidOne(err);
+    terminal.enableLogMode();
+    const agentOutput = { program: terminal.program, out: err, err };
+    return await runAgent(
+      toConfigInputs(args, terminal),
+      agentOutput,
+      createAppFactory(program, rest),
+    );
   },
 };

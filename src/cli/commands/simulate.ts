@@ -4,17 +4,17 @@ import { simulate } from "../../sim/report/simulation.js";
 import { buildTables, formatTables } from "../../sim/report/tables.js";
 import { formatCount, formatPercent, formatSimTime } from "../../sim/report/units.js";
 import { UsageError } from "../argv.js";
-import type { Arguments, Command } from "../command.js";
-import { printer } from "../output.js";
-import { interrupted } from "../rpc-options.js";
-import { readJob, simulateOptions } from "../simulate-options.js";
-import { progressBar, StatusLine } from "../status-line.js";
-import { installedVersion } from "./version.js";
+import type { Command, ParsedArgs } from "../command.js";
+import { createPrinter } from "../output.js";
+import { waitForInterrupt } from "../rpc-options.js";
+import { parseSimulationJob, simulateOptions } from "../simulate-options.js";
+import { createProgressBar, StatusLine } from "../status-line.js";
+import { readPackageVersion } from "./version.js";
 
 /** The package root is three levels up from both this file and the bundle. */
-const bundle = new URL("../../../dist/bundle/", import.meta.url);
-const workerFile = new URL("simulate/worker.js", bundle);
-const pageAssets = new URL("simulate-page/", bundle);
+const bundleDirectory = new URL("../../../dist/bundle/", import.meta.url);
+const workerFile = new URL("simulate/worker.js", bundleDirectory);
+const pageAssets = new URL("simulate-page/", bundleDirectory);
 
 /** The conventional exit code after SIGINT (128 + 2). */
 const interruptedExitCode = 130;
@@ -22,7 +22,7 @@ const interruptedExitCode = 130;
 export const simulateCommand: Command = {
   name: "simulate",
   usage: "[options]",
-  about:
+  description:
     "Simulates a cluster in this process and tells how soon everybody knows of what happens, what " +
     "each member sends, and how often one is declared failed that is well. The members are the " +
     "agent's own code, time and network are not real, and the same seed gives the same figures. A " +
@@ -36,26 +36,26 @@ export const simulateCommand: Command = {
   gossipd simulate -nodes 100 -stall 16% -stall-for 20s -format json`,
   run: async (args, terminal) => {
     if (args.positionals.length > 0) throw new UsageError("simulate takes flags only.");
-    const print = printer(args, terminal);
-    const job = readJob(args);
-    const path = args.text("html");
+    const print = createPrinter(args, terminal);
+    const job = parseSimulationJob(args);
+    const path = args.string("html");
     const writeReport =
       path === undefined
         ? undefined
         : (await import("../../sim/report/html.js")).createReportWriter(path, pageAssets);
     const line = new StatusLine(terminal);
-    const bar = progressBar(line);
+    const bar = createProgressBar(line);
     const show = ({ done, nodes, seed }: JobProgress) =>
       bar(done, `${formatCount(nodes)} members, seed ${seed}`);
-    const running = simulate(workerFile, job, interrupted(terminal), show);
+    const running = simulate(workerFile, job, waitForInterrupt(terminal), show);
     const results = await running.finally(() => line.clear());
     if (results === undefined) return interruptedExitCode;
-    const command = givenCommand(args, job);
+    const command = formatReplayCommand(args, job);
     const about = describeJob(job);
-    const version = installedVersion();
+    const version = readPackageVersion();
     const tables = buildTables(results, job.common.compression);
     writeReport?.({ description: about, command, version, results, tables });
-    const measured = roundedForJson({ version, command, sizes: results });
+    const measured = normalizeForJson({ version, command, sizes: results });
     print(measured, () => `${formatTables(`${about}\n${command}`, tables)}\n`);
     return 0;
   },
@@ -77,8 +77,8 @@ function describeJob({ common, seeds, sizes }: SimulationJob): string {
 }
 
 /** Returns a command line that reproduces the run, including its seed. */
-function givenCommand(args: Arguments, { seeds }: SimulationJob): string {
-  const flags = args.given.map(({ flag, value }) => `-${flag}=${shellQuoteIfNeeded(value)}`);
+function formatReplayCommand(args: ParsedArgs, { seeds }: SimulationJob): string {
+  const flags = args.flags.map(({ flag, value }) => `-${flag}=${shellQuoteIfNeeded(value)}`);
   if (args.integer("seed") === undefined) flags.push(`-seed=${seeds[0]}`);
   return ["gossipd simulate", ...flags].join(" ");
 }
@@ -87,11 +87,13 @@ function givenCommand(args: Arguments, { seeds }: SimulationJob): string {
  * Rounds numbers to three decimals (microseconds) and replaces undefined with null, so that every
  * key appears in the JSON.
  */
-function roundedForJson<Value>(value: Value): Value;
-function roundedForJson(value: unknown): unknown {
+function normalizeForJson<Value>(value: Value): Value;
+function normalizeForJson(value: unknown): unknown {
   if (value === undefined) return null;
   if (typeof value === "number") return Number(value.toFixed(3));
-  if (Array.isArray(value)) return value.map(roundedForJson);
+  if (Array.isArray(value)) return value.map(normalizeForJson);
   if (typeof value !== "object" || value === null) return value;
-  return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, roundedForJson(one)]));
+  return Object.fromEntries(
+    Object.entries(value).map(([key, entry]) => [key, normalizeForJson(entry)]),
+  );
 }

@@ -14,33 +14,33 @@ import {
 import { collectResponses, queryMembers } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { UsageError } from "../argv.js";
-import { ownName } from "../asking.js";
-import type { Arguments, Command, Terminal } from "../command.js";
+import { fetchNodeName } from "../asking.js";
+import type { Command, ParsedArgs, Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
-import { clientFlags, unlessInterrupted, withAgent } from "../rpc-options.js";
+import { defineClientFlags, runUntilInterrupted, withAgent } from "../rpc-options.js";
 import { StatusLine } from "../status-line.js";
 
 /** Value of the `state` tag. `ready` is equivalent to having no tag. */
-type State = "draining" | "maint" | "ready";
+type MemberState = "draining" | "maint" | "ready";
 
 const defaultTimeout: Millis = seconds(10);
 
 /** Timeout of the `lb-state` query. */
-const stateTime: Millis = seconds(6);
+const stateQueryTimeout: Millis = seconds(6);
 
-export const drainCommand = stateCommand(
+export const drainCommand = createStateCommand(
   "drain",
   "draining",
   "Has the load balancers of the cluster send no new requests to NODE, by default the member of the running agent, and waits until those under way have ended. The member gets the tag state=draining and stays; take it back with ready. Load balancers are the members with a tag balancer. The exit code is 1 if one of them did not acknowledge it in time.",
 );
 
-export const maintCommand = stateCommand(
+export const maintCommand = createStateCommand(
   "maint",
   "maint",
   "Takes NODE, by default the member of the running agent, out of the load balancers at once, without waiting for requests under way, and keeps it out until ready. The member gets the tag state=maint. The exit code is 1 if a load balancer did not acknowledge it in time.",
 );
 
-export const readyCommand = stateCommand(
+export const readyCommand = createStateCommand(
   "ready",
   "ready",
   "Takes back what drain or maint did: NODE, by default the member of the running agent, loses its tag state, and load balancers send requests to it again. The exit code is 1 if one of them did not acknowledge it in time.",
@@ -49,75 +49,79 @@ export const readyCommand = stateCommand(
 /**
  * Creates a command that sets a member's `state` tag and waits for the balancers to acknowledge it.
  */
-function stateCommand(name: string, state: State, about: string): Command {
+function createStateCommand(name: string, state: MemberState, description: string): Command {
   return {
     name,
     usage: "[options] [NODE]",
-    about,
+    description,
     positionals: "member",
-    options: clientFlags({
+    options: defineClientFlags({
       "-timeout DURATION": `How long the load balancers are waited for. Default ${formatDuration(defaultTimeout)}.`,
       "-no-wait": "Only set the tag, and do not wait for the load balancers.",
     }),
     run: async (args, terminal) => {
       if (args.positionals.length > 1) throw new UsageError("Name one node at most.");
       return await withAgent(args, terminal, (agent) =>
-        unlessInterrupted(terminal, () => carryOut(state, agent, args, terminal)),
+        runUntilInterrupted(terminal, () => changeState(state, agent, args, terminal)),
       );
     },
   };
 }
 
-async function carryOut(
-  state: State,
+async function changeState(
+  state: MemberState,
   agent: RpcClient,
-  args: Arguments,
+  args: ParsedArgs,
   terminal: Terminal,
 ): Promise<number> {
-  const self = await ownName(agent, "Error");
+  const self = await fetchNodeName(agent, "Error");
   const node = args.positionals[0] ?? self;
-  if (node === self) await withPrefixAsync("Error setting tags", () => setOwnState(agent, state));
-  else await setStateOf(agent, node, state);
+  if (node === self) await withPrefixAsync("Error setting tags", () => setLocalState(agent, state));
+  else await setRemoteState(agent, node, state);
   terminal.out(`${escapeControls(node)} is ${state}\n`);
-  if (args.isOn("no-wait")) return 0;
-  const wanted = state === "ready" ? "serving" : "out";
-  const limit = args.duration("timeout") ?? defaultTimeout;
+  if (args.isEnabled("no-wait")) return 0;
+  const target = state === "ready" ? "serving" : "out";
+  const timeout = args.duration("timeout") ?? defaultTimeout;
   const progress = new StatusLine(terminal);
-  const answers = await withPrefixAsync("Error", () =>
-    waitForBalancerAcks(node, wanted, limit, groupOf(agent), (news) => {
-      const waiting = news.filter(({ done }) => !done);
-      const texts = waiting.map((one) => `${nameOf(one)} (${describeAcknowledgement(one, "out")})`);
-      if (texts.length > 0) progress.show(`Waiting for ${texts.join(", ")}`);
+  const acks = await withPrefixAsync("Error", () =>
+    waitForBalancerAcks(node, target, timeout, createBalancerGroup(agent), (updates) => {
+      const waiting = updates.filter(({ done }) => !done);
+      const descriptions = waiting.map(
+        (ack) => `${formatBalancerName(ack)} (${describeAcknowledgement(ack, "out")})`,
+      );
+      if (descriptions.length > 0) progress.show(`Waiting for ${descriptions.join(", ")}`);
     }),
   );
   progress.clear();
-  if (answers.length === 0) {
+  if (acks.length === 0) {
     terminal.out("No member has a tag balancer: there is nobody to wait for.\n");
     return 0;
   }
-  const sorted = answers.toSorted((one, other) => compareStrings(nameOf(one), nameOf(other)));
-  for (const answer of sorted)
-    terminal.out(`${nameOf(answer)}: ${describeAcknowledgement(answer, wanted)}\n`);
+  const sorted = acks.toSorted((a, b) =>
+    compareStrings(formatBalancerName(a), formatBalancerName(b)),
+  );
+  for (const ack of sorted)
+    terminal.out(`${formatBalancerName(ack)}: ${describeAcknowledgement(ack, target)}\n`);
   const missing = sorted.filter(({ done }) => !done);
   if (missing.length === 0) {
-    const gets = wanted === "out" ? "no requests any more" : "requests";
-    terminal.out(`${escapeControls(node)} gets ${gets}\n`);
+    const traffic = target === "out" ? "no requests any more" : "requests";
+    terminal.out(`${escapeControls(node)} gets ${traffic}\n`);
     return 0;
   }
-  const names = missing.map(nameOf).join(", ");
-  terminal.out(`Not acknowledged within ${formatDuration(limit)}: ${names}\n`);
+  const names = missing.map(formatBalancerName).join(", ");
+  terminal.out(`Not acknowledged within ${formatDuration(timeout)}: ${names}\n`);
   return 1;
 }
 
-async function setOwnState(agent: RpcClient, state: State): Promise<void> {
+async function setLocalState(agent: RpcClient, state: MemberState): Promise<void> {
   if (state === "ready") await agent.setTags(new Map(), [stateTag]);
   else await agent.setTags(new Map([[stateTag, state]]), []);
 }
 
 /** Asks another member to set its state tag, because a member can change only its own tags. */
-async function setStateOf(agent: RpcClient, node: string, state: string): Promise<void> {
-  const found = await withPrefixAsync("Error getting members", () => agent.members());
-  const member = found.find(({ name }) => name === node);
+async function setRemoteState(agent: RpcClient, node: string, state: string): Promise<void> {
+  const members = await withPrefixAsync("Error getting members", () => agent.members());
+  const member = members.find(({ name }) => name === node);
   const quoted = escapeControls(node);
   if (member === undefined) throw new OperatorError(`There is no member ${quoted}`);
   if (member.status !== "alive") {
@@ -125,46 +129,46 @@ async function setStateOf(agent: RpcClient, node: string, state: string): Promis
       `${quoted} is ${member.status}, only a member that is alive can be asked`,
     );
   }
-  const answers = await withPrefixAsync("Error sending query", () =>
+  const responses = await withPrefixAsync("Error sending query", () =>
     collectResponses(agent, {
       name: "lb-state",
       payload: `${node} ${state}`,
       filterNodes: [node],
-      timeout: stateTime,
+      timeout: stateQueryTimeout,
       awaited: [node],
     }),
   );
-  const said = answers.get(node);
-  const answer = said && Buffer.from(said).toString().trim();
-  if (answer === undefined) {
+  const payload = responses.get(node);
+  const response = payload && Buffer.from(payload).toString().trim();
+  if (response === undefined) {
     const tags = state === "ready" ? "-delete state" : `-set state=${state}`;
     throw new OperatorError(
       `${quoted} did not answer: an agent of Serf changes only its own tags, so on its machine: serf tags ${tags}`,
     );
   }
-  if (answer !== state) throw new OperatorError(`${quoted} refused: ${escapeControls(answer)}`);
+  if (response !== state) throw new OperatorError(`${quoted} refused: ${escapeControls(response)}`);
 }
 
 /** Adapts an RPC client to the interface used to wait for balancer acknowledgements. */
-function groupOf(agent: RpcClient): BalancerCluster {
-  const isBalancer = { name: "", status: "alive", tags: new Map([[balancerTag, "[\\s\\S]+"]]) };
+function createBalancerGroup(agent: RpcClient): BalancerCluster {
+  const balancerFilter = { name: "", status: "alive", tags: new Map([[balancerTag, "[\\s\\S]+"]]) };
   return {
     now: () => performance.now(),
     sleep,
-    balancers: () => agent.members(isBalancer),
-    query: (question, take) => queryMembers(agent, question, take),
+    balancers: () => agent.members(balancerFilter),
+    query: (request, onReply) => queryMembers(agent, request, onReply),
   };
 }
 
 /** Formats a balancer's name, such as `edge on lb1`. */
-function nameOf({ balancer, member }: BalancerAck): string {
+function formatBalancerName({ balancer, member }: BalancerAck): string {
   return escapeControls(balancer === "" ? member : `${balancer} on ${member}`);
 }
 
-function describeAcknowledgement({ done, inUse, state }: BalancerAck, wanted: DrainTarget): string {
+function describeAcknowledgement({ done, inUse, state }: BalancerAck, target: DrainTarget): string {
   if (state === undefined) return "no answer";
   if (state === "unknown") return "unknown, its proxy cannot be asked";
-  if (state === "out" && wanted === "serving" && done) return "out, as it is not in its pools";
+  if (state === "out" && target === "serving" && done) return "out, as it is not in its pools";
   if (state === "out" || inUse === 0) return state;
   return `${state}, ${pluralize(inUse, "request")} under way`;
 }

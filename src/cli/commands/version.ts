@@ -4,17 +4,18 @@ import type { Command } from "../command.js";
 export const versionCommand: Command = {
   name: "version",
   usage: "",
-  about: "Prints the version of the program, and the versions of Serf's protocol that it speaks.",
+  description:
+    "Prints the version of the program, and the versions of Serf's protocol that it speaks.",
   options: [],
   run: async (_args, terminal) => {
     // Upgrade scripts grep for the second line, so it must not change.
-    terminal.out(`${installedVersion()}\nAgent Protocol: 5 (Understands back to: 2)\n`);
+    terminal.out(`${readPackageVersion()}\nAgent Protocol: 5 (Understands back to: 2)\n`);
     return 0;
   },
 };
 
 /** Reads the version from package.json. */
-export function installedVersion(): string {
+export function readPackageVersion(): string {
   const file = new URL("../../../package.json", import.meta.url);
   const { version } = JSON.parse(readFileSync(file, "utf8")) as { version: string };
   return version;

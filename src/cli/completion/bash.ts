@@ -1,6 +1,6 @@
 import { shellQuote } from "../../base/shell-words.js";
 import type { Command, OptionSpec } from "../command.js";
-import { flattened, type Outline } from "./outline.js";
+import { type CommandTree, flattenCommandTree } from "./outline.js";
 
 /**
  * Generates the bash completion script. It supports bash 3.2 and later and does not need the
@@ -9,12 +9,16 @@ import { flattened, type Outline } from "./outline.js";
  * Readline splits words at `=`, so the script rejoins them first. Completions after `-flag=` omit
  * that prefix unless the user has removed `=` from COMP_WORDBREAKS.
  */
-export function bashScript(program: string, outline: Outline): string {
+export function generateBashCompletion(program: string, tree: CommandTree): string {
   const name = `_${program}`;
-  const commands = flattened(outline).map(({ command }) => command);
-  const tailed = commands.filter(({ tail }) => tail !== undefined).map((one) => ` ${one.name} `);
-  const echoes = (words: (options: readonly OptionSpec[]) => string): string =>
-    commands.map((one) => caseLine(one.name, `echo ${shellQuote(words(one.options))}`)).join("\n");
+  const commands = flattenCommandTree(tree).map(({ command }) => command);
+  const commandsWithTail = commands
+    .filter(({ tail }) => tail !== undefined)
+    .map((entry) => ` ${entry.name} `);
+  const renderEchoCases = (format: (options: readonly OptionSpec[]) => string): string =>
+    commands
+      .map((entry) => renderCase(entry.name, `echo ${shellQuote(format(entry.options))}`))
+      .join("\n");
   return `# Completion of ${program} for bash: source <(${program} completion bash)
 
 # Members that the agent knows, but those whose names would have to be quoted.
@@ -43,20 +47,20 @@ ${name}_offer_paths() {
 # The flags of a command, and which of them take no value.
 ${name}_flags() {
   case "$1" in
-${echoes(flagsOf)}
+${renderEchoCases(formatFlagNames)}
   esac
 }
 
 ${name}_switches() {
   case "$1" in
-${echoes((options) => ` ${flagsOf(options.filter(({ kind }) => kind === "switch"))} `)}
+${renderEchoCases((options) => ` ${formatFlagNames(options.filter(({ kind }) => kind === "switch"))} `)}
   esac
 }
 
 # Offers values: of a flag (command, flag), or of positional arguments (command, no flag).
 ${name}_values() {
   case "$1:$2" in
-${commands.flatMap((command) => valueCases(name, command)).join("\n")}
+${commands.flatMap((command) => renderValueCases(name, command)).join("\n")}
   esac
 }
 
@@ -75,12 +79,12 @@ ${name}() {
   local last=$((\${#words[@]} - 1)) next=1
   word=\${words[last]}
   if ((last == 0)); then
-    ${name}_offer < <(printf '%s\\n' ${outline.map((one) => one.name).join(" ")})
+    ${name}_offer < <(printf '%s\\n' ${tree.map((entry) => entry.name).join(" ")})
     return
   fi
   command=\${words[0]}
   case "$command" in
-${commands.flatMap((command) => subcommandCase(name, command) ?? []).join("\n")}
+${commands.flatMap((command) => renderSubcommandCase(name, command) ?? []).join("\n")}
   esac
   # A flag that is no switch takes the next word.
   local switches ended=''
@@ -98,7 +102,7 @@ ${commands.flatMap((command) => subcommandCase(name, command) ?? []).join("\n")}
           ((index == last)) && flag=$part
         fi
         ;;
-      *) [[ '${tailed.join("")}' == *" $command "* ]] && ended=yes ;;
+      *) [[ '${commandsWithTail.join("")}' == *" $command "* ]] && ended=yes ;;
     esac
     [[ -n $ended ]] && break
   done
@@ -123,19 +127,19 @@ complete -F ${name} ${program}
 `;
 }
 
-function caseLine(pattern: string, action: string): string {
+function renderCase(pattern: string, action: string): string {
   return `    ${shellQuote(pattern)}) ${action} ;;`;
 }
 
-function flagsOf(options: readonly OptionSpec[]): string {
+function formatFlagNames(options: readonly OptionSpec[]): string {
   return ["-h", ...options.map(({ flag }) => `-${flag}`)].join(" ");
 }
 
-function subcommandCase(name: string, command: Command): string | undefined {
+function renderSubcommandCase(name: string, command: Command): string | undefined {
   if (command.subcommands === undefined) return undefined;
   return `    ${command.name})
       if ((last == 1)); then
-        ${name}_offer < <(printf '%s\\n' ${command.subcommands.map((one) => one.name).join(" ")})
+        ${name}_offer < <(printf '%s\\n' ${command.subcommands.map((entry) => entry.name).join(" ")})
         return
       fi
       command="$command \${words[1]}"
@@ -143,13 +147,13 @@ function subcommandCase(name: string, command: Command): string | undefined {
       ;;`;
 }
 
-function valueCases(name: string, command: Command): string[] {
+function renderValueCases(name: string, command: Command): string[] {
   const hints = command.options.map(({ flag, value }) => ({ after: `-${flag}`, value }));
   return [...hints, { after: "", value: command.positionals }].flatMap(({ after, value }) => {
     if (value === undefined || value === "address") return [];
     const pattern = `${command.name}:${after}`;
-    if (value === "path") return caseLine(pattern, `${name}_offer_paths`);
-    const words = value === "member" ? `${name}_members` : `printf '%s\\n' ${value.join(" ")}`;
-    return caseLine(pattern, `${name}_offer < <(${words})`);
+    if (value === "path") return renderCase(pattern, `${name}_offer_paths`);
+    const source = value === "member" ? `${name}_members` : `printf '%s\\n' ${value.join(" ")}`;
+    return renderCase(pattern, `${name}_offer < <(${source})`);
   });
 }

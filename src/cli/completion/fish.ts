@@ -1,14 +1,16 @@
 import type { ValueHint } from "../../base/value-hint.js";
 import type { Command } from "../command.js";
-import { firstSentence, flattened, type Outline } from "./outline.js";
+import { type CommandTree, flattenCommandTree, getFirstSentence } from "./outline.js";
 
 /**
  * Generates the fish completion script, which can be sourced or installed in a directory on
  * `fish_complete_path`.
  */
-export function fishScript(program: string, outline: Outline): string {
+export function generateFishCompletion(program: string, tree: CommandTree): string {
   const name = `__${program}`;
-  const sections = flattened(outline).map(({ command }) => completionsOf(program, name, command));
+  const sections = flattenCommandTree(tree).map(({ command }) =>
+    renderCommandCompletions(program, name, command),
+  );
   return `# Completion of ${program} for fish: ${program} completion fish | source
 
 # True if the words before the cursor begin with the command that is given.
@@ -37,37 +39,37 @@ complete -c ${program} -e
 complete -c ${program} -f
 complete -c ${program} -n '${name}_after' -s h -d 'show the commands'
 complete -c ${program} -n '${name}_after' -l version -d 'show the version'
-${[...commandLines(program, `${name}_after`, outline), ...sections].join("\n")}
+${[...renderCommandNames(program, `${name}_after`, tree), ...sections].join("\n")}
 `;
 }
 
-function completionsOf(program: string, name: string, command: Command): string {
+function renderCommandCompletions(program: string, name: string, command: Command): string {
   const { name: path, subcommands = [] } = command;
-  const where = `complete -c ${program} -n '${name}_in ${path}'`;
-  const lines = [`${where} -s h -d 'show the help'`];
+  const prefix = `complete -c ${program} -n '${name}_in ${path}'`;
+  const lines = [`${prefix} -s h -d 'show the help'`];
   for (const { flag, help, kind, value } of command.options) {
     // fish calls flags with a single dash and a long name "old-style" options (`-o`).
-    const line = `${where} -o ${flag} -d ${fishQuoted(firstSentence(help))}`;
-    lines.push(kind === "switch" ? line : `${line} -r ${valuesOf(name, value) ?? "-f"}`);
+    const line = `${prefix} -o ${flag} -d ${quoteForFish(getFirstSentence(help))}`;
+    lines.push(kind === "switch" ? line : `${line} -r ${renderValueHint(name, value) ?? "-f"}`);
   }
-  const values = valuesOf(name, command.positionals);
-  if (values !== undefined) lines.push(`${where} ${values}`);
-  const inner = commandLines(program, `${name}_after ${path}`, subcommands);
-  return [`# ${path}`, ...lines, ...inner, ""].join("\n");
+  const values = renderValueHint(name, command.positionals);
+  if (values !== undefined) lines.push(`${prefix} ${values}`);
+  const subcommandLines = renderCommandNames(program, `${name}_after ${path}`, subcommands);
+  return [`# ${path}`, ...lines, ...subcommandLines, ""].join("\n");
 }
 
-function commandLines(program: string, condition: string, commands: Outline): string[] {
-  const where = `complete -c ${program} -n '${condition}'`;
-  return commands.map(({ name, summary }) => `${where} -a ${name} -d ${fishQuoted(summary)}`);
+function renderCommandNames(program: string, condition: string, commands: CommandTree): string[] {
+  const prefix = `complete -c ${program} -n '${condition}'`;
+  return commands.map(({ name, summary }) => `${prefix} -a ${name} -d ${quoteForFish(summary)}`);
 }
 
-function valuesOf(name: string, hint: ValueHint | undefined): string | undefined {
+function renderValueHint(name: string, hint: ValueHint | undefined): string | undefined {
   if (hint === undefined || hint === "address") return undefined;
   if (hint === "path") return "-F";
-  return hint === "member" ? `-f -a '(${name}_members)'` : `-f -a ${fishQuoted(hint.join(" "))}`;
+  return hint === "member" ? `-f -a '(${name}_members)'` : `-f -a ${quoteForFish(hint.join(" "))}`;
 }
 
 /** Quotes a string for fish, which interprets backslashes inside single quotes. */
-function fishQuoted(text: string): string {
+function quoteForFish(text: string): string {
   return `'${text.replace(/['\\]/g, "\\$&")}'`;
 }

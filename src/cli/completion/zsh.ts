@@ -1,15 +1,17 @@
 import { shellQuote } from "../../base/shell-words.js";
 import type { ValueHint } from "../../base/value-hint.js";
 import type { Command, OptionSpec } from "../command.js";
-import { firstSentence, flattened, type Outline } from "./outline.js";
+import { type CommandTree, flattenCommandTree, getFirstSentence } from "./outline.js";
 
 /**
  * Generates the zsh completion script, which can be sourced or installed as `_PROGRAM` in a
  * directory on `fpath`.
  */
-export function zshScript(program: string, outline: Outline): string {
+export function generateZshCompletion(program: string, tree: CommandTree): string {
   const name = `_${program}`;
-  const functions = flattened(outline).map(({ command }) => commandFunction(name, command));
+  const functions = flattenCommandTree(tree).map(({ command }) =>
+    renderCommandFunction(name, command),
+  );
   return `#compdef ${program}
 # Completion of ${program} for zsh: source <(${program} completion zsh), after compinit
 
@@ -33,7 +35,7 @@ ${name}() {
     '(- *)--version[show the version]' \\
     '1:command:->command' \\
     '*::argument:->arguments' && return
-${dispatch(name, outline)}
+${renderDispatch(name, tree)}
 }
 
 if [[ $funcstack[1] == ${name} ]]; then
@@ -44,28 +46,32 @@ fi
 `;
 }
 
-function commandFunction(name: string, command: Command): string {
-  const own = `${name}__${command.name.replace(" ", "__")}`;
-  if (command.subcommands !== undefined) return dispatcher(own, command.subcommands);
+function renderCommandFunction(name: string, command: Command): string {
+  const functionName = `${name}__${command.name.replace(" ", "__")}`;
+  if (command.subcommands !== undefined)
+    return renderDispatchFunction(functionName, command.subcommands);
   const { options, positionals } = command;
-  const specs = ["'(- *)-h[show the help]'", ...options.map((option) => optionSpec(name, option))];
+  const specs = [
+    "'(- *)-h[show the help]'",
+    ...options.map((option) => renderOptionSpec(name, option)),
+  ];
   if (positionals !== undefined) {
     const message = positionals === "member" ? "member" : "argument";
-    specs.push(shellQuote(`*:${message}:${actionOf(name, positionals)}`));
+    specs.push(shellQuote(`*:${message}:${renderAction(name, positionals)}`));
   }
-  return `${own}() {
+  return `${functionName}() {
   _arguments ${command.tail !== undefined ? "-A '-*' " : ""}\\
     ${specs.join(" \\\n    ")}
 }
 `;
 }
 
-function dispatcher(own: string, subcommands: Outline): string {
-  return `${own}() {
+function renderDispatchFunction(functionName: string, subcommands: CommandTree): string {
+  return `${functionName}() {
   local curcontext="$curcontext" state line
   local -a commands
   _arguments -C '(- *)-h[show the help]' '1:command:->command' '*::argument:->arguments' && return
-${dispatch(own, subcommands)}
+${renderDispatch(functionName, subcommands)}
 }
 `;
 }
@@ -74,7 +80,7 @@ ${dispatch(own, subcommands)}
  * Renders the code that completes a command name, or delegates to the function of the command
  * already typed.
  */
-function dispatch(own: string, commands: Outline): string {
+function renderDispatch(functionName: string, commands: CommandTree): string {
   return `  case $state in
     command)
       commands=(
@@ -83,22 +89,22 @@ ${commands.map(({ name, summary }) => `        ${shellQuote(`${name}:${summary}`
       _describe -t commands command commands
       ;;
     arguments)
-      (( $+functions[${own}__$words[1]] )) && ${own}__$words[1]
+      (( $+functions[${functionName}__$words[1]] )) && ${functionName}__$words[1]
       ;;
   esac`;
 }
 
 /** Renders an `_arguments` spec that accepts both `-flag VALUE` and `-flag=VALUE`. */
-function optionSpec(name: string, option: OptionSpec): string {
+function renderOptionSpec(name: string, option: OptionSpec): string {
   const { flag, help, kind, placeholder = "VALUE", repeatable, value } = option;
   const star = repeatable === true ? "*" : "";
-  const text = firstSentence(help).replace(/[[\]\\]/g, "\\$&");
+  const text = getFirstSentence(help).replace(/[[\]\\]/g, "\\$&");
   if (kind === "switch") return shellQuote(`${star}-${flag}[${text}]`);
   const message = placeholder.replaceAll(":", "\\:");
-  return shellQuote(`${star}-${flag}=[${text}]:${message}:${actionOf(name, value)}`);
+  return shellQuote(`${star}-${flag}=[${text}]:${message}:${renderAction(name, value)}`);
 }
 
-function actionOf(name: string, hint: ValueHint | undefined): string {
+function renderAction(name: string, hint: ValueHint | undefined): string {
   if (hint === undefined || hint === "address") return " ";
   if (hint === "path") return "_files";
   return hint === "member" ? `${name}_members` : `(${hint.join(" ")})`;

@@ -4,27 +4,27 @@ import type { Bytes, Millis } from "../../base/units.js";
 import { slowScriptThreshold } from "../../handlers/script/handler-runner.js";
 import type { Environment } from "../../system/process-group.js";
 import { escapeControls } from "../output.js";
-import type { BenchReport, HostileChanges } from "./bench.js";
+import type { HandlerTestReport, HostileChanges } from "./bench.js";
 import type { ChangedFile } from "./folder-state.js";
-import { outputText } from "./text.js";
+import { formatScriptOutput } from "./text.js";
 import type { ScriptTrial } from "./trial.js";
 
 /** A problem that `handlers test` found in a script. */
-export interface Warning {
-  readonly id: keyof ReturnType<typeof warningTexts>;
+export interface HandlerWarning {
+  readonly id: keyof ReturnType<typeof buildWarningMessages>;
   readonly text: string;
 }
 
 /**
  * If output stays open this long after the script exits, a background process must be holding it.
  */
-const longHeld: Millis = 250;
+const heldOutputThreshold: Millis = 250;
 
 /** Returns the warnings for a tested script, most severe first. */
-export function warningsOf(report: BenchReport): readonly Warning[] {
-  return Object.entries(warningTexts(report)).flatMap(([id, found]) => {
-    const texts = found === false ? [] : [found].flat();
-    return texts.map((text) => ({ id: id as Warning["id"], text }));
+export function collectHandlerTestWarnings(report: HandlerTestReport): readonly HandlerWarning[] {
+  return Object.entries(buildWarningMessages(report)).flatMap(([id, result]) => {
+    const messages = result === false ? [] : [result].flat();
+    return messages.map((text) => ({ id: id as HandlerWarning["id"], text }));
   });
 }
 
@@ -32,16 +32,16 @@ export function warningsOf(report: BenchReport): readonly Warning[] {
  * Maps each warning ID to its message, to one message per occurrence, or to false if it does not
  * apply.
  */
-function warningTexts({ hostile, outside, trial }: BenchReport) {
+function buildWarningMessages({ hostile, outside, trial }: HandlerTestReport) {
   const { executed = false, globbed = false, split = false } = hostile?.mishandling ?? {};
   const succeeded = trial.failure === null;
   // The script exited with 0, but the run timed out because its output stayed open.
-  const isCutOff = trial.isTimedOut && trial.exitStatus === 0;
-  const failed = !succeeded && !isCutOff;
-  const leftInput = succeeded && (trial.unreadBytes ?? 0) > 0;
+  const timedOutAfterExit = trial.isTimedOut && trial.exitStatus === 0;
+  const failed = !succeeded && !timedOutAfterExit;
+  const hasUnreadInput = succeeded && (trial.unreadBytes ?? 0) > 0;
   const failedHostile = succeeded && hostile !== undefined && hostile.trial.failure !== null;
-  const took = trial.tookMillis - trial.heldMillis;
-  const isSlow = succeeded && took > slowScriptThreshold;
+  const duration = trial.tookMillis - trial.heldMillis;
+  const isSlow = succeeded && duration > slowScriptThreshold;
   return {
     "value-executed":
       executed &&
@@ -52,21 +52,21 @@ function warningTexts({ hostile, outside, trial }: BenchReport) {
     "value-split":
       split &&
       `splits a tag's value at blanks: put the variable into double quotes ("$TAGS"), and read lines with IFS="$(printf '\\t')" read -r NAME IP ROLE TAGS, as tabs stand between the columns.`,
-    failed: failed && `fails: ${trial.failure}${hint(trial)}`,
+    failed: failed && `fails: ${trial.failure}${explainFailure(trial)}`,
     "output-held":
-      (isCutOff || trial.heldMillis >= longHeld) &&
+      (timedOutAfterExit || trial.heldMillis >= heldOutputThreshold) &&
       `leaves something behind that holds its output open, for ${formatDuration(trial.heldMillis)} here: the agent waits for that, until handler_timeout. Redirect the output of what goes on in the background (>/dev/null 2>&1).`,
     "child-left": trial.leftBehind.map(
       ({ name, pid }) =>
         `leaves a process behind: ${name} (${pid}), which was ended now. The agent lets it live; with every event there may be one more.`,
     ),
     "stdin-unread":
-      leftInput &&
+      hasUnreadInput &&
       `leaves ${trial.unreadBytes} bytes of its standard input unread: members are told there, several in one run.`,
     "hostile-failed":
       failedHostile &&
       `fails if one member has a strange tag (${hostile.trial.failure}), for all other members as well: skip what is not usable and go on.`,
-    slow: isSlow && `takes ${formatDuration(took)}: events wait and are merged meanwhile.`,
+    slow: isSlow && `takes ${formatDuration(duration)}: events wait and are merged meanwhile.`,
     "wrote-outside":
       outside.length > 0 &&
       `writes outside of the folders that are watched: ${outside.join(", ")}. Name their folders with -watch-dir to see what.`,
@@ -74,23 +74,25 @@ function warningTexts({ hostile, outside, trial }: BenchReport) {
 }
 
 /** Renders the human-readable report of `handlers test`. */
-export async function benchText(
-  report: BenchReport,
-  warnings: readonly Warning[],
+export async function formatHandlerTestReport(
+  report: HandlerTestReport,
+  warnings: readonly HandlerWarning[],
 ): Promise<string> {
   const { files, hostile, outsideUnattributed, trial } = report;
   const status = trial.exitStatus ?? "none";
   const lines = [`Exit status: ${status} in ${formatDuration(trial.tookMillis)}\n`];
-  lines.push(trial.output === "" ? "Output: none\n" : `Output:\n${outputText(trial.output)}`);
+  lines.push(
+    trial.output === "" ? "Output: none\n" : `Output:\n${formatScriptOutput(trial.output)}`,
+  );
   lines.push(
     files.length === 0
       ? "Files: none changed\n"
       : "Files changed by the script or by another program:\n",
   );
-  for (const file of files) lines.push(await fileText(file));
+  for (const file of files) lines.push(await formatFileChange(file));
   if (hostile !== undefined) {
     lines.push(`With hostile tags: exit status ${hostile.trial.exitStatus ?? "none"}\n`);
-    lines.push(hostileChangesText(hostile.putBack));
+    lines.push(formatHostileChanges(hostile.putBack));
   }
   if (outsideUnattributed.length > 0) {
     lines.push("Other files that the script names, changed by it or by another program:\n");
@@ -108,7 +110,7 @@ export async function benchText(
   return lines.join("");
 }
 
-function hostileChangesText({ done, left }: HostileChanges): string {
+function formatHostileChanges({ done, left }: HostileChanges): string {
   const lines = done.map((path) => `changed in a private copy only: ${path}`);
   for (const { backup, path, reason } of left) {
     lines.push(`not reverted: ${path} (${reason})`);
@@ -118,23 +120,24 @@ function hostileChangesText({ done, left }: HostileChanges): string {
 }
 
 /** Renders the environment variables and stdin that a script receives. */
-export function givenText(environment: Environment, stdin: Bytes): string {
-  const own = sortedByKey(Object.entries(environment)).map(
+export function formatHandlerInput(environment: Environment, stdin: Bytes): string {
+  const variables = sortedByKey(Object.entries(environment)).map(
     ([name, value]) => `  ${escapeControls(`${name}=${value}`)}\n`,
   );
   const text = Buffer.from(stdin).toString("utf8");
-  const input = text === "" ? "Standard input: empty\n" : `Standard input:\n${outputText(text)}`;
-  return `Environment, beside what the agent itself was given:\n${own.join("")}${input}`;
+  const input =
+    text === "" ? "Standard input: empty\n" : `Standard input:\n${formatScriptOutput(text)}`;
+  return `Environment, beside what the agent itself was given:\n${variables.join("")}${input}`;
 }
 
-function hint({ exitStatus, isTimedOut }: ScriptTrial): string {
+function explainFailure({ exitStatus, isTimedOut }: ScriptTrial): string {
   if (isTimedOut) return ", as it took longer than -timeout";
   if (exitStatus === 126) return ", which says that it is not executable (chmod +x)";
   if (exitStatus === 127) return ", which says that a command was not found";
   return "";
 }
 
-async function fileText({ after, before, change, path }: ChangedFile): Promise<string> {
+async function formatFileChange({ after, before, change, path }: ChangedFile): Promise<string> {
   const head = `  ${change}: ${escapeControls(path)}\n`;
   const isKnown =
     (before !== undefined || change === "created") && (after !== undefined || change === "removed");

@@ -21,30 +21,35 @@ import {
 import { getPathKind, isExecutable, listExecutableCandidates } from "../../system/paths.js";
 import type { Environment } from "../../system/process-group.js";
 import { copyDirectory } from "./directory-copy.js";
-import { type ChangedFile, changesBetween, checkWatchable, folderState } from "./folder-state.js";
+import {
+  type ChangedFile,
+  checkWatchable,
+  diffSnapshots,
+  snapshotDirectories,
+} from "./folder-state.js";
 import { HostileMembers, type Mishandling } from "./hostile-members.js";
 import { findOutsideChanges } from "./outside-changes.js";
 import { describeSharedChanges, type SharedChange } from "./shared-changes.js";
-import { type ScriptTrial, tryOut } from "./trial.js";
+import { runScriptTrial, type ScriptTrial } from "./trial.js";
 
 /** Inputs of a `handlers test` run. */
-export interface BenchTask {
+export interface HandlerTestOptions {
   readonly script: string;
-  readonly told: HandlerEvent;
+  readonly event: HandlerEvent;
   readonly self: Member;
   /** Environment that the script inherits. */
   readonly environment: Environment;
   /** The absolute path of the working directory. */
   readonly cwd: string;
   /** The absolute paths of the watched directories, including the working directory. */
-  readonly folders: readonly string[];
+  readonly watchedDirectories: readonly string[];
   readonly timeout: Millis;
   /** Whether to run the script a second time with hostile tag values. */
   readonly hostile: boolean;
 }
 
 /** Result of `handlers test`. The field names are part of the JSON output. */
-export interface BenchReport {
+export interface HandlerTestReport {
   readonly trial: ScriptTrial;
   /** The watched files that changed during the first run, whichever program changed them. */
   readonly files: readonly ChangedFile[];
@@ -82,14 +87,14 @@ const maxScriptBytes = 262_144;
 const maxCommands = 64;
 
 /** Maximum number of bytes to read from the shims' call log. */
-const maxRecordBytes = 4 * 1_048_576;
+const maxCallLogBytes = 4 * 1_048_576;
 
 /** Returns exactly the environment and stdin that the agent would pass to the script. */
-export function givenTo({ environment, self, told }: BenchTask) {
+export function buildScriptInput({ environment, self, event }: HandlerTestOptions) {
   const inherited = inheritedEnvironment(environment, "127.0.0.1:7373");
   return {
-    environment: buildHandlerEnvironment(told, self, inherited),
-    stdin: buildHandlerInput(told),
+    environment: buildHandlerEnvironment(event, self, inherited),
+    stdin: buildHandlerInput(event),
   };
 }
 
@@ -97,25 +102,25 @@ export function givenTo({ environment, self, told }: BenchTask) {
  * Returns only the variables that the agent adds. Inherited variables are omitted because they may
  * contain secrets.
  */
-export function ownVariables(task: BenchTask): Environment {
-  const { SERF_RPC_ADDR } = givenTo(task).environment;
-  return { ...buildHandlerEnvironment(task.told, task.self, {}), SERF_RPC_ADDR };
+export function getAgentVariables(options: HandlerTestOptions): Environment {
+  const { SERF_RPC_ADDR } = buildScriptInput(options).environment;
+  return { ...buildHandlerEnvironment(options.event, options.self, {}), SERF_RPC_ADDR };
 }
 
 /** Runs the script once as the agent would, and optionally once more with hostile members. */
-export async function runBench(task: BenchTask): Promise<BenchReport> {
-  const { cwd, folders, script, timeout } = task;
-  checkWatchable(folders);
-  const before = folderState(folders);
+export async function runHandlerTest(options: HandlerTestOptions): Promise<HandlerTestReport> {
+  const { cwd, watchedDirectories, script, timeout } = options;
+  checkWatchable(watchedDirectories);
+  const before = snapshotDirectories(watchedDirectories);
   const startedAt = Date.now();
-  const trial = await tryOut({ script, cwd, timeout, ...givenTo(task) });
-  const files = changesBetween(before, folderState(folders));
-  const sources = scriptTexts(script, cwd);
-  const hostile = task.hostile ? await runHostile(task, sources) : undefined;
+  const trial = await runScriptTrial({ script, cwd, timeout, ...buildScriptInput(options) });
+  const files = diffSnapshots(before, snapshotDirectories(watchedDirectories));
+  const sources = readScriptSources(script, cwd);
+  const hostile = options.hostile ? await runHostile(options, sources) : undefined;
   const { unattributed, written } = findOutsideChanges({
     sources,
     commandArguments: hostile?.commands.flat() ?? [],
-    watched: folders,
+    watched: watchedDirectories,
     startedAt,
     marker: hostile?.marker,
   });
@@ -126,26 +131,41 @@ export async function runBench(task: BenchTask): Promise<BenchReport> {
  * Runs the script with hostile members in a private copy of the working directory, which is then deleted.
  * Changes to the real directories are only reported, because any program could have made them.
  */
-async function runHostile(task: BenchTask, sources: string[]): Promise<HostileRun | undefined> {
-  const { cwd, folders, script, timeout, told } = task;
-  if (!("members" in told)) return undefined;
+async function runHostile(
+  options: HandlerTestOptions,
+  sources: string[],
+): Promise<HostileRun | undefined> {
+  const { cwd, watchedDirectories, script, timeout, event } = options;
+  if (!("members" in event)) return undefined;
   const scratch = realpathSync(mkdtempSync(join(tmpdir(), "gossipd-handlers-test-")));
   try {
     const hostile = new HostileMembers(join(scratch, "bait"));
-    const members = hostile.addTo(told.members);
-    const { environment, stdin } = givenTo({ ...task, told: { ...told, members } });
+    const members = hostile.addTo(event.members);
+    const { environment, stdin } = buildScriptInput({ ...options, event: { ...event, members } });
     const path = environment.PATH ?? "/usr/local/bin:/usr/bin:/bin";
-    const standIns = join(scratch, "commands");
-    makeStandIns(standIns, sources, path);
-    const recorded = { ...environment, PATH: `${standIns}${delimiter}${path}` };
+    const shimDirectory = join(scratch, "commands");
+    createShims(shimDirectory, sources, path);
+    const shimmedEnvironment = { ...environment, PATH: `${shimDirectory}${delimiter}${path}` };
     const copy = copyDirectory(cwd, join(scratch, "copy"), scratch);
 
-    const [copyBefore, sharedBefore] = [folderState([copy]), folderState(folders, scratch)];
-    const trial = await tryOut({ script, cwd: copy, timeout, stdin, environment: recorded });
-    const copyChanges = changesBetween(copyBefore, folderState([copy]));
-    const sharedChanges = changesBetween(sharedBefore, folderState(folders, scratch));
+    const [copyBefore, sharedBefore] = [
+      snapshotDirectories([copy]),
+      snapshotDirectories(watchedDirectories, scratch),
+    ];
+    const trial = await runScriptTrial({
+      script,
+      cwd: copy,
+      timeout,
+      stdin,
+      environment: shimmedEnvironment,
+    });
+    const copyChanges = diffSnapshots(copyBefore, snapshotDirectories([copy]));
+    const sharedChanges = diffSnapshots(
+      sharedBefore,
+      snapshotDirectories(watchedDirectories, scratch),
+    );
 
-    const commands = recordedCalls(standIns);
+    const commands = readRecordedCalls(shimDirectory);
     const written = [...copyChanges, ...sharedChanges].flatMap((file) => [
       file.path,
       file.after ?? "",
@@ -161,7 +181,7 @@ async function runHostile(task: BenchTask, sources: string[]): Promise<HostileRu
 }
 
 /** Returns the command line and the contents of the files that it names. */
-function scriptTexts(script: string, cwd: string): string[] {
+function readScriptSources(script: string, cwd: string): string[] {
   const files = script.split(/[\s;|&()<>"'`]+/).flatMap((word) => {
     if (!word.includes("/")) return [];
     try {
@@ -179,19 +199,19 @@ function scriptTexts(script: string, cwd: string): string[] {
  * on `path`. A shim logs its arguments and then execs the real program. Calls by absolute path
  * bypass the shims.
  */
-function makeStandIns(folder: string, texts: readonly string[], path: string): void {
-  mkdirSync(folder);
-  const words = new Set(texts.flatMap((text) => text.match(/[A-Za-z][\w.+-]*/g) ?? []));
-  const found = [...words].flatMap((word) => {
+function createShims(directory: string, sources: readonly string[], path: string): void {
+  mkdirSync(directory);
+  const words = new Set(sources.flatMap((text) => text.match(/[A-Za-z][\w.+-]*/g) ?? []));
+  const programs = [...words].flatMap((word) => {
     const real = listExecutableCandidates(word, path).find(
       (file) => file.startsWith("/") && isExecutable(file),
     );
     return real === undefined ? [] : [{ word, real }];
   });
-  for (const { real, word } of found.slice(0, maxCommands)) {
-    const note = `printf '%s\\0' ${shellQuote(word)} "$@" '' >>${shellQuote(`${folder}.record`)}`;
-    const script = `#!/bin/sh\n${note}\nexec ${shellQuote(real)} "$@"\n`;
-    writeFileSync(join(folder, word), script, { mode: 0o755 });
+  for (const { real, word } of programs.slice(0, maxCommands)) {
+    const logCall = `printf '%s\\0' ${shellQuote(word)} "$@" '' >>${shellQuote(`${directory}.record`)}`;
+    const script = `#!/bin/sh\n${logCall}\nexec ${shellQuote(real)} "$@"\n`;
+    writeFileSync(join(directory, word), script, { mode: 0o755 });
   }
 }
 
@@ -199,9 +219,9 @@ function makeStandIns(folder: string, texts: readonly string[], path: string): v
  * Reads the calls that the shims in `directory` logged. Each call is terminated by an empty
  * argument.
  */
-function recordedCalls(folder: string): HostileRun["commands"] {
-  if (getPathKind(`${folder}.record`) === "missing") return [];
-  const text = readFileSync(`${folder}.record`).toString("utf8", 0, maxRecordBytes);
+function readRecordedCalls(directory: string): HostileRun["commands"] {
+  if (getPathKind(`${directory}.record`) === "missing") return [];
+  const text = readFileSync(`${directory}.record`).toString("utf8", 0, maxCallLogBytes);
   const calls = text.split("\0\0").map((call) => call.split("\0").filter((word) => word !== ""));
   return calls.filter((call) => call.length > 0);
 }

@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { isExecutable, trySyscall } from "../../system/paths.js";
-import { maxFileBytes, maxFiles, skippedDirectories } from "./folder-state.js";
+import { maxFileBytes, maxWatchedFiles, skippedDirectories } from "./folder-state.js";
 
 /**
  * Copies the directory `source` into `root` and returns the path of the copy. No other program knows the
@@ -68,7 +68,7 @@ function copyFile(from: string, to: string, { atime, mtime }: Stats): boolean {
 function linkSiblings(path: string, root: string): void {
   const parent = dirname(path);
   const names = trySyscall(() => readdirSync(parent)) ?? [];
-  for (const name of names.slice(0, maxFiles)) {
+  for (const name of names.slice(0, maxWatchedFiles)) {
     const sibling = join(parent, name);
     if (sibling !== path) trySyscall(() => symlinkSync(sibling, join(root, sibling)));
   }

@@ -6,7 +6,7 @@ import { errnoCode } from "../../base/system-texts.js";
 import { trySyscall } from "../../system/paths.js";
 
 /** Maximum number of files in a watched directory. */
-export const maxFiles = 5_000;
+export const maxWatchedFiles = 5_000;
 
 /** Larger files are compared by size and mtime only. */
 export const maxFileBytes = 1_048_576;
@@ -20,7 +20,7 @@ interface FileState extends Pick<Stats, "size" | "mtimeMs" | "mode"> {
 }
 
 /** The state of the files in a set of directories, keyed by path. */
-export type FolderState = ReadonlyMap<string, FileState>;
+export type DirectorySnapshot = ReadonlyMap<string, FileState>;
 
 /** The difference in one file between two snapshots. */
 export interface ChangedFile {
@@ -35,11 +35,11 @@ export interface ChangedFile {
 export function checkWatchable(directories: readonly string[]): void {
   for (const directory of directories) {
     let count = 0;
-    for (const _path of filesIn(directory, true)) {
+    for (const _path of walkFiles(directory, true)) {
       count += 1;
-      if (count <= maxFiles) continue;
+      if (count <= maxWatchedFiles) continue;
       throw new OperatorError(
-        `${directory}: has more than ${maxFiles} files, too many to see which the script changes; run it in another folder`,
+        `${directory}: has more than ${maxWatchedFiles} files, too many to see which the script changes; run it in another folder`,
       );
     }
   }
@@ -49,14 +49,17 @@ export function checkWatchable(directories: readonly string[]): void {
  * Takes a snapshot of the files in `directories`, except for those in the directory `excluded`. Throws
  * {@link OperatorError} if one of `directories` cannot be read.
  */
-export function folderState(directories: readonly string[], excluded?: string): FolderState {
+export function snapshotDirectories(
+  directories: readonly string[],
+  excluded?: string,
+): DirectorySnapshot {
   const files = new Map<string, FileState>();
   for (const directory of directories) {
     let count = 0;
-    for (const path of filesIn(directory, true, excluded)) {
+    for (const path of walkFiles(directory, true, excluded)) {
       count += 1;
       // Other programs can add files during the test. That must neither fail it nor exhaust memory.
-      const state = fileState(path, count <= maxFiles);
+      const state = readFileState(path, count <= maxWatchedFiles);
       if (state !== undefined) files.set(path, state);
     }
   }
@@ -64,51 +67,54 @@ export function folderState(directories: readonly string[], excluded?: string): 
 }
 
 /** Returns the files that differ between two snapshots, sorted by path. */
-export function changesBetween(before: FolderState, after: FolderState): readonly ChangedFile[] {
+export function diffSnapshots(
+  before: DirectorySnapshot,
+  after: DirectorySnapshot,
+): readonly ChangedFile[] {
   const paths = [...new Set([...before.keys(), ...after.keys()])].sort();
-  return paths.flatMap((path) => changedFile(path, before.get(path), after.get(path)) ?? []);
+  return paths.flatMap((path) => diffFile(path, before.get(path), after.get(path)) ?? []);
 }
 
-function* filesIn(folder: string, isGiven: boolean, excluded?: string): Generator<string> {
+function* walkFiles(directory: string, isRoot: boolean, excluded?: string): Generator<string> {
   try {
-    for (const entry of readdirSync(folder, { withFileTypes: true })) {
-      const path = join(folder, entry.name);
+    for (const entry of readdirSync(directory, { withFileTypes: true })) {
+      const path = join(directory, entry.name);
       if (path === excluded) continue;
       if (entry.isDirectory() && !skippedDirectories.has(entry.name))
-        yield* filesIn(path, false, excluded);
+        yield* walkFiles(path, false, excluded);
       if (entry.isFile()) yield path;
     }
   } catch (cause) {
     // A subdirectory may be removed concurrently or be inaccessible. Only the root must be
     // readable.
-    if (!isGiven) return;
-    throw new OperatorError(`${folder}: cannot be read (${errnoCode(cause) ?? ""})`, { cause });
+    if (!isRoot) return;
+    throw new OperatorError(`${directory}: cannot be read (${errnoCode(cause) ?? ""})`, { cause });
   }
 }
 
 /** Returns undefined if the file has been removed since it was listed. */
-function fileState(path: string, withContent: boolean): FileState | undefined {
+function readFileState(path: string, withContent: boolean): FileState | undefined {
   const stats = trySyscall(() => lstatSync(path));
   if (stats === undefined) return undefined;
   const { mode, mtimeMs, size } = stats;
-  const isRead = withContent && size <= maxFileBytes;
-  const content = isRead ? trySyscall(() => readFileSync(path)) : undefined;
+  const shouldRead = withContent && size <= maxFileBytes;
+  const content = shouldRead ? trySyscall(() => readFileSync(path)) : undefined;
   return { mode, mtimeMs, size, content };
 }
 
-function changedFile(path: string, before?: FileState, after?: FileState): ChangedFile | undefined {
-  const texts = { before: utf8Content(before), after: utf8Content(after) };
-  if (before === undefined) return { path, change: "created", ...texts };
-  if (after === undefined) return { path, change: "removed", ...texts };
+function diffFile(path: string, before?: FileState, after?: FileState): ChangedFile | undefined {
+  const contents = { before: decodeContent(before), after: decodeContent(after) };
+  if (before === undefined) return { path, change: "created", ...contents };
+  if (after === undefined) return { path, change: "removed", ...contents };
   const isSame =
     before.content !== undefined && after.content !== undefined
       ? before.content.equals(after.content)
       : before.size === after.size && before.mtimeMs === after.mtimeMs;
-  if (!isSame) return { path, change: "changed", ...texts };
-  return before.mode === after.mode ? undefined : { path, change: "mode changed", ...texts };
+  if (!isSame) return { path, change: "changed", ...contents };
+  return before.mode === after.mode ? undefined : { path, change: "mode changed", ...contents };
 }
 
 /** Returns undefined if the content is missing or is not valid UTF-8. */
-function utf8Content(file: FileState | undefined): string | undefined {
+function decodeContent(file: FileState | undefined): string | undefined {
   return file?.content && isUtf8(file.content) ? new TextDecoder().decode(file.content) : undefined;
 }

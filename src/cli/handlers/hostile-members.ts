@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Member } from "../../base/member.js";
 import { getPathKind } from "../../system/paths.js";
-import { sampleMember } from "./members-file.js";
+import { createSampleMember } from "./members-file.js";
 
 /** The ways in which a script can mishandle a tag value. */
 export type Mishandling = Readonly<Record<"executed" | "globbed" | "split", boolean>>;
@@ -35,7 +35,7 @@ export class HostileMembers {
 
   /** Returns `members`, plus one hostile member for each tag that they use and one for an unknown tag. */
   addTo(members: readonly Member[]): readonly Member[] {
-    const [model = sampleMember("x7", [192, 0, 2, 7], {})] = members;
+    const [model = createSampleMember("x7", [192, 0, 2, 7], {})] = members;
     const keys = new Set(members.flatMap(({ tags }) => [...tags.keys()]));
     const hostile = [...keys, "x7tag"].map((key, index) => ({
       ...model,

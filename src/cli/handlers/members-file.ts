@@ -14,13 +14,13 @@ const defaultPort = 7946;
 const maxBytes = 16 * 1_048_576;
 
 /** Placeholder protocol versions. Handlers never see them. */
-const range = { min: 1, max: 5, current: 5 };
-const versions = { protocol: range, delegate: range };
+const versionRange = { min: 1, max: 5, current: 5 };
+const versions = { protocol: versionRange, delegate: versionRange };
 
 /** Members to use when no file is given. */
 export const sampleMembers: readonly Member[] = [
-  sampleMember("web1", [192, 0, 2, 1], { role: "web", port: "8080" }),
-  sampleMember("web2", [192, 0, 2, 2], { role: "web", port: "8080", zone: "b" }),
+  createSampleMember("web1", [192, 0, 2, 1], { role: "web", port: "8080" }),
+  createSampleMember("web2", [192, 0, 2, 2], { role: "web", port: "8080", zone: "b" }),
 ];
 
 /**
@@ -29,27 +29,31 @@ export const sampleMembers: readonly Member[] = [
  * address: `addr` (`IP:PORT` or `IP`), or `ip` with an optional `port`. Tags and status are
  * optional. Throws {@link OperatorError} if the file is invalid.
  */
-export function readMembers(path: string, warn?: Warn): readonly Member[] {
+export function readMembersFile(path: string, warn?: Warn): readonly Member[] {
   const text = withPrefix(path, () => readTextFile(path, maxBytes));
   warnOfTrailingData({ path, text }, warn);
   const value = withPrefix(path, () => parseFirstJson(text));
   const list = isObject(value) ? value.members : value;
   if (!Array.isArray(list)) throw new OperatorError(`${path}: expected a list of members`);
-  return list.map((one, index) =>
-    withPrefix(`${path}: member ${index + 1}`, () => readListedMember(one)),
+  return list.map((entry, index) =>
+    withPrefix(`${path}: member ${index + 1}`, () => parseMemberEntry(entry)),
   );
 }
 
-export function sampleMember(name: string, ip: number[], tags: Record<string, string>): Member {
+export function createSampleMember(
+  name: string,
+  ip: number[],
+  tags: Record<string, string>,
+): Member {
   const address = { ip: Uint8Array.from(ip), port: defaultPort };
   return { name, address, tags: new Map(Object.entries(tags)), status: "alive", ...versions };
 }
 
-function readListedMember(value: unknown): Member {
+function parseMemberEntry(value: unknown): Member {
   if (!isObject(value)) throw new OperatorError("expected an object");
-  const { name, status: given = "alive", tags = {} } = value;
+  const { name, status: rawStatus = "alive", tags = {} } = value;
   if (typeof name !== "string" || name === "") throw new OperatorError("has no name");
-  const status = statuses.find((one) => one === given);
+  const status = statuses.find((candidate) => candidate === rawStatus);
   if (status === undefined) {
     throw new OperatorError("status is none of alive, leaving, left and failed");
   }
@@ -57,17 +61,17 @@ function readListedMember(value: unknown): Member {
     throw new OperatorError("tags is no object of texts");
   }
   const pairs = Object.entries(tags as Record<string, string>);
-  return { name, address: readAddress(value), tags: new Map(pairs), status, ...versions };
+  return { name, address: parseMemberAddress(value), tags: new Map(pairs), status, ...versions };
 }
 
-function readAddress({ addr, ip, port }: Record<string, unknown>): Member["address"] {
-  const text = [ip, addr].find((one) => typeof one === "string") ?? "";
-  const [, bracketed, plain, behind] = /^(?:\[([^\]]+)\]|([^:]+)):(\d+)$/.exec(text) ?? [];
+function parseMemberAddress({ addr, ip, port }: Record<string, unknown>): Member["address"] {
+  const text = [ip, addr].find((field) => typeof field === "string") ?? "";
+  const [, bracketed, plain, portSuffix] = /^(?:\[([^\]]+)\]|([^:]+)):(\d+)$/.exec(text) ?? [];
   const bytes = parseIp(bracketed ?? plain ?? text);
   if (bytes === undefined) throw new OperatorError("has no address (addr or ip)");
-  const number = Number(behind ?? port ?? defaultPort);
-  if (!Number.isInteger(number) || number < 0 || number > 65_535) {
+  const parsedPort = Number(portSuffix ?? port ?? defaultPort);
+  if (!Number.isInteger(parsedPort) || parsedPort < 0 || parsedPort > 65_535) {
     throw new OperatorError("port is none");
   }
-  return { ip: bytes, port: number };
+  return { ip: bytes, port: parsedPort };
 }

@@ -6,21 +6,21 @@ import { type Member, memberEvents } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { HandlerEvent } from "../../handlers/script/handler-input.js";
 import { parseTagPairs, UsageError } from "../argv.js";
-import { type Arguments, type Command, flags, type Terminal } from "../command.js";
-import { formatOption, outputFormat, toJson } from "../output.js";
-import type { BenchTask } from "./bench.js";
-import { readMembers, sampleMembers } from "./members-file.js";
+import { type Command, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
+import { formatOption, parseOutputFormat, toJson } from "../output.js";
+import type { HandlerTestOptions } from "./bench.js";
+import { readMembersFile, sampleMembers } from "./members-file.js";
 
 const defaultTimeout: Millis = seconds(60);
 
 export const handlerTestCommand: Command = {
   name: "handlers test",
   usage: "[options] SCRIPT",
-  about:
+  description:
     "Runs a script as the agent would, with the same environment and standard input. No agent is needed. SCRIPT is a command line as in -event-handler, without filters. The script really runs, in the current directory. The report shows its exit status, its output, and the files that changed meanwhile in the current directory and in each -watch-dir. " +
     "For member and state events, the script then runs again with hostile tags (spaces, glob patterns and commands) in a private copy of the current directory, which is deleted afterwards. The copy is not a sandbox: writes to absolute paths, to parent directories and to files over 1 MiB reach the real files. Changes to real files are never reverted, because another program may have made them. They are reported, and the previous content of each watched file is saved. " +
     "The exit code is 0 if the script succeeded without warnings, and 1 otherwise.",
-  options: flags({
+  options: defineFlags({
     "-members FILE":
       "JSON file with the members that it is told of, as members -format json prints them. By default two web servers.",
     "-event KIND": {
@@ -38,50 +38,63 @@ export const handlerTestCommand: Command = {
   }),
   positionals: "path",
   run: async (args, terminal) => {
-    const format = outputFormat(args);
-    const task = taskOf(args, terminal);
+    const format = parseOutputFormat(args);
+    const options = parseTestOptions(args, terminal);
     // Imported lazily because no other `handlers` subcommand runs scripts.
-    const { givenTo, ownVariables, runBench } = await import("./bench.js");
-    const { benchText, givenText, warningsOf } = await import("./bench-report.js");
-    if (args.isOn("show")) {
-      const [environment, { stdin }] = [ownVariables(task), givenTo(task)];
-      const shown = { environment, stdin: Buffer.from(stdin).toString("utf8") };
-      terminal.out(format === "json" ? `${toJson(shown)}\n` : givenText(environment, stdin));
+    const { buildScriptInput, getAgentVariables, runHandlerTest } = await import("./bench.js");
+    const { formatHandlerTestReport, formatHandlerInput, collectHandlerTestWarnings } =
+      await import("./bench-report.js");
+    if (args.isEnabled("show")) {
+      const [environment, { stdin }] = [getAgentVariables(options), buildScriptInput(options)];
+      const input = { environment, stdin: Buffer.from(stdin).toString("utf8") };
+      terminal.out(
+        format === "json" ? `${toJson(input)}\n` : formatHandlerInput(environment, stdin),
+      );
       return 0;
     }
-    const report = await runBench(task);
-    const warnings = warningsOf(report);
+    const report = await runHandlerTest(options);
+    const warnings = collectHandlerTestWarnings(report);
     if (format === "json") terminal.out(`${toJson({ ...report, warnings })}\n`);
-    else terminal.out(await benchText(report, warnings));
+    else terminal.out(await formatHandlerTestReport(report, warnings));
     return warnings.length === 0 ? 0 : 1;
   },
 };
 
-function taskOf(args: Arguments, terminal: Terminal): BenchTask {
-  const [script, ...others] = args.positionals;
-  if (script === undefined || others.length > 0) {
+function parseTestOptions(args: ParsedArgs, terminal: Terminal): HandlerTestOptions {
+  const [script, ...extra] = args.positionals;
+  if (script === undefined || extra.length > 0) {
     throw new UsageError("Give the script as one argument, in quotes if it has blanks.");
   }
-  const file = args.text("members");
+  const file = args.string("members");
   const warn = (warning: string): void => terminal.err(`${warning}\n`);
-  const members = file === undefined ? sampleMembers : readMembers(file, warn);
+  const members = file === undefined ? sampleMembers : readMembersFile(file, warn);
   const timeout = args.duration("timeout") ?? defaultTimeout;
   if (timeout <= 0) throw new UsageError("-timeout must be above 0.");
-  const name = args.text("node") ?? hostname();
-  const self = { ...(sampleMembers[0] as Member), name, tags: parseTagPairs(args.texts("tag")) };
+  const name = args.string("node") ?? hostname();
+  const self = { ...(sampleMembers[0] as Member), name, tags: parseTagPairs(args.strings("tag")) };
   return {
     script,
-    told: newsOf(args.text("event") ?? "member-join", args.text("payload") ?? "", members),
+    event: createHandlerEvent(
+      args.string("event") ?? "member-join",
+      args.string("payload") ?? "",
+      members,
+    ),
     self,
     environment: terminal.env,
     cwd: process.cwd(),
-    folders: [...new Set([process.cwd(), ...args.texts("watch-dir").map((dir) => resolve(dir))])],
+    watchedDirectories: [
+      ...new Set([process.cwd(), ...args.strings("watch-dir").map((dir) => resolve(dir))]),
+    ],
     timeout,
-    hostile: args.switched("hostile") ?? true,
+    hostile: args.boolean("hostile") ?? true,
   };
 }
 
-function newsOf(event: string, payload: string, members: readonly Member[]): HandlerEvent {
+function createHandlerEvent(
+  event: string,
+  payload: string,
+  members: readonly Member[],
+): HandlerEvent {
   const sorted = members.toSorted(compareByName);
   if (event === "state" || event === "state+json") {
     const alive = sorted.filter(({ status }) => status === "alive");
@@ -93,13 +106,13 @@ function newsOf(event: string, payload: string, members: readonly Member[]): Han
   if (kind === "query") {
     return { kind, id: 1, deadline: Number.POSITIVE_INFINITY, from: "", ...message };
   }
-  const member = memberEvents.find((one) => one === event);
-  if (member === undefined) {
+  const memberEvent = memberEvents.find((type) => type === event);
+  if (memberEvent === undefined) {
     throw new OperatorError(
       `-event: there is no ${event}; it is one of ${memberEvents.join(", ")}, state, state+json, user:NAME and query:NAME`,
     );
   }
   if (sorted.length === 0)
     throw new OperatorError(`-members: a ${event} is of one member at least`);
-  return { kind: member, members: sorted };
+  return { kind: memberEvent, members: sorted };
 }

@@ -12,7 +12,7 @@ import { listProcesses } from "../../system/processes.js";
  * Amount of input that fits into a Linux pipe buffer. Larger input is streamed as the agent does
  * it, and the number of unread bytes is then unknown.
  */
-const pipeBytes = 60_000;
+const pipeCapacityBytes = 60_000;
 
 type TrialInput = Pick<RunOptions, "script" | "cwd" | "environment" | "timeout"> & {
   readonly stdin: Bytes;
@@ -37,23 +37,23 @@ export interface ScriptTrial {
 }
 
 /** Runs a script to completion as the agent would, and records how it behaved. */
-export async function tryOut(input: TrialInput): Promise<ScriptTrial> {
-  const pipe = input.stdin.length <= pipeBytes ? openPipe(input.stdin) : undefined;
+export async function runScriptTrial(input: TrialInput): Promise<ScriptTrial> {
+  const pipe = input.stdin.length <= pipeCapacityBytes ? openPipe(input.stdin) : undefined;
   try {
-    const begun = performance.now();
-    const run = new ScriptRun({ ...input, stdin: pipe?.forScript ?? input.stdin });
-    const exited = await run.child.exited.then(() => performance.now());
+    const startedAt = performance.now();
+    const run = new ScriptRun({ ...input, stdin: pipe?.scriptFd ?? input.stdin });
+    const exitedAt = await run.child.exited.then(() => performance.now());
     const { exitStatus, failure = null, output } = await run.result;
-    const ended = performance.now();
-    const tookMillis = Math.round(ended - begun);
-    const heldMillis = Math.round(ended - exited);
-    const unreadBytes = pipe === undefined ? null : leftIn(pipe.forUs);
-    const leftBehind = await endSession(run.child.pid);
+    const endedAt = performance.now();
+    const tookMillis = Math.round(endedAt - startedAt);
+    const heldMillis = Math.round(endedAt - exitedAt);
+    const unreadBytes = pipe === undefined ? null : countUnreadBytes(pipe.inspectFd);
+    const leftBehind = await terminateSession(run.child.pid);
     const text = Buffer.from(output).toString("utf8");
     const times = { tookMillis, isTimedOut: run.isTimedOut, heldMillis };
     return { output: text, exitStatus, failure, ...times, unreadBytes, leftBehind };
   } finally {
-    if (pipe !== undefined) for (const file of Object.values(pipe)) closeSync(file);
+    if (pipe !== undefined) for (const fd of Object.values(pipe)) closeSync(fd);
   }
 }
 
@@ -61,25 +61,25 @@ export async function tryOut(input: TrialInput): Promise<ScriptTrial> {
  * Creates a FIFO that holds `stdin` and has no writer left. Returns undefined if named pipes are
  * unavailable.
  */
-function openPipe(stdin: Bytes): { forScript: number; forUs: number } | undefined {
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-stdin-"));
+function openPipe(stdin: Bytes): { scriptFd: number; inspectFd: number } | undefined {
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-stdin-"));
   try {
-    const path = join(folder, "stdin");
+    const path = join(directory, "stdin");
     if (spawnSync("mkfifo", [path]).status !== 0) return undefined;
-    const forUs = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
+    const inspectFd = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
     const writer = openSync(path, "w");
-    const forScript = openSync(path, "r");
+    const scriptFd = openSync(path, "r");
     writeSync(writer, stdin);
     closeSync(writer);
-    return { forScript, forUs };
+    return { scriptFd, inspectFd };
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 }
 
-function leftIn(file: number): number {
+function countUnreadBytes(fd: number): number {
   try {
-    return readSync(file, Buffer.alloc(pipeBytes));
+    return readSync(fd, Buffer.alloc(pipeCapacityBytes));
   } catch (error) {
     if (errnoCode(error) === "EAGAIN") return 0;
     throw error;
@@ -90,9 +90,9 @@ function leftIn(file: number): number {
  * Terminates and returns the remaining processes in the script's session. Finds none on systems
  * without /proc.
  */
-async function endSession(leader: number | undefined): Promise<ScriptTrial["leftBehind"]> {
+async function terminateSession(leader: number | undefined): Promise<ScriptTrial["leftBehind"]> {
   if (leader === undefined) return [];
-  const left = (await listProcesses()).filter(({ session }) => session === leader);
-  for (const { pid } of left) signalProcess(pid, "SIGTERM");
-  return left.map(({ name, pid }) => ({ pid, name }));
+  const remaining = (await listProcesses()).filter(({ session }) => session === leader);
+  for (const { pid } of remaining) signalProcess(pid, "SIGTERM");
+  return remaining.map(({ name, pid }) => ({ pid, name }));
 }

@@ -24,19 +24,19 @@ export const processClock: Pick<LbHost, "after" | "now" | "wallClock"> = {
 export async function openBalancer(
   config: LbConfig,
   log: Log,
-  purpose: "keep" | "look",
-  patience: Millis = 0,
-  more: Pick<LbHost, "publishClaim"> = {},
+  mode: "keep" | "look",
+  lockTimeout: Millis = 0,
+  hooks: Pick<LbHost, "publishClaim"> = {},
 ): Promise<LoadBalancer> {
   const { LoadBalancer } = await import("../../lb/load-balancer.js");
-  return await LoadBalancer.open(config, { log, ...processClock, ...more }, purpose, patience);
+  return await LoadBalancer.open(config, { log, ...processClock, ...hooks }, mode, lockTimeout);
 }
 
 /** Fetches the agent's current view of the cluster. The agent is assumed to have joined. */
-export async function readView(agent: RpcClient): Promise<ClusterView> {
+export async function fetchClusterView(agent: RpcClient): Promise<ClusterView> {
   const [members, stats] = await Promise.all([agent.members(), agent.stats()]);
   return {
-    self: selfOf(stats),
+    self: getNodeName(stats),
     members: members.map(toLbMember),
     health: { isolated: false, awareness: 0 },
     joined: true,
@@ -44,7 +44,7 @@ export async function readView(agent: RpcClient): Promise<ClusterView> {
 }
 
 /** Returns the node name from the agent's stats, where both Serf and gossipd report it. */
-export function selfOf(stats: Stats): string {
+export function getNodeName(stats: Stats): string {
   const name = stats.get("agent")?.get("name");
   if (name === undefined) throw new OperatorError("the agent does not say what its name is");
   return name;
@@ -58,25 +58,25 @@ export type LogLevel = (typeof logLevels)[number];
  * Creates a logger that uses the agent's line format, in local time: `2024/01/31 12:00:00 [INFO]
  * lb: message key=value`.
  */
-export function lineLog(least: LogLevel, write: (line: string) => void): Log {
-  const at = (level: LogLevel) => (fields: LogFields, message: string) => {
-    if (logLevels.indexOf(level) < logLevels.indexOf(least)) return;
+export function createLineLogger(minLevel: LogLevel, write: (line: string) => void): Log {
+  const createMethod = (level: LogLevel) => (fields: LogFields, message: string) => {
+    if (logLevels.indexOf(level) < logLevels.indexOf(minLevel)) return;
     let line = `${formatLocalTime(new Date(), "/")} [${level.toUpperCase()}] lb: ${message}`;
     for (const [key, value] of Object.entries(fields)) {
-      if (value !== undefined) line += ` ${key}=${fieldText(value)}`;
+      if (value !== undefined) line += ` ${key}=${formatField(value)}`;
     }
     write(`${escapeControls(line)}\n`);
   };
   return {
-    trace: at("trace"),
-    debug: at("debug"),
-    info: at("info"),
-    warn: at("warn"),
-    error: at("err"),
+    trace: createMethod("trace"),
+    debug: createMethod("debug"),
+    info: createMethod("info"),
+    warn: createMethod("warn"),
+    error: createMethod("err"),
   };
 }
 
-function fieldText(value: unknown): string {
+function formatField(value: unknown): string {
   if (value instanceof Error) return JSON.stringify(value.message);
   if (typeof value === "string") return /^[^\s"=]+$/.test(value) ? value : JSON.stringify(value);
   return typeof value === "object" ? JSON.stringify(value) : String(value);

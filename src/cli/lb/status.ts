@@ -16,42 +16,59 @@ import {
   statusFilePath,
 } from "../../lb/report/read-status.js";
 import type { LbStatus } from "../../lb/report/status.js";
-import { type Arguments, type Command, flags, type Terminal } from "../command.js";
-import { formatOption, layOut, outputFormat, printer, toJson } from "../output.js";
-import { askAgent, rpcOptions, withAgent } from "../rpc-options.js";
-import { lbConfig, lbFile, lbOptions, noBalancer, orTrouble } from "./options.js";
-import { type Answers, askBalancers, askOptions, nobodyAnswers } from "./questioning.js";
-import { statusText } from "./status-text.js";
+import { type Command, defineFlags, type ParsedArgs, type Terminal } from "../command.js";
+import {
+  createPrinter,
+  formatColumns,
+  formatOption,
+  parseOutputFormat,
+  toJson,
+} from "../output.js";
+import { callAgent, rpcOptions, withAgent } from "../rpc-options.js";
+import {
+  getLbConfigPath,
+  lbOptions,
+  loadLbConfig,
+  noBalancerError,
+  withErrorExitCode,
+} from "./options.js";
+import {
+  type BalancerResponses,
+  balancerQueryOptions,
+  noResponseError,
+  queryBalancers,
+} from "./questioning.js";
+import { formatLbStatus } from "./status-text.js";
 
 export const statusCommand: Command = {
   name: "lb status",
   usage: "[options]",
-  about:
+  description:
     "Shows for each balancer what it should serve, what its file says and what it serves, since when, what was done last and what is next. The exit code is 0 if all is in step or on its way, 1 if something failed, is held or paused, and 2 if the state is unknown, or told by a process that is gone.",
   options: [
     ...lbOptions,
-    ...flags({
+    ...defineFlags({
       "-all": "Ask all balancers of the cluster, in short, and tell whether they agree.",
     }),
     formatOption,
-    ...askOptions,
+    ...balancerQueryOptions,
     ...rpcOptions,
   ],
-  run: orTrouble(2, (args, terminal) =>
-    args.isOn("all") ? statusOfAll(args, terminal) : statusHere(args, terminal),
+  run: withErrorExitCode(2, (args, terminal) =>
+    args.isEnabled("all") ? showClusterStatus(args, terminal) : showLocalStatus(args, terminal),
   ),
 };
 
-async function statusHere(args: Arguments, terminal: Terminal): Promise<number> {
-  const format = outputFormat(args);
-  const status = await statusThere(args, terminal);
+async function showLocalStatus(args: ParsedArgs, terminal: Terminal): Promise<number> {
+  const format = parseOutputFormat(args);
+  const status = await loadStatus(args, terminal);
   const now = new Date();
   const stale = describeStaleness(status, now, isPidRunning);
   if (format === "json") terminal.out(`${toJson({ ...status, stale: stale ?? null })}\n`);
   else {
     // Truncate only on a TTY. Files and pipes get full names.
     const width = (await terminal.screen())?.columns ?? Number.POSITIVE_INFINITY;
-    terminal.out(statusText(status, now.toISOString(), width));
+    terminal.out(formatLbStatus(status, now.toISOString(), width));
     if (stale !== undefined) terminal.out(`\nThis may not be so now: ${stale}.\n`);
     else if (status.keeper === null) {
       const age = formatStatusAge(status.at, now);
@@ -62,15 +79,15 @@ async function statusHere(args: Arguments, terminal: Terminal): Promise<number> 
   return status.balancers.every(isBalancerHealthy) ? 0 : 1;
 }
 
-async function statusThere(args: Arguments, terminal: Terminal): Promise<LbStatus> {
-  if (lbFile(args, terminal) !== undefined) {
-    const { stateDir } = await lbConfig(args, terminal);
+async function loadStatus(args: ParsedArgs, terminal: Terminal): Promise<LbStatus> {
+  if (getLbConfigPath(args, terminal) !== undefined) {
+    const { stateDir } = await loadLbConfig(args, terminal);
     return readLbStatus(statusFilePath(stateDir));
   }
-  const stats = await askAgent(args, terminal, "Error querying agent", (agent) => agent.stats());
+  const stats = await callAgent(args, terminal, "Error querying agent", (agent) => agent.stats());
   const status = readAgentLbStatus(stats);
   if (status !== undefined) return status;
-  throw noBalancer;
+  throw noBalancerError;
 }
 
 /** The status that one member reported for one of its balancers. */
@@ -78,28 +95,32 @@ interface BalancerRow extends StatusResponse {
   readonly member: string;
 }
 
-async function statusOfAll(args: Arguments, terminal: Terminal): Promise<number> {
-  const print = printer(args, terminal);
-  const { answers, silent } = await withAgent(args, terminal, (agent) =>
-    askBalancers(agent, args, "lb-status", ""),
+async function showClusterStatus(args: ParsedArgs, terminal: Terminal): Promise<number> {
+  const print = createPrinter(args, terminal);
+  const { responses, unresponsive } = await withAgent(args, terminal, (agent) =>
+    queryBalancers(agent, args, "lb-status", ""),
   );
-  const rows = answers.flatMap(([from, payload]) =>
+  const rows = responses.flatMap(([from, payload]) =>
     parseStatusResponses(payload).map((answer): BalancerRow => ({ member: from, ...answer })),
   );
-  if (rows.length === 0) throw nobodyAnswers;
-  const groups = namesakesIn(rows);
-  const addresses = addressesOf(answers);
-  const isWhole =
-    silent.length === 0 &&
+  if (rows.length === 0) throw noResponseError;
+  const groups = summarizeByName(rows);
+  const addresses = summarizeVirtualIps(responses);
+  const isConsistent =
+    unresponsive.length === 0 &&
     groups.every(({ agrees }) => agrees) &&
     addresses.every(({ holders }) => holders.length === 1);
-  const all = { balancers: rows, silent, groups, addresses };
-  print(all, () => `${textOfAll(rows, groups, silent)}${addresses.map(addressText).join("")}`);
-  return isWhole && rows.every(({ ok, holds }) => ok && holds === 0) ? 0 : 1;
+  const result = { balancers: rows, silent: unresponsive, groups, addresses };
+  print(
+    result,
+    () =>
+      `${formatClusterStatus(rows, groups, unresponsive)}${addresses.map(formatVirtualIpSummary).join("")}`,
+  );
+  return isConsistent && rows.every(({ ok, holds }) => ok && holds === 0) ? 0 : 1;
 }
 
 /** Summary of all balancers with the same name, which should serve the same version. */
-interface Namesakes {
+interface BalancerSummary {
   readonly balancer: string;
   readonly members: number;
   /**
@@ -110,52 +131,52 @@ interface Namesakes {
   readonly agrees: boolean;
 }
 
-function namesakesIn(rows: readonly BalancerRow[]): Namesakes[] {
-  return sortedByKey(groupBy(rows, ({ balancer }) => balancer)).map(([balancer, own]) => {
-    const counts = countOccurrences(own.map(({ applied }) => applied ?? "none"));
-    const agrees = own.every(
+function summarizeByName(rows: readonly BalancerRow[]): BalancerSummary[] {
+  return sortedByKey(groupBy(rows, ({ balancer }) => balancer)).map(([balancer, instances]) => {
+    const counts = countOccurrences(instances.map(({ applied }) => applied ?? "none"));
+    const agrees = instances.every(
       ({ form, version }) =>
         version !== null &&
-        own.every(
+        instances.every(
           (row) => row.form !== form || (row.version === version && row.applied === version),
         ),
     );
-    return { balancer, members: own.length, serving: Object.fromEntries(counts), agrees };
+    return { balancer, members: instances.length, serving: Object.fromEntries(counts), agrees };
   });
 }
 
 /** A virtual IP and each balancer's state with respect to it. */
-interface SharedAddress {
+interface VirtualIpSummary {
   readonly address: string;
   /** Members that claim to hold the address. There should be exactly one. */
   readonly holders: readonly string[];
   readonly others: readonly { readonly member: string; readonly state: string }[];
 }
 
-function addressesOf(answers: Answers["answers"]): SharedAddress[] {
-  const stands = answers.flatMap(([member, payload]) => {
-    const answer = parseVirtualIpResponse(payload);
-    return answer === undefined ? [] : [{ member, ...answer }];
+function summarizeVirtualIps(responses: BalancerResponses["responses"]): VirtualIpSummary[] {
+  const states = responses.flatMap(([member, payload]) => {
+    const response = parseVirtualIpResponse(payload);
+    return response === undefined ? [] : [{ member, ...response }];
   });
-  return sortedByKey(groupBy(stands, ({ address }) => address)).map(([address, own]) => {
-    const holders = own.flatMap(({ holds, member }) => (holds ? [member] : []));
-    const others = own.flatMap(({ holds, member, state }) => (holds ? [] : [{ member, state }]));
+  return sortedByKey(groupBy(states, ({ address }) => address)).map(([address, group]) => {
+    const holders = group.flatMap(({ holds, member }) => (holds ? [member] : []));
+    const others = group.flatMap(({ holds, member, state }) => (holds ? [] : [{ member, state }]));
     return { address, holders, others };
   });
 }
 
-function addressText({ address, holders, others }: SharedAddress): string {
-  const by = holders.length === 0 ? "nobody" : holders.map(escapeField).join(" and ");
+function formatVirtualIpSummary({ address, holders, others }: VirtualIpSummary): string {
+  const holderNames = holders.length === 0 ? "nobody" : holders.map(escapeField).join(" and ");
   const rest = others.map(
     ({ member, state }) => `, ${escapeField(member)} is ${escapeField(state)}`,
   );
-  return `${escapeField(address)}: held by ${by}${rest.join("")}\n`;
+  return `${escapeField(address)}: held by ${holderNames}${rest.join("")}\n`;
 }
 
-function textOfAll(
+function formatClusterStatus(
   rows: readonly BalancerRow[],
-  groups: readonly Namesakes[],
-  silent: readonly string[],
+  groups: readonly BalancerSummary[],
+  unresponsive: readonly string[],
 ): string {
   const table = rows.map(({ member, balancer, version, applied, ok, holds, reason }) => [
     escapeField(member),
@@ -166,14 +187,14 @@ function textOfAll(
     holds === 0 ? "" : `${holds} held`,
     escapeControls(reason ?? ""),
   ]);
-  const missing = silent.map((member) => `${escapeField(member)} did not answer\n`).join("");
-  const sums = groups.map(({ balancer, members, serving, agrees }) => {
+  const missing = unresponsive.map((member) => `${escapeField(member)} did not answer\n`).join("");
+  const summaries = groups.map(({ balancer, members, serving, agrees }) => {
     const counts = Object.entries(serving).map(
       ([version, count]) => `${count} of ${members} on ${version}`,
     );
     const verdict = agrees ? "agree" : "differ";
     return `${balancer}: ${verdict}, ${counts.join(", ")}`;
   });
-  const lines = layOut(table).replace(/ +$/gm, "");
-  return `${lines}\n${missing}${sums.map((line) => `${escapeControls(line)}\n`).join("")}`;
+  const lines = formatColumns(table).replace(/ +$/gm, "");
+  return `${lines}\n${missing}${summaries.map((line) => `${escapeControls(line)}\n`).join("")}`;
 }

@@ -10,24 +10,31 @@ import { vipClaimTag } from "../../lb/vip-claim.js";
 import type { RpcEvent } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
 import { raceTimeout } from "../../system/timers.js";
-import type { Arguments, Command, Terminal } from "../command.js";
-import { clientFlags, connectAgent } from "../rpc-options.js";
-import { type LogLevel, lineLog, logLevels, openBalancer, processClock, selfOf } from "./host.js";
-import { lbConfig, lbOptions, orTrouble } from "./options.js";
+import type { Command, ParsedArgs, Terminal } from "../command.js";
+import { connectAgent, defineClientFlags } from "../rpc-options.js";
+import {
+  createLineLogger,
+  getNodeName,
+  type LogLevel,
+  logLevels,
+  openBalancer,
+  processClock,
+} from "./host.js";
+import { lbOptions, loadLbConfig, withErrorExitCode } from "./options.js";
 
-const defaultPoll = seconds(1);
+const defaultPollInterval = seconds(1);
 
 /** How long to wait at startup for another `lb watch` or `lb apply` to release the lock. */
-const startLimit = seconds(10);
+const lockTimeout = seconds(10);
 
 export const watchCommand: Command = {
   name: "lb watch",
   usage: "[options]",
-  about:
+  description:
     "Keeps the proxies in step with the members that an agent knows, until it is interrupted or terminated; the proxies go on as they are then. The agent may be one of Serf's: this needs nothing but its RPC. While the agent is away all servers stay and it is sought again. Its tag balancer tells the cluster that it may ask here whether a node is drained.",
   options: [
     ...lbOptions,
-    ...clientFlags({
+    ...defineClientFlags({
       "-poll DURATION":
         "How often the members are read even without an event, 1s by default: agents tell of changes up to 3s late.",
       "-log-level LEVEL": {
@@ -36,15 +43,15 @@ export const watchCommand: Command = {
       },
     }),
   ],
-  run: orTrouble(1, watch),
+  run: withErrorExitCode(1, watch),
 };
 
-async function watch(args: Arguments, terminal: Terminal): Promise<number> {
-  const config = await lbConfig(args, terminal);
-  const log = lineLog(levelOf(args), (line) => terminal.out(line));
-  const poll = args.duration("poll") ?? defaultPoll;
+async function watch(args: ParsedArgs, terminal: Terminal): Promise<number> {
+  const config = await loadLbConfig(args, terminal);
+  const log = createLineLogger(parseLogLevel(args), (line) => terminal.out(line));
+  const poll = args.duration("poll") ?? defaultPollInterval;
   if (poll < 50) throw new OperatorError("-poll must be 50ms or more");
-  terminal.outliveReaders();
+  terminal.enableLogMode();
   const stopped = new Promise<void>((resolve) => {
     terminal.onInterrupt(resolve);
     terminal.onTerminate(resolve);
@@ -52,9 +59,16 @@ async function watch(args: Arguments, terminal: Terminal): Promise<number> {
   // The balancer makes no claim until the sidecar has supplied a member list, so `sidecar` is
   // initialised by then.
   const claim = (text: string): void => void sidecar.claim(text);
-  const balancer = await openBalancer(config, log, "keep", startLimit, { publishClaim: claim });
+  const balancer = await openBalancer(config, log, "keep", lockTimeout, { publishClaim: claim });
   const connect = () => connectAgent(args, terminal);
-  const sidecar = new Sidecar({ ...config, ...processClock, balancer, connect, log, poll });
+  const sidecar = new Sidecar({
+    ...config,
+    ...processClock,
+    balancer,
+    connect,
+    log,
+    pollInterval: poll,
+  });
   try {
     await sidecar.run(stopped);
   } finally {
@@ -63,10 +77,10 @@ async function watch(args: Arguments, terminal: Terminal): Promise<number> {
   return 0;
 }
 
-function levelOf(args: Arguments): LogLevel {
-  const given = args.text("log-level") ?? "info";
-  const level = logLevels.find((one) => one === given.toLowerCase());
-  if (level === undefined) throw new OperatorError(`Unknown log level: ${given}`);
+function parseLogLevel(args: ParsedArgs): LogLevel {
+  const value = args.string("log-level") ?? "info";
+  const level = logLevels.find((candidate) => candidate === value.toLowerCase());
+  if (level === undefined) throw new OperatorError(`Unknown log level: ${value}`);
   return level;
 }
 
@@ -77,12 +91,12 @@ function levelOf(args: Arguments): LogLevel {
 const eventFilter = [...memberEvents, ...lbQueryNames.map((name) => `query:${name}`)].join(",");
 
 /** Initial and maximum delay of the exponential backoff between reconnect attempts. */
-const reconnectWaits: readonly [Millis, Millis] = [250, 5_000];
+const reconnectBackoff: readonly [Millis, Millis] = [250, 5_000];
 
 /** Maximum time to wait at shutdown for the balancer tags to be removed. */
-const farewell: Millis = 1_000;
+const shutdownTimeout: Millis = 1_000;
 
-export interface SidecarParts extends SettleConfig, Pick<LbHost, "after" | "log" | "now"> {
+export interface SidecarDeps extends SettleConfig, Pick<LbHost, "after" | "log" | "now"> {
   readonly connect: () => Promise<RpcClient>;
   readonly balancer: Pick<
     LoadBalancer,
@@ -92,7 +106,7 @@ export interface SidecarParts extends SettleConfig, Pick<LbHost, "after" | "log"
    * Interval at which members are polled. Polling is needed because Serf delivers events up to 3 s
    * late.
    */
-  readonly poll: Millis;
+  readonly pollInterval: Millis;
 }
 
 /**
@@ -105,38 +119,38 @@ export interface SidecarParts extends SettleConfig, Pick<LbHost, "after" | "log"
  * itself.
  */
 export class Sidecar {
-  readonly #parts: SidecarParts;
+  readonly #deps: SidecarDeps;
   #agent: RpcClient | undefined;
   #self = "";
   /** The balancer's current claim on the virtual IP, or an empty string if it has none. */
   #claim = "";
   /** The last accepted member list, or undefined if there has been none. */
-  #believed: readonly LbMember[] | undefined;
+  #accepted: readonly LbMember[] | undefined;
   /** Set after a reconnect, until the agent's member list is stable enough to accept. */
   #warmUp: WarmUp | undefined;
-  #reading: Promise<void> | undefined;
-  #readAgain = false;
-  #warnedOfSolitude = false;
-  #isOver = false;
+  #pendingRead: Promise<void> | undefined;
+  #needsRefresh = false;
+  #hasWarnedAlone = false;
+  #isStopped = false;
 
-  constructor(parts: SidecarParts) {
-    this.#parts = parts;
+  constructor(deps: SidecarDeps) {
+    this.#deps = deps;
   }
 
   /** Runs until `stopped` resolves, then removes the sidecar's tags from the agent. */
   async run(stopped: Promise<void>): Promise<void> {
     const end = stopped.then(() => {
-      this.#isOver = true;
+      this.#isStopped = true;
     });
-    const [first, longest] = reconnectWaits;
-    for (let wait = first; !this.#isOver; wait = Math.min(wait * 2, longest)) {
-      const reason = await Promise.race([this.#visit().catch(troubleOf), end]);
-      if (this.#isOver) break;
-      if (this.#agent !== undefined) wait = first;
-      this.#parts.log.warn({ reason, retryMillis: wait }, "agent out of reach, the pools stay");
+    const [initialDelay, maxDelay] = reconnectBackoff;
+    for (let wait = initialDelay; !this.#isStopped; wait = Math.min(wait * 2, maxDelay)) {
+      const reason = await Promise.race([this.#runSession().catch(toOperatorMessage), end]);
+      if (this.#isStopped) break;
+      if (this.#agent !== undefined) wait = initialDelay;
+      this.#deps.log.warn({ reason, retryMillis: wait }, "agent out of reach, the pools stay");
       this.#agent = undefined;
-      if (this.#believed) this.#update(this.#believed, { isolated: true, joined: true });
-      await raceTimeout(wait, end, this.#parts.after);
+      if (this.#accepted) this.#update(this.#accepted, { isolated: true, joined: true });
+      await raceTimeout(wait, end, this.#deps.after);
     }
     await this.#leave();
   }
@@ -151,25 +165,25 @@ export class Sidecar {
   }
 
   /** Connects and follows the agent until the connection is lost. Resolves with the reason. */
-  async #visit(): Promise<string> {
-    const { balancer, connect, log } = this.#parts;
+  async #runSession(): Promise<string> {
+    const { balancer, connect, log } = this.#deps;
     const agent = await connect();
     try {
-      if (this.#isOver) return "stopped";
+      if (this.#isStopped) return "stopped";
       // Subscribe before the first read so that no change is missed in between.
-      await agent.stream(eventFilter, (event) => void this.#hear(agent, event));
+      await agent.stream(eventFilter, (event) => void this.#handleEvent(agent, event));
       const stats = await agent.stats();
-      this.#self = selfOf(stats);
+      this.#self = getNodeName(stats);
       this.#agent = agent;
-      this.#warmUp = this.#believed && new WarmUp(this.#parts);
+      this.#warmUp = this.#accepted && new WarmUp(this.#deps);
       log.info({ member: this.#self }, "following agent");
-      await this.#read(agent);
+      await this.#refresh(agent);
       // A failure to set this tag only means that drains are not acknowledged.
       const names = balancer.names.join(",");
       if (stats.get("tags")?.get(balancerTag) !== names) await this.#setTag(balancerTag, names);
       await this.#setTag(vipClaimTag, this.#claim);
-      const unpoll = this.#poll(agent);
-      return await agent.closed.finally(unpoll);
+      const stopPolling = this.#startPolling(agent);
+      return await agent.closed.finally(stopPolling);
     } finally {
       agent.close();
     }
@@ -177,39 +191,42 @@ export class Sidecar {
 
   async #setTag(tag: string, value: string): Promise<void> {
     if (value === "") return;
-    await this.#agent?.setTags(new Map([[tag, value]]), []).catch((thrown: unknown) => {
-      this.#parts.log.warn({ reason: troubleOf(thrown) }, `tag ${tag} cannot be set`);
+    await this.#agent?.setTags(new Map([[tag, value]]), []).catch((error: unknown) => {
+      this.#deps.log.warn({ reason: toOperatorMessage(error) }, `tag ${tag} cannot be set`);
     });
   }
 
-  #poll(agent: RpcClient): () => void {
-    let isOver = false;
+  #startPolling(agent: RpcClient): () => void {
+    let isCancelled = false;
     let cancel = (): void => {};
     const next = (): void => {
       // The connection may have been lost during the read.
-      if (isOver) return;
-      const { poll, settleTime } = this.#parts;
-      const wait = this.#warmUp === undefined ? poll : Math.min(poll, Math.max(50, settleTime / 4));
-      cancel = this.#parts.after(wait, () => {
-        void this.#read(agent).then(next);
+      if (isCancelled) return;
+      const { pollInterval, settleTime } = this.#deps;
+      const wait =
+        this.#warmUp === undefined
+          ? pollInterval
+          : Math.min(pollInterval, Math.max(50, settleTime / 4));
+      cancel = this.#deps.after(wait, () => {
+        void this.#refresh(agent).then(next);
       });
     };
     next();
     return () => {
-      isOver = true;
+      isCancelled = true;
       cancel();
     };
   }
 
-  async #hear(agent: RpcClient, event: RpcEvent): Promise<void> {
-    const { balancer, log, now } = this.#parts;
+  async #handleEvent(agent: RpcClient, event: RpcEvent): Promise<void> {
+    const { balancer, log, now } = this.#deps;
     // Refresh for queries too, because the sender has usually just changed its tags.
-    await this.#read(agent);
+    await this.#refresh(agent);
     if (event.kind !== "query") return;
-    const answer = handleLbQuery(balancer, event.name, event.payload, now());
-    if (answer === undefined) return;
-    await agent.respond(event.id, Buffer.from(answer)).catch((thrown: unknown) => {
-      log.warn({ query: event.name, reason: troubleOf(thrown) }, "query cannot be answered");
+    const response = handleLbQuery(balancer, event.name, event.payload, now());
+    if (response === undefined) return;
+    await agent.respond(event.id, Buffer.from(response)).catch((error: unknown) => {
+      log.warn({ query: event.name, reason: toOperatorMessage(error) }, "query cannot be answered");
     });
   }
 
@@ -217,51 +234,51 @@ export class Sidecar {
    * Re-reads the member list. Calls during a read are coalesced into one further read. A failure
    * closes the connection.
    */
-  #read(agent: RpcClient): Promise<void> {
-    this.#readAgain = true;
-    this.#reading ??= this.#readAll(agent).finally(() => {
-      this.#reading = undefined;
+  #refresh(agent: RpcClient): Promise<void> {
+    this.#needsRefresh = true;
+    this.#pendingRead ??= this.#refreshLoop(agent).finally(() => {
+      this.#pendingRead = undefined;
     });
-    return this.#reading;
+    return this.#pendingRead;
   }
 
-  async #readAll(agent: RpcClient): Promise<void> {
+  async #refreshLoop(agent: RpcClient): Promise<void> {
     do {
-      this.#readAgain = false;
+      this.#needsRefresh = false;
       try {
         const members = await agent.members();
         if (agent !== this.#agent) return;
-        this.#take(members.map(toLbMember));
-      } catch (thrown) {
-        ignoreOperatorError(thrown);
+        this.#handleMembers(members.map(toLbMember));
+      } catch (error) {
+        ignoreOperatorError(error);
         agent.close();
         return;
       }
-    } while (this.#readAgain);
+    } while (this.#needsRefresh);
   }
 
-  #take(members: readonly LbMember[]): void {
-    this.#warmUp?.update(this.#parts.now(), { members, joined: true });
+  #handleMembers(members: readonly LbMember[]): void {
+    this.#warmUp?.update(this.#deps.now(), { members, joined: true });
     if (this.#warmUp?.endedAt !== undefined) this.#warmUp = undefined;
     if (this.#warmUp !== undefined) return;
-    if (this.#parts.balancer.includesSelf || members.length > 1) {
-      this.#believed = members;
-      this.#warnedOfSolitude = false;
+    if (this.#deps.balancer.includesSelf || members.length > 1) {
+      this.#accepted = members;
+      this.#hasWarnedAlone = false;
       this.#update(members, { isolated: false, joined: true });
       return;
     }
-    if (!this.#warnedOfSolitude) {
-      this.#parts.log.warn({ member: this.#self }, "agent knows nobody else, the pools stay");
+    if (!this.#hasWarnedAlone) {
+      this.#deps.log.warn({ member: this.#self }, "agent knows nobody else, the pools stay");
     }
-    this.#warnedOfSolitude = true;
-    const hasMembers = (this.#believed?.length ?? 0) > 0;
-    this.#update(this.#believed ?? members, { isolated: hasMembers, joined: hasMembers });
+    this.#hasWarnedAlone = true;
+    const hasMembers = (this.#accepted?.length ?? 0) > 0;
+    this.#update(this.#accepted ?? members, { isolated: hasMembers, joined: hasMembers });
   }
 
-  #update(members: readonly LbMember[], how: { isolated: boolean; joined: boolean }): void {
-    const { isolated, joined } = how;
+  #update(members: readonly LbMember[], state: { isolated: boolean; joined: boolean }): void {
+    const { isolated, joined } = state;
     const health = { isolated, awareness: 0 };
-    this.#parts.balancer.update({ self: this.#self, members, health, joined });
+    this.#deps.balancer.update({ self: this.#self, members, health, joined });
   }
 
   /** Removes the balancer tags so that no member waits for responses from a stopped sidecar. */
@@ -269,14 +286,18 @@ export class Sidecar {
     const agent = this.#agent;
     this.#agent = undefined;
     if (agent === undefined) return;
-    if (this.#parts.balancer.names.length === 0) return agent.close();
-    const own = this.#claim === "" ? [balancerTag] : [balancerTag, vipClaimTag];
-    await raceTimeout(farewell, agent.setTags(new Map(), own).catch(troubleOf), this.#parts.after);
+    if (this.#deps.balancer.names.length === 0) return agent.close();
+    const tags = this.#claim === "" ? [balancerTag] : [balancerTag, vipClaimTag];
+    await raceTimeout(
+      shutdownTimeout,
+      agent.setTags(new Map(), tags).catch(toOperatorMessage),
+      this.#deps.after,
+    );
     agent.close();
   }
 }
 
 /** Returns the message of an `OperatorError`, and rethrows any other error. */
-function troubleOf(thrown: unknown): string {
-  return asOperatorError(thrown).message;
+function toOperatorMessage(error: unknown): string {
+  return asOperatorError(error).message;
 }

@@ -17,92 +17,95 @@ export interface AgentFeed<T> {
   /** Interval at which to poll in the absence of events. */
   readonly interval: Millis;
   /** Whether to keep retrying if the first connection fails. Otherwise the feed rejects. */
-  readonly isPatient?: boolean;
+  readonly waitForAgent?: boolean;
   readonly onState: (state: FeedState<T>) => void;
 }
 
 /** Errors that retrying cannot fix. */
-const finalErrors: readonly OperatorErrorCode[] = [
+const permanentErrors: readonly OperatorErrorCode[] = [
   "GOSSIPD_ERR_AUTH_INVALID",
   "GOSSIPD_ERR_AUTH_REQUIRED",
   "GOSSIPD_ERR_INVALID_FILTER",
 ];
 
 /** Minimum time between reads, which limits the rate during a burst of events. */
-const shortestPause: Millis = 100;
+const minReadInterval: Millis = 100;
 
 /** Delay between reconnect attempts. */
-const reconnectPause: Millis = 500;
+const reconnectDelay: Millis = 500;
 
 /**
  * Reads from an agent repeatedly, after each member event and at a fixed interval, and reconnects
  * when the connection is lost. Resolves with the result of `until`, even if a request is in flight.
  * Rejects with `OperatorError` on a permanent error.
  */
-export async function followAgent<T, End>(feed: AgentFeed<T>, until: Promise<End>): Promise<End> {
+export async function followAgent<T, Result>(
+  feed: AgentFeed<T>,
+  until: Promise<Result>,
+): Promise<Result> {
   let value: T | undefined;
   let agent: RpcClient | undefined;
-  let isOver = false;
-  let isWoken = false;
-  let pauseEnd = deferred();
+  let isStopped = false;
+  let hasPendingEvent = false;
+  let wakeSignal = deferred();
   try {
-    return await Promise.race([until, keepVisiting().then(() => until)]);
+    return await Promise.race([until, runWithReconnect().then(() => until)]);
   } finally {
-    isOver = true;
+    isStopped = true;
     wake();
     agent?.close();
   }
 
-  async function keepVisiting(): Promise<void> {
-    while (!isOver) {
+  async function runWithReconnect(): Promise<void> {
+    while (!isStopped) {
       try {
-        await visit();
-      } catch (thrown) {
-        const { code, message } = asOperatorError(thrown);
-        if (isOver) return;
-        const isFinal = finalErrors.includes(code);
-        if (isFinal || (value === undefined && !feed.isPatient)) throw thrown;
+        await runSession();
+      } catch (error) {
+        const { code, message } = asOperatorError(error);
+        if (isStopped) return;
+        const isPermanent = permanentErrors.includes(code);
+        if (isPermanent || (value === undefined && !feed.waitForAgent)) throw error;
         feed.onState({ kind: "away", reason: message, value });
-        await pause(reconnectPause);
+        await sleepUntilWoken(reconnectDelay);
       }
     }
   }
 
-  async function visit(): Promise<void> {
+  async function runSession(): Promise<void> {
     agent = await feed.connect();
     try {
-      if (isOver) return;
+      if (isStopped) return;
       // Subscribe before the first read so that no change is missed in between.
       await agent.stream(memberEvents.join(","), wake);
-      const lost = agent.closed.then((reason) =>
+      const disconnected = agent.closed.then((reason) =>
         Promise.reject(new OperatorError(reason, { code: "GOSSIPD_ERR_CONNECTION_CLOSED" })),
       );
-      lost.catch(() => {});
-      while (!isOver) {
-        isWoken = false;
+      disconnected.catch(() => {});
+      while (!isStopped) {
+        hasPendingEvent = false;
         value = await feed.read(agent);
-        if (isOver) return;
+        if (isStopped) return;
         feed.onState({ kind: "here", value });
-        await Promise.race([untilDue(), lost]);
+        await Promise.race([waitForNextRead(), disconnected]);
       }
     } finally {
-      pauseEnd.resolve();
+      wakeSignal.resolve();
       agent.close();
     }
   }
 
-  async function untilDue(): Promise<void> {
-    if (!isWoken) await pause(feed.interval);
-    if (!isOver) await new Promise((resolve) => setTimeout(resolve, shortestPause));
+  async function waitForNextRead(): Promise<void> {
+    if (!hasPendingEvent) await sleepUntilWoken(feed.interval);
+    if (!isStopped) await new Promise((resolve) => setTimeout(resolve, minReadInterval));
   }
 
-  function pause(time: Millis): Promise<unknown> {
-    pauseEnd = deferred();
-    return resolvesWithin(time, pauseEnd.promise);
+  function sleepUntilWoken(duration: Millis): Promise<unknown> {
+    wakeSignal = deferred();
+    return resolvesWithin(duration, wakeSignal.promise);
   }
 
   function wake(): void {
-    isWoken = true;
-    pauseEnd.resolve();
+    hasPendingEvent = true;
+    wakeSignal.resolve();
   }
 }

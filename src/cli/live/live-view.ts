@@ -4,21 +4,21 @@ import { pluralize } from "../../base/phrases.js";
 import type { Screen, Terminal } from "../command.js";
 import { escapeControls } from "../output.js";
 import { type AgentFeed, type FeedState, followAgent } from "./agent-feed.js";
-import { type Cell, cut, painter, type Style } from "./table.js";
+import { type Cell, createColorizer, type Style, truncateToWidth } from "./table.js";
 
 /** One frame of a live view. Its lines contain no control sequences other than colours. */
-export interface Picture {
+export interface ScreenFrame {
   /** Lines that stay fixed at the top. */
-  readonly head: readonly string[];
+  readonly header: readonly string[];
   /** Lines that scroll if they do not fit. */
   readonly body: readonly string[];
   /** The bottom line. It is replaced by an error while the agent is unreachable. */
-  readonly foot: string;
+  readonly footer: string;
 }
 
 /** A full-screen view that polls an agent and renders the result. */
 export interface LiveView<T> extends Pick<AgentFeed<T>, "connect" | "read" | "interval"> {
-  readonly picture: (value: T, columns: number, rows: number) => Picture;
+  readonly render: (value: T, columns: number, rows: number) => ScreenFrame;
   /** Called with each new value before it is rendered. */
   readonly onValue?: (value: T) => void;
   /** Called for keys that neither scroll nor quit. The screen is redrawn afterwards. */
@@ -28,14 +28,14 @@ export interface LiveView<T> extends Pick<AgentFeed<T>, "connect" | "read" | "in
 const quitKeys = ["q", "escape", "ctrl-c", "ctrl-d"];
 
 /** Displays `view` and keeps it up to date until the user quits or interrupts. */
-export async function showLive<T>(view: LiveView<T>, screen: Screen, terminal: Terminal) {
-  const paint = painter(terminal.outColours);
+export async function runLiveView<T>(view: LiveView<T>, screen: Screen, terminal: Terminal) {
+  const paint = createColorizer(terminal.useColours);
   let state: FeedState<T> | undefined;
   let offset = 0;
   let restore: (() => void) | undefined;
-  const { promise: ended, resolve: quit } = deferred();
+  const { promise: quitRequested, resolve: quit } = deferred();
   terminal.onInterrupt(quit);
-  await followAgent({ ...view, onState }, ended).finally(() => restore?.());
+  await followAgent({ ...view, onState }, quitRequested).finally(() => restore?.());
 
   function onState(next: FeedState<T>): void {
     state = next;
@@ -50,7 +50,7 @@ export async function showLive<T>(view: LiveView<T>, screen: Screen, terminal: T
       quit();
       return;
     }
-    const step = scrollStep(key, Math.max(1, screen.rows - 6));
+    const step = getScrollDelta(key, Math.max(1, screen.rows - 6));
     if (step === undefined) view.onKey?.(key);
     else offset += step;
     draw();
@@ -59,17 +59,21 @@ export async function showLive<T>(view: LiveView<T>, screen: Screen, terminal: T
   function draw(): void {
     if (state?.value === undefined) return;
     const { columns, rows } = screen;
-    const { head, body, foot } = view.picture(state.value, columns, rows);
-    const room = Math.max(0, rows - head.length - 1);
-    offset = Math.max(0, Math.min(offset, body.length - room));
-    const shown = body.slice(offset, offset + room);
-    const range = body.length > room ? ` (${offset + 1}-${offset + room} of ${body.length})` : "";
-    const last =
+    const { header, body, footer } = view.render(state.value, columns, rows);
+    const bodyHeight = Math.max(0, rows - header.length - 1);
+    offset = Math.max(0, Math.min(offset, body.length - bodyHeight));
+    const visible = body.slice(offset, offset + bodyHeight);
+    const range =
+      body.length > bodyHeight ? ` (${offset + 1}-${offset + bodyHeight} of ${body.length})` : "";
+    const bottomLine =
       state.kind === "away"
-        ? paint(cut(`agent away: ${escapeControls(state.reason)}${range}`, columns), "red")
-        : paint(cut(foot + range, columns), "dim");
-    const blanks = new Array<string>(room - shown.length).fill("");
-    const lines = [...head, ...shown, ...blanks, last].slice(-rows);
+        ? paint(
+            truncateToWidth(`agent away: ${escapeControls(state.reason)}${range}`, columns),
+            "red",
+          )
+        : paint(truncateToWidth(footer + range, columns), "dim");
+    const padding = new Array<string>(bodyHeight - visible.length).fill("");
+    const lines = [...header, ...visible, ...padding, bottomLine].slice(-rows);
     // Overwrite line by line instead of clearing the screen, to avoid flicker.
     terminal.out(`\x1b[H${lines.map((line) => `${line}\x1b[K`).join("\r\n")}\x1b[J`);
   }
@@ -79,7 +83,7 @@ export async function showLive<T>(view: LiveView<T>, screen: Screen, terminal: T
  * Returns the number of lines that a key scrolls down (negative for up), or undefined if it does
  * not scroll.
  */
-function scrollStep(key: string, page: number): number | undefined {
+function getScrollDelta(key: string, page: number): number | undefined {
   const up: Record<string, number> = { up: -1, k: -1, "page up": -page, home: -Infinity };
   const down: typeof up = { down: 1, j: 1, "page down": page, " ": page, end: Infinity };
   return up[key] ?? down[key];
@@ -93,18 +97,18 @@ const statusStyles = new Map<string, Style>([
   ["alive", "green"],
   ["left", "dim"],
 ]);
-const troubles = [...statusStyles.keys()];
+const statusesBySeverity = [...statusStyles.keys()];
 
-export function compareTrouble(one: string, other: string): number {
-  return troubles.indexOf(one) - troubles.indexOf(other);
+export function compareStatusSeverity(a: string, b: string): number {
+  return statusesBySeverity.indexOf(a) - statusesBySeverity.indexOf(b);
 }
 
-export function statusCell(status: string): Cell {
+export function createStatusCell(status: string): Cell {
   return { text: status, styles: [statusStyles.get(status) ?? "dim"] };
 }
 
 /** Formats member counts, such as `5 members: 4 alive, 1 failed`. */
-export function statusSummary(statuses: readonly string[]): string {
+export function formatStatusSummary(statuses: readonly string[]): string {
   const counts = countOccurrences(statuses);
   const parts = [...counts].sort().map(([status, count]) => `${count} ${status}`);
   return pluralize(statuses.length, "member") + (parts.length === 0 ? "" : `: ${parts.join(", ")}`);

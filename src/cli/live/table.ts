@@ -1,10 +1,10 @@
-import { pad, widthOf } from "../output.js";
+import { countCodePoints, padCell } from "../output.js";
 
 const styleCodes = { bold: 1, dim: 2, red: 31, green: 32, yellow: 33 };
 export type Style = keyof typeof styleCodes;
 
 /** Applies ANSI styles to `text`, or returns it unchanged if colours are disabled. */
-export type Paint = (text: string, ...wanted: readonly Style[]) => string;
+export type Colorize = (text: string, ...styles: readonly Style[]) => string;
 
 export interface Cell {
   /** Must not contain control characters. */
@@ -15,25 +15,25 @@ export interface Cell {
 export interface Column {
   readonly title: string;
   /** Whether to right-align the column, as for numbers. */
-  readonly right?: boolean;
+  readonly alignRight?: boolean;
   /**
    * Whether cells may be shortened to make room for later columns. Used for names, which can be
    * long.
    */
-  readonly shrinks?: boolean;
+  readonly shrinkable?: boolean;
 }
 
-const gap = "  ";
+const columnGap = "  ";
 
 /** Minimum width to which a column is shrunk. */
-const shortest = 12;
+const minColumnWidth = 12;
 
-export function painter(colours: boolean): Paint {
-  if (!colours) return (text) => text;
-  return (text, ...wanted) =>
-    wanted.length === 0
+export function createColorizer(enabled: boolean): Colorize {
+  if (!enabled) return (text) => text;
+  return (text, ...styles) =>
+    styles.length === 0
       ? text
-      : `\x1b[${wanted.map((style) => styleCodes[style]).join(";")}m${text}\x1b[0m`;
+      : `\x1b[${styles.map((style) => styleCodes[style]).join(";")}m${text}\x1b[0m`;
 }
 
 /**
@@ -41,46 +41,55 @@ export function painter(colours: boolean): Paint {
  * remaining width, and shrinkable columns give way so that it has up to {@link minColumnWidth}
  * characters.
  */
-export function tableLines(
+export function renderTable(
   columns: readonly Column[],
   rows: readonly (readonly Cell[])[],
   width: number,
-  paint: Paint,
+  colorize: Colorize,
 ): string[] {
   const titles = columns.map(({ title }): Cell => ({ text: title, styles: ["dim"] }));
-  const all = [titles, ...rows];
-  const texts = columns.map((_, index) => all.map((row) => row[index]?.text ?? ""));
-  const fullWidths = texts.map((column) => Math.max(...column.map(widthOf)));
-  const widths = fitted(columns, fullWidths, width);
-  const shortTexts = texts.map((column, index) => shortenColumn(column, widths[index] ?? 0));
-  return all.map((row, line) => {
-    let left = width;
+  const allRows = [titles, ...rows];
+  const columnTexts = columns.map((_, index) => allRows.map((row) => row[index]?.text ?? ""));
+  const fullWidths = columnTexts.map((column) => Math.max(...column.map(countCodePoints)));
+  const widths = fitColumnWidths(columns, fullWidths, width);
+  const shortTexts = columnTexts.map((column, index) => shortenColumn(column, widths[index] ?? 0));
+  return allRows.map((row, line) => {
+    let remaining = width;
     const cells: string[] = [];
     for (const [index, { text, styles = [] }] of row.entries()) {
-      if (left <= 0) break;
+      if (remaining <= 0) break;
       const isLast = index === row.length - 1;
-      const room = widths[index] ?? 0;
+      const columnWidth = widths[index] ?? 0;
       const short = shortTexts[index]?.[line] ?? "";
-      const padded = isLast ? text : pad(short, room, columns[index]?.right === true);
-      const shown = cut(padded, left);
-      left -= widthOf(shown) + gap.length;
-      cells.push(shown.trim() === "" ? shown : paint(shown, ...styles));
+      const padded = isLast
+        ? text
+        : padCell(short, columnWidth, columns[index]?.alignRight === true);
+      const visible = truncateToWidth(padded, remaining);
+      remaining -= countCodePoints(visible) + columnGap.length;
+      cells.push(visible.trim() === "" ? visible : colorize(visible, ...styles));
     }
-    return cells.join(gap).trimEnd();
+    return cells.join(columnGap).trimEnd();
   });
 }
 
 /** Shrinks the widest shrinkable columns until the table fits into `width`. */
-function fitted(columns: readonly Column[], widths: readonly number[], width: number): number[] {
+function fitColumnWidths(
+  columns: readonly Column[],
+  widths: readonly number[],
+  width: number,
+): number[] {
   const result = [...widths];
   const last = result.at(-1) ?? 0;
-  const beyond = Math.max(0, last - shortest) + gap.length;
-  let excess = result.reduce((sum, one) => sum + one + gap.length, -beyond) - width;
+  const slack = Math.max(0, last - minColumnWidth) + columnGap.length;
+  let excess =
+    result.reduce((sum, columnWidth) => sum + columnWidth + columnGap.length, -slack) - width;
   for (; excess > 0; excess -= 1) {
-    const wide = result.map((one, index) => (columns[index]?.shrinks === true ? one : 0));
-    const most = Math.max(...wide);
-    if (most <= shortest) break;
-    result[wide.indexOf(most)] = most - 1;
+    const shrinkableWidths = result.map((columnWidth, index) =>
+      columns[index]?.shrinkable === true ? columnWidth : 0,
+    );
+    const widest = Math.max(...shrinkableWidths);
+    if (widest <= minColumnWidth) break;
+    result[shrinkableWidths.indexOf(widest)] = widest - 1;
   }
   return result;
 }
@@ -89,34 +98,36 @@ function fitted(columns: readonly Column[], widths: readonly number[], width: nu
  * Shortens each cell to `width` code points. A suffix that all long cells share, such as a domain,
  * is dropped first.
  */
-function shortenColumn(texts: readonly string[], width: number): readonly string[] {
-  const [first = [], ...others] = texts
+function shortenColumn(cells: readonly string[], width: number): readonly string[] {
+  const [first = [], ...rest] = cells
     .map((text) => Array.from(text))
     .filter(({ length }) => length > width);
-  let alike = 0;
-  const isAlike = (one: readonly string[]): boolean => one.at(-1 - alike) === first.at(-1 - alike);
-  while (others.length > 0 && alike < first.length && others.every(isAlike)) alike += 1;
-  return texts.map((text) => shortenCell(text, width, alike));
+  let suffixLength = 0;
+  const sharesNextCharacter = (characters: readonly string[]): boolean =>
+    characters.at(-1 - suffixLength) === first.at(-1 - suffixLength);
+  while (rest.length > 0 && suffixLength < first.length && rest.every(sharesNextCharacter))
+    suffixLength += 1;
+  return cells.map((text) => shortenCell(text, width, suffixLength));
 }
 
 /**
  * Drops the common suffix of `suffixLength` code points and elides the middle of the rest, because
  * both ends help to tell names apart.
  */
-function shortenCell(text: string, width: number, alike: number): string {
+function shortenCell(text: string, width: number, suffixLength: number): string {
   const characters = Array.from(text);
   if (characters.length <= width) return text;
-  const own = characters.slice(0, characters.length - alike);
-  if (own.length < width) return cut(text, width);
-  const rest = alike === 0 ? "" : "…";
-  const room = width - 1 - rest.length;
-  const begin = Math.ceil(room / 2);
-  const end = own.length - (room - begin);
-  return `${own.slice(0, begin).join("")}…${own.slice(end).join("")}${rest}`;
+  const distinct = characters.slice(0, characters.length - suffixLength);
+  if (distinct.length < width) return truncateToWidth(text, width);
+  const suffixMarker = suffixLength === 0 ? "" : "…";
+  const available = width - 1 - suffixMarker.length;
+  const headLength = Math.ceil(available / 2);
+  const tailStart = distinct.length - (available - headLength);
+  return `${distinct.slice(0, headLength).join("")}…${distinct.slice(tailStart).join("")}${suffixMarker}`;
 }
 
 /** Truncates `text` to `width` code points, ending in an ellipsis if anything was removed. */
-export function cut(text: string, width: number): string {
+export function truncateToWidth(text: string, width: number): string {
   if (width <= 0) return "";
   const characters = Array.from(text);
   return characters.length <= width ? text : `${characters.slice(0, width - 1).join("")}…`;

@@ -1,18 +1,18 @@
 import { constants } from "node:os";
-import type { Screen, ScreenUser } from "../command.js";
+import type { Screen, ScreenListener } from "../command.js";
 
 /**
  * Escape sequences that enter and leave the alternate screen, with the cursor hidden and line
  * wrapping disabled.
  */
-const enter = "\x1b[?1049h\x1b[?25l\x1b[?7l\x1b[H\x1b[2J";
-const leave = "\x1b[?7h\x1b[?25h\x1b[?1049l";
+const enterFullScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l\x1b[H\x1b[2J";
+const leaveFullScreen = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 
 /** Signals whose default action would exit without restoring the terminal. */
-const endings = ["SIGTERM", "SIGHUP", "SIGQUIT"] as const;
+const exitSignals = ["SIGTERM", "SIGHUP", "SIGQUIT"] as const;
 
 /** Input sequences of special keys (ECMA-48, and xterm in both cursor key modes). */
-const sequencesOf = {
+const keySequences = {
   up: ["\x1b[A", "\x1bOA"],
   down: ["\x1b[B", "\x1bOB"],
   right: ["\x1b[C", "\x1bOC"],
@@ -30,13 +30,13 @@ const sequencesOf = {
 };
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: terminal input contains escape sequences
-const sequence = /\x1b\[[\x30-\x3f]*[\x20-\x2f]*[\x40-\x7e]|\x1bO[A-Z]|./gsu;
+const keyPattern = /\x1b\[[\x30-\x3f]*[\x20-\x2f]*[\x40-\x7e]|\x1bO[A-Z]|./gsu;
 
 /**
  * Returns the process's terminal, or undefined unless stdin and stdout are TTYs with cursor
  * control.
  */
-export function ttyScreen(): Screen | undefined {
+export function getTtyScreen(): Screen | undefined {
   const { stdin, stdout } = process;
   if (!stdin.isTTY || !stdout.isTTY || process.env.TERM === "dumb") return undefined;
   return {
@@ -46,50 +46,51 @@ export function ttyScreen(): Screen | undefined {
     get rows() {
       return stdout.rows || 24;
     },
-    open: takeOver,
+    open: openFullScreen,
   };
 }
 
-function takeOver({ onKey, onResize }: ScreenUser): () => void {
+function openFullScreen({ onKey, onResize }: ScreenListener): () => void {
   const { stdin, stdout } = process;
   let isOpen = true;
   const close = (): void => {
     if (!isOpen) return;
     isOpen = false;
-    stdin.off("data", takeKeys).pause();
+    stdin.off("data", onData).pause();
     stdin.setRawMode(false);
     stdout.off("resize", onResize);
     process.off("exit", close).off("SIGCONT", resume);
-    for (const signal of endings) process.off(signal, end);
-    stdout.write(leave);
+    for (const signal of exitSignals) process.off(signal, onExitSignal);
+    stdout.write(leaveFullScreen);
   };
   // After SIGCONT, set up the terminal again, because the shell reset it while the process was
   // stopped.
   const resume = (): void => {
     stdin.setRawMode(true);
-    stdout.write(enter);
+    stdout.write(enterFullScreen);
     onResize();
   };
-  const takeKeys = (text: string): void => {
-    for (const key of pressedKeys(text)) onKey(key);
+  const onData = (text: string): void => {
+    for (const key of parseKeys(text)) onKey(key);
   };
-  const end = (signal: NodeJS.Signals): void => {
+  const onExitSignal = (signal: NodeJS.Signals): void => {
     close();
     process.exit(128 + constants.signals[signal]);
   };
-  for (const signal of endings) process.on(signal, end);
+  for (const signal of exitSignals) process.on(signal, onExitSignal);
   process.on("exit", close).on("SIGCONT", resume);
   stdout.on("resize", onResize);
   stdin.setRawMode(true);
-  stdin.setEncoding("utf8").on("data", takeKeys).resume();
-  stdout.write(enter);
+  stdin.setEncoding("utf8").on("data", onData).resume();
+  stdout.write(enterFullScreen);
   return close;
 }
 
 /** Splits a chunk of terminal input into key names. Unknown escape sequences are dropped. */
-export function pressedKeys(text: string): string[] {
-  return (text.match(sequence) ?? []).flatMap((part) => {
-    const [name] = Object.entries(sequencesOf).find(([, sent]) => sent.includes(part)) ?? [];
+export function parseKeys(text: string): string[] {
+  return (text.match(keyPattern) ?? []).flatMap((part) => {
+    const [name] =
+      Object.entries(keySequences).find(([, sequences]) => sequences.includes(part)) ?? [];
     if (name !== undefined) return [name];
     return /^\P{Cc}$/u.test(part) ? [part] : [];
   });

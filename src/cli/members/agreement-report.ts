@@ -1,13 +1,13 @@
 import { asOperatorError } from "../../base/errors.js";
 import { pluralize } from "../../base/phrases.js";
 import type { ViewDifference } from "../../observe/view/view-exchange.js";
-import type { Arguments, Terminal } from "../command.js";
-import { escapeControls, escapeField, layOut, toJson } from "../output.js";
-import { adviceFor, withAgent } from "../rpc-options.js";
-import { type Agreement, findAgreement, type OtherView } from "./agreement.js";
+import type { ParsedArgs, Terminal } from "../command.js";
+import { escapeControls, escapeField, formatColumns, toJson } from "../output.js";
+import { getErrorHint, withAgent } from "../rpc-options.js";
+import { type Agreement, compareViews, type DivergentView } from "./agreement.js";
 
 /** Maximum number of differences to print per view. The JSON output includes all of them. */
-const maxShown = 20;
+const maxShownDifferences = 20;
 
 /**
  * Implements `members -agree`. The exit code is 2 if no other member responded or the agent is
@@ -15,54 +15,60 @@ const maxShown = 20;
  */
 export async function showAgreement(
   format: "text" | "json",
-  args: Arguments,
+  args: ParsedArgs,
   terminal: Terminal,
 ): Promise<number> {
   try {
-    const found = await withAgent(args, terminal, findAgreement);
-    terminal.out(format === "json" ? `${toJson(found)}\n` : agreementText(found));
-    const isAlone = found.same.length === 1 && found.others.length === 0;
-    if (isAlone && found.silent.length > 0) return 2;
-    return found.agree ? 0 : 1;
-  } catch (thrown) {
-    terminal.out(`${asOperatorError(thrown).message}\n`);
-    terminal.err(adviceFor(thrown));
+    const agreement = await withAgent(args, terminal, compareViews);
+    terminal.out(format === "json" ? `${toJson(agreement)}\n` : formatAgreement(agreement));
+    const isAlone = agreement.same.length === 1 && agreement.others.length === 0;
+    if (isAlone && agreement.silent.length > 0) return 2;
+    return agreement.agree ? 0 : 1;
+  } catch (error) {
+    terminal.out(`${asOperatorError(error).message}\n`);
+    terminal.err(getErrorHint(error));
     return 2;
   }
 }
 
 /** Lists the members that agree, those that differ and how, and those that did not respond. */
-function agreementText(agreement: Agreement): string {
+function formatAgreement(agreement: Agreement): string {
   const { agree, digest, members, node, others, same, silent } = agreement;
-  const answered = same.length + others.reduce((sum, { nodes }) => sum + nodes.length, 0);
-  const known = `${escapeField(node)} knows ${pluralize(members, "member")}, view ${digest}`;
+  const responded = same.length + others.reduce((sum, { nodes }) => sum + nodes.length, 0);
+  const summary = `${escapeField(node)} knows ${pluralize(members, "member")}, view ${digest}`;
   const verdict = agree ? "agree" : "do not agree";
-  const isMost = others.every(({ nodes }) => nodes.length <= same.length);
-  const most = agree || isMost ? "" : `; most see it otherwise than ${escapeField(node)}`;
+  const isLargestGroup = others.every(({ nodes }) => nodes.length <= same.length);
+  const minorityNote =
+    agree || isLargestGroup ? "" : `; most see it otherwise than ${escapeField(node)}`;
   return [
-    `${known}\n${answered} of ${answered + silent.length} answered and ${verdict}${most}\n`,
-    `same here:  ${escapedNames(same)}\n`,
-    ...others.map(otherText),
+    `${summary}\n${responded} of ${responded + silent.length} answered and ${verdict}${minorityNote}\n`,
+    `same here:  ${formatNames(same)}\n`,
+    ...others.map(formatDivergentView),
     silent.length === 0
       ? ""
-      : `no answer:  ${escapedNames(silent)} (agents of Serf never answer this)\n`,
+      : `no answer:  ${formatNames(silent)} (agents of Serf never answer this)\n`,
   ].join("");
 }
 
-function otherText({ nodes, differences, partial }: OtherView): string {
-  const names = escapedNames(nodes);
+function formatDivergentView({ nodes, differences, partial }: DivergentView): string {
+  const names = formatNames(nodes);
   if (differences === undefined) return `differs:    ${names}, in what was not found out\n`;
   if (differences.length === 0 && !partial)
     return `changing:   ${names}, what differed is the same by now\n`;
   const label =
     !partial && differences.every(({ remembered }) => remembered) ? "remembers:" : "differs:  ";
   const rows = differences
-    .slice(0, maxShown)
-    .map((one) => ["", escapeField(one.member), escapeControls(describeDifference(one))]);
-  const more = differences.length - rows.length;
-  const least = partial ? "at least " : "";
-  const rest = more > 0 || partial ? `  and ${least}${pluralize(more, "difference")} more\n` : "";
-  return `${label}  ${names}\n${layOut(rows)}\n${rest}`;
+    .slice(0, maxShownDifferences)
+    .map((difference) => [
+      "",
+      escapeField(difference.member),
+      escapeControls(describeDifference(difference)),
+    ]);
+  const omitted = differences.length - rows.length;
+  const atLeast = partial ? "at least " : "";
+  const rest =
+    omitted > 0 || partial ? `  and ${atLeast}${pluralize(omitted, "difference")} more\n` : "";
+  return `${label}  ${names}\n${formatColumns(rows)}\n${rest}`;
 }
 
 function describeDifference({ what, here, there }: ViewDifference): string {
@@ -71,6 +77,6 @@ function describeDifference({ what, here, there }: ViewDifference): string {
   return `${what} ${there || "none"} there, ${here || "none"} here`;
 }
 
-function escapedNames(names: readonly string[]): string {
+function formatNames(names: readonly string[]): string {
   return names.map(escapeField).join(", ");
 }

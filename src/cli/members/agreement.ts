@@ -17,7 +17,7 @@ import {
 } from "../../observe/view/view-exchange.js";
 import type { QueryRequest } from "../../rpc/ask-members.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { aliveNames, askPeers, membersOf, ownName } from "../asking.js";
+import { fetchMembers, fetchNodeName, getAliveNames, queryPeers } from "../asking.js";
 
 /**
  * The result of comparing every member's view of the cluster with the local agent's. The field
@@ -31,14 +31,14 @@ export interface Agreement {
   /** Sorted names of the members with the same view, including the local agent. */
   readonly same: readonly string[];
   /** The remaining members, grouped by view, largest group first. */
-  readonly others: readonly OtherView[];
+  readonly others: readonly DivergentView[];
   /** Alive members that did not respond. Serf agents never do. */
   readonly silent: readonly string[];
   /** Whether all responding members agree about the members that are currently in the cluster. */
   readonly agree: boolean;
 }
 
-export interface OtherView {
+export interface DivergentView {
   readonly digest: string;
   readonly nodes: readonly string[];
   /** Undefined if the differences could not be determined. */
@@ -62,63 +62,70 @@ const maxPages = 12;
 const maxRounds = 3;
 
 /** Queries every member for its view of the cluster and compares it with the local one. */
-export async function findAgreement(agent: RpcClient): Promise<Agreement> {
-  const node = await ownName(agent);
+export async function compareViews(agent: RpcClient): Promise<Agreement> {
+  const node = await fetchNodeName(agent);
   for (let round = 1; ; round += 1) {
-    const { agreement, moved } = await compare(agent, node);
+    const { agreement, moved } = await compareOnce(agent, node);
     if (!moved || round === maxRounds) return agreement;
   }
 }
 
-export function viewOf(members: readonly Member[]): ViewDigest {
+export function createViewDigest(members: readonly Member[]): ViewDigest {
   return new ViewDigest(
     members.map((member) => ({ ...member, address: formatAddress(member.address) })),
   );
 }
 
 /** Queries members for the digest of their view, keyed by node name. Serf agents do not respond. */
-export async function askDigests(
+export async function queryDigests(
   agent: RpcClient,
-  whom: Pick<QueryRequest, "awaited" | "filterTags">,
+  recipients: Pick<QueryRequest, "awaited" | "filterTags">,
 ): Promise<Map<string, DigestResponse>> {
   const payload = encodeViewRequest({ ask: "digest" });
   const digests = new Map<string, DigestResponse>();
-  for (const [name, bytes] of await askPeers(agent, { name: viewQuery, payload, ...whom })) {
-    const answer = parseDigestResponse(new TextDecoder().decode(bytes));
-    if (answer !== undefined) digests.set(name, answer);
+  for (const [name, bytes] of await queryPeers(agent, {
+    name: viewQuery,
+    payload,
+    ...recipients,
+  })) {
+    const response = parseDigestResponse(new TextDecoder().decode(bytes));
+    if (response !== undefined) digests.set(name, response);
   }
   return digests;
 }
 
 /** Runs one comparison. `moved` is true if a view changed in the meantime. */
-async function compare(agent: RpcClient, node: string) {
-  const members = await membersOf(agent);
-  const view = viewOf(members);
-  const alive = aliveNames(members);
-  const answers = await askDigests(agent, { awaited: alive });
-  const digests = new Map(Array.from(answers, ([name, { digest }]) => [name, digest]));
+async function compareOnce(agent: RpcClient, node: string) {
+  const members = await fetchMembers(agent);
+  const view = createViewDigest(members);
+  const alive = getAliveNames(members);
+  const responses = await queryDigests(agent, { awaited: alive });
+  const digests = new Map(Array.from(responses, ([name, { digest }]) => [name, digest]));
   // A Serf agent does not respond for itself, so use the digest computed locally.
   digests.set(node, view.digest);
-  const groups = namesByDigest(digests);
-  const others: OtherView[] = [];
+  const groups = groupByDigest(digests);
+  const divergent: DivergentView[] = [];
   for (const [digest, nodes] of groups) {
     if (digest === view.digest) continue;
-    const found = others.length < maxViews ? await findDifferences(agent, nodes, view) : undefined;
-    others.push({ digest, nodes, differences: undefined, partial: true, ...found });
+    const details =
+      divergent.length < maxViews ? await findDifferences(agent, nodes, view) : undefined;
+    divergent.push({ digest, nodes, differences: undefined, partial: true, ...details });
   }
   const agreement: Agreement = {
     node,
     digest: view.digest,
     members: view.members,
     same: groups.get(view.digest) ?? [],
-    others,
+    others: divergent,
     silent: alive.filter((name) => !digests.has(name)).sort(compareStrings),
-    agree: others.every(
-      ({ differences, partial }) => !partial && differences?.every((one) => one.remembered),
+    agree: divergent.every(
+      ({ differences, partial }) =>
+        !partial && differences?.every((difference) => difference.remembered),
     ),
   };
-  const own = answers.get(node)?.digest ?? view.digest;
-  const moved = own !== view.digest || others.some(({ differences }) => differences?.length === 0);
+  const localDigest = responses.get(node)?.digest ?? view.digest;
+  const moved =
+    localDigest !== view.digest || divergent.some(({ differences }) => differences?.length === 0);
   return { agreement, moved };
 }
 
@@ -128,15 +135,15 @@ async function compare(agent: RpcClient, node: string) {
  */
 async function findDifferences(agent: RpcClient, nodes: readonly string[], view: ViewDigest) {
   for (const node of nodes.slice(0, 2)) {
-    const buckets = parseBucketsResponse(await askOne(agent, node, { ask: "buckets" }));
+    const buckets = parseBucketsResponse(await queryNode(agent, node, { ask: "buckets" }));
     if (buckets === undefined) continue;
     const differing = [...buckets.keys()].filter((index) => buckets[index] !== view.buckets[index]);
     const listed = await listBuckets(agent, node, differing);
     if (listed === undefined) continue;
     const { entries, partial } = listed;
     const last = entries.at(-1)?.name ?? "";
-    const own = view.entriesIn(differing).filter(({ name }) => !partial || name <= last);
-    return { differences: diffViews(own, entries), partial };
+    const localEntries = view.entriesIn(differing).filter(({ name }) => !partial || name <= last);
+    return { differences: diffViews(localEntries, entries), partial };
   }
   return undefined;
 }
@@ -149,27 +156,29 @@ async function listBuckets(agent: RpcClient, node: string, buckets: readonly num
   const entries: ListedEntry[] = [];
   for (let page = 0; page < maxPages; page += 1) {
     const after = entries.at(-1)?.name;
-    const answer = parseListResponse(await askOne(agent, node, { ask: "list", buckets, after }));
-    if (answer === undefined) return undefined;
-    entries.push(...answer.entries);
-    if (!answer.more) return { entries, partial: false };
-    if (answer.entries.length === 0) return undefined;
+    const response = parseListResponse(
+      await queryNode(agent, node, { ask: "list", buckets, after }),
+    );
+    if (response === undefined) return undefined;
+    entries.push(...response.entries);
+    if (!response.more) return { entries, partial: false };
+    if (response.entries.length === 0) return undefined;
   }
   return { entries, partial: true };
 }
 
 /** Sends a view query to one node. Returns an empty string if it does not respond. */
-async function askOne(agent: RpcClient, node: string, question: ViewRequest): Promise<string> {
-  const inquiry = { name: viewQuery, payload: encodeViewRequest(question) };
-  const answers = await askPeers(agent, { ...inquiry, filterNodes: [node], awaited: [node] });
-  return new TextDecoder().decode(answers.get(node));
+async function queryNode(agent: RpcClient, node: string, request: ViewRequest): Promise<string> {
+  const query = { name: viewQuery, payload: encodeViewRequest(request) };
+  const responses = await queryPeers(agent, { ...query, filterNodes: [node], awaited: [node] });
+  return new TextDecoder().decode(responses.get(node));
 }
 
 /** Groups member names by view digest, largest group first. */
-function namesByDigest(digests: ReadonlyMap<string, string>): Map<string, string[]> {
+function groupByDigest(digests: ReadonlyMap<string, string>): Map<string, string[]> {
   const groups = groupBy(
     [...digests.keys()].sort(compareStrings),
     (name) => digests.get(name) ?? "",
   );
-  return new Map([...groups].sort(([, one], [, other]) => other.length - one.length));
+  return new Map([...groups].sort(([, a], [, b]) => b.length - a.length));
 }

@@ -3,46 +3,49 @@ import { sortedByKey } from "../../base/compare-texts.js";
 import type { Member } from "../../base/member.js";
 
 /** The change to one member between two member lists. */
-export interface ListedChange {
+export interface MemberListChange {
   readonly member: Member;
   /** `gone` means that the member was reaped or no longer matches the filter. */
-  readonly what: "new" | "changed" | "gone";
+  readonly kind: "new" | "changed" | "gone";
   /** Human-readable description, such as `alive -> failed`. */
-  readonly words: string;
+  readonly description: string;
 }
 
 /** Returns the differences between two member lists, sorted by name. */
-export function memberChanges(before: readonly Member[], after: readonly Member[]): ListedChange[] {
-  const old = new Map(before.map((one) => [one.name, one]));
-  const present = new Map(after.map((one) => [one.name, one]));
-  return sortedByKey(new Map([...old, ...present])).flatMap(([name, member]) => {
-    const known = old.get(name);
-    if (known === undefined) {
-      const words = `new, ${member.status} at ${formatAddress(member.address)}`;
-      return { member, what: "new", words };
+export function diffMemberLists(
+  before: readonly Member[],
+  after: readonly Member[],
+): MemberListChange[] {
+  const previous = new Map(before.map((member) => [member.name, member]));
+  const current = new Map(after.map((member) => [member.name, member]));
+  return sortedByKey(new Map([...previous, ...current])).flatMap(([name, member]) => {
+    const previousMember = previous.get(name);
+    if (previousMember === undefined) {
+      const description = `new, ${member.status} at ${formatAddress(member.address)}`;
+      return { member, kind: "new", description };
     }
-    if (!present.has(name)) {
-      return { member, what: "gone", words: `gone from the list, was ${member.status}` };
+    if (!current.has(name)) {
+      return { member, kind: "gone", description: `gone from the list, was ${member.status}` };
     }
-    const words = changeWords(known, member).join(", ");
-    return words === "" ? [] : { member, what: "changed", words };
+    const description = describeMemberChanges(previousMember, member).join(", ");
+    return description === "" ? [] : { member, kind: "changed", description };
   });
 }
 
-function changeWords(before: Member, after: Member): string[] {
+function describeMemberChanges(before: Member, after: Member): string[] {
   const parts: string[] = [];
-  const add = (one: string, other: string): void => {
-    if (one !== other) parts.push(`${one} -> ${other}`);
+  const add = (from: string, to: string): void => {
+    if (from !== to) parts.push(`${from} -> ${to}`);
   };
   add(before.status, after.status);
   add(formatAddress(before.address), formatAddress(after.address));
   const keys = new Map([...before.tags, ...after.tags]);
   for (const [key] of sortedByKey(keys)) {
-    const [one, other] = [before.tags.get(key), after.tags.get(key)];
-    if (one === other) continue;
-    if (other === undefined) parts.push(`tag ${key}=${one} removed`);
-    else if (one === undefined) parts.push(`tag ${key}=${other} added`);
-    else parts.push(`tag ${key}=${one} -> ${other}`);
+    const [oldValue, newValue] = [before.tags.get(key), after.tags.get(key)];
+    if (oldValue === newValue) continue;
+    if (newValue === undefined) parts.push(`tag ${key}=${oldValue} removed`);
+    else if (oldValue === undefined) parts.push(`tag ${key}=${newValue} added`);
+    else parts.push(`tag ${key}=${oldValue} -> ${newValue}`);
   }
   return parts;
 }

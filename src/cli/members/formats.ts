@@ -6,59 +6,59 @@ import { errorMessage, OperatorError, withPrefix } from "../../base/errors.js";
 import type { Member } from "../../base/member.js";
 import { shellQuote } from "../../base/shell-words.js";
 import { readTextFile } from "../../files/read-text.js";
-import type { Arguments } from "../command.js";
-import { escapeControls, jsonEscape, toObject } from "../output.js";
+import type { ParsedArgs } from "../command.js";
+import { escapeControls, escapeJsonCharacter, toSortedObject } from "../output.js";
 
-export interface Formatted {
+export interface FormattedMembers {
   readonly text: string;
   /** Explains each item that was omitted from the output. */
   readonly warnings: readonly string[];
 }
 
 /** Renders members in one of the machine-readable formats that Serf does not have. */
-export async function formatted(
+export async function formatMembersAs(
   members: readonly Member[],
   format: "csv" | "hosts" | "env" | "template",
-  args: Arguments,
-): Promise<Formatted> {
-  if (format === "csv") return { text: membersCsv(members), warnings: [] };
-  if (format === "hosts") return membersHosts(members, args.text("domain"));
-  if (format === "env") return membersEnv(members);
-  return { text: await renderMembers(members, args.text("template")), warnings: [] };
+  args: ParsedArgs,
+): Promise<FormattedMembers> {
+  if (format === "csv") return { text: formatMembersCsv(members), warnings: [] };
+  if (format === "hosts") return formatMembersHosts(members, args.string("domain"));
+  if (format === "env") return formatMembersEnv(members);
+  return { text: await renderMembersTemplate(members, args.string("template")), warnings: [] };
 }
 
-const columns = ["name", "ip", "port", "status", "protocol", "tags"] as const;
+const csvColumns = ["name", "ip", "port", "status", "protocol", "tags"] as const;
 
 /**
  * Renders members as RFC 4180 CSV, with a header and one line per member. Tags are a single JSON
  * cell. Control characters in names are escaped as in the text format, and a name that looks like a
  * spreadsheet formula is prefixed with an apostrophe.
  */
-export function membersCsv(members: readonly Member[]): string {
+export function formatMembersCsv(members: readonly Member[]): string {
   const rows = members.map(({ name, address, status, delegate, tags }) => [
-    harmless(escapeControls(name)),
+    escapeFormula(escapeControls(name)),
     formatIp(address.ip),
     String(address.port),
     status,
     String(delegate.current),
-    escapeControls(JSON.stringify(toObject(tags))),
+    escapeControls(JSON.stringify(toSortedObject(tags))),
   ]);
-  return [columns, ...rows].map((row) => `${row.map(cell).join(",")}\r\n`).join("");
+  return [csvColumns, ...rows].map((row) => `${row.map(quoteCsvCell).join(",")}\r\n`).join("");
 }
 
-function cell(text: string): string {
+function quoteCsvCell(text: string): string {
   return /[",\r\n]|^ | $/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }
 
-function harmless(text: string): string {
+function escapeFormula(text: string): string {
   return /^[=+@-]/.test(text) ? `'${text}` : text;
 }
 
 /** Host names that have a special meaning on every machine. */
-const reserved = /^(localhost|.*\.localhost|localhost\..*|broadcasthost|ip6-.*)$/;
+const reservedHostPattern = /^(localhost|.*\.localhost|localhost\..*|broadcasthost|ip6-.*)$/;
 
 /** Valid host names according to RFC 1123, section 2.1, plus underscores. */
-const hostName =
+const hostNamePattern =
   /^(?=.{1,253}$)[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?)*$/;
 
 /**
@@ -67,15 +67,15 @@ const hostName =
  * `www.example.com`. Resolvers ignore case, so among names that differ only in case, only the
  * lower-case one is kept.
  */
-export function membersHosts(members: readonly Member[], domain?: string): Formatted {
-  const suffix = domain === undefined ? undefined : domainSuffix(domain);
+export function formatMembersHosts(members: readonly Member[], domain?: string): FormattedMembers {
+  const suffix = domain === undefined ? undefined : parseDomainSuffix(domain);
   const counts = countOccurrences(members.map(({ name }) => name.toLowerCase()));
   const warnings: string[] = [];
   const lines: string[] = [];
   for (const { name, address } of members) {
-    const fault = hostNameFault(name, suffix, counts);
-    if (fault === undefined) lines.push(`${formatIp(address.ip)}\t${name}\n`);
-    else warnings.push(`${JSON.stringify(escapeControls(name))} is left out: ${fault}`);
+    const problem = findHostNameProblem(name, suffix, counts);
+    if (problem === undefined) lines.push(`${formatIp(address.ip)}\t${name}\n`);
+    else warnings.push(`${JSON.stringify(escapeControls(name))} is left out: ${problem}`);
   }
   return { text: lines.join(""), warnings };
 }
@@ -84,23 +84,24 @@ export function membersHosts(members: readonly Member[], domain?: string): Forma
  * Normalises a domain suffix, so that `.example.internal` becomes `example.internal`. Throws {@link
  * OperatorError} if it is invalid.
  */
-function domainSuffix(text: string): string {
+function parseDomainSuffix(text: string): string {
   const suffix = text.toLowerCase().replace(/^\./, "").replace(/\.$/, "");
-  if (hostName.test(suffix)) return suffix;
+  if (hostNamePattern.test(suffix)) return suffix;
   throw new OperatorError(
     `-domain: ${JSON.stringify(text)} is no domain, such as example.internal`,
   );
 }
 
-function hostNameFault(
+function findHostNameProblem(
   name: string,
   domain: string | undefined,
   counts: ReadonlyMap<string, number>,
 ): string | undefined {
   const lower = name.toLowerCase();
   // Resolvers interpret names such as 10.1 and 0x7f000001 as IP addresses.
-  if (!hostName.test(name) || /(^|\.)(\d+|0x[\da-f]*)$/.test(lower)) return "it is no host name";
-  if (reserved.test(lower)) return "the name has a meaning of its own";
+  if (!hostNamePattern.test(name) || /(^|\.)(\d+|0x[\da-f]*)$/.test(lower))
+    return "it is no host name";
+  if (reservedHostPattern.test(lower)) return "the name has a meaning of its own";
   if (lower.includes(".")) {
     if (domain === undefined) return "it has a dot; -domain says under which such names may lie";
     if (!lower.endsWith(`.${domain}`)) return `it does not lie under ${domain}`;
@@ -114,11 +115,14 @@ function hostNameFault(
  * member's name, address and tags, numbered from 1. Values are single-quoted, so the shell does not
  * interpret them. If several tags map to the same variable name, only the first is kept.
  */
-export function membersEnv(members: readonly Member[]): Formatted {
+export function formatMembersEnv(members: readonly Member[]): FormattedMembers {
   const warnings: string[] = [];
   const lines = [
-    assignment("GOSSIPD_MEMBERS", String(members.length)),
-    assignment("GOSSIPD_ADDRESSES", members.map(({ address }) => formatAddress(address)).join(" ")),
+    formatAssignment("GOSSIPD_MEMBERS", String(members.length)),
+    formatAssignment(
+      "GOSSIPD_ADDRESSES",
+      members.map(({ address }) => formatAddress(address)).join(" "),
+    ),
   ];
   for (const [index, { name, address, status, tags }] of members.entries()) {
     const prefix = `GOSSIPD_MEMBER_${index + 1}_`;
@@ -137,12 +141,12 @@ export function membersEnv(members: readonly Member[]): Formatted {
         );
       } else values.set(variable, value);
     }
-    for (const [variable, value] of values) lines.push(assignment(prefix + variable, value));
+    for (const [variable, value] of values) lines.push(formatAssignment(prefix + variable, value));
   }
   return { text: lines.join(""), warnings };
 }
 
-function assignment(variable: string, value: string): string {
+function formatAssignment(variable: string, value: string): string {
   return `${variable}=${shellQuote(value)}\n`;
 }
 
@@ -150,7 +154,7 @@ function assignment(variable: string, value: string): string {
  * LiquidJS resource limits: template length in characters, render time in milliseconds, and memory
  * allocations.
  */
-const limits = { parseLimit: 1_000_000, renderLimit: 5_000, memoryLimit: 50_000_000 };
+const templateLimits = { parseLimit: 1_000_000, renderLimit: 5_000, memoryLimit: 50_000_000 };
 
 /**
  * Renders a LiquidJS template. `template` is either inline text, in which newline and tab escapes
@@ -159,17 +163,17 @@ const limits = { parseLimit: 1_000_000, renderLimit: 5_000, memoryLimit: 50_000_
  * `json`, `shell` or `raw` filter. Templates cannot read other files. Throws {@link OperatorError}
  * if the template is invalid.
  */
-export async function renderMembers(
+export async function renderMembersTemplate(
   members: readonly Member[],
-  given: string | undefined,
+  template: string | undefined,
 ): Promise<string> {
-  if (given === undefined)
+  if (template === undefined)
     throw new OperatorError("-format template needs -template TEXT or @FILE");
-  const path = given.startsWith("@") ? given.slice(1) : undefined;
+  const path = template.startsWith("@") ? template.slice(1) : undefined;
   const text =
     path === undefined
-      ? given.replace(/\\n/g, "\n").replace(/\\t/g, "\t")
-      : withPrefix(`-template=${given}: cannot be read`, () => readTextFile(path));
+      ? template.replace(/\\n/g, "\n").replace(/\\t/g, "\t")
+      : withPrefix(`-template=${template}: cannot be read`, () => readTextFile(path));
   const { Liquid } = await import("liquidjs");
   const engine = new Liquid({
     strictVariables: true,
@@ -178,42 +182,45 @@ export async function renderMembers(
     ownPropertyOnly: true,
     // An empty template map prevents includes from reading the file system.
     templates: {},
-    outputEscape: (value) => escapeControls(printed(value)),
-    ...limits,
+    outputEscape: (value) => escapeControls(stringify(value)),
+    ...templateLimits,
   });
   engine.registerFilter("json", {
     raw: true,
     handler: (value: unknown) =>
-      JSON.stringify(value)?.replace(/[\u007f-\u009f\u2028\u2029]/g, jsonEscape),
+      JSON.stringify(value)?.replace(/[\u007f-\u009f\u2028\u2029]/g, escapeJsonCharacter),
   });
   engine.registerFilter("shell", {
     raw: true,
-    handler: (value: unknown) => shellQuote(printed(value)),
+    handler: (value: unknown) => shellQuote(stringify(value)),
   });
   try {
-    const output = String(engine.renderSync(engine.parse(text), { members: members.map(modelOf) }));
+    const output = String(
+      engine.renderSync(engine.parse(text), { members: members.map(toTemplateModel) }),
+    );
     return output === "" || output.endsWith("\n") ? output : `${output}\n`;
-  } catch (thrown) {
-    throw new OperatorError(`${path ?? "-template"}, ${faultIn(thrown)}`, { cause: thrown });
+  } catch (error) {
+    throw new OperatorError(`${path ?? "-template"}, ${describeTemplateError(error)}`, {
+      cause: error,
+    });
   }
 }
 
-function modelOf({ name, address: at, status, tags }: Member): object {
-  const [address, ip] = [formatAddress(at), formatIp(at.ip)];
-  return { name, address, ip, port: at.port, status, tags: toObject(tags) };
+function toTemplateModel({ name, address: endpoint, status, tags }: Member): object {
+  const [address, ip] = [formatAddress(endpoint), formatIp(endpoint.ip)];
+  return { name, address, ip, port: endpoint.port, status, tags: toSortedObject(tags) };
 }
 
-function printed(value: unknown): string {
+function stringify(value: unknown): string {
   if (typeof value === "string") return value;
   return value === undefined || value === null ? "" : (JSON.stringify(value) ?? "");
 }
 
 /** Returns the line number and message of a template error, without Liquid's source excerpt. */
-function faultIn(thrown: unknown): string {
-  if (!(thrown instanceof Error) || !("token" in thrown))
-    return escapeControls(errorMessage(thrown));
-  const { token, originalError, message } = thrown as LiquidError;
+function describeTemplateError(error: unknown): string {
+  if (!(error instanceof Error) || !("token" in error)) return escapeControls(errorMessage(error));
+  const { token, originalError, message } = error as LiquidError;
   const [line] = token.getPosition();
-  const words = (originalError?.message ?? message).replace(/, (file:.*, )?line:.*$/s, "");
-  return `line ${line}: ${escapeControls(words)}`;
+  const reason = (originalError?.message ?? message).replace(/, (file:.*, )?line:.*$/s, "");
+  return `line ${line}: ${escapeControls(reason)}`;
 }

@@ -5,14 +5,21 @@ import type { Member } from "../../base/member.js";
 import { readAgentLbStatus } from "../../lb/report/read-status.js";
 import type { MemberFilter } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { membersOf } from "../asking.js";
-import { clockText, escapeControls, escapeField, layOut, toJson, toObject } from "../output.js";
+import { fetchMembers } from "../asking.js";
+import {
+  escapeControls,
+  escapeField,
+  formatColumns,
+  formatTimestamp,
+  toJson,
+  toSortedObject,
+} from "../output.js";
 
 /**
  * A balancer that keeps a member out of rotation because of flap damping. The field names are part
  * of the JSON output.
  */
-interface HeldOut {
+interface DampingHold {
   readonly balancer: string;
   readonly penalty: number;
   /** End of the hold, as an ISO 8601 timestamp. */
@@ -23,23 +30,23 @@ interface HeldOut {
 export interface MemberListing {
   /** Sorted by name. */
   readonly members: readonly Member[];
-  readonly held: ReadonlyMap<string, readonly HeldOut[]>;
+  readonly held: ReadonlyMap<string, readonly DampingHold[]>;
 }
 
 /** Fetches the member list. `includeDamping` costs an extra request and a file read. */
-export async function readListing(
+export async function fetchMemberListing(
   agent: RpcClient,
   filter: MemberFilter,
-  withHolds = true,
+  includeDamping = true,
 ): Promise<MemberListing> {
-  const members = (await membersOf(agent, filter)).toSorted(compareByName);
-  return { members, held: withHolds ? await heldOut(agent) : new Map() };
+  const members = (await fetchMembers(agent, filter)).toSorted(compareByName);
+  return { members, held: includeDamping ? await fetchDampingHolds(agent) : new Map() };
 }
 
 /** Renders one row per member in Serf's text format. */
-export function membersText({ members, held }: MemberListing, detailed: boolean): string {
+export function formatMembersText({ members, held }: MemberListing, detailed: boolean): string {
   const rows = members.map((member) => {
-    const row = memberRow(member);
+    const row = toMemberRow(member);
     if (detailed) {
       row.push(
         `Protocol Version: ${member.delegate.current}`,
@@ -47,14 +54,14 @@ export function membersText({ members, held }: MemberListing, detailed: boolean)
       );
     }
     const holds = held.get(member.name);
-    if (holds !== undefined) row.push(escapeControls(heldText(holds)));
+    if (holds !== undefined) row.push(escapeControls(formatHolds(holds)));
     return row;
   });
-  return `${layOut(rows)}\n`;
+  return `${formatColumns(rows)}\n`;
 }
 
 /** Returns the name, address, status and tags cells of a member. */
-export function memberRow(member: Member): string[] {
+export function toMemberRow(member: Member): string[] {
   const tags = sortedByKey(member.tags).map(([key, value]) => `${key}=${value}`);
   return [
     escapeField(member.name),
@@ -65,18 +72,18 @@ export function memberRow(member: Member): string[] {
 }
 
 /** Renders members in Serf's JSON format. */
-export function membersJson(listing: MemberListing): string {
-  const list = listing.members.map((member) => memberObject(member, listing));
+export function formatMembersJson(listing: MemberListing): string {
+  const list = listing.members.map((member) => toMemberJson(member, listing));
   return `${toJson({ members: list.length === 0 ? null : list })}\n`;
 }
 
-export function memberObject(member: Member, { held }: Pick<MemberListing, "held">) {
+export function toMemberJson(member: Member, { held }: Pick<MemberListing, "held">) {
   const { current: version, max, min } = member.delegate;
   return {
     name: member.name,
     addr: formatAddress(member.address),
     port: member.address.port,
-    tags: toObject(member.tags),
+    tags: toSortedObject(member.tags),
     status: member.status,
     protocol: { max, min, version },
     ...(held.has(member.name) ? { held: held.get(member.name) } : {}),
@@ -87,22 +94,22 @@ export function memberObject(member: Member, { held }: Pick<MemberListing, "held
  * Returns the flap damping holds of the agent's balancers, keyed by node name. The map is empty if
  * the agent has no balancer or its status file cannot be read from this machine.
  */
-async function heldOut(agent: RpcClient): Promise<Map<string, HeldOut[]>> {
+async function fetchDampingHolds(agent: RpcClient): Promise<Map<string, DampingHold[]>> {
   const status = await agent.stats().then(readAgentLbStatus).catch(ignoreOperatorError);
-  const held = new Map<string, HeldOut[]>();
+  const held = new Map<string, DampingHold[]>();
   for (const { name, damped } of status?.balancers ?? []) {
     for (const { node, penalty, until } of damped) {
       if (until === null) continue;
-      const one = { balancer: name, penalty, until };
-      held.set(node, [...(held.get(node) ?? []), one]);
+      const hold = { balancer: name, penalty, until };
+      held.set(node, [...(held.get(node) ?? []), hold]);
     }
   }
   return held;
 }
 
 /** Formats holds as `held out of edge, api until 12:00:05.000`. */
-function heldText(holds: readonly HeldOut[]): string {
+function formatHolds(holds: readonly DampingHold[]): string {
   const names = holds.map(({ balancer }) => balancer).join(", ");
   const last = Math.max(...holds.map(({ until }) => Date.parse(until)));
-  return `held out of ${names} until ${clockText(last, Date.now())}`;
+  return `held out of ${names} until ${formatTimestamp(last, Date.now())}`;
 }

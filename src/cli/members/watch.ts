@@ -1,32 +1,38 @@
 import type { Member } from "../../base/member.js";
 import { type Millis, seconds } from "../../base/units.js";
 import type { MemberFilter } from "../../rpc/api.js";
-import type { Arguments, Screen, Terminal } from "../command.js";
+import type { ParsedArgs, Screen, Terminal } from "../command.js";
 import { type AgentFeed, type FeedState, followAgent } from "../live/agent-feed.js";
 import {
-  compareTrouble,
-  type Picture,
-  showLive,
-  statusCell,
-  statusSummary,
+  compareStatusSeverity,
+  createStatusCell,
+  formatStatusSummary,
+  runLiveView,
+  type ScreenFrame,
 } from "../live/live-view.js";
-import { type Cell, cut, painter, tableLines } from "../live/table.js";
-import { clockText, escapeControls, escapeField } from "../output.js";
-import { connectAgent, interrupted } from "../rpc-options.js";
-import { memberChanges } from "./changes.js";
-import { type MemberListing, memberObject, memberRow, membersText, readListing } from "./list.js";
+import { type Cell, createColorizer, renderTable, truncateToWidth } from "../live/table.js";
+import { escapeControls, escapeField, formatTimestamp } from "../output.js";
+import { connectAgent, waitForInterrupt } from "../rpc-options.js";
+import { diffMemberLists } from "./changes.js";
+import {
+  fetchMemberListing,
+  formatMembersText,
+  type MemberListing,
+  toMemberJson,
+  toMemberRow,
+} from "./list.js";
 
 /**
  * Interval at which members are polled. Polling is needed because agents deliver events up to 3 s
  * late.
  */
-const interval: Millis = seconds(1);
+const pollInterval: Millis = seconds(1);
 
 /** How long a change stays highlighted. */
-const freshTime: Millis = seconds(10);
+const highlightDuration: Millis = seconds(10);
 
-const titleRow = [
-  { title: "NAME", shrinks: true },
+const tableColumns = [
+  { title: "NAME", shrinkable: true },
   ...["ADDRESS", "STATUS", "CHANGED", "TAGS"].map((title) => ({ title })),
 ];
 
@@ -36,18 +42,18 @@ type MemberFeed = Omit<AgentFeed<MemberListing>, "onState">;
 export async function watchMembers(
   filter: MemberFilter,
   format: "text" | "json",
-  args: Arguments,
+  args: ParsedArgs,
   terminal: Terminal,
 ): Promise<number> {
   const screen = format === "text" ? await terminal.screen() : undefined;
   const feed: MemberFeed = {
     connect: () => connectAgent(args, terminal),
-    read: (agent) => readListing(agent, filter),
-    interval,
+    read: (agent) => fetchMemberListing(agent, filter),
+    interval: pollInterval,
   };
   if (screen === undefined) {
-    const onState = linePrinter(format, args.isOn("detailed"), terminal);
-    await followAgent({ ...feed, onState }, interrupted(terminal));
+    const onState = createLinePrinter(format, args.isEnabled("detailed"), terminal);
+    await followAgent({ ...feed, onState }, waitForInterrupt(terminal));
   } else await showTable(feed, screen, terminal);
   return 0;
 }
@@ -56,67 +62,76 @@ export async function watchMembers(
  * Returns the state handler for non-interactive output. It prints the initial list and then one
  * line per change.
  */
-function linePrinter(format: "text" | "json", detailed: boolean, terminal: Terminal) {
+function createLinePrinter(format: "text" | "json", detailed: boolean, terminal: Terminal) {
   let last: FeedState<MemberListing> | undefined;
   return (state: FeedState<MemberListing>): void => {
     if (state.kind === "away") {
       if (last?.kind !== "away") terminal.err(`${state.reason}; looking for the agent again\n`);
     } else if (last === undefined && format === "text") {
-      terminal.out(membersText(state.value, detailed));
+      terminal.out(formatMembersText(state.value, detailed));
     } else {
-      for (const line of changeLines(format, last?.value, state.value)) terminal.out(`${line}\n`);
+      for (const line of formatChanges(format, last?.value, state.value)) terminal.out(`${line}\n`);
     }
     last = state;
   };
 }
 
-function changeLines(format: string, before: MemberListing | undefined, after: MemberListing) {
+function formatChanges(format: string, before: MemberListing | undefined, after: MemberListing) {
   const now = Date.now();
-  return memberChanges(before?.members ?? [], after.members).map(({ member, what, words }) => {
-    if (format === "text") {
-      return `${clockText(now, now)}  ${escapeField(member.name)}  ${escapeControls(words)}`;
-    }
-    const change: typeof what | "known" = before === undefined ? "known" : what;
-    return JSON.stringify({ at: new Date(now), change, member: memberObject(member, after) });
-  });
+  return diffMemberLists(before?.members ?? [], after.members).map(
+    ({ member, kind, description }) => {
+      if (format === "text") {
+        return `${formatTimestamp(now, now)}  ${escapeField(member.name)}  ${escapeControls(description)}`;
+      }
+      const change: typeof kind | "known" = before === undefined ? "known" : kind;
+      return JSON.stringify({ at: new Date(now), change, member: toMemberJson(member, after) });
+    },
+  );
 }
 
 /** Shows a full-screen member table and highlights recent changes. */
 async function showTable(feed: MemberFeed, screen: Screen, terminal: Terminal): Promise<void> {
-  const paint = painter(terminal.outColours);
+  const colorize = createColorizer(terminal.useColours);
   let last: MemberListing | undefined;
   /** Recent changes by node name. Entries expire after {@link highlightDuration}. */
-  const fresh = new Map<string, { readonly at: number; readonly words: string }>();
+  const recentChanges = new Map<string, { readonly at: number; readonly description: string }>();
   try {
-    await showLive({ ...feed, onValue: markChanges, picture }, screen, terminal);
+    await runLiveView({ ...feed, onValue: markChanges, render }, screen, terminal);
   } finally {
     // Leave the final list in the terminal's scrollback.
-    if (last !== undefined) terminal.out(membersText(last, false));
+    if (last !== undefined) terminal.out(formatMembersText(last, false));
   }
 
   function markChanges(listing: MemberListing): void {
     const at = performance.now();
-    for (const [name, change] of fresh) if (at - change.at > freshTime) fresh.delete(name);
-    const changes = last === undefined ? [] : memberChanges(last.members, listing.members);
-    for (const { member, words } of changes) fresh.set(member.name, { at, words });
+    for (const [name, change] of recentChanges)
+      if (at - change.at > highlightDuration) recentChanges.delete(name);
+    const changes = last === undefined ? [] : diffMemberLists(last.members, listing.members);
+    for (const { member, description } of changes)
+      recentChanges.set(member.name, { at, description });
     last = listing;
   }
 
-  function picture({ members }: MemberListing, columns: number): Picture {
-    const sorted = members.toSorted((one, other) => compareTrouble(one.status, other.status));
-    const rows = sorted.map((member) => cellsOf(member, fresh.get(member.name)?.words));
-    const [titles = "", ...body] = tableLines(titleRow, rows, columns, paint);
-    const summary = cut(statusSummary(members.map(({ status }) => status)), columns);
-    return { head: [paint(summary, "bold"), titles], body, foot: "q quits, arrows scroll" };
+  function render({ members }: MemberListing, columns: number): ScreenFrame {
+    const sorted = members.toSorted((a, b) => compareStatusSeverity(a.status, b.status));
+    const rows = sorted.map((member) =>
+      toMemberCells(member, recentChanges.get(member.name)?.description),
+    );
+    const [titles = "", ...body] = renderTable(tableColumns, rows, columns, colorize);
+    const summary = truncateToWidth(
+      formatStatusSummary(members.map(({ status }) => status)),
+      columns,
+    );
+    return { header: [colorize(summary, "bold"), titles], body, footer: "q quits, arrows scroll" };
   }
 }
 
-function cellsOf(member: Member, change: string | undefined): Cell[] {
-  const [name = "", address = "", status = "", tags = ""] = memberRow(member);
+function toMemberCells(member: Member, change: string | undefined): Cell[] {
+  const [name = "", address = "", status = "", tags = ""] = toMemberRow(member);
   return [
     { text: name, styles: change === undefined ? [] : ["bold"] },
     { text: address },
-    statusCell(status),
+    createStatusCell(status),
     { text: escapeControls(change ?? ""), styles: ["yellow"] },
     { text: tags },
   ];

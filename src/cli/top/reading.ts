@@ -10,14 +10,14 @@ import type { HandlerState } from "../../observe/handler-run.js";
 import type { MemberInfo, SelfInfo } from "../../observe/member-info.js";
 import type { MemberFilter, Stats } from "../../rpc/api.js";
 import type { RpcClient } from "../../rpc/client.js";
-import { aliveNames, membersOf } from "../asking.js";
-import { toObject } from "../output.js";
+import { fetchMembers, getAliveNames } from "../asking.js";
+import { toSortedObject } from "../output.js";
 
 /**
  * The state that `top` displays at one point in time. Fields that a Serf agent cannot provide are
  * null.
  */
-export interface TopReading {
+export interface TopSnapshot {
   /** Time of the snapshot, as an ISO 8601 timestamp. */
   readonly at: string;
   readonly node: string;
@@ -26,15 +26,15 @@ export interface TopReading {
   readonly health: number | null;
   readonly encrypted: boolean;
   /** Sorted by name. */
-  readonly members: readonly (MemberReading | MemberInfo)[];
+  readonly members: readonly (TopMember | MemberInfo)[];
   readonly handlers: readonly HandlerState[] | null;
   /** Null if the agent has no balancers or their status cannot be read from this machine. */
   readonly balancers: readonly BalancerStatus[] | null;
 }
 
-type Measures = "rttMillis" | "lastRttMillis" | "suspectedBy" | "suspectedSince";
+type ProbeFields = "rttMillis" | "lastRttMillis" | "suspectedBy" | "suspectedSince";
 
-export interface MemberReading extends Pick<MemberInfo, "name" | "address" | "tags" | Measures> {
+export interface TopMember extends Pick<MemberInfo, "name" | "address" | "tags" | ProbeFields> {
   readonly status: string;
   readonly lostProbes: number | null;
 }
@@ -46,10 +46,10 @@ export interface MemberReading extends Pick<MemberInfo, "name" | "address" | "ta
 const maxCoordinates = 200;
 
 /** How long RTT estimates are cached. Coordinates change slowly. */
-const coordinateAge: Millis = seconds(10);
+const coordinateCacheTtl: Millis = seconds(10);
 
 /** Returns a function that fetches a new snapshot on each call. */
-export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<TopReading> {
+export function createTopReader(filter: MemberFilter): (agent: RpcClient) => Promise<TopSnapshot> {
   let rtts = new Map<string, Millis>();
   let estimatedAt = Number.NEGATIVE_INFINITY;
   return async (agent) => {
@@ -63,16 +63,18 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<T
       self: self ?? null,
       health: Number.isNaN(health) ? null : health,
       encrypted: stats.get("serf")?.get("encrypted") === "true",
-      members: await (self === undefined ? serfMembers(agent, node) : ourMembers(agent, filter)),
+      members: await (self === undefined
+        ? fetchSerfMembers(agent, node)
+        : fetchGossipdMembers(agent, filter)),
       handlers: (self && (await agent.askIfSupported("handlers", {})))?.handlers ?? null,
-      balancers: balancersIn(stats),
+      balancers: readBalancerStatuses(stats),
     };
   };
 
   /** A Serf agent does not report RTTs, so estimate them from coordinates and cache the result. */
-  async function serfMembers(agent: RpcClient, node: string): Promise<MemberReading[]> {
-    const members = await membersOf(agent, filter);
-    if (performance.now() - estimatedAt >= coordinateAge) {
+  async function fetchSerfMembers(agent: RpcClient, node: string): Promise<TopMember[]> {
+    const members = await fetchMembers(agent, filter);
+    if (performance.now() - estimatedAt >= coordinateCacheTtl) {
       estimatedAt = performance.now();
       rtts = await estimateRtts(agent, node, members);
     }
@@ -80,7 +82,7 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<T
       name,
       address: formatAddress(address),
       status,
-      tags: toObject(tags),
+      tags: toSortedObject(tags),
       rttMillis: rtts.get(name) ?? null,
       lastRttMillis: null,
       lostProbes: null,
@@ -90,13 +92,13 @@ export function topReader(filter: MemberFilter): (agent: RpcClient) => Promise<T
   }
 }
 
-async function ourMembers(agent: RpcClient, { name, status, tags }: MemberFilter) {
-  const wanted = {
+async function fetchGossipdMembers(agent: RpcClient, { name, status, tags }: MemberFilter) {
+  const request = {
     ...(name === "" ? {} : { name }),
     ...(status === "" ? {} : { status }),
     tags: Object.fromEntries(tags),
   };
-  return (await withPrefixAsync("Error retrieving members", () => agent.ask("members", wanted)))
+  return (await withPrefixAsync("Error retrieving members", () => agent.ask("members", request)))
     .members;
 }
 
@@ -107,17 +109,17 @@ async function ourMembers(agent: RpcClient, { name, status, tags }: MemberFilter
 async function estimateRtts(agent: RpcClient, node: string, members: readonly Member[]) {
   const rtts = new Map<string, Millis>();
   if (members.length > maxCoordinates) return rtts;
-  const own = await agent.coordinate(node).catch(ignoreOperatorError);
-  if (own === undefined) return rtts;
-  for (const name of aliveNames(members).filter((one) => one !== node)) {
-    const other = await agent.coordinate(name).catch(ignoreOperatorError);
-    if (other === undefined || other.vec.length !== own.vec.length) continue;
-    rtts.set(name, distanceNanos(own, other) / nanosPerMilli);
+  const local = await agent.coordinate(node).catch(ignoreOperatorError);
+  if (local === undefined) return rtts;
+  for (const name of getAliveNames(members).filter((candidate) => candidate !== node)) {
+    const remote = await agent.coordinate(name).catch(ignoreOperatorError);
+    if (remote === undefined || remote.vec.length !== local.vec.length) continue;
+    rtts.set(name, distanceNanos(local, remote) / nanosPerMilli);
   }
   return rtts;
 }
 
-function balancersIn(stats: Stats): readonly BalancerStatus[] | null {
+function readBalancerStatuses(stats: Stats): readonly BalancerStatus[] | null {
   const status = tryOrUndefined(() => readAgentLbStatus(stats));
   const isFresh =
     status !== undefined && describeStaleness(status, new Date(), isPidRunning) === undefined;

@@ -9,8 +9,8 @@ import {
 } from "../../observe/why/explain.js";
 import { formatTimelineRow } from "../../observe/why/timeline.js";
 import { PhraseFormatter } from "../../observe/why/verdict.js";
-import { clockText, escapeControls, escapeField, layOut, toJson } from "../output.js";
-import type { Hearing } from "./inquiry.js";
+import { escapeControls, escapeField, formatColumns, formatTimestamp, toJson } from "../output.js";
+import type { CollectedReports } from "./inquiry.js";
 
 export interface WhyReport {
   readonly node: string;
@@ -19,55 +19,55 @@ export interface WhyReport {
   readonly address: string | undefined;
   readonly since: Millis;
   readonly now: WallTime;
-  readonly hearing: Hearing;
+  readonly collected: CollectedReports;
 }
 
 /** Number of most recent timeline rows to show without `-all`. */
-const shownRows = 60;
+const maxTimelineRows = 60;
 
 /** Maximum number of reporter names per row in the text format. */
-const rowNames = 3;
+const maxNamesPerRow = 3;
 
 /** Maximum combined length of the names in a row. The first name is always shown. */
-const rowNamesLength = 30;
+const maxNamesLength = 30;
 
 /**
  * Renders the report. `isExplained` is true if the latest incident has a known cause or there was
  * no incident.
  */
-export function writeReport(report: WhyReport, format: "text" | "json", all: boolean) {
-  const { hearing, node, now } = report;
-  const words =
+export function formatWhyReport(report: WhyReport, format: "text" | "json", all: boolean) {
+  const { collected, node, now } = report;
+  const formatter =
     format === "json"
       ? new PhraseFormatter({ name: (name) => name, clock: formatIsoTime })
-      : new PhraseFormatter({ name: escapeField, clock: (at) => clockText(at, now) });
-  const explanation = explainMember(node, hearing.accounts, words);
+      : new PhraseFormatter({ name: escapeField, clock: (at) => formatTimestamp(at, now) });
+  const explanation = explainMember(node, collected.reports, formatter);
   const [newest] = explanation.incidents;
-  const write = format === "json" ? jsonReport : textReport;
+  const render = format === "json" ? formatJsonReport : formatTextReport;
   return {
-    text: write(report, explanation, words, all),
-    isExplained: hearing.accounts.length > 0 && newest?.verdict.cause !== "unknown",
+    text: render(report, explanation, formatter, all),
+    isExplained: collected.reports.length > 0 && newest?.verdict.cause !== "unknown",
   };
 }
 
-function textReport(
+function formatTextReport(
   report: WhyReport,
   explanation: Explanation,
-  words: PhraseFormatter,
+  formatter: PhraseFormatter,
   all: boolean,
 ) {
-  const parts = [headline(report, words), causes(report, explanation, words)];
-  if (explanation.rows.length > 0) parts.push(timeline(explanation, words, all));
-  return `${[...parts, whoAnswered(report, words)].join("\n\n")}\n`;
+  const parts = [formatHeadline(report, formatter), formatCauses(report, explanation, formatter)];
+  if (explanation.rows.length > 0) parts.push(formatTimeline(explanation, formatter, all));
+  return `${[...parts, formatResponders(report, formatter)].join("\n\n")}\n`;
 }
 
-function jsonReport(
+function formatJsonReport(
   report: WhyReport,
   { incidents, rows }: Explanation,
-  words: PhraseFormatter,
+  formatter: PhraseFormatter,
 ): string {
-  const { address, hearing, node, now, since, status } = report;
-  const { accounts, recordless, silent } = hearing;
+  const { address, collected, node, now, since, status } = report;
+  const { reports, recordless, silent } = collected;
   const json = {
     node,
     status: status ?? null,
@@ -85,10 +85,10 @@ function jsonReport(
       until: formatIsoTime(row.until),
       who: row.who,
       times: row.times,
-      text: formatTimelineRow(row, words),
+      text: formatTimelineRow(row, formatter),
       deed: row.deed,
     })),
-    answered: accounts.map(({ from, reach, whole }) => ({
+    answered: reports.map(({ from, reach, whole }) => ({
       name: from,
       reach: formatIsoTime(reach),
       whole,
@@ -99,81 +99,88 @@ function jsonReport(
   return `${toJson(json)}\n`;
 }
 
-function headline({ address, node, status }: WhyReport, words: PhraseFormatter): string {
-  const name = words.name(node);
+function formatHeadline({ address, node, status }: WhyReport, formatter: PhraseFormatter): string {
+  const name = formatter.name(node);
   if (status === undefined) return `${name} is no member that the agent knows (any more).`;
   return `${name} is ${escapeControls(status)}, at ${address ?? "an unknown address"}.`;
 }
 
-function causes(report: WhyReport, { incidents }: Explanation, words: PhraseFormatter): string {
-  const [newest, ...before] = incidents;
-  if (newest === undefined) return nothingSeen(report);
+function formatCauses(
+  report: WhyReport,
+  { incidents }: Explanation,
+  formatter: PhraseFormatter,
+): string {
+  const [newest, ...earlier] = incidents;
+  if (newest === undefined) return formatNoIncidents(report);
   const { advice, because, confidence, summary } = newest.verdict;
   const lines = [
     `Why: ${summary} (${confidence})`,
-    `  ${when(newest, words)}`,
+    `  ${formatIncidentPeriod(newest, formatter)}`,
     ...because.map((reason) => `  - ${reason}`),
     ...(advice === undefined ? [] : [`  To do: ${advice}`]),
   ];
-  if (before.length > 0) {
+  if (earlier.length > 0) {
     lines.push("", "Before that:");
-    for (const one of before.slice(0, 10)) {
-      const { confidence: sure, summary: said } = one.verdict;
-      lines.push(`  ${when(one, words)}: ${said} (${sure})`);
+    for (const incident of earlier.slice(0, 10)) {
+      const { confidence: earlierConfidence, summary: earlierSummary } = incident.verdict;
+      lines.push(
+        `  ${formatIncidentPeriod(incident, formatter)}: ${earlierSummary} (${earlierConfidence})`,
+      );
     }
   }
   return lines.map(escapeControls).join("\n");
 }
 
-function nothingSeen({ hearing, since, status }: WhyReport): string {
-  if (hearing.accounts.length === 0) return "Nobody who keeps records answered.";
+function formatNoIncidents({ collected, since, status }: WhyReport): string {
+  if (collected.reports.length === 0) return "Nobody who keeps records answered.";
   if (status === "alive" || status === undefined) {
     return `Nothing was the matter with it in the last ${formatDuration(since)}, as far as is on record.`;
   }
   return "That is so for longer than the records of those go back who answered.";
 }
 
-function when({ incident }: ExplainedIncident, words: PhraseFormatter): string {
-  const begin = words.clock(incident.begin);
+function formatIncidentPeriod({ incident }: ExplainedIncident, formatter: PhraseFormatter): string {
+  const begin = formatter.clock(incident.begin);
   if (!incident.over) return `since ${begin}, and still`;
   if (incident.end - incident.begin < 1_000) return `at ${begin}`;
-  return `${begin} to ${words.clock(incident.end)} (${words.duration(incident.end - incident.begin)})`;
+  return `${begin} to ${formatter.clock(incident.end)} (${formatter.duration(incident.end - incident.begin)})`;
 }
 
-function timeline({ rows }: Explanation, words: PhraseFormatter, all: boolean): string {
-  const shown = all ? rows : rows.slice(-shownRows);
-  const left = rows.length - shown.length;
+function formatTimeline({ rows }: Explanation, formatter: PhraseFormatter, all: boolean): string {
+  const shown = all ? rows : rows.slice(-maxTimelineRows);
+  const omitted = rows.length - shown.length;
   const cells = shown.map((row) => [
-    `  ${words.clock(row.at)}`,
-    teller(row.who, words),
-    escapeControls(formatTimelineRow(row, words)),
+    `  ${formatter.clock(row.at)}`,
+    formatReporters(row.who, formatter),
+    escapeControls(formatTimelineRow(row, formatter)),
   ]);
-  const head = left === 0 ? "Time line:" : `Time line (-all shows ${left} earlier ones):`;
-  return `${head}\n${layOut(cells)}`;
+  const heading = omitted === 0 ? "Time line:" : `Time line (-all shows ${omitted} earlier ones):`;
+  return `${heading}\n${formatColumns(cells)}`;
 }
 
 /**
  * Formats the reporters of a row. Shows the first name and as many others as fit, to leave room for
  * the description.
  */
-function teller(who: readonly string[], words: PhraseFormatter): string {
-  const names = who.map((name) => words.name(name));
-  const shown = who.length <= rowNames ? names : names.slice(0, rowNames - 1);
-  while (shown.length > 1 && shown.join(",").length > rowNamesLength) shown.pop();
-  const more = who.length - shown.length;
-  return [...shown, ...(more === 0 ? [] : [`+${more}`])].join(",");
+function formatReporters(reporters: readonly string[], formatter: PhraseFormatter): string {
+  const names = reporters.map((name) => formatter.name(name));
+  const shown = reporters.length <= maxNamesPerRow ? names : names.slice(0, maxNamesPerRow - 1);
+  while (shown.length > 1 && shown.join(",").length > maxNamesLength) shown.pop();
+  const omitted = reporters.length - shown.length;
+  return [...shown, ...(omitted === 0 ? [] : [`+${omitted}`])].join(",");
 }
 
-function whoAnswered({ hearing, since }: WhyReport, words: PhraseFormatter): string {
-  const { accounts, recordless, silent } = hearing;
-  const some = (names: readonly string[]): string => words.names(names);
-  const answered = some(accounts.map(({ from }) => from));
-  const lines = [`Asked for the last ${formatDuration(since)}. Answered: ${answered}.`];
+function formatResponders({ collected, since }: WhyReport, formatter: PhraseFormatter): string {
+  const { reports, recordless, silent } = collected;
+  const formatNames = (names: readonly string[]): string => formatter.names(names);
+  const responders = formatNames(reports.map(({ from }) => from));
+  const lines = [`Asked for the last ${formatDuration(since)}. Answered: ${responders}.`];
   if (recordless.length > 0) {
-    lines.push(`Keep no records (Serf, or an older gossipd): ${some(recordless)}.`);
+    lines.push(`Keep no records (Serf, or an older gossipd): ${formatNames(recordless)}.`);
   }
-  if (silent.length > 0) lines.push(`Did not answer: ${some(silent)}.`);
-  const partial = accounts.filter(({ whole }) => !whole).map(({ from }) => from);
-  if (partial.length > 0) lines.push(`Had more to tell than was asked for: ${some(partial)}.`);
+  if (silent.length > 0) lines.push(`Did not answer: ${formatNames(silent)}.`);
+  const partial = reports.filter(({ whole }) => !whole).map(({ from }) => from);
+  if (partial.length > 0)
+    lines.push(`Had more to tell than was asked for: ${formatNames(partial)}.`);
   return lines.join("\n");
 }

@@ -6,7 +6,7 @@ import { readConfigPaths } from "../../../src/agent/config/config-file.js";
 import { throwConfigError } from "../../../src/agent/config/faults.js";
 import { readTagsFile } from "../../../src/agent/disk/agent-files.js";
 import { loadKeyring } from "../../../src/agent/disk/keyring-file.js";
-import { readMembers } from "../../../src/cli/handlers/members-file.js";
+import { readMembersFile } from "../../../src/cli/handlers/members-file.js";
 import { readJournal } from "../../../src/handlers/journal/journal-file.js";
 import { readLbConfig } from "../../../src/lb/config/config-file.js";
 import { keptLog } from "../../handlers/handler-events.js";
@@ -39,7 +39,11 @@ const readers = [
     text: '["AAAAAAAAAAAAAAAAAAAAAA=="]',
   },
   { file: "tags file", read: readTagsFile, text: '{\n"role":\n"Zürich"}' },
-  { file: "list of members", read: readMembers, text: '[{"name": "日本",\n"addr": "10.0.0.1"}]' },
+  {
+    file: "list of members",
+    read: readMembersFile,
+    text: '[{"name": "日本",\n"addr": "10.0.0.1"}]',
+  },
   { file: "load balancer's file", read: readLbConfig, text: lb },
   {
     file: "handler journal",

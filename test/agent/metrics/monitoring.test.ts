@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import { registry } from "../../../src/cli/registry.js";
+import { commandRegistry } from "../../../src/cli/registry.js";
 import type { HandlerState } from "../../../src/observe/handler-run.js";
 import { balancerStatus } from "../../support/balancer-status.js";
 import { SerfCluster } from "../../support/serf-cluster.js";
@@ -114,7 +114,7 @@ test.for(["alerts.yml", "dashboard.json", "README.md"])(
       monitoring(file).matchAll(/\bgossipd ([a-z][a-z-]+)/g),
       ([, name]) => name,
     );
-    const known = new Set<string | undefined>(registry.map(({ name }) => name));
+    const known = new Set<string | undefined>(commandRegistry.map(({ name }) => name));
     expect(told.length).toBeGreaterThan(1);
     expect(told.filter((name) => !known.has(name))).toEqual([]);
   },
