@@ -2,7 +2,7 @@ import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { encode } from "dns-packet";
 import { freshNet } from "#kit/loopback.js";
-import { exitAtSignals } from "#kit/program.js";
+import { exitOnSignals } from "#kit/program.js";
 import { pause } from "#kit/waiting.js";
 import { BenchAgent } from "./peers/bench-agent.js";
 import { Crowd } from "./peers/crowd.js";
@@ -23,7 +23,7 @@ const cases = [
  * Measures the agent's CPU usage and event loop delay while it serves DNS queries over loopback.
  */
 export async function benchDns(): Promise<void> {
-  exitAtSignals();
+  exitOnSignals();
   process.stdout.write(
     "| type | questions/s | answers/s | % of a core | loop delay, p99 ms |\n|---|---:|---:|---:|---:|\n",
   );

@@ -3,9 +3,9 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { AgentProgram } from "#kit/agent-program.js";
+import { AgentProcess } from "#kit/agent-program.js";
 import { freshIp } from "#kit/loopback.js";
-import { exitAtSignals, type Program } from "#kit/program.js";
+import { exitOnSignals, type ManagedProcess } from "#kit/program.js";
 import { pause } from "#kit/waiting.js";
 import { median, printRatios } from "./measure.js";
 import { memoryOf } from "./peers/proc.js";
@@ -39,7 +39,7 @@ export async function benchObserve(args: readonly string[]): Promise<void> {
       beside: { type: "string" },
     },
   });
-  exitAtSignals();
+  exitOnSignals();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-bench-"));
   const candidates: Candidate[] = ["without", "on", "asked"];
   if (values.beside !== undefined) candidates.push("beside");
@@ -65,7 +65,7 @@ export async function benchObserve(args: readonly string[]): Promise<void> {
   printRatios(`Memory of one agent, medians of ${values.rounds}`, "MB", medians, "without");
 }
 
-function startAgent(bin: string, candidate: Candidate, ip: string, folder: string): Program {
+function startAgent(bin: string, candidate: Candidate, ip: string, folder: string): ManagedProcess {
   const journal = join(folder, ip);
   const serving = [
     `-http-addr=${ip}:${httpPort}`,
@@ -73,7 +73,7 @@ function startAgent(bin: string, candidate: Candidate, ip: string, folder: strin
     `-handler-journal=${journal}`,
   ];
   const isServing = candidate === "on" || candidate === "asked";
-  return new AgentProgram([process.execPath, bin, "agent"], {
+  return new AgentProcess([process.execPath, bin, "agent"], {
     name: candidate,
     ip,
     args: ["-event-handler=user:none=true", ...(isServing ? serving : [])],

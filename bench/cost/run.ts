@@ -2,10 +2,10 @@ import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { gossipPort, type Kind, rpcPort } from "#kit/agent-program.js";
+import { type AgentKind, gossipPort, rpcPort } from "#kit/agent-program.js";
 import { freshNet } from "#kit/loopback.js";
-import { exitAtSignals, Program } from "#kit/program.js";
-import { pause, until } from "#kit/waiting.js";
+import { exitOnSignals, ManagedProcess } from "#kit/program.js";
+import { eventually, pause } from "#kit/waiting.js";
 import { BenchAgent } from "../peers/bench-agent.js";
 import { Crowd } from "../peers/crowd.js";
 import { Group } from "../peers/group.js";
@@ -67,7 +67,7 @@ export async function benchCost(args: readonly string[]): Promise<void> {
     },
   });
   const numbers = (text: string): number[] => text.split(",").map(Number);
-  exitAtSignals();
+  exitOnSignals();
   const installation = install(values.node);
   process.once("exit", () => installation.remove());
   process.env.GOSSIPD = installation.gossipd;
@@ -149,7 +149,7 @@ class CostRun {
       const began = performance.now();
       const child =
         kind === "floor" ? this.#startBare(ip) : new BenchAgent({ kind, name: "n1", ip });
-      await until(`${kind} listens`, () => isListening(ip), { timeout: 20_000, every: 1 });
+      await eventually(`${kind} listens`, () => isListening(ip), { timeout: 20_000, interval: 1 });
       this.#note("start until RPC answers, ms", kind, performance.now() - began);
       this.#note("the same, processor ms", kind, cpuOf(child.pid));
       await child.kill();
@@ -173,7 +173,7 @@ class CostRun {
   }
 
   /** Measures how much memory `size` members add to an agent. */
-  async #taken(kind: Kind, size: number): Promise<void> {
+  async #taken(kind: AgentKind, size: number): Promise<void> {
     const ip = freshNet();
     const crowd = new Crowd([ip(2)], size);
     const agent = await BenchAgent.start({ kind, name: "n1", ip: ip(1) });
@@ -203,7 +203,7 @@ class CostRun {
     const began = performance.now();
     const children = ips.map((ip) => this.#startBare(ip));
     for (const ip of ips)
-      await until(`${ip} listens`, () => isListening(ip), { timeout: 60_000, every: 5 });
+      await eventually(`${ip} listens`, () => isListening(ip), { timeout: 60_000, interval: 5 });
     this.#note(
       `${crowd} started together until all see all, ms`,
       "floor",
@@ -212,12 +212,12 @@ class CostRun {
     await Promise.all(children.map((child) => child.kill()));
   }
 
-  #startBare(ip: string): Program {
-    return new Program("Node.js", [this.#installation.node, "-e", bareNode, ip]);
+  #startBare(ip: string): ManagedProcess {
+    return new ManagedProcess("Node.js", [this.#installation.node, "-e", bareNode, ip]);
   }
 
   /** Measures convergence when agents that are already running join at once. */
-  async #joining(kind: Kind): Promise<void> {
+  async #joining(kind: AgentKind): Promise<void> {
     const group = await Group.start(kind, this.#options.crowd);
     try {
       for (const { value } of await converge(group)) {
@@ -231,7 +231,7 @@ class CostRun {
   /**
    * Starts agents concurrently, as `docker compose up` does, and measures the time to convergence.
    */
-  async #crowd(kind: Kind): Promise<void> {
+  async #crowd(kind: AgentKind): Promise<void> {
     const { crowd } = this.#options;
     const ip = freshNet();
     const seed = `-retry-join=${ip(1)}`;
@@ -255,9 +255,9 @@ class CostRun {
   async #sees(agent: BenchAgent, count: number): Promise<void> {
     const members = async (): Promise<boolean> =>
       (await agent.client.stats()).get("serf")?.get("members") === String(count);
-    await until(`${agent.kind} ${agent.name} sees ${count}`, members, {
+    await eventually(`${agent.kind} ${agent.name} sees ${count}`, members, {
       timeout: 120_000,
-      every: 50,
+      interval: 50,
     });
   }
 

@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { freshNet } from "#kit/loopback.js";
-import { waitUntil } from "#kit/waiting.js";
+import { timeUntil } from "#kit/waiting.js";
 import { readLbConfig } from "#lb/config/config-file.js";
 import { LoadBalancer } from "#lb/load-balancer.js";
 import type { LbMember } from "#lb/model.js";
@@ -44,7 +44,7 @@ function measureMove(): Promise<number> {
   return withStage({ wiring: "built-in" }, async (stage, load) => {
     await stage.node("web1").kill();
     await stage.add("web1", { says: "moved" });
-    return await waitUntil("the new address has a request", () => load.answered("moved") > 0);
+    return await timeUntil("the new address has a request", () => load.answered("moved") > 0);
   });
 }
 
@@ -53,7 +53,7 @@ function measureBurst(): Promise<number> {
     const crowd = await CrowdProcess.start(stage, { prefix: "burst", count: 50, spread: 2_000 });
     try {
       await crowd.join();
-      return await waitUntil("all have had a request", () =>
+      return await timeUntil("all have had a request", () =>
         crowd.names.every((name) => load.answered(name) > 0),
       );
     } finally {
@@ -66,7 +66,7 @@ function measureDnsDrain(): Promise<number> {
   return withStage({ wiring: "dns" }, async (stage) => {
     const { address, agent } = stage.node("web1");
     const [took] = await Promise.all([
-      waitUntil("it is out of service", async () => !(await stage.served()).includes(address)),
+      timeUntil("it is out of service", async () => !(await stage.served()).includes(address)),
       agent.setTags({ state: "draining" }),
     ]);
     return took;
@@ -152,7 +152,7 @@ async function withBalancer(
     const began = performance.now();
     const health = { isolated: false, awareness: 0 };
     loadBalancer?.update({ self: "edge", members: [...members.values()], health, joined: true });
-    await serves(haproxy, addresses, { every: 2 });
+    await serves(haproxy, addresses, { interval: 2 });
     return performance.now() - began;
   };
   try {

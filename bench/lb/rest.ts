@@ -1,6 +1,6 @@
 import { createServer } from "node:http";
 import { freshNet } from "#kit/loopback.js";
-import { pause, until } from "#kit/waiting.js";
+import { eventually, pause } from "#kit/waiting.js";
 import { recommendedConfig } from "#traffic/haproxy.js";
 import { Stage, webPort } from "#traffic/stage.js";
 import { Crowd } from "../peers/crowd.js";
@@ -42,7 +42,7 @@ async function measure(servers: number, megabytes: number): Promise<number> {
     await crowd.open();
     await crowd.enter(stage.balancer.ip);
     const isServed = async (): Promise<boolean> => (await stage.served()).length === servers;
-    await until(`${servers} are served`, isServed, { timeout: 180_000, every: 500 });
+    await eventually(`${servers} are served`, isServed, { timeout: 180_000, interval: 500 });
     await pause(settleMillis);
     const { pid } = stage.balancer;
     const shares: number[] = [];

@@ -1,6 +1,6 @@
 import { cpus } from "node:os";
 import { parseArgs } from "node:util";
-import { waitUntil } from "#kit/waiting.js";
+import { timeUntil } from "#kit/waiting.js";
 import { Load } from "#traffic/load-client.js";
 import { reportLine } from "#traffic/load-record.js";
 import { Stage, type StageOptions } from "#traffic/stage.js";
@@ -119,7 +119,7 @@ async function join(stage: Stage, load: Load, name: string): Promise<number> {
   const node = await stage.add(name, { joins: false });
   const began = performance.now();
   await node.agent.join(stage.balancer.gossip);
-  await waitUntil(`${name} has a request`, () => load.answered(name) > 0, { every: 2 });
+  await timeUntil(`${name} has a request`, () => load.answered(name) > 0, { interval: 2 });
   const first = load.firstOn(name, 0) ?? Number.NaN;
   await stage.inStep();
   await load.more(rate / 2);

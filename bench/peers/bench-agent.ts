@@ -1,5 +1,5 @@
 import { assert } from "#base/errors.js";
-import { AgentProgram, type Kind, rpcPort } from "#kit/agent-program.js";
+import { type AgentKind, AgentProcess, rpcPort } from "#kit/agent-program.js";
 import { RpcClient } from "#rpc/client.js";
 import { commandOf } from "./kinds.js";
 
@@ -7,15 +7,15 @@ import { commandOf } from "./kinds.js";
 const answerLimit = 60_000;
 
 export interface AgentOptions {
-  readonly kind: Kind;
+  readonly kind: AgentKind;
   readonly name: string;
   readonly ip: string;
   readonly args?: readonly string[];
 }
 
 /** An agent with default settings and an RPC connection to it. Its stdout is discarded. */
-export class BenchAgent extends AgentProgram {
-  readonly kind: Kind;
+export class BenchAgent extends AgentProcess {
+  readonly kind: AgentKind;
   #client: RpcClient | undefined;
 
   /** Spawns the agent without waiting for it to be ready. */
@@ -33,7 +33,7 @@ export class BenchAgent extends AgentProgram {
 
   async #connected(): Promise<this> {
     const target = { host: this.ip, port: rpcPort, authKey: "", timeouts: { answer: answerLimit } };
-    await this.becomes("answers", async () => {
+    await this.waitFor("answers", async () => {
       this.#client = await RpcClient.connect(target).catch(() => undefined);
       return this.#client !== undefined;
     });

@@ -1,7 +1,7 @@
-import type { Kind } from "#kit/agent-program.js";
+import type { AgentKind } from "#kit/agent-program.js";
 import { gossipPort } from "#kit/agent-program.js";
 import { freshNet } from "#kit/loopback.js";
-import { holds, pause } from "#kit/waiting.js";
+import { pause, pollUntil } from "#kit/waiting.js";
 import { BenchAgent } from "./bench-agent.js";
 import { MemberWatch } from "./member-watch.js";
 
@@ -13,7 +13,7 @@ const backlogMillis = 300;
 
 /** A cluster of agents of one implementation, each on its own address. */
 export class Group {
-  readonly kind: Kind;
+  readonly kind: AgentKind;
   /** Initial number of agents. */
   readonly size: number;
   readonly watch = new MemberWatch();
@@ -25,7 +25,7 @@ export class Group {
   readonly #agents: BenchAgent[] = [];
 
   /** Starts `size` agents without joining them. */
-  static async start(kind: Kind, size: number): Promise<Group> {
+  static async start(kind: AgentKind, size: number): Promise<Group> {
     const group = new Group(kind, size);
     const ip = freshNet();
     try {
@@ -50,7 +50,7 @@ export class Group {
     }
   }
 
-  private constructor(kind: Kind, size: number) {
+  private constructor(kind: AgentKind, size: number) {
     this.kind = kind;
     this.size = size;
   }
@@ -79,9 +79,9 @@ export class Group {
    * repeats the joins and waits up to `limit` ms more.
    */
   async agree(patience: number, limit: number): Promise<void> {
-    if (await holds(() => this.#agrees(), patience, 250)) return;
+    if (await pollUntil(() => this.#agrees(), patience, 250)) return;
     await this.joinAll();
-    if (await holds(() => this.#agrees(), limit, 500)) return;
+    if (await pollUntil(() => this.#agrees(), limit, 500)) return;
     throw new Error(`the ${this.#agents.length} agents of ${this.kind} do not find together`);
   }
 
@@ -97,7 +97,7 @@ export class Group {
   }
 
   async #agrees(): Promise<boolean> {
-    const lost = this.#agents.find((agent) => !agent.runs);
+    const lost = this.#agents.find((agent) => !agent.isRunning);
     if (lost !== undefined) throw new Error(`${this.kind} ${lost.name} has ended: ${lost.stderr}`);
     const wanted = new Set(this.names);
     for (const { client } of this.#agents) {

@@ -1,20 +1,20 @@
 import { spawnSync } from "node:child_process";
-import { commands, type Kind } from "#kit/agent-program.js";
+import { type AgentKind, agentCommands } from "#kit/agent-program.js";
 
 /** The implementations under comparison. */
 export const kinds = ["serf", "gossipd"] as const;
 
 /** The subject of a measurement: an implementation, or `floor` for the bare Node.js baseline. */
-export type Candidate = Kind | "floor";
+export type Candidate = AgentKind | "floor";
 
 /** Returns the command that runs `kind`. $GOSSIPD overrides the gossipd binary. */
-export function commandOf(kind: Kind): readonly [string, ...string[]] {
+export function commandOf(kind: AgentKind): readonly [string, ...string[]] {
   const { GOSSIPD } = process.env;
-  return kind === "gossipd" && GOSSIPD !== undefined ? [GOSSIPD] : commands[kind];
+  return kind === "gossipd" && GOSSIPD !== undefined ? [GOSSIPD] : agentCommands[kind];
 }
 
 /** Returns the first line of the `version` output of `kind`. */
-export function versionOf(kind: Kind): string {
+export function versionOf(kind: AgentKind): string {
   const [program, ...before] = commandOf(kind);
   const { stdout, error } = spawnSync(program, [...before, "version"], { encoding: "utf8" });
   if (error !== undefined) throw error;

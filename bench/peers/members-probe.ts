@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { rpcPort } from "#kit/agent-program.js";
-import { within } from "#kit/waiting.js";
+import { withDeadline } from "#kit/waiting.js";
 import { packValues, ValueReader } from "#rpc/framing.js";
 
 /** A fixed sequence number keeps all responses the same length. */
@@ -54,7 +54,7 @@ export class MembersProbe {
     this.#missing = this.#answerBytes;
     const begin = performance.now();
     this.#socket.write(this.#request);
-    await within("an answer", answerLimit, arrived);
+    await withDeadline("an answer", answerLimit, arrived);
     return performance.now() - begin;
   }
 
@@ -73,9 +73,11 @@ export class MembersProbe {
     let bytes = 0;
     let left = values;
     while (left > 0) {
-      const [chunk] = (await within("an answer", answerLimit, once(this.#socket, "data"))) as [
-        Buffer,
-      ];
+      const [chunk] = (await withDeadline(
+        "an answer",
+        answerLimit,
+        once(this.#socket, "data"),
+      )) as [Buffer];
       bytes += chunk.length;
       reader.feed(chunk);
       while (left > 0 && reader.next() !== undefined) left -= 1;

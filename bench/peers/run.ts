@@ -1,8 +1,8 @@
 import { writeFileSync } from "node:fs";
 import { cpus } from "node:os";
-import type { Kind } from "#kit/agent-program.js";
-import { exitAtSignals } from "#kit/program.js";
-import { within } from "#kit/waiting.js";
+import type { AgentKind } from "#kit/agent-program.js";
+import { exitOnSignals } from "#kit/program.js";
+import { withDeadline } from "#kit/waiting.js";
 import type { Sample } from "./figures.js";
 import { Group } from "./group.js";
 import { kinds, versionOf } from "./kinds.js";
@@ -62,7 +62,7 @@ export async function benchPeers(args: readonly string[]): Promise<number> {
     process.stderr.write(`${peersUsage}names: ${names.join(", ")}\n`);
     return 1;
   }
-  exitAtSignals();
+  exitOnSignals();
   const run = new Run(options);
   await run.all();
   return run.conclude();
@@ -116,12 +116,12 @@ class Run {
       const work = scenario.run(this.#options.rounds, (candidate, samples) =>
         this.#sheet.add(candidate, aloneSetting, samples),
       );
-      await within(name, limit, work);
+      await withDeadline(name, limit, work);
     });
   }
 
   /** Runs all cluster scenarios for one implementation and cluster size. */
-  async #turn(kind: Kind, size: number, round: number): Promise<void> {
+  async #turn(kind: AgentKind, size: number, round: number): Promise<void> {
     const setting = `${size} agents`;
     const isLargest = size === this.#options.agents.at(-1);
     const fits = ({ leastAgents = 0, sparing }: GroupScenario): boolean =>
@@ -146,13 +146,13 @@ class Run {
     }
   }
 
-  async #measureJoin(kind: Kind, size: number, setting: string): Promise<Group | undefined> {
+  async #measureJoin(kind: AgentKind, size: number, setting: string): Promise<Group | undefined> {
     const what = `converge, ${size} ${kind}`;
     this.#tell(what);
     let group: Group | undefined;
     const ok = await this.#attempt(what, async () => {
       group = await Group.start(kind, size);
-      this.#note(kind, setting, await within(what, 2 * convergeLimit, converge(group)));
+      this.#note(kind, setting, await withDeadline(what, 2 * convergeLimit, converge(group)));
       await group.agree(...agreeLimits);
     });
     if (ok) return group;
@@ -165,7 +165,7 @@ class Run {
    * scenario failed and the cluster was stopped.
    */
   async #inGroup(
-    kind: Kind,
+    kind: AgentKind,
     size: number,
     given: Group | undefined,
     scenario: GroupScenario,
@@ -178,14 +178,14 @@ class Run {
     const ok = await this.#attempt(what, async () => {
       group ??= await joined(kind, size);
       const note = (samples: readonly Sample[]): void => this.#note(kind, setting, samples);
-      await within(what, limit, scenario.run(group, note));
+      await withDeadline(what, limit, scenario.run(group, note));
     });
     if (ok) return group;
     await group?.end();
     return undefined;
   }
 
-  #note(kind: Kind, setting: string, samples: readonly Sample[]): void {
+  #note(kind: AgentKind, setting: string, samples: readonly Sample[]): void {
     this.#sheet.add(kind, setting, samples);
   }
 
@@ -208,10 +208,10 @@ class Run {
 const aloneSetting = "1 agent";
 
 /** Starts a cluster and waits until it has converged. */
-async function joined(kind: Kind, size: number): Promise<Group> {
+async function joined(kind: AgentKind, size: number): Promise<Group> {
   const group = await Group.start(kind, size);
   try {
-    await within("the join", startLimit, group.joinAll());
+    await withDeadline("the join", startLimit, group.joinAll());
     await group.agree(...agreeLimits);
     return group;
   } catch (thrown) {

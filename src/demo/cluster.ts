@@ -1,9 +1,9 @@
 import { join } from "node:path";
 import { shellQuote } from "../base/shell-words.js";
 import type { Millis } from "../base/units.js";
-import { AgentProgram, type AgentProgramOptions, packageRoot } from "../kit/agent-program.js";
-import { freePort } from "../kit/loopback.js";
-import type { Program } from "../kit/program.js";
+import { AgentProcess, type AgentProcessOptions, packageRoot } from "../kit/agent-program.js";
+import { findFreePort } from "../kit/loopback.js";
+import type { ManagedProcess } from "../kit/program.js";
 import type { ClusterChange, DemoStep } from "./expectation.js";
 import type { DemoProxy } from "./load-balancer.js";
 import { tellNews } from "./news.js";
@@ -26,7 +26,7 @@ export class Cluster {
   readonly #workshop: Workshop;
   readonly #hasManyAddresses: boolean;
   /** The web server and agent of each running node. */
-  readonly #running = new Map<string, { server: Program; agent: Program }>();
+  readonly #running = new Map<string, { server: ManagedProcess; agent: ManagedProcess }>();
   /** Gossip address of the balancer's agent, which all other agents join. */
   #seed = "";
   #nextHost = balancerHost;
@@ -59,7 +59,7 @@ export class Cluster {
   async plan(step: DemoStep): Promise<ClusterChange> {
     if (step.kind === "stop" || step.kind === "kill") return step;
     const ip = this.#takeIp();
-    return { ...step, address: `${ip}:${await freePort(ip)}` };
+    return { ...step, address: `${ip}:${await findFreePort(ip)}` };
   }
 
   carryOut({ address, kind, name }: ClusterChange): Promise<void> {
@@ -108,11 +108,11 @@ export class Cluster {
     return `127.0.0.${this.#hasManyAddresses ? this.#nextHost++ : 1}`;
   }
 
-  async #startAgent(options: AgentProgramOptions): Promise<AgentProgram> {
+  async #startAgent(options: AgentProcessOptions): Promise<AgentProcess> {
     const { gossipd, path } = this.#workshop;
-    const [port, rpcPort] = [await freePort(options.ip), await freePort(options.ip)];
+    const [port, rpcPort] = [await findFreePort(options.ip), await findFreePort(options.ip)];
     const env = { PATH: path, SERF_RPC_ADDR: `${options.ip}:${rpcPort}`, ...options.env };
-    const placed = { ...options, port, rpcPort, env, leadsGroup: true };
-    return new AgentProgram([gossipd, "agent"], placed).started(agentStartBound);
+    const placed = { ...options, port, rpcPort, env, detached: true };
+    return new AgentProcess([gossipd, "agent"], placed).waitUntilStarted(agentStartBound);
   }
 }

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { OperatorError } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
-import { freePort, hasManyAddresses } from "../kit/loopback.js";
+import { findFreePort, hasFullLoopbackRange } from "../kit/loopback.js";
 import { startBuiltin } from "./builtin.js";
 import { Cluster } from "./cluster.js";
 import type { DemoStep } from "./expectation.js";
@@ -45,10 +45,10 @@ export async function runDemo(
   workshop: Workshop,
   ended: AbortSignal,
 ): Promise<number> {
-  const isDistinct = await hasManyAddresses();
+  const isDistinct = await hasFullLoopbackRange();
   if (!isDistinct) tell("demo", "only 127.0.0.1 here: nodes differ by their ports");
   const ip = "127.0.0.1";
-  const listen = { ip, port: await freePort(ip), statusPort: await freePort(ip) };
+  const listen = { ip, port: await findFreePort(ip), statusPort: await findFreePort(ip) };
   const proxy = await startLoadBalancer(options.proxy, workshop, listen);
   tell("balancer", `${proxy.title} is on http://${ip}:${listen.port}`);
   followFile(proxy.written, ended);

@@ -2,7 +2,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { text as readText } from "node:stream/consumers";
-import { Program } from "../kit/program.js";
+import { ManagedProcess } from "../kit/program.js";
 import { answerBound, type DemoProxy, type Listen } from "./load-balancer.js";
 import { startBound, type Workshop } from "./workshop.js";
 
@@ -21,11 +21,11 @@ export async function startHaproxy(
   // signalling the master.
   const socket = workshop.find("socat") === undefined ? [] : ["-S", `${master},mode,600`];
   const args = ["-W", "-f", config, "-p", pidFile, ...socket];
-  const child = new Program("haproxy", [program, ...args], {
+  const child = new ManagedProcess("haproxy", [program, ...args], {
     env: { PATH: workshop.path },
-    leadsGroup: true,
+    detached: true,
   });
-  await child.becomes("is ready", () => existsSync(stats) && existsSync(pidFile), startBound);
+  await child.waitFor("is ready", () => existsSync(stats) && existsSync(pidFile), startBound);
   const build = execFileSync(program, ["-v"], { encoding: "utf8" });
   return {
     title: `HAProxy ${/version (\d[\d.]*)/.exec(build)?.[1] ?? ""}`,

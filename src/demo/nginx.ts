@@ -1,6 +1,6 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
-import { Program } from "../kit/program.js";
+import { ManagedProcess } from "../kit/program.js";
 import { askStatus, type DemoProxy, type Listen } from "./load-balancer.js";
 import { startBound, type Workshop } from "./workshop.js";
 
@@ -22,8 +22,8 @@ export async function startNginx(
   const build = spawnSync(program, ["-V"], { encoding: "utf8" }).stderr;
   writeFileSync(config, nginxConfig(listen, workshop, pidFile, build));
   const args = ["-p", workshop.folder, "-e", "stderr", "-c", config];
-  const child = new Program("nginx", [program, ...args], { leadsGroup: true });
-  await child.becomes("is ready", () => existsSync(pidFile), startBound);
+  const child = new ManagedProcess("nginx", [program, ...args], { detached: true });
+  await child.waitFor("is ready", () => existsSync(pidFile), startBound);
   return {
     title: `nginx ${/nginx\/(\S+)/.exec(build)?.[1] ?? ""}`,
     handler: "handlers/nginx.sh",

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Instant, Millis } from "../base/units.js";
-import { holds } from "../kit/waiting.js";
+import { pollUntil } from "../kit/waiting.js";
 import type { Cluster } from "./cluster.js";
 import { after, type DemoStep, ExpectationWatch, settleBound } from "./expectation.js";
 import { type RequestOutcome, RequestTally } from "./load.js";
@@ -76,7 +76,7 @@ export class Stage {
     this.phases.push(phase);
     if (this.phases.length === 1) this.#observe();
     await Promise.all(changes.map((change) => this.#cluster.carryOut(change)));
-    if (await holds(() => watch.settledAt !== undefined, bound + 1_000)) {
+    if (await pollUntil(() => watch.settledAt !== undefined, bound + 1_000)) {
       const took = formatSeconds(watch.settledAfter);
       tell("balancer", `serves what it should, ${took} after the change began`);
     }
@@ -103,7 +103,7 @@ export class Stage {
 
   async #stopWhenQuiet(name: string): Promise<void> {
     const quiet = () => performance.now() - (this.#lastAnswer.get(name) ?? 0) > quietAfter;
-    if (await holds(quiet, quietBound)) tell(name, "is sent nothing any more");
+    if (await pollUntil(quiet, quietBound)) tell(name, "is sent nothing any more");
     else tell(name, `is still sent requests after ${formatSeconds(quietBound)}`);
     await this.#cluster.stopServer(name);
   }

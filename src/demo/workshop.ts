@@ -5,7 +5,7 @@ import { OperatorError } from "../base/errors.js";
 import { shellQuote } from "../base/shell-words.js";
 import type { Millis } from "../base/units.js";
 import { gossipdBin, packageRoot } from "../kit/agent-program.js";
-import { Program } from "../kit/program.js";
+import { ManagedProcess } from "../kit/program.js";
 import { findInPath } from "../system/paths.js";
 
 /** Timeout for a server or proxy to start. */
@@ -78,9 +78,9 @@ export class Workshop {
 export async function startServer(
   title: string,
   args: readonly (string | number)[],
-): Promise<Program> {
+): Promise<ManagedProcess> {
   const command = [process.execPath, join(packageRoot, "dist/demo/main.js"), ...args.map(String)];
-  const server = new Program(title, command, { leadsGroup: true });
-  await server.becomes("is ready", () => server.stdout.includes("listening"), startBound);
+  const server = new ManagedProcess(title, command, { detached: true });
+  await server.waitFor("is ready", () => server.stdout.includes("listening"), startBound);
   return server;
 }

@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Millis } from "../base/units.js";
-import { Program, type ProgramOptions } from "./program.js";
+import { ManagedProcess, type ManagedProcessOptions } from "./program.js";
 
 /** Root directory of this package. */
 export const packageRoot = fileURLToPath(new URL("../..", import.meta.url));
@@ -10,14 +10,14 @@ export const packageRoot = fileURLToPath(new URL("../..", import.meta.url));
 export const gossipdBin = join(packageRoot, "bin", "gossipd.js");
 
 /** The command prefix for each agent implementation. */
-export const commands = { serf: ["serf"], gossipd: [process.execPath, gossipdBin] } as const;
+export const agentCommands = { serf: ["serf"], gossipd: [process.execPath, gossipdBin] } as const;
 
-export type Kind = keyof typeof commands;
+export type AgentKind = keyof typeof agentCommands;
 
 export const gossipPort = 7_946;
 export const rpcPort = 7_373;
 
-export interface AgentProgramOptions extends ProgramOptions {
+export interface AgentProcessOptions extends ManagedProcessOptions {
   readonly name: string;
   readonly ip: string;
   readonly port?: number;
@@ -29,7 +29,7 @@ export interface AgentProgramOptions extends ProgramOptions {
 }
 
 /** A gossipd or Serf agent running as a child process. */
-export class AgentProgram extends Program {
+export class AgentProcess extends ManagedProcess {
   readonly name: string;
   readonly ip: string;
   /** The gossip and RPC addresses, as `ip:port`. */
@@ -37,7 +37,7 @@ export class AgentProgram extends Program {
   readonly rpc: string;
 
   /** `command` is the part of the command line before the flags, such as `serf agent`. */
-  constructor(command: readonly string[], options: AgentProgramOptions) {
+  constructor(command: readonly string[], options: AgentProcessOptions) {
     const { args = [], ip, join: seeds = [], name, tags = {} } = options;
     const gossip = `${ip}:${options.port ?? gossipPort}`;
     const rpc = `${ip}:${options.rpcPort ?? rpcPort}`;
@@ -56,8 +56,12 @@ export class AgentProgram extends Program {
   }
 
   /** Resolves when the agent serves RPC and has joined its seeds. */
-  async started(limit?: Millis): Promise<this> {
-    await this.becomes("runs", () => this.said.includes("Log data will now stream in"), limit);
+  async waitUntilStarted(timeout?: Millis): Promise<this> {
+    await this.waitFor(
+      "runs",
+      () => this.combinedOutput.includes("Log data will now stream in"),
+      timeout,
+    );
     return this;
   }
 }

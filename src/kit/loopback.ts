@@ -68,8 +68,8 @@ export function freshIp(): string {
 /**
  * Returns true if the system accepts all of 127.0.0.0/8, as Linux does. macOS has only 127.0.0.1.
  */
-export function hasManyAddresses(): Promise<boolean> {
-  return isFree("127.0.0.2", 0);
+export function hasFullLoopbackRange(): Promise<boolean> {
+  return isPortFree("127.0.0.2", 0);
 }
 
 /**
@@ -78,22 +78,22 @@ export function hasManyAddresses(): Promise<boolean> {
  * from {@link freshNet}. The demo accepts that risk because it also runs where 127.0.0.1 is the
  * only address.
  */
-export async function freePort(ip: string): Promise<number> {
+export async function findFreePort(ip: string): Promise<number> {
   for (let attempt = 0; attempt < portAttempts; attempt += 1) {
     const port = firstPort + Math.floor(Math.random() * portCount);
     if (takenPorts.has(port)) continue;
     takenPorts.add(port);
-    if (await isFree(ip, port)) return port;
+    if (await isPortFree(ip, port)) return port;
   }
   throw new OperatorError(`no free port on ${ip} among ${portAttempts} tried`);
 }
 
-async function isFree(ip: string, port: number): Promise<boolean> {
-  if (!(await binds(createServer().listen(port, ip)))) return false;
-  return binds(createSocket("udp4").bind(port, ip));
+async function isPortFree(ip: string, port: number): Promise<boolean> {
+  if (!(await canBind(createServer().listen(port, ip)))) return false;
+  return canBind(createSocket("udp4").bind(port, ip));
 }
 
-async function binds(server: EventEmitter & { close(): unknown }): Promise<boolean> {
+async function canBind(server: EventEmitter & { close(): unknown }): Promise<boolean> {
   try {
     await once(server, "listening");
   } catch {

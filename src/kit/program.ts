@@ -4,15 +4,15 @@ import { createInterface } from "node:readline";
 import { OperatorError } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import { type Environment, signalGroup } from "../system/process-group.js";
-import { holds, patience, within } from "./waiting.js";
+import { defaultWaitTimeout, pollUntil, withDeadline } from "./waiting.js";
 
 /** Maximum captured output in characters. Beyond it, the older half is dropped. */
-const keptOutput = 16_000_000;
+const maxOutputChars = 16_000_000;
 
 /** Number of trailing output lines included in a startup error. */
-const quotedLines = 12;
+const errorTailLines = 12;
 
-export interface ProgramOptions {
+export interface ManagedProcessOptions {
   /** Variables added to the current environment. */
   readonly env?: Environment;
   /**
@@ -32,11 +32,11 @@ export interface ProgramOptions {
    * Whether to run in its own process group. Ctrl-C at the terminal then does not reach it, and
    * SIGKILL also kills its children.
    */
-  readonly leadsGroup?: boolean;
+  readonly detached?: boolean;
   readonly onLine?: (line: string) => void;
 }
 
-const running = new Set<Program>();
+const running = new Set<ManagedProcess>();
 
 process.once("exit", killAll);
 
@@ -44,7 +44,7 @@ process.once("exit", killAll);
  * A child process of the demo, a test or a benchmark. Its output is captured, it can be paused or
  * killed, and it is killed when the parent exits.
  */
-export class Program {
+export class ManagedProcess {
   readonly title: string;
   /**
    * Resolves when the process exits, with a description such as `exit status 1` or `signal
@@ -59,20 +59,20 @@ export class Program {
   /** Captured stdout, stderr, and both interleaved in order of arrival. */
   stdout = "";
   stderr = "";
-  said = "";
+  combinedOutput = "";
   readonly #process: ChildProcess;
-  readonly #leadsGroup: boolean;
+  readonly #detached: boolean;
 
-  constructor(title: string, command: readonly string[], options: ProgramOptions = {}) {
+  constructor(title: string, command: readonly string[], options: ManagedProcessOptions = {}) {
     const { cwd = tmpdir(), env, onLine, stdin = "ignore", stdout = "pipe" } = options;
     const [program = "", ...args] = [...(options.within ?? []), ...command];
     this.title = title;
-    this.#leadsGroup = options.leadsGroup ?? false;
+    this.#detached = options.detached ?? false;
     const child = spawn(program, args, {
       cwd,
       env: { ...process.env, ...env },
       stdio: [stdin, stdout, "pipe"],
-      detached: this.#leadsGroup,
+      detached: this.#detached,
     });
     this.#process = child;
     running.add(this);
@@ -80,16 +80,16 @@ export class Program {
     child.stdin?.on("error", () => {});
     for (const name of ["stdout", "stderr"] as const) {
       const input = child[name]?.setEncoding("utf8").on("data", (text: string) => {
-        this[name] = newest(this[name] + text);
-        this.said = newest(this.said + text);
+        this[name] = truncateOutput(this[name] + text);
+        this.combinedOutput = truncateOutput(this.combinedOutput + text);
       });
       if (input && onLine) createInterface({ input }).on("line", onLine);
     }
     this.exited = new Promise((resolve) => child.once("close", resolve));
     this.ended = new Promise((resolve) => {
-      const end = (how: string): void => {
+      const end = (reason: string): void => {
         running.delete(this);
-        resolve(how);
+        resolve(reason);
       };
       child.once("error", ({ message }) => end(message));
       child.once("exit", (code, signal) =>
@@ -98,7 +98,7 @@ export class Program {
     });
   }
 
-  get runs(): boolean {
+  get isRunning(): boolean {
     return running.has(this);
   }
 
@@ -111,20 +111,21 @@ export class Program {
    * Waits until `condition` holds. If the process exits first or the timeout expires, stops the
    * process and throws an error that includes its last output.
    */
-  async becomes(
-    what: string,
-    isSo: () => boolean | Promise<boolean>,
-    limit: Millis = patience,
+  async waitFor(
+    description: string,
+    condition: () => boolean | Promise<boolean>,
+    timeout: Millis = defaultWaitTimeout,
   ): Promise<void> {
-    if ((await holds(() => !this.runs || isSo(), limit, 10)) && this.runs) return;
-    const fault = this.runs
-      ? `waited ${limit} ms in vain: ${this.title} ${what}`
+    if ((await pollUntil(() => !this.isRunning || condition(), timeout, 10)) && this.isRunning)
+      return;
+    const message = this.isRunning
+      ? `waited ${timeout} ms in vain: ${this.title} ${description}`
       : `${this.title} ended with ${await this.ended}`;
     // Try SIGTERM first, because a proxy that gets SIGKILL orphans its workers.
     await this.stop(1_000);
     await this.end();
-    const lastLines = this.said.split("\n").filter(Boolean).slice(-quotedLines);
-    throw new OperatorError([fault, ...lastLines].join("\n    "));
+    const lastLines = this.combinedOutput.split("\n").filter(Boolean).slice(-errorTailLines);
+    throw new OperatorError([message, ...lastLines].join("\n    "));
   }
 
   write(text: string): void {
@@ -137,8 +138,8 @@ export class Program {
 
   /** Sends a signal if the process is still running. After it exits, its PID may be reused. */
   signal(signal: NodeJS.Signals): void {
-    if (!this.runs || Number.isNaN(this.pid)) return;
-    if (signal === "SIGKILL" && this.#leadsGroup) signalGroup(this.pid, signal);
+    if (!this.isRunning || Number.isNaN(this.pid)) return;
+    if (signal === "SIGKILL" && this.#detached) signalGroup(this.pid, signal);
     else this.#process.kill(signal);
   }
 
@@ -162,7 +163,7 @@ export class Program {
    */
   async end(): Promise<void> {
     await this.kill();
-    await within("its output", 5_000, this.exited).catch(() => {});
+    await withDeadline("its output", 5_000, this.exited).catch(() => {});
   }
 
   /**
@@ -188,10 +189,10 @@ export function killAll(): void {
  * Turns termination signals into a normal exit. Otherwise the exit hook would not run and child
  * processes would be orphaned.
  */
-export function exitAtSignals(): void {
+export function exitOnSignals(): void {
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.once(signal, () => process.exit(1));
 }
 
-function newest(text: string): string {
-  return text.length > keptOutput ? text.slice(-keptOutput / 2) : text;
+function truncateOutput(text: string): string {
+  return text.length > maxOutputChars ? text.slice(-maxOutputChars / 2) : text;
 }

@@ -5,13 +5,13 @@ import type { Millis } from "../base/units.js";
  * Default timeout for waits. With real agents, an update that gossip missed arrives with the next
  * push/pull, up to 30 s later, and a busy machine is slow to start processes.
  */
-export const patience: Millis = Number(process.env.TEST_PATIENCE_MS ?? 60_000);
+export const defaultWaitTimeout: Millis = Number(process.env.TEST_PATIENCE_MS ?? 60_000);
 
-type Probe<T> = () => T | Promise<T>;
+type Check<T> = () => T | Promise<T>;
 
 export interface WaitOptions {
   readonly timeout?: Millis;
-  readonly every?: Millis;
+  readonly interval?: Millis;
   /**
    * Whether an `OperatorError`, such as an unreachable agent, fails immediately instead of being
    * retried.
@@ -26,11 +26,15 @@ export function pause(delay: Millis): Promise<void> {
 }
 
 /** Polls `check` and returns true if it succeeds within `timeout`. */
-export async function holds(probe: Probe<boolean>, limit: Millis, every = 20): Promise<boolean> {
-  const end = performance.now() + limit;
-  while (!(await probe())) {
+export async function pollUntil(
+  check: Check<boolean>,
+  timeout: Millis,
+  interval = 20,
+): Promise<boolean> {
+  const end = performance.now() + timeout;
+  while (!(await check())) {
     if (performance.now() > end) return false;
-    await pause(every);
+    await pause(interval);
   }
   return true;
 }
@@ -40,54 +44,59 @@ export async function holds(probe: Probe<boolean>, limit: Millis, every = 20): P
  * `OperatorError`, such as from an agent that is not reachable yet, is retried. On timeout, throws
  * with the last observed state.
  */
-export async function until<T>(
-  what: string,
-  probe: Probe<T | undefined | false>,
-  { timeout = patience, every = 50, isStrict = false, last }: WaitOptions = {},
+export async function eventually<T>(
+  description: string,
+  check: Check<T | undefined | false>,
+  { timeout = defaultWaitTimeout, interval = 50, isStrict = false, last }: WaitOptions = {},
 ): Promise<T> {
-  let found: T | undefined | false;
-  let silence = "";
-  const look = async (): Promise<boolean> => {
+  let result: T | undefined | false;
+  let lastError = "";
+  const attempt = async (): Promise<boolean> => {
     try {
-      found = await probe();
-      silence = "";
-    } catch (thrown) {
-      if (isStrict || !(thrown instanceof OperatorError)) throw thrown;
-      silence = `; ${thrown.message}`;
+      result = await check();
+      lastError = "";
+    } catch (error) {
+      if (isStrict || !(error instanceof OperatorError)) throw error;
+      lastError = `; ${error.message}`;
     }
-    return found !== undefined && found !== false;
+    return result !== undefined && result !== false;
   };
-  if (await holds(look, timeout, every)) return found as T;
-  const seen = last === undefined ? "" : `; last seen: ${shown(last())}`;
-  throw new Error(`waited ${timeout} ms in vain: ${what}${seen}${silence}`);
+  if (await pollUntil(attempt, timeout, interval)) return result as T;
+  const lastSeen = last === undefined ? "" : `; last seen: ${formatValue(last())}`;
+  throw new Error(`waited ${timeout} ms in vain: ${description}${lastSeen}${lastError}`);
 }
 
 /**
  * Like {@link eventually}, but for timing measurements: it is strict, polls more often, and
  * resolves with the elapsed time.
  */
-export async function waitUntil(
-  what: string,
-  probe: Probe<boolean>,
+export async function timeUntil(
+  description: string,
+  check: Check<boolean>,
   options: WaitOptions = {},
 ): Promise<Millis> {
-  const began = performance.now();
-  await until(what, probe, { every: 10, isStrict: true, ...options });
-  return performance.now() - began;
+  const startedAt = performance.now();
+  await eventually(description, check, { interval: 10, isStrict: true, ...options });
+  return performance.now() - startedAt;
 }
 
 /**
  * Resolves with the result of `promise`, or rejects after `timeout`. The underlying work is not
  * cancelled.
  */
-export function within<T>(what: string, limit: Millis, work: Promise<T>): Promise<T> {
+export function withDeadline<T>(
+  description: string,
+  timeout: Millis,
+  promise: Promise<T>,
+): Promise<T> {
   return new Promise((resolve, reject) => {
-    const late = (): void => reject(new Error(`${what} took longer than ${limit / 1_000} s`));
-    const timer = setTimeout(late, limit);
-    work.then(resolve, reject).finally(() => clearTimeout(timer));
+    const onTimeout = (): void =>
+      reject(new Error(`${description} took longer than ${timeout / 1_000} s`));
+    const timer = setTimeout(onTimeout, timeout);
+    promise.then(resolve, reject).finally(() => clearTimeout(timer));
   });
 }
 
-function shown(value: unknown): string {
+function formatValue(value: unknown): string {
   return typeof value === "string" ? value : JSON.stringify(value);
 }

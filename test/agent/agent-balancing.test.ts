@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { runCli } from "../support/agents.js";
 import { agentTest, runAgent, untilPrinted } from "./agent-process.js";
 
@@ -52,8 +52,8 @@ interface Site {
 }
 
 async function untilServed({ servers }: Site, ...lines: string[]): Promise<void> {
-  await until(`the file has ${lines}`, () => servers().join() === lines.join(), {
-    every: 20,
+  await eventually(`the file has ${lines}`, () => servers().join() === lines.join(), {
+    interval: 20,
     last: servers,
   });
 }
@@ -119,7 +119,7 @@ test("leaves the proxy config unchanged after a restart until the agent has rejo
   ];
   const first = await start([...args, `-join=${web.ip}`], { name: "lb" });
   await untilServed(site, `server web1 ${web.ip}:80`);
-  await until("it will remember", () =>
+  await eventually("it will remember", () =>
     readFileSync(join(directory, "snapshot"), "utf8").includes("alive: web1"),
   );
   first.signal("SIGKILL");
@@ -127,7 +127,7 @@ test("leaves the proxy config unchanged after a restart until the agent has rejo
   web.signal("SIGSTOP");
   const again = await start(args, { name: "lb", ip: first.ip });
   const settled = performance.now() + 1_000;
-  await until("it would have settled long ago", () => {
+  await eventually("it would have settled long ago", () => {
     expect(site.servers()).toEqual([`server web1 ${web.ip}:80`]);
     return performance.now() > settled;
   });
@@ -153,7 +153,7 @@ test("applies a new load balancer config on SIGHUP and keeps the old one if it i
   site.write({});
   agent.signal("SIGHUP");
   await untilPrinted(agent, "setting changed setting=load_balancer");
-  await until("the tag is gone", async () => {
+  await eventually("the tag is gone", async () => {
     const [self] = await agent.members();
     return self?.tags.balancer === undefined;
   });

@@ -1,5 +1,5 @@
 import { expect } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import type { Resolution } from "../../src/observe/resolution.js";
 import { askUdp, resolverAt } from "../dns/client.js";
 import type { Agent } from "../support/agents.js";
@@ -21,13 +21,13 @@ test("updates a role's DNS records as members join, drain and fail", async ({ st
   const addresses = async (): Promise<string> =>
     (await resolver.resolve4("web.gossipd").catch(() => [])).sort().join(" ");
   const both = [one.ip, two.ip].sort().join(" ");
-  await until("both are found", async () => (await addresses()) === both);
+  await eventually("both are found", async () => (await addresses()) === both);
   expect(await resolver.resolveSrv("_web._tcp.gossipd")).toEqual([
     { name: "web1.node.gossipd", port: 8_080, priority: 1, weight: 25_600 },
   ]);
 
   await one.cli(["drain", "web1"]);
-  await until("it is out", async () => (await addresses()) === two.ip);
+  await eventually("it is out", async () => (await addresses()) === two.ip);
   const { code, stdout } = await one.cli(["resolve", "web"]);
   expect({ code, lines: stdout.split("\n") }).toEqual({
     code: 0,
@@ -39,12 +39,12 @@ test("updates a role's DNS records as members join, drain and fail", async ({ st
     ],
   });
   await one.cli(["ready", "web1"]);
-  await until("it is back", async () => (await addresses()) === both);
+  await eventually("it is back", async () => (await addresses()) === both);
 
   two.signal("SIGKILL");
-  await until("the dead one is out", async () => (await addresses()) === one.ip);
+  await eventually("the dead one is out", async () => (await addresses()) === one.ip);
   await one.cli(["maint", "web1"]);
-  const empty = await until("none is left", async () => {
+  const empty = await eventually("none is left", async () => {
     const { answers, rcode } = await askUdp(dnsOf(one), "A web.gossipd");
     return answers.length === 0 && rcode;
   });

@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import type { Agent } from "../support/agents.js";
 import { agentTest, linesOf, untilPrinted } from "./agent-process.js";
 
@@ -48,7 +48,7 @@ test.for(["a signal", "leave"])(
     const agent = await group.join([`-tags-file=${tags}`]);
     const left = how === "leave" ? agent.cli(["leave"]) : agent.signal("SIGTERM");
     await untilPrinted(agent, "waiting until load balancers send no requests here");
-    await until("the balancer knows", async () => (await group.stateSeen()) === "draining");
+    await eventually("the balancer knows", async () => (await group.stateSeen()) === "draining");
     await untilPrinted(group.balancer, "Received event: query: lb-drained");
     expect(await group.balancer.statuses()).toEqual({ lb: "alive", web: "alive" });
     expect(agent.output).not.toContain("requesting graceful leave");
@@ -87,7 +87,7 @@ test.for([
   const agent = await group.join(flags);
   if (flags.length === 0) {
     group.balancer.signal("SIGKILL");
-    await until("it is known", async () => (await agent.statuses()).lb === "failed");
+    await eventually("it is known", async () => (await agent.statuses()).lb === "failed");
   }
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);
@@ -121,7 +121,7 @@ test("keeps the maint state while draining", async ({ group }) => {
 test("drains and restores a member with commands run on another agent", async ({ group }) => {
   const agent = await group.join();
   const drained = group.balancer.cli(["drain", "web"]);
-  await until("it is draining", async () => (await group.stateSeen()) === "draining");
+  await eventually("it is draining", async () => (await group.stateSeen()) === "draining");
   group.say("out");
   expect(await drained).toEqual({
     code: 0,

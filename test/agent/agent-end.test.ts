@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { agentTest, linesOf, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;
@@ -95,7 +95,7 @@ test.for([
     child.stdout.on("data", (part) => {
       output += part;
     });
-    await until("it joined one", async () => (await other.statuses()).a === "alive");
+    await eventually("it joined one", async () => (await other.statuses()).a === "alive");
     child.kill("SIGTERM");
     expect(await once(child, "close")).toEqual([row.code, null]);
     silent.close();
@@ -111,7 +111,7 @@ test("terminates running handlers on shutdown", async ({ directory, start }) => 
   const pid = join(directory, "pid");
   const script = `echo $$ > ${pid}.new; mv ${pid}.new ${pid}; exec sleep 60`;
   const agent = await start([`-event-handler=member-join=${script}`]);
-  const child = await until("the handler runs", () => readPid(pid));
+  const child = await eventually("the handler runs", () => readPid(pid));
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);
   expect(() => process.kill(child, 0)).toThrow("ESRCH");

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { runCli } from "../support/agents.js";
 import { agentTest } from "./agent-process.js";
 
@@ -29,7 +29,7 @@ test("reads its configuration from the environment and hides secrets from handle
   const { stdout } = await runCli("gossipd", ["members"], { env });
   expect(stdout).toContain("role=web,x=1");
   await runCli("gossipd", ["event", "go"], { env });
-  const variables = await until("the handler ran", () => {
+  const variables = await eventually("the handler ran", () => {
     try {
       return readFileSync(out, "utf8");
     } catch {

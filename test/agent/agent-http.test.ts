@@ -1,7 +1,7 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { documentedFaults, paths, schemaFaultsOf } from "../http/documented.js";
 import type { Agent } from "../support/agents.js";
 import { agentTest, runAgent } from "./agent-process.js";
@@ -27,10 +27,10 @@ test("serves every documented GET route with a response that matches its schema"
   ];
   await b.cli(["join", a.gossip]);
   const reads = Object.keys(paths).filter((path) => paths[path]?.get && path !== "/v1/events");
-  await until("a run failed", async () =>
+  await eventually("a run failed", async () =>
     JSON.stringify(await getJson(a, "/v1/handlers/log")).includes('"failed"'),
   );
-  await until("it is settled", async () => (await fetch(`${httpUrl(a)}/readyz`)).ok);
+  await eventually("it is settled", async () => (await fetch(`${httpUrl(a)}/readyz`)).ok);
   for (const path of reads) {
     const answer = await fetch(httpUrl(a) + path);
     const type = answer.headers.get("content-type")?.replace(/;.*/, "") ?? "";
@@ -58,7 +58,7 @@ test("streams events live and resumes after a reconnect", async ({ start }) => {
   events.close();
   await b.cli(["tags", "-set", "role=web"]);
   b.signal("SIGKILL");
-  await until("it is failed", async () => (await a.statuses()).b === "failed");
+  await eventually("it is failed", async () => (await a.statuses()).b === "failed");
   const again = await eventsOf(a, events.lastId);
   await again.until("suspicion", { deed: { kind: "suspected", node: "b" } });
   await again.until("deed", { deed: { kind: "gone", node: "b", state: "failed" } });
@@ -132,7 +132,7 @@ test("reports load balancer status and accepts commands over HTTP", async ({
     const answer = await fetch(`${httpUrl(a)}/v1/lb`, sent);
     return [answer.status, await answer.json()];
   };
-  await until("it is in step", async () => {
+  await eventually("it is in step", async () => {
     const status = await getJson(a, "/v1/lb");
     expect(schemaFaultsOf("LbStatus", status)).toEqual([]);
     return JSON.stringify(status).includes('"condition":"in step"');
@@ -166,9 +166,9 @@ test("fails /readyz while the agent is leaving", async ({ start }) => {
   const agent = await withHttp(start);
   const ready = async (): Promise<boolean | undefined> =>
     (await fetch(`${httpUrl(agent)}/readyz`).catch(() => undefined))?.ok;
-  await until("it is ready", ready);
+  await eventually("it is ready", ready);
   agent.signal("SIGTERM");
-  await until("it is not ready", async () => (await ready()) !== true, { every: 20 });
+  await eventually("it is not ready", async () => (await ready()) !== true, { interval: 20 });
   await agent.exited;
 });
 

@@ -2,7 +2,7 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import type { Topics } from "../../src/observe/topics.js";
 import { runCli } from "../support/agents.js";
 import { agentTest, untilPrinted } from "./agent-process.js";
@@ -27,7 +27,7 @@ test("replays a member-leave event that was interrupted when the agent was kille
   const first = await start(args, { ip });
   const other = await start([`-encrypt=${key}`, `-join=${ip}`, "-tag=role=web"], { name: "b" });
   await other.cli(["leave"]);
-  await until("the handler hangs", () => existsSync(path("pid")));
+  await eventually("the handler hangs", () => existsSync(path("pid")));
   first.signal("SIGKILL");
   await first.exited;
   process.kill(Number(readFileSync(path("pid"), "utf8")));
@@ -38,7 +38,7 @@ test("replays a member-leave event that was interrupted when the agent was kille
     runCli("gossipd", ["handlers", ...words], { env: { SERF_RPC_ADDR: second.rpc } });
   const log = async (): Promise<Topics["handlers-log"]["answer"]["runs"]> =>
     JSON.parse((await ask("log", "-format", "json")).stdout).runs;
-  const runs = await until("it is told again", async () => {
+  const runs = await eventually("it is told again", async () => {
     const all = await log();
     return all.some(({ cause, result }) => cause === "recovery" && result === "ok") && all;
   });
@@ -100,7 +100,7 @@ test("replaces a retrying handler on reload", async ({ directory, start }) => {
   agent.signal("SIGHUP");
   await untilPrinted(agent, "event handler added");
   await agent.cli(["event", "go"]);
-  await until("the new one ran", async () => {
+  await eventually("the new one ran", async () => {
     const { stdout } = await agent.cli(["handlers"]);
     return (
       stdout.includes("last run     ") &&

@@ -14,7 +14,7 @@ import { EventHub } from "../../src/handlers/dispatch/event-hub.js";
 import { HandlerJournal } from "../../src/handlers/journal/handler-journal.js";
 import { HttpServer } from "../../src/http/server.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { RpcServer } from "../../src/rpc/server.js";
 import { Serf } from "../../src/serf/serf.js";
 import { tempDir } from "./temp-dir.js";
@@ -94,7 +94,7 @@ async function started(
     hasEnded = true;
   });
   const runs = (): boolean => hasEnded || output.includes("Log data will now stream");
-  await until("it runs", runs, { every: 5 });
+  await eventually("it runs", runs, { interval: 5 });
   return { code };
 }
 

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent, type AgentOptions, runCli } from "../support/agents.js";
 
 export type StartAgent = (args?: readonly string[], over?: Partial<AgentOptions>) => Promise<Agent>;
@@ -48,8 +48,8 @@ export function linesOf(agent: Agent): string[] {
 }
 
 export async function untilPrinted(agent: Agent, text: string): Promise<void> {
-  await until(`it prints ${text}`, () => agent.output.includes(text), {
-    every: 20,
+  await eventually(`it prints ${text}`, () => agent.output.includes(text), {
+    interval: 20,
     last: () => agent.output,
   });
 }

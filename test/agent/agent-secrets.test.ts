@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { paths } from "../http/documented.js";
 import { runCli } from "../support/agents.js";
 import { agentTest } from "./agent-process.js";
@@ -77,7 +77,7 @@ agentTest(
     await post("/v1/event", `{"${secrets.httpToken}":1}`);
     await post("/v1/event", "{}", `${secrets.httpToken}x`);
     await ask(`/v1/members?${secrets.httpToken}=1`);
-    await until("the run is in the journal", () =>
+    await eventually("the run is in the journal", () =>
       readFileSync(journal, "utf8").includes('"user:go"'),
     );
     // Listing keys exposes them by design, so only install one and discard the output.

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { agentTest, linesOf, runAgent, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;
@@ -60,7 +60,10 @@ test("uses the invoked program name in the startup output", async ({ directory }
   child.stdout.on("data", (part) => {
     output += part;
   });
-  await until("it runs", () => output.includes("Log data"), { every: 20, last: () => output });
+  await eventually("it runs", () => output.includes("Log data"), {
+    interval: 20,
+    last: () => output,
+  });
   child.kill("SIGKILL");
   expect(output.split("\n").slice(0, 3)).toEqual([
     "==> Starting Serf agent...",

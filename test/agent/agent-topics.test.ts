@@ -1,5 +1,5 @@
 import { expect } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import type { HistoryEntry } from "../../src/observe/chronicle.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import type { Agent } from "../support/agents.js";
@@ -16,7 +16,7 @@ test("reports local status and member details through the self and members topic
   const first = await start();
   const second = await start([`-join=${first.ip}`, "-tag=role=web"], { name: "b" });
   const client = await clientOf(second);
-  await until("it is settled", async () => (await client.ask("self", {})).settled);
+  await eventually("it is settled", async () => (await client.ask("self", {})).settled);
   expect(await client.ask("self", {})).toMatchObject({
     name: "b",
     address: `${second.ip}:7946`,
@@ -46,9 +46,9 @@ test("records a stall on a paused agent and the suspicion on its peer", async ({
   const [one, two] = await Promise.all([clientOf(first), clientOf(second)]);
   const entries = async (): Promise<readonly HistoryEntry[]> =>
     (await two.ask("chronicle", { node: "b" })).entries;
-  await until("they are there", async () => (await one.ask("self", {})).members.alive === 3);
+  await eventually("they are there", async () => (await one.ask("self", {})).members.alive === 3);
   second.signal("SIGSTOP");
-  await until("it is suspected", async () => {
+  await eventually("it is suspected", async () => {
     const { members } = await one.ask("members", { name: "b" });
     // A suspicion learned through push/pull is attributed to this agent, so also wait for a lost
     // probe.
@@ -57,7 +57,7 @@ test("records a stall on a paused agent and the suspicion on its peer", async ({
     return isLost && members[0]?.suspectedBy.includes("a") === true;
   });
   second.signal("SIGCONT");
-  await until("it knows", async () =>
+  await eventually("it knows", async () =>
     (await entries()).some(({ deed }) => deed.kind === "stalled"),
   );
   const stalls = (await entries()).map(({ deed }) => deed).filter(({ kind }) => kind === "stalled");
@@ -77,12 +77,12 @@ test("reports an isolated agent as not settled without suspecting its peer", asy
   const first = await start(["-profile=local"]);
   const second = await start(["-profile=local", `-join=${first.ip}`], { name: "b" });
   const client = await clientOf(first);
-  await until("they are settled", async () => {
+  await eventually("they are settled", async () => {
     const { members, settled } = await client.ask("self", {});
     return settled && members.alive === 2;
   });
   second.signal("SIGSTOP");
-  await until("it is in doubt", async () => !(await client.ask("self", {})).settled);
+  await eventually("it is in doubt", async () => !(await client.ask("self", {})).settled);
   expect((await client.ask("self", {})).members).toMatchObject({ alive: 2, suspected: 0 });
   client.close();
 });

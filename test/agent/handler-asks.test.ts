@@ -2,7 +2,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { agentTest as test } from "./agent-process.js";
 
 test("points a handler's CLI commands at the agent that runs it", async ({ directory, start }) => {
@@ -12,7 +12,7 @@ test("points a handler's CLI commands at the agent that runs it", async ({ direc
   const agent = await start([`-event-handler=member-join=${script}`], {
     env: { SERF_RPC_ADDR: "" },
   });
-  await until("the handler was answered", () => existsSync(answer));
+  await eventually("the handler was answered", () => existsSync(answer));
   expect(readFileSync(answer, "utf8")).toBe(`a  ${agent.gossip}  alive\n`);
 });
 
@@ -20,6 +20,6 @@ test("keeps an explicit SERF_RPC_ADDR in a handler's environment", async ({ dire
   const answer = join(directory, "answer");
   const script = `echo $SERF_RPC_ADDR >'${answer}.new'; mv '${answer}.new' '${answer}'`;
   await start([`-event-handler=member-join=${script}`], { env: { SERF_RPC_ADDR: "10.0.0.2:2" } });
-  await until("the handler ran", () => existsSync(answer));
+  await eventually("the handler ran", () => existsSync(answer));
   expect(readFileSync(answer, "utf8")).toBe("10.0.0.2:2\n");
 });

@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { agentTest as test } from "./agent-process.js";
 
@@ -19,7 +19,7 @@ test("stays responsive during 5,000 events with a blocked handler and delivers t
     '{ echo "event $SERF_EVENT $SERF_USER_EVENT"; cat; } >>told',
   ].join("; ");
   const a = await start(["-profile=local", "-tag=n=0", `-event-handler=*=${script}`]);
-  await until("the handler runs", () => existsSync(join(directory, "begun")));
+  await eventually("the handler runs", () => existsSync(join(directory, "begun")));
   const client = await RpcClient.connect({ host: a.ip, port: 7373, authKey: "" });
   let streamed = 0;
   await client.stream("user", () => {
@@ -28,7 +28,7 @@ test("stays responsive during 5,000 events with a blocked handler and delivers t
 
   const b = await start(["-profile=local", `-join=${a.gossip}`], { name: "b" });
   await client.setTags(new Map([["n", "1"]]), []);
-  await until("they wait", () => a.output.includes("Received event: member-update"));
+  await eventually("they wait", () => a.output.includes("Received event: member-update"));
   const sent: Promise<void>[] = [];
   for (let count = 1; count <= 5_000; count += 1) {
     sent.push(client.userEvent(`e${count}`, Buffer.from("x"), false));
@@ -39,13 +39,13 @@ test("stays responsive during 5,000 events with a blocked handler and delivers t
   await Promise.all(sent);
   const c = await start(["-profile=local"], { name: "c" });
   expect(await c.cli(["join", a.gossip])).toMatchObject({ code: 0 });
-  await until("all are there", async () => Object.keys(await b.statuses()).join() === "a,b,c");
-  await until("the handler heard of c", () => a.output.split("event: member-join").length > 3);
-  await until("the stream goes on", () => streamed >= 500, { last: () => streamed });
+  await eventually("all are there", async () => Object.keys(await b.statuses()).join() === "a,b,c");
+  await eventually("the handler heard of c", () => a.output.split("event: member-join").length > 3);
+  await eventually("the stream goes on", () => streamed >= 500, { last: () => streamed });
   expect(told()).toBe("");
 
   writeFileSync(join(directory, "open"), "");
-  await until("user events are told", () => told().includes("event user"));
+  await eventually("user events are told", () => told().includes("event user"));
   const [before = ""] = told().split("event user");
   expect(before.split("\n")).toEqual([
     "event member-join ",

@@ -1,6 +1,6 @@
 import { expect } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import type { Agent, AgentOptions } from "../support/agents.js";
 import type { StartAgent } from "./agent-process.js";
 
@@ -56,8 +56,8 @@ export class EventReader {
         return false;
       }
     };
-    await until(`${name} ${JSON.stringify(wanted)}`, () => this.all.some(isIt), {
-      every: 20,
+    await eventually(`${name} ${JSON.stringify(wanted)}`, () => this.all.some(isIt), {
+      interval: 20,
       last: () => this.#text.slice(-2_000),
     });
   }

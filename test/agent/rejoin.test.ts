@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { agentTest, linesOf, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;
@@ -13,14 +13,14 @@ test("rejoins the cluster from its snapshot after being killed", async ({ direct
   const other = await start([], { name: "b b" });
   const before = await start([`-snapshot=${file}`, `-join=${other.ip}`], { ip });
   expect(before.output).toContain("                   Snapshot: true\n");
-  await until("both are recorded", () => /^alive: b b /m.test(readFileSync(file, "utf8")));
+  await eventually("both are recorded", () => /^alive: b b /m.test(readFileSync(file, "utf8")));
   before.signal("SIGKILL");
   await before.exited;
 
   const after = await start([`-snapshot=${file}`], { ip });
   await untilPrinted(after, `Re-joined to previously known node: b b: ${other.gossip}`);
   expect(await after.statuses()).toEqual({ a: "alive", "b b": "alive" });
-  await until("the other sees it", async () => (await other.statuses()).a === "alive");
+  await eventually("the other sees it", async () => (await other.statuses()).a === "alive");
   expect(linesOf(after)).toContain(
     `    TIME [INFO] serf: Attempting re-join to previously known node: b b: ${other.gossip}`,
   );
@@ -39,7 +39,7 @@ test("retries the rejoin until a member from the snapshot is reachable", async (
   await untilPrinted(agent, "[WARN] serf: Failed to re-join any previously known node");
   const other = await start([], { name: "b", ip });
   await untilPrinted(agent, "Re-joined to previously known node: b:");
-  await until("both are one", async () => (await other.statuses()).a === "alive");
+  await eventually("both are one", async () => (await other.statuses()).a === "alive");
 });
 
 test.for([
@@ -57,7 +57,7 @@ test.for([
     expect(readFileSync(file, "utf8")).toMatch(/^leave$/m);
 
     const after = await start([`-snapshot=${file}`, ...row.rejoin], { ip });
-    await until("its members are those", async () => {
+    await eventually("its members are those", async () => {
       const seen = Object.keys(await after.statuses());
       return seen.join() === row.members.join();
     });

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { runAgent } from "../../src/agent/run-agent.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { tempDir } from "./temp-dir.js";
 
 /** Runs an agent in this process that is expected to fail at startup. */
@@ -111,7 +111,7 @@ test("aborts startup on a signal that arrives before the agent exists", async ()
   ];
   const given = { flags, environment: {} };
   expect(await runAgent(given, { program: "gossipd", out, err: out })).toBe(1);
-  await until("the address is free", () => canListen(ip), { every: 20 });
+  await eventually("the address is free", () => canListen(ip), { interval: 20 });
   expect(output).toBe("==> Starting Gossipd agent...\n==> Caught signal: terminated\n");
 });
 

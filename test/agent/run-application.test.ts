@@ -2,7 +2,7 @@ import { chmodSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { pause, until } from "../../src/kit/waiting.js";
+import { eventually, pause } from "../../src/kit/waiting.js";
 import { runs, runTest } from "./run-process.js";
 
 const test = runTest.concurrent;
@@ -79,7 +79,7 @@ test("leaves the cluster without draining when the application exits", async ({
   const own = script(`until test -e ${go}; do sleep 0.05; done; exit 4`, {
     flags: [`-retry-join=${other.ip}`],
   });
-  await until("it is seen", async () => (await other.statuses()).app === "alive");
+  await eventually("it is seen", async () => (await other.statuses()).app === "alive");
   writeFileSync(go, "");
   expect(await own.exited).toBe(4);
   // There is nothing to drain once the application has exited.
@@ -99,7 +99,7 @@ test("advertises starting from the first join and ready once the checks pass", a
     flags: [`-retry-join=${other.ip}`, `-check-exec=test -e ${ready}`, "-check-interval=100ms"],
   });
   const heard = (state: string) =>
-    until(
+    eventually(
       `the other's handler knows that it is ${state}`,
       () => existsSync(told) && readFileSync(told, "utf8").includes(`state=${state}`),
     );
@@ -246,12 +246,12 @@ test.for(["TERM", "leave"])(
       { flags: [`-retry-join=${balancer.ip}`, "-drain-timeout=60s", "-stop-timeout=60s"] },
     );
     await own.untilWritten("up");
-    await until("it is seen", async () => (await balancer.statuses()).app === "alive");
+    await eventually("it is seen", async () => (await balancer.statuses()).app === "alive");
     const left = how === "TERM" ? own.signal("SIGTERM") : own.cli("leave");
-    await until("the balancer sees it draining", async () =>
+    await eventually("the balancer sees it draining", async () =>
       (await balancer.members()).some(({ tags }) => tags.state === "draining"),
     );
-    await until("it asks again", () => existsSync(asked) && readFileSync(asked).length > 1);
+    await eventually("it asks again", () => existsSync(asked) && readFileSync(asked).length > 1);
     expect(own.stdout).toBe("up\n");
     writeFileSync(state, "out");
     await own.untilWritten("told");
@@ -296,9 +296,9 @@ test("advertises draining on shutdown even without a balancer", async ({
     flags: [`-retry-join=${other.ip}`, "-stop-timeout=60s"],
   });
   await own.untilWritten("up");
-  await until("it is seen", async () => (await other.statuses()).app === "alive");
+  await eventually("it is seen", async () => (await other.statuses()).app === "alive");
   own.signal("SIGTERM");
-  await until("it is seen draining", async () =>
+  await eventually("it is seen draining", async () =>
     (await other.members()).some(({ tags }) => tags.state === "draining"),
   );
   writeFileSync(go, "");
@@ -314,7 +314,7 @@ test("kills the process group when the application ignores the stop signal", asy
     flags: ["-stop-timeout=500ms"],
   });
   await own.untilWritten("deaf");
-  await until("both run", () => own.stdout === "deaf\ndeaf\n");
+  await eventually("both run", () => own.stdout === "deaf\ndeaf\n");
   own.signal("SIGTERM");
   expect(await own.exited).toBe(137);
   expect(runs(Number(readFileSync(file, "utf8")))).toBe(false);
@@ -427,7 +427,7 @@ test("terminates the application when the agent is killed with SIGKILL", async (
   own.signal("SIGKILL");
   await own.exited;
   const pid = Number(readFileSync(file, "utf8"));
-  await until("the application is gone", () => !runs(pid));
+  await eventually("the application is gone", () => !runs(pid));
 });
 
 test("terminates a starting application when the agent is killed, but not an earlier run's daemon", async ({
@@ -445,7 +445,7 @@ test("terminates a starting application when the agent is killed, but not an ear
     echo $$ > application; kill -KILL "$PPID"; ${deaf}`;
   const own = run(["sh", "-c", app], { flags: ["-restart=always"] });
   await own.exited;
-  await until("the application is gone", () => !runs(pidIn("application")));
+  await eventually("the application is gone", () => !runs(pidIn("application")));
   expect(runs(pidIn("daemon"))).toBe(true);
   process.kill(pidIn("daemon"));
 });

@@ -2,9 +2,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "vitest";
-import { AgentProgram, gossipdBin } from "../../src/kit/agent-program.js";
+import { AgentProcess, gossipdBin } from "../../src/kit/agent-program.js";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent, type AgentOptions, type CliResult, membersAt, runCli } from "../support/agents.js";
 
 interface RunOptions {
@@ -15,7 +15,7 @@ interface RunOptions {
 }
 
 /** A real `gossipd run` process with the member name `app` and its own loopback address. */
-class Run extends AgentProgram {
+class Run extends AgentProcess {
   constructor(app: readonly string[], { env = {}, flags = [], input = "" }: RunOptions) {
     const args = ["-profile=local", ...flags, "--", ...app];
     super([process.execPath, gossipdBin, "run"], {
@@ -40,15 +40,15 @@ class Run extends AgentProgram {
   }
 
   async untilState(state: string): Promise<void> {
-    await until(`its state is ${state}`, async () => (await this.state()) === state, {
+    await eventually(`its state is ${state}`, async () => (await this.state()) === state, {
       last: () => this.stderr,
     });
   }
 
   /** Waits until `text` appears on stdout or stderr. */
   async untilWritten(text: string): Promise<void> {
-    await until(`it writes ${text}`, () => (this.stdout + this.stderr).includes(text), {
-      every: 20,
+    await eventually(`it writes ${text}`, () => (this.stdout + this.stderr).includes(text), {
+      interval: 20,
       last: () => this.stdout + this.stderr,
     });
   }

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Pty } from "../cli/pty.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -29,8 +29,8 @@ class Person {
 
   /** Waits until `text` appears after the previous match. */
   async sees(text: string): Promise<void> {
-    await until(`${JSON.stringify(text)} is seen`, () => this.#next(text) >= 0, {
-      every: 20,
+    await eventually(`${JSON.stringify(text)} is seen`, () => this.#next(text) >= 0, {
+      interval: 20,
       timeout: 40_000,
       last: () => this.#pty.output,
     });
@@ -50,7 +50,10 @@ class Person {
       this.types(keys);
       return this.#next(text) >= 0;
     };
-    await until(`${JSON.stringify(text)} is seen`, isAnswered, { every: 200, timeout: 40_000 });
+    await eventually(`${JSON.stringify(text)} is seen`, isAnswered, {
+      interval: 200,
+      timeout: 40_000,
+    });
   }
 
   types(keys: string): void {

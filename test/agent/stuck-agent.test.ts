@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { agentTest, untilPrinted } from "./agent-process.js";
 
 const test = agentTest.concurrent;
@@ -31,7 +31,7 @@ test("fails in-flight clients when the agent is killed and connects to its repla
   const agent = await start();
   const waiting = [agent.cli(["join", ip]), agent.cli(["monitor"])];
   await untilPrinted(agent, "joining:");
-  await until("both are served", () => agent.output.split("Accepted client").length > 2);
+  await eventually("both are served", () => agent.output.split("Accepted client").length > 2);
   agent.signal("SIGKILL");
   const [join, monitor] = await Promise.all(waiting);
   expect(join?.stdout).toMatch(/^Error joining the cluster: .+\n$/);

@@ -10,7 +10,7 @@ import {
   symlinkSync,
 } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { botheredMembers, hostileMembers, otherMembers } from "./hostile.js";
 import { type ListedMember, Sandbox, type Shell, shells } from "./sandbox.js";
 
@@ -354,7 +354,7 @@ describe.for(shells)("locking in $name", (shell) => {
     symlinkSync(String(process.pid), lock);
     box.script("bin/sleep", 'echo >>"$DIR/waited"; exec /bin/sleep "$@"');
     const run = box.update();
-    await until("it waits", () => box.read("waited").length >= 2);
+    await eventually("it waits", () => box.read("waited").length >= 2);
     expect(box.read("asked")).toBe("");
     expect(readlinkSync(lock)).toBe(String(process.pid));
     renameSync(lock, box.path("gone"));
@@ -371,7 +371,7 @@ describe.for(shells)("locking in $name", (shell) => {
       'readlink "$DIR/proxy.cfg.gossipd-lock" >"$DIR/owner.new"; mv "$DIR/owner.new" "$DIR/owner"; sleep 0.3',
     );
     const run = box.update();
-    const owner = await until("the check", () => box.read("owner") || undefined);
+    const owner = await eventually("the check", () => box.read("owner") || undefined);
     process.kill(Number(owner), "SIGTERM");
     expect(await run).toMatchObject({ status: 1 });
     expect(box.files("proxy.cfg")).toEqual(["proxy.cfg"]);

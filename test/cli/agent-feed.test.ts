@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { type AgentFeed, type FeedState, followAgent } from "../../src/cli/live/agent-feed.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
@@ -31,10 +31,10 @@ const values = (states: readonly FeedState<number>[]) => states.map(({ value }) 
 test("reads immediately after a member event", async () => {
   const bench = await Bench.start();
   const { ran, states, stop } = follow(bench, hour);
-  await until("it has read", () => states.length === 1);
+  await eventually("it has read", () => states.length === 1);
   bench.api.known = [member("a")];
   bench.api.emit({ kind: "member", event: "member-join", members: bench.api.known });
-  await until("it has read again", () => states.length === 2);
+  await eventually("it has read again", () => states.length === 2);
   expect(values(states)).toEqual([0, 1]);
   stop();
   await ran;
@@ -43,7 +43,7 @@ test("reads immediately after a member event", async () => {
 test("polls at the interval when there are no events", async () => {
   const bench = await Bench.start();
   const { states } = follow(bench, 10);
-  await until("it has read again", () => states.length === 3);
+  await eventually("it has read again", () => states.length === 3);
   expect(new Set(values(states))).toEqual(new Set([0]));
 });
 
@@ -51,9 +51,9 @@ test("keeps the last value while the agent is unreachable", async () => {
   const bench = await Bench.start();
   bench.api.known = [member("a")];
   const { states } = follow(bench, hour);
-  await until("it has read", () => states.length === 1);
+  await eventually("it has read", () => states.length === 1);
   await bench.server.close();
-  await until("it is away", () => states.at(-1)?.kind === "away");
+  await eventually("it is away", () => states.at(-1)?.kind === "away");
   expect(states.at(-1)).toMatchObject({ kind: "away", value: 1 });
 });
 
@@ -62,7 +62,7 @@ test("rejects on the first connection failure unless waitForAgent is set", async
   await bench.server.close();
   await expect(follow(bench, hour).ran).rejects.toThrow(OperatorError);
   const patient = follow(bench, hour, true);
-  await until("it says so", () => patient.states.length > 1);
+  await eventually("it says so", () => patient.states.length > 1);
   patient.stop();
   await patient.ran;
 });

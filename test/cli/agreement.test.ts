@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
 import type { Member } from "../../src/base/member.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { handleViewRequest, viewQuery } from "../../src/observe/view/view-exchange.js";
 import type { QueryRecord, RpcQueryParams } from "../../src/rpc/api.js";
@@ -144,7 +144,7 @@ describe("members -agree", () => {
 test("members -agree reports agreement between two real agents", async () => {
   const one = await embed({ name: "one", rpcAddr: "127.0.0.1:0", tags: { role: "lb" } });
   const two = await embed({ name: "two", join: [gossipOf(one)], tags: { role: "web" } });
-  await until("both know both", () =>
+  await eventually("both know both", () =>
     [one, two].every((agent) => agent.members({ status: "alive" }).length === 2),
   );
   const port = Number(/:(\d+)$/.exec(one.rpcAddress ?? "")?.[1]);

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { FakeTerminal } from "./fake-terminal.js";
@@ -283,11 +283,11 @@ test("monitor streams logs and events until interrupted", async () => {
   bench.api.backlog = ["2020/01/01 00:00:00 [INFO] agent: hello"];
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${bench.port}` });
   const code = runCommandLine(["monitor", "-log-level=debug"], terminal);
-  await until("the monitor to follow", () => bench.api.subscriptions === 2);
+  await eventually("the monitor to follow", () => bench.api.subscriptions === 2);
   bench.api.log("new\nlines");
   const payload = Buffer.alloc(0);
   bench.api.emit({ kind: "user", ltime: 1, name: "deploy", payload, coalesce: false });
-  await until("the event to be shown", () => terminal.stdout.includes("Payload"));
+  await eventually("the event to be shown", () => terminal.stdout.includes("Payload"));
   terminal.interrupt();
   expect(await code).toBe(0);
   expect(terminal.stdout).toBe(
@@ -300,7 +300,7 @@ test("monitor exits with 1 when the agent disconnects", async () => {
   const bench = await Bench.start();
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${bench.port}` });
   const code = runCommandLine(["monitor"], terminal);
-  await until("the monitor to follow", () => bench.api.subscriptions === 2);
+  await eventually("the monitor to follow", () => bench.api.subscriptions === 2);
   await bench.server.close();
   expect(await code).toBe(1);
   expect(terminal.stdout).toBe(

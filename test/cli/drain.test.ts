@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import type { QueryRecord } from "../../src/rpc/api.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
@@ -120,7 +120,7 @@ test("drain shows a progress line on a TTY and clears it afterwards", async () =
   const bench = await cluster(says("lb1", line("edge", "draining", 3)));
   const { ran, terminal } = begin(bench, "drain", "-timeout=20s");
   terminal.stderrColumns = 60;
-  await until("a line", () => terminal.stderr !== "");
+  await eventually("a line", () => terminal.stderr !== "");
   expect(terminal.stderr).toBe("\rWaiting for edge on lb1 (draining, 3 requests under way)\x1b[K");
   bench.api.replies = [says("lb1", line("edge", "out")), done];
   expect(await ran).toMatchObject({ code: 0 });
@@ -130,7 +130,7 @@ test("drain shows a progress line on a TTY and clears it afterwards", async () =
 test("drain exits with 1 when interrupted", async () => {
   const bench = await cluster(says("lb1", line("edge", "serving")), done);
   const { ran, terminal } = begin(bench, "drain");
-  await until("it asks", () => bench.api.calls.some((call) => call.startsWith("query")));
+  await eventually("it asks", () => bench.api.calls.some((call) => call.startsWith("query")));
   terminal.interrupt();
   expect(await ran).toEqual(bad("web1 is draining\n"));
 });

@@ -23,7 +23,7 @@ import {
 import { readMembersFile, sampleMembers } from "../../src/cli/handlers/members-file.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { buildHandlerInput } from "../../src/handlers/script/handler-input.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { isGone } from "../handlers/handler-scripts.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
@@ -123,7 +123,7 @@ describe("handlers test warnings", () => {
     expect(ids).toEqual(["child-left"]);
     const [left] = report.trial.leftBehind;
     expect(left?.name).toBe("sleep");
-    await until("it has ended", () => isGone(left?.pid ?? 0), { every: 5 });
+    await eventually("it has ended", () => isGone(left?.pid ?? 0), { interval: 5 });
   });
 
   test("warns when a background process holds the output open until the timeout", async () => {
@@ -261,7 +261,7 @@ describe("handlers test with concurrent writes by another program", () => {
       environment: { PATH: process.env.PATH, SIGNALS: signals },
       timeout: 200_000,
     });
-    await until("the hostile run", () => existsSync(join(signals, "paused")), { every: 5 });
+    await eventually("the hostile run", () => existsSync(join(signals, "paused")), { interval: 5 });
     write();
     writeFileSync(join(signals, "resume"), "");
     return await result;

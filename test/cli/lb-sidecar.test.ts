@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { Sidecar, type SidecarDeps } from "../../src/cli/lb/watch.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import type { LbCommand } from "../../src/lb/host.js";
 import type { ClusterView } from "../../src/lb/model.js";
 import { RpcClient } from "../../src/rpc/client.js";
@@ -93,10 +93,10 @@ class Watched {
 
   /** Waits until the latest view satisfies `predicate`. */
   async sees(what: string, probe: (view: ClusterView) => boolean): Promise<ClusterView> {
-    return await until(
+    return await eventually(
       what,
       () => (this.last !== undefined && probe(this.last) ? this.last : undefined),
-      { every: 5, last: () => this.last },
+      { interval: 5, last: () => this.last },
     );
   }
 }
@@ -153,7 +153,7 @@ describe("balancer tag", () => {
   test("does not touch the tag when it manages no balancers", async () => {
     const agent = await agentWith(lb, web1);
     const watched = new Watched(agent, {}, { names: [], includesSelf: false });
-    await until("it follows", () => watched.names.includes("web1"));
+    await eventually("it follows", () => watched.names.includes("web1"));
     watched.stop();
     await watched.ended;
     expect(agent.api.calls.filter((call) => call.startsWith("setTags"))).toEqual([]);
@@ -163,7 +163,7 @@ describe("balancer tag", () => {
     const agent = await agentWith(lb, web1);
     const watched = new Watched(agent);
     const tagged = 'setTags [["balancer","edge,api"]] []';
-    await until("the tag is set", () => agent.api.calls.includes(tagged));
+    await eventually("the tag is set", () => agent.api.calls.includes(tagged));
     watched.stop();
     await watched.ended;
     expect(agent.api.calls.at(-1)).toBe('setTags [] ["balancer"]');
@@ -176,7 +176,7 @@ describe("balancer tag", () => {
       ["tags", new Map([["balancer", "edge,api"]])],
     ]);
     const watched = new Watched(agent, { pollInterval: 50 });
-    await until("members were read again", () => watched.views.length > 2);
+    await eventually("members were read again", () => watched.views.length > 2);
     expect(agent.api.calls).toEqual([]);
   });
 
@@ -184,7 +184,9 @@ describe("balancer tag", () => {
     const agent = await agentWith(lb, web1);
     agent.api.failure = "tags are too long";
     const watched = new Watched(agent, { pollInterval: 50 });
-    await until("it is told", () => watched.log.at("warn").includes("tag balancer cannot be set"));
+    await eventually("it is told", () =>
+      watched.log.at("warn").includes("tag balancer cannot be set"),
+    );
     agent.api.known = [lb, web1, web2];
     await watched.sees("the other server", () => watched.names.includes("web2"));
   });
@@ -205,7 +207,7 @@ describe("sidecar queries", () => {
     } as const;
     agent.api.emit({ ...query, payload: Buffer.from("web1") });
     const line = '{"balancer":"edge","node":"web1","state":"draining","inUse":1}\n';
-    const answer = await until("an answer", () =>
+    const answer = await eventually("an answer", () =>
       agent.api.calls.find((call) => call.startsWith("respond")),
     );
     expect(answer).toBe(`respond 7 ${hex(line)}`);
@@ -217,7 +219,7 @@ describe("sidecar queries", () => {
     await watched.sees("a view", () => true);
     const query = { kind: "query", id: 8, ltime: 1, name: "lb-order", expiresIn: 10_000 } as const;
     agent.api.emit({ ...query, payload: Buffer.from('{"kind":"pause"}') });
-    await until("an answer", () => agent.api.calls.includes(`respond 8 ${hex("paused")}`));
+    await eventually("an answer", () => agent.api.calls.includes(`respond 8 ${hex("paused")}`));
     expect(watched.orders).toEqual([{ kind: "pause" }]);
   });
 });
@@ -241,7 +243,7 @@ describe("sidecar with an unreachable agent", () => {
     watched.agent = second;
     await first.server.close();
     const warning = "agent knows nobody else, the pools stay";
-    await until("it is told", () => watched.log.at("warn").includes(warning));
+    await eventually("it is told", () => watched.log.at("warn").includes(warning));
     expect(watched.names).toEqual(["lb1", "web1", "web2"]);
     expect(watched.last?.health.isolated).toBe(true);
     second.api.known = [lb, web2];
@@ -257,7 +259,7 @@ describe("sidecar with an unreachable agent", () => {
     const second = await agentWith(lb, web1);
     watched.agent = second;
     await first.server.close();
-    await until("it is followed again", () => second.api.subscriptions > 0);
+    await eventually("it is followed again", () => second.api.subscriptions > 0);
     second.api.known = [lb, web1, web2];
     await watched.sees("the cluster", ({ health }) => !health.isolated);
     const sizes = watched.views.map(({ members }) => members.length);
@@ -291,12 +293,12 @@ describe("sidecar with an unreachable agent", () => {
         return () => clearTimeout(timer);
       },
     });
-    await until("it polls", () => polls > 2);
+    await eventually("it polls", () => polls > 2);
     isCut = true;
     const losses = (): number => watched.log.at("warn").length;
-    await until("it is lost", () => losses() > 0);
+    await eventually("it is lost", () => losses() > 0);
     const before = polls;
-    await until("it is sought again", () => losses() > 1);
+    await eventually("it is sought again", () => losses() > 1);
     expect(polls).toBe(before);
   });
 
@@ -305,7 +307,7 @@ describe("sidecar with an unreachable agent", () => {
     await agent.server.close();
     const watched = new Watched(agent);
     const retries = (): number => watched.log.at("warn").length;
-    await until("it is sought again", () => retries() > 1);
+    await eventually("it is sought again", () => retries() > 1);
     expect(watched.views).toEqual([]);
     watched.stop();
     await watched.ended;

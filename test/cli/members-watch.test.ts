@@ -3,7 +3,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
 import { diffMemberLists } from "../../src/cli/members/changes.js";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { FakeScreen, FakeTerminal } from "./fake-terminal.js";
@@ -40,10 +40,10 @@ test("members -watch prints the list and then one line per change when piped", a
   const bench = await Bench.start();
   bench.api.known = [web];
   const { terminal, ran } = begin(bench, "members", "-watch");
-  await until("the list", () => terminal.stdout.includes("web  127.0.0.1:7946  alive"));
+  await eventually("the list", () => terminal.stdout.includes("web  127.0.0.1:7946  alive"));
   bench.api.known = [{ ...web, status: "failed" }, member("new\u001b[2J")];
   tellOf(bench);
-  await until("the changes", () => terminal.stdout.includes("failed"));
+  await eventually("the changes", () => terminal.stdout.includes("failed"));
   terminal.interrupt();
   const { code, stdout } = await ran;
   expect(
@@ -59,10 +59,10 @@ test("members -watch -format=json prints one line per member and per change", as
   const bench = await Bench.start();
   bench.api.known = [web];
   const { terminal, ran } = begin(bench, "members", "-watch", "-format=json");
-  await until("the list", () => terminal.stdout.endsWith("\n"));
+  await eventually("the list", () => terminal.stdout.endsWith("\n"));
   bench.api.known = [];
   tellOf(bench);
-  await until("the change", () => terminal.stdout.split("\n").length > 2);
+  await eventually("the change", () => terminal.stdout.split("\n").length > 2);
   terminal.interrupt();
   const lines = (await ran).stdout.trim().split("\n");
   expect(lines.map((line) => JSON.parse(line) as object)).toMatchObject([
@@ -81,14 +81,14 @@ test("members -watch reconnects to a restarted agent and prints the changes", as
   const bench = await Bench.start({ host: freshIp() });
   bench.api.known = [web];
   const { terminal, ran } = begin(bench, "members", "-watch");
-  await until("the list", () => terminal.stdout.includes("alive"));
+  await eventually("the list", () => terminal.stdout.includes("alive"));
   await bench.server.close();
-  await until("it says so", () => terminal.stderr.includes("looking for the agent again\n"));
+  await eventually("it says so", () => terminal.stderr.includes("looking for the agent again\n"));
   const again = new Bench({});
   onTestFinished(() => again.server.close());
   again.api.known = [{ ...web, status: "left" }];
   await again.server.listen(bench.host, bench.port);
-  await until("the change", () => terminal.stdout.includes("alive -> left"));
+  await eventually("the change", () => terminal.stdout.includes("alive -> left"));
   terminal.interrupt();
   expect((await ran).code).toBe(0);
 });
@@ -127,7 +127,7 @@ test("members -watch redraws in place on a TTY, highlights changes and exits on 
   const bench = await Bench.start();
   bench.api.known = [web, member("db")];
   const { ran, screen, shown, terminal } = watched(bench, 80, 6);
-  await until("it is drawn", () => screen.user !== undefined);
+  await eventually("it is drawn", () => screen.user !== undefined);
   expect(shown()).toEqual([
     "2 members: 2 alive",
     "NAME  ADDRESS         STATUS  CHANGED  TAGS",
@@ -138,7 +138,7 @@ test("members -watch redraws in place on a TTY, highlights changes and exits on 
   ]);
   bench.api.known = [{ ...web, status: "failed" }, member("db")];
   tellOf(bench);
-  await until("it is drawn anew", () => shown()[0] === "2 members: 1 alive, 1 failed");
+  await eventually("it is drawn anew", () => shown()[0] === "2 members: 1 alive, 1 failed");
   expect(shown()[2]).toBe("web   127.0.0.1:7946  failed  alive -> failed  role=web,zone=1");
   expect(terminal.stdout).toContain("\u001b[31mfailed");
   screen.user?.onKey("q");
@@ -153,7 +153,7 @@ test("members -watch scrolls a long list and adapts to a resize", async () => {
   const bench = await Bench.start();
   bench.api.known = Array.from({ length: 30 }, (_, index) => member(`n${10 + index}`));
   const { ran, screen, shown } = watched(bench, 80, 10);
-  await until("it is drawn", () => screen.user !== undefined);
+  await eventually("it is drawn", () => screen.user !== undefined);
   const names = () =>
     shown()
       .slice(2, -1)

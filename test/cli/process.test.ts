@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { gossipdBin } from "../../src/kit/agent-program.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { runCli } from "../support/agents.js";
@@ -107,7 +107,7 @@ test("monitor exits with 0 on SIGINT", async () => {
   const address = `-rpc-addr=127.0.0.1:${bench.port}`;
   const child = spawn(process.execPath, [gossipdBin, "monitor", address], { stdio: "ignore" });
   onTestFinished(() => void child.kill("SIGKILL"));
-  await until("the monitor to follow", () => bench.api.subscriptions === 2);
+  await eventually("the monitor to follow", () => bench.api.subscriptions === 2);
   child.kill("SIGINT");
   expect(await once(child, "exit")).toEqual([0, null]);
 });
@@ -117,7 +117,7 @@ test("query exits with 1 on SIGINT", async () => {
   const address = `-rpc-addr=127.0.0.1:${bench.port}`;
   const child = spawn(process.execPath, [gossipdBin, "query", address, "x"], { stdio: "ignore" });
   onTestFinished(() => void child.kill("SIGKILL"));
-  await until("the query to run", () => bench.api.asked.length === 1);
+  await eventually("the query to run", () => bench.api.asked.length === 1);
   child.kill("SIGINT");
   expect(await once(child, "exit")).toEqual([1, null]);
 });

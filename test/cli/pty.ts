@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 
 /**
  * Runs the CLI in a pseudo-terminal created by script(1). The process is killed when the test
@@ -28,7 +28,7 @@ export class Pty {
     size: { readonly columns: number; readonly rows: number },
   ): Promise<Pty> {
     const pty = new Pty(args, env, size);
-    await until("the terminal is there", () => pty.#note("tty").includes("/dev/pts/"));
+    await eventually("the terminal is there", () => pty.#note("tty").includes("/dev/pts/"));
     return pty;
   }
 

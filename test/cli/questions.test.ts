@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { KeyReport } from "../../src/base/key-report.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import type { QueryRecord, RpcCoordinate } from "../../src/rpc/api.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
@@ -156,18 +156,18 @@ describe("query command", () => {
     async ({ format, stdout }) => {
       const bench = await answering(ack("a"));
       const { ran, terminal } = begin(bench, "query", `-format=${format}`, "load");
-      await until("the query to run", () => bench.api.asked.length === 1);
-      if (format === "text") await until("the ack", () => terminal.stdout.includes("Ack"));
+      await eventually("the query to run", () => bench.api.asked.length === 1);
+      if (format === "text") await eventually("the ack", () => terminal.stdout.includes("Ack"));
       terminal.interrupt();
       expect(await ran).toEqual(bad(stdout));
-      await until("the agent to collect no more", () => bench.api.asked.length === 0);
+      await eventually("the agent to collect no more", () => bench.api.asked.length === 0);
     },
   );
 
   test("fails without printing totals when the agent disconnects", async () => {
     const bench = await answering(ack("a"));
     const { ran } = begin(bench, "query", "load");
-    await until("the query to run", () => bench.api.asked.length === 1);
+    await eventually("the query to run", () => bench.api.asked.length === 1);
     await bench.server.close();
     const { code, stdout } = await ran;
     expect(code).toBe(1);
@@ -179,7 +179,7 @@ describe("query command", () => {
     const bench = await answering(response("a", "1"));
     bench.api.known = [member("a")];
     const { ran, terminal } = begin(bench, "query", "load");
-    await until("the response", () => terminal.stdout.includes("Response"));
+    await eventually("the response", () => terminal.stdout.includes("Response"));
     expect(terminal.stdout).not.toContain("Total");
     bench.api.asked[0]?.sink(done);
     expect((await ran).stdout).toContain("Total Responses: 1\n");
@@ -209,10 +209,10 @@ describe("query -early", () => {
     bench.api.known = members;
     const { ran, terminal } = begin(bench, "query", "-early", ...flags, "load");
     for (const [index, name] of waitsFor.entries()) {
-      await until("the query to run", () => bench.api.asked.length === 1);
+      await eventually("the query to run", () => bench.api.asked.length === 1);
       bench.api.asked[0]?.sink(ack(name));
       bench.api.asked[0]?.sink(response(name, String(index)));
-      await until("the response", () => terminal.stdout.includes(`from '${name}': ${index}`));
+      await eventually("the response", () => terminal.stdout.includes(`from '${name}': ${index}`));
     }
     const { code, stdout } = await ran;
     expect({ code, last: stdout.split("\n").slice(-3) }).toEqual({
@@ -226,7 +226,7 @@ describe("query -early", () => {
     bench.api.known = members.slice(0, 1);
     expect((await run(bench, "query", "-early", "_serf_ping")).code).toBe(0);
     const { ran, terminal } = begin(bench, "query", "-early", "load");
-    await until("the ack", () => terminal.stdout.includes("Ack"));
+    await eventually("the ack", () => terminal.stdout.includes("Ack"));
     expect(terminal.stdout).not.toContain("Total");
     bench.api.asked.at(-1)?.sink(done);
     expect((await ran).stdout).toContain("Total Acks: 1\nTotal Responses: 0\n");
@@ -364,12 +364,12 @@ describe("reachability command", () => {
     const bench = await answering(ack("a"), ack("c"));
     bench.api.known = trio;
     const { ran, terminal } = begin(bench, "reachability", "-early", "-verbose");
-    await until("the acks", () => terminal.stdout.includes("'c'"));
+    await eventually("the acks", () => terminal.stdout.includes("'c'"));
     bench.api.asked[0]?.sink(ack("b"));
     expect((await ran).stdout).toContain("Received more acks than live nodes!");
     bench.api.replies = [ack("a"), ack("b")];
     const late = begin(bench, "reachability", "-verbose");
-    await until("the acks", () => late.terminal.stdout.includes("'b'"));
+    await eventually("the acks", () => late.terminal.stdout.includes("'b'"));
     expect(late.terminal.stdout).not.toContain("Query time");
     bench.api.asked.at(-1)?.sink(done);
     expect((await late.ran).code).toBe(0);
@@ -379,7 +379,7 @@ describe("reachability command", () => {
     const bench = await Bench.start();
     bench.api.known = trio;
     const { ran, terminal } = begin(bench, "reachability");
-    await until("the test to run", () => terminal.stdout === head);
+    await eventually("the test to run", () => terminal.stdout === head);
     terminal.interrupt();
     expect(await ran).toEqual(bad(`${head}Test interrupted\n`));
   });

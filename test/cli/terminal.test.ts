@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { renderTable } from "../../src/cli/live/table.js";
 import { parseKeys } from "../../src/cli/live/tty-screen.js";
 import { supportsColours } from "../../src/cli/standard-output.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Bench } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { missingPrograms } from "../support/programs.js";
@@ -77,17 +77,21 @@ describe.skipIf(missingPrograms("script", "stty", "ps").length > 0)(
       "%s draws, follows a resize and restores the terminal on %j",
       async ([words, key]) => {
         const { pty } = await started(words.split(" "));
-        await until("it is drawn", () => pty.output.includes("\u001b[J"), {
+        await eventually("it is drawn", () => pty.output.includes("\u001b[J"), {
           last: () => pty.output,
         });
         expect(pty.output.split(enter)).toHaveLength(2);
         expect(picture(pty)).toHaveLength(12);
         expect(pty.output).toContain("\u001b[31mfailed");
         pty.resize(40, 8);
-        await until("it has shrunk", () => picture(pty).length === 8, { last: () => picture(pty) });
+        await eventually("it has shrunk", () => picture(pty).length === 8, {
+          last: () => picture(pty),
+        });
         expect(Math.max(...picture(pty).map((line) => line.length))).toBeLessThanOrEqual(40);
         pty.press("\u001b[F");
-        await until("it has scrolled", () => picture(pty).some((line) => line.startsWith("n49 ")));
+        await eventually("it has scrolled", () =>
+          picture(pty).some((line) => line.startsWith("n49 ")),
+        );
         pty.press(key);
         expect(await pty.ended()).toEqual({ code: 0, restored: true });
         expect(pty.output.split(leave)).toHaveLength(2);
@@ -97,7 +101,7 @@ describe.skipIf(missingPrograms("script", "stty", "ps").length > 0)(
 
     test("top restores the terminal on SIGTERM", async () => {
       const { pty } = await started(["top"]);
-      await until("it is drawn", () => pty.output.includes("\u001b[J"));
+      await eventually("it is drawn", () => pty.output.includes("\u001b[J"));
       pty.signal("SIGTERM");
       expect(await pty.ended()).toEqual({ code: 143, restored: true });
       expect(pty.output.split(leave)).toHaveLength(2);
@@ -105,7 +109,7 @@ describe.skipIf(missingPrograms("script", "stty", "ps").length > 0)(
 
     test("top uses no colours when NO_COLOR is set", async () => {
       const { pty } = await started(["top"], { NO_COLOR: "1" });
-      await until("it is drawn", () => pty.output.includes("\u001b[J"));
+      await eventually("it is drawn", () => pty.output.includes("\u001b[J"));
       expect(pty.output).toContain("failed");
       expect(pty.output).not.toContain("\u001b[31m");
       expect(pty.output).not.toContain("\u001b[1m");

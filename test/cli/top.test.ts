@@ -5,7 +5,7 @@ import { stripVTControlCharacters } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
 import { renderMemberTable } from "../../src/cli/top/lines.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import type { LbStatus } from "../../src/lb/report/status.js";
 import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
 import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
@@ -253,7 +253,7 @@ test("top refreshes in colour on a TTY until q is pressed", async () => {
     const lines = stripVTControlCharacters(last.split("\u001b[J")[0] ?? "").split("\r\n");
     return lines.map((line) => line.trimEnd());
   };
-  await until("it is drawn", () => screen.user !== undefined);
+  await eventually("it is drawn", () => screen.user !== undefined);
   expect(shown()).toHaveLength(12);
   expect(shown().every((line) => line.length <= 70)).toBe(true);
   expect(shown().slice(-1)).toEqual(["q quits, s sorts (by trouble), arrows scroll"]);
@@ -261,9 +261,11 @@ test("top refreshes in colour on a TTY until q is pressed", async () => {
   expect(shown().slice(-1)).toEqual(["q quits, s sorts (by name), arrows scroll"]);
   expect(terminal.stdout).toContain("\u001b[31mfailed");
   started.api.topics = new Map([...(started.api.topics ?? []), ["members", { members: [] }]]);
-  await until("it is drawn anew", () => shown()[1]?.startsWith("0 members"));
+  await eventually("it is drawn anew", () => shown()[1]?.startsWith("0 members"));
   await started.server.close();
-  await until("it says that the agent is away", () => shown().at(-1)?.startsWith("agent away: "));
+  await eventually("it says that the agent is away", () =>
+    shown().at(-1)?.startsWith("agent away: "),
+  );
   screen.user?.onKey("q");
   expect(await ran).toBe(0);
   expect(screen.user).toBeUndefined();
@@ -272,7 +274,7 @@ test("top refreshes in colour on a TTY until q is pressed", async () => {
 test("top shows a real agent and its filtered members", async () => {
   const one = await embed({ name: "one", rpcAddr: "127.0.0.1:0" });
   await embed({ name: "two", join: [gossipOf(one)], tags: { role: "web" } });
-  await until("both are members", () => one.members().length === 2);
+  await eventually("both are members", () => one.members().length === 2);
   const port = Number(/:(\d+)$/.exec(one.rpcAddress ?? "")?.[1]);
   const { code, stdout } = await run({ host: "127.0.0.1", port }, "top", "-tag", "role=web");
   expect(stdout).toMatch(/^one {2}127\.\S+ {2}gossipd \d\S+ {2}up \d+s {2}local {2}not encrypted /);

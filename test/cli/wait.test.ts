@@ -6,7 +6,7 @@ import type { Member } from "../../src/base/member.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { createSettledCondition } from "../../src/cli/wait-conditions.js";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { handleViewRequest } from "../../src/observe/view/view-exchange.js";
@@ -51,7 +51,7 @@ describe("wait -members", () => {
   test("returns as soon as enough members have joined", async () => {
     const bench = await benchWith(web("a"));
     const { ran, terminal } = begin(bench, "wait", "-members=2");
-    await until("it has looked", () => bench.api.calls.length > 1);
+    await eventually("it has looked", () => bench.api.calls.length > 1);
     expect(terminal.stdout).toBe("");
     bench.api.known = [web("a"), web("b")];
     bench.api.emit({ kind: "member", event: "member-join", members: [web("b")] });
@@ -61,7 +61,7 @@ describe("wait -members", () => {
   test("accepts a -timeout above Node's maximum timer delay", async () => {
     const bench = await benchWith(web("a"));
     const { ran } = begin(bench, "wait", "-members=2", "-timeout=1000h");
-    await until("it has looked", () => bench.api.calls.length > 1);
+    await eventually("it has looked", () => bench.api.calls.length > 1);
     bench.api.known = [web("a"), web("b")];
     expect(await ran).toEqual({ code: 0, stdout: "2 members alive\n", stderr: "" });
   });
@@ -105,11 +105,11 @@ test("wait keeps retrying while the agent is not running or restarts", async () 
   await bench.server.close();
   const { ran, terminal } = begin(bench, "wait", "-members=2");
   terminal.stderrColumns = 200;
-  await until("it waits", () => terminal.stderr.includes("connection refused"));
+  await eventually("it waits", () => terminal.stderr.includes("connection refused"));
   const first = new Bench({});
   first.api.known = [web("a")];
   await first.server.listen(host, port);
-  await until("it sees one", () => terminal.stderr.includes("1 of 2 members alive"));
+  await eventually("it sees one", () => terminal.stderr.includes("1 of 2 members alive"));
   await first.server.close();
   const second = new Bench({});
   onTestFinished(() => second.server.close());
@@ -131,7 +131,7 @@ test("wait honours -timeout when the agent accepts the connection but does not r
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${port}` });
   expect(await runCommandLine(["wait", "-members=1", "-timeout=100ms"], terminal)).toBe(2);
   expect(terminal.stdout).toBe("Not within 100ms: the agent was not reached\n");
-  await until("it has hung up", () =>
+  await eventually("it has hung up", () =>
     sockets.every((socket) => socket.destroyed || socket.readableEnded),
   );
 });
@@ -149,7 +149,7 @@ test("wait shows a progress line truncated to the terminal width", async () => {
   const bench = await benchWith(web("a"));
   const { ran, terminal } = begin(bench, "wait", "-members=2", "-timeout=10s");
   terminal.stderrColumns = 30;
-  await until("it says so", () => terminal.stderr !== "");
+  await eventually("it says so", () => terminal.stderr !== "");
   terminal.interrupt();
   expect((await ran).code).toBe(1);
   const lines = terminal.stderr.split("\r").slice(1);

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, afterEach, beforeAll, expect, onTestFailed, test } from "vitest";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { Load } from "../traffic/support/load-client.js";
 import { AutoscaleStack } from "./autoscale/stack.js";
 import { docker } from "./support/engine.js";
@@ -68,7 +68,7 @@ test("scales up under load without losing requests", async () => {
   await stack.untilReady(4);
   const took = performance.now() - began;
   const added = ["web-3", "web-4"];
-  await waitUntil("the new ones answer", () => added.every((name) => load.answered(name) > 0));
+  await timeUntil("the new ones answer", () => added.every((name) => load.answered(name) > 0));
   const { lost, total, latency } = await load.stop();
   note({
     ...{ stack: "autoscale", breaks: "load rises to 26 requests at a time" },
@@ -87,7 +87,7 @@ test("replaces a killed container and reuses its name", async () => {
   const began = performance.now();
   await docker("kill", victim);
   const killed = performance.now();
-  await waitUntil("another has its place", async () => {
+  await timeUntil("another has its place", async () => {
     const [now] = await stack.containers("web-2");
     return now !== undefined && now !== victim && load.firstOn("web-2", killed) !== undefined;
   });
@@ -144,8 +144,8 @@ test("scales down by draining and then stopping servers, without losing requests
   tellLogsOnFailure();
   const load = requests(20);
   const began = performance.now();
-  await waitUntil("two are left", async () => (await stack.containers()).length === 2, {
-    every: 250,
+  await timeUntil("two are left", async () => (await stack.containers()).length === 2, {
+    interval: 250,
   });
   const took = performance.now() - began;
   await stack.untilReady(2);
@@ -165,13 +165,13 @@ test("Prometheus scrapes all targets and every dashboard query returns data", as
     panels: { title: string; targets: { expr: string }[] }[];
   };
   // The controller, the balancer's HAProxy, and the agents of all four members.
-  await waitUntil(
+  await timeUntil(
     "all targets are up",
     async () => {
       const up = await stack.prometheus("up == 1");
       return up.length === 6 && (await stack.prometheus("up == 0")).length === 0;
     },
-    { every: 500 },
+    { interval: 500 },
   );
   const empty: string[] = [];
   for (const { title, targets } of panels) {

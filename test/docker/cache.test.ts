@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { Load } from "../traffic/support/load-client.js";
 import { commandsOf, diagnose, wordsOf } from "./cache/doctor.js";
 import { docker } from "./support/engine.js";
@@ -38,7 +38,7 @@ let host = "";
 beforeAll(async () => {
   await project.up();
   host = await project.address(await project.container("balancer"));
-  await waitUntil("all know each other, and none is ready", async () => {
+  await timeUntil("all know each other, and none is ready", async () => {
     // The balancer's agent may not accept RPC connections yet.
     const known = await states().catch(() => []);
     return known.join() === "starting,starting,starting,starting";
@@ -107,7 +107,7 @@ test("initially responds with 503 and a hint to run doctor", async () => {
 });
 
 test("doctor on the balancer reports each node's problem and remedy", async () => {
-  await waitUntil("the node with the wrong port listens", async () =>
+  await timeUntil("the node with the wrong port listens", async () =>
     (await diagnose(project, "cache4")).faults.some((one) => /9084/.test(one.found)),
   );
   const began = performance.now();
@@ -146,9 +146,9 @@ test("the stack recovers on its own after the suggested remedies are run", async
   expect(new Set(commands.map(({ service }) => service))).toEqual(new Set(nodes));
   const began = performance.now();
   for (const { command, service } of commands) await project.exec(service, command);
-  await waitUntil("the first answer", async () => (await status()) === 200, { every: 100 });
+  await timeUntil("the first answer", async () => (await status()) === 200, { interval: 100 });
   const first = performance.now() - began;
-  await waitUntil("all nodes are ready", isReady, { every: 250 });
+  await timeUntil("all nodes are ready", isReady, { interval: 250 });
   const took = performance.now() - began;
   note({
     stack: "cache",
@@ -158,7 +158,7 @@ test("the stack recovers on its own after the suggested remedies are run", async
     lost: undefined,
     of: undefined,
   });
-  await waitUntil("the doctor finds no fault", async () => {
+  await timeUntil("the doctor finds no fault", async () => {
     return (await diagnose(project, "balancer")).exitCode === 0;
   });
 });
@@ -189,7 +189,7 @@ test("a restarted node keeps its fixes and data, and no request is lost", async 
   await requests.more(100);
   const began = performance.now();
   await docker("restart", container);
-  await waitUntil("it is ready again", isReady);
+  await timeUntil("it is ready again", isReady);
   const took = performance.now() - began;
   await requests.more(100);
   const report = await requests.stop();
@@ -213,11 +213,11 @@ test("restarts a killed cache server", async () => {
   const began = performance.now();
   const before = await programOf(service);
   await project.exec(service, `kill -9 ${before}`);
-  await waitUntil("it runs again", async () => {
+  await timeUntil("it runs again", async () => {
     const now = await programOf(service);
     return now !== "" && now !== before;
   });
-  await waitUntil("all are ready again", isReady);
+  await timeUntil("all are ready again", isReady);
   const took = performance.now() - began;
   const report = await expectRecovered(requests);
   // Only requests in flight may be lost, and a client has one at a time.
@@ -236,15 +236,15 @@ test("doctor names all killed nodes, and they serve again after a restart", asyn
   const containers = await Promise.all(nodes.map((service) => project.container(service)));
   const began = performance.now();
   await docker("kill", ...containers);
-  await waitUntil("answers are 503", async () => (await status()) === 503, { every: 50 });
+  await timeUntil("answers are 503", async () => (await status()) === 503, { interval: 50 });
   const took = performance.now() - began;
-  await waitUntil("the balancer knows", async () => (await states()).length === 0);
+  await timeUntil("the balancer knows", async () => (await states()).length === 0);
   const said = (await diagnose(project, "balancer")).faults.map(wordsOf).join("\n\n");
   for (const service of nodes) expect(said).toContain(`${service} is failed`);
   expect(said).toContain("start them again: docker start");
   await docker("start", ...containers);
-  await waitUntil("all nodes are ready", isReady, { every: 250 });
-  await waitUntil("an answer", async () => (await status()) === 200, { every: 100 });
+  await timeUntil("all nodes are ready", isReady, { interval: 250 });
+  await timeUntil("an answer", async () => (await status()) === 200, { interval: 100 });
   note({
     stack: "cache",
     breaks: "all nodes are killed",

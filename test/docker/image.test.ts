@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { parseAllDocuments } from "yaml";
 import manifest from "../../package.json" with { type: "json" };
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { buildImage, type Host, Hosts, toolsImage } from "./image/hosts.js";
 import { docker, gossipdImage } from "./support/engine.js";
 import { note } from "./support/figures.js";
@@ -48,7 +48,7 @@ describe("image contents", () => {
       'CMD ["gossipd", "agent"]',
     ]);
     const host = await hosts.start("copied", { image: copied });
-    await waitUntil("the engine sees it", async () => (await host.health()) === "healthy");
+    await timeUntil("the engine sees it", async () => (await host.health()) === "healthy");
     const processes = await host.exec("sh", "-c", "cat /proc/1/comm");
     expect(processes).toBe("tini");
   });
@@ -65,7 +65,7 @@ describe("image contents", () => {
     const said = await host.exec(`${home}/node`, "-e", watch);
     expect(said).toContain("rejected: false");
     expect(said).not.toContain("rejected: true");
-    await waitUntil("it is well", async () => (await host.tries("gossipd", "health")).isWell);
+    await timeUntil("it is well", async () => (await host.tries("gossipd", "health")).isWell);
     expect(await host.logs()).not.toContain("Warning");
   });
 
@@ -78,7 +78,7 @@ describe("image contents", () => {
 
   test("loads external dependencies on demand", async () => {
     const host = await hosts.start("lazy", { command: ["agent", "-http-addr", "7380"] });
-    await waitUntil("it is healthy", async () => (await host.tries("gossipd", "health")).isWell);
+    await timeUntil("it is healthy", async () => (await host.tries("gossipd", "health")).isWell);
     expect(await host.exec("gossipd", "members", "-name", "(lazy|other)+")).toContain("alive");
     expect(await host.exec("gossipd", "members", "-h")).toContain("-format");
     const scrape = 'fetch("http://127.0.0.1:7380/metrics").then((r) => r.text()).then(console.log)';
@@ -91,7 +91,7 @@ describe("image contents", () => {
     const host = await hosts.start("bare", {
       flags: ["--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"],
     });
-    await waitUntil("it is well", async () => (await host.tries("gossipd", "health")).isWell);
+    await timeUntil("it is well", async () => (await host.tries("gossipd", "health")).isWell);
     expect(await host.exec("id", "-u")).toBe("7946");
   });
 });
@@ -99,7 +99,7 @@ describe("image contents", () => {
 describe("gossipd health", () => {
   test("follows the member's state tag", async () => {
     const host = await hosts.start("web", { env: { GOSSIPD_TAGS: "role=web,state=starting" } });
-    await waitUntil("the agent answers", async () =>
+    await timeUntil("the agent answers", async () =>
       (await host.tries("gossipd", "health")).said.includes("starting"),
     );
     const starting = await host.tries("gossipd", "health");
@@ -117,7 +117,7 @@ describe("gossipd health", () => {
       );
       times.push((performance.now() - began) / 5);
     }
-    await waitUntil("the engine sees it", async () => (await host.health()) === "healthy");
+    await timeUntil("the engine sees it", async () => (await host.health()) === "healthy");
     const took = Math.min(...times);
     note({
       stack,
@@ -135,11 +135,11 @@ describe("gossipd health", () => {
       networks: [network],
       env: { GOSSIPD_RETRY_JOIN: "lb" },
     });
-    await waitUntil("the agent answers", async () =>
+    await timeUntil("the agent answers", async () =>
       (await web.tries("gossipd", "health")).said.includes("nobody whom it is to join"),
     );
     await hosts.start("lb", { networks: [network] });
-    await waitUntil("it has joined", async () => (await web.tries("gossipd", "health")).isWell);
+    await timeUntil("it has joined", async () => (await web.tries("gossipd", "health")).isWell);
   });
 });
 
@@ -157,14 +157,14 @@ test("is configurable through environment variables and leaves gracefully on doc
   });
   const [lbIp, webIp] = await Promise.all([lb.address(network), web.address(network)]);
   const both = { balancer: `alive ${lbIp}:7946`, web: `alive ${webIp}:7946` };
-  await waitUntil("both see both", async () => {
+  await timeUntil("both see both", async () => {
     const views = await Promise.all([lb.members(), web.members()]);
     return views.every((view) => JSON.stringify(view) === JSON.stringify(both));
   });
   expect(await lb.exec("gossipd", "members", "-name=web")).toMatch(/alive\s+port=8080,role=web$/);
   expect(await lb.exec("gossipd", "keys", "-list")).toContain("2/2");
   await expectGracefulStop(web);
-  await waitUntil("it has left", async () => ((await lb.members()).web ?? "").startsWith("left"));
+  await timeUntil("it has left", async () => ((await lb.members()).web ?? "").startsWith("left"));
 });
 
 test("advertises the address of the network that contains the seed", async () => {
@@ -179,7 +179,7 @@ test("advertises the address of the network that contains the seed", async () =>
     one: `alive ${await one.address(back)}:7946`,
     other: `alive ${await other.address(back)}:7946`,
   };
-  await waitUntil("all are there", async () => Object.keys(await lb.members()).length === 3);
+  await timeUntil("all are there", async () => Object.keys(await lb.members()).length === 3);
   expect(await lb.members()).toEqual(expected);
   expect(await one.logs()).not.toContain("WARN");
 });
@@ -201,7 +201,7 @@ test("warns about NAT with the observed address, and not after the advertise add
   const env = { GOSSIPD_RETRY_JOIN: lbIp };
   const web = await hosts.start("web", { networks: [inside], env });
   await web.change(`ip route replace default via ${gateway}`);
-  await waitUntil("it warns", async () => (await web.logs()).includes("(NAT)"), {
+  await timeUntil("it warns", async () => (await web.logs()).includes("(NAT)"), {
     timeout: 60_000,
   });
   const webIp = await web.address(inside);
@@ -219,7 +219,7 @@ test("warns about NAT with the observed address, and not after the advertise add
     env: { ...env, GOSSIPD_ADVERTISE: routerIp },
   });
   await again.change(`ip route replace default via ${gateway}`);
-  await waitUntil("it is there", async () => (await lb.members()).web === `alive ${routerIp}:7946`);
+  await timeUntil("it is there", async () => (await lb.members()).web === `alive ${routerIp}:7946`);
   // Wait longer than the first agent took to log its warning.
   await new Promise((resolve) => setTimeout(resolve, 6_000));
   expect(await again.logs()).not.toContain("(NAT)");
@@ -240,7 +240,7 @@ describe("one-way UDP filtering", () => {
     const end = chain === "INPUT" ? "-s" : "-d";
     const lbIp = await lb.address(network);
     await web.change(`iptables -A ${chain} ${end} ${lbIp} -p udp -j DROP`);
-    await waitUntil("it warns", async () => (await web.logs()).includes(words));
+    await timeUntil("it warns", async () => (await web.logs()).includes(words));
     const warnings = (await web.logs()).split("\n").filter((line) => line.includes(words));
     expect(warnings).toHaveLength(1);
   });
@@ -260,13 +260,13 @@ test("picks the right network and detects blocked UDP with a Serf peer", async (
   });
   const [lbIp, webIp] = await Promise.all([lb.address(back), web.address(back)]);
   const both = { lb: `alive ${lbIp}:7946`, web: `alive ${webIp}:7946` };
-  await waitUntil("it is there", async () => Object.keys(await web.members()).length === 2);
+  await timeUntil("it is there", async () => Object.keys(await web.members()).length === 2);
   expect(await web.members()).toEqual(both);
   expect(await lb.exec("serf", "members")).toMatch(new RegExp(`web +${webIp}:7946 +alive`));
   expect((await web.tries("gossipd", "health")).said).toBe("web is healthy: 2 members alive");
   await web.change(`iptables -A INPUT -s ${lbIp} -p udp -j DROP`);
   const words = "datagrams of another member do not arrive here";
-  await waitUntil("it warns", async () => (await web.logs()).includes(words));
+  await timeUntil("it warns", async () => (await web.logs()).includes(words));
 });
 
 test("pods from the Kubernetes manifest join, become ready and leave", async () => {
@@ -295,11 +295,11 @@ test("pods from the Kubernetes manifest join, become ready and leave", async () 
     ),
   );
   const [first, second] = pods as [Host, Host, Host];
-  await waitUntil("it waits for the application", async () =>
+  await timeUntil("it waits for the application", async () =>
     (await first.tries("gossipd", "health", "-ready")).said.includes("state is starting"),
   );
   await Promise.all(pods.map((pod) => pod.exec("sh", "-c", ": >/dev/shm/listen")));
-  await waitUntil("all are ready", async () => {
+  await timeUntil("all are ready", async () => {
     const checks = pods.map((pod) => pod.tries("gossipd", "health", "-ready"));
     return (await Promise.all(checks)).every(({ isWell }) => isWell);
   });
@@ -309,7 +309,7 @@ test("pods from the Kubernetes manifest join, become ready and leave", async () 
   expect(maintained.said).toContain("web-b is not ready: its state is maint");
   expect((await second.tries("gossipd", "health")).isWell).toBe(true);
   await expectGracefulStop(second);
-  await waitUntil("it has left", async () =>
+  await timeUntil("it has left", async () =>
     ((await first.members())["web-b"] ?? "").startsWith("left"),
   );
 });

@@ -1,5 +1,5 @@
 import { afterEach, expect, test } from "vitest";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { testLab } from "./lab/behaviour.js";
 import { Lab } from "./lab/lab.js";
 import { docker } from "./support/engine.js";
@@ -42,17 +42,17 @@ test("skips members whose names contain a path, a space or a newline", async () 
     const network = await lab.network();
     strangers.push(await docker("run", "-d", "--rm", "--network", network, image, ...agent));
   }
-  await waitUntil(
+  await timeUntil(
     "all three are members",
     async () =>
       (await lab.project.exec("ha", "gossipd members -status=alive")).split("role=web").length ===
       6,
-    { every: 500 },
+    { interval: 500 },
   );
-  await waitUntil(
+  await timeUntil(
     "the script has left them out",
     async () => (await told()).includes("left out, name, address or port is not valid: two?words"),
-    { every: 500 },
+    { interval: 500 },
   );
   expect(await written()).toEqual(before);
 });
@@ -64,10 +64,10 @@ test("keeps the current config while the template is invalid and recovers once i
   await asRoot(`cp ${template} /tmp/good && echo '    serve {name}' >> ${template}`);
   try {
     await lab.scale(3);
-    await waitUntil(
+    await timeUntil(
       "the script has tried it",
       async () => (await told()).includes("the proxy refuses the new lines"),
-      { every: 200 },
+      { interval: 200 },
     );
     expect((await written()).file).toBe(before.file);
     expect((await fetch(`http://${lab.target.host}:${lab.target.port}/`)).status).toBe(200);

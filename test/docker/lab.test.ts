@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { testLab } from "./lab/behaviour.js";
 import { Lab } from "./lab/lab.js";
 import { docker } from "./support/engine.js";
@@ -17,13 +17,13 @@ test("web servers resolve the counters by DNS while counters are scaled and kill
   };
   const untilAskedAre = async (counters: readonly string[]): Promise<void> => {
     const seen = new Set<string>();
-    await waitUntil("all counters are asked", async () => {
+    await timeUntil("all counters are asked", async () => {
       seen.add(await counter());
       return counters.every((id) => seen.has(id));
     });
     expect([...seen].sort(), "nobody else, and no fault").toEqual([...counters].sort());
   };
-  await waitUntil("the first is found", async () => /^[0-9a-f]{12}$/.test(await counter()));
+  await timeUntil("the first is found", async () => /^[0-9a-f]{12}$/.test(await counter()));
   await untilAskedAre(await lab.project.containers("counter"));
   await lab.project.compose("up", "-d", "--no-recreate", "--scale", "counter=4");
   const [victim = "", ...others] = await lab.project.containers("counter");

@@ -1,6 +1,6 @@
 import { connect } from "node:net";
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { Database, databaseNodes } from "./roles/database.js";
 import { type UploadReport, Uploads } from "./roles/uploads.js";
 import { note } from "./support/figures.js";
@@ -37,7 +37,7 @@ test("routes port 5000 to the primary and port 5001 to the replica", async () =>
 test("acknowledged uploads are immediately readable from the replica", async () => {
   const { replica } = await settled();
   const uploads = await beginUploads();
-  await waitUntil("twenty uploads", () => uploads.acknowledged().size >= 20);
+  await timeUntil("twenty uploads", () => uploads.acknowledged().size >= 20);
   await uploads.stop();
   for (const [id, sha256] of uploads.acknowledged()) {
     expect((await database.images(replica)).get(id)).toBe(sha256);
@@ -97,7 +97,7 @@ test("keeps accepting writes and routes reads to the primary when the replica is
   const killed = performance.now();
   const took = killed - began + (await writtenBy(primary, killed, uploads));
   const reads = () => database.behind(5001, primary).catch(String);
-  await waitUntil("port 5001 leads to the primary", async () => {
+  await timeUntil("port 5001 leads to the primary", async () => {
     return (await reads()) === `${primary} primary`;
   });
   await restore();
@@ -112,7 +112,7 @@ test("keeps the roles unchanged when one of three etcd nodes is killed", async (
   const before = await settled();
   const uploads = await beginUploads();
   const restore = await disable("kill", "etcd1");
-  await waitUntil("uploads for ten seconds", () => uploads.acknowledged().size >= 10 * rate);
+  await timeUntil("uploads for ten seconds", () => uploads.acknowledged().size >= 10 * rate);
   const report = await uploads.stop();
   await restore();
   expect(await settled()).toEqual(before);
@@ -146,7 +146,7 @@ interface Roles {
 async function settled(): Promise<Roles> {
   let roles: Roles | undefined;
   let seen: unknown;
-  await waitUntil(
+  await timeUntil(
     "a primary and its synchronous replica",
     async () => {
       try {
@@ -165,7 +165,7 @@ async function settled(): Promise<Roles> {
         return false;
       }
     },
-    { every: 500, last: () => seen },
+    { interval: 500, last: () => seen },
   );
   if (roles === undefined) throw new Error("no roles");
   return roles;
@@ -191,7 +191,7 @@ async function beginUploads(): Promise<Uploads> {
   const host = await project.address(await project.container("balancer"));
   const uploads = Uploads.start({ host, port: 3000 }, rate);
   onTestFinished(async () => void (await uploads.stop()));
-  await waitUntil("an upload is accepted", () => uploads.acknowledged().size > 3);
+  await timeUntil("an upload is accepted", () => uploads.acknowledged().size > 3);
   return uploads;
 }
 
@@ -201,7 +201,7 @@ async function beginUploads(): Promise<Uploads> {
  */
 async function writtenBy(node: string, since: number, uploads: Uploads): Promise<number> {
   const address = await database.address(node);
-  await waitUntil(
+  await timeUntil(
     `${node} takes an upload`,
     () => uploads.firstSince(since, address) !== undefined,
   );

@@ -2,7 +2,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { Load } from "../traffic/support/load-client.js";
 import { Box, type BoxOptions } from "./run/box.js";
 import { docker, gossipdImage } from "./support/engine.js";
@@ -66,7 +66,7 @@ describe("gossipd run as PID 1", () => {
         `require("node:child_process").spawn("sh", ["-c", ${JSON.stringify(createOrphans)}])`,
       ],
     });
-    await waitUntil("there are zombies", async () => (await box.zombies()) > 20);
+    await timeUntil("there are zombies", async () => (await box.zombies()) > 20);
   });
 
   test.for<{ how: string; first: string } & Partial<BoxOptions>>([
@@ -99,7 +99,7 @@ describe("gossipd run as PID 1", () => {
       const listUnreaped =
         "for pid in $(cat /tmp/orphans); do [ ! -e /proc/$pid ] || echo $pid; done";
       expect(await one.exec("wc -l < /tmp/orphans")).toBe("30\n");
-      await waitUntil(
+      await timeUntil(
         "all orphans are reaped",
         async () => (await one.exec(listUnreaped)) === "\n",
       );
@@ -132,7 +132,7 @@ test.for([
     });
     const type = async (keys: string, answer: string): Promise<void> => {
       child.stdin.write(keys);
-      await waitUntil(`${answer} is seen`, async () => output.includes(answer));
+      await timeUntil(`${answer} is seen`, async () => output.includes(answer));
     };
     await type("sh -c 'echo runs $((40 + 2)); exec sleep 100'\r", "runs 42");
     await type("\u0003", "^C");
@@ -157,7 +157,7 @@ describe("gossipd run behind HAProxy", () => {
     for (const { name } of webs) await balancer.untilState(name, "ready");
     const target = { host: await balancer.address(), port: 80 };
     const servers = new Set<string>();
-    await waitUntil("all serve", async () => {
+    await timeUntil("all serve", async () => {
       const answer = await fetch(`http://${target.host}/`, { headers: { connection: "close" } });
       servers.add(answer.headers.get("x-served-by") ?? "nobody");
       return webs.every(({ name }) => servers.has(name));
@@ -165,7 +165,7 @@ describe("gossipd run behind HAProxy", () => {
     const load = Load.start({ target, rate: 100, clients });
     onTestFinished(async () => void (await load.stop()));
     for (const { name } of webs) {
-      await waitUntil(`${name} serves`, () => load.answered(name) > 20);
+      await timeUntil(`${name} serves`, () => load.answered(name) > 20);
     }
     return { balancer, webs, load, target };
   }
@@ -188,7 +188,7 @@ describe("gossipd run behind HAProxy", () => {
     await load.more(300);
     expect(load.servedBy(since)).toEqual(["web2"]);
     await late.exec("touch /tmp/start");
-    const ready = await waitUntil("web3 serves", () => load.answered("web3") > 20);
+    const ready = await timeUntil("web3 serves", () => load.answered("web3") > 20);
     const { lost, total } = await load.stop();
     expect(lost).toEqual([]);
     const state = await late.exec("gossipd members -name web3");
@@ -220,7 +220,7 @@ describe("gossipd run behind HAProxy", () => {
     );
     const killed = performance.now();
     await web1.untilLogged("is started again");
-    await waitUntil("web1 serves again", () => load.firstOn("web1", killed) !== undefined);
+    await timeUntil("web1 serves again", () => load.firstOn("web1", killed) !== undefined);
     const back = (load.firstOn("web1", killed) ?? 0) - killed;
     const { lost, total } = await expectRecovered(load);
     // Only requests in flight may be lost, and a client has one at a time.
@@ -265,7 +265,7 @@ describe("gossipd run behind HAProxy", () => {
     const { balancer, load } = await stage(1);
     const box = await start({ name: "s6", image: image("s6"), flags: join });
     await balancer.untilState("s6", "ready");
-    await waitUntil("it serves", () => load.answered("s6") > 20);
+    await timeUntil("it serves", () => load.answered("s6") > 20);
     expect(await box.exec("cat /proc/1/comm")).toBe("s6-svscan\n");
     expect((await box.stop()).status).not.toBe(137);
     await load.more(50);

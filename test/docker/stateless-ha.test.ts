@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { until, waitUntil } from "../../src/kit/waiting.js";
+import { eventually, timeUntil } from "../../src/kit/waiting.js";
 import { Load } from "../traffic/support/load-client.js";
 import type { LoadReport } from "../traffic/support/load-record.js";
 import { docker } from "./support/engine.js";
@@ -23,7 +23,7 @@ describe.for([
 
   beforeAll(async () => {
     await project.up();
-    await waitUntil("all web servers are served", async () => (await servedNow()) === 3);
+    await timeUntil("all web servers are served", async () => (await servedNow()) === 3);
     for (const balancer of balancers) await inStep(balancer);
   });
 
@@ -55,17 +55,17 @@ describe.for([
   }
 
   async function inStep(balancer: string): Promise<void> {
-    await waitUntil(
+    await timeUntil(
       `${balancer} is in step and has three servers`,
       async () => {
         const said = await project.exec(balancer, "gossipd lb status || :").catch(() => "");
         const ready = said.match(/ready \(alive\) +ready/g) ?? [];
         return said.includes("in step") && ready.length === 3;
       },
-      { every: 500 },
+      { interval: 500 },
     );
     // Both keepalived and the election require the proxy to have been healthy for a while.
-    await waitUntil(
+    await timeUntil(
       `${balancer} could have the address`,
       async () => {
         const command =
@@ -77,14 +77,14 @@ describe.for([
           () => false,
         );
       },
-      { every: 500 },
+      { interval: 500 },
     );
   }
 
   /** Returns the balancer that holds the virtual IP, and the standby. */
   async function holders(): Promise<{ holder: string; other: string }> {
     let found: string[] = [];
-    await waitUntil(
+    await timeUntil(
       "one balancer has the address",
       async () => {
         found = [];
@@ -94,7 +94,7 @@ describe.for([
         }
         return found.length === 1;
       },
-      { every: 200, last: () => found },
+      { interval: 200, last: () => found },
     );
     const [holder = ""] = found;
     return { holder, other: balancers.find((one) => one !== holder) ?? "" };
@@ -156,8 +156,8 @@ describe.for([
   }
 
   async function otherServes(other: string): Promise<void> {
-    await waitUntil(`${other} serves`, async () => (await ask())?.balancer === other, {
-      every: 50,
+    await timeUntil(`${other} serves`, async () => (await ask())?.balancer === other, {
+      interval: 50,
     });
   }
 
@@ -185,7 +185,7 @@ describe.for([
     const stopped = performance.now();
     await docker("start", container);
     const started = performance.now();
-    await waitUntil("it serves again", () => load.firstOn("nginx1", stopped) !== undefined);
+    await timeUntil("it serves again", () => load.firstOn("nginx1", stopped) !== undefined);
     const took = (load.firstOn("nginx1", stopped) ?? Number.NaN) - started;
     await load.more(100);
     const report = await load.stop();
@@ -257,7 +257,7 @@ describe.for([
     const { holder } = await holders();
     const { report, took } = await failOver(
       () => project.exec(holder, "kill -9 $(pidof haproxy)"),
-      () => waitUntil("a proxy serves", async () => (await servedNow()) === 3),
+      () => timeUntil("a proxy serves", async () => (await servedNow()) === 3),
     );
     note({
       stack,
@@ -300,7 +300,7 @@ describe.for([
         // keepalived does not report when it has released the address, so move the address first.
         if (by === "keepalived") {
           await project.exec(other, `gossipd lb prefer ${other}`);
-          await waitUntil("it moved", async () => (await holders()).holder === other);
+          await timeUntil("it moved", async () => (await holders()).holder === other);
         }
         await docker("stop", container);
       },
@@ -320,7 +320,7 @@ describe.for([
     if (by === "gossipd") {
       // While the balancer warms up, it has no desired state, and the command exits with 1 because
       // the two differ.
-      const status = await until("both balancers agree", () =>
+      const status = await eventually("both balancers agree", () =>
         project.exec(holder, "gossipd lb status -all").catch(() => undefined),
       );
       expect(status).toContain(`${host}/24: held by ${other}, ${holder} is ready`);

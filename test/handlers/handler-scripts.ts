@@ -18,7 +18,7 @@ import { TimerQueue } from "../../src/base/timers.js";
 import type { Millis } from "../../src/base/units.js";
 import { EventHub, type EventHubOptions } from "../../src/handlers/dispatch/event-hub.js";
 import { parseHandler } from "../../src/handlers/dispatch/handler-spec.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { schedule } from "../../src/system/timers.js";
 import { findProgram } from "../support/programs.js";
 import { keptLog, member } from "./handler-events.js";
@@ -93,8 +93,8 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
     },
     /** Waits until `count` runs have finished. */
     runs: (count: number): Promise<unknown> =>
-      until(`${count} runs`, () => results().length >= count, {
-        every: 5,
+      eventually(`${count} runs`, () => results().length >= count, {
+        interval: 5,
         last: () => ({ results: results(), log: log.lines.slice(-5) }),
       }),
     lines: (level: string): string[] =>
@@ -108,7 +108,7 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
     gate: (name: string): (() => Promise<unknown>) => {
       const path = join(dir, name);
       if (spawnSync(mkfifo, [path]).status !== 0) throw new Error(`mkfifo ${path}`);
-      return () => until(`a script waits at ${name}`, () => letPass(path), { every: 5 });
+      return () => eventually(`a script waits at ${name}`, () => letPass(path), { interval: 5 });
     },
   };
 }

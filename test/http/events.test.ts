@@ -2,7 +2,7 @@ import { once } from "node:events";
 import type { Socket } from "node:net";
 import { expect, test } from "vitest";
 import { EventLog } from "../../src/http/event-log.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { RawClient, requestFor } from "./raw-client.js";
 import { at, type Served, serve } from "./scripted-host.js";
 
@@ -17,7 +17,7 @@ class Reader {
   static async open({ address }: Served, query = "", headers = ""): Promise<Reader> {
     const client = await RawClient.open(address);
     client.send(requestFor(`/v1/events${query}`, headers));
-    await until("it is answered", () => client.text.includes("retry: "), { every: 5 });
+    await eventually("it is answered", () => client.text.includes("retry: "), { interval: 5 });
     return new Reader(client);
   }
 
@@ -43,8 +43,8 @@ class Reader {
   }
 
   async untilTold(...names: string[]): Promise<void> {
-    await until(`it is told ${names}`, () => this.told.length >= names.length, {
-      every: 5,
+    await eventually(`it is told ${names}`, () => this.told.length >= names.length, {
+      interval: 5,
       last: () => this.text,
     });
     expect(this.told).toEqual(names);
@@ -124,7 +124,7 @@ test("sends a reset to a client whose resume point has been evicted", async () =
 test("sends keep-alive comments on an idle stream", async () => {
   const served = await serve({ heartbeat: 10 });
   const reader = await Reader.open(served);
-  await until("a comment comes", () => reader.text.includes("\n:\n\n"), { every: 5 });
+  await eventually("a comment comes", () => reader.text.includes("\n:\n\n"), { interval: 5 });
 });
 
 test("disconnects a stalled client without affecting the others", async () => {
@@ -133,16 +133,18 @@ test("disconnects a stalled client without affecting the others", async () => {
   slow.socket.pause();
   const closed = once(slow.socket, "close");
   let sent = 0;
-  await until(
+  await eventually(
     "it is cut off",
     () => {
       sent += 1;
       tell(served, `${sent}`, 50_000);
       return served.server.stats.streamsCut > 0;
     },
-    { every: 1 },
+    { interval: 1 },
   );
-  await until("the quick one has all", () => quick.told.at(-1) === `${sent}`, { every: 20 });
+  await eventually("the quick one has all", () => quick.told.at(-1) === `${sent}`, {
+    interval: 20,
+  });
   expect(quick.told).toHaveLength(sent);
   expect(served.server.stats).toMatchObject({ streams: 1, streamsCut: 1 });
   slow.socket.resume();
@@ -153,7 +155,9 @@ test("sends a reset when a burst of events overflows the buffer", async () => {
   const served = await serve({ eventBytes: 2_000 });
   const reader = await Reader.open(served);
   for (let count = 0; count < 20; count += 1) tell(served, "missed", 100);
-  await until("it is told so", () => reader.text.includes('{"why":"forgotten"}'), { every: 5 });
+  await eventually("it is told so", () => reader.text.includes('{"why":"forgotten"}'), {
+    interval: 5,
+  });
   tell(served, "one");
   await reader.untilTold("one");
 });
@@ -167,7 +171,9 @@ test("sends a reset to a slow client whose position has been evicted", async () 
     await new Promise((resolve) => setImmediate(resolve));
   }
   slow.socket.resume();
-  await until("it is told so", () => slow.text.includes('{"why":"forgotten"}'), { every: 5 });
+  await eventually("it is told so", () => slow.text.includes('{"why":"forgotten"}'), {
+    interval: 5,
+  });
   expect(served.server.stats.streamsCut).toBe(0);
 });
 
@@ -177,7 +183,7 @@ test("responds 503 at the stream limit until a stream closes", async () => {
   const refused = await fetch(`${served.url}/v1/events`);
   expect([refused.status, refused.headers.get("retry-after")]).toEqual([503, "2"]);
   first?.socket.destroy();
-  await until("a place is free", () => served.server.stats.streams === 1, { every: 5 });
+  await eventually("a place is free", () => served.server.stats.streams === 1, { interval: 5 });
   tell(served, "before");
   await Reader.open(served);
   expect(served.server.stats.streams).toBe(2);

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { onTestFinished } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 
 /** A raw TCP client for sending arbitrary bytes to the HTTP server. */
 export class RawClient {
@@ -40,8 +40,8 @@ export class RawClient {
   }
 
   untilAnswered(count = 1): Promise<unknown> {
-    return until(`${count} answers have come`, () => this.statuses.length >= count, {
-      every: 5,
+    return eventually(`${count} answers have come`, () => this.statuses.length >= count, {
+      interval: 5,
       last: () => this.text,
     });
   }

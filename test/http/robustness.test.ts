@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { HttpServer } from "../../src/http/server.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { RawClient, requestFor } from "./raw-client.js";
 import { ScriptedHost, type Served, serve } from "./scripted-host.js";
 
@@ -30,8 +30,8 @@ test.for([
   const served = await serve();
   const client = await RawClient.open(served.address);
   client.send(sent);
-  await until("it is refused", () => client.socket.closed || client.statuses.length > 0, {
-    every: 5,
+  await eventually("it is refused", () => client.socket.closed || client.statuses.length > 0, {
+    interval: 5,
   });
   for (const status of client.statuses) expect([400, 403]).toContain(status);
   await isWell(served);
@@ -135,10 +135,10 @@ test("cancels a query and releases the connection when the client disconnects", 
   const headers = `Authorization: Bearer right\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\n`;
   client.send(requestFor("/v1/query", headers).replace("GET", "POST") + body);
   const { api } = served.host;
-  await until("the query is asked", () => api.asked.length === 1, { every: 5 });
+  await eventually("the query is asked", () => api.asked.length === 1, { interval: 5 });
   client.socket.destroy();
-  await until("the query is over", () => api.asked.length === 0, { every: 5 });
-  await until("it is forgotten", () => served.server.stats.connections === 0, { every: 5 });
+  await eventually("the query is over", () => api.asked.length === 0, { interval: 5 });
+  await eventually("it is forgotten", () => served.server.stats.connections === 0, { interval: 5 });
   expect(served.host.log.at("error")).toEqual([]);
 });
 
@@ -157,8 +157,10 @@ test("disconnects a client that does not read its response", async () => {
   const client = await RawClient.open(served.address);
   client.send(requestFor("/v1/chronicle"));
   client.socket.pause();
-  await until("it is being answered", () => served.server.stats.connections === 1, { every: 5 });
-  await until("it is cut off", () => served.server.stats.connections === 0, { every: 5 });
+  await eventually("it is being answered", () => served.server.stats.connections === 1, {
+    interval: 5,
+  });
+  await eventually("it is cut off", () => served.server.stats.connections === 0, { interval: 5 });
 });
 
 test("serves only health checks while unread responses exceed the limit", async () => {
@@ -172,10 +174,10 @@ test("serves only health checks while unread responses exceed the limit", async 
     clients.push(client);
   }
   const status = async (path: string): Promise<number> => (await fetch(served.url + path)).status;
-  await until("further ones are refused", async () => (await status("/v1/members")) === 503);
+  await eventually("further ones are refused", async () => (await status("/v1/members")) === 503);
   expect([await status("/healthz"), await status("/readyz")]).toEqual([200, 200]);
   for (const { socket } of clients) socket.destroy();
-  await until("they are forgotten", async () => (await status("/v1/members")) === 200);
+  await eventually("they are forgotten", async () => (await status("/v1/members")) === 200);
 });
 
 test("does not count the response to a disconnected client as unsent", async () => {
@@ -186,9 +188,9 @@ test("does not count the response to a disconnected client as unsent", async () 
   const body = '{"name":"load"}';
   const headers = `Host: localhost\r\nAuthorization: Bearer right\r\nContent-Type: application/json\r\nContent-Length: ${body.length}`;
   client.send(`POST /v1/query HTTP/1.1\r\n${headers}\r\n\r\n${body}`);
-  await until("the query runs", () => api.asked.length === 1, { every: 5 });
+  await eventually("the query runs", () => api.asked.length === 1, { interval: 5 });
   client.socket.destroy();
-  await until("the query is over", () => api.asked.length === 0, { every: 5 });
+  await eventually("the query is over", () => api.asked.length === 0, { interval: 5 });
   await isWell(served);
 });
 
@@ -198,11 +200,11 @@ test("evicts an idle connection at the limit, and rejects the new one if none is
   const [idle, ...readers] = clients as [RawClient, RawClient, RawClient];
   for (const reader of readers) {
     reader.send(requestFor("/v1/events"));
-    await until("it reads", () => reader.text.includes("retry: "), { every: 5 });
+    await eventually("it reads", () => reader.text.includes("retry: "), { interval: 5 });
   }
   const third = await RawClient.open(served.address);
   third.send(requestFor("/v1/events"));
-  await until("it reads", () => third.text.includes("retry: "), { every: 5 });
+  await eventually("it reads", () => third.text.includes("retry: "), { interval: 5 });
   await idle.closed;
   const further = await RawClient.open(served.address);
   further.send(requestFor("/healthz"));
@@ -216,11 +218,11 @@ test("evicts the least recently active idle connection", async () => {
   const asking = await RawClient.open(served.address);
   const silent = await RawClient.open(served.address);
   asking.send(requestFor("/healthz"));
-  await until("it is answered", () => asking.statuses.length === 1, { every: 5 });
+  await eventually("it is answered", () => asking.statuses.length === 1, { interval: 5 });
   await RawClient.open(served.address);
   await silent.closed;
   asking.send(requestFor("/healthz"));
-  await until("it is answered again", () => asking.statuses.length === 2, { every: 5 });
+  await eventually("it is answered again", () => asking.statuses.length === 2, { interval: 5 });
 });
 
 test("logs an internal error and hides its message from the client", async () => {

@@ -2,12 +2,12 @@ import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { createServer, isIPv4 } from "node:net";
 import { expect, test } from "vitest";
-import { freePort, freshIp } from "../../src/kit/loopback.js";
+import { findFreePort, freshIp } from "../../src/kit/loopback.js";
 
 test("findFreePort returns distinct, bindable ports below the ephemeral range", async () => {
   const ip = freshIp();
   const ports = new Set<number>();
-  for (let count = 0; count < 20; count += 1) ports.add(await freePort(ip));
+  for (let count = 0; count < 20; count += 1) ports.add(await findFreePort(ip));
   expect(ports.size).toBe(20);
   expect(Math.min(...ports)).toBeGreaterThanOrEqual(20_000);
   expect(Math.max(...ports)).toBeLessThan(32_000);

@@ -1,6 +1,6 @@
 import { createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import {
   effectiveBinds,
   formatBind,
@@ -77,7 +77,7 @@ describe("bind directives", () => {
   test("rejects a new address that is occupied or not local", async () => {
     const server = createServer().listen(0, "127.0.0.1");
     onTestFinished(() => void server.close());
-    const address = await until("it listens", () => server.address() ?? undefined);
+    const address = await eventually("it listens", () => server.address() ?? undefined);
     const port = typeof address === "string" ? 0 : address.port;
     const { binds } = withBinds(`127.0.0.1:${port}`);
     await expect(testNewBinds(binds, [], file)).rejects.toThrow(
@@ -89,7 +89,7 @@ describe("bind directives", () => {
     // An address that HAProxy itself holds is fine, because the new process shares it.
     await testNewBinds(binds, withBinds(`:${port}`).binds, file);
     server.close();
-    await until("it is free", async () =>
+    await eventually("it is free", async () =>
       testNewBinds(binds, [], file).then(
         () => true,
         () => false,

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { isGone } from "../handlers/handler-scripts.js";
@@ -53,7 +53,7 @@ test("kills the whole process group on timeout", async () => {
   expect(result).toMatchObject({ timedOut: true, signal: "SIGKILL", output: "begun\n" });
   expect(result.failure).toBe("sh did not end within 1500 ms and was killed: begun");
   const child = readFileSync(pidFile, "utf8").trim();
-  await until("the child is gone", () => isGone(Number(child)));
+  await eventually("the child is gone", () => isGone(Number(child)));
 });
 
 test("neither kills nor waits for a background process after a normal exit", async () => {

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { startEmbedded } from "../../src/lib/embedded.js";
 import {
   Agent,
@@ -31,7 +31,7 @@ test("lists the local member and peers with name, address, tags and status", asy
   const { address, port } = two.self;
   const seen = { name: "two", address, port, tags: { role: "web" }, status: "alive" };
   expect(two.members()).toEqual([one.self, seen]);
-  await until("one knows two", () => one.members().length === 2);
+  await eventually("one knows two", () => one.members().length === 2);
   expect(one.members({ tags: { role: "w.b" } })).toEqual([seen]);
   expect(one.members({ name: "nobody" })).toEqual([]);
 });
@@ -47,7 +47,10 @@ test("marks a member as left after leave() and removes it after forceLeave with 
   const leaver = await embed({ name: "l", join: [gossipOf(watcher)] });
   await leaver.leave();
   expect(await leaver.closed).toBe("left the cluster");
-  await until("it has left", () => watcher.members({ name: "l", status: "left" }).length === 1);
+  await eventually(
+    "it has left",
+    () => watcher.members({ name: "l", status: "left" }).length === 1,
+  );
   await watcher.forceLeave("l", { prune: true });
   expect(watcher.members()).toEqual([watcher.self]);
 });
@@ -132,7 +135,7 @@ test("rejoins the cluster from a snapshot after a restart", async () => {
   const before = await embed({ name: "a", snapshotPath, join: [gossipOf(other)] });
   await before.stop();
   const after = await embed({ name: "a", snapshotPath });
-  await until("it is back", () => after.members().length === 2);
+  await eventually("it is back", () => after.members().length === 2);
 });
 
 test("sends metrics to statsdAddr", async () => {
@@ -236,14 +239,14 @@ test("releases its ports after a failed start", async () => {
 test("closes the statsd socket after a failed start", async () => {
   const sockets = (): number =>
     process.getActiveResourcesInfo().filter((name) => name === "UDPWrap").length;
-  await until("those of other tests are gone", () => sockets() === 0, { every: 10 });
+  await eventually("those of other tests are gone", () => sockets() === 0, { interval: 10 });
   const start = Agent.start({
     bind: freshIp(),
     tags: { a: "x".repeat(600) },
     statsdAddr: "127.0.0.1:9",
   });
   await expect(start).rejects.toThrow("Encoded length of tags exceeds limit of 512 bytes");
-  await until("no socket is left", () => sockets() === 0, { every: 10 });
+  await eventually("no socket is left", () => sockets() === 0, { interval: 10 });
 });
 
 test("aborts startup and releases its ports when closed while starting", async () => {
@@ -265,6 +268,6 @@ test("delivers events from startup to listeners added after start() resolves", a
   const agent = await embed({ join: [gossipOf(first)], replayOnJoin: true });
   const events: ClusterEvent[] = [];
   agent.on("user", (event) => events.push(event));
-  await until("the event is told", () => events.length > 0);
+  await eventually("the event is told", () => events.length > 0);
   expect(events).toMatchObject([{ name: "deploy", payload: new TextEncoder().encode("v1") }]);
 });

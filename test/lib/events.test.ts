@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import {
   type Agent,
   type ClusterEvent,
@@ -99,7 +99,7 @@ test("emits a process warning for a failing listener and still calls the others"
   listeners.add("*", () => told.push("heard"));
   listeners.emit(user("a"));
   expect(told).toEqual(["heard"]);
-  await until("both are warned of", () => warnings.length === 2);
+  await eventually("both are warned of", () => warnings.length === 2);
   expect(warnings.map(({ message }) => message).sort()).toEqual([
     "a listener of user failed: later",
     "a listener of user:a failed: at once",
@@ -136,10 +136,10 @@ test("emits member-join, user and member-failed events as they occur", async () 
   const two = await embed({ name: "two", join: [gossipOf(one)] });
   const joined = (event: ClusterEvent): boolean =>
     event.type === "member-join" && event.members.some(({ name }) => name === "two");
-  await until("one is told of two", () => heard.some(joined), { last: () => heard });
+  await eventually("one is told of two", () => heard.some(joined), { last: () => heard });
   expect(warnings.length).toBeGreaterThan(0);
   await two.userEvent("deploy", Uint8Array.of(1, 2), { coalesce: false });
-  await until("one is told of deploy", () => heard.some(({ type }) => type === "user"));
+  await eventually("one is told of deploy", () => heard.some(({ type }) => type === "user"));
   expect(heard.find(({ type }) => type === "user")).toMatchObject({
     name: "deploy",
     payload: Uint8Array.of(1, 2),
@@ -147,7 +147,7 @@ test("emits member-join, user and member-failed events as they occur", async () 
   });
   await two.stop();
   expect(await two.closed).toBe("stopped");
-  await until("two has failed", () => heard.some(({ type }) => type === "member-failed"));
+  await eventually("two has failed", () => heard.some(({ type }) => type === "member-failed"));
 });
 
 test("rejects a user event that exceeds the size limit", async () => {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import {
   type Agent,
   KeyError,
@@ -27,7 +27,7 @@ async function pair(options: object = {}): Promise<{ one: Agent; two: Agent; cli
   const one = await embed({ name: "one", rpcAddr: `${freshIp()}:0`, ...options });
   const two = await embed({ name: "two", join: [gossipOf(one)], ...options });
   two.on("query:load", (query) => query.respond(`${new TextDecoder().decode(query.payload)}!`));
-  await until("one knows two", () => one.members().length === 2);
+  await eventually("one knows two", () => one.members().length === 2);
   const client = await RpcClient.connect({ address: one.rpcAddress });
   return { one, two, client };
 }
@@ -62,7 +62,7 @@ test("rejects a running query when the agent stops", async () => {
   const agent = await embed();
   const waiting = all(agent.query("load", "", { timeout: 60_000 }));
   waiting.catch(() => {});
-  await until("it is asked", () => agent.stats().serf?.query_time !== "1");
+  await eventually("it is asked", () => agent.stats().serf?.query_time !== "1");
   await agent.stop();
   const ended = new OperatorError("the agent has ended: stopped", {
     code: "GOSSIPD_ERR_AGENT_STOPPED",
@@ -127,7 +127,7 @@ test("estimates the RTT between members from their coordinates", async () => {
   const { one, client } = await pair();
   expect(one.coordinate("nobody")).toBeUndefined();
   expect(one.rtt("nobody")).toBeUndefined();
-  await until("one has measured two", () => one.rtt("two") !== undefined);
+  await eventually("one has measured two", () => one.rtt("two") !== undefined);
   expect(one.coordinate("two")).toMatchObject({
     vec: expect.any(Array),
     height: expect.any(Number),

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import {
   type Member,
   OperatorError,
@@ -38,7 +38,7 @@ test("respond() rejects a payload of the wrong type", async () => {
   await client.on("query", (event) => told.push(event));
   const payload = Uint8Array.of();
   bench.api.emit({ kind: "query", id: 1, ltime: 1, name: "load", payload, expiresIn: 60_000 });
-  await until("the query is told", () => told.length > 0);
+  await eventually("the query is told", () => told.length > 0);
   await expect(told[0]?.respond(7 as never)).rejects.toThrow(/^"payload" must be a string or/);
 });
 
@@ -53,7 +53,7 @@ test("forwards join, tags, events, force-leave and monitor to the agent", async 
   const stop = await client.on("user:deploy", (event: UserEvent) => told.push(event.name));
   await client.userEvent("other", "v1", { coalesce: false });
   await client.userEvent("deploy", "v1", { coalesce: false });
-  await until("deploy is told", () => told.length > 0);
+  await eventually("deploy is told", () => told.length > 0);
   await stop();
   await stop();
   await client.userEvent("deploy", "v2", { coalesce: false });
@@ -63,7 +63,7 @@ test("forwards join, tags, events, force-leave and monitor to the agent", async 
   await expect(client.join([freshIp()])).rejects.toThrow(/^Failed to join .*refused$/);
   const lines: string[] = [];
   const stopLog = await client.monitor("info", (line) => lines.push(line));
-  await until("the log is told", () =>
+  await eventually("the log is told", () =>
     lines.some((line) => line.includes("Gossipd agent starting")),
   );
   await stopLog();
@@ -78,7 +78,7 @@ test("subscribes to an event name that contains a comma", async () => {
   const told: string[] = [];
   await client.on("user:a,b", ({ name }) => told.push(name));
   for (const name of ["a", "b", "a,b"]) await agent.userEvent(name, "", { coalesce: false });
-  await until("one is told", () => told.length > 0);
+  await eventually("one is told", () => told.length > 0);
   expect(told).toEqual(["a,b"]);
 });
 

@@ -2,9 +2,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import type { Kind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { holds, until } from "../../src/kit/waiting.js";
+import { eventually, pollUntil } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -42,7 +42,7 @@ class Files {
   }
 }
 
-const swaps: { from: Kind; to: Kind }[] = [
+const swaps: { from: AgentKind; to: AgentKind }[] = [
   { from: "serf", to: "gossipd" },
   { from: "gossipd", to: "serf" },
 ];
@@ -67,7 +67,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     });
 
     /** Starts the agent under test. Each test uses its own address. */
-    async function start(kind: Kind, host: number, args: readonly string[]): Promise<Agent> {
+    async function start(kind: AgentKind, host: number, args: readonly string[]): Promise<Agent> {
       const agent = await Agent.start({ kind, name, ip: ip(host), args });
       onTestFinished(() => agent.end());
       return agent;
@@ -80,7 +80,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
 
     async function untilReceived(agent: Agent, event: string): Promise<void> {
       const line = `Received event: user-event: ${event}\n`;
-      await until(`${agent.kind} receives ${event}`, () => agent.output.includes(line), {
+      await eventually(`${agent.kind} receives ${event}`, () => agent.output.includes(line), {
         last: () => agent.output,
       });
     }
@@ -93,7 +93,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       const expected = { name, addr: agent.gossip, tags, status: "alive" };
       for (const peer of [...peers, agent]) {
         let seen: unknown;
-        await until(
+        await eventually(
           `${peer.name} shows all`,
           async () => {
             const members = await peer.members();
@@ -107,7 +107,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
                 JSON.stringify(expected, ["name", "addr", "tags", "status", ...Object.keys(tags)])
             );
           },
-          { every: 200, last: () => seen },
+          { interval: 200, last: () => seen },
         );
       }
     }
@@ -124,13 +124,13 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       // Serf flushes its snapshot only when it appends a line at least 500 ms after the last flush, so
       // events are sent until one of them triggers a flush.
       let count = 0;
-      await until("the last event is in the snapshot", async () => {
+      await eventually("the last event is in the snapshot", async () => {
         count += 1;
         await fire(`${run}-${count}-last`);
         await untilReceived(agent, `${run}-${count}-last`);
         const { stdout } = await agent.cli(["info"]);
         const next = Number(/event_time = (\d+)/.exec(stdout)?.[1]);
-        return await holds(
+        return await pollUntil(
           () => files.read("snapshot").includes(`event-clock: ${next - 1}\n`),
           700,
         );
@@ -150,7 +150,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       await settle(before, files, run);
       await change("-install", secondKey);
       await change("-use", secondKey);
-      await until("the keyring is written", () => files.read("keyring").includes(secondKey));
+      await eventually("the keyring is written", () => files.read("keyring").includes(secondKey));
       before.signal("SIGKILL");
       await before.exited;
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { pause, until } from "../../src/kit/waiting.js";
+import { eventually, pause } from "../../src/kit/waiting.js";
 import { EventLedger } from "../support/churn-ledger.js";
 import { ChurnNode } from "../support/churn-node.js";
 import { missingPrograms } from "../support/programs.js";
@@ -109,7 +109,7 @@ async function views(): Promise<Map<string, string[]>> {
 async function agree(what: string): Promise<void> {
   const expected = nodes.map(({ shown }) => shown).sort();
   let disagreeing: unknown;
-  await until(
+  await eventually(
     what,
     async () => {
       const differing = [...(await views())].flatMap(([viewer, seen]) => {
@@ -122,7 +122,7 @@ async function agree(what: string): Promise<void> {
     },
     {
       timeout: settleTimeout,
-      every: 1_000,
+      interval: 1_000,
       last: () => ({ disagreeing, history: history.slice(-40) }),
     },
   );
@@ -146,14 +146,14 @@ async function rotateKeys(): Promise<void> {
     const node = pick(present());
     note(`${node.name} does keys ${flag}`);
     let last: unknown;
-    await until(
+    await eventually(
       `keys ${flag} succeeds everywhere`,
       async () => {
         const result = await node.cli("keys", flag, value);
         last = result;
         return result.code === 0;
       },
-      { every: 500, last: () => last },
+      { interval: 500, last: () => last },
     );
   }
   key = next;
@@ -193,9 +193,9 @@ test.skipIf(missingPrograms("serf").length > 0)(
     await bringBack(true);
 
     await agree("all agree in the end");
-    await until("every event came where it was due", () => ledger.missing().length === 0, {
+    await eventually("every event came where it was due", () => ledger.missing().length === 0, {
       timeout: 90_000,
-      every: 1_000,
+      interval: 1_000,
       last: () => ({ missing: ledger.missing(), history: history.slice(-60) }),
     });
     expect(ledger.wrong()).toEqual([]);

@@ -4,13 +4,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connect, type Done, type NodeSerf, type NodeSerfStream } from "node-serf";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { Kind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
-const kinds: readonly Kind[] = ["serf", "gossipd"];
+const kinds: readonly AgentKind[] = ["serf", "gossipd"];
 const firstKey = "MDEyMzQ1Njc4OWFiY2RlZg==";
 const secondKey = "ZmVkY2JhOTg3NjU0MzIxMA==";
 
@@ -132,21 +132,21 @@ async function nodeSerf(agent: Agent): Promise<Outcomes> {
     outcomes.nobody = comparable(await ask("get-coordinate", { Node: "nobody" }));
     const events = await listening((done) => serf.stream({ Type: "user:deploy" }, done));
     await ask("event", { Name: "deploy", Payload: "v2", Coalesce: false });
-    await until("the event", () => events.seen.length > 0);
+    await eventually("the event", () => events.seen.length > 0);
     await stopped(events.stream);
     await ask("event", { Name: "deploy", Payload: "v3", Coalesce: false });
     const asked = await listening((done) => serf.stream({ Type: "query:load" }, done));
     const question = { Name: "load", Payload: "now", RequestAck: true, Timeout: queryTimeoutNanos };
     const answers = await listening((done) => serf.query(question, done));
-    const { ID } = (await until("the question", () => asked.seen[0])) as { ID: number };
+    const { ID } = (await eventually("the question", () => asked.seen[0])) as { ID: number };
     await ask("respond", { ID, Payload: "answer" });
-    await until("the end of the query", () =>
+    await eventually("the end of the query", () =>
       answers.seen.some((record) => (record as { Type: string }).Type === "done"),
     );
     const monitor = serf.monitor({ LogLevel: "DEBUG" });
     const lines: unknown[] = [];
     monitor.on("data", (line: unknown) => lines.push(line));
-    await until("a log line", () => lines.length > 0);
+    await eventually("a log line", () => lines.length > 0);
     await stopped(monitor);
     outcomes.undone = await askAll(ask, agent.gossip, undo);
     outcomes.events = comparable(events.seen);
@@ -191,7 +191,7 @@ async function serfRpc(agent: Agent): Promise<Outcomes> {
       else send(body, done);
     });
   const find = (what: string, found: (record: Record<string, unknown>) => boolean) =>
-    until(what, () => seen.find((value) => found(value as Record<string, unknown>)));
+    eventually(what, () => seen.find((value) => found(value as Record<string, unknown>)));
   // The library's errors include the Seq, which is the same for both agents.
   const outcomes = await askAll(ask, agent.gossip, requests);
   await ask("stream", { Type: "user:deploy,query:load" });
@@ -212,7 +212,7 @@ async function serfRpc(agent: Agent): Promise<Outcomes> {
 describe.skipIf(missingPrograms("serf").length > 0)("third-party RPC client libraries", () => {
   const ip = freshNet();
   const folder = mkdtempSync(join(tmpdir(), "gossipd-libraries-"));
-  const agents = new Map<Kind, Agent>();
+  const agents = new Map<AgentKind, Agent>();
 
   beforeAll(async () => {
     const config = join(folder, "auth.json");

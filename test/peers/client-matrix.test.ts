@@ -2,14 +2,14 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { Kind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent, allShow, runCli } from "../support/agents.js";
 import { type Cell, Cells, comparable, longQueryTimeout } from "../support/cells.js";
 import { missingPrograms } from "../support/programs.js";
 
-const kinds: readonly Kind[] = ["serf", "gossipd"];
+const kinds: readonly AgentKind[] = ["serf", "gossipd"];
 const pairs = kinds.flatMap((client) => kinds.map((kind) => ({ client, kind })));
 
 const oldKey = "MDEyMzQ1Njc4OWFiY2RlZg==";
@@ -41,14 +41,18 @@ describe.skipIf(missingPrograms("serf").length > 0)(
   "CLI compatibility across client and agent combinations",
   () => {
     const ip = freshNet();
-    const agents = new Map<Kind, Agent>();
+    const agents = new Map<AgentKind, Agent>();
     const started: Agent[] = [];
     const folder = mkdtempSync(join(tmpdir(), "gossipd-matrix-"));
     const holdFile = join(folder, "hold");
     let cells: Cells;
     let host = 1;
 
-    async function start(kind: Kind, name: string, args: readonly string[] = []): Promise<Agent> {
+    async function start(
+      kind: AgentKind,
+      name: string,
+      args: readonly string[] = [],
+    ): Promise<Agent> {
       const agent = await Agent.start({
         kind,
         name,
@@ -60,7 +64,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       return agent;
     }
 
-    const agentOf = (kind: Kind): Agent => agents.get(kind) as Agent;
+    const agentOf = (kind: AgentKind): Agent => agents.get(kind) as Agent;
 
     /** Waits until both agents report the expected status for each named member. */
     const bothShow = (expected: Readonly<Record<string, string>>): Promise<void> =>
@@ -126,7 +130,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         const name = `from-${client}-to-${kind}`;
         await agentOf(kind).cli(["event", "-coalesce=false", name], client);
         for (const agent of agents.values()) {
-          await until(`${name} at ${agent.name}`, () =>
+          await eventually(`${name} at ${agent.name}`, () =>
             agent.output.includes(`Received event: user-event: ${name}`),
           );
         }
@@ -236,7 +240,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       [["rtt", "a", "b", "c"]],
       [["rtt"]],
     ])("%s prints the same output for every client and agent", async (args) => {
-      await until("coordinates are known", async () => {
+      await eventually("coordinates are known", async () => {
         const asked = await cells.atOnce(["rtt", "stock", "ours"]);
         return asked.every(({ result }) => result.code === 0);
       });

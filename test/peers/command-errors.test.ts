@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { Kind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { Agent, type CliResult, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -70,7 +70,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility wit
     args: readonly string[],
     env: Record<string, string> = {},
   ): Promise<[ours: object, serf: object]> {
-    const kinds: readonly Kind[] = ["gossipd", "serf"];
+    const kinds: readonly AgentKind[] = ["gossipd", "serf"];
     const [ours, serf] = await Promise.all(
       kinds.map(async (kind) => outcomeOf(await runCli(kind, args, { env }))),
     );

@@ -1,14 +1,14 @@
 import { spawn } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { gossipdBin, type Kind } from "../../src/kit/agent-program.js";
+import { type AgentKind, gossipdBin } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent, type CliResult } from "../support/agents.js";
 import { Cells, longQueryTimeout } from "../support/cells.js";
 import { Observer } from "../support/observer.js";
 import { missingPrograms } from "../support/programs.js";
 
-const kinds: readonly Kind[] = ["serf", "gossipd"];
+const kinds: readonly AgentKind[] = ["serf", "gossipd"];
 
 /**
  * Sorts the output and masks durations. Serf prints members and tags in random order, whereas
@@ -40,11 +40,16 @@ function queryJson(text: string): string {
 
 describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility with Serf", () => {
   const ip = freshNet();
-  const agents = new Map<Kind, Agent>();
+  const agents = new Map<AgentKind, Agent>();
   const cells = new Cells(agents);
   const started: Agent[] = [];
 
-  const start = async (kind: Kind, name: string, host: number, args: string[]): Promise<Agent> => {
+  const start = async (
+    kind: AgentKind,
+    name: string,
+    host: number,
+    args: string[],
+  ): Promise<Agent> => {
     const agent = await Agent.start({ kind, name, ip: ip(host), args });
     started.push(agent);
     return agent;
@@ -60,7 +65,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     agents.set("gossipd", await start("gossipd", "ours", 2, [...db, handler]));
     const joined = await (agents.get("gossipd") as Agent).cli(["join", `${ip(1)}:7946`]);
     expect(joined.stdout).toBe("Successfully joined cluster by contacting 1 nodes.\n");
-    await until("both see both", async () => {
+    await eventually("both see both", async () => {
       for (const agent of agents.values()) {
         if (Object.values(await agent.statuses()).join() !== "alive,alive") return false;
       }
@@ -72,7 +77,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     for (const agent of started) await agent.end();
   });
 
-  type Agents = ReadonlyMap<Kind, Agent>;
+  type Agents = ReadonlyMap<AgentKind, Agent>;
 
   /** Runs a command for each client/agent combination, one at a time. */
   async function all(
@@ -198,7 +203,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
   });
 
   test("rtt prints the same estimate format for every client and agent", async () => {
-    await until("coordinates are known", async () => {
+    await eventually("coordinates are known", async () => {
       const results = await allAtOnce(["rtt", "stock", "ours"]);
       return [...results.values()].every(({ code }) => code === 0);
     });
@@ -235,7 +240,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
       for (const agent of agents.values()) {
         const args = ["query", `-rpc-addr=${agent.rpc}`, "-timeout=1h", "load"];
         const { text, child, exited } = follow(client, args);
-        await until("a response", () => text().includes("Response"), { last: text });
+        await eventually("a response", () => text().includes("Response"), { last: text });
         child.kill("SIGINT");
         expect(await exited).toBe(1);
         expect(text()).not.toContain("Total");
@@ -313,8 +318,10 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
       const { text, child, exited } = follow(client, args);
       await untilSubscribed(text);
       await agent.cli(["tags", "-set", `seen=${client}`]);
-      await until("the event is shown", () => /Event Info:\n\t/.test(text()), { last: text });
-      await until("its kind is shown", () => text().includes('"member-update"'), { last: text });
+      await eventually("the event is shown", () => /Event Info:\n\t/.test(text()), { last: text });
+      await eventually("its kind is shown", () => text().includes('"member-update"'), {
+        last: text,
+      });
       child.kill("SIGINT");
       expect(await exited).toBe(0);
       expect(text()).toMatch(/^\d{4}\/\d\d\/\d\d \d\d:\d\d:\d\d \[INFO\] /m);
@@ -336,7 +343,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     const isOwnUpdate = (info: string): boolean => isUpdate(info) && info.includes(marker);
     const shown: string[][] = [];
     for (const { text, child, exited } of monitors) {
-      await until("the update is shown", () => eventInfos(text()).some(isOwnUpdate), {
+      await eventually("the update is shown", () => eventInfos(text()).some(isOwnUpdate), {
         last: text,
       });
       child.kill("SIGINT");
@@ -350,7 +357,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
 
   test("keys prints the same output for every client and agent in an encrypted cluster", async () => {
     const key = (letter: string): string => Buffer.from(letter.repeat(32)).toString("base64");
-    const encrypted = new Map<Kind, Agent>();
+    const encrypted = new Map<AgentKind, Agent>();
     const first = [`-encrypt=${key("a")}`];
     encrypted.set("serf", await start("serf", "stock-e", 11, first));
     const join = `-join=${ip(11)}:7946`;
@@ -379,7 +386,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     await silent.open();
     onTestFinished(() => silent.close());
     for (const agent of agents.values()) await silent.join(agent.ip);
-    await until("all see it", async () => {
+    await eventually("all see it", async () => {
       for (const agent of agents.values()) {
         if ((await agent.statuses()).silent !== "alive") return false;
       }
@@ -419,7 +426,9 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
 
 /** Both monitors subscribe to events before they ask for the log, so a log line proves the subscription. */
 async function untilSubscribed(text: () => string): Promise<void> {
-  await until("the backlog is shown", () => /^\d{4}\/.* \[INFO\] /m.test(text()), { last: text });
+  await eventually("the backlog is shown", () => /^\d{4}\/.* \[INFO\] /m.test(text()), {
+    last: text,
+  });
 }
 
 /** The events in a monitor's output, each with its fields sorted. */
@@ -430,7 +439,7 @@ function eventInfos(text: string): string[] {
 }
 
 /** Spawns a long-running client command and captures its stdout. */
-function follow(client: Kind, args: readonly string[]) {
+function follow(client: AgentKind, args: readonly string[]) {
   const child =
     client === "serf" ? spawn("serf", args) : spawn(process.execPath, [gossipdBin, ...args]);
   onTestFinished(() => void child.kill("SIGKILL"));

@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshIp, freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -109,7 +109,7 @@ describe.for<Shell>(["bash", "zsh", "fish"])("%s completion", (shell) => {
     const other = await Agent.start({ kind: "gossipd", name: "db 1", ip: ip(2) });
     try {
       await agent.cli(["join", ip(2)]);
-      await until("both are members", async () => (await agent.members()).length === 2);
+      await eventually("both are members", async () => (await agent.members()).length === 2);
       // Names that would need quoting are omitted.
       expect(await offered("gossipd force-leave ", { SERF_RPC_ADDR: agent.rpc })).toEqual([
         "web-1",

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { type Host, Network } from "../traffic/support/network.js";
@@ -132,7 +132,7 @@ describe.skipIf(skipped)("DNS clients and resolvers from docs/dns.md", () => {
     const member = ["-tag=role=web", "-tag=port=8080", "-join=10.77.0.1"];
     await Promise.all(both.split(" ").map((ip, index) => start(`web${index + 1}`, ip, ...member)));
     run(process.execPath, "-e", webServer);
-    await until("both members are in DNS", () => found("127.0.0.1:8600") === both);
+    await eventually("both members are in DNS", () => found("127.0.0.1:8600") === both);
   });
 
   afterAll(async () => {
@@ -198,12 +198,14 @@ remote-control:
     run("unshare", "--mount", "sh", "-ec", resolved);
     const servers = ["127.0.0.1:5301", "127.0.0.1:5302", "127.0.0.53:53"];
     for (const server of servers) {
-      await until(`${server} answers`, () => found(server) === both, { last: () => found(server) });
+      await eventually(`${server} answers`, () => found(server) === both, {
+        last: () => found(server),
+      });
       expect(found(server, "web2.node.gossipd")).toBe("10.77.0.12");
     }
     await agents[0]?.cli(["maint", "web2"]);
     try {
-      await until("the agent knows", () => found("127.0.0.1:8600") === "10.77.0.11");
+      await eventually("the agent knows", () => found("127.0.0.1:8600") === "10.77.0.11");
       expect(servers.map((server) => found(server))).toEqual(servers.map(() => "10.77.0.11"));
     } finally {
       await agents[0]?.cli(["ready", "web2"]);
@@ -257,7 +259,7 @@ http://127.0.0.1:8082 {
   async function serversBehind(port: number): Promise<string> {
     const ask = `fetch("http://127.0.0.1:${port}/").then((answer) => answer.text()).then(console.log, () => {})`;
     const seen = new Set<string>();
-    await until("both answer", () => {
+    await eventually("both answer", () => {
       seen.add(said(process.execPath, "-e", ask)).delete("");
       return seen.size > 1;
     });
@@ -271,7 +273,7 @@ http://127.0.0.1:8082 {
       "-bind=10.77.0.1:7950",
       "-retry-join=_serf._tcp.gossipd",
     );
-    await until("it has joined", () => late.output.includes("Join: web1 "), {
+    await eventually("it has joined", () => late.output.includes("Join: web1 "), {
       last: () => late.output,
     });
   });

@@ -3,8 +3,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
-import { Program } from "../../src/kit/program.js";
-import { until } from "../../src/kit/waiting.js";
+import { ManagedProcess } from "../../src/kit/program.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent, allShow } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 import { type Host, type Loss, Network } from "../traffic/support/network.js";
@@ -40,7 +40,7 @@ describe.skipIf(skips)("doctor network checks", () => {
   afterEach(async () => {
     for (const mend of mending.splice(0)) mend();
     for (const web of webs.splice(0)) await web.child.kill();
-    await until("every agent sees all members alive", async () => {
+    await eventually("every agent sees all members alive", async () => {
       const views = await Promise.all(agents.map((agent) => agent.statuses()));
       if (views.every((view) => Object.values(view).join() === "alive,alive,alive")) return true;
       await agents[0]?.cli(["join", hosts[1].ip, hosts[2].ip]);
@@ -62,9 +62,11 @@ describe.skipIf(skips)("doctor network checks", () => {
   async function diagnose(...flags: readonly string[]): Promise<Diagnosed> {
     const [{ ip: own, within }] = hosts;
     const words = ["doctor", `-rpc-addr=${own}:7373`, "-format=json", ...flags] as const;
-    const child = new Program("doctor", [process.execPath, gossipdBin, ...words], { within });
+    const child = new ManagedProcess("doctor", [process.execPath, gossipdBin, ...words], {
+      within,
+    });
     const code = (await child.exited) ?? Number.NaN;
-    return { code, ...(JSON.parse(child.said) as Omit<Diagnosed, "code">) };
+    return { code, ...(JSON.parse(child.combinedOutput) as Omit<Diagnosed, "code">) };
   }
 
   /**
@@ -74,7 +76,7 @@ describe.skipIf(skips)("doctor network checks", () => {
    */
   async function untilReported(finding: string, ...flags: readonly string[]): Promise<Diagnosed> {
     let last = "";
-    return await until(
+    return await eventually(
       `doctor reports "${finding}"`,
       async () => {
         const diagnosed = await diagnose(...flags);
@@ -100,7 +102,7 @@ describe.skipIf(skips)("doctor network checks", () => {
 
   test("reports no problems on a healthy network", async () => {
     const reached = `${hosts[0].ip}:7946 is reached over TCP and UDP (asked of 2)`;
-    await until("both peers confirm the address and nothing is wrong", async () => {
+    await eventually("both peers confirm the address and nothing is wrong", async () => {
       const { code, findings } = await diagnose();
       return code === 0 && findings.some(({ found }) => found === reached);
     });
@@ -108,7 +110,7 @@ describe.skipIf(skips)("doctor network checks", () => {
 
   test("names a peer that is reachable over TCP but not UDP", async () => {
     for (const from of [hosts[0], hosts[2]]) {
-      lose({ from: from, to: hosts[1], protocol: "udp", port: 7_946 });
+      lose({ from, to: hosts[1], protocol: "udp", port: 7_946 });
     }
     const said = await untilReported(`m1 at ${hosts[1].ip}:7946: UDP does not get through`);
     expect(said.code).toBe(1);
@@ -116,7 +118,7 @@ describe.skipIf(skips)("doctor network checks", () => {
 
   test("reports that inbound UDP to the local host is blocked", async () => {
     for (const from of [hosts[1], hosts[2]]) {
-      lose({ from: from, to: hosts[0], protocol: "udp", port: 7_946 });
+      lose({ from, to: hosts[0], protocol: "udp", port: 7_946 });
     }
     const said = await untilReported(
       "none of m1, m2 is heard, though they answer when they are asked directly",

@@ -3,7 +3,7 @@ import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { freshIp, freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent, allShow, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 import { Haproxy } from "../traffic/support/haproxy.js";
@@ -83,12 +83,12 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     expect(wordsOf(none)).toContain("gossipd tags -set role=web");
     expect(faultsOf(none).at(-1)).toMatch(/^pool: backend web .*HAProxy answers 503/);
     await web1.cli(["tags", "-set", "role=web"]);
-    await until("the tag is known", async () =>
+    await eventually("the tag is known", async () =>
       wordsOf(await asked()).includes("member web1 becomes no server"),
     );
     expect(wordsOf(await asked())).toContain("gossipd tags -set port=PORT");
     await web1.cli(["tags", "-set", `port=${web.port}`]);
-    await until("all is well", async () => (await asked()).code === 0, {
+    await eventually("all is well", async () => (await asked()).code === 0, {
       last: () => lb.output.slice(-500),
     });
   });
@@ -96,7 +96,7 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
   test("reports a paused balancer and a stopped proxy", async () => {
     await runCli("gossipd", ["lb", "pause", `-rpc-addr=${lb.rpc}`]);
     try {
-      await until("it is paused", async () =>
+      await eventually("it is paused", async () =>
         wordsOf(await asked()).includes("balancer edge\nis paused"),
       );
       expect(wordsOf(await asked())).toContain(
@@ -105,7 +105,7 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     } finally {
       await runCli("gossipd", ["lb", "resume", `-rpc-addr=${lb.rpc}`]);
     }
-    await until("all is well", async () => (await asked()).code === 0);
+    await eventually("all is well", async () => (await asked()).code === 0);
     await haproxy.child.stop();
     try {
       const stopped = await asked();
@@ -114,7 +114,7 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     } finally {
       await haproxy.run();
     }
-    await until("all is well again", async () => (await asked()).code === 0);
+    await eventually("all is well again", async () => (await asked()).code === 0);
   });
 
   test("names the host whose service is not listening", async () => {
@@ -126,7 +126,7 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
     } finally {
       web = await WebProcess.start({ name: "web1", ip: ip(2), port: web.port });
     }
-    await until("all is well again", async () => (await asked()).code === 0);
+    await eventually("all is well again", async () => (await asked()).code === 0);
   });
 
   test("reports a missing binary, config, template, state directory or markers before startup", async () => {
@@ -150,7 +150,9 @@ describe.skipIf(missing.length > 0)("doctor with a managed HAProxy", () => {
 
   test("suggests gossipd ready when the last member is drained", async () => {
     await web1.cli(["tags", "-set", "state=draining"]);
-    await until("it is drained", async () => wordsOf(await asked()).includes("web1 is draining"));
+    await eventually("it is drained", async () =>
+      wordsOf(await asked()).includes("web1 is draining"),
+    );
     expect(wordsOf(await asked())).toContain(`gossipd ready -rpc-addr=${lb.rpc} web1`);
   });
 

@@ -14,8 +14,8 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { Program } from "../../src/kit/program.js";
-import { until } from "../../src/kit/waiting.js";
+import { ManagedProcess } from "../../src/kit/program.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
 import { Agent, allShow } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -42,7 +42,7 @@ describe.skipIf(missing.length > 0)(
     const ip = freshNet();
     const folder = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
     const agents: Agent[] = [];
-    let services: Program[] = [];
+    let services: ManagedProcess[] = [];
     let haproxy: Haproxy;
     let lb: Agent;
     const webs = [
@@ -79,7 +79,7 @@ backend cache
         await start(name, host, ["-tag=role=cache", `-tag=port=${port}`, `-join=${lb.gossip}`]);
       }
       await allShow([lb], { cache1: "alive", cache2: "alive" });
-      await until("both are in HAProxy", async () => (await haproxy.servers()).length === 2);
+      await eventually("both are in HAProxy", async () => (await haproxy.servers()).length === 2);
     });
 
     afterEach(async () => {
@@ -135,11 +135,11 @@ backend cache
         const place = install(name);
         spoil(place);
         const command = commandOf(place, ip(host), port + shift);
-        const service = new Program(name, command);
+        const service = new ManagedProcess(name, command);
         services.push(service);
         await Promise.race([
           service.ended,
-          until(`${name} listens`, () => service.said.includes("listens")),
+          eventually(`${name} listens`, () => service.combinedOutput.includes("listens")),
         ]);
         flags.push(`-service=${commandOf(place, ip(host), port).join(" ")}`);
       }
@@ -155,7 +155,7 @@ backend cache
 
     test("reports no failures when all services are healthy", async () => {
       const flags = await begin(() => {});
-      await until("HAProxy takes them for up", async () =>
+      await eventually("HAProxy takes them for up", async () =>
         (await haproxy.servers()).every(({ up }) => up),
       );
       const said = await diagnose([...asked(), ...flags]);
@@ -287,7 +287,7 @@ backend cache
         `-event-handler=member-join=${script}`,
         `-join=${lb.gossip}`,
       ]);
-      await until("its journal has a run that failed", async () => {
+      await eventually("its journal has a run that failed", async () => {
         const said = await diagnose([`-rpc-addr=${broken.rpc}`, proxy]);
         return wordsOf(said).includes("a program or file that it names was not found");
       });

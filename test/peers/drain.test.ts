@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { patience, until } from "../../src/kit/waiting.js";
+import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
 import { Agent, type CliResult, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -109,7 +109,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
   }
 
   async function served(proxy: Haproxy, { ip: address, port }: WebProcess, is: boolean) {
-    await until(`${address} is ${is ? "" : "not "}served at ${proxy.place.ip}`, async () => {
+    await eventually(`${address} is ${is ? "" : "not "}served at ${proxy.place.ip}`, async () => {
       const servers = await proxy.servers();
       const own = servers.filter((server) => server.ip === address && server.port === port);
       return own.some((server) => inService(server) && server.up) === is;
@@ -119,11 +119,13 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
   /** Sends requests to both proxies, and resolves when `server` has answered through each of them. */
   async function startLoad(server: string): Promise<readonly Load[]> {
     const clients = { fresh: 2, kept: 4, post: 2, slow: 2 };
-    const loads = proxies.map(({ target }) => Load.start({ target, clients, rate: 200, patience }));
+    const loads = proxies.map(({ target }) =>
+      Load.start({ target, clients, rate: 200, patience: defaultWaitTimeout }),
+    );
     onTestFinished(async () => {
       await Promise.all(loads.map((load) => load.stop()));
     });
-    await until(`${server} answers through both proxies`, () =>
+    await eventually(`${server} answers through both proxies`, () =>
       loads.every((load) => load.answered(server) > 0),
     );
     return loads;
@@ -141,8 +143,8 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
 
   /** Runs `drain` or `ready` with a timeout that only a balancer that never answers can reach. */
   function changeState(command: "drain" | "ready", member: string): Promise<CliResult> {
-    const args = [command, `-rpc-addr=${builtIn.rpc}`, `-timeout=${patience}ms`, member];
-    return runCli("gossipd", args, { timeout: 2 * patience });
+    const args = [command, `-rpc-addr=${builtIn.rpc}`, `-timeout=${defaultWaitTimeout}ms`, member];
+    return runCli("gossipd", args, { timeout: 2 * defaultWaitTimeout });
   }
 
   test("an agent exits on SIGTERM only after both balancers have drained it, without lost requests", async () => {
@@ -201,14 +203,14 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
       queryTimeout += 1_000;
       const flags = [`-rpc-addr=${agent.rpc}`, "-no-ack", "-format=json", "-tag=balancer=."];
       const args = ["query", ...flags, `-timeout=${queryTimeout}ms`, "lb-drained", "web6"];
-      const { stdout } = await runCli("serf", args, { timeout: patience });
+      const { stdout } = await runCli("serf", args, { timeout: defaultWaitTimeout });
       const { Responses } = JSON.parse(stdout) as { Responses: Record<string, string> };
       return Object.entries(Responses)
         .map(([member, line]) => `${member} ${(JSON.parse(line) as { state: string }).state}`)
         .sort();
     };
     let last: string[] = [];
-    await until(
+    await eventually(
       "both let it go",
       async () => {
         last = await said();

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { Kind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { Agent } from "../support/agents.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
@@ -55,10 +55,10 @@ describe.skipIf(missing())("Serf's Go client package", () => {
   const folder = mkdtempSync(join(tmpdir(), "gossipd-go-"));
   const program = join(folder, "go-client");
   const agents: Agent[] = [];
-  const outcomes = new Map<Kind, Outcome[]>();
+  const outcomes = new Map<AgentKind, Outcome[]>();
 
   /** Runs the client against two agents of one kind and normalises the addresses in its output. */
-  async function ask(kind: Kind): Promise<number | null> {
+  async function ask(kind: AgentKind): Promise<number | null> {
     const ip = freshNet();
     const config = join(folder, `${kind}.json`);
     writeFileSync(config, JSON.stringify({ rpc_auth: "secret" }));

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { rpcPort } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { handlersDir, Sandbox } from "../bundled-handlers/sandbox.js";
 import { Agent } from "../support/agents.js";
@@ -113,9 +113,13 @@ describe.skipIf(missingPrograms("serf").length > 0)(
      */
     async function bothTold(event: string, lines: readonly string[]): Promise<void> {
       for (const self of ["s", "g"]) {
-        await until(`${self} is told ${event}`, () => aboutW(self, event).length >= lines.length, {
-          last: () => told(self, event),
-        });
+        await eventually(
+          `${self} is told ${event}`,
+          () => aboutW(self, event).length >= lines.length,
+          {
+            last: () => told(self, event),
+          },
+        );
         expect(aboutW(self, event)).toEqual(lines);
       }
       sameEnvironment(event);
@@ -138,7 +142,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         ["s", "g"],
         ["g", "s"],
       ]) {
-        await until(`${self} is told of ${other}`, () =>
+        await eventually(`${self} is told of ${other}`, () =>
           told(self as string, "member-join").includes(`${other}\t`),
         );
       }
@@ -174,7 +178,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       await s.cli(["event", "-coalesce=false", "deploy", payload]);
       for (const [index, self] of ["s", "g"].entries()) {
         const expected = `${before[index]}${stdin}`;
-        await until(`${self} is told`, () => told(self, "user").length >= expected.length);
+        await eventually(`${self} is told`, () => told(self, "user").length >= expected.length);
         expect(told(self, "user")).toBe(expected);
       }
       sameEnvironment("user");
@@ -190,7 +194,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     ])("sends the same acks and responses for the $name query", async ({ name, answer }) => {
       const expected = answer === undefined ? {} : { g: answer, s: answer };
       const { acks, responses } = await openQuery(s, name);
-      await until(
+      await eventually(
         "both agents reply",
         () => acks.length >= 2 && Object.keys(responses).length >= Object.keys(expected).length,
         { last: () => ({ acks, responses }) },
@@ -198,9 +202,13 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       // An agent runs the script for one query at a time. Once it has answered a later query, it
       // has sent everything that it is going to send for this one.
       const barrier = await openQuery(s, "barrier");
-      await until("both scripts have finished", () => Object.keys(barrier.responses).length === 2, {
-        last: () => barrier,
-      });
+      await eventually(
+        "both scripts have finished",
+        () => Object.keys(barrier.responses).length === 2,
+        {
+          last: () => barrier,
+        },
+      );
       expect(acks.toSorted()).toEqual(["g", "s"]);
       expect(responses).toEqual(expected);
       sameEnvironment("query");
@@ -226,7 +234,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       ]);
       await start("gossipd", "$(web2)", ["-tag=role=web", "-tag=port=8002", `-join=${g.gossip}`]);
       for (const agent of [s, g]) {
-        await until("both are there", async () => {
+        await eventually("both are there", async () => {
           const { web1: one, "$(web2)": two } = await agent.statuses();
           return one === "alive" && two === "alive";
         });

@@ -3,7 +3,7 @@ import { copyFileSync, existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { botheredMembers, hostileMembers, otherMembers } from "../bundled-handlers/hostile.js";
 import {
   handlersDir,
@@ -49,11 +49,11 @@ class RealHaproxy extends Sandbox {
     const haproxy = findProgram("haproxy") ?? "haproxy";
     const args = ["-W", "-S", this.path("master.sock"), "-p", "haproxy.pid", "-f", "haproxy.cfg"];
     const started = start(this, haproxy, args, this.environment);
-    this.said = () => started.said;
-    await until("haproxy answers", async () => (await get(this.target)).status !== 0, {
-      last: () => started.said,
+    this.said = () => started.combinedOutput;
+    await eventually("haproxy answers", async () => (await get(this.target)).status !== 0, {
+      last: () => started.combinedOutput,
     });
-    await until("the process id is written", () => existsSync(this.path("haproxy.pid")));
+    await eventually("the process id is written", () => existsSync(this.path("haproxy.pid")));
   }
 
   update(members: readonly ListedMember[], environment: Record<string, string> = {}): Promise<Ran> {

@@ -2,7 +2,7 @@ import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { botheredMembers, hostileMembers, otherMembers } from "../bundled-handlers/hostile.js";
 import { handlersDir, type ListedMember, type Ran, Sandbox } from "../bundled-handlers/sandbox.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
@@ -42,8 +42,8 @@ class RealNginx extends Sandbox {
   async start(): Promise<void> {
     const nginx = findProgram("nginx") ?? "nginx";
     start(this, nginx, ["-c", this.path("nginx.conf"), "-g", "daemon off;"]);
-    await until("nginx answers", async () => (await get(this.target)).status !== 0);
-    await until("the process id is written", () => this.read("nginx.pid") !== "");
+    await eventually("nginx answers", async () => (await get(this.target)).status !== 0);
+    await eventually("the process id is written", () => this.read("nginx.pid") !== "");
   }
 
   update(members: readonly ListedMember[], environment: Record<string, string> = {}): Promise<Ran> {
@@ -87,7 +87,7 @@ describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
     const box = await realNginx();
     const a = await webNode("web-a");
     expect(await box.update([a])).toEqual(done);
-    await until("the reload is in the log", () => box.reloads() === 1);
+    await eventually("the reload is in the log", () => box.reloads() === 1);
     expect(await box.update([a])).toEqual(done);
     expect(box.reloads()).toBe(1);
   });

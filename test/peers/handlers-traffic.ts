@@ -2,8 +2,8 @@ import { Agent, createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { Program } from "../../src/kit/program.js";
-import { patience, until } from "../../src/kit/waiting.js";
+import { ManagedProcess } from "../../src/kit/program.js";
+import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
 import type { ListedMember, Ran, Sandbox } from "../bundled-handlers/sandbox.js";
 
 /**
@@ -30,9 +30,9 @@ export function start(
   program: string,
   args: readonly string[],
   environment: Readonly<Record<string, string>> = {},
-): Program {
+): ManagedProcess {
   const env = { PATH: `${process.env.PATH}:/usr/sbin:/sbin`, ...environment };
-  const started = new Program(program, [program, ...args], { cwd: box.dir, env });
+  const started = new ManagedProcess(program, [program, ...args], { cwd: box.dir, env });
   onTestFinished(async () => {
     await started.stop();
     await started.exited;
@@ -54,7 +54,7 @@ export interface Target {
 /** Sends one GET and never rejects. Uses a new connection unless a keep-alive `agent` is passed. */
 export function get(target: Target, agent: Agent | false = false): Promise<Answer> {
   return new Promise((resolve) => {
-    const asked = request({ ...target, agent, timeout: patience }, (response) => {
+    const asked = request({ ...target, agent, timeout: defaultWaitTimeout }, (response) => {
       let text = "";
       response.setEncoding("utf8").on("data", (part: string) => {
         text += part;
@@ -88,7 +88,7 @@ export class Traffic {
   /** Waits for `count` more successful responses. */
   async more(count: number): Promise<void> {
     const goal = this.answered + count;
-    await until(`${count} more answers`, () => this.answered >= goal, { every: 5 });
+    await eventually(`${count} more answers`, () => this.answered >= goal, { interval: 5 });
   }
 
   forget(): void {
@@ -121,7 +121,7 @@ export class Traffic {
 /** Waits until a batch of requests is served by all of `names` and no other server. */
 export async function servedBy(target: Target, names: readonly string[]): Promise<void> {
   let last: string[] = [];
-  await until(
+  await eventually(
     `served by ${names.join(", ")}`,
     async () => {
       const answers = await Promise.all(

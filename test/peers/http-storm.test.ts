@@ -1,5 +1,5 @@
 import { expect } from "vitest";
-import { pause, until } from "../../src/kit/waiting.js";
+import { eventually, pause } from "../../src/kit/waiting.js";
 import type { HistoryEntry } from "../../src/observe/chronicle.js";
 import type { AgentEvent } from "../../src/observe/deed.js";
 import { agentTest } from "../agent/agent-process.js";
@@ -86,7 +86,7 @@ agentTest(
     await b.cli(["join", a.gossip]);
     await c.cli(["join", a.gossip]);
     const held = await holdOpen(a);
-    await until("all streams are open", async () => (await streamCount(a)) === streams);
+    await eventually("all streams are open", async () => (await streamCount(a)) === streams);
     const events = await eventsOf(a);
     const end = performance.now() + 4_000;
     let round = 0;
@@ -99,7 +99,7 @@ agentTest(
     }
     await events.until("user", { name: `round-${round}` });
     const reading = held.slice(0, streams).filter((_, index) => index % 5 !== 0);
-    await until("every reader has got it", () =>
+    await eventually("every reader has got it", () =>
       reading.every(({ text }) => text.includes(`"round-${round}"`)),
     );
     const agents = [a, b, c];
@@ -114,6 +114,6 @@ agentTest(
     expect(a.output).not.toMatch(/\[ERR\]/);
     events.close();
     for (const { socket } of held) socket.destroy();
-    await until("all places are free again", async () => (await streamCount(a)) === 0);
+    await eventually("all places are free again", async () => (await streamCount(a)) === 0);
   },
 );

@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import type { Kind } from "../../src/kit/agent-program.js";
-import { until } from "../../src/kit/waiting.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent, type AgentOptions } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { type Host, Network } from "../traffic/support/network.js";
@@ -23,7 +23,7 @@ describe.skipIf(skipped)("mDNS discovery", () => {
   afterAll(() => network?.remove());
 
   async function start(
-    kind: Kind,
+    kind: AgentKind,
     name: string,
     host: Host,
     more: Partial<AgentOptions> = {},
@@ -35,11 +35,11 @@ describe.skipIf(skipped)("mDNS discovery", () => {
   }
 
   const sees = (agent: Agent, { name, ip }: Agent): Promise<boolean> =>
-    until(`${agent.name} sees ${name}`, () => agent.output.includes(`Join: ${name} ${ip}\n`), {
+    eventually(`${agent.name} sees ${name}`, () => agent.output.includes(`Join: ${name} ${ip}\n`), {
       last: () => agent.output,
     });
 
-  test.each<[Kind, Kind]>([
+  test.each<[AgentKind, AgentKind]>([
     ["serf", "gossipd"],
     ["gossipd", "serf"],
     ["gossipd", "gossipd"],
@@ -67,7 +67,7 @@ describe.skipIf(skipped)("mDNS discovery", () => {
           args: [flag, "-bind=10.77.0.2:7947"],
         },
       );
-      await until("it finds one of them", () => /Join: (ours|stock) /.test(later.output), {
+      await eventually("it finds one of them", () => /Join: (ours|stock) /.test(later.output), {
         last: () => later.output,
       });
     },
@@ -85,8 +85,8 @@ describe.skipIf(skipped)("mDNS discovery", () => {
         args: ["-bind=10.77.0.1:7947"],
       },
     );
-    await until("those of one cluster meet", () => ours.output.includes("Join: stock "));
-    await until("those of one cluster meet", () => stock.output.includes("Join: ours "));
+    await eventually("those of one cluster meet", () => ours.output.includes("Join: stock "));
+    await eventually("those of one cluster meet", () => stock.output.includes("Join: ours "));
     expect(ours.output).not.toContain("Join: other ");
     expect(other.output).not.toContain("Join: ours ");
   });

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { Kind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent, allShow } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -28,7 +28,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
     const everyStarted: Agent[] = [];
     let host = 1;
 
-    async function start(kind: Kind, name: string, more: string[] = []): Promise<Agent> {
+    async function start(kind: AgentKind, name: string, more: string[] = []): Promise<Agent> {
       const agent = await Agent.start({
         kind,
         name,
@@ -102,7 +102,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
         const set = await named(name).cli(["tags", "-set", `colour=${name}-blue`]);
         expect(set.stdout).toBe("Successfully updated agent tags\n");
         for (const agent of agents.values()) {
-          await until(`${agent.name} sees the tag of ${name}`, async () =>
+          await eventually(`${agent.name} sees the tag of ${name}`, async () =>
             (await agent.members()).some(
               (member) => member.name === name && member.tags.colour === `${name}-blue`,
             ),
@@ -151,7 +151,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
       await allSee({ s3: "left", g3: "left" });
       for (const agent of agents.values()) {
         let asked = 0;
-        await until(
+        await eventually(
           `${agent.name} forgets s3`,
           async () => {
             if ((await agent.statuses()).s3 === undefined) return true;
@@ -160,7 +160,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(variants)(
             if (asked++ % 20 === 0) await named("g2").cli(["force-leave", "-prune", "s3"]);
             return false;
           },
-          { every: 200 },
+          { interval: 200 },
         );
       }
     });

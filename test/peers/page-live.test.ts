@@ -4,7 +4,7 @@ import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { startBrowser } from "../support/browser.js";
 import { followed, openPage } from "../support/opened-page.js";
@@ -55,7 +55,7 @@ async function told(page: Page, text: RegExp): Promise<void> {
     lines = await page.locator(".timeline li").allTextContents();
     return lines.some((line) => text.test(line));
   };
-  await until(`the time line says ${text}`, read, { last: () => lines });
+  await eventually(`the time line says ${text}`, read, { last: () => lines });
 }
 
 test("the page shows joins, tag changes, failures with their cause and leaves in real time", async () => {

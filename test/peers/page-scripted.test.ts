@@ -1,6 +1,6 @@
 import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { patience, until } from "../../src/kit/waiting.js";
+import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
 import { startBrowser } from "../support/browser.js";
 import { followed, openPage } from "../support/opened-page.js";
 import { fiveMembers, manyMembers, troubledAgent } from "../support/page-scenes.js";
@@ -35,7 +35,7 @@ test("lists findings by member at the top and removes them when they are resolve
   await page.waitForSelector(`${cell("web-3")}[data-standing="suspected"]`);
   const findings = () => page.locator(".finding").allTextContents();
   await expect
-    .poll(findings, { timeout: patience })
+    .poll(findings, { timeout: defaultWaitTimeout })
     .toEqual([
       expect.stringMatching(/^web-2 failed \d+ (s|min) ago: its host refuses connections$/),
       "Balancer edge still sends requests to web-3 (suspected)",
@@ -43,7 +43,7 @@ test("lists findings by member at the top and removes them when they are resolve
       expect.stringMatching(/^Handler .*notify.sh failed/),
     ]);
   const title = "web-2 failed: its host refuses connections · edge-1 · gossipd";
-  await until("the title says so", async () => (await page.title()) === title);
+  await eventually("the title says so", async () => (await page.title()) === title);
 
   agent?.setSilently(memberInfo("web-3"));
   agent?.note({ kind: "cleared", node: "web-3", why: "refuted", incarnation: 2, after: 4_000 });
@@ -311,7 +311,7 @@ test("renders hostile names, tags and reasons as plain text", async () => {
         .find((element) => element.dataset.member === ${JSON.stringify(name)})
         ?.dispatchEvent(new MouseEvent("click", { bubbles: true }));
     `);
-    await until(
+    await eventually(
       "it is shown",
       async () => (await page.getAttribute(".details", "data-details")) === name,
     );
@@ -382,7 +382,7 @@ test("closes the event stream in a hidden tab and reopens it when the tab is vis
   await page.clock.fastForward(30_000);
   expect(scripted.streams).toBe(1);
   await page.clock.fastForward(40_000);
-  await until("the stream is given back", () => scripted.streams === 0);
+  await eventually("the stream is given back", () => scripted.streams === 0);
   await page.clock.fastForward(600_000);
   expect(await page.getAttribute("[data-connection]", "data-connection")).toBe("lost");
   expect(scripted.streams).toBe(0);

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent, allShow } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 import { Prometheus } from "../support/prometheus.js";
@@ -101,16 +101,19 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
   });
 
   test("Prometheus scrapes all agents and each reports three alive members", async () => {
-    await until("all are scraped", async () => {
+    await eventually("all are scraped", async () => {
       const up = await prometheus.query("up == 1");
       return up.length === 3;
     });
-    await until("every agent reports three live members", async () => {
+    await eventually("every agent reports three live members", async () => {
       const alive = await prometheus.query('gossipd_members{status="alive"}');
       return alive.map(({ value }) => value).join() === "3,3,3";
     });
     const inStep = 'gossipd_balancer_in_step{balancer="edge"} == 1';
-    await until("the balancer is in step", async () => (await prometheus.query(inStep)).length > 0);
+    await eventually(
+      "the balancer is in step",
+      async () => (await prometheus.query(inStep)).length > 0,
+    );
     const scraped = "count by (instance) (scrape_samples_scraped)";
     expect(await prometheus.query(scraped)).toHaveLength(3);
   });
@@ -124,29 +127,29 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
       return empty;
     };
     let left: readonly string[] = [];
-    await until(
+    await eventually(
       "all is answered",
       async () => {
         left = await unanswered();
         return left.length === 0;
       },
-      { every: 500, last: () => left },
+      { interval: 500, last: () => left },
     );
   });
 
   test("only the alert for the failing handler fires", async () => {
     const failing = [`GossipdHandlerFailing ${http(1)}`];
     let seen: readonly string[] = [];
-    await until(
+    await eventually(
       failing.join(),
       async () => {
         seen = (await prometheus.firing()).filter((alert) => !ofBusyMachine.test(alert));
         return seen.join() === failing.join();
       },
-      { every: 250, last: () => seen },
+      { interval: 250, last: () => seen },
     );
     // A scrape that times out hides an agent's series until the next one succeeds.
-    const failure = await until(
+    const failure = await eventually(
       "the failure is counted",
       async () => (await prometheus.query("gossipd_handler_failures_total > 0"))[0],
     );
@@ -157,15 +160,15 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
     agents[1]?.signal("SIGKILL");
     const expected = ["GossipdMemberFailed", `GossipdDown ${http(2)}`];
     let seen: readonly string[] = [];
-    await until(
+    await eventually(
       expected.join(" and "),
       async () => {
         seen = await prometheus.firing();
         return expected.every((alert) => seen.includes(alert));
       },
-      { every: 250, last: () => seen },
+      { interval: 250, last: () => seen },
     );
-    await until("one member is reported as failed", async () => {
+    await eventually("one member is reported as failed", async () => {
       const [failed] = await prometheus.query('max(gossipd_members{status="failed"})');
       return failed?.value === 1;
     });

@@ -2,9 +2,9 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { Kind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Agent, type CliResult } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -24,7 +24,7 @@ class Cluster {
   readonly folder = mkdtempSync(join(tmpdir(), "gossipd-keys-"));
   readonly #ip = freshNet();
 
-  async start(kind: Kind, name: string, args: readonly string[] = []): Promise<Agent> {
+  async start(kind: AgentKind, name: string, args: readonly string[] = []): Promise<Agent> {
     const [seed] = this.agents;
     const agent = await Agent.start({
       kind,
@@ -36,7 +36,11 @@ class Cluster {
     return agent;
   }
 
-  startWithKeys(kind: Kind, name: string, keys: readonly (string | undefined)[]): Promise<Agent> {
+  startWithKeys(
+    kind: AgentKind,
+    name: string,
+    keys: readonly (string | undefined)[],
+  ): Promise<Agent> {
     writeFileSync(this.keyringFile(name), JSON.stringify(keys), { mode: 0o640 });
     return this.start(kind, name, [
       `-keyring-file=${this.keyringFile(name)}`,
@@ -60,13 +64,13 @@ class Cluster {
     const expected = Object.fromEntries(names.map((name) => [name, "alive"]));
     for (const agent of this.agents) {
       let seen: unknown;
-      await until(
+      await eventually(
         `${agent.name} sees all`,
         async () => {
           seen = await agent.statuses();
           return JSON.stringify(seen) === JSON.stringify(expected);
         },
-        { every: 200, last: () => seen },
+        { interval: 200, last: () => seen },
       );
     }
   }
@@ -90,13 +94,13 @@ async function ask(agent: Agent, ...args: string[]): Promise<Answers> {
  */
 async function askAll(agent: Agent, names: readonly string[], ...args: string[]): Promise<Answers> {
   let answers: Answers = { Acks: null, Responses: {} };
-  await until(
+  await eventually(
     `${names.join(" ")} answer ${agent.name}`,
     async () => {
       answers = await ask(agent, ...args);
       return Object.keys(answers.Responses).length >= names.length;
     },
-    { every: 50, last: () => answers },
+    { interval: 50, last: () => answers },
   );
   return answers;
 }
@@ -104,18 +108,18 @@ async function askAll(agent: Agent, names: readonly string[], ...args: string[])
 /** Repeats a key operation until it succeeds on all members, because its broadcast may miss one. */
 async function keys(agent: Agent, ...args: string[]): Promise<CliResult> {
   let result: CliResult = { code: null, stdout: "", stderr: "" };
-  await until(
+  await eventually(
     `keys ${args.join(" ")} by ${agent.name}`,
     async () => {
       result = await agent.cli(["keys", ...args], "serf");
       return result.code === 0;
     },
-    { every: 50, last: () => result },
+    { interval: 50, last: () => result },
   );
   return result;
 }
 
-const mixtures: { mixture: string; kinds: Kind[] }[] = [
+const mixtures: { mixture: string; kinds: AgentKind[] }[] = [
   { mixture: "two Serf agents and one of ours", kinds: ["gossipd", "serf", "serf"] },
   { mixture: "one Serf agent and two of ours", kinds: ["serf", "gossipd", "gossipd"] },
 ];
@@ -175,7 +179,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
 
     test("_serf_ping reaches all members and other _serf_ queries are rejected", async () => {
       for (const agent of askers()) {
-        await until(`all ack a ping of ${agent.name}`, async () => {
+        await eventually(`all ack a ping of ${agent.name}`, async () => {
           const { code, stdout } = await agent.cli(["reachability"], "serf");
           return code === 0 && stdout.includes("Successfully contacted all live nodes");
         });
@@ -229,7 +233,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
           },
         ]) {
           let stdout = "";
-          await until(`${option} is refused by all`, async () => {
+          await eventually(`${option} is refused by all`, async () => {
             const result = await agent.cli(["keys", option], "serf");
             expect(result.code).toBe(1);
             stdout = result.stdout;
@@ -266,7 +270,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
   () => {
     const clusters: Cluster[] = [];
     const pairOf = async (
-      begin: (cluster: Cluster, kind: Kind) => Promise<Agent>,
+      begin: (cluster: Cluster, kind: AgentKind) => Promise<Agent>,
     ): Promise<Agent[]> => {
       const cluster = new Cluster();
       clusters.push(cluster);
@@ -289,7 +293,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
           },
           { option: "-list", words: "Keyring is empty (encryption not enabled)" },
         ]) {
-          await until(`both refuse ${option}`, async () => {
+          await eventually(`both refuse ${option}`, async () => {
             const { stdout } = await agent.cli(["keys", option], "serf");
             const lines = stdout.split("\n").filter((line) => line.includes(words));
             return lines.length === 2 && stdout.includes("2/2 nodes reported failure");
@@ -309,7 +313,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       for (const agent of agents) {
         const client = await RpcClient.connect({ host: agent.ip, port: 7_373, authKey: "" });
         let messages: ReadonlyMap<string, string> = new Map();
-        await until("both answer", async () => {
+        await eventually("both answer", async () => {
           ({ messages } = await client.keys("list"));
           return messages.size === 2;
         });

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { Kind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent, allShow } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -12,7 +12,11 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     const agents = new Map<string, Agent>();
     let host = 1;
 
-    async function start(kind: Kind, name: string, args: readonly string[] = []): Promise<void> {
+    async function start(
+      kind: AgentKind,
+      name: string,
+      args: readonly string[] = [],
+    ): Promise<void> {
       agents.set(name, await Agent.start({ kind, name, ip: ip(host++), args }));
     }
 
@@ -51,7 +55,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         await kill(name);
         await show({ [name]: "failed" });
         for (const agent of agents.values()) {
-          await until(`${agent.name} logs the failure`, () =>
+          await eventually(`${agent.name} logs the failure`, () =>
             agent.output.includes(`EventMemberFailed: ${name}`),
           );
         }
@@ -64,7 +68,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       const stopped = agents.get("g2") as Agent;
       stopped.signal("SIGSTOP");
       try {
-        await until("a member suspects it", () =>
+        await eventually("a member suspects it", () =>
           [...agents.values()].some(({ output }) =>
             output.includes("Suspect g2 has failed, no acks received"),
           ),

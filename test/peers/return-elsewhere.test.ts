@@ -2,9 +2,9 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { Kind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { pause, until } from "../../src/kit/waiting.js";
+import { eventually, pause } from "../../src/kit/waiting.js";
 import { Agent, type CliMember } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -12,7 +12,7 @@ import { missingPrograms } from "../support/programs.js";
 type Moment = "before it is missed" | "after it failed";
 
 interface Round {
-  readonly kind: Kind;
+  readonly kind: AgentKind;
   readonly moment: Moment;
   readonly outcome: string;
 }
@@ -45,14 +45,14 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
   const rounds: Round[] = [];
   let host = 1;
 
-  async function start(kind: Kind, name: string, args: string[] = []): Promise<Agent> {
+  async function start(kind: AgentKind, name: string, args: string[] = []): Promise<Agent> {
     const agent = await Agent.start({ kind, name, ip: ip(host++), args });
     everyStarted.push(agent);
     return agent;
   }
 
   /** Starts a long-lived agent that logs its handler events and runs the tutorial scripts. */
-  async function startPeer(kind: Kind, name: string): Promise<void> {
+  async function startPeer(kind: AgentKind, name: string): Promise<void> {
     const line = `while read -r name address rest; do echo "$SERF_EVENT $name $address"; done`;
     const own = join(folder, name);
     for (const file of [own, `${own}.cfg`]) writeFileSync(file, "");
@@ -82,7 +82,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
     const right = { lines: [`server ${name} ${ip} check`], file: ip };
     for (const peer of keepers) {
       const last = (): unknown => served(peer, name);
-      await until(
+      await eventually(
         `the recipes of ${peer.name} serve ${name}`,
         () => served(peer, name).file === ip,
         {
@@ -108,13 +108,13 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
   async function allSee(name: string, status: string, address: string) {
     for (const peer of peers) {
       let seen: CliMember | undefined;
-      await until(
+      await eventually(
         `${peer.name} shows ${name} ${status} at ${address}`,
         async () => {
           seen = await member(peer, name);
           return seen?.status === status && seen.addr === `${address}:7946`;
         },
-        { every: 100, last: () => seen },
+        { interval: 100, last: () => seen },
       );
     }
   }
@@ -124,18 +124,18 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
     const source = peers[0] as Agent;
     const before = peers.map((peer) => told(peer, source.name).length);
     await source.cli(["tags", "-set", `barrier=${host}`]);
-    await until("the handlers of all peers see the update", () =>
+    await eventually("the handlers of all peers see the update", () =>
       peers.every((peer, index) => told(peer, source.name).length > (before[index] ?? 0)),
     );
   }
 
   /** Starts a node, kills it and restarts it at a new address. Returns the new agent. */
-  async function bringBack(kind: Kind, name: string, moment: Moment): Promise<Agent> {
+  async function bringBack(kind: AgentKind, name: string, moment: Moment): Promise<Agent> {
     const first = await start(kind, name, [`-join=${firstPeer()}`]);
     await allSee(name, "alive", first.ip);
     // Member events are coalesced, so wait for the join to be dispatched before killing the node.
     for (const peer of peers) {
-      await until(`${peer.name} tells of ${name}`, () => told(peer, name).length > 0);
+      await eventually(`${peer.name} tells of ${name}`, () => told(peer, name).length > 0);
     }
     first.signal("SIGKILL");
     await first.exited;
@@ -143,7 +143,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
       await allSee(name, "failed", first.ip);
       for (const peer of peers) {
         const failed = `member-failed ${name} ${first.ip}`;
-        await until(`${peer.name} tells that ${name} failed`, () =>
+        await eventually(`${peer.name} tells that ${name} failed`, () =>
           told(peer, name).includes(failed),
         );
       }
@@ -179,7 +179,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
       const time = performance.now() - started;
       rounds.push({ kind: "gossipd", moment, outcome: `shown by all after ${seconds(time)}` });
       for (const peer of peers) {
-        await until(`${peer.name} tells where ${name} is`, () =>
+        await eventually(`${peer.name} tells where ${name} is`, () =>
           told(peer, name).at(-1)?.endsWith(` ${back.ip}`),
         );
         expect(told(peer, name).map((line) => line.split(" ")[0])).toEqual([
@@ -247,7 +247,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
           told(peer, name).filter((line) => line.endsWith(` ${back.ip}`));
         const ours = peers.filter(({ kind }) => kind === "gossipd");
         for (const peer of ours) {
-          await until(`${peer.name} tells where ${name} is`, () => arrivals(peer).length > 0);
+          await eventually(`${peer.name} tells where ${name} is`, () => arrivals(peer).length > 0);
         }
         await flushHandlers();
         // If a Serf agent learns of the restart within its coalescing window, it merges the join
@@ -264,7 +264,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
       },
     );
 
-    test.for<{ elder: Kind; newcomer: Kind; code: number }>([
+    test.for<{ elder: AgentKind; newcomer: AgentKind; code: number }>([
       { elder: "serf", newcomer: "gossipd", code: 1 },
       { elder: "gossipd", newcomer: "serf", code: 0 },
       { elder: "gossipd", newcomer: "gossipd", code: 1 },
@@ -275,7 +275,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a node that restarts at a n
         const elder = await start(row.elder, name, [`-join=${firstPeer()}`]);
         await allSee(name, "alive", elder.ip);
         for (const peer of peers) {
-          await until(`${peer.name} tells of ${name}`, () => told(peer, name).length > 0);
+          await eventually(`${peer.name} tells of ${name}`, () => told(peer, name).length > 0);
         }
         const newcomer = await start(row.newcomer, name, [`-join=${firstPeer()}`]);
         expect(await newcomer.exited).toBe(row.code);

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { Kind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { compress } from "../../src/wire/lzw.js";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import { Agent } from "../support/agents.js";
@@ -14,14 +14,14 @@ const none = { sourceIp: new Uint8Array(0), sourcePort: 0, sourceNode: "" };
  * Runs a fixed sequence of protocol interactions against one agent and returns every frame that it
  * sent.
  */
-async function watch(kind: Kind): Promise<Seen[]> {
+async function watch(kind: AgentKind): Promise<Seen[]> {
   const ip = freshNet();
   const observer = new Observer("observer", ip(2));
   await observer.open();
   const agent = await Agent.start({ kind, name: "subject", ip: ip(1), args: ["-tag=role=web"] });
   const bytesOf = (address: string): Uint8Array => Buffer.from(address.split(".").map(Number));
   const seen = (what: string, transport: "udp" | "tcp" = "udp"): Promise<boolean> =>
-    until(`${kind} sends ${what}`, () => observer.of(what, transport).length > 0, {
+    eventually(`${kind} sends ${what}`, () => observer.of(what, transport).length > 0, {
       last: () => observer.seen.map(({ kinds }) => kinds.join("+")),
     });
   try {
@@ -71,7 +71,7 @@ async function watch(kind: Kind): Promise<Seen[]> {
     await seen("user.join");
     const aliveBefore = observer.of("alive").length;
     observer.send(agent.ip, { kind: "suspect", node: "subject", incarnation: 9, from: "observer" });
-    await until(`${kind} refutes`, () => observer.of("alive").length > aliveBefore);
+    await eventually(`${kind} refutes`, () => observer.of("alive").length > aliveBefore);
     observer.answersPings = false;
     await seen("suspect");
     await seen("ping", "tcp");
@@ -80,7 +80,10 @@ async function watch(kind: Kind): Promise<Seen[]> {
     observer.send(agent.ip, { ...observer.alive, incarnation: 2 });
     const acksBefore = observer.of("ack").length;
     observer.send(agent.ip, { kind: "ping", seq: 9, node: "subject", ...none });
-    await until(`${kind} has read the refutation`, () => observer.of("ack").length > acksBefore);
+    await eventually(
+      `${kind} has read the refutation`,
+      () => observer.of("ack").length > acksBefore,
+    );
     await agent.cli(["leave"]);
     await seen("user.leave");
     return observer.seen;

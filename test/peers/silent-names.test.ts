@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { patience, until, within } from "../../src/kit/waiting.js";
+import { defaultWaitTimeout, eventually, withDeadline } from "../../src/kit/waiting.js";
 import { Agent, allShow } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -54,9 +54,9 @@ test.skipIf(skips)("an unresponsive DNS server blocks neither joining nor shutdo
     ),
   });
   await allShow([seed], { m2: "alive" });
-  await until("the name server is asked", () => questions.length > 0);
+  await eventually("the name server is asked", () => questions.length > 0);
   agent.signal("SIGTERM");
-  expect(await within("the shutdown", patience, agent.exited)).toBe(0);
+  expect(await withDeadline("the shutdown", defaultWaitTimeout, agent.exited)).toBe(0);
 });
 
 test.skipIf(skips)(

@@ -6,13 +6,13 @@ import { type AddressInfo, createServer, type Server } from "node:net";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { Kind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 
-const kinds: readonly Kind[] = ["serf", "gossipd"];
+const kinds: readonly AgentKind[] = ["serf", "gossipd"];
 const ip = freshNet();
 
 /** Metrics that Serf emits and gossipd does not. */
@@ -84,11 +84,11 @@ class MetricServer {
 
 describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility with Serf", () => {
   const directory = mkdtempSync(join(tmpdir(), "gossipd-sinks-"));
-  const servers = new Map<Kind, MetricServer>();
-  const agents = new Map<Kind, Agent>();
+  const servers = new Map<AgentKind, MetricServer>();
+  const agents = new Map<AgentKind, Agent>();
 
-  const server = (kind: Kind): MetricServer => servers.get(kind) as MetricServer;
-  const agent = (kind: Kind): Agent => agents.get(kind) as Agent;
+  const server = (kind: AgentKind): MetricServer => servers.get(kind) as MetricServer;
+  const agent = (kind: AgentKind): Agent => agents.get(kind) as Agent;
 
   beforeAll(async () => {
     for (const [index, kind] of kinds.entries()) {
@@ -103,14 +103,14 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
       ];
       agents.set(kind, await Agent.start({ kind, name: kind, ip: ip(index + 1), args }));
     }
-    for (const [one, other] of [kinds, kinds.toReversed()] as [Kind, Kind][]) {
+    for (const [one, other] of [kinds, kinds.toReversed()] as [AgentKind, AgentKind][]) {
       await agent(one).cli(["join", agent(other).gossip]);
       await agent(one).cli(["event", `event of:${one}`, "payload"]);
       await agent(one).cli(["query", "-timeout=5s", "question"]);
     }
     // Queue depths are sampled every 30 s.
     for (const kind of kinds) {
-      await until(
+      await eventually(
         `${kind} tells of its queues`,
         () => server(kind).names.includes("serf.queue.Query|ms"),
         { last: () => server(kind).names },
@@ -125,7 +125,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
   });
 
   test("emits the same metric names as Serf", () => {
-    const compared = (kind: Kind): string[] =>
+    const compared = (kind: AgentKind): string[] =>
       server(kind).names.filter((name) => {
         return !onlySerfs.has(name) && !newer.test(name) && !byChance.test(name);
       });
@@ -150,7 +150,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
   test.each(kinds)("%s sends the same lines to statsite", async (kind) => {
     const one = server(kind);
     const line = one.lines.findLast((text) => text.includes("serf.queue.Query:")) as string;
-    await until("it is there as well", () => one.stream.includes(`${line}\n`));
+    await eventually("it is there as well", () => one.stream.includes(`${line}\n`));
   });
 
   test.each(kinds)("%s dumps its metrics in the go-metrics format on SIGUSR1", async (kind) => {
@@ -158,7 +158,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
     const last = (): string => agent(kind).errors;
     const invoked = "[S] 'serf-agent.agent.invoke.cat_>_/dev/null;_echo_a:b_c': Count: ";
     const parts = [invoked, "[G] ", " Stddev: ", "[C] 'serf-agent.serf.events': Count: "];
-    await until(
+    await eventually(
       "the dump has every kind of metric and ends with a complete line",
       () => parts.every((part) => last().includes(part)) && last().endsWith("\n"),
       { last },
@@ -196,7 +196,7 @@ describe.skipIf(noSyslog || missingNamespaces() !== undefined)(
      * Starts a syslog daemon and an agent that sees it at the standard socket path. Returns the
      * normalised messages.
      */
-    async function logOf(kind: Kind, host: number): Promise<string[]> {
+    async function logOf(kind: AgentKind, host: number): Promise<string[]> {
       const run = join(directory, kind);
       const socket = join(run, "syslog");
       mkdirSync(run);
@@ -206,7 +206,7 @@ describe.skipIf(noSyslog || missingNamespaces() !== undefined)(
       daemon.stdout.on("data", (part) => {
         text += String(part);
       });
-      await until("the daemon listens", () => existsSync(socket));
+      await eventually("the daemon listens", () => existsSync(socket));
       const mounts = `mount --bind ${run} /run; if [ -S /dev/log ]; then mount --bind ${socket} /dev/log; fi`;
       const agent = await Agent.start({
         kind,
@@ -225,12 +225,12 @@ describe.skipIf(noSyslog || missingNamespaces() !== undefined)(
         ],
       });
       agents.push(agent);
-      await until("the handler has run", () => text.includes("exit status 3"), {
+      await eventually("the handler has run", () => text.includes("exit status 3"), {
         last: () => text,
       });
       agent.signal("SIGINT");
       expect(await agent.exited).toBe(0);
-      await until("all is told", () => text.includes("EventMemberLeave"));
+      await eventually("all is told", () => text.includes("EventMemberLeave"));
       expect(text).toContain(` serf[${agent.pid}]: `);
       const lines = text
         .replaceAll(/>\w{3} [ \d]\d \d\d:\d\d:\d\d serf\[\d+\]: /g, ">TIME serf[PID]: ")

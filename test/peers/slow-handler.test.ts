@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -75,7 +75,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("a blocked event handler", (
   }
 
   test("does not delay membership, joins or RPC, and its last run sees the final state", async () => {
-    await until("the handler runs", () => {
+    await eventually("the handler runs", () => {
       try {
         return lastRun("member-join").size > 0;
       } catch {
@@ -112,21 +112,21 @@ describe.skipIf(missingPrograms("serf").length > 0)("a blocked event handler", (
       ip: ip(3),
       args: [`-join=${ip(2)}:7946`],
     });
-    await until("the newcomer is seen", async () => (await slow.statuses()).late === "alive");
+    await eventually("the newcomer is seen", async () => (await slow.statuses()).late === "alive");
     expect(await late.statuses()).toMatchObject({ slow: "alive", peer: "alive" });
 
     // All of the above happened while the first run was still blocked.
     expect(readFileSync(join(folder, "member-join.log"), "utf8").match(/^run /gm)).toHaveLength(1);
     rmSync(join(folder, "hold"));
 
-    await until("the last run for updates saw the final tags", () => {
+    await eventually("the last run for updates saw the final tags", () => {
       try {
         return /round=final/.test(lastRun("member-update").get("peer") ?? "");
       } catch {
         return false;
       }
     });
-    await until("a run was told of the newcomer", () => lastRun("member-join").has("late"));
+    await eventually("a run was told of the newcomer", () => lastRun("member-join").has("late"));
     expect(slow.output).toMatch(/dropped|merged/i);
   });
 });

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { freshNet } from "../../src/kit/loopback.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -41,10 +41,10 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     };
 
     const shows = async (file: string, ...lines: string[]): Promise<void> => {
-      await until(
+      await eventually(
         `${file} has ${lines.length} lines`,
         () => JSON.stringify(stateOf(file)) === JSON.stringify(lines),
-        { every: 20, last: () => stateOf(file) },
+        { interval: 20, last: () => stateOf(file) },
       );
     };
 
@@ -112,7 +112,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       writeFileSync(join(folder, "broken"), "");
       const runs = stateOf("web.runs").length;
       await web.get("web1")?.cli(["tags", "-set", "port=81"]);
-      await until("it was run twice in vain", () => stateOf("web.runs").length >= runs + 2);
+      await eventually("it was run twice in vain", () => stateOf("web.runs").length >= runs + 2);
       await shows("web", line("web1", 2));
       rmSync(join(folder, "broken"));
       await shows("web", line("web1", 2, "port=81,role=web"));
@@ -123,7 +123,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       const handlers = [`state:role=web=${script("web")}`, `state+json=${script("all")}`];
       writeFileSync(config, JSON.stringify({ event_handlers: handlers }));
       balancer.signal("SIGHUP");
-      const all = await until("the second one was run", () => {
+      const all = await eventually("the second one was run", () => {
         const text = stateOf("all").join("");
         return text.startsWith("{") ? (JSON.parse(text) as { members: { name: string }[] }) : false;
       });

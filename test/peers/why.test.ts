@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { describe, expect, test as plain } from "vitest";
-import type { Kind } from "../../src/kit/agent-program.js";
-import { until } from "../../src/kit/waiting.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { Network } from "../traffic/support/network.js";
@@ -57,7 +57,7 @@ class Stage {
 
   async start(name: string, index: number): Promise<Agent> {
     const { ip, within } = this.network.host(index);
-    const kind: Kind = name.startsWith("s") ? "serf" : "gossipd";
+    const kind: AgentKind = name.startsWith("s") ? "serf" : "gossipd";
     const retry = `-retry-join=${this.network.host(0).ip}:7946`;
     const args = ["-profile=local", "-retry-interval=1s", ...(index === 0 ? [] : [retry])];
     const agent = await Agent.start({ kind, name, ip, within, args });
@@ -82,7 +82,7 @@ class Stage {
    */
   async shows(expected: Readonly<Record<string, Event>>, agent = this.asked): Promise<void> {
     let seen = new Map<string, string>();
-    await until(
+    await eventually(
       `${agent.name} tells of ${JSON.stringify(expected)}`,
       () => {
         seen = lastEvents(agent.output);
@@ -116,7 +116,7 @@ class Stage {
     through = this.asked,
   ): Promise<Why & { readonly cause: Cause }> {
     let last: (Why & { readonly cause: Cause }) | undefined;
-    return await until(
+    return await eventually(
       `the cause is ${JSON.stringify(expected)}`,
       async () => {
         last = await this.why(node, through);
@@ -125,7 +125,7 @@ class Stage {
         const agrees = entries.every(([key, value]) => isDeepStrictEqual(cause[key], value));
         return agrees ? last : undefined;
       },
-      { every: 2_000, last: () => last },
+      { interval: 2_000, last: () => last },
     );
   }
 

@@ -2,7 +2,7 @@ import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import type { ServerStatus } from "../../src/lb/report/status.js";
 import { agentTest } from "../agent/agent-process.js";
 import { runCli } from "../support/agents.js";
@@ -54,7 +54,7 @@ agentTest.for(readdirSync(releases))(
       Number(found("snapshot").split(`\n${name}: `).at(-1)?.split("\n")[0]);
     expect(Number(serf.query_time)).toBeGreaterThan(clock("query-clock"));
     expect(Number(serf.event_time)).toBeGreaterThan(clock("event-clock"));
-    await until("it looks for the members that it knew", () =>
+    await eventually("it looks for the members that it knew", () =>
       ["lb", "web2", "web3"].every((name) => agent.output.includes(`known node: ${name}:`)),
     );
     const { stdout: keys } = await runCli("gossipd", ["keys", "-list"], { env });
@@ -62,7 +62,7 @@ agentTest.for(readdirSync(releases))(
 
     await start([keyring, "-tag=role=web", `-join=${agent.gossip}`], { name: "web3" });
     let servers: readonly Pick<ServerStatus, "desired" | "node">[] = [];
-    await until(
+    await eventually(
       "the operator's word on a member still counts",
       async () => {
         servers = (await ask("lb status", env)).balancers[0].pools[0].servers;

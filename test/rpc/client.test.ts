@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer, type Socket } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import type { RpcEvent, RpcQueryParams, RpcQueryReply } from "../../src/rpc/api.js";
 import { RpcClient, UnknownTopicError } from "../../src/rpc/client.js";
 import type { RpcTimeouts } from "../../src/rpc/connection.js";
@@ -99,7 +99,7 @@ test("multiplexes streams, the monitor and query responses on one connection", a
   const payload = Buffer.from("p");
   bench.api.emit({ kind: "user", ltime: 2 ** 35, name: "u", payload, coalesce: false });
   bench.api.emit({ kind: "query", id: 9, ltime: 3, name: "q", payload, expiresIn: 60_000 });
-  await until("the records to come", () => events.length === 3 && lines.length === 2);
+  await eventually("the records to come", () => events.length === 3 && lines.length === 2);
   expect(lines).toEqual(["old", "new"]);
   expect(events).toMatchObject([
     { kind: "member", event: "member-failed", members: [{ name: "a" }] },
@@ -134,7 +134,7 @@ describe("RpcClient.query", () => {
     const payload = Buffer.from("1");
     asked?.sink({ kind: "ack", from: "a" });
     asked?.sink({ kind: "response", from: "a", payload });
-    await until("the answers", () => answers.length === 2);
+    await eventually("the answers", () => answers.length === 2);
     expect(answers).toEqual([
       { kind: "ack", from: "a" },
       { kind: "response", from: "a", payload },

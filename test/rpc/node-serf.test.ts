@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, type Done, type NodeSerf } from "node-serf";
 import { expect, onTestFinished, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Bench } from "./bench.js";
 import { member } from "./scripted-api.js";
 
@@ -71,7 +71,7 @@ test("node-serf can stream events and logs and stop a stream", async () => {
     bench.api.emit({ kind: "user", ltime: 4, name: "foo", payload, coalesce: false });
   });
   stream.on("data", (record: unknown) => seen.push(record));
-  await until("the event", () => seen.length === 1);
+  await eventually("the event", () => seen.length === 1);
   expect(seen).toMatchObject([{ Event: "user", LTime: 4, Name: "foo", Coalesce: false }]);
   const monitor = serf.monitor({ LogLevel: "DEBUG" });
   const [line] = (await once(monitor, "data")) as [unknown];
@@ -79,5 +79,5 @@ test("node-serf can stream events and logs and stop a stream", async () => {
   await new Promise<void>((resolve, reject) => {
     stream.stop((error) => (error ? reject(error) : resolve()));
   });
-  await until("the stream to end", () => bench.api.subscriptions === 1);
+  await eventually("the stream to end", () => bench.api.subscriptions === 1);
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import type { QueryRecord } from "../../src/rpc/api.js";
 import { Bench } from "./bench.js";
 import { ok, type Plain, type RawClient } from "./raw-client.js";
@@ -84,7 +84,7 @@ test("cancels a query when its client disconnects", async () => {
   await client.take(1);
   expect(bench.api.asked).toHaveLength(1);
   client.destroy();
-  await until("the query to end", () => bench.api.asked.length === 0);
+  await eventually("the query to end", () => bench.api.asked.length === 0);
 });
 
 test("stop ends a query before its timeout", async () => {

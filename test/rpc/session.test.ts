@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { packValues } from "../../src/rpc/framing.js";
 import { rpcLimits } from "../../src/rpc/host.js";
 import { Session } from "../../src/rpc/session.js";
@@ -196,7 +196,7 @@ test("sends the leave response before calling onLeft", async () => {
   const bench = await Bench.start();
   const client = await (await bench.client()).greet();
   client.request("leave", 2);
-  await until("the leave to be over", () => bench.left === 1);
+  await eventually("the leave to be over", () => bench.left === 1);
   await bench.server.close();
   expect(await client.rest()).toEqual([ok(2)]);
 });
@@ -254,13 +254,13 @@ test("times out an unauthenticated client even if it keeps sending requests", as
   const answers = stranger.rest().finally(() => {
     isOver = true;
   });
-  await until(
+  await eventually(
     "the connection is closed",
     () => {
       if (!isOver) stranger.request("members", 2);
       return isOver;
     },
-    { every: 20 },
+    { interval: 20 },
   );
   expect((await answers)[0]).toEqual({ Error: "Authentication required", Seq: 2 });
   known.request("members", 3);
@@ -284,7 +284,7 @@ test("applies backpressure to an unauthenticated client that does not read its r
   for (let seq = 2; seq < 10_000; seq += 1) {
     socket.push(packValues({ Command: seq % 2 === 0 ? "members" : "nonsense", Seq: seq }));
   }
-  await until("the answers fill the socket", () => socket.writableNeedDrain, { every: 1 });
+  await eventually("the answers fill the socket", () => socket.writableNeedDrain, { interval: 1 });
   await new Promise(setImmediate);
   expect(socket.writableLength).toBeLessThan(socket.writableHighWaterMark + 100);
 });
@@ -300,7 +300,7 @@ test("rejects clients above the connection limit and warns once", async () => {
   ]);
   expect(bench.server.counters).toMatchObject({ accepted: 2, refused: 3 });
   clients[0]?.destroy();
-  await until("there to be room again", async () => {
+  await eventually("there to be room again", async () => {
     const next = await bench.client();
     const [first] = await next
       .request("handshake", 1, { Version: 1 })
@@ -313,7 +313,7 @@ test("rejects clients above the connection limit and warns once", async () => {
 test("evicts clients without a handshake at the connection limit", async () => {
   const bench = await Bench.start({ limits: { connections: 2 } });
   const strangers = [await bench.client(), await bench.client()];
-  await until("both are there", () => bench.server.connections === 2);
+  await eventually("both are there", () => bench.server.connections === 2);
   const clients = [await (await bench.client()).greet(), await (await bench.client()).greet()];
   for (const stranger of strangers) expect(await stranger.rest()).toEqual([]);
   expect(clients).toHaveLength(2);

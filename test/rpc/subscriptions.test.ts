@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { Bench } from "./bench.js";
 import { ok, type Plain } from "./raw-client.js";
 import { member } from "./scripted-api.js";
@@ -153,7 +153,7 @@ test("cancels a client's subscriptions when it disconnects", async () => {
   await client.take(2);
   expect(bench.api.subscriptions).toBe(2);
   client.destroy();
-  await until("the subscriptions to end", () => bench.api.subscriptions === 0);
+  await eventually("the subscriptions to end", () => bench.api.subscriptions === 0);
 });
 
 test("drops records for a slow client without blocking other clients", async () => {
@@ -170,7 +170,7 @@ test("drops records for a slow client without blocking other clients", async () 
   quick.request("members", 2);
   expect(await quick.take(2)).toEqual([ok(2), { Members: [] }]);
   slow.resume();
-  await until("the drops to be told", () => bench.warnings.length === 2);
+  await eventually("the drops to be told", () => bench.warnings.length === 2);
   const lost = bench.server.counters.droppedRecords;
   expect(bench.warnings).toEqual([
     expect.stringMatching(/^warn rpc client is too slow, dropping records .*"seq":2,"dropped":1/),

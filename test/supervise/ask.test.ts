@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { runChecks } from "../../src/supervise/ask.js";
 import type { ReadinessCheck } from "../../src/supervise/checks.js";
 import { runs } from "../agent/run-process.js";
@@ -43,7 +43,7 @@ describe("exec checks", () => {
     const pids = readFileSync(file, "utf8").trim().split("\n").map(Number);
     rmSync(folder, { recursive: true });
     expect(pids.length).toBe(2);
-    await until("both are gone", () => !pids.some(runs));
+    await eventually("both are gone", () => !pids.some(runs));
   });
 });
 

@@ -1,13 +1,13 @@
 import { toMemberJson } from "../../src/cli/members/list.js";
 import {
-  AgentProgram,
-  type AgentProgramOptions,
-  commands,
-  type Kind,
+  type AgentKind,
+  AgentProcess,
+  type AgentProcessOptions,
+  agentCommands,
   rpcPort,
 } from "../../src/kit/agent-program.js";
-import { Program } from "../../src/kit/program.js";
-import { patience, until } from "../../src/kit/waiting.js";
+import { ManagedProcess } from "../../src/kit/program.js";
+import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
 import { RpcClient } from "../../src/rpc/client.js";
 
 export interface CliResult {
@@ -28,11 +28,11 @@ export interface CliMember {
 
 /** Runs a CLI command to completion. The process is killed after `timeout` ms. */
 export async function runCli(
-  kind: Kind,
+  kind: AgentKind,
   args: readonly string[],
   {
     env = {},
-    timeout = patience,
+    timeout = defaultWaitTimeout,
     within = [],
   }: {
     env?: Record<string, string>;
@@ -41,7 +41,7 @@ export async function runCli(
     within?: readonly string[];
   } = {},
 ): Promise<CliResult> {
-  const client = new Program(kind, [...commands[kind], ...args], {
+  const client = new ManagedProcess(kind, [...agentCommands[kind], ...args], {
     cwd: process.cwd(),
     env,
     within,
@@ -66,17 +66,17 @@ export async function membersAt(ip: string): Promise<CliMember[]> {
   }
 }
 
-export interface AgentOptions extends AgentProgramOptions {
-  readonly kind: Kind;
+export interface AgentOptions extends AgentProcessOptions {
+  readonly kind: AgentKind;
 }
 
 /** A Serf or gossipd agent process bound to its own loopback address. */
-export class Agent extends AgentProgram {
-  readonly kind: Kind;
+export class Agent extends AgentProcess {
+  readonly kind: AgentKind;
   readonly #within: readonly string[];
 
   private constructor(options: AgentOptions) {
-    super([...commands[options.kind], "agent", "-log-level=debug"], options);
+    super([...agentCommands[options.kind], "agent", "-log-level=debug"], options);
     this.kind = options.kind;
     this.#within = options.within ?? [];
     void this.exited.then(() => {
@@ -85,7 +85,7 @@ export class Agent extends AgentProgram {
   }
 
   static start(options: AgentOptions): Promise<Agent> {
-    return new Agent(options).started();
+    return new Agent(options).waitUntilStarted();
   }
 
   get output(): string {
@@ -100,7 +100,7 @@ export class Agent extends AgentProgram {
    * Runs a CLI command against this agent. `kind` selects the client binary and defaults to the
    * agent's own.
    */
-  cli(args: readonly string[], kind: Kind = this.kind): Promise<CliResult> {
+  cli(args: readonly string[], kind: AgentKind = this.kind): Promise<CliResult> {
     const [name, ...rest] = args;
     const within = this.#within;
     return runCli(kind, [name as string, `-rpc-addr=${this.rpc}`, ...rest], { within });
@@ -110,7 +110,7 @@ export class Agent extends AgentProgram {
    * Returns the agent's member list, sorted by name. If `kind` is set, the list is fetched with
    * that CLI.
    */
-  async members(kind?: Kind): Promise<CliMember[]> {
+  async members(kind?: AgentKind): Promise<CliMember[]> {
     const members =
       kind === undefined && this.#within.length === 0
         ? await membersAt(this.ip)
@@ -118,7 +118,7 @@ export class Agent extends AgentProgram {
     return members.sort((one, other) => (one.name < other.name ? -1 : 1));
   }
 
-  async #listed(kind?: Kind): Promise<CliMember[]> {
+  async #listed(kind?: AgentKind): Promise<CliMember[]> {
     const { stdout, code } = await this.cli(["members", "-format=json"], kind);
     if (code !== 0) throw new Error(`members of ${this.name}: ${stdout}`);
     const { members } = JSON.parse(stdout) as { members: CliMember[] | null };
@@ -138,13 +138,13 @@ export async function allShow(
 ): Promise<void> {
   for (const agent of agents) {
     let seen: Record<string, string> = {};
-    await until(
+    await eventually(
       `${agent.name} shows ${JSON.stringify(expected)}`,
       async () => {
         seen = await agent.statuses();
         return Object.entries(expected).every(([name, status]) => seen[name] === status);
       },
-      { timeout, every: 200, last: () => seen },
+      { timeout, interval: 200, last: () => seen },
     );
   }
 }

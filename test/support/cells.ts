@@ -1,8 +1,8 @@
-import type { Kind } from "../../src/kit/agent-program.js";
-import { patience, until } from "../../src/kit/waiting.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
+import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
 import { type Agent, type CliResult, runCli } from "./agents.js";
 
-const kinds: readonly Kind[] = ["serf", "gossipd"];
+const kinds: readonly AgentKind[] = ["serf", "gossipd"];
 
 /**
  * Timeout for queries whose responses are compared. A client prints its totals only when the
@@ -12,18 +12,18 @@ export const longQueryTimeout = "-timeout=10s";
 
 /** The result of one command for one client/agent combination. */
 export interface Cell {
-  readonly client: Kind;
-  readonly agent: Kind;
+  readonly client: AgentKind;
+  readonly agent: AgentKind;
   readonly result: CliResult;
 }
 
 /** Runs a command for all four combinations of Serf or gossipd client and Serf or gossipd agent. */
 export class Cells {
-  readonly #agents: ReadonlyMap<Kind, Agent>;
+  readonly #agents: ReadonlyMap<AgentKind, Agent>;
   /** Resolves when the agent has accepted the last query that was queued for it. */
   readonly #lastDispatch = new Map<Agent, Promise<unknown>>();
 
-  constructor(agents: ReadonlyMap<Kind, Agent>) {
+  constructor(agents: ReadonlyMap<AgentKind, Agent>) {
     this.#agents = agents;
   }
 
@@ -68,7 +68,7 @@ export class Cells {
     );
   }
 
-  #pairs(): { client: Kind; agent: Agent }[] {
+  #pairs(): { client: AgentKind; agent: Agent }[] {
     return kinds.flatMap((client) =>
       [...this.#agents.values()].map((agent) => ({ client, agent })),
     );
@@ -77,21 +77,21 @@ export class Cells {
 
 /** Starts a client, and resolves when the agent has received its query or the client has exited. */
 async function dispatchQuery(
-  client: Kind,
+  client: AgentKind,
   agent: Agent,
   [command = "", ...args]: readonly string[],
 ): Promise<{ readonly finished: Promise<CliResult> }> {
   const logOffset = agent.output.length;
   let hasExited = false;
   const finished = runCli(client, [command, `-rpc-addr=${agent.rpc}`, ...args], {
-    timeout: patience,
+    timeout: defaultWaitTimeout,
   }).finally(() => {
     hasExited = true;
   });
-  await until(
+  await eventually(
     `${agent.name} receives the query`,
     () => hasExited || agent.output.includes("Requesting query send", logOffset),
-    { every: 10 },
+    { interval: 10 },
   );
   return { finished };
 }

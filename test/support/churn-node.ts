@@ -1,13 +1,13 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Kind } from "../../src/kit/agent-program.js";
+import type { AgentKind } from "../../src/kit/agent-program.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Agent, type CliResult } from "./agents.js";
 import type { EventLedger, Life } from "./churn-ledger.js";
 
 export interface ChurnNodeOptions {
   readonly name: string;
-  readonly kind: Kind;
+  readonly kind: AgentKind;
   /** Loopback addresses that the node cycles through across restarts, starting with the first. */
   readonly addresses: readonly string[];
   /** Directory in which the keyring, tags and snapshot persist across restarts. */
@@ -22,7 +22,7 @@ export interface ChurnNodeOptions {
  */
 export class ChurnNode {
   readonly name: string;
-  readonly kind: Kind;
+  readonly kind: AgentKind;
   /** The tags that the cluster is expected to report for this member. */
   readonly tags: Record<string, string> = {};
   /** Every process started for this member, kept for checks and cleanup at the end of the test. */

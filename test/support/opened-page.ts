@@ -1,5 +1,5 @@
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
-import { patience } from "../../src/kit/waiting.js";
+import { defaultWaitTimeout } from "../../src/kit/waiting.js";
 
 /** Unexpected browser activity recorded for a page. */
 interface Conduct {
@@ -20,7 +20,7 @@ export async function openPage(
   options: BrowserContextOptions = {},
 ): Promise<Page> {
   const context = await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options });
-  context.setDefaultTimeout(patience);
+  context.setDefaultTimeout(defaultWaitTimeout);
   const page = await context.newPage();
   const conduct: Conduct = { foreign: [], errors: [] };
   conducts.set(page, conduct);

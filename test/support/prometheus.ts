@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { Program } from "../../src/kit/program.js";
+import { ManagedProcess } from "../../src/kit/program.js";
 
 export interface PrometheusOptions {
   /** `ip:port` to listen on. */
@@ -21,10 +21,10 @@ export interface Result {
 /** A Prometheus process with 500 ms scrape and evaluation intervals. */
 export class Prometheus {
   readonly #address: string;
-  readonly #child: Program;
+  readonly #child: ManagedProcess;
   readonly #folder: string;
 
-  private constructor(address: string, child: Program, folder: string) {
+  private constructor(address: string, child: ManagedProcess, folder: string) {
     this.#address = address;
     this.#child = child;
     this.#folder = folder;
@@ -41,7 +41,7 @@ export class Prometheus {
     };
     // JSON is valid YAML.
     writeFileSync(join(folder, "prometheus.yml"), JSON.stringify(config));
-    const child = new Program("Prometheus", [
+    const child = new ManagedProcess("Prometheus", [
       "prometheus",
       `--config.file=${folder}/prometheus.yml`,
       `--storage.tsdb.path=${folder}/data`,
@@ -49,7 +49,7 @@ export class Prometheus {
       "--log.level=error",
     ]);
     const prometheus = new Prometheus(address, child, folder);
-    await child.becomes("is ready", async () => {
+    await child.waitFor("is ready", async () => {
       const answer = await fetch(`http://${address}/-/ready`).catch(() => undefined);
       return answer?.ok === true;
     });

@@ -1,6 +1,6 @@
 import { execFileSync } from "node:child_process";
 import { expect, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { readProcessEntry } from "../../src/system/processes.js";
 
 const module = new URL("../../dist/system/child.js", import.meta.url);
@@ -13,5 +13,5 @@ process.stdout.write(String(child.pid), () => process.exit());`;
 test("kills a killOnExit child when the parent exits", async () => {
   const pid = Number(execFileSync(process.execPath, ["--input-type=module", "-e", program]));
   expect(pid).toBeGreaterThan(0);
-  await until("it has ended", async () => (await readProcessEntry(pid)) === undefined);
+  await eventually("it has ended", async () => (await readProcessEntry(pid)) === undefined);
 });

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { patience, waitUntil } from "../../src/kit/waiting.js";
+import { defaultWaitTimeout, timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { CrowdProcess } from "./support/crowd-process.js";
@@ -48,7 +48,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("bursts of membership cha
         const name = crowd.names[0] ?? "";
         const began = performance.now();
         void crowd.join();
-        await waitUntil(`${name} has a request`, () => load.answered(name) > 0, { every: 2 });
+        await timeUntil(`${name} has a request`, () => load.answered(name) > 0, { interval: 2 });
         times.push((load.firstOn(name, 0) ?? Number.NaN) - began);
         await crowd.leave();
         await crowd.child.kill();
@@ -79,10 +79,10 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("bursts of membership cha
       const began = performance.now();
       await crowd.join();
       const joined = performance.now();
-      await waitUntil(
+      await timeUntil(
         "all have had a request",
         () => crowd.names.every((name) => load.answered(name) > 0),
-        { every: 5, last: () => crowd.names.filter((name) => load.answered(name) === 0) },
+        { interval: 5, last: () => crowd.names.filter((name) => load.answered(name) === 0) },
       );
       last =
         Math.max(...crowd.names.map((name) => load.firstOn(name, began) ?? Number.NaN)) - joined;
@@ -118,7 +118,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("bursts of membership cha
     const began = performance.now();
     try {
       crowd.flap(flapPeriod);
-      await waitUntil(
+      await timeUntil(
         "each has been held out, and the time is over",
         () => {
           const { balancers } = JSON.parse(readFileSync(stage.statusFile, "utf8")) as Status;
@@ -127,7 +127,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("bursts of membership cha
           }
           return seen.size === flappers && performance.now() - began > flapTime;
         },
-        { every: 200, timeout: flapTime + patience, last: () => [...seen] },
+        { interval: 200, timeout: flapTime + defaultWaitTimeout, last: () => [...seen] },
       );
       await crowd.stay();
     } finally {

@@ -1,5 +1,5 @@
 import { describe, expect, onTestFinished, test } from "vitest";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { type CrashResult, crash } from "./support/crash.js";
@@ -93,7 +93,7 @@ describe.skipIf(missing.length > 0)("web node failure under load", () => {
       await load.more(100);
       for (const { agent } of frozen) agent.freeze();
       const began = performance.now();
-      await waitUntil("two seconds are over", async () => {
+      await timeUntil("two seconds are over", async () => {
         const served = await stage.served();
         leastReady = Math.min(leastReady, served.filter((text) => !text.includes(" ")).length);
         return performance.now() - began > 2_000;

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { patience, pause, waitUntil } from "../../src/kit/waiting.js";
+import { defaultWaitTimeout, pause, timeUntil } from "../../src/kit/waiting.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import type { Load } from "./support/load-client.js";
@@ -73,13 +73,13 @@ describe.skipIf(unable).for(waysToBelieve)("network partitions (balancer $asks)"
 
   async function seesFailed(count: number): Promise<void> {
     let seen: string[] = [];
-    await waitUntil(
+    await timeUntil(
       `${count} are shown as failed`,
       async () => {
         seen = await statuses();
         return seen.filter((status) => status === "failed").length === count;
       },
-      { timeout: foundWithin + patience, every: 100, last: () => seen },
+      { timeout: foundWithin + defaultWaitTimeout, interval: 100, last: () => seen },
     );
   }
 
@@ -131,7 +131,7 @@ describe.skipIf(unable).for(waysToBelieve)("network partitions (balancer $asks)"
     try {
       await stream.more(100);
       network.plug(host, false);
-      const took = await waitUntil("it is out of service", async () => {
+      const took = await timeUntil("it is out of service", async () => {
         return !(await stage.served()).includes(gone.address);
       });
       removedAt = performance.now();
@@ -139,7 +139,7 @@ describe.skipIf(unable).for(waysToBelieve)("network partitions (balancer $asks)"
       await stream.more(100);
       // The server stays in `drain` until its requests in flight have ended or it is declared failed.
       const rest = all.filter((address) => address !== gone.address);
-      await expect.poll(() => stage.served(), { timeout: patience }).toEqual(rest);
+      await expect.poll(() => stage.served(), { timeout: defaultWaitTimeout }).toEqual(rest);
     } finally {
       network.plug(host, true);
       await stream.stop();
@@ -174,11 +174,11 @@ describe.skipIf(unable).for(waysToBelieve)("network partitions (balancer $asks)"
       await seesFailed(halves.length);
       if (asks) {
         const rest = all.slice(halves.length);
-        await expect.poll(() => stage.served(), { timeout: patience }).toEqual(rest);
+        await expect.poll(() => stage.served(), { timeout: defaultWaitTimeout }).toEqual(rest);
       } else {
         await seesHold();
         // The servers stay in the pool, and the proxy's own health checks must mark them down.
-        await waitUntil("some of them are in service again", async () => {
+        await timeUntil("some of them are in service again", async () => {
           return (await stage.served()).length > nodes / 2;
         });
         await found(false, all.slice(0, halves.length));
@@ -202,7 +202,7 @@ describe.skipIf(unable).for(waysToBelieve)("network partitions (balancer $asks)"
    * all as down.
    */
   async function found(well: boolean, addresses: readonly string[]): Promise<void> {
-    await waitUntil(`checks find them ${well ? "well" : "down"}`, async () => {
+    await timeUntil(`checks find them ${well ? "well" : "down"}`, async () => {
       const servers = await stage.haproxy.servers();
       return servers
         .filter(({ ip, port, state }) => state === "ready" && addresses.includes(`${ip}:${port}`))
@@ -220,8 +220,8 @@ describe.skipIf(unable).for(waysToBelieve)("network partitions (balancer $asks)"
   }
 
   async function seesHold(): Promise<void> {
-    await waitUntil("the status tells of a hold", () => holds().length > 0, {
-      every: 50,
+    await timeUntil("the status tells of a hold", () => holds().length > 0, {
+      interval: 50,
       last: () => readFileSync(stage.statusFile, "utf8"),
     });
   }

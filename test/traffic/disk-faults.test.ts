@@ -10,7 +10,7 @@ import {
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
 import { tempDir } from "../agent/temp-dir.js";
 import { missingPrograms } from "../support/programs.js";
@@ -182,7 +182,7 @@ async function failsUntil(
   expect(readFileSync(file, "utf8")).toBe(before);
   mend();
   await kept.inStep();
-  await waitUntil("web2 serves", () => load.answered("web2") > 0);
+  await timeUntil("web2 serves", () => load.answered("web2") > 0);
   const report = await load.stop();
   process.stdout.write(`${reportLine(report)}\n`);
   expect(report.losses).toEqual({});
@@ -253,7 +253,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)(
       const text = readFileSync(file, "utf8");
       const server = /\n {2}server .*/.exec(text)?.[0] ?? "";
       writeFileSync(file, `# by hand\r\n${text.replace(server, "")}\t# \u00fc`);
-      await waitUntil(
+      await timeUntil(
         "it is repaired",
         () => readFileSync(file, "utf8") === `# by hand\r\n${text}\t# \u00fc`,
         {

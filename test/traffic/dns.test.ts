@@ -2,7 +2,7 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { describe, expect, test } from "vitest";
 import { freshNet } from "../../src/kit/loopback.js";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { question } from "../dns/asking.js";
 import { runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
@@ -119,10 +119,10 @@ test("an agent under a DNS query flood is not suspected by its peers", async () 
       agents.push(await AgentProcess.start({ kind: "gossipd", name: `n${host}`, ip, args, join }));
     }
     const asked = question("A n1.node.gossipd").toString("hex");
-    const before = agents.map((agent) => agent.said.length);
+    const before = agents.map((agent) => agent.combinedOutput.length);
     const { stdout } = await promisify(execFile)(process.execPath, ["-e", flood, net(1), asked]);
     tell(`${Math.round(Number(stdout) / 3)} answers a second, of many more questions`);
-    const heard = agents.map((agent, index) => agent.said.slice(before[index]));
+    const heard = agents.map((agent, index) => agent.combinedOutput.slice(before[index]));
     expect(heard.join("").match(/.*suspect.*/gi)).toBeNull();
     expect(Number(stdout)).toBeGreaterThan(0);
   } finally {
@@ -131,7 +131,7 @@ test("an agent under a DNS query flood is not suspected by its peers", async () 
 });
 
 function waitUntilRemoved(stage: Stage, addresses: readonly string[]): Promise<number> {
-  return waitUntil(`HAProxy has removed ${addresses.join(", ")}`, async () =>
+  return timeUntil(`HAProxy has removed ${addresses.join(", ")}`, async () =>
     (await stage.served()).every((served) => !addresses.includes(served)),
   );
 }

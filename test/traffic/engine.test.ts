@@ -14,8 +14,8 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import type { Millis } from "../../src/base/units.js";
 import { packageRoot } from "../../src/kit/agent-program.js";
-import { Program } from "../../src/kit/program.js";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { ManagedProcess } from "../../src/kit/program.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
 import { LoadBalancer } from "../../src/lb/load-balancer.js";
 import type { LbMember } from "../../src/lb/model.js";
@@ -141,11 +141,11 @@ class Kept {
       return ok && version !== null && version === applied && condition === "in step";
     };
     const options = { last: () => JSON.stringify({ ...this.status, pools: [] }) };
-    return await waitUntil("in step", isSo, options);
+    return await timeUntil("in step", isSo, options);
   }
 
   async fails(reason: RegExp): Promise<void> {
-    await waitUntil(`fails: ${reason}`, () => reason.test(this.status.reason ?? ""), {
+    await timeUntil(`fails: ${reason}`, () => reason.test(this.status.reason ?? ""), {
       last: () => this.status.reason,
     });
   }
@@ -268,18 +268,18 @@ real("removes a dead server while config validation hangs", async () => {
   const loop = `while [ -e ${gate} ]; do sleep 0.1; done`;
   writeFileSync(hanging, `#!/bin/sh\ntouch ${gate}\n${loop}\necho gave up >&2\nexit 1\n`);
   edit(haproxy, (text) => text.replace("\nbackend web\n", "\nbackend web\n    option httplog\n"));
-  await waitUntil("the checker hangs", () => existsSync(gate));
+  await timeUntil("the checker hangs", () => existsSync(gate));
   await two.child.kill();
   const began = performance.now();
   kept.put(two, { status: "failed" });
   kept.tell();
   // `maint` shows that the balancer removed the server, regardless of the proxy's own health
   // checks.
-  await waitUntil(
+  await timeUntil(
     "web2 is out",
     async () =>
       (await haproxy.servers()).some(({ ip, state }) => ip === two.ip && state === "maint"),
-    { every: 2 },
+    { interval: 2 },
   );
   print(`taken out after ${Math.round(performance.now() - began)} ms while the checker hangs`);
   expect(kept.status.condition).toBe("working");
@@ -298,7 +298,7 @@ real("retries a reload that failed on an unmanaged line once that line is fixed"
   const trap = `    stats socket ${haproxy.place.folder}/none/stats.sock\n`;
   await withoutLoss(haproxy, async (load) => {
     edit(haproxy, (text) => text.replace("global\n", `global\n${trap}`));
-    await waitUntil("it failed", () => kept.status.counters.reloadFailures > 0);
+    await timeUntil("it failed", () => kept.status.counters.reloadFailures > 0);
     await load.more(50);
     expect(kept.status.ok).toBe(false);
     print(`reason: ${kept.status.reason}`);
@@ -323,9 +323,15 @@ real(
       const lines = list.map(({ name, ip, port }) => JSON.stringify({ name, ip, port }));
       writeFileSync(members, `${lines.join("\n")}\n`);
     };
-    const keeper = (death: number): Program => {
+    const keeper = (death: number): ManagedProcess => {
       const program = join(packageRoot, "dist", "traffic", "keeper.js");
-      const child = new Program("keeper", [process.execPath, program, config, members, `${death}`]);
+      const child = new ManagedProcess("keeper", [
+        process.execPath,
+        program,
+        config,
+        members,
+        `${death}`,
+      ]);
       onTestFinished(() => child.kill());
       return child;
     };
@@ -339,7 +345,7 @@ real(
       const after = death % 2 === 0 ? webs.slice(0, 1) : webs;
       tell(before);
       const first = keeper(death);
-      await first.becomes("keeps", () => first.said.includes("keeps"));
+      await first.waitFor("keeps", () => first.combinedOutput.includes("keeps"));
       await serves(haproxy, addresses(before));
       load ??= startLoad({ target: haproxy.target, clients: { fresh: 2, kept: 4 }, rate: 100 });
       edit(haproxy, (text) =>
@@ -351,13 +357,13 @@ real(
       void first.ended.then(() => {
         isDead = true;
       });
-      await waitUntil(
+      await timeUntil(
         "it is dead, or done",
-        async () => isDead || /boundary \d+ edge: confirm/.test(first.said),
+        async () => isDead || /boundary \d+ edge: confirm/.test(first.combinedOutput),
       );
       boundaries = Math.max(
         boundaries,
-        ...[...first.said.matchAll(/boundary (\d+)/g)].map(([, at]) => Number(at)),
+        ...[...first.combinedOutput.matchAll(/boundary (\d+)/g)].map(([, at]) => Number(at)),
       );
       if (!isDead) await first.kill();
       const checked = spawnSync("haproxy", ["-c", "-f", haproxy.place.config], {
@@ -365,7 +371,7 @@ real(
       });
       expect(checked.status, `after boundary ${death}: ${checked.stderr}`).toBe(0);
       const second = keeper(0);
-      await second.becomes("keeps", () => second.said.includes("keeps"));
+      await second.waitFor("keeps", () => second.combinedOutput.includes("keeps"));
       await serves(haproxy, addresses(after));
       await second.stop();
       if (!isDead) break;
@@ -400,7 +406,7 @@ real("preserves unmanaged lines byte for byte", async () => {
   expect(after.subarray(0, note.length)).toEqual(note);
   // Manual edits inside the managed block are reverted.
   edit(haproxy, (whole) => whole.replace(one.address, "127.0.0.1:1"));
-  await waitUntil("repaired", () => {
+  await timeUntil("repaired", () => {
     const whole = readFileSync(haproxy.place.config, "latin1");
     return whole.includes(one.address) && whole.includes(two.address);
   });
@@ -459,7 +465,7 @@ real.for([
     title: "reloaded by an operator",
     act: async (haproxy: Haproxy) => {
       process.kill(haproxy.child.pid, "SIGUSR2");
-      await waitUntil("reloaded", async () => (await haproxy.master()).reloads > 0);
+      await timeUntil("reloaded", async () => (await haproxy.master()).reloads > 0);
     },
   },
   {
@@ -481,11 +487,11 @@ real.for([
   await kept.inStep();
   // Wait until the balancer is idle. A reconciliation in progress would correct the drift without
   // counting it.
-  await waitUntil("calm", () => kept.status.next?.waitsFor === "the steady interval");
+  await timeUntil("calm", () => kept.status.next?.waitsFor === "the steady interval");
   const { drift } = kept.status.counters;
   await act(haproxy, old);
   const began = performance.now();
-  await waitUntil("drift is found", () => kept.status.counters.drift > drift);
+  await timeUntil("drift is found", () => kept.status.counters.drift > drift);
   const found = performance.now() - began;
   await serves(haproxy, [one.address, two.address]);
   await kept.inStep();
@@ -505,7 +511,7 @@ real("reports a missing socket and recovers automatically", async () => {
   kept.tell();
   await kept.fails(/./);
   print(`reason: ${kept.status.reason}`);
-  await waitUntil("the file is right", () =>
+  await timeUntil("the file is right", () =>
     readFileSync(haproxy.place.config, "utf8").includes(two.address),
   );
   await haproxy.run();

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { parseServerLine } from "../../src/lb/haproxy/server-lines.js";
 import { missingPrograms } from "../support/programs.js";
 import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
@@ -38,7 +38,7 @@ real("adds and deletes servers under load without a reload or lost requests", as
         const began = performance.now();
         await rig.settle(desiredOf([one, two, ...others.slice(0, count)]));
         const name = others[count - 1]?.node ?? "";
-        await waitUntil(`${name} answers`, () => load.firstOn(name, began) !== undefined);
+        await timeUntil(`${name} answers`, () => load.firstOn(name, began) !== undefined);
       }
       for (let count = others.length - 1; count >= 0; count -= 1) {
         await rig.settle(desiredOf([one, two, ...others.slice(0, count)]));

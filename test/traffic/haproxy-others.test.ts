@@ -1,7 +1,7 @@
 import { statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
 import { isListening } from "../../src/system/listeners.js";
 import { missingPrograms } from "../support/programs.js";
@@ -14,14 +14,17 @@ const real = test.skipIf(missingPrograms("haproxy").length > 0);
 
 const reloadedByOther = async ({ masterSocket }: HaproxyPlace, worker: number): Promise<void> => {
   await ask(masterSocket, "reload").catch(() => "");
-  await until("another worker serves", async () => {
+  await eventually("another worker serves", async () => {
     const text = await ask(masterSocket, "show proc").catch(() => "");
     const current = /# workers\n(\d+)/.exec(text)?.[1];
     return current !== undefined && Number(current) !== worker;
   });
   // Until it handles its stop signal, the old worker still accepts connections on the runtime
   // socket.
-  await until("the old worker has stopped listening", async () => !(await isListening(worker)));
+  await eventually(
+    "the old worker has stopped listening",
+    async () => !(await isListening(worker)),
+  );
 };
 
 /**
@@ -30,7 +33,7 @@ const reloadedByOther = async ({ masterSocket }: HaproxyPlace, worker: number): 
  */
 async function secondOfFileOver({ config }: HaproxyPlace): Promise<void> {
   const next = (Math.floor(statSync(config).mtimeMs / 1_000) + 1) * 1_000;
-  await until("the second of the file is over", () => Date.now() > next);
+  await eventually("the second of the file is over", () => Date.now() > next);
 }
 
 real("detects a manual reload and plans no changes", async () => {
@@ -188,7 +191,7 @@ real("counts old workers until their last connection closes", async () => {
   for (let round = 1; round <= 3; round += 1) {
     reports.push((await holdRequests(haproxy.target, web)).report);
     await rig.proxy.reload(desired, rig.text);
-    await until(
+    await eventually(
       `${round} old workers remain`,
       async () => (await rig.observe()).oldWorkers === round,
     );
@@ -196,7 +199,7 @@ real("counts old workers until their last connection closes", async () => {
   }
   await web.release();
   for (const { lost } of await Promise.all(reports)) expect(lost).toEqual([]);
-  await until("all are gone", async () => (await rig.observe()).oldWorkers === 0);
+  await eventually("all are gone", async () => (await rig.observe()).oldWorkers === 0);
   expect((await bySystem.observe()).oldWorkers).toBe(0);
 });
 
@@ -216,7 +219,7 @@ real("reloads by signal without a master socket and detects success or failure",
     const began = performance.now();
     await rig.proxy.reload(desired, rig.text);
     print(`seen ${(performance.now() - began).toFixed()} ms after the signal was asked for`);
-    await until("the master is back with another worker", async () =>
+    await eventually("the master is back with another worker", async () =>
       haproxy.master().then(
         (state) => state.worker !== worker,
         () => false,
@@ -232,7 +235,7 @@ real("reloads by signal without a master socket and detects success or failure",
   await expect(rig.proxy.reload(desired, bad)).rejects.toThrow(/goes on with the old one/);
   rig.write(good);
   await rig.proxy.reload(desired, good);
-  await until("the master is back and well", async () =>
+  await eventually("the master is back and well", async () =>
     haproxy.master().then(
       ({ failed }) => failed === 0,
       () => false,
@@ -262,7 +265,7 @@ real("does not send the reload signal to a process that is not an HAProxy master
   await expect(bare.proxy.reload(desired, rig.text)).rejects.toThrow(
     `HAProxy runs as process ${haproxy.child.pid}, which is no master with workers`,
   );
-  expect(haproxy.child.runs && web.child.runs).toBe(true);
+  expect(haproxy.child.isRunning && web.child.isRunning).toBe(true);
 });
 
 real.for([
@@ -286,7 +289,7 @@ real.for([
     const desired = desiredOf([one, two].map(memberOf));
     await withoutLoss(haproxy, async (load) => {
       await rig.settle(desired);
-      await until("both serve", () => load.answered("web2") > 0);
+      await eventually("both serve", () => load.answered("web2") > 0);
     });
     expect(rig.steps).toBe(0);
     const count = rig.reloads;
@@ -307,7 +310,7 @@ real("waits for requests in flight on an old worker before a drain completes", a
   await rig.settle(both);
   await rig.proxy.reload(both, rig.text);
   const releaseWhenAwaited = async (): Promise<void> => {
-    await until("the drain waits", () => rig.waits.has("web/s01: 1 request under way"));
+    await eventually("the drain waits", () => rig.waits.has("web/s01: 1 request under way"));
     await one.release();
   };
   await Promise.all([
@@ -332,7 +335,7 @@ real(
     await rig.settle(desiredOf([first]));
     await withoutLoss(haproxy, async (load) => {
       await rig.settle(desiredOf([first, second]));
-      await until("both serve", () => load.answered("web2") > 0);
+      await eventually("both serve", () => load.answered("web2") > 0);
       await rig.settle(desiredOf([{ ...first, admission: "drain" }, second]));
       await one.child.kill();
       await load.more(50);

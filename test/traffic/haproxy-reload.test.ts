@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { expect, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { desiredOf, Rig } from "./haproxy-rig.js";
 import { memberOf, print, running, webServer, withoutLoss } from "./haproxy-stage.js";
@@ -52,7 +52,7 @@ real("uses a server's new address after a reload despite the saved server state"
     const first = load.firstOn("new", began) ?? Number.NaN;
     print(`first request on the new address after ${(first - began).toFixed()} ms`);
     // The old worker serves one more request on each connection that it still has.
-    await until(
+    await eventually(
       "the old worker exits",
       async () => (await haproxy.master()).lingering.length === 0,
     );

@@ -1,6 +1,6 @@
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { print, running, webServer, withoutLoss } from "./haproxy-stage.js";
 import { KeptByBalancer } from "./kept-by-balancer.js";
@@ -37,13 +37,13 @@ real(
       const line = "bind unix@/no/such/folder/x";
       edit(place, line);
       const says = /did not load .*haproxy\.cfg: /;
-      await until("it has failed", () => says.test(kept.status.reason ?? ""), {
+      await eventually("it has failed", () => says.test(kept.status.reason ?? ""), {
         last: () => kept.status,
       });
       const edited = readFileSync(place.config, "utf8");
       expect(edited).toContain(line);
       writeFileSync(place.config, edited.replace(line, "maxconn 500"));
-      await until("it is loaded", () => kept.status.ok, { last: () => kept.status });
+      await eventually("it is loaded", () => kept.status.ok, { last: () => kept.status });
     });
     print(kept.status.last?.lastError ?? "");
     expect(kept.status).toMatchObject({ ok: true, reason: null });
@@ -71,7 +71,7 @@ real("reports an invalid manual edit without loading it, and loads it once fixed
     const mended = readFileSync(place.config, "utf8").replace("garbage here", "maxconn 500");
     writeFileSync(`${place.config}.edited`, mended);
     renameSync(`${place.config}.edited`, place.config);
-    await until("it is loaded", () => kept.status.ok && kept.status.last?.way === "reload", {
+    await eventually("it is loaded", () => kept.status.ok && kept.status.last?.way === "reload", {
       last: () => kept.status,
     });
   });

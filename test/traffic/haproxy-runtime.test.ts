@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshNet } from "../../src/kit/loopback.js";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { isSuccessReply } from "../../src/lb/haproxy/runtime-perform.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
 import type { Server } from "../../src/lb/model.js";
@@ -194,8 +194,8 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
         pool = [...pool, wanted(web)];
         const began = performance.now();
         await runner.settle(pool);
-        await waitUntil(`${web.name} answers`, () => load.firstOn(web.name, began) !== undefined, {
-          every: 1,
+        await timeUntil(`${web.name} answers`, () => load.firstOn(web.name, began) !== undefined, {
+          interval: 1,
         });
         joins.push((load.firstOn(web.name, began) ?? Number.NaN) - began);
       }
@@ -259,14 +259,14 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
     const { name } = runner.lines.find(({ node }) => node === old.name) ?? { name: "" };
     // Disabling a server with requests in flight leaves their connections open.
     await runner.socket.send([`set server web/${name} state maint`]);
-    await waitUntil("they are idle", async () => {
+    await timeUntil("they are idle", async () => {
       const server = (await runner.observe()).servers.find((one) => one.name === name);
       return server?.inUse === 0 && (server.idle ?? 0) > 0;
     });
     const { arrived } = await old.arrivals();
     await runner.settle([wanted(next), ...others]);
     expect(runner.lines.find(({ node }) => node === next.name)?.name).toBe(name);
-    await waitUntil("the next answers", () => load.answered(next.name) > 4);
+    await timeUntil("the next answers", () => load.answered(next.name) > 4);
     expect((await old.arrivals()).arrived).toBe(arrived);
     await lostNothing(load);
   });
@@ -314,7 +314,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
     expect(reload).toBe("web: no slot in the running process for 1 server");
     await runner.settle(all);
     expect(runner.reloads).toBe(2);
-    await waitUntil("all answer", () => load.servedBy(0).length === 6);
+    await timeUntil("all answer", () => load.servedBy(0).length === 6);
     await lostNothing(load);
   });
 
@@ -355,8 +355,8 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("HAProxy server slots", (
       await load.more(20);
       const began = performance.now();
       await runner.round([wanted(one), wanted(two)]);
-      await waitUntil("it answers", () => load.firstOn(two.name, began) !== undefined, {
-        every: 1,
+      await timeUntil("it answers", () => load.firstOn(two.name, began) !== undefined, {
+        interval: 1,
       });
       times.push((load.firstOn(two.name, began) ?? Number.NaN) - began);
       await runner.settle([wanted(one)]);
@@ -403,8 +403,8 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("exclusive pool", () => {
       const { steps } = await runner.round([wanted(next)]);
       expect(steps).toHaveLength(2);
       const told = performance.now();
-      await waitUntil("the next answers", () => load.firstOn(next.name, began) !== undefined, {
-        every: 1,
+      await timeUntil("the next answers", () => load.firstOn(next.name, began) !== undefined, {
+        interval: 1,
       });
       gaps.push((load.firstOn(next.name, began) ?? Number.NaN) - began);
       const { arrived } = await now.arrivals();

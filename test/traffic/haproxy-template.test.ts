@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { until } from "../../src/kit/waiting.js";
+import { eventually } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { configFor, desiredOf, type Member, Rig } from "./haproxy-rig.js";
 import { memberOf, running, webServer, withoutLoss } from "./haproxy-stage.js";
@@ -34,7 +34,7 @@ real("a template with the servers tag updates servers without a reload", async (
   expect(rig.reloads).toBe(1);
   await withoutLoss(haproxy, async (load) => {
     await rig.settle(desiredOf([first, second]));
-    await until("both serve", () => load.answered("web2") > 0);
+    await eventually("both serve", () => load.answered("web2") > 0);
     await rig.settle(desiredOf([second]));
   });
   expect(rig.reloads).toBe(1);
@@ -55,7 +55,7 @@ real("a template with its own server lines reloads for a join but not for a fail
   const both = desiredOf([first, second]);
   await withoutLoss(haproxy, async (load) => {
     expect(await rig.settle(both)).toEqual([expect.stringMatching(/^reload: /)]);
-    await until("both serve", () => load.answered("web2") > 0);
+    await eventually("both serve", () => load.answered("web2") > 0);
   });
   // The current file is enough to take a server out, before a new one is written.
   const { steps, reload } = await rig.plan(desiredOf([first, { ...second, admission: "out" }]));

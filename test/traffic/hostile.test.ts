@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { gossipdBin, packageRoot } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { Program } from "../../src/kit/program.js";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { ManagedProcess } from "../../src/kit/program.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { hostileMembers } from "../bundled-handlers/hostile.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
@@ -139,13 +139,13 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
   () => {
     const cwd = mkdtempSync(join(tmpdir(), "gossipd-cwd-"));
     const state = mkdtempSync(join(tmpdir(), "gossipd-state-"));
-    const children: Program[] = [];
+    const children: ManagedProcess[] = [];
     let haproxy: Haproxy;
     let nginx: Nginx;
     let stats: RecordingSocket;
     let master: RecordingSocket;
     let edge: AgentProcess;
-    let crowd: Program;
+    let crowd: ManagedProcess;
 
     /** Starts a web server and its agent. */
     async function node(name: string, host: number, more: Record<string, string> = {}) {
@@ -161,9 +161,9 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
     }
 
     async function order(orders: readonly HostileOrder[]): Promise<void> {
-      const before = crowd.said.split("done").length;
+      const before = crowd.combinedOutput.split("done").length;
       crowd.write(`${JSON.stringify(orders)}\n`);
-      await crowd.becomes("did it", () => crowd.said.split("done").length > before);
+      await crowd.waitFor("did it", () => crowd.combinedOutput.split("done").length > before);
     }
 
     function status(): Refused {
@@ -178,7 +178,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
     async function served(names: readonly string[], load: Load): Promise<void> {
       const wanted = [...names].sort().join();
       let seen = "";
-      await waitUntil(
+      await timeUntil(
         `served by ${wanted}`,
         async () => {
           const since = performance.now();
@@ -226,7 +226,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
       });
       children.push(edge);
       const program = join(packageRoot, "dist", "traffic", "hostile-crowd.js");
-      crowd = new Program("hostile crowd", [process.execPath, program, edge.gossip], {
+      crowd = new ManagedProcess("hostile crowd", [process.execPath, program, edge.gossip], {
         stdin: "pipe",
         cwd,
       });
@@ -254,10 +254,10 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
         const answer = await fetch(`http://${net(1)}:${port}/`).catch(() => undefined);
         return answer?.headers.get("x-served-by") === "web1";
       };
-      await waitUntil(
+      await timeUntil(
         "both serve web1",
         async () => (await answers(haproxy.place.port)) && (await answers(nginx.place.port)),
-        { last: () => [status(), edge.said.slice(-2_000)] },
+        { last: () => [status(), edge.combinedOutput.slice(-2_000)] },
       );
       const loads = [
         startLoad({
@@ -272,10 +272,10 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
       const began = performance.now();
       try {
         for (let at = 0; at < all.length; at += 10) await order(all.slice(at, at + 10));
-        await waitUntil(
+        await timeUntil(
           "both balancers refuse all of them",
           () => refusedBy("edge") === count && refusedBy("inner") === count,
-          { last: () => [status(), edge.said.slice(-2_000)] },
+          { last: () => [status(), edge.combinedOutput.slice(-2_000)] },
         );
         tell(`${count} joined and refused in ${(performance.now() - began).toFixed(0)} ms`);
         // Change the hostile members' tags while a valid member joins.
@@ -299,7 +299,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
           ...["-set", "port=80;\n    server evil 6.6.6.6:80 # canary9"],
         ]);
         for (const load of loads) await served(["web1"], load);
-        await waitUntil("it has been looked at again and again", async () => {
+        await timeUntil("it has been looked at again and again", async () => {
           const { balancers } = JSON.parse(readFileSync(join(state, "status.json"), "utf8")) as {
             balancers: { counters: { passes: number } }[];
           };
@@ -339,7 +339,7 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
       }
 
       // The log is printable and rate-limited.
-      const said = edge.said;
+      const said = edge.combinedOutput;
       // A rejection is logged again if its reason changes, at most once a minute.
       const mostLines = 1 + Math.floor((performance.now() - began) / 60_000);
       expect(said).not.toMatch(unprintable);

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
 import { LoadBalancer } from "../../src/lb/load-balancer.js";
 import type { LbMember } from "../../src/lb/model.js";
@@ -84,7 +84,7 @@ export class KeptByBalancer {
 
   /** Waits until the proxy has applied the latest desired state. */
   async inStep(): Promise<number> {
-    return waitUntil(
+    return timeUntil(
       "the proxy is in step",
       () => {
         const { condition, version, applied } = this.status;
@@ -98,7 +98,7 @@ export class KeptByBalancer {
    * Waits until reconciliation fails with a reason that contains `text`, and returns that reason.
    */
   async fails(words: string): Promise<string> {
-    await waitUntil(`it fails: ${words}`, () => this.status.reason?.includes(words) === true, {
+    await timeUntil(`it fails: ${words}`, () => this.status.reason?.includes(words) === true, {
       last: () => this.status,
     });
     return this.status.reason ?? "";

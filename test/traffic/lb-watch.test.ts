@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { commands } from "../../src/kit/agent-program.js";
+import { agentCommands } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { Program } from "../../src/kit/program.js";
-import { until, waitUntil } from "../../src/kit/waiting.js";
+import { ManagedProcess } from "../../src/kit/program.js";
+import { eventually, timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { AgentProcess } from "./support/agent-process.js";
@@ -79,9 +79,9 @@ class Scene {
   }
 
   /** Starts `gossipd lb watch` against the agent at `ip`. */
-  async watch({ ip }: AgentProcess): Promise<Program> {
+  async watch({ ip }: AgentProcess): Promise<ManagedProcess> {
     const child = this.lb("watch", `-rpc-addr=${ip}:7373`, "-log-level=debug");
-    await child.becomes("follows", () => child.said.includes("following agent"));
+    await child.waitFor("follows", () => child.combinedOutput.includes("following agent"));
     return child;
   }
 
@@ -93,9 +93,9 @@ class Scene {
     return await this.lb("diff", `-rpc-addr=${this.edgeIp}:7373`).ended;
   }
 
-  lb(word: string, ...args: readonly string[]): Program {
-    const child = new Program(`lb ${word}`, [
-      ...commands.gossipd,
+  lb(word: string, ...args: readonly string[]): ManagedProcess {
+    const child = new ManagedProcess(`lb ${word}`, [
+      ...agentCommands.gossipd,
       "lb",
       word,
       `-lb=${this.config}`,
@@ -129,9 +129,9 @@ class Scene {
 async function run(
   ...command: readonly [string, ...string[]]
 ): Promise<{ how: string; said: string }> {
-  const child = new Program(command.join(" "), command);
+  const child = new ManagedProcess(command.join(" "), command);
   const how = await child.ended;
-  return { how, said: child.said };
+  return { how, said: child.combinedOutput };
 }
 
 /** Starts background load against the fixture's proxy. */
@@ -164,7 +164,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     expect(planned.lost, reportLine(planned)).toEqual([]);
     await Promise.all([web3.agent.kill(), web3.web.child.kill()]);
     // Serf's failure detection takes 5 s, or 20 s if no other node confirms the suspicion.
-    await waitUntil("Serf says that it failed", async () => {
+    await timeUntil("Serf says that it failed", async () => {
       const members = await edge.members();
       return members.get("web3")?.status === "failed";
     });
@@ -176,7 +176,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     );
     // Only in-flight POSTs, which cannot be retried, may be lost.
     expect(report.lost.filter(({ client }) => client !== "post")).toEqual([]);
-    await waitUntil("the file says the same", () => scene.written.join() === web1.web.address);
+    await timeUntil("the file says the same", () => scene.written.join() === web1.web.address);
     expect(await scene.diff()).toBe("exit status 0");
     expect((await scene.haproxy.master()).reloads).toBeLessThanOrEqual(1);
     expect(await sidecar.stop()).toBe("exit status 0");
@@ -189,14 +189,14 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     const web2 = await scene.node("web2", edge);
     const sidecar = await scene.watch(edge);
     await scene.serves(web1, web2);
-    await waitUntil("others can see whom to ask", async () => {
+    await timeUntil("others can see whom to ask", async () => {
       const members = await web1.agent.members();
       return members.get("edge")?.tags.balancer === "edge";
     });
     // A query ends at its timeout whether or not the response has arrived, so retry it. All of
     // these queries are idempotent.
     const ask = (...words: readonly string[]): Promise<string> =>
-      until(`edge responds to ${words.join(" ")}`, async () => {
+      eventually(`edge responds to ${words.join(" ")}`, async () => {
         const rpc = `-rpc-addr=${web1.agent.ip}:7373`;
         const { said } = await run("serf", "query", rpc, "-timeout=1s", ...words);
         return /Response from 'edge': (.*)/.exec(said)?.[1];
@@ -207,30 +207,30 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
       answer = await ask("lb-drained", "web1");
       return (JSON.parse(answer) as { state?: string }).state === state;
     };
-    await waitUntil("web1 is seen to be served", says("serving"), { last: () => answer });
+    await timeUntil("web1 is seen to be served", says("serving"), { last: () => answer });
     await web1.agent.setTags({ role: "web", port: String(web1.web.port), state: "draining" });
-    await waitUntil("web1 may stop", says("out"), { last: () => answer });
+    await timeUntil("web1 may stop", says("out"), { last: () => answer });
     await scene.serves(web2);
     expect(JSON.parse(await ask("lb-status"))).toMatchObject({ balancer: "edge", ok: true });
     await ask("lb-order", '{"kind":"pause"}');
     await web1.agent.setTags({}, ["state"]);
-    const all = [...commands.gossipd, "lb"] as const;
+    const all = [...agentCommands.gossipd, "lb"] as const;
     const rpc = `-rpc-addr=${web2.agent.ip}:7373`;
-    await waitUntil(
+    await timeUntil(
       "it is paused",
       async () =>
-        (await run(...commands.gossipd, "lb", "status", `-lb=${scene.config}`)).how ===
+        (await run(...agentCommands.gossipd, "lb", "status", `-lb=${scene.config}`)).how ===
         "exit status 1",
     );
     const resumed = await run(...all, "resume", rpc);
     expect(resumed.how, resumed.said).toBe("exit status 0");
     await scene.serves(web1, web2);
-    await waitUntil(
+    await timeUntil(
       "all agree",
       async () => (await run(...all, "status", "-all", rpc)).how === "exit status 0",
     );
     expect(await sidecar.stop()).toBe("exit status 0");
-    await waitUntil("nobody asks it any more", async () => {
+    await timeUntil("nobody asks it any more", async () => {
       const members = await web1.agent.members();
       return members.get("edge")?.tags.balancer === undefined;
     });
@@ -246,12 +246,14 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     await scene.serves(web1, web2);
     const traffic = load(scene);
     await edge.kill();
-    await sidecar.becomes("sees it", () => sidecar.said.includes("agent out of reach"));
+    await sidecar.waitFor("sees it", () => sidecar.combinedOutput.includes("agent out of reach"));
     // The balancer misses this leave because its agent is down.
     web2.agent.askToLeave();
     await web2.agent.ended;
     const again = await scene.edge();
-    await sidecar.becomes("waits", () => sidecar.said.includes("agent knows nobody else"));
+    await sidecar.waitFor("waits", () =>
+      sidecar.combinedOutput.includes("agent knows nobody else"),
+    );
     await scene.serves(web1, web2);
     await again.join(web1.agent.gossip);
     await scene.serves(web1);
@@ -271,7 +273,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     const sidecar = await scene.watch(edge);
     await scene.serves(web1, web2);
     edge.freeze();
-    await sidecar.becomes("sees it", () => sidecar.said.includes("agent out of reach"));
+    await sidecar.waitFor("sees it", () => sidecar.combinedOutput.includes("agent out of reach"));
     await scene.serves(web1, web2);
     const web3 = await scene.node("web3", web1.agent);
     edge.thaw();
@@ -287,7 +289,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     const first = await scene.watch(edge);
     await scene.serves(web1, web2);
     const status = async (): Promise<string> => await scene.lb("status").ended;
-    await waitUntil("it is in step", async () => (await status()) === "exit status 0");
+    await timeUntil("it is in step", async () => (await status()) === "exit status 0");
     const { reloads } = await scene.haproxy.master();
     const traffic = load(scene);
     await first.kill();
@@ -297,7 +299,7 @@ describe.skipIf(missing.length > 0)("gossipd lb watch with a Serf agent", () => 
     const second = await scene.watch(edge);
     await scene.serves(web1);
     await web2.web.child.stop();
-    await waitUntil("it is in step", async () => (await status()) === "exit status 0");
+    await timeUntil("it is in step", async () => (await status()) === "exit status 0");
     const report = await traffic.stop();
     expect(report.lost, reportLine(report)).toEqual([]);
     expect((await scene.haproxy.master()).reloads).toBe(reloads);
@@ -326,13 +328,13 @@ describe.skipIf(missing.length > 0)("gossipd lb apply as a Serf event handler", 
     const report = await traffic.stop();
     expect(report.lost.filter(({ client }) => client !== "post")).toEqual([]);
     // A dead server is removed through the runtime API before the file is written.
-    await waitUntil("the file says the same", () => scene.written.join() === web1.web.address);
-    await waitUntil("the last pass is over", async () => (await scene.diff()) === "exit status 0");
+    await timeUntil("the file says the same", () => scene.written.join() === web1.web.address);
+    await timeUntil("the last pass is over", async () => (await scene.diff()) === "exit status 0");
   });
 });
 
 /** Returns the handler command from the `lb apply` help, filled in for this fixture. */
 function handler(scene: Scene): string {
-  const [node, program] = commands.gossipd;
+  const [node, program] = agentCommands.gossipd;
   return `'${node}' '${program}' lb apply -q -lb '${scene.config}' -rpc-addr=${scene.edgeIp}:7373`;
 }

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { type LoadReport, reportLine } from "./support/load-record.js";
@@ -41,7 +41,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)(
         const node = await stage.add(name, { says });
         // The new agent has started and joined at this point.
         const began = performance.now();
-        await waitUntil("the new place has traffic", () => load.answered(says) > 0);
+        await timeUntil("the new place has traffic", () => load.answered(says) > 0);
         const followed = (load.firstOn(says, 0) ?? began) - began;
         await stage.inStep();
         await load.more(100);

@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { KeptByBalancer, type NamedMember } from "./kept-by-balancer.js";
 import { KeptNginx, nginxWithGeneration, serverAt } from "./kept-nginx.js";
@@ -58,7 +58,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
       await load.more(40);
       kept.tell(left.map((one) => (one.name === leaver.name ? draining(one) : one)));
       const began = performance.now();
-      await waitUntil(
+      await timeUntil(
         `${leaver.name} is out`,
         () => kept.balancer.drainStatus(leaver.name).every(({ state }) => state === "out"),
         { last: () => [kept.balancer.drainStatus(leaver.name), kept.status] },
@@ -97,7 +97,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
         if (way === "byHand") {
           const { process } = await kept.proxy.observe();
           kept.nginx.child.signal("SIGHUP");
-          await waitUntil(
+          await timeUntil(
             "it is done",
             async () => (await kept.proxy.observe()).process !== process,
           );
@@ -127,7 +127,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx under load", () => {
     for (let change = 0; change < 30; change += 1) {
       const members = [9_000, 9_001 + (change % 2)];
       kept.tell(members.map((port) => ({ name: `web${port}`, ip, port })));
-      await waitUntil("it is time for the next change", () => {
+      await timeUntil("it is time for the next change", () => {
         return performance.now() > began + 100 * (change + 1);
       });
     }

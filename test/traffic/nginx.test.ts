@@ -5,7 +5,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import type { Server } from "../../src/lb/model.js";
 import { findNginxProcesses } from "../../src/lb/nginx/installation.js";
 import { tempDir } from "../agent/temp-dir.js";
@@ -63,7 +63,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     expect((await kept.apply([of(one)])).process).toBe(process);
     expect(await kept.reasonToReload([of(one)])).toBeUndefined();
     kept.nginx.child.signal("SIGHUP");
-    await waitUntil("an operator's reload is done", async () => {
+    await timeUntil("an operator's reload is done", async () => {
       const observed = await kept.proxy.observe();
       return observed.process !== process && observed.oldWorkers === 0;
     });
@@ -75,7 +75,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     const { process: before } = await kept.apply([]);
     const [first] = await workersOf(kept);
     process.kill(first ?? 0, "SIGKILL");
-    await waitUntil("another one is there", async () => {
+    await timeUntil("another one is there", async () => {
       const workers = await workersOf(kept);
       return workers.length === 2 && !workers.includes(first ?? 0);
     });
@@ -88,7 +88,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     await kept.apply([]);
     const before = await workersOf(kept);
     kept.nginx.child.signal("SIGHUP");
-    await waitUntil("an operator's reload is done", async () => {
+    await timeUntil("an operator's reload is done", async () => {
       const workers = await workersOf(kept);
       return workers.length === 2 && workers.every((pid) => !before.includes(pid));
     });
@@ -115,7 +115,7 @@ describe.skipIf(missingPrograms("nginx").length > 0)("nginx", () => {
     onTestFinished(() => void owner.close());
     await once(owner, "listening");
     const started = nginx.run();
-    await waitUntil("it has read the file", () => nginx.log.includes("try again to bind()"));
+    await timeUntil("it has read the file", () => nginx.log.includes("try again to bind()"));
     writeFileSync(nginx.place.config, withServer);
     owner.close();
     await started;

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
-import { patience, waitUntil } from "../../src/kit/waiting.js";
+import { defaultWaitTimeout, timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { ConfigWatch } from "./support/config-watch.js";
@@ -105,7 +105,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("random membership change
           .map(([name, { weight }]) => `${places.get(name)}:${webPort} weight ${weight}`)
           .sort();
         let seen: string[] = [];
-        const settled = await waitUntil(
+        const settled = await timeUntil(
           "the pool is what the members are",
           async () => {
             const servers = await stage.haproxy.servers();
@@ -136,7 +136,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("random membership change
               const { file, runtime } = await fileAndRuntime(stage.haproxy);
               return file.join("\n") === runtime.join("\n") ? "equal" : { file, runtime };
             },
-            { timeout: patience },
+            { timeout: defaultWaitTimeout },
           )
           .toBe("equal");
         tell(`in step ${settled.toFixed(0)} ms after the last deed`);
@@ -155,13 +155,13 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("random membership change
 
   async function waitUntilStoppedServersAreOut(): Promise<void> {
     let stale: string[] = [];
-    await waitUntil(
+    await timeUntil(
       "no stopped server is ready",
       async () => {
         stale = (await stage.served()).filter((address) => gone.has(address));
         return stale.length === 0;
       },
-      { every: 100, last: () => stale },
+      { interval: 100, last: () => stale },
     );
   }
 });

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { reportLine } from "./support/load-record.js";
@@ -37,7 +37,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("restart of the balancer'
       await load.more(50);
       await stage.startBalancer();
       const began = performance.now();
-      await waitUntil("time passes", async () => {
+      await timeUntil("time passes", async () => {
         expect({ file: file(), served: await stage.served() }).toEqual(before);
         return performance.now() - began > alone;
       });

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { patience, waitUntil } from "../../src/kit/waiting.js";
+import { defaultWaitTimeout, timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { fileAndRuntime } from "./support/file-state.js";
@@ -52,7 +52,7 @@ describe.skipIf(unable).for(modes)("scaling under load in %s mode", (mode) => {
           expect(await fileEqualsRuntime(stage)).toBe(true);
           const since = performance.now();
           await load.more(100);
-          await waitUntil("all serve", () => load.servedBy(since).length === all.length, {
+          await timeUntil("all serve", () => load.servedBy(since).length === all.length, {
             last: () => load.servedBy(since),
           });
           for (const half of [come.slice(0, 4), come.slice(4)]) {
@@ -108,7 +108,7 @@ async function fileEqualsRuntime(stage: Stage): Promise<true> {
         const { file, runtime } = await fileAndRuntime(stage.haproxy);
         return file.join("\n") === runtime.join("\n") ? "equal" : { file, runtime };
       },
-      { timeout: patience },
+      { timeout: defaultWaitTimeout },
     )
     .toBe("equal");
   return true;

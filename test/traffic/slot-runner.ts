@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { findBlocks, replaceBlocks } from "../../src/lb/file/marker.js";
 import { observeHaproxy, type RuntimePool } from "../../src/lb/haproxy/observe.js";
 import { performSteps } from "../../src/lb/haproxy/runtime-perform.js";
@@ -104,11 +104,11 @@ export class SlotRunner {
   async reload(): Promise<void> {
     const { masterSocket } = this.haproxy.place;
     const before = (await this.observe()).process;
-    await waitUntil("the master hears it", async () => {
+    await timeUntil("the master hears it", async () => {
       const answer = await ask(masterSocket, "reload").catch(() => undefined);
       return answer !== undefined;
     });
-    await waitUntil("haproxy has loaded its file anew", async () => {
+    await timeUntil("haproxy has loaded its file anew", async () => {
       const { process } = await this.observe();
       // The master does not listen while it re-executes itself.
       const { failed } = readMaster(await ask(masterSocket, "show proc").catch(() => ""));

@@ -1,5 +1,5 @@
 import { onTestFinished } from "vitest";
-import { patience, until } from "../../src/kit/waiting.js";
+import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
 import { Load, type LoadOptions } from "./support/load-client.js";
 import type { LoadReport } from "./support/load-record.js";
 import type { WebProcess } from "./support/web-process.js";
@@ -21,9 +21,9 @@ export async function holdRequests(
   count = 1,
 ): Promise<{ readonly report: Promise<LoadReport> }> {
   const { arrived } = await web.arrivals();
-  const load = Load.start({ target, clients: { held: count }, patience });
+  const load = Load.start({ target, clients: { held: count }, patience: defaultWaitTimeout });
   try {
-    await until(
+    await eventually(
       "the requests arrive",
       async () => (await web.arrivals()).arrived >= arrived + count,
     );

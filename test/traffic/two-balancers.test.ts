@@ -1,10 +1,10 @@
 import { chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { commands } from "../../src/kit/agent-program.js";
+import { agentCommands } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
-import { Program } from "../../src/kit/program.js";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { ManagedProcess } from "../../src/kit/program.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import { AgentProcess } from "./support/agent-process.js";
 import { Haproxy, serves } from "./support/haproxy.js";
@@ -86,10 +86,19 @@ test.skipIf(missingPrograms("haproxy").length > 0).for([
     await Promise.all([first, second].map(({ haproxy }) => serves(haproxy, addresses)));
     const agree = async (): Promise<boolean> => {
       const rpc = `-rpc-addr=${first.agent.ip}:7373`;
-      const status = new Program("lb status", [...commands.gossipd, "lb", "status", "-all", rpc]);
-      return (await status.ended) === "exit status 0" && /edge: agree, 2 of 2/.test(status.said);
+      const status = new ManagedProcess("lb status", [
+        ...agentCommands.gossipd,
+        "lb",
+        "status",
+        "-all",
+        rpc,
+      ]);
+      return (
+        (await status.ended) === "exit status 0" &&
+        /edge: agree, 2 of 2/.test(status.combinedOutput)
+      );
     };
-    await waitUntil("they agree", agree);
+    await timeUntil("they agree", agree);
     const begun = Date.now();
     const times: number[] = [];
     const changes: number[] = [];
@@ -100,9 +109,9 @@ test.skipIf(missingPrograms("haproxy").length > 0).for([
         const servers = await Promise.all([first, second].map(({ haproxy }) => haproxy.servers()));
         return servers.every((own) => own.some((one) => String(one.weight) === weight));
       };
-      const changed = waitUntil(`both serve the weight ${weight}`, weighs);
+      const changed = timeUntil(`both serve the weight ${weight}`, weighs);
       times.push(await changed);
-      await waitUntil("they say that they agree", agree);
+      await timeUntil("they say that they agree", agree);
     }
     const [one = [], other = []] = [first, second].map((own) =>
       reloadsOf(own).filter((time) => time > begun),

@@ -3,8 +3,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { packageRoot } from "../../src/kit/agent-program.js";
-import { Program } from "../../src/kit/program.js";
-import { waitUntil } from "../../src/kit/waiting.js";
+import { ManagedProcess } from "../../src/kit/program.js";
+import { timeUntil } from "../../src/kit/waiting.js";
 import { TrackFile, trackValues } from "../../src/lb/report/track-file.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";
@@ -32,7 +32,7 @@ const clients = 10;
 interface BalancerHost {
   readonly host: Host;
   readonly haproxy: Haproxy;
-  readonly keepalived: Program;
+  readonly keepalived: ManagedProcess;
   readonly track: TrackFile;
 }
 
@@ -50,8 +50,8 @@ describe.skipIf(cannot)("virtual IP shared by two balancers", () => {
     web = await WebProcess.start({ name: "web", ip: network.ip });
     const [one, other] = [network.host(0), network.host(1)];
     const first = await start(one, other);
-    await waitUntil("the first holds the address", () =>
-      first.keepalived.said.includes("Entering MASTER STATE"),
+    await timeUntil("the first holds the address", () =>
+      first.keepalived.combinedOutput.includes("Entering MASTER STATE"),
     );
     balancers = [first, await start(other, one)];
   });
@@ -97,7 +97,7 @@ describe.skipIf(cannot)("virtual IP shared by two balancers", () => {
       flag,
       join(folder, `${host.ip}${flag}.pid`),
     ]);
-    const keepalived = new Program(
+    const keepalived = new ManagedProcess(
       "keepalived",
       ["keepalived", "-n", "-l", "-P", "-f", config, ...pids],
       {
@@ -105,7 +105,9 @@ describe.skipIf(cannot)("virtual IP shared by two balancers", () => {
         env: { PATH: `${process.env.PATH}:/usr/sbin:/sbin` },
       },
     );
-    await keepalived.becomes("knows its place", () => keepalived.said.includes("BACKUP STATE"));
+    await keepalived.waitFor("knows its place", () =>
+      keepalived.combinedOutput.includes("BACKUP STATE"),
+    );
     return { host, haproxy, keepalived, track };
   }
 
@@ -122,11 +124,11 @@ backend web
   /** Waits until exactly one balancer holds the virtual IP, and returns it. */
   async function holder(): Promise<BalancerHost> {
     let found: BalancerHost[] = [];
-    await waitUntil("one of them has the address", async () => {
+    await timeUntil("one of them has the address", async () => {
       found = [];
       for (const one of balancers) {
         const [program, ...rest] = one.host.within;
-        const shown = new Program("ip", [
+        const shown = new ManagedProcess("ip", [
           program as string,
           ...rest,
           "ip",
@@ -137,7 +139,7 @@ backend web
           "eth0",
         ]);
         await shown.ended;
-        if (shown.said.includes(`${address}/`)) found.push(one);
+        if (shown.combinedOutput.includes(`${address}/`)) found.push(one);
       }
       return found.length === 1;
     });
@@ -146,7 +148,7 @@ backend web
 
   async function waitForHolder(expected: BalancerHost): Promise<void> {
     const isHolder = async (): Promise<boolean> => (await holder()) === expected;
-    await waitUntil(`${expected.host.ip} has the address`, isHolder, { every: 50 });
+    await timeUntil(`${expected.host.ip} has the address`, isHolder, { interval: 50 });
   }
 
   const otherThan = (one: BalancerHost): BalancerHost =>
@@ -167,7 +169,7 @@ backend web
     change();
     await waitForHolder(to);
     const movedAt = performance.now();
-    await waitUntil("the new holder answers", () => load.servedBy(movedAt).length > 0);
+    await timeUntil("the new holder answers", () => load.servedBy(movedAt).length > 0);
     const settledAt = performance.now();
     await load.more(100);
     const report = await load.stop();

@@ -1,5 +1,5 @@
 import { freshNet } from "#kit/loopback.js";
-import { Program } from "#kit/program.js";
+import { ManagedProcess } from "#kit/program.js";
 import { pause } from "#kit/waiting.js";
 import { BenchAgent } from "../bench-agent.js";
 import { type Candidate, kinds } from "../kinds.js";
@@ -23,7 +23,7 @@ export const alone: LoneScenario = {
   async run(rounds, note) {
     const ip = freshNet();
     for (let round = 0; round < rounds; round += 1) {
-      const floor = new Program("Node.js", [process.execPath, "-e", bareNode]);
+      const floor = new ManagedProcess("Node.js", [process.execPath, "-e", bareNode]);
       const agents: BenchAgent[] = [];
       try {
         for (const kind of kinds) {

@@ -1,4 +1,4 @@
-import { holds } from "#kit/waiting.js";
+import { pollUntil } from "#kit/waiting.js";
 import type { Sample } from "../figures.js";
 import type { Group } from "../group.js";
 
@@ -25,7 +25,10 @@ export async function converge(group: Group): Promise<readonly Sample[]> {
   try {
     const begin = performance.now();
     await group.joinAll();
-    const all = await holds(() => complete === size, convergeLimit - (performance.now() - begin));
+    const all = await pollUntil(
+      () => complete === size,
+      convergeLimit - (performance.now() - begin),
+    );
     return [{ figure: "converge", value: all ? last - begin : convergeLimit }];
   } finally {
     stop();

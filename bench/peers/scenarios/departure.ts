@@ -1,4 +1,4 @@
-import { holds, pause } from "#kit/waiting.js";
+import { pause, pollUntil } from "#kit/waiting.js";
 import type { Group } from "../group.js";
 import type { ChangeKind } from "../member-watch.js";
 
@@ -35,7 +35,7 @@ export async function depart(
     agent.signal(signal);
     const gone = agent.ended.then(() => performance.now() - begin);
     const others = group.agents.length;
-    if (!(await holds(() => seen.size >= others, limit))) {
+    if (!(await pollUntil(() => seen.size >= others, limit))) {
       throw new Error(`${others - seen.size} of ${others} did not notice within ${limit} ms`);
     }
     const goneAfter = await gone;

@@ -1,4 +1,4 @@
-import { holds, pause } from "#kit/waiting.js";
+import { pause, pollUntil } from "#kit/waiting.js";
 import type { GroupScenario } from "../scenario.js";
 import { median } from "../statistics.js";
 import { watchEvents } from "./event-watch.js";
@@ -30,7 +30,7 @@ export const event: GroupScenario = {
       arrivals.set(number, seen);
       const begin = performance.now();
       await sender.client.userEvent(`single-${number}`, new Uint8Array(0), false);
-      const everywhere = await holds(() => seen.size === agents.length, eventLimit, 10);
+      const everywhere = await pollUntil(() => seen.size === agents.length, eventLimit, 10);
       seen.delete(sender.name);
       const after = [...seen.values()].map((at) => at - begin);
       if (everywhere) {

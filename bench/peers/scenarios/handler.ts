@@ -5,7 +5,7 @@ import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freshNet } from "#kit/loopback.js";
-import { pause, within } from "#kit/waiting.js";
+import { pause, withDeadline } from "#kit/waiting.js";
 import { BenchAgent } from "../bench-agent.js";
 import { kinds } from "../kinds.js";
 import type { LoneScenario } from "../scenario.js";
@@ -69,7 +69,7 @@ class Bell {
     const rung = once(this.#server, "connection").then(() => performance.now());
     const begin = performance.now();
     await act();
-    const value = (await within("the handler", 10_000, rung)) - begin;
+    const value = (await withDeadline("the handler", 10_000, rung)) - begin;
     // Let the CPU go idle before the next sample.
     await pause(30);
     return value;

@@ -1,4 +1,4 @@
-import { pause, until } from "#kit/waiting.js";
+import { eventually, pause } from "#kit/waiting.js";
 import type { Sample } from "../figures.js";
 import type { Group } from "../group.js";
 import type { Traffic } from "../metric-dump.js";
@@ -79,7 +79,7 @@ async function traffic({ agents }: Group, from: number): Promise<Traffic[]> {
   const before = agents.map(({ stderr }) => stderr.length);
   for (const agent of agents) agent.signal("SIGUSR1");
   const dumps = (): string[] => agents.map(({ stderr }, at) => stderr.slice(before[at]));
-  await until(
+  await eventually(
     "all agents tell what they measured",
     () => dumps().every((dump) => dump.includes("memberlist.udp.sent")),
     { timeout: 10_000 },

@@ -1,6 +1,6 @@
-import type { Kind } from "#kit/agent-program.js";
+import type { AgentKind } from "#kit/agent-program.js";
 import { freshNet } from "#kit/loopback.js";
-import { pause, until } from "#kit/waiting.js";
+import { eventually, pause } from "#kit/waiting.js";
 import { BenchAgent } from "../bench-agent.js";
 import { Crowd } from "../crowd.js";
 import type { Sample } from "../figures.js";
@@ -41,7 +41,7 @@ export const members: LoneScenario = {
   },
 };
 
-async function measure(kind: Kind, size: number): Promise<readonly Sample[]> {
+async function measure(kind: AgentKind, size: number): Promise<readonly Sample[]> {
   const ip = freshNet();
   const crowd = new Crowd([ip(2)], size);
   const agent = await BenchAgent.start({ kind, name: "n1", ip: ip(1) });
@@ -53,9 +53,9 @@ async function measure(kind: Kind, size: number): Promise<readonly Sample[]> {
     await crowd.enter(agent.ip);
     const count = async (): Promise<string | undefined> =>
       (await agent.client.stats()).get("serf")?.get("members");
-    await until("all are taken in", async () => (await count()) === String(size + 1), {
+    await eventually("all are taken in", async () => (await count()) === String(size + 1), {
       timeout: 20_000,
-      every: 1,
+      interval: 1,
     });
     const taken = performance.now() - begin;
     await pause(settleMillis);

@@ -1,4 +1,4 @@
-import { holds, pause } from "#kit/waiting.js";
+import { pause, pollUntil } from "#kit/waiting.js";
 import type { RemoteQuery } from "#rpc/client.js";
 import type { GroupScenario } from "../scenario.js";
 
@@ -33,7 +33,7 @@ export const query: GroupScenario = {
         acks.add(answer.from);
         last = performance.now();
       });
-      if (await holds(() => acks.size >= agents.length, timeoutMillis, 10)) {
+      if (await pollUntil(() => acks.size >= agents.length, timeoutMillis, 10)) {
         note([{ figure: "queryLast", value: last - begin }]);
       }
       const missing = 100 * (1 - acks.size / agents.length);

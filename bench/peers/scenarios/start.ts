@@ -1,9 +1,9 @@
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { connect } from "node:net";
-import { type Kind, rpcPort } from "#kit/agent-program.js";
+import { type AgentKind, rpcPort } from "#kit/agent-program.js";
 import { freshNet } from "#kit/loopback.js";
-import { until } from "#kit/waiting.js";
+import { eventually } from "#kit/waiting.js";
 import { BenchAgent } from "../bench-agent.js";
 import { commandOf, kinds } from "../kinds.js";
 import type { LoneScenario } from "../scenario.js";
@@ -59,11 +59,14 @@ function runMillis([program, ...args]: readonly string[]): number {
   return took;
 }
 
-async function startMillis(kind: Kind, ip: string): Promise<number> {
+async function startMillis(kind: AgentKind, ip: string): Promise<number> {
   const begin = performance.now();
   const child = new BenchAgent({ kind, name: "n1", ip });
   try {
-    await until(`${kind} listens at ${ip}`, () => accepts(ip), { timeout: 20_000, every: 1 });
+    await eventually(`${kind} listens at ${ip}`, () => accepts(ip), {
+      timeout: 20_000,
+      interval: 1,
+    });
     return performance.now() - begin;
   } finally {
     await child.kill();

@@ -5,7 +5,7 @@ import { registerHandlerTopics } from "../../../src/agent/api/handler-topics.js"
 import { TopicRouter } from "../../../src/agent/queries/insight.js";
 import type { Member } from "../../../src/base/member.js";
 import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js";
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 import type { HandlerState } from "../../../src/observe/handler-run.js";
 import type { TopicName, Topics } from "../../../src/observe/topics.js";
 import { keptLog, member, memberEvent, query, userEvent } from "../../handlers/handler-events.js";
@@ -187,7 +187,7 @@ describe("handlers-rerun", () => {
   test("reruns a state handler with the current member list", async () => {
     const { ask, see, written } = asked(["state=cat >>$DIR/in"]);
     see(member("x"));
-    const run = await until("a run", async () => {
+    const run = await eventually("a run", async () => {
       const { handlers } = await ask("handlers", {});
       return handlers[0]?.lastRun ?? undefined;
     });
@@ -297,7 +297,7 @@ describe("handler crash recovery", () => {
     before.recordStart(script, old, { attempt: 1, cause: "event", again: true });
     const { see, written } = asked([`state=${script}`], { path });
     see(member("new"), member("x"));
-    await until("a run", () => written("in") !== "");
+    await eventually("a run", () => written("in") !== "");
     expect(written("in")).toBe("new\t10.0.0.1\t\t\nx\t10.0.0.1\t\t\n");
   });
 });

@@ -11,7 +11,7 @@ import { TopicRouter } from "../../../src/agent/queries/insight.js";
 import { OperatorError } from "../../../src/base/errors.js";
 import { EventHub } from "../../../src/handlers/dispatch/event-hub.js";
 import { parseHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 import type { QueryRecord, RpcApi, RpcQueryParams, StreamRecord } from "../../../src/rpc/api.js";
 import { memberOf } from "../../support/members.js";
 import { type LoopbackMember, startMember } from "../loopback-member.js";
@@ -350,12 +350,12 @@ describe("RPC query", () => {
       if (record.kind === "done") over = now();
     });
     const asked = (one: LoopbackMember) => one.events.find(({ kind }) => kind === "query");
-    await until("both are asked", () => [member, other].every(asked));
+    await eventually("both are asked", () => [member, other].every(asked));
     const event = asked(other);
     if (event?.kind === "query") {
       other.driver.dispatch((at) => other.serf.respond(at, event.id, Buffer.from("1\n")));
     }
-    await until("it is over", () => over > 0);
+    await eventually("it is over", () => over > 0);
     expect(records.at(-1)).toEqual({ kind: "done" });
     expect(new Set(records.slice(0, -1))).toEqual(
       new Set([
@@ -394,7 +394,7 @@ describe("RPC query", () => {
     const end = api.query({ ...question, name: "_serf_ping", timeout }, (record) =>
       records.push(record),
     );
-    await until("the ack", () => records.length === 1);
+    await eventually("the ack", () => records.length === 1);
     expect(records).toEqual([{ kind: "ack", from: "a" }]);
     end();
   });

@@ -5,7 +5,7 @@ import { delimiter, join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import { LogRouter } from "../../../src/agent/log/logs.js";
 import { createLoggerTransport, Syslog } from "../../../src/agent/log/syslog.js";
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 import { missingPrograms } from "../../support/programs.js";
 import { tempDir } from "../temp-dir.js";
 
@@ -48,7 +48,7 @@ test("sends all priorities over one connection to a stream socket daemon", async
   for (const level of ["trace", "debug", "info", "warn", "error"] as const) {
     syslog.write(level, `serf: ${level}`);
   }
-  await until("all have come", () => text.includes("error"), { every: 10 });
+  await eventually("all have come", () => text.includes("error"), { interval: 10 });
   expect(stripped(text)).toBe(
     [
       "<31>TIME serf[PID]: serf: trace\n",
@@ -83,7 +83,7 @@ describe.skipIf(missingPrograms("logger", "socat").length > 0)(
       daemon.stdout.on("data", (part) => {
         text += String(part);
       });
-      await until("it listens", () => existsSync(socket), { every: 10 });
+      await eventually("it listens", () => existsSync(socket), { interval: 10 });
       const syslog = await Syslog.open("local0", [socket]);
       onTestFinished(() => syslog.close());
       const long = `agent: ${"x".repeat(5_000)}`;
@@ -91,7 +91,7 @@ describe.skipIf(missingPrograms("logger", "socat").length > 0)(
       syslog.write("debug", "agent: <7>  spaces ");
       syslog.write("warn", long);
       syslog.write("error", "last");
-      await until("all have come", () => text.includes("last"), { every: 10 });
+      await eventually("all have come", () => text.includes("last"), { interval: 10 });
       expect(stripped(text).split(/(?=<1\d\d>)/)).toEqual([
         "<133>TIME serf[PID]: serf: EventMemberJoin: x 127.0.0.1",
         "<134>TIME serf[PID]: agent: <7>  spaces ",
@@ -126,8 +126,10 @@ test("starts one logger process per priority when logger is not from util-linux"
   const cron = new Syslog(9, createLoggerTransport("/no/log", "serf[7]"));
   onTestFinished(() => cron.close());
   cron.write("error", "four");
-  await until("all are written", () => textOf(directory, "serf[7] cron.err") !== "", { every: 10 });
-  await until("all are written", () =>
+  await eventually("all are written", () => textOf(directory, "serf[7] cron.err") !== "", {
+    interval: 10,
+  });
+  await eventually("all are written", () =>
     textOf(directory, "serf[7] local0.notice").includes("three"),
   );
   expect(textOf(directory, "serf[7] local0.notice")).toBe("one\nthree\n");
@@ -141,14 +143,14 @@ test("restarts a logger process that exits and reports the number of dropped lin
   const program = new Syslog(16, createLoggerTransport("/no/log", "serf[7]"), 300);
   onTestFinished(() => program.close());
   program.write("info", "one");
-  await until("it has ended", () => textOf(directory, "out") !== "", { every: 10 });
-  await until(
+  await eventually("it has ended", () => textOf(directory, "out") !== "", { interval: 10 });
+  await eventually(
     "it is started anew",
     () => {
       program.write("info", "more");
       return textOf(directory, "out").includes("dropped");
     },
-    { every: 40 },
+    { interval: 40 },
   );
   expect(textOf(directory, "out")).toMatch(
     /^<133>one\n(<133>more\n)?<133>agent: lines for syslog were dropped count=\d+\n$/,

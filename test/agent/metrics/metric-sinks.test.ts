@@ -7,7 +7,7 @@ import {
   openStatsd,
   openStatsite,
 } from "../../../src/agent/metrics/metric-servers.js";
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 import { closedPort } from "../../support/ports.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
@@ -16,7 +16,7 @@ function at(ip: string, port: number): MetricServer {
 }
 
 function connected(sink: { readonly connected: boolean }): Promise<boolean> {
-  return until("it is connected", () => sink.connected, { every: 10 });
+  return eventually("it is connected", () => sink.connected, { interval: 10 });
 }
 
 test.for(["127.0.0.1", "::1"])(
@@ -33,7 +33,7 @@ test.for(["127.0.0.1", "::1"])(
 
     sink.write("one:1.000000|c\n");
     sink.write("two:2.500000|ms\n");
-    await until("they come together", () => packets.length > 0, { every: 10 });
+    await eventually("they come together", () => packets.length > 0, { interval: 10 });
     expect(packets).toEqual(["one:1.000000|c\ntwo:2.500000|ms\n"]);
 
     packets.length = 0;
@@ -41,7 +41,7 @@ test.for(["127.0.0.1", "::1"])(
     const line = (index: number): string => `many${`${index}`.padStart(12, "0")}:1.00000|c\n`;
     expect(line(0)).toHaveLength(27);
     for (let index = 0; index < 100; index += 1) sink.write(line(index));
-    await until("all have come", () => packets.join("").length === 2_700, { every: 10 });
+    await eventually("all have come", () => packets.join("").length === 2_700, { interval: 10 });
     expect(packets.map((packet) => packet.length)).toEqual([1_377, 1_323]);
     expect(packets.join("")).toBe(Array.from({ length: 100 }, (_, index) => line(index)).join(""));
   },
@@ -52,13 +52,13 @@ test("warns only once about an unreachable statsd server", async () => {
   const sink = openStatsd(at("127.0.0.1", closedPort), log);
   onTestFinished(() => sink.close());
   await connected(sink);
-  await until(
+  await eventually(
     "packets between which others were sent were refused",
     () => {
       sink.write("lost:1.000000|c\n");
       return log.lines.length > 2;
     },
-    { every: 150 },
+    { interval: 150 },
   );
   expect(log.at("warn")).toEqual(["statsd server cannot be reached"]);
 });
@@ -70,7 +70,7 @@ test("logs a warning and continues when the statsd host does not resolve", async
   const sink = openStatsd({ host, ip: undefined, port: 1 }, log);
   onTestFinished(() => sink.close());
   sink.write("lost:1.000000|c\n");
-  await until("it is told", () => log.lines.length > 0, { every: 10 });
+  await eventually("it is told", () => log.lines.length > 0, { interval: 10 });
   expect(log.at("warn")).toEqual(["statsd server cannot be reached"]);
 });
 
@@ -93,17 +93,17 @@ test("sends lines to statsite over one connection and reconnects when it breaks"
 
   sink.write("one:1.000000|c\n");
   sink.write("two:2.500000|ms\n");
-  await until("both have come", () => text.includes("two"), { every: 10 });
+  await eventually("both have come", () => text.includes("two"), { interval: 10 });
   expect(text).toBe("one:1.000000|c\ntwo:2.500000|ms\n");
   expect(clients).toHaveLength(1);
 
   clients[0]?.destroy();
   text = "";
-  await until("it has noticed", () => !sink.connected, { every: 5 });
+  await eventually("it has noticed", () => !sink.connected, { interval: 5 });
   sink.write("dropped:1.000000|c\n");
   await connected(sink);
   sink.write("again:1.000000|c\n");
-  await until("it goes on", () => text !== "", { every: 10 });
+  await eventually("it goes on", () => text !== "", { interval: 10 });
   expect(text).toBe("again:1.000000|c\n");
   expect(clients).toHaveLength(2);
   expect(log.lines.map(({ message }) => message)).toEqual([
@@ -130,6 +130,6 @@ test("flushes pending lines to statsite on close", async () => {
   await connected(sink);
   sink.write("last:1.000000|c\n");
   sink.close();
-  await until("the connection is closed", () => closed, { every: 10 });
+  await eventually("the connection is closed", () => closed, { interval: 10 });
   expect(text).toBe("last:1.000000|c\n");
 });

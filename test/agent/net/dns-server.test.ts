@@ -4,7 +4,7 @@ import { connect } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { DnsServer } from "../../../src/agent/net/dns-server.js";
 import { NameIndex } from "../../../src/dns/directory.js";
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 import { db1, question, web1, web2 } from "../../dns/asking.js";
 import { askTcp, askUdp, splitAddress } from "../../dns/client.js";
 import { RecordedLog } from "../../support/recorded-log.js";
@@ -62,7 +62,7 @@ test("drops a query from source port 0", async () => {
 test("holds a query until the member list is complete", async () => {
   const { address, server, state, timers } = await startServer(false);
   const asked = askUdp(address, "A db1.node.gossipd");
-  await until("it waits", () => timers.size === 1);
+  await eventually("it waits", () => timers.size === 1);
   expect((await askUdp(address, "A example.com")).rcode).toBe("REFUSED");
   server.onMembersChanged();
   expect(timers.size).toBe(1);
@@ -75,7 +75,7 @@ test("holds a query until the member list is complete", async () => {
 test("answers SERVFAIL when a held query times out", async () => {
   const { address, timers } = await startServer(false);
   const asked = askUdp(address, "A db1.node.gossipd");
-  await until("it waits", () => timers.size === 1);
+  await eventually("it waits", () => timers.size === 1);
   for (const run of timers) run();
   expect((await asked).rcode).toBe("SERVFAIL");
 });
@@ -84,7 +84,7 @@ test("drops queries above 10,000 per second and warns once", async () => {
   const { address, log, server, state } = await startServer();
   const many = Array.from({ length: 10_050 }, () => "A nosuch.gossipd");
   expect(await askTcp(address, many, 10_000)).toHaveLength(10_000);
-  await until("the rest is read", () => server.stats.dropped.limit === 50);
+  await eventually("the rest is read", () => server.stats.dropped.limit === 50);
   state.now += 1_000;
   expect((await askUdp(address, "A web.gossipd")).answers).toHaveLength(2);
   expect(log.at("warn")).toEqual(["too many dns questions in a second, the rest gets no answer"]);

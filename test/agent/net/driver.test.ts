@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { freshIp } from "../../../src/kit/loopback.js";
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 import { Keyring } from "../../../src/wire/keyring.js";
 import { ipOf, type LoopbackMember, startMember, tcpLimits } from "../loopback-member.js";
 
@@ -14,8 +14,8 @@ async function agree(
 ): Promise<void> {
   const views = (): unknown[] => members.map((member) => member.statuses());
   const wanted = JSON.stringify(members.map(() => statuses));
-  await until("all members agree", () => JSON.stringify(views()) === wanted, {
-    every: 10,
+  await eventually("all members agree", () => JSON.stringify(views()) === wanted, {
+    interval: 10,
     last: views,
   });
 }
@@ -172,7 +172,7 @@ test("reads all buffered packets before running timers after a stall", async () 
   inputs.length = 0;
   for (let sent = 0; sent < 150; sent += 1) udp.send("x", address.port, "127.0.0.1");
   for (const end = performance.now() + 250; performance.now() < end; );
-  await until("a timer ran", () => inputs.includes("timeout"));
+  await eventually("a timer ran", () => inputs.includes("timeout"));
   expect(inputs.indexOf("timeout")).toBe(150);
 });
 

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { TcpStreams } from "../../../src/agent/net/tcp.js";
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 import { closedPort } from "../../support/ports.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { ipOf, tcpLimits } from "../loopback-member.js";
@@ -62,9 +62,9 @@ test("evicts the least recently active connection at the connection limit", asyn
   for (let count = 1; count <= 4; count += 1) {
     const peer = connect(tcp.bound.port, "127.0.0.1").on("error", () => {});
     onTestFinished(() => void peer.destroy());
-    await until("it is accepted", () => streams === count);
+    await eventually("it is accepted", () => streams === count);
   }
-  await until("two are closed", () => ended.length === 2);
+  await eventually("two are closed", () => ended.length === 2);
   expect(ended).toEqual([1, 2]);
   expect(log.at("warn")).toHaveLength(1);
 });

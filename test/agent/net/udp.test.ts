@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
 import { UdpSocket } from "../../../src/agent/net/sockets.js";
 import { type Address, formatAddress, formatIp } from "../../../src/base/address.js";
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { ipOf } from "../loopback-member.js";
 
@@ -31,7 +31,9 @@ test("sends and receives IPv4 and IPv6 on a dual-stack socket and reports IPv4 a
     expect(String(payload)).toBe("there");
     peer.send("", port, host);
     peer.send("back", port, host);
-    const { from, text } = await until("the answer is here", () => received.pop(), { every: 5 });
+    const { from, text } = await eventually("the answer is here", () => received.pop(), {
+      interval: 5,
+    });
     expect(text).toBe("back");
     expect(formatAddress(from)).toBe(formatAddress(to));
     expect(formatIp(from.ip)).toBe(host);
@@ -54,6 +56,6 @@ test("counts send errors and logs them at debug level", async () => {
   socket.send({ ip: ipOf("127.0.0.1"), port: 0 }, Uint8Array.of(1));
   socket.send({ ip: ipOf("::1"), port: 9 }, Uint8Array.of(1));
   socket.send({ ip: ipOf("127.0.0.1"), port: 9 }, new Uint8Array(70_000));
-  await until("all three are counted", () => socket.sendErrors === 3, { every: 5 });
+  await eventually("all three are counted", () => socket.sendErrors === 3, { interval: 5 });
   expect(log.at("debug")).toEqual(Array(3).fill("packet could not be sent"));
 });

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { PeerQueryHandler } from "../../../src/agent/queries/insight.js";
 import { builtinQueryHandler } from "../../../src/agent/queries/own-answers.js";
 import { OperatorError } from "../../../src/base/errors.js";
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 import type { QueryEvent } from "../../../src/serf/events.js";
 import { decodeText, encodeText } from "../../../src/wire/text.js";
 import { RecordedLog } from "../../support/recorded-log.js";
@@ -41,7 +41,7 @@ test("logs an unexpected error from a peer query handler and sends no response",
     throw new RangeError("Port should be > 0");
   });
   expect(take(query)).toBe(true);
-  await until("it is logged", () => log.lines.length > 0);
+  await eventually("it is logged", () => log.lines.length > 0);
   expect(log.lines).toMatchObject([
     { level: "error", fields: { from: "mallory", reason: "Port should be > 0" } },
   ]);
@@ -51,6 +51,6 @@ test("logs an unexpected error from a peer query handler and sends no response",
 test("responds with the message of an OperatorError", async () => {
   const { take, responses } = answering(() => Promise.reject(new OperatorError("node is no name")));
   take(query);
-  await until("it is answered", () => responses.length > 0);
+  await eventually("it is answered", () => responses.length > 0);
   expect(responses).toEqual(["error: node is no name\n"]);
 });

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { waitUntil } from "../../../src/kit/waiting.js";
+import { timeUntil } from "../../../src/kit/waiting.js";
 import { docker } from "../support/engine.js";
 import { Project } from "../support/project.js";
 
@@ -64,7 +64,7 @@ export class AutoscaleStack {
         Object.values(others).every((one) => one === 0)
       );
     };
-    await waitUntil(`${count} servers are ready`, isReady, { every: 100, last: () => last });
+    await timeUntil(`${count} servers are ready`, isReady, { interval: 100, last: () => last });
   }
 
   /**

@@ -1,5 +1,5 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { waitUntil } from "../../../src/kit/waiting.js";
+import { timeUntil } from "../../../src/kit/waiting.js";
 import type { Load } from "../../traffic/support/load-client.js";
 import { reportLine } from "../../traffic/support/load-record.js";
 import { tell } from "../../traffic/support/tell.js";
@@ -31,7 +31,7 @@ export function testLab(lab: Lab, stack: string): void {
   test("two web servers respond on the published port and appear on the stats page", async () => {
     const published = await lab.project.compose("port", "ha", "8080");
     const answered = new Set<string | null>();
-    await waitUntil("both answer", async () => {
+    await timeUntil("both answer", async () => {
       const answer = await fetch(`http://${published.trim()}/`);
       answered.add(answer.headers.get("x-served-by"));
       return answered.size === 2;
@@ -108,7 +108,7 @@ export function testLab(lab: Lab, stack: string): void {
     try {
       const began = performance.now();
       await docker("start", returning);
-      await waitUntil(
+      await timeUntil(
         "it serves again",
         () => (load?.firstOn(returning, began) ?? Infinity) < Infinity,
       );
@@ -136,13 +136,13 @@ export function testLab(lab: Lab, stack: string): void {
     load = lab.load();
     await load.more(50);
     await lab.project.exec("ha", `kill -9 ${before}`);
-    await waitUntil("there is another", async () => {
+    await timeUntil("there is another", async () => {
       const now = await masterOf(lab);
       return now !== "" && now !== before;
     });
     const since = performance.now();
     const { length } = await lab.living();
-    await waitUntil("it serves", () => load?.servedBy(since).length === length);
+    await timeUntil("it serves", () => load?.servedBy(since).length === length);
     await lab.untilPageIsTrue();
     const report = await expectRecovered(load);
     tell(reportLine(report));
@@ -167,7 +167,7 @@ export function testLab(lab: Lab, stack: string): void {
     expect(killedPids).toMatch(/^\d+/);
     // The old process is gone, so only a new one can answer a request that is sent from now on.
     const since = performance.now();
-    await waitUntil("it serves again", () => load?.firstOn(victim, since) !== undefined);
+    await timeUntil("it serves again", () => load?.firstOn(victim, since) !== undefined);
     const took = performance.now() - began;
     await lab.untilPageIsTrue();
     const report = await load.stop();
@@ -220,7 +220,7 @@ const killApplication = `
 async function untilServing(lab: Lab, load: Load, count: number): Promise<number> {
   const began = performance.now();
   await lab.scale(count);
-  await waitUntil(`${count} servers answer`, () => load.servedBy(began).length === count, {
+  await timeUntil(`${count} servers answer`, () => load.servedBy(began).length === count, {
     last: () => load.servedBy(began),
   });
   const took = performance.now() - began;

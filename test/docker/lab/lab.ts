@@ -1,4 +1,4 @@
-import { waitUntil } from "../../../src/kit/waiting.js";
+import { timeUntil } from "../../../src/kit/waiting.js";
 import { Load } from "../../traffic/support/load-client.js";
 import { docker } from "../support/engine.js";
 import { Project } from "../support/project.js";
@@ -89,14 +89,14 @@ export class Lab {
   /** Waits until the stats page lists exactly the running containers. */
   async untilPageIsTrue(): Promise<number> {
     let seen: unknown;
-    return await waitUntil(
+    return await timeUntil(
       "the page shows exactly the living",
       async () => {
         const [page, living] = await Promise.all([this.page(), this.living()]);
         seen = { page, living };
         return page.join() === living.join();
       },
-      { every: 100, last: () => seen },
+      { interval: 100, last: () => seen },
     );
   }
 }

@@ -1,4 +1,4 @@
-import { waitUntil } from "../../../src/kit/waiting.js";
+import { timeUntil } from "../../../src/kit/waiting.js";
 import { docker, run } from "../support/engine.js";
 
 export interface BoxOptions {
@@ -67,13 +67,13 @@ export class Box {
 
   /** Waits until the container's agent sees `member` with the given `state` tag. */
   async untilState(member: string, state: string): Promise<void> {
-    await waitUntil(
+    await timeUntil(
       `${member} is ${state}`,
       async () =>
         (await this.members().catch(() => [])).some(
           ({ name, tags }) => name === member && tags.state === state,
         ),
-      { every: 200 },
+      { interval: 200 },
     );
   }
 
@@ -89,8 +89,8 @@ export class Box {
   }
 
   async untilLogged(text: string): Promise<void> {
-    await waitUntil(`it logs ${text}`, async () => (await this.logs()).includes(text), {
-      every: 200,
+    await timeUntil(`it logs ${text}`, async () => (await this.logs()).includes(text), {
+      interval: 200,
     });
   }
 

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { waitUntil } from "../../../src/kit/waiting.js";
+import { timeUntil } from "../../../src/kit/waiting.js";
 import { findProgram } from "../../support/programs.js";
 import { docker } from "./engine.js";
 
@@ -42,7 +42,7 @@ export class OwnEngine {
     const engine = new OwnEngine(child, folder);
     process.env.DOCKER_HOST = socket;
     try {
-      await waitUntil("the Docker engine answers", async () => {
+      await timeUntil("the Docker engine answers", async () => {
         if (child.exitCode !== null) throw new Error("dockerd ended");
         return await docker("version").then(
           () => true,

@@ -2,7 +2,7 @@ import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../../src/base/errors.js";
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { schedule } from "../../../src/system/timers.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
@@ -143,7 +143,7 @@ describe("script completion", () => {
     await runs(4);
     expect(written("order")).toBe("next\nnext\n");
     await open2();
-    await until("the detached child", () => written("order").endsWith("detached\n"));
+    await eventually("the detached child", () => written("order").endsWith("detached\n"));
   });
 
   test("fails the run without crashing when the environment is too large", async () => {
@@ -159,7 +159,7 @@ describe("script completion", () => {
     const { hub, gate, lines, pass, runs, written } = hubWith([script]);
     const open = gate("gate");
     hub.dispatch(userEvent("x"));
-    await until("the script began", () => written("begun") !== "");
+    await eventually("the script began", () => written("begun") !== "");
     await pass(999);
     expect(lines("WARN")).toEqual([]);
     await pass(1);
@@ -170,7 +170,7 @@ describe("script completion", () => {
   });
 });
 
-const gone = (pid: number) => until(`${pid} is gone`, () => isGone(pid), { every: 5 });
+const gone = (pid: number) => eventually(`${pid} is gone`, () => isGone(pid), { interval: 5 });
 
 describe("handler timeout", () => {
   const [limit, killGrace, pipeGrace] = [60_000, 5_000, 1_000];
@@ -184,7 +184,9 @@ describe("handler timeout", () => {
   async function overdue(script: string) {
     const stage = hubWith([`*=${script}`], { handlerTimeout: limit });
     stage.hub.dispatch(query("load"));
-    await until("the child is ready", () => stage.written("pids").endsWith("\n"), { every: 5 });
+    await eventually("the child is ready", () => stage.written("pids").endsWith("\n"), {
+      interval: 5,
+    });
     await stage.pass(limit - 1);
     expect(stage.lines("ERR")).toEqual([]);
     await stage.pass(1);
@@ -220,7 +222,7 @@ describe("handler timeout", () => {
       `[ -e $DIR/pids ] && exit 0; (trap '' TERM; exec ${child}) >/dev/null 2>&1 & wait`,
     );
     hub.dispatch(userEvent("next"));
-    await until("the agent has seen the script end", () => !existsSync(`/proc/${pids[0]}`));
+    await eventually("the agent has seen the script end", () => !existsSync(`/proc/${pids[0]}`));
     await pass(killGrace - 1);
     expect([results(), isGone(pids[1])]).toEqual([[], false]);
     await pass(1);
@@ -251,7 +253,7 @@ describe("handler timeout", () => {
     const { hub, gate, pass, results, runs, written } = hubWith([script], { handlerTimeout: 0 });
     const open = gate("gate");
     hub.dispatch(userEvent("x"));
-    await until("the script began", () => written("begun") !== "");
+    await eventually("the script began", () => written("begun") !== "");
     await pass(1_000 * limit);
     await open();
     await runs(1);
@@ -335,7 +337,7 @@ test("streams 5,000 events immediately and coalesces them for a blocked script",
   hub.dispatch(userEvent("-end"));
   expect(seen).toHaveLength(5_011);
   writeFileSync(join(dir, "open"), "");
-  await until("the last event", () => written("told").includes("user-end"));
+  await eventually("the last event", () => written("told").includes("user-end"));
   const told = new Map<string, string>();
   let kind = "";
   for (const line of written("told").split("\n")) {
@@ -382,7 +384,7 @@ test("keeps running scripts and their queues on reload and drops the queues of r
   const { hub, gate, lines, runs, written } = hubWith([`*=${stays}`, `user=${goes}`]);
   const [open, open2] = [gate("gate"), gate("gate2")];
   for (const payload of ["1", "2"]) hub.dispatch(userEvent("x", payload));
-  await until("both run", () => written("stays.begun") !== "" && written("goes.begun") !== "");
+  await eventually("both run", () => written("stays.begun") !== "" && written("goes.begun") !== "");
   hub.setHandlers([
     { filter: { kind: "user", name: "" }, script: stays },
     { filter: { kind: "user", name: "x" }, script: "cat >>$DIR/comes" },
@@ -409,7 +411,7 @@ describe("EventHub.stop", () => {
     const open = gate("gate");
     hub.dispatch(userEvent("1"));
     hub.dispatch(userEvent("2"));
-    await until("the script began", () => written("begun") !== "");
+    await eventually("the script began", () => written("begun") !== "");
     const stopped = hub.stop();
     await open();
     await stopped;
@@ -427,7 +429,7 @@ describe("EventHub.stop", () => {
       `cd $DIR || exit; trap '${trap}' TERM; echo $$ >new; mv new pid; while :; do sleep 0.02; done`,
     ]);
     hub.dispatch(userEvent("1"));
-    const pid = Number(await until("the script began", () => written("pid") || undefined));
+    const pid = Number(await eventually("the script began", () => written("pid") || undefined));
     const stopped = hub.stop();
     await pass(3_000);
     if (trap !== "") await gone(pid);

@@ -8,7 +8,7 @@ import {
 } from "../../../src/handlers/dispatch/handler-spec.js";
 import { Semaphore, type WorkerContext } from "../../../src/handlers/dispatch/lane-context.js";
 import { StateHandlers } from "../../../src/handlers/dispatch/state-handlers.js";
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 import { keptLog, member } from "../handler-events.js";
 import { hubWith } from "../handler-scripts.js";
 
@@ -382,7 +382,7 @@ describe("state handlers with real scripts", () => {
       { members: () => members },
     );
     gate("gate");
-    await until("it runs", () => written("pid") !== "");
+    await eventually("it runs", () => written("pid") !== "");
     await stop();
     await runs(1);
     expect(written("after")).toBe("");

@@ -4,7 +4,7 @@ import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freshNet } from "../../../src/kit/loopback.js";
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 
 type Environment = Readonly<Record<string, string>>;
 
@@ -47,9 +47,13 @@ export async function withAgent<Result>(
     output += part;
   });
   try {
-    await until("the agent has started", () => output.includes("Log data will now stream in"), {
-      last: () => output,
-    });
+    await eventually(
+      "the agent has started",
+      () => output.includes("Log data will now stream in"),
+      {
+        last: () => output,
+      },
+    );
     return await use({
       ip,
       unusedIp: net(2),

@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 import type { RunningAgent } from "./agent.js";
 
 /** Lists the environment variables and the standard input of event handlers. Must follow `rpcLines`. */
@@ -11,7 +11,7 @@ export async function handlerLines({ directory, ip }: RunningAgent): Promise<str
     return existsSync(path) ? readFileSync(path, "utf8") : "";
   };
   // `rpcLines` sets this tag and then triggers every handler, so the tag marks the final runs.
-  await until("all handlers have run since the tags were changed", () =>
+  await eventually("all handlers have run since the tags were changed", () =>
     events.every((event) => event === "member-join" || read(event).includes("SERF_TAG_ZONE=a")),
   );
   return events.flatMap((event) => {

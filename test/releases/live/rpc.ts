@@ -1,4 +1,4 @@
-import { until } from "../../../src/kit/waiting.js";
+import { eventually } from "../../../src/kit/waiting.js";
 import { RawClient } from "../../rpc/raw-client.js";
 import { type RunningAgent, rpcToken } from "./agent.js";
 import { fieldsOf, isRecord } from "./sample.js";
@@ -38,7 +38,7 @@ const queries: readonly (readonly [string, string])[] = [
 /** Lists the fields of the responses to each RPC command. */
 export async function rpcLines({ get, ip }: RunningAgent): Promise<string[]> {
   // The load balancer sets its tag some time after the start, and the responses list the tags.
-  await until("the balancer tag is set", async () =>
+  await eventually("the balancer tag is set", async () =>
     (await get("/v1/members")).includes('"balancer":'),
   );
   const client = await RawClient.connect(7373, { host: ip });

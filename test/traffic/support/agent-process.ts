@@ -1,14 +1,14 @@
 import {
-  AgentProgram,
-  type AgentProgramOptions,
-  commands,
-  type Kind,
+  type AgentKind,
+  AgentProcess,
+  type AgentProcessOptions,
+  agentCommands,
   rpcPort,
 } from "#kit/agent-program.js";
 import { RpcClient } from "#rpc/client.js";
 
-export interface AgentOptions extends AgentProgramOptions {
-  readonly kind: Kind;
+export interface AgentOptions extends AgentProcessOptions {
+  readonly kind: AgentKind;
 }
 
 /** An entry in an agent's member list. */
@@ -20,17 +20,17 @@ export interface SeenMember {
 }
 
 /** A gossipd or Serf agent process with default settings. */
-export class AgentProcess extends AgentProgram {
-  readonly kind: Kind;
+export class AgentProcess extends AgentProcess {
+  readonly kind: AgentKind;
 
   private constructor(options: AgentOptions) {
-    super([...commands[options.kind], "agent", "-log-level=debug"], options);
+    super([...agentCommands[options.kind], "agent", "-log-level=debug"], options);
     this.kind = options.kind;
   }
 
   /** Starts the agent and waits until it accepts RPC connections. */
   static start(options: AgentOptions): Promise<AgentProcess> {
-    return new AgentProcess(options).started();
+    return new AgentProcess(options).waitUntilStarted();
   }
 
   /** Returns the agent's member list, keyed by name. */

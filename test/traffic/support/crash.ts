@@ -1,4 +1,4 @@
-import { waitUntil } from "#kit/waiting.js";
+import { timeUntil } from "#kit/waiting.js";
 import { Load } from "./load-client.js";
 import type { LoadReport, LostRequest } from "./load-record.js";
 import { Stage, type StageOptions, type WebNode } from "./stage.js";
@@ -50,7 +50,7 @@ export async function crash(options: CrashOptions): Promise<CrashResult> {
     const began = performance.now();
     await options.fault(victim);
     stage.nodes.delete(victim.name);
-    await waitUntil(
+    await timeUntil(
       "the proxy is without the node that was lost",
       async () => {
         // The socket may refuse connections during a reload.

@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { packageRoot } from "#kit/agent-program.js";
-import { Program } from "#kit/program.js";
+import { ManagedProcess } from "#kit/program.js";
 import { type Stage, webPort } from "./stage.js";
 
 /**
@@ -10,9 +10,9 @@ export class CrowdProcess {
   readonly names: readonly string[];
   /** `ip:port` of each web server. */
   readonly addresses: readonly string[];
-  readonly child: Program;
+  readonly child: ManagedProcess;
 
-  private constructor(child: Program, places: readonly (readonly [string, string])[]) {
+  private constructor(child: ManagedProcess, places: readonly (readonly [string, string])[]) {
     this.child = child;
     this.names = places.map(([name]) => name);
     this.addresses = places.map(([, ip]) => `${ip}:${webPort}`);
@@ -31,7 +31,7 @@ export class CrowdProcess {
       (_, index) => [`${prefix}${index + 1}`, stage.freshIp()] as const,
     );
     const program = join(packageRoot, "dist", "traffic", "crowd.js");
-    const child = new Program(
+    const child = new ManagedProcess(
       `crowd ${prefix}`,
       [
         process.execPath,
@@ -43,14 +43,14 @@ export class CrowdProcess {
       ],
       { stdin: "pipe" },
     );
-    await child.becomes("listens", () => child.said.includes("listening"));
+    await child.waitFor("listens", () => child.combinedOutput.includes("listening"));
     return new CrowdProcess(child, places);
   }
 
   /** Joins all agents to the cluster and resolves when they have joined. */
   async join(): Promise<void> {
     this.child.write("join\n");
-    await this.child.becomes("has joined", () => this.child.said.includes("joined"));
+    await this.child.waitFor("has joined", () => this.child.combinedOutput.includes("joined"));
   }
 
   /** Makes each node crash and restart once every `period` ms. */
@@ -61,12 +61,12 @@ export class CrowdProcess {
   /** Makes all agents leave gracefully and resolves when they have left. */
   async leave(): Promise<void> {
     this.child.write("leave\n");
-    await this.child.becomes("has left", () => this.child.said.includes("left"));
+    await this.child.waitFor("has left", () => this.child.combinedOutput.includes("left"));
   }
 
   /** Stops the flapping and resolves when all nodes are back up. */
   async stay(): Promise<void> {
     this.child.write("stay\n");
-    await this.child.becomes("stays", () => this.child.said.includes("stays"));
+    await this.child.waitFor("stays", () => this.child.combinedOutput.includes("stays"));
   }
 }

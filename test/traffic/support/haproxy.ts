@@ -2,9 +2,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { freePort } from "#kit/loopback.js";
-import { Program } from "#kit/program.js";
-import { patience, waitUntil } from "#kit/waiting.js";
+import { findFreePort } from "#kit/loopback.js";
+import { ManagedProcess } from "#kit/program.js";
+import { defaultWaitTimeout, timeUntil } from "#kit/waiting.js";
 
 /** The address and file paths of a test HAProxy. */
 export interface HaproxyPlace {
@@ -70,7 +70,7 @@ export interface RuntimeServer {
 export class Haproxy {
   readonly place: HaproxyPlace;
   readonly #options: HaproxyOptions;
-  #child: Program | undefined;
+  #child: ManagedProcess | undefined;
 
   private constructor(options: HaproxyOptions, place: HaproxyPlace) {
     this.#options = options;
@@ -91,7 +91,7 @@ export class Haproxy {
     const place = {
       ip,
       // In a dedicated network namespace, every port is free.
-      port: (options.within ?? []).length === 0 ? await freePort(ip) : 8_000,
+      port: (options.within ?? []).length === 0 ? await findFreePort(ip) : 8_000,
       folder,
       config: join(folder, "haproxy.cfg"),
       statsSocket: join(folder, "stats.sock"),
@@ -113,7 +113,7 @@ export class Haproxy {
     const { processes = "master", start, within = [] } = this.#options;
     const own = processes === "master" ? ["-W", "-S", `${masterSocket},mode,600`] : ["-db"];
     const { args, env } = start?.(this.place) ?? { args: [...own, "-p", pidFile, "-f", config] };
-    const child = new Program("haproxy", ["haproxy", ...args], {
+    const child = new ManagedProcess("haproxy", ["haproxy", ...args], {
       within,
       env: { PATH: `${process.env.PATH}:/usr/sbin:/sbin`, ...env },
     });
@@ -126,7 +126,7 @@ export class Haproxy {
       (processes === "single" ||
         start !== undefined ||
         (await ask(masterSocket, "show proc").catch(() => "")).includes("worker"));
-    await child.becomes("answers on its socket", answers);
+    await child.waitFor("answers on its socket", answers);
   }
 
   get target(): { readonly host: string; readonly port: number } {
@@ -134,7 +134,7 @@ export class Haproxy {
   }
 
   /** The spawned process, which is the master in master-worker mode. */
-  get child(): Program {
+  get child(): ManagedProcess {
     if (this.#child === undefined) throw new Error("haproxy was not started");
     return this.#child;
   }
@@ -155,7 +155,7 @@ export class Haproxy {
   async master(): Promise<MasterState> {
     let text = "";
     // The master refuses connections while it re-executes itself during a reload.
-    await waitUntil("the master answers", async () => {
+    await timeUntil("the master answers", async () => {
       text = await ask(this.place.masterSocket, "show proc").catch(() => "");
       return text !== "";
     });
@@ -284,7 +284,7 @@ export function ask(path: string, command: string): Promise<string> {
     let text = "";
     // After responding, the master waits for the client to close its side of the connection.
     const socket = connect({ path, allowHalfOpen: true }, () => socket.end(`${command}\n`));
-    socket.setTimeout(patience, () =>
+    socket.setTimeout(defaultWaitTimeout, () =>
       socket.destroy(new Error(`${path}: no answer to ${command}`)),
     );
     socket.setEncoding("utf8").on("data", (part: string) => {
@@ -303,11 +303,11 @@ export function ask(path: string, command: string): Promise<string> {
 export async function serves(
   haproxy: Haproxy,
   addresses: readonly string[],
-  options: { readonly timeout?: number; readonly every?: number } = {},
+  options: { readonly timeout?: number; readonly interval?: number } = {},
 ): Promise<number> {
   let seen: string[] = [];
   const wanted = [...addresses].sort().join();
-  return await waitUntil(
+  return await timeUntil(
     `haproxy serves ${wanted}`,
     async () => {
       const servers = await haproxy.servers();

@@ -1,5 +1,5 @@
 import { spawnSync } from "node:child_process";
-import { waitUntil } from "#kit/waiting.js";
+import { timeUntil } from "#kit/waiting.js";
 
 /** A simulated host, backed by a network namespace. */
 export interface Host {
@@ -119,7 +119,7 @@ export class Network {
   /** Waits until every host's link-local IPv6 address has passed duplicate address detection. */
   async settled(): Promise<void> {
     for (const name of this.#names) {
-      await waitUntil("the IPv6 address is ready", () => {
+      await timeUntil("the IPv6 address is ready", () => {
         const shown = ip(["addr show dev eth0 scope link"], name);
         return shown.includes("fe80:") && !shown.includes("tentative");
       });

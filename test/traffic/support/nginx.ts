@@ -1,8 +1,8 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { freePort } from "#kit/loopback.js";
-import { Program } from "#kit/program.js";
+import { findFreePort } from "#kit/loopback.js";
+import { ManagedProcess } from "#kit/program.js";
 
 /** The address and file paths of a test nginx. */
 export interface NginxPlace {
@@ -28,7 +28,7 @@ export interface NginxOptions {
 export class Nginx {
   readonly place: NginxPlace;
   readonly #options: NginxOptions;
-  #child: Program | undefined;
+  #child: ManagedProcess | undefined;
 
   private constructor(options: NginxOptions, place: NginxPlace) {
     this.#options = options;
@@ -48,8 +48,8 @@ export class Nginx {
     const folder = mkdtempSync(join(tmpdir(), "gossipd-nginx-"));
     const place = {
       ip,
-      port: await freePort(ip),
-      generationPort: await freePort(ip),
+      port: await findFreePort(ip),
+      generationPort: await findFreePort(ip),
       folder,
       config: join(folder, "nginx.conf"),
       pidFile: join(folder, "nginx.pid"),
@@ -61,13 +61,13 @@ export class Nginx {
   /** Starts nginx with the config that is currently on disk. */
   async run(): Promise<void> {
     const { config, folder, pidFile } = this.place;
-    const child = new Program(
+    const child = new ManagedProcess(
       "nginx",
       ["nginx", "-p", folder, "-c", config, "-e", join(folder, "error.log"), "-g", "daemon off;"],
       { within: this.#options.within ?? [], env: { PATH: `${process.env.PATH}:/usr/sbin:/sbin` } },
     );
     this.#child = child;
-    await child.becomes("runs", () => existsSync(pidFile));
+    await child.waitFor("runs", () => existsSync(pidFile));
   }
 
   get target(): { readonly host: string; readonly port: number } {
@@ -75,7 +75,7 @@ export class Nginx {
   }
 
   /** The master process. */
-  get child(): Program {
+  get child(): ManagedProcess {
     if (this.#child === undefined) throw new Error("nginx was not started");
     return this.#child;
   }

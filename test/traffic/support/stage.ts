@@ -1,10 +1,10 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Kind } from "#kit/agent-program.js";
-import { commands, packageRoot } from "#kit/agent-program.js";
+import type { AgentKind } from "#kit/agent-program.js";
+import { agentCommands, packageRoot } from "#kit/agent-program.js";
 import { freshNet } from "#kit/loopback.js";
-import { Program } from "#kit/program.js";
-import { waitUntil } from "#kit/waiting.js";
+import { ManagedProcess } from "#kit/program.js";
+import { timeUntil } from "#kit/waiting.js";
 import { AgentProcess } from "./agent-process.js";
 import { Classic, classicConfig } from "./classic.js";
 import { Haproxy, type HaproxyPlace, inService, recommendedConfig } from "./haproxy.js";
@@ -133,7 +133,7 @@ export class Stage {
   readonly #start: () => Promise<AgentProcess>;
   readonly #net: (host: number) => string;
   /** Every process that was started, for cleanup. */
-  readonly #children: Program[] = [];
+  readonly #children: ManagedProcess[] = [];
   #hosts = 1;
 
   private constructor(
@@ -207,13 +207,13 @@ export class Stage {
 
   async #startSidecar(file: string): Promise<void> {
     const { ip } = this.balancer;
-    const child = new Program(
+    const child = new ManagedProcess(
       "gossipd lb watch",
-      [...commands.gossipd, "lb", "watch", `-lb=${file}`, `-rpc-addr=${ip}:7373`],
+      [...agentCommands.gossipd, "lb", "watch", `-lb=${file}`, `-rpc-addr=${ip}:7373`],
       { within: this.#within(ip) },
     );
     this.#children.push(child);
-    await child.becomes("has begun", () => child.said !== "");
+    await child.waitFor("has begun", () => child.combinedOutput !== "");
   }
 
   /** Restarts the balancer's agent with its original arguments, which include no seeds. */
@@ -302,7 +302,7 @@ export class Stage {
   async inStep(timeout?: number): Promise<number> {
     const wanted = [...this.nodes.values()].map(({ address }) => address).sort();
     let seen: string[] = [];
-    return await waitUntil(
+    return await timeUntil(
       `served are ${wanted.join(", ")}`,
       async () => {
         // The socket may refuse connections during a reload.
@@ -326,12 +326,12 @@ export class Stage {
   }
 }
 
-function kindOf(wiring: Wiring): Kind {
+function kindOf(wiring: Wiring): AgentKind {
   return wiring === "built-in" || wiring === "dns" ? "gossipd" : "serf";
 }
 
 function handlerEnvironment(place: HaproxyPlace): Record<string, string> {
-  const [node, program] = commands.gossipd;
+  const [node, program] = agentCommands.gossipd;
   const command = join(place.folder, "gossipd");
   writeFileSync(command, `#!/bin/sh\nexec '${node}' '${program}' "$@"\n`, { mode: 0o755 });
   return {

@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { packageRoot } from "#kit/agent-program.js";
-import { freePort } from "#kit/loopback.js";
-import { Program } from "#kit/program.js";
+import { findFreePort } from "#kit/loopback.js";
+import { ManagedProcess } from "#kit/program.js";
 import type { Arrivals } from "./web-server.js";
 
 export interface WebOptions {
@@ -18,9 +18,9 @@ export class WebProcess {
   readonly name: string;
   readonly ip: string;
   readonly port: number;
-  readonly child: Program;
+  readonly child: ManagedProcess;
 
-  private constructor(options: WebOptions, port: number, child: Program) {
+  private constructor(options: WebOptions, port: number, child: ManagedProcess) {
     this.name = options.name;
     this.ip = options.ip;
     this.port = port;
@@ -29,16 +29,16 @@ export class WebProcess {
 
   static async start(options: WebOptions): Promise<WebProcess> {
     const { name, ip, within = [] } = options;
-    const port = options.port ?? (await freePort(ip));
+    const port = options.port ?? (await findFreePort(ip));
     const program = join(packageRoot, "dist", "traffic", "web-server.js");
-    const child = new Program(
+    const child = new ManagedProcess(
       `web server ${name}`,
       [process.execPath, program, name, ip, `${port}`],
       {
         within,
       },
     );
-    await child.becomes("listens", () => child.said.includes("listening"));
+    await child.waitFor("listens", () => child.combinedOutput.includes("listening"));
     return new WebProcess(options, port, child);
   }
 
