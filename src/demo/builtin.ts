@@ -5,11 +5,11 @@ import { join } from "node:path";
 import { errorMessage } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import { packageRoot } from "../kit/agent-program.js";
-import { askStatus, type DemoProxy, type Listen } from "./load-balancer.js";
-import { startServer, type Workshop } from "./workshop.js";
+import { type DemoProxy, fetchStatus, type ListenConfig } from "./load-balancer.js";
+import { type DemoEnvironment, startServer } from "./workshop.js";
 
 /** Timeout for a backend's response. */
-const answerTimeout: Millis = 5_000;
+const backendTimeout: Millis = 5_000;
 
 /** A web node as the balancer sees it. */
 export interface Backend {
@@ -19,9 +19,12 @@ export interface Backend {
 }
 
 /** Starts the built-in balancer in a separate process. */
-export async function startBuiltin(workshop: Workshop, listen: Listen): Promise<DemoProxy> {
+export async function startBuiltin(
+  environment: DemoEnvironment,
+  listen: ListenConfig,
+): Promise<DemoProxy> {
   const { ip, port, statusPort } = listen;
-  const list = workshop.file("backends");
+  const list = environment.file("backends");
   writeFileSync(list, "");
   const child = await startServer("built-in balancer", ["balancer", ip, port, statusPort, list]);
   return {
@@ -32,8 +35,8 @@ export async function startBuiltin(workshop: Workshop, listen: Listen): Promise<
       BALANCER_LIST: list,
       BALANCER_PID: String(child.pid),
     },
-    written: list,
-    served: async () => (await askStatus(listen))?.split("\n").filter((line) => line !== ""),
+    configFile: list,
+    served: async () => (await fetchStatus(listen))?.split("\n").filter((line) => line !== ""),
   };
 }
 
@@ -55,14 +58,14 @@ export class BuiltinBalancer {
 }
 
 function forward(
-  turns: readonly Backend[],
+  candidates: readonly Backend[],
   incoming: IncomingMessage,
   response: ServerResponse,
 ): void {
-  const [backend, ...others] = turns;
+  const [backend, ...fallbacks] = candidates;
   if (backend === undefined) {
     incoming.resume();
-    answerError(response, 503, "no backend");
+    sendError(response, 503, "no backend");
     return;
   }
   const outgoing = request({
@@ -72,14 +75,14 @@ function forward(
     path: incoming.url,
     headers: { ...incoming.headers, connection: "close" },
     agent: false,
-    timeout: answerTimeout,
+    timeout: backendTimeout,
   });
   outgoing.once("socket", (socket) => socket.once("connect", () => incoming.pipe(outgoing)));
-  outgoing.once("response", (answer) => passBack(answer, response));
+  outgoing.once("response", (upstreamResponse) => relayResponse(upstreamResponse, response));
   outgoing.once("timeout", () => outgoing.destroy(new Error("no answer")));
   outgoing.once("error", (error: NodeJS.ErrnoException) => {
-    if (error.syscall === "connect") forward(others, incoming, response);
-    else answerError(response, 502, error.message);
+    if (error.syscall === "connect") forward(fallbacks, incoming, response);
+    else sendError(response, 502, error.message);
   });
   // Abort the upstream request if the client disconnects.
   response.once("close", () => {
@@ -87,16 +90,16 @@ function forward(
   });
 }
 
-function passBack(answer: IncomingMessage, response: ServerResponse): void {
-  const { connection: _, "keep-alive": __, ...headers } = answer.headers;
-  response.writeHead(answer.statusCode ?? 502, headers);
-  answer.pipe(response);
-  answer.once("error", () => response.destroy());
+function relayResponse(upstreamResponse: IncomingMessage, response: ServerResponse): void {
+  const { connection: _, "keep-alive": __, ...headers } = upstreamResponse.headers;
+  response.writeHead(upstreamResponse.statusCode ?? 502, headers);
+  upstreamResponse.pipe(response);
+  upstreamResponse.once("error", () => response.destroy());
 }
 
-function answerError(response: ServerResponse, status: number, why: string): void {
+function sendError(response: ServerResponse, status: number, message: string): void {
   if (response.headersSent) response.destroy();
-  else response.writeHead(status, { "content-type": "text/plain" }).end(`${why}\n`);
+  else response.writeHead(status, { "content-type": "text/plain" }).end(`${message}\n`);
 }
 
 /**
@@ -106,17 +109,19 @@ function answerError(response: ServerResponse, status: number, why: string): voi
 export function runBalancer(args: readonly string[]): void {
   const [ip = "", port = "", statusPort = "", list = ""] = args;
   const balancer = new BuiltinBalancer();
-  const read = () => {
+  const reload = () => {
     try {
       balancer.backends = parseBackendList(readFileSync(list, "utf8"));
     } catch (error) {
       process.stdout.write(`kept the backends as they were: ${errorMessage(error)}\n`);
     }
   };
-  read();
-  process.on("SIGHUP", read);
+  reload();
+  process.on("SIGHUP", reload);
   const status = createServer((_, response) => {
-    response.end(`${balancer.backends.map((one) => `${one.ip}:${one.port}`).join("\n")}\n`);
+    response.end(
+      `${balancer.backends.map((backend) => `${backend.ip}:${backend.port}`).join("\n")}\n`,
+    );
   });
   status.listen(Number(statusPort), ip, () => {
     balancer.server.listen(Number(port), ip, () => process.stdout.write("listening\n"));
@@ -131,9 +136,10 @@ export function parseBackendList(text: string): Backend[] {
   const lines = text.split("\n").filter((line) => line !== "");
   return lines.map((line) => {
     const [name = "", ip = "", port = "", ...rest] = line.split(" ");
-    const number = Number(port);
-    const valid = name !== "" && isIPv4(ip) && /^\d+$/.test(port) && number > 0 && number < 65_536;
+    const portNumber = Number(port);
+    const valid =
+      name !== "" && isIPv4(ip) && /^\d+$/.test(port) && portNumber > 0 && portNumber < 65_536;
     if (!valid || rest.length > 0) throw new Error(`not a backend: ${JSON.stringify(line)}`);
-    return { name, ip, port: number };
+    return { name, ip, port: portNumber };
   });
 }

@@ -6,51 +6,51 @@ import { findFreePort } from "../kit/loopback.js";
 import type { ManagedProcess } from "../kit/program.js";
 import type { ClusterChange, DemoStep } from "./expectation.js";
 import type { DemoProxy } from "./load-balancer.js";
-import { tellNews } from "./news.js";
-import { tell } from "./screen.js";
-import { startServer, type Workshop } from "./workshop.js";
+import { reportLogLine } from "./news.js";
+import { printEvent } from "./screen.js";
+import { type DemoEnvironment, startServer } from "./workshop.js";
 
 /** The balancer uses host number 10, and each web node that starts gets the next one. */
 const balancerHost = 10;
 
 /** Timeout for an agent to start and join. */
-const agentStartBound: Millis = 15_000;
+const agentStartTimeout: Millis = 15_000;
 /** Timeouts for an agent to leave and for a web server to finish its in-flight requests. */
-const agentEndBound: Millis = 10_000;
-const serverEndBound: Millis = 7_000;
+const agentStopTimeout: Millis = 10_000;
+const serverStopTimeout: Millis = 7_000;
 
 /** Manages the processes of the demo's nodes. */
-export class Cluster {
+export class DemoCluster {
   /** Web nodes that were stopped and can be restarted, most recent last. */
-  gone: readonly string[] = [];
-  readonly #workshop: Workshop;
-  readonly #hasManyAddresses: boolean;
+  stopped: readonly string[] = [];
+  readonly #environment: DemoEnvironment;
+  readonly #useDistinctIps: boolean;
   /** The web server and agent of each running node. */
   readonly #running = new Map<string, { server: ManagedProcess; agent: ManagedProcess }>();
   /** Gossip address of the balancer's agent, which all other agents join. */
   #seed = "";
   #nextHost = balancerHost;
 
-  constructor(workshop: Workshop, hasManyAddresses: boolean) {
-    this.#workshop = workshop;
-    this.#hasManyAddresses = hasManyAddresses;
+  constructor(environment: DemoEnvironment, useDistinctIps: boolean) {
+    this.#environment = environment;
+    this.#useDistinctIps = useDistinctIps;
   }
 
   /** Names of the running web nodes in natural order (web2 before web10). */
   get running(): string[] {
     const names = [...this.#running.keys()];
-    return names.sort((one, other) => one.localeCompare(other, "en", { numeric: true }));
+    return names.sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
   }
 
   async startBalancerAgent({ env, handler }: DemoProxy): Promise<void> {
     const script = shellQuote(join(packageRoot, handler));
     const agent = await this.#startAgent({
       name: "balancer",
-      ip: this.#takeIp(),
+      ip: this.#nextIp(),
       tags: { role: "balancer" },
       args: ["-event-handler", `*=${script}`, "-log-level", "debug"],
       env,
-      onLine: tellNews,
+      onLine: reportLogLine,
     });
     this.#seed = agent.gossip;
   }
@@ -58,11 +58,11 @@ export class Cluster {
   /** Turns a step into a change, allocating a new address if the step starts a node. */
   async plan(step: DemoStep): Promise<ClusterChange> {
     if (step.kind === "stop" || step.kind === "kill") return step;
-    const ip = this.#takeIp();
+    const ip = this.#nextIp();
     return { ...step, address: `${ip}:${await findFreePort(ip)}` };
   }
 
-  carryOut({ address, kind, name }: ClusterChange): Promise<void> {
+  apply({ address, kind, name }: ClusterChange): Promise<void> {
     if (address !== undefined) return this.#start(name, address);
     return kind === "kill" ? this.#kill(name) : this.#leave(name);
   }
@@ -74,7 +74,7 @@ export class Cluster {
     const tags = { role: "web", port };
     const agent = await this.#startAgent({ name, ip, tags, join: [this.#seed] });
     this.#running.set(name, { server, agent });
-    this.gone = this.gone.filter((other) => other !== name);
+    this.stopped = this.stopped.filter((stoppedName) => stoppedName !== name);
   }
 
   /**
@@ -84,35 +84,35 @@ export class Cluster {
   async #kill(name: string): Promise<void> {
     const node = this.#running.get(name);
     this.#running.delete(name);
-    tell(name, "its agent and its web server get a SIGKILL");
+    printEvent(name, "its agent and its web server get a SIGKILL");
     await Promise.all([node?.agent.kill(), node?.server.kill()]);
-    if (this.#workshop.hasOwnAgent) this.gone = [...this.gone, name];
+    if (this.#environment.usesGossipd) this.stopped = [...this.stopped, name];
   }
 
   async #leave(name: string): Promise<void> {
-    tell(name, "its agent leaves; its web server still answers");
-    const signal = this.#workshop.hasOwnAgent ? "SIGTERM" : "SIGINT";
-    await this.#running.get(name)?.agent.stop(agentEndBound, signal);
+    printEvent(name, "its agent leaves; its web server still answers");
+    const signal = this.#environment.usesGossipd ? "SIGTERM" : "SIGINT";
+    await this.#running.get(name)?.agent.stop(agentStopTimeout, signal);
   }
 
   /** Stops a node's web server after its leave, once the balancer no longer sends it requests. */
   async stopServer(name: string): Promise<void> {
     const node = this.#running.get(name);
     this.#running.delete(name);
-    this.gone = [...this.gone, name];
-    await node?.server.stop(serverEndBound);
-    tell(name, "its web server has stopped");
+    this.stopped = [...this.stopped, name];
+    await node?.server.stop(serverStopTimeout);
+    printEvent(name, "its web server has stopped");
   }
 
-  #takeIp(): string {
-    return `127.0.0.${this.#hasManyAddresses ? this.#nextHost++ : 1}`;
+  #nextIp(): string {
+    return `127.0.0.${this.#useDistinctIps ? this.#nextHost++ : 1}`;
   }
 
   async #startAgent(options: AgentProcessOptions): Promise<AgentProcess> {
-    const { gossipd, path } = this.#workshop;
+    const { gossipd, path } = this.#environment;
     const [port, rpcPort] = [await findFreePort(options.ip), await findFreePort(options.ip)];
     const env = { PATH: path, SERF_RPC_ADDR: `${options.ip}:${rpcPort}`, ...options.env };
-    const placed = { ...options, port, rpcPort, env, detached: true };
-    return new AgentProcess([gossipd, "agent"], placed).waitUntilStarted(agentStartBound);
+    const agentOptions = { ...options, port, rpcPort, env, detached: true };
+    return new AgentProcess([gossipd, "agent"], agentOptions).waitUntilStarted(agentStartTimeout);
   }
 }

@@ -3,25 +3,25 @@ import { OperatorError } from "../base/errors.js";
 import type { Millis } from "../base/units.js";
 import { findFreePort, hasFullLoopbackRange } from "../kit/loopback.js";
 import { startBuiltin } from "./builtin.js";
-import { Cluster } from "./cluster.js";
+import { DemoCluster } from "./cluster.js";
 import type { DemoStep } from "./expectation.js";
 import { startHaproxy } from "./haproxy.js";
-import { Interactive } from "./interactive.js";
+import { InteractiveSession } from "./interactive.js";
 import { type RequestOutcome, startLoad } from "./load.js";
-import type { DemoProxy, Listen } from "./load-balancer.js";
-import { followFile } from "./news.js";
+import type { DemoProxy, ListenConfig } from "./load-balancer.js";
+import { watchConfigFile } from "./news.js";
 import { startNginx } from "./nginx.js";
 import type { DemoOptions, ProxyName } from "./options.js";
-import { summary, verdict } from "./report.js";
-import { keepStatus, paint, paintName, showLine, tell } from "./screen.js";
-import { Stage, stepTitle } from "./stage.js";
-import type { Workshop } from "./workshop.js";
+import { evaluateRun, formatSummary } from "./report.js";
+import { paint, paintName, printEvent, printLine, startStatusLine } from "./screen.js";
+import { formatStepTitle, StepRunner } from "./stage.js";
+import type { DemoEnvironment } from "./workshop.js";
 
 /** Key hints for the status line. Each key is the first letter of its label. */
-const keyWords = ["add", "stop", "kill", "return", "help", "quit"] as const;
+const keyLabels = ["add", "stop", "kill", "return", "help", "quit"] as const;
 
 /** Combined width of the traffic bars, in characters. */
-const blocks = 16;
+const totalBarWidth = 16;
 
 /**
  * Twelve clients send a few hundred requests per second: enough to reveal errors, but a light load.
@@ -31,10 +31,10 @@ const clients = { fresh: 6, kept: 6, pause: 30 } as const;
 /**
  * How long the balancer is observed after each change, to verify that its backends stay correct.
  */
-const watchFor: Millis = 2_500;
+const observeTime: Millis = 2_500;
 
 /** The web nodes that run when the demo starts. */
-export const firstNodes = ["web1", "web2", "web3"] as const;
+export const initialNodes = ["web1", "web2", "web3"] as const;
 
 /**
  * Runs the demo and resolves with its exit code. Throws `OperatorError` if a process fails to
@@ -42,56 +42,56 @@ export const firstNodes = ["web1", "web2", "web3"] as const;
  */
 export async function runDemo(
   options: DemoOptions,
-  workshop: Workshop,
-  ended: AbortSignal,
+  environment: DemoEnvironment,
+  signal: AbortSignal,
 ): Promise<number> {
-  const isDistinct = await hasFullLoopbackRange();
-  if (!isDistinct) tell("demo", "only 127.0.0.1 here: nodes differ by their ports");
+  const useDistinctIps = await hasFullLoopbackRange();
+  if (!useDistinctIps) printEvent("demo", "only 127.0.0.1 here: nodes differ by their ports");
   const ip = "127.0.0.1";
   const listen = { ip, port: await findFreePort(ip), statusPort: await findFreePort(ip) };
-  const proxy = await startLoadBalancer(options.proxy, workshop, listen);
-  tell("balancer", `${proxy.title} is on http://${ip}:${listen.port}`);
-  followFile(proxy.written, ended);
-  const cluster = new Cluster(workshop, isDistinct);
+  const proxy = await startLoadBalancer(options.proxy, environment, listen);
+  printEvent("balancer", `${proxy.title} is on http://${ip}:${listen.port}`);
+  watchConfigFile(proxy.configFile, signal);
+  const cluster = new DemoCluster(environment, useDistinctIps);
   await cluster.startBalancerAgent(proxy);
-  const stage = new Stage(cluster, proxy, ended);
-  await stage.open(firstNodes);
-  const onOutcome = (outcome: RequestOutcome) => stage.handleOutcome(outcome);
+  const runner = new StepRunner(cluster, proxy, signal);
+  await runner.start(initialNodes);
+  const onOutcome = (outcome: RequestOutcome) => runner.handleOutcome(outcome);
   const stopLoad = startLoad({ ...listen, ...clients, onOutcome });
-  ended.addEventListener("abort", stopLoad);
+  signal.addEventListener("abort", stopLoad);
 
   const scripted = options.script || !process.stdin.isTTY;
   if (scripted && !options.script) {
-    tell("demo", "no terminal to press keys on: this is what --script shows");
+    printEvent("demo", "no terminal to press keys on: this is what --script shows");
   }
-  const interactive = scripted ? undefined : new Interactive(cluster, stage);
-  const clearStatus = keepStatus(() => statusLine(cluster, stage, interactive));
-  ended.addEventListener("abort", clearStatus);
-  if (interactive) await interactive.run(process.stdin, ended);
-  else await runScript(stage, scriptedSteps(workshop.hasOwnAgent));
+  const interactive = scripted ? undefined : new InteractiveSession(cluster, runner);
+  const clearStatus = startStatusLine(() => formatStatusLine(cluster, runner, interactive));
+  signal.addEventListener("abort", clearStatus);
+  if (interactive) await interactive.run(process.stdin, signal);
+  else await runScript(runner, scriptedSteps(environment.usesGossipd));
   clearStatus();
   await stopLoad();
 
-  const { right, lines } = verdict(stage.phases);
-  for (const line of ["", ...summary(stage.phases), ""]) showLine(line);
-  for (const line of lines) showLine(paint(line, right ? "green" : "red"));
-  return right || !scripted ? 0 : 1;
+  const { passed, lines } = evaluateRun(runner.phases);
+  for (const line of ["", ...formatSummary(runner.phases), ""]) printLine(line);
+  for (const line of lines) printLine(paint(line, passed ? "green" : "red"));
+  return passed || !scripted ? 0 : 1;
 }
 
 /** Starts the named proxy. Throws `OperatorError` if it is not installed or fails to start. */
 async function startLoadBalancer(
   name: ProxyName,
-  workshop: Workshop,
-  listen: Listen,
+  environment: DemoEnvironment,
+  listen: ListenConfig,
 ): Promise<DemoProxy> {
   for (const [kind, start] of Object.entries({ haproxy: startHaproxy, nginx: startNginx })) {
-    const program = name === kind || name === "auto" ? workshop.find(kind) : undefined;
-    if (program !== undefined) return start(program, workshop, listen);
+    const program = name === kind || name === "auto" ? environment.find(kind) : undefined;
+    if (program !== undefined) return start(program, environment, listen);
     if (name === kind) throw new OperatorError(`--proxy ${name}: ${name} is not installed`);
   }
   if (name === "auto")
-    tell("demo", "neither haproxy nor nginx is installed: taking its own balancer");
-  return startBuiltin(workshop, listen);
+    printEvent("demo", "neither haproxy nor nginx is installed: taking its own balancer");
+  return startBuiltin(environment, listen);
 }
 
 /**
@@ -99,18 +99,22 @@ async function startLoadBalancer(
  * last call, the total of failed requests, and the key hints. `interactive` is undefined in
  * scripted mode.
  */
-function statusLine(cluster: Cluster, stage: Stage, choice: Interactive | undefined): string[] {
-  const recent = stage.takeRecent();
+function formatStatusLine(
+  cluster: DemoCluster,
+  runner: StepRunner,
+  interactive: InteractiveSession | undefined,
+): string[] {
+  const recent = runner.takeRecent();
   const names = new Set([...cluster.running, ...[...recent.answeredBy.keys()].sort()]);
   const parts = [...names].map((name) => {
     const share = (recent.answeredBy.get(name) ?? 0) / Math.max(1, recent.answered);
-    const title = name === choice?.chosen ? paint(name, "inverse") : name;
-    return `${title} ${paintName(name, "█".repeat(Math.round(share * blocks)))} `;
+    const title = name === interactive?.selected ? paint(name, "inverse") : name;
+    return `${title} ${paintName(name, "█".repeat(Math.round(share * totalBarWidth)))} `;
   });
-  const lost = stage.phases.reduce((sum, phase) => sum + phase.tally.lost, 0);
+  const lost = runner.phases.reduce((sum, phase) => sum + phase.tally.lost, 0);
   const losses = paint(`lost ${lost}`, lost > 0 ? "red" : "green");
-  if (choice === undefined) return [...parts, ` ${losses}`];
-  const keys = keyWords.map((word) => paint(word[0] ?? "", "bold") + word.slice(1));
+  if (interactive === undefined) return [...parts, ` ${losses}`];
+  const keys = keyLabels.map((word) => paint(word[0] ?? "", "bold") + word.slice(1));
   return [...parts, ` ${losses}  `, keys.join(" ")];
 }
 
@@ -119,24 +123,24 @@ function statusLine(cluster: Cluster, stage: Stage, choice: Interactive | undefi
  * because Serf does not accept its name at a new address until it has forgotten the old one, about
  * a minute later.
  */
-export function scriptedSteps(killedReturn: boolean): readonly DemoStep[] {
+export function scriptedSteps(restartKilled: boolean): readonly DemoStep[] {
   const steps: DemoStep[] = [
     { kind: "add", name: "web4" },
     { kind: "stop", name: "web2" },
     { kind: "kill", name: "web3" },
     { kind: "return", name: "web2" },
   ];
-  return killedReturn ? [...steps, { kind: "return", name: "web3" }] : steps;
+  return restartKilled ? [...steps, { kind: "return", name: "web3" }] : steps;
 }
 
 /** Runs `steps` in order, and stops early if the balancer fails to converge. */
-async function runScript(stage: Stage, steps: readonly DemoStep[]): Promise<void> {
-  await sleep(watchFor);
+async function runScript(runner: StepRunner, steps: readonly DemoStep[]): Promise<void> {
+  await sleep(observeTime);
   for (const step of steps) {
-    if (stage.phases.at(-1)?.watch.settledAfter === undefined) return;
-    tell("script", stepTitle(step));
-    const { tally } = await stage.perform(step);
-    await sleep(watchFor);
-    tell("clients", `${tally.answered} answers, ${tally.lost} requests lost`);
+    if (runner.phases.at(-1)?.checker.settledAfter === undefined) return;
+    printEvent("script", formatStepTitle(step));
+    const { tally } = await runner.perform(step);
+    await sleep(observeTime);
+    printEvent("clients", `${tally.answered} answers, ${tally.lost} requests lost`);
   }
 }

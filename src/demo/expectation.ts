@@ -13,7 +13,7 @@ export interface DemoStep {
 export type ClusterChange = DemoStep & { readonly address?: string };
 
 /** Returns the expected backends after `change`. */
-export function after(expected: ExpectedServers, change: ClusterChange): ExpectedServers {
+export function applyChange(expected: ExpectedServers, change: ClusterChange): ExpectedServers {
   const next = new Map(expected);
   if (change.address === undefined) next.delete(change.name);
   else next.set(change.name, change.address);
@@ -24,7 +24,7 @@ export function after(expected: ExpectedServers, change: ClusterChange): Expecte
 const lan = { probe: 1_000, suspicionFactor: 4, coalesce: 3_000 } as const;
 
 /** Time allowed for a handler to query its agent, validate the config and reload the proxy. */
-const handlerBound: Millis = 3_000;
+const handlerBudget: Millis = 3_000;
 
 /**
  * Returns the maximum time for the balancer to converge after a change, in a cluster of `members`
@@ -35,85 +35,95 @@ const handlerBound: Millis = 3_000;
  * the dead node after 2n - 3 periods, plus one for the probe to fail. The suspicion timeout
  * follows, at its minimum once peers have confirmed it (SWIM section 4.3, Lifeguard).
  */
-export function settleBound(kind: DemoStep["kind"], members: number): Millis {
-  const follow = lan.coalesce + handlerBound;
-  if (kind !== "kill") return follow + 6_000;
+export function getConvergenceTimeout(kind: DemoStep["kind"], members: number): Millis {
+  const reactionTime = lan.coalesce + handlerBudget;
+  if (kind !== "kill") return reactionTime + 6_000;
   const rounds = 2 * members - 3 + 1;
   const suspicion = lan.suspicionFactor * Math.max(1, Math.log10(members)) * lan.probe;
-  return rounds * lan.probe + suspicion + follow;
+  return rounds * lan.probe + suspicion + reactionTime;
 }
 
 /** Returns one message for each address in which `served` differs from `expected`. */
-export function differences(expected: ExpectedServers, served: readonly string[]): string[] {
+export function diffServers(expected: ExpectedServers, served: readonly string[]): string[] {
   const known = new Set(expected.values());
   const missing = [...expected].filter(([, address]) => !served.includes(address));
   return [
     ...missing.map(([name, address]) => `${name} (${address}) is missing`),
-    ...served.filter((one) => !known.has(one)).map((one) => `${one} should not be there`),
+    ...served
+      .filter((address) => !known.has(address))
+      .map((address) => `${address} should not be there`),
   ];
 }
 
 /** Maximum number of error messages retained. */
-const faultLimit = 10;
+const maxErrors = 10;
 
 /** How long the balancer may fail to report its backends, for example during a reload. */
-const silenceBound: Millis = 2_000;
+const maxUnresponsiveTime: Millis = 2_000;
 
 /**
  * Checks a balancer's backends after one change. They must match the expected set within `timeout`
  * and stay that way. Backends that the change does not affect must never be missing.
  */
-export class ExpectationWatch {
+export class ConvergenceChecker {
   readonly expected: ExpectedServers;
   /** Distinct error messages, at most {@link maxErrors}. */
-  readonly faults: string[] = [];
+  readonly errors: string[] = [];
   settledAt: Instant | undefined;
-  readonly began: Instant;
-  readonly bound: Millis;
-  readonly #bystanders: ExpectedServers;
-  #lastHeard: Instant;
+  readonly startedAt: Instant;
+  readonly timeout: Millis;
+  readonly #unaffected: ExpectedServers;
+  #lastResponseAt: Instant;
 
-  constructor(before: ExpectedServers, expected: ExpectedServers, began: Instant, bound: Millis) {
+  constructor(
+    before: ExpectedServers,
+    expected: ExpectedServers,
+    startedAt: Instant,
+    timeout: Millis,
+  ) {
     this.expected = expected;
-    this.#bystanders = new Map(
+    this.#unaffected = new Map(
       [...expected].filter(([name, address]) => before.get(name) === address),
     );
-    this.began = began;
-    this.#lastHeard = began;
-    this.bound = bound;
+    this.startedAt = startedAt;
+    this.#lastResponseAt = startedAt;
+    this.timeout = timeout;
   }
 
   /** Time taken to converge, or undefined if the balancer has not converged yet. */
   get settledAfter(): Millis | undefined {
-    return this.settledAt === undefined ? undefined : this.settledAt - this.began;
+    return this.settledAt === undefined ? undefined : this.settledAt - this.startedAt;
   }
 
   /** Checks one observation. `served` is undefined if the balancer did not respond. */
   observe(now: Instant, served: readonly string[] | undefined): void {
     if (served === undefined) {
-      if (now - this.#lastHeard > silenceBound) this.#blame("the balancer does not answer");
+      if (now - this.#lastResponseAt > maxUnresponsiveTime)
+        this.#recordError("the balancer does not answer");
       return;
     }
-    this.#lastHeard = now;
-    const wrong = differences(this.expected, served);
+    this.#lastResponseAt = now;
+    const mismatches = diffServers(this.expected, served);
     if (this.settledAt !== undefined) {
-      for (const difference of wrong) this.#blame(`after it had settled, ${difference}`);
-    } else if (wrong.length === 0) {
+      for (const difference of mismatches) this.#recordError(`after it had settled, ${difference}`);
+    } else if (mismatches.length === 0) {
       this.settledAt = now;
     } else {
-      this.#judgeTransition(now, wrong, served);
+      this.#checkTransition(now, mismatches, served);
     }
   }
 
-  #judgeTransition(now: Instant, wrong: readonly string[], served: readonly string[]): void {
-    for (const [name, address] of this.#bystanders) {
-      if (!served.includes(address)) this.#blame(`on the way, ${name} (${address}) was missing`);
+  #checkTransition(now: Instant, mismatches: readonly string[], served: readonly string[]): void {
+    for (const [name, address] of this.#unaffected) {
+      if (!served.includes(address))
+        this.#recordError(`on the way, ${name} (${address}) was missing`);
     }
-    if (now - this.began <= this.bound) return;
-    for (const difference of wrong) this.#blame(`not settled in ${this.bound} ms: ${difference}`);
+    if (now - this.startedAt <= this.timeout) return;
+    for (const difference of mismatches)
+      this.#recordError(`not settled in ${this.timeout} ms: ${difference}`);
   }
 
-  #blame(fault: string): void {
-    if (this.faults.length < faultLimit && !this.faults.includes(fault)) this.faults.push(fault);
+  #recordError(message: string): void {
+    if (this.errors.length < maxErrors && !this.errors.includes(message)) this.errors.push(message);
   }
 }

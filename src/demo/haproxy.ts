@@ -3,32 +3,32 @@ import { existsSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { text as readText } from "node:stream/consumers";
 import { ManagedProcess } from "../kit/program.js";
-import { answerBound, type DemoProxy, type Listen } from "./load-balancer.js";
-import { startBound, type Workshop } from "./workshop.js";
+import { type DemoProxy, type ListenConfig, statusTimeout } from "./load-balancer.js";
+import { type DemoEnvironment, startTimeout } from "./workshop.js";
 
 /** Starts HAProxy in master-worker mode with a generated configuration. */
 export async function startHaproxy(
   program: string,
-  workshop: Workshop,
-  listen: Listen,
+  environment: DemoEnvironment,
+  listen: ListenConfig,
 ): Promise<DemoProxy> {
-  const config = workshop.file("haproxy.cfg");
-  const stats = workshop.file("stats.sock");
-  const master = workshop.file("master.sock");
-  const pidFile = workshop.file("haproxy.pid");
-  writeFileSync(config, haproxyConfig(listen, stats));
+  const config = environment.file("haproxy.cfg");
+  const stats = environment.file("stats.sock");
+  const master = environment.file("master.sock");
+  const pidFile = environment.file("haproxy.pid");
+  writeFileSync(config, renderHaproxyConfig(listen, stats));
   // The handler reloads through the master socket if socat is installed, and otherwise by
   // signalling the master.
-  const socket = workshop.find("socat") === undefined ? [] : ["-S", `${master},mode,600`];
+  const socket = environment.find("socat") === undefined ? [] : ["-S", `${master},mode,600`];
   const args = ["-W", "-f", config, "-p", pidFile, ...socket];
   const child = new ManagedProcess("haproxy", [program, ...args], {
-    env: { PATH: workshop.path },
+    env: { PATH: environment.path },
     detached: true,
   });
-  await child.waitFor("is ready", () => existsSync(stats) && existsSync(pidFile), startBound);
-  const build = execFileSync(program, ["-v"], { encoding: "utf8" });
+  await child.waitFor("is ready", () => existsSync(stats) && existsSync(pidFile), startTimeout);
+  const versionOutput = execFileSync(program, ["-v"], { encoding: "utf8" });
   return {
-    title: `HAProxy ${/version (\d[\d.]*)/.exec(build)?.[1] ?? ""}`,
+    title: `HAProxy ${/version (\d[\d.]*)/.exec(versionOutput)?.[1] ?? ""}`,
     handler: "handlers/haproxy.sh",
     env: {
       HAPROXY_CFG: config,
@@ -36,9 +36,9 @@ export async function startHaproxy(
       HAPROXY_MASTER_SOCKET: master,
       HAPROXY_PID_FILE: pidFile,
     },
-    written: config,
+    configFile: config,
     served: () =>
-      askSocket(stats, "show servers state web").then(readServersState, () => undefined),
+      querySocket(stats, "show servers state web").then(parseServersState, () => undefined),
   };
 }
 
@@ -46,7 +46,7 @@ export async function startHaproxy(
  * Parses the enabled servers from `show servers state`, whose second line names the columns. A
  * server that fails its health check gets the suffix `(down)`, so it does not count as converged.
  */
-export function readServersState(text: string): string[] {
+export function parseServersState(text: string): string[] {
   const lines = text.split("\n");
   const names = (lines.find((line) => line.startsWith("# ")) ?? "").slice(2).split(" ");
   const servers = lines.filter((line) => /^\d+ /.test(line)).map((line) => line.split(" "));
@@ -62,7 +62,7 @@ export function readServersState(text: string): string[] {
  * Renders a configuration that tolerates reloads and crashes. The handler manages the block between
  * the markers.
  */
-function haproxyConfig({ ip, port }: Listen, stats: string): string {
+function renderHaproxyConfig({ ip, port }: ListenConfig, stats: string): string {
   return `global
   stats socket ${stats} mode 600 level admin expose-fd listeners
   hard-stop-after 30s
@@ -103,7 +103,7 @@ backend web
  * Sends a command to the stats socket over a new connection, because an existing one may lead to an
  * old worker.
  */
-function askSocket(path: string, command: string): Promise<string> {
+function querySocket(path: string, command: string): Promise<string> {
   const socket = connect(path, () => socket.end(`${command}\n`));
-  return readText(socket.setTimeout(answerBound, () => socket.destroy()));
+  return readText(socket.setTimeout(statusTimeout, () => socket.destroy()));
 }

@@ -2,10 +2,10 @@ import type { Millis } from "../base/units.js";
 import { requestOnce } from "./load.js";
 
 /** Timeout for a status request to a proxy. */
-export const answerBound: Millis = 1_000;
+export const statusTimeout: Millis = 1_000;
 
 /** The address and ports on which a proxy listens. */
-export interface Listen {
+export interface ListenConfig {
   readonly ip: string;
   /** Port for client traffic. */
   readonly port: number;
@@ -21,7 +21,7 @@ export interface DemoProxy {
   readonly handler: string;
   readonly env: Readonly<Record<string, string>>;
   /** The file that the handler writes. */
-  readonly written: string;
+  readonly configFile: string;
   /**
    * Returns the `ip:port` of each live backend, as reported by the running proxy. Returns undefined
    * if it does not respond, which is normal during a reload.
@@ -30,8 +30,8 @@ export interface DemoProxy {
 }
 
 /** Fetches the status port over a new connection. Returns undefined on error or timeout. */
-export async function askStatus({ ip, statusPort }: Listen): Promise<string | undefined> {
+export async function fetchStatus({ ip, statusPort }: ListenConfig): Promise<string | undefined> {
   const options = { host: ip, port: statusPort, agent: false };
-  const answer = await requestOnce(options, answerBound).catch(() => undefined);
-  return answer?.status === 200 ? answer.body : undefined;
+  const response = await requestOnce(options, statusTimeout).catch(() => undefined);
+  return response?.status === 200 ? response.body : undefined;
 }

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Instant, Millis } from "../base/units.js";
 
 /** Timeout after which a request counts as lost. */
-const patience: Millis = 5_000;
+const requestTimeout: Millis = 5_000;
 
 interface LoadOptions {
   readonly ip: string;
@@ -19,11 +19,11 @@ interface LoadOptions {
 }
 
 /** The result and timing of one request. */
-export type RequestOutcome = { readonly began: Instant; readonly took: Millis } & RequestFate;
+export type RequestOutcome = { readonly began: Instant; readonly took: Millis } & RequestResult;
 
-type RequestFate =
+type RequestResult =
   | { readonly kind: "answered"; readonly by: string }
-  | { readonly kind: "lost"; readonly why: string };
+  | { readonly kind: "lost"; readonly reason: string };
 
 /**
  * Generates HTTP load. Clients never retry, so every failure counts as a lost request. Like real
@@ -37,11 +37,11 @@ export function startLoad(options: LoadOptions): () => Promise<void> {
   let running = true;
   const clients = Array.from({ length: fresh + kept }, async (_, index) => {
     const agent = new Agent({ keepAlive: index >= fresh, maxSockets: 1 });
-    for (let turn = 1; running; turn += 1) {
+    for (let requestNumber = 1; running; requestNumber += 1) {
       const began = performance.now();
-      const method = turn % 4 === 0 ? "POST" : "GET";
-      const fate = await fateOfRequest({ host, port, agent, method });
-      onOutcome({ ...fate, began, took: performance.now() - began });
+      const method = requestNumber % 4 === 0 ? "POST" : "GET";
+      const result = await sendRequest({ host, port, agent, method });
+      onOutcome({ ...result, began, took: performance.now() - began });
       await sleep(pause * (0.5 + Math.random()));
     }
     agent.destroy();
@@ -52,9 +52,12 @@ export function startLoad(options: LoadOptions): () => Promise<void> {
   };
 }
 
-function fateOfRequest(options: RequestOptions): Promise<RequestFate> {
-  const lost = (why: string): RequestFate => ({ kind: "lost", why: `${options.method} ${why}` });
-  return requestOnce(options, patience).then(
+function sendRequest(options: RequestOptions): Promise<RequestResult> {
+  const lost = (reason: string): RequestResult => ({
+    kind: "lost",
+    reason: `${options.method} ${reason}`,
+  });
+  return requestOnce(options, requestTimeout).then(
     ({ body, status }) =>
       status === 200 ? { kind: "answered", by: body.trim() } : lost(`status ${status}`),
     (error: NodeJS.ErrnoException) => lost(error.code ?? error.message),
@@ -62,14 +65,14 @@ function fateOfRequest(options: RequestOptions): Promise<RequestFate> {
 }
 
 /** Sends one request and reads the whole response. Rejects after `timeout`. */
-export function requestOnce(options: RequestOptions, limit: Millis) {
+export function requestOnce(options: RequestOptions, timeout: Millis) {
   return new Promise<{ status: number | undefined; body: string }>((resolve, reject) => {
-    const asked = request(options, (response) => {
+    const clientRequest = request(options, (response) => {
       text(response).then((body) => resolve({ status: response.statusCode, body }), reject);
     });
-    const timer = setTimeout(() => asked.destroy(new Error("without an answer")), limit);
-    asked.on("error", reject).once("close", () => clearTimeout(timer));
-    asked.end(options.method === "POST" ? "a few bytes" : undefined);
+    const timer = setTimeout(() => clientRequest.destroy(new Error("without an answer")), timeout);
+    clientRequest.on("error", reject).once("close", () => clearTimeout(timer));
+    clientRequest.end(options.method === "POST" ? "a few bytes" : undefined);
   });
 }
 
@@ -78,7 +81,7 @@ export class RequestTally {
   /** Response count per web node. */
   readonly answeredBy = new Map<string, number>();
   /** Failure count per distinct reason. */
-  readonly lostBecause = new Map<string, number>();
+  readonly lostByReason = new Map<string, number>();
   answered = 0;
   lost = 0;
   slowest: Millis = 0;
@@ -87,7 +90,9 @@ export class RequestTally {
     this.slowest = Math.max(this.slowest, outcome.took);
     this[outcome.kind] += 1;
     const [counts, key] =
-      outcome.kind === "answered" ? [this.answeredBy, outcome.by] : [this.lostBecause, outcome.why];
+      outcome.kind === "answered"
+        ? [this.answeredBy, outcome.by]
+        : [this.lostByReason, outcome.reason];
     counts.set(key, (counts.get(key) ?? 0) + 1);
   }
 }

@@ -8,10 +8,10 @@ import { runDemo } from "./demo.js";
 import { type DemoOptions, helpText, parseOptions } from "./options.js";
 import { mute } from "./screen.js";
 import { runWebServer } from "./web-server.js";
-import { Workshop } from "./workshop.js";
+import { DemoEnvironment } from "./workshop.js";
 
 /** Grace period for child processes to exit. */
-const endBound: Millis = 2_000;
+const shutdownGrace: Millis = 2_000;
 
 /** Runs the demo, or one of the two child process roles that share this entry point. */
 async function main(args: readonly string[]): Promise<void> {
@@ -20,43 +20,43 @@ async function main(args: readonly string[]): Promise<void> {
   if (role === "balancer") return runBalancer(rest);
   const options = parseOptions(args);
   if (options.help) process.stdout.write(helpText);
-  else await runAndTidy(options);
+  else await runWithCleanup(options);
 }
 
 /**
  * Runs the demo and always cleans up. The first signal shuts down gracefully, and a second exits
  * immediately.
  */
-async function runAndTidy(options: DemoOptions): Promise<void> {
-  const ending = new AbortController();
-  ending.signal.addEventListener("abort", mute);
-  const end = () => {
-    ending.abort();
-    return stopAll(endBound);
+async function runWithCleanup(options: DemoOptions): Promise<void> {
+  const controller = new AbortController();
+  controller.signal.addEventListener("abort", mute);
+  const shutdown = () => {
+    controller.abort();
+    return stopAll(shutdownGrace);
   };
   let signals = 0;
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
     process.on(signal, async () => {
       signals += 1;
-      if (signals === 1) await end();
+      if (signals === 1) await shutdown();
       process.exit(128 + constants.signals[signal]);
     });
   }
-  const workshop = new Workshop(options.agent);
+  const environment = new DemoEnvironment(options.agent);
   process.once("exit", () => {
-    ending.abort();
+    controller.abort();
     killAll();
-    workshop.remove();
+    environment.remove();
   });
   // stdout was closed, for example by `| head`.
   process.stdout.once("error", () => process.exit(1));
   try {
-    process.exitCode = await runDemo(options, workshop, ending.signal);
+    process.exitCode = await runDemo(options, environment, controller.signal);
   } catch (error) {
     // Ignore errors caused by a shutdown that a signal has started.
     if (signals === 0) throw error;
   } finally {
-    await end();
+    await shutdown();
   }
 }
 

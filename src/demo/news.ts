@@ -2,11 +2,11 @@
 // writes.
 import { readFileSync } from "node:fs";
 import type { Millis } from "../base/units.js";
-import { paint, tell } from "./screen.js";
+import { paint, printEvent } from "./screen.js";
 
-const lookEvery: Millis = 100;
+const pollInterval: Millis = 100;
 
-const happenings: Readonly<Record<string, string>> = {
+const eventLabels: Readonly<Record<string, string>> = {
   Join: "joined",
   Leave: "left",
   Failed: "failed",
@@ -15,25 +15,25 @@ const happenings: Readonly<Record<string, string>> = {
 };
 
 /** Prints a log line of the agent if it reports a member event or a handler error. */
-export function tellNews(line: string): void {
-  const news = readNews(line);
-  if (news !== undefined) tell(news.name, `${news.what}, says the balancer's agent`);
-  const complaint = readComplaint(line);
-  if (complaint !== undefined) tell("handler", complaint);
+export function reportLogLine(line: string): void {
+  const event = parseMemberEvent(line);
+  if (event !== undefined) printEvent(event.name, `${event.label}, says the balancer's agent`);
+  const handlerError = parseHandlerError(line);
+  if (handlerError !== undefined) printEvent("handler", handlerError);
 }
 
 /** Parses a member event from a log line, which has the same format in gossipd and Serf. */
-export function readNews(line: string): { what: string; name: string } | undefined {
+export function parseMemberEvent(line: string): { label: string; name: string } | undefined {
   const [, kind = "", name = ""] = /serf: EventMember(\w+)(?: \(forced\))?: (\S+)/.exec(line) ?? [];
-  const what = happenings[kind];
-  return what === undefined ? undefined : { what, name };
+  const label = eventLabels[kind];
+  return label === undefined ? undefined : { label, name };
 }
 
 /**
  * Extracts handler output or a handler failure from a log line. Returns undefined for all other
  * lines.
  */
-export function readComplaint(line: string): string | undefined {
+export function parseHandlerError(line: string): string | undefined {
   const output = /agent: Event '[^']*' script output: (.+)$/.exec(line)?.[1];
   if (output !== undefined) return output.replaceAll("\\n", " ").trim() || undefined;
   const status = /agent: Error invoking script .*: (exit status \d+|signal: \w+)/.exec(line)?.[1];
@@ -41,27 +41,27 @@ export function readComplaint(line: string): string | undefined {
 }
 
 /** Returns the trimmed lines that were added and removed. */
-export function lineChanges(before: string, now: string) {
+export function diffLines(before: string, current: string) {
   const trimmedLines = (text: string): string[] => text.match(/\S(.*\S)?/g) ?? [];
-  const [old, fresh] = [trimmedLines(before), trimmedLines(now)];
+  const [oldLines, newLines] = [trimmedLines(before), trimmedLines(current)];
   return {
-    added: fresh.filter((line) => !old.includes(line)),
-    removed: old.filter((line) => !fresh.includes(line)),
+    added: newLines.filter((line) => !oldLines.includes(line)),
+    removed: oldLines.filter((line) => !newLines.includes(line)),
   };
 }
 
 /** Polls the file that the handler writes and prints each change until `signal` is aborted. */
-export function followFile(file: string, ended: AbortSignal): void {
+export function watchConfigFile(file: string, signal: AbortSignal): void {
   let before = readOrEmpty(file);
   const timer = setInterval(() => {
-    const now = readOrEmpty(file);
-    if (now === before) return;
-    const { added, removed } = lineChanges(before, now);
-    for (const line of removed) tell("handler", paint(`- ${line}`, "red"));
-    for (const line of added) tell("handler", paint(`+ ${line}`, "green"));
-    before = now;
-  }, lookEvery);
-  ended.addEventListener("abort", () => clearInterval(timer));
+    const current = readOrEmpty(file);
+    if (current === before) return;
+    const { added, removed } = diffLines(before, current);
+    for (const line of removed) printEvent("handler", paint(`- ${line}`, "red"));
+    for (const line of added) printEvent("handler", paint(`+ ${line}`, "green"));
+    before = current;
+  }, pollInterval);
+  signal.addEventListener("abort", () => clearInterval(timer));
 }
 
 function readOrEmpty(file: string): string {

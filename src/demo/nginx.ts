@@ -1,35 +1,35 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { ManagedProcess } from "../kit/program.js";
-import { askStatus, type DemoProxy, type Listen } from "./load-balancer.js";
-import { startBound, type Workshop } from "./workshop.js";
+import { type DemoProxy, fetchStatus, type ListenConfig } from "./load-balancer.js";
+import { type DemoEnvironment, startTimeout } from "./workshop.js";
 
 /**
  * Number of consecutive responses that must come from the same worker, because the old worker
  * briefly keeps serving after a reload.
  */
-const looks = 5;
+const workerSamples = 5;
 
 /** Starts nginx with a generated configuration. */
 export async function startNginx(
   program: string,
-  workshop: Workshop,
-  listen: Listen,
+  environment: DemoEnvironment,
+  listen: ListenConfig,
 ): Promise<DemoProxy> {
-  const config = workshop.file("nginx.conf");
-  const pidFile = workshop.file("nginx.pid");
+  const config = environment.file("nginx.conf");
+  const pidFile = environment.file("nginx.pid");
   // nginx prints its build options to stderr.
   const build = spawnSync(program, ["-V"], { encoding: "utf8" }).stderr;
-  writeFileSync(config, nginxConfig(listen, workshop, pidFile, build));
-  const args = ["-p", workshop.folder, "-e", "stderr", "-c", config];
+  writeFileSync(config, renderNginxConfig(listen, environment, pidFile, build));
+  const args = ["-p", environment.directory, "-e", "stderr", "-c", config];
   const child = new ManagedProcess("nginx", [program, ...args], { detached: true });
-  await child.waitFor("is ready", () => existsSync(pidFile), startBound);
+  await child.waitFor("is ready", () => existsSync(pidFile), startTimeout);
   return {
     title: `nginx ${/nginx\/(\S+)/.exec(build)?.[1] ?? ""}`,
     handler: "handlers/nginx.sh",
     env: { NGINX_CFG: config, NGINX_PID_FILE: pidFile },
-    written: config,
-    served: followWorkers(listen, config),
+    configFile: config,
+    served: createBackendReader(listen, config),
   };
 }
 
@@ -38,22 +38,23 @@ export async function startNginx(
  * started by a reload and has loaded the current file; a known worker still has the backends it
  * started with.
  */
-function followWorkers(listen: Listen, config: string): DemoProxy["served"] {
+function createBackendReader(listen: ListenConfig, config: string): DemoProxy["served"] {
   /** Backends by worker PID. Grows by one entry per reload, a few dozen in a long run. */
   const loaded = new Map<string, readonly string[]>();
   return async () => {
     const workers = new Set<string | undefined>();
-    for (let look = 0; look < looks; look += 1) workers.add(await askStatus(listen));
+    for (let sample = 0; sample < workerSamples; sample += 1)
+      workers.add(await fetchStatus(listen));
     const [worker] = workers;
     if (worker === undefined || workers.size > 1) return undefined;
-    const servers = loaded.get(worker) ?? upstreamServers(readFileSync(config, "utf8"));
+    const servers = loaded.get(worker) ?? parseUpstreamServers(readFileSync(config, "utf8"));
     loaded.set(worker, servers);
     return servers;
   };
 }
 
 /** Returns the upstream addresses in a configuration, excluding the `down` placeholder. */
-export function upstreamServers(text: string): string[] {
+export function parseUpstreamServers(text: string): string[] {
   const lines = text.matchAll(/^\s*server ([\d.]+:\d+)([^;]*);/gm);
   return [...lines].flatMap(([, address = "", options = ""]) =>
     / down\b/.test(options) ? [] : [address],
@@ -64,17 +65,17 @@ export function upstreamServers(text: string): string[] {
  * Renders a configuration that tolerates reloads and crashes. The handler manages the block between
  * the markers.
  */
-function nginxConfig(
-  { ip, port, statusPort }: Listen,
-  workshop: Workshop,
+function renderNginxConfig(
+  { ip, port, statusPort }: ListenConfig,
+  environment: DemoEnvironment,
   pidFile: string,
   build: string,
 ): string {
   const kinds = ["fastcgi", "uwsgi", "scgi"].filter(
     (kind) => !build.includes(`--without-http_${kind}_module`),
   );
-  const folders = ["client_body", "proxy", ...kinds]
-    .map((kind) => `  ${kind}_temp_path ${workshop.file(kind)};`)
+  const tempPaths = ["client_body", "proxy", ...kinds]
+    .map((kind) => `  ${kind}_temp_path ${environment.file(kind)};`)
     .join("\n");
   return `daemon off;
 pid ${pidFile};
@@ -85,7 +86,7 @@ worker_shutdown_timeout 30s;
 events { worker_connections 512; }
 http {
   access_log off;
-${folders}
+${tempPaths}
   upstream web {
     zone web 64k;
     # gossipd begin

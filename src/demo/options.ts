@@ -29,10 +29,10 @@ Options:
 
 /** Parses the command line. Throws `OperatorError` for an unknown option or proxy. */
 export function parseOptions(args: readonly string[]) {
-  const given = parse(args);
-  const proxy = proxyNames.find((name) => name === given.proxy);
-  if (proxy !== undefined) return { ...given, proxy };
-  throw new OperatorError(`--proxy ${given.proxy}: must be one of ${proxyNames.join(", ")}`);
+  const values = parse(args);
+  const proxy = proxyNames.find((name) => name === values.proxy);
+  if (proxy !== undefined) return { ...values, proxy };
+  throw new OperatorError(`--proxy ${values.proxy}: must be one of ${proxyNames.join(", ")}`);
 }
 
 function parse(args: readonly string[]) {

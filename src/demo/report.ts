@@ -1,5 +1,5 @@
 import type { Millis } from "../base/units.js";
-import type { ExpectationWatch } from "./expectation.js";
+import type { ConvergenceChecker } from "./expectation.js";
 import { type RequestOutcome, RequestTally } from "./load.js";
 
 /** One change and its outcome: how the balancer converged and how the requests fared. */
@@ -7,37 +7,37 @@ export class Phase {
   readonly title: string;
   /** Whether the change is graceful, in which case no request may fail. */
   readonly planned: boolean;
-  readonly watch: ExpectationWatch;
+  readonly checker: ConvergenceChecker;
   readonly tally = new RequestTally();
   /** Number of failed requests that started after the balancer had converged. */
-  lostLate = 0;
+  lostAfterSettling = 0;
 
-  constructor(title: string, planned: boolean, watch: ExpectationWatch) {
+  constructor(title: string, planned: boolean, checker: ConvergenceChecker) {
     this.title = title;
     this.planned = planned;
-    this.watch = watch;
+    this.checker = checker;
   }
 
   add(outcome: RequestOutcome): void {
     this.tally.add(outcome);
-    const { settledAt } = this.watch;
+    const { settledAt } = this.checker;
     const late = settledAt !== undefined && outcome.began > settledAt;
-    if (outcome.kind === "lost" && late) this.lostLate += 1;
+    if (outcome.kind === "lost" && late) this.lostAfterSettling += 1;
   }
 
   /** Returns the error messages for this phase, or an empty list if it passed. */
-  faults(): string[] {
-    const { lost, lostBecause } = this.tally;
-    const found = [...this.watch.faults];
-    if (this.watch.settledAfter === undefined)
-      found.push("the balancer never served what it should");
+  getErrors(): string[] {
+    const { lost, lostByReason } = this.tally;
+    const errors = [...this.checker.errors];
+    if (this.checker.settledAfter === undefined)
+      errors.push("the balancer never served what it should");
     if (this.planned && lost > 0) {
-      const reasons = [...lostBecause].map(([why, count]) => `${count} x ${why}`).join(", ");
-      found.push(`a planned change lost ${lost} requests: ${reasons}`);
-    } else if (this.lostLate > 0) {
-      found.push(`${this.lostLate} requests were lost after the balancer had settled`);
+      const reasons = [...lostByReason].map(([reason, count]) => `${count} x ${reason}`).join(", ");
+      errors.push(`a planned change lost ${lost} requests: ${reasons}`);
+    } else if (this.lostAfterSettling > 0) {
+      errors.push(`${this.lostAfterSettling} requests were lost after the balancer had settled`);
     }
-    return found;
+    return errors;
   }
 }
 
@@ -45,12 +45,12 @@ export class Phase {
  * Returns the phase in which a request started, except that a request in flight during a crash
  * belongs to the crash. `phases` must be in order. Returns undefined if there are none.
  */
-export function phaseOf(outcome: RequestOutcome, phases: readonly Phase[]): Phase | undefined {
+export function findPhase(outcome: RequestOutcome, phases: readonly Phase[]): Phase | undefined {
   const ended = outcome.began + outcome.took;
-  const begun = phases.findLastIndex((phase) => phase.watch.began <= outcome.began);
-  const first = Math.max(0, begun);
-  const crash = (phase: Phase) => !phase.planned && phase.watch.began <= ended;
-  return phases.slice(first).find(crash) ?? phases[first];
+  const startIndex = phases.findLastIndex((phase) => phase.checker.startedAt <= outcome.began);
+  const first = Math.max(0, startIndex);
+  const overlapsCrash = (phase: Phase) => !phase.planned && phase.checker.startedAt <= ended;
+  return phases.slice(first).find(overlapsCrash) ?? phases[first];
 }
 
 /** Formats a duration such as `3.4 s`, or a dash if it is undefined. */
@@ -59,12 +59,12 @@ export function formatSeconds(time: Millis | undefined): string {
 }
 
 /** Formats the result table, with one row per phase and one column per web node. */
-export function summary(phases: readonly Phase[]): string[] {
+export function formatSummary(phases: readonly Phase[]): string[] {
   const names = [...new Set(phases.flatMap((phase) => [...phase.tally.answeredBy.keys()]))].sort();
   const head = ["", "settled", "answered", ...names, "slowest", "lost"];
   const rows = phases.map((phase) => [
     phase.title,
-    formatSeconds(phase.watch.settledAfter),
+    formatSeconds(phase.checker.settledAfter),
     String(phase.tally.answered),
     ...names.map((name) => String(phase.tally.answeredBy.get(name) ?? "-")),
     `${Math.round(phase.tally.slowest)} ms`,
@@ -78,9 +78,11 @@ export function summary(phases: readonly Phase[]): string[] {
 }
 
 /** Returns whether the run passed, with its errors by phase or a success message. */
-export function verdict(phases: readonly Phase[]): { right: boolean; lines: string[] } {
-  const faults = phases.flatMap((phase) => phase.faults().map((text) => `${phase.title}: ${text}`));
-  if (faults.length > 0) return { right: false, lines: faults };
+export function evaluateRun(phases: readonly Phase[]): { passed: boolean; lines: string[] } {
+  const errors = phases.flatMap((phase) =>
+    phase.getErrors().map((text) => `${phase.title}: ${text}`),
+  );
+  if (errors.length > 0) return { passed: false, lines: errors };
   const crashes = phases.filter((phase) => !phase.planned);
   const lost = crashes.reduce((sum, phase) => sum + phase.tally.lost, 0);
   const lines = [
@@ -88,5 +90,5 @@ export function verdict(phases: readonly Phase[]): { right: boolean; lines: stri
   ];
   if (crashes.length > 0)
     lines.push(`Requests lost to kill -9: ${lost}, none once the balancer was rewired.`);
-  return { right: true, lines };
+  return { passed: true, lines };
 }

@@ -10,11 +10,11 @@ type LineStyle = keyof typeof styles;
 const nodeStyles: readonly LineStyle[] = ["green", "yellow", "blue", "cyan"];
 
 /** Refresh interval of the status line. */
-const statusEvery: Millis = 500;
+const statusInterval: Millis = 500;
 
 const { stdout } = process;
 const clearLine = stdout.isTTY ? "\r\x1b[K" : "";
-const began = performance.now();
+const startedAt = performance.now();
 let status = "";
 let isMuted = false;
 
@@ -30,11 +30,11 @@ export function paintName(name: string, text = name): string {
 }
 
 /** Prints a timestamped event line. */
-export function tell(who: string, text: string): void {
+export function printEvent(source: string, text: string): void {
   if (isMuted) return;
-  const time = ((performance.now() - began) / 1_000).toFixed(1).padStart(6);
-  const gap = " ".repeat(Math.max(1, 10 - who.length));
-  showLine(`${paint(time, "dim")}  ${paintName(who)}${gap}${text}`);
+  const time = ((performance.now() - startedAt) / 1_000).toFixed(1).padStart(6);
+  const gap = " ".repeat(Math.max(1, 10 - source.length));
+  printLine(`${paint(time, "dim")}  ${paintName(source)}${gap}${text}`);
 }
 
 /** Suppresses further event lines, so that shutdown noise is not shown. */
@@ -42,13 +42,13 @@ export function mute(): void {
   isMuted = true;
 }
 
-export function showLine(text: string): void {
+export function printLine(text: string): void {
   stdout.write(`${clearLine}${text}\n${status}`);
 }
 
 /** Refreshes the status line periodically. Returns a function that stops and clears it. */
-export function keepStatus(parts: () => readonly string[]): () => void {
-  const timer = setInterval(() => showStatus(parts()), statusEvery);
+export function startStatusLine(parts: () => readonly string[]): () => void {
+  const timer = setInterval(() => showStatus(parts()), statusInterval);
   return () => {
     clearInterval(timer);
     showStatus([]);

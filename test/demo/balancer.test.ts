@@ -81,7 +81,7 @@ test("loses no request while backends are added and removed", async () => {
   await more("web3");
   expect(answersBy("web2")).toBe(afterwards);
   await stop();
-  expect(Object.fromEntries(tally.lostBecause)).toEqual({});
+  expect(Object.fromEntries(tally.lostByReason)).toEqual({});
 });
 
 test("retries on the next backend when a connection is refused", async () => {
@@ -93,7 +93,7 @@ test("retries on the next backend when a connection is refused", async () => {
   const { tally, stop, more } = await requestsThrough(balancer);
   await more("web1", 60);
   await stop();
-  expect(Object.fromEntries(tally.lostBecause)).toEqual({});
+  expect(Object.fromEntries(tally.lostByReason)).toEqual({});
 });
 
 test("responds 503 to every request when there are no backends", async () => {
@@ -101,7 +101,7 @@ test("responds 503 to every request when there are no backends", async () => {
   const { tally, stop, until } = await requestsThrough(balancer);
   await until(() => tally.lost >= 30);
   await stop();
-  expect([...tally.lostBecause.keys()].sort()).toEqual(["GET status 503", "POST status 503"]);
+  expect([...tally.lostByReason.keys()].sort()).toEqual(["GET status 503", "POST status 503"]);
   expect(tally.answered).toBe(0);
 });
 
@@ -116,5 +116,5 @@ test("loses only the in-flight requests when a backend drops its connections", a
   await more("web1", 60);
   await stop();
   expect(tally.lost).toBeLessThanOrEqual(6);
-  for (const why of tally.lostBecause.keys()) expect(why).toMatch(/^(GET|POST) status 502$/);
+  for (const why of tally.lostByReason.keys()) expect(why).toMatch(/^(GET|POST) status 502$/);
 });

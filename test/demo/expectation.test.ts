@@ -1,5 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { after, differences, ExpectationWatch, settleBound } from "../../src/demo/expectation.js";
+import {
+  applyChange,
+  ConvergenceChecker,
+  diffServers,
+  getConvergenceTimeout,
+} from "../../src/demo/expectation.js";
 
 const three = new Map([
   ["web1", "127.0.0.11:1001"],
@@ -22,7 +27,7 @@ test.for([
 ] as const)(
   "after $change.kind $change.name the expected backends are $serves",
   ({ change, serves }) => {
-    expect([...after(three, change).values()]).toEqual(serves);
+    expect([...applyChange(three, change).values()]).toEqual(serves);
     expect([...three.values()]).toEqual(all);
   },
 );
@@ -40,22 +45,22 @@ test.for([
     found: ["web3 (127.0.0.13:1003) is missing", "127.0.0.13:9 should not be there"],
   },
 ])("diffServers reports $found for $served", ({ served, found }) => {
-  expect(differences(three, served)).toEqual(found);
+  expect(diffServers(three, served)).toEqual(found);
 });
 
 test("the convergence timeout is longer for a crash and grows with the cluster size", () => {
-  expect(settleBound("kill", 5)).toBe(8_000 + 4_000 + 6_000);
-  expect(settleBound("kill", 9)).toBeGreaterThan(settleBound("kill", 5));
-  expect(settleBound("stop", 5)).toBe(12_000);
+  expect(getConvergenceTimeout("kill", 5)).toBe(8_000 + 4_000 + 6_000);
+  expect(getConvergenceTimeout("kill", 9)).toBeGreaterThan(getConvergenceTimeout("kill", 5));
+  expect(getConvergenceTimeout("stop", 5)).toBe(12_000);
 });
 
 describe("ConvergenceChecker after stopping web2", () => {
-  const expected = after(three, { kind: "stop", name: "web2" });
+  const expected = applyChange(three, { kind: "stop", name: "web2" });
   const right = [...expected.values()];
   const watch = (views: readonly (readonly [number, readonly string[] | undefined])[]) => {
-    const watched = new ExpectationWatch(three, expected, 1_000, 5_000);
+    const watched = new ConvergenceChecker(three, expected, 1_000, 5_000);
     for (const [now, served] of views) watched.observe(now, served);
-    return { after: watched.settledAfter, faults: watched.faults };
+    return { after: watched.settledAfter, faults: watched.errors };
   };
 
   test("records the convergence time and no errors while the backends stay correct", () => {

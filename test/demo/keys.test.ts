@@ -2,9 +2,9 @@ import { PassThrough } from "node:stream";
 import type { ReadStream } from "node:tty";
 import { afterEach, expect, test, vi } from "vitest";
 import type { DemoStep } from "../../src/demo/expectation.js";
-import { Interactive } from "../../src/demo/interactive.js";
+import { InteractiveSession } from "../../src/demo/interactive.js";
 
-const nodes = { running: ["web1", "web3"], gone: ["web2"] };
+const nodes = { running: ["web1", "web3"], stopped: ["web2"] };
 
 afterEach(() => vi.restoreAllMocks());
 
@@ -12,11 +12,11 @@ afterEach(() => vi.restoreAllMocks());
 function keyboard(cluster = nodes) {
   const write = vi.spyOn(process.stdout, "write").mockReturnValue(true);
   const steps: DemoStep[] = [];
-  const interactive = new Interactive(cluster, {
+  const interactive = new InteractiveSession(cluster, {
     perform: (step) => new Promise(() => steps.push(step)),
   });
   const press = async (keys: string) => {
-    for (const key of keys) interactive.press(key);
+    for (const key of keys) interactive.handleKey(key);
     await Promise.resolve();
   };
   return { interactive, press, steps, said: () => write.mock.calls.map(([text]) => text).join("") };
@@ -36,11 +36,11 @@ test.for([
 
 test.for([
   { keys: "2", cluster: nodes, text: /cannot: web2 does not run/ },
-  { keys: "r", cluster: { ...nodes, gone: [] }, text: /cannot: nobody is gone/ },
+  { keys: "r", cluster: { ...nodes, stopped: [] }, text: /cannot: nobody is gone/ },
   { keys: "k", cluster: { ...nodes, running: ["web1"] }, text: /cannot: one must remain/ },
   {
     keys: "a",
-    cluster: { running: Array.from("13456789", (digit) => `web${digit}`), gone: ["web2"] },
+    cluster: { running: Array.from("13456789", (digit) => `web${digit}`), stopped: ["web2"] },
     text: /cannot: no number is free/,
   },
   { keys: "h", cluster: nodes, text: /this help/ },

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { parseBackendList } from "../../src/demo/builtin.js";
-import { readServersState } from "../../src/demo/haproxy.js";
-import { lineChanges, readComplaint, readNews } from "../../src/demo/news.js";
-import { upstreamServers } from "../../src/demo/nginx.js";
+import { parseServersState } from "../../src/demo/haproxy.js";
+import { diffLines, parseHandlerError, parseMemberEvent } from "../../src/demo/news.js";
+import { parseUpstreamServers } from "../../src/demo/nginx.js";
 import { parseOptions } from "../../src/demo/options.js";
 
 const stamp = "    2026/11/21 10:37:00";
@@ -15,8 +15,8 @@ test.for([
   { line: `${stamp} [INFO] serf: EventMemberUpdate: web1`, news: ["was updated", "web1"] },
   { line: `${stamp} [INFO] agent: Received event: member-join`, news: undefined },
 ])("parses the member event $news from $line", ({ line, news }) => {
-  const read = readNews(line);
-  expect(read && [read.what, read.name]).toEqual(news);
+  const read = parseMemberEvent(line);
+  expect(read && [read.label, read.name]).toEqual(news);
 });
 
 test.for([
@@ -31,7 +31,7 @@ test.for([
   },
   { line: `${stamp} [INFO] serf: EventMemberJoin: a 127.0.0.1`, complaint: undefined },
 ])("parses the handler error $complaint from $line", ({ line, complaint }) => {
-  expect(readComplaint(line)).toBe(complaint);
+  expect(parseHandlerError(line)).toBe(complaint);
 });
 
 test("parses HAProxy's server state by column name", () => {
@@ -42,9 +42,9 @@ test("parses HAProxy's server state by column name", () => {
   const up = "3 web 1 web1 127.0.0.11 2 0 1 1 4 15 3 4 6 0 0 0 - 20129 - 0 0 - - 0\n";
   const down = "3 web 2 web2 127.0.0.12 0 0 1 1 4 15 2 0 6 0 0 0 - 27037 - 0 0 - - 0\n";
   const maintenance = "3 web 3 web3 127.0.0.13 0 1 1 1 4 15 3 4 6 0 0 0 - 26675 - 0 0 - - 0\n";
-  const served = readServersState(`${head}${up}${down}${maintenance}\n`);
+  const served = parseServersState(`${head}${up}${down}${maintenance}\n`);
   expect(served).toEqual(["127.0.0.11:20129", "127.0.0.12:27037 (down)"]);
-  expect(readServersState(`${head}\n`)).toEqual([]);
+  expect(parseServersState(`${head}\n`)).toEqual([]);
 });
 
 test("parses nginx upstream servers and skips those marked down", () => {
@@ -57,7 +57,7 @@ test("parses nginx upstream servers and skips those marked down", () => {
     # gossipd end
   }
   server { listen 127.0.0.1:80; }`;
-  expect(upstreamServers(config)).toEqual(["127.0.0.11:24170", "127.0.0.12:22098"]);
+  expect(parseUpstreamServers(config)).toEqual(["127.0.0.11:24170", "127.0.0.12:22098"]);
 });
 
 test("rejects the whole backend list if any line is invalid", () => {
@@ -70,7 +70,7 @@ test("rejects the whole backend list if any line is invalid", () => {
 });
 
 test("diffLines returns the added and removed lines", () => {
-  expect(lineChanges("  a\n  b\n", "  b\n  c\n\n")).toEqual({ added: ["c"], removed: ["a"] });
+  expect(diffLines("  a\n  b\n", "  b\n  c\n\n")).toEqual({ added: ["c"], removed: ["a"] });
 });
 
 test("parses options and rejects unknown options and proxies", () => {

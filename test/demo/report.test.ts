@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { ExpectationWatch, type ExpectedServers } from "../../src/demo/expectation.js";
+import { ConvergenceChecker, type ExpectedServers } from "../../src/demo/expectation.js";
 import type { RequestOutcome } from "../../src/demo/load.js";
-import { Phase, phaseOf, summary, verdict } from "../../src/demo/report.js";
+import { evaluateRun, findPhase, formatSummary, Phase } from "../../src/demo/report.js";
 
 const nodes: ExpectedServers = new Map([["web1", "127.0.0.11:1001"]]);
 
@@ -15,12 +15,12 @@ const lost = (began: number, took = 7): RequestOutcome => ({
   kind: "lost",
   began,
   took,
-  why: "GET reset",
+  reason: "GET reset",
 });
 
 /** Creates a phase that starts at `began` and converges half a second later. */
 function phase(title: string, planned: boolean, began: number): Phase {
-  const watch = new ExpectationWatch(nodes, nodes, began, 5_000);
+  const watch = new ConvergenceChecker(nodes, nodes, began, 5_000);
   watch.observe(began + 500, [...nodes.values()]);
   return new Phase(title, planned, watch);
 }
@@ -32,13 +32,13 @@ test("summarises a passing run as a table and a success message", () => {
   crash.add(answered(1_200, "web1"));
   crash.add(answered(1_200, "web2"));
   crash.add(lost(1_300));
-  expect(summary([start, crash])).toEqual([
+  expect(formatSummary([start, crash])).toEqual([
     "               settled   answered   web1   web2   slowest   lost",
     "1 nodes          0.5 s          1      1      -      7 ms      0",
     "kill -9 web2     0.5 s          2      1      1      7 ms      1",
   ]);
-  expect(verdict([start, crash])).toEqual({
-    right: true,
+  expect(evaluateRun([start, crash])).toEqual({
+    passed: true,
     lines: [
       "The balancer was right whenever it had settled; no planned change lost a request.",
       "Requests lost to kill -9: 1, none once the balancer was rewired.",
@@ -49,8 +49,8 @@ test("summarises a passing run as a table and a success message", () => {
 test("fails a run in which a graceful change lost a request", () => {
   const stop = phase("stop web1", true, 0);
   stop.add(lost(100));
-  expect(verdict([stop])).toEqual({
-    right: false,
+  expect(evaluateRun([stop])).toEqual({
+    passed: false,
     lines: ["stop web1: a planned change lost 1 requests: 1 x GET reset"],
   });
 });
@@ -59,15 +59,15 @@ test("fails a run that lost a request after converging from a crash", () => {
   const crash = phase("kill -9 web1", false, 0);
   crash.add(lost(400));
   crash.add(lost(600));
-  expect(verdict([crash]).lines).toEqual([
+  expect(evaluateRun([crash]).lines).toEqual([
     "kill -9 web1: 1 requests were lost after the balancer had settled",
   ]);
 });
 
 test("fails a run in which the balancer never converged", () => {
-  const never = new Phase("add web4", true, new ExpectationWatch(nodes, nodes, 0, 5_000));
-  expect(verdict([never])).toEqual({
-    right: false,
+  const never = new Phase("add web4", true, new ConvergenceChecker(nodes, nodes, 0, 5_000));
+  expect(evaluateRun([never])).toEqual({
+    passed: false,
     lines: ["add web4: the balancer never served what it should"],
   });
 });
@@ -88,6 +88,6 @@ test.for([
       phase("kill", false, 1_000),
       phase("return", true, 2_000),
     ];
-    expect(phaseOf(lost(began, took), phases)?.title).toBe(title);
+    expect(findPhase(lost(began, took), phases)?.title).toBe(title);
   },
 );

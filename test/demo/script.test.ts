@@ -1,6 +1,10 @@
 import { expect, test } from "vitest";
-import { firstNodes, scriptedSteps } from "../../src/demo/demo.js";
-import { after, type ClusterChange, type ExpectedServers } from "../../src/demo/expectation.js";
+import { initialNodes, scriptedSteps } from "../../src/demo/demo.js";
+import {
+  applyChange,
+  type ClusterChange,
+  type ExpectedServers,
+} from "../../src/demo/expectation.js";
 
 const variants = [
   {
@@ -16,7 +20,7 @@ test.for(variants)(
   ({ killedReturn, kinds, last }) => {
     const steps = scriptedSteps(killedReturn);
     let expected: ExpectedServers = new Map(
-      firstNodes.map((name, host) => [name, `127.0.0.${host}:1`]),
+      initialNodes.map((name, host) => [name, `127.0.0.${host}:1`]),
     );
     const gone = new Set<string>();
     for (const [turn, step] of steps.entries()) {
@@ -30,7 +34,7 @@ test.for(variants)(
         kind === "add" || kind === "return"
           ? { kind, name, address: `127.0.0.9:${turn}` }
           : { kind, name };
-      expected = after(expected, change);
+      expected = applyChange(expected, change);
     }
     expect(steps.map((step) => step.kind).sort()).toEqual(kinds);
     expect([...expected.keys()].sort()).toEqual(last);
