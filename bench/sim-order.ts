@@ -1,4 +1,4 @@
-import { History } from "#trial/history.js";
+import { Trace } from "#trial/history.js";
 import type { SeedResult } from "./sim-worker.js";
 
 /** Buffers simulation results and emits them in seed order. */
@@ -7,7 +7,7 @@ export class Ordered {
   next: number;
   /** Results that arrived out of order. Bounded by the number of seeds in flight. */
   readonly #early = new Map<number, SeedResult>();
-  readonly #history = new History(1);
+  readonly #history = new Trace(1);
   readonly #take: (result: SeedResult) => void;
 
   constructor(first: number, take: (result: SeedResult) => void) {

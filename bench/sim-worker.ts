@@ -1,7 +1,7 @@
 import { parentPort } from "node:worker_threads";
-import { drawPlan } from "#trial/plan.js";
-import { explain } from "#trial/report.js";
-import { simulate } from "#trial/trial.js";
+import { generatePlan } from "#trial/plan.js";
+import { formatFailureReport } from "#trial/report.js";
+import { runTrial } from "#trial/trial.js";
 
 /** The result of simulating one seed. */
 export interface SeedResult {
@@ -16,12 +16,12 @@ export interface SeedResult {
 }
 
 parentPort?.on("message", (seed: number) => {
-  const plan = drawPlan(seed);
-  const { digest, failure } = simulate(plan);
+  const plan = generatePlan(seed);
+  const { digest, failure } = runTrial(plan);
   const result: SeedResult = {
     seed,
     digest,
-    failure: failure === undefined ? undefined : explain(plan, failure),
+    failure: failure === undefined ? undefined : formatFailureReport(plan, failure),
   };
   parentPort?.postMessage(result);
 });

@@ -2,9 +2,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { performance } from "node:perf_hooks";
 import { parseArgs } from "node:util";
-import { drawPlan, type TrialPlan } from "#trial/plan.js";
-import { explain, formatPlan, withSteps } from "#trial/report.js";
-import { simulate } from "#trial/trial.js";
+import { generatePlan, type TrialPlan } from "#trial/plan.js";
+import { formatFailureReport, formatPlan, withSteps } from "#trial/report.js";
+import { runTrial } from "#trial/trial.js";
 import { Ordered } from "./sim-order.js";
 import { simulateMany } from "./sim-pool.js";
 
@@ -75,7 +75,7 @@ function readPlan(seed: string | undefined, file: string | undefined): Arguments
     return { whole: JSON.parse(readFileSync(file, "utf8")) as TrialPlan, which: `--plan ${file}` };
   }
   if (seed === undefined) return undefined;
-  return { whole: drawPlan(numberOf(seed, 0)), which: `--seed ${seed}` };
+  return { whole: generatePlan(numberOf(seed, 0)), which: `--seed ${seed}` };
 }
 
 function numberOf(text: string, least: number): number {
@@ -91,9 +91,9 @@ async function run(): Promise<boolean> {
   const { which, whole } = plan;
   const chosen = withSteps(whole, steps);
   if (save !== undefined) writeFileSync(save, formatPlan(chosen));
-  const { digest, failure, healedAfter, lines } = simulate(chosen);
+  const { digest, failure, healedAfter, lines } = runTrial(chosen);
   if (failure !== undefined && steps === undefined) {
-    process.stdout.write(`${explain(whole, failure, which)}\n`);
+    process.stdout.write(`${formatFailureReport(whole, failure, which)}\n`);
     return false;
   }
   process.stdout.write(`${lines.join("\n")}\n`);

@@ -6,11 +6,11 @@ import { readLbConfig } from "#lb/config/config-file.js";
 import { LoadBalancer } from "#lb/load-balancer.js";
 import type { LbMember } from "#lb/model.js";
 import { silentLog } from "#sim/process.js";
-import { crash } from "#traffic/crash.js";
-import { CrowdProcess } from "#traffic/crowd-process.js";
-import { Haproxy, recommendedConfig, serves } from "#traffic/haproxy.js";
-import { Load } from "#traffic/load-client.js";
-import { lbConfig, Stage, type StageOptions } from "#traffic/stage.js";
+import { runCrashScenario } from "#traffic/crash.js";
+import { WebFleet } from "#traffic/crowd-process.js";
+import { Haproxy, recommendedConfig, waitForServers } from "#traffic/haproxy.js";
+import { LoadGenerator } from "#traffic/load-client.js";
+import { lbConfig, Testbed, type TestbedOptions } from "#traffic/stage.js";
 
 /** Each scenario sets up its own proxy and resolves with one sample, in milliseconds. */
 export const reactions: Readonly<Record<string, () => Promise<number>>> = {
@@ -24,37 +24,37 @@ export const reactions: Readonly<Record<string, () => Promise<number>>> = {
   "server disabled by hand: until it is back in service": measureDriftRepair,
 };
 
-const frozen = { wiring: "built-in", nodes: 4, rate: 200, patience: 25_000 } as const;
+const frozen = { integration: "built-in", nodes: 4, rate: 200, requestTimeout: 25_000 } as const;
 
 async function measureFrozenHost(): Promise<number> {
-  const { report } = await crash({ ...frozen, fault: (node) => node.freeze() });
+  const { report } = await runCrashScenario({ ...frozen, fault: (node) => node.freeze() });
   return Math.max(...Object.values(report.latency).map(({ max }) => max));
 }
 
 async function measureFrozenServer(): Promise<number> {
-  const { rewired } = await crash({
+  const { removalMillis } = await runCrashScenario({
     ...frozen,
     fault: (node) => node.web.child.freeze(),
-    outOfService: "by checks",
+    removedBy: "by checks",
   });
-  return rewired;
+  return removalMillis;
 }
 
 function measureMove(): Promise<number> {
-  return withStage({ wiring: "built-in" }, async (stage, load) => {
+  return withStage({ integration: "built-in" }, async (stage, load) => {
     await stage.node("web1").kill();
-    await stage.add("web1", { says: "moved" });
-    return await timeUntil("the new address has a request", () => load.answered("moved") > 0);
+    await stage.add("web1", { serverName: "moved" });
+    return await timeUntil("the new address has a request", () => load.responseCount("moved") > 0);
   });
 }
 
 function measureBurst(): Promise<number> {
-  return withStage({ wiring: "built-in", balancer: { slots: 64 } }, async (stage, load) => {
-    const crowd = await CrowdProcess.start(stage, { prefix: "burst", count: 50, spread: 2_000 });
+  return withStage({ integration: "built-in", balancer: { slots: 64 } }, async (stage, load) => {
+    const crowd = await WebFleet.start(stage, { prefix: "burst", count: 50, spread: 2_000 });
     try {
       await crowd.join();
       return await timeUntil("all have had a request", () =>
-        crowd.names.every((name) => load.answered(name) > 0),
+        crowd.names.every((name) => load.responseCount(name) > 0),
       );
     } finally {
       await crowd.child.kill();
@@ -63,10 +63,10 @@ function measureBurst(): Promise<number> {
 }
 
 function measureDnsDrain(): Promise<number> {
-  return withStage({ wiring: "dns" }, async (stage) => {
+  return withStage({ integration: "dns" }, async (stage) => {
     const { address, agent } = stage.node("web1");
     const [took] = await Promise.all([
-      timeUntil("it is out of service", async () => !(await stage.served()).includes(address)),
+      timeUntil("it is out of service", async () => !(await stage.liveServers()).includes(address)),
       agent.setTags({ state: "draining" }),
     ]);
     return took;
@@ -92,8 +92,8 @@ function measureDriftRepair(): Promise<number> {
   return withBalancer({}, async (serve, haproxy) => {
     await serve(1, 2);
     const ready = (await haproxy.servers()).filter(({ state }) => state === "ready");
-    await haproxy.ask(`set server web/${ready[0]?.name} state maint`);
-    return await serves(
+    await haproxy.command(`set server web/${ready[0]?.name} state maint`);
+    return await waitForServers(
       haproxy,
       ready.map(({ ip, port }) => `${ip}:${port}`),
     );
@@ -102,15 +102,15 @@ function measureDriftRepair(): Promise<number> {
 
 /** Runs `measure` against a cluster of three web nodes under load. */
 async function withStage(
-  options: StageOptions,
-  measure: (stage: Stage, load: Load) => Promise<number>,
+  options: TestbedOptions,
+  measure: (stage: Testbed, load: LoadGenerator) => Promise<number>,
 ): Promise<number> {
-  const stage = await Stage.open(options);
-  let load: Load | undefined;
+  const stage = await Testbed.start(options);
+  let load: LoadGenerator | undefined;
   try {
     await stage.addAll(["web1", "web2", "web3"]);
-    await stage.inStep();
-    load = Load.start({
+    await stage.waitForSync();
+    load = LoadGenerator.start({
       target: stage.haproxy.target,
       clients: { fresh: 10, kept: 20 },
       rate: 300,
@@ -118,7 +118,7 @@ async function withStage(
     return await measure(stage, load);
   } finally {
     await load?.stop();
-    await stage.end();
+    await stage.stop();
   }
 }
 
@@ -130,13 +130,13 @@ type Serve = (first: number, count: number) => Promise<number>;
 
 /** Runs `measure` against a balancer in this process, without gossip, web servers or health checks. */
 async function withBalancer(
-  { balancer = {}, pool = {} }: Pick<StageOptions, "balancer" | "pool">,
+  { balancer = {}, pool = {} }: Pick<TestbedOptions, "balancer" | "pool">,
   measure: (serve: Serve, haproxy: Haproxy) => Promise<number>,
 ): Promise<number> {
   const net = freshNet();
   const haproxy = await Haproxy.start({
     ip: net(1),
-    text: (place) => recommendedConfig(place).replace(/^ *default-server.*\n/gm, ""),
+    renderConfig: (place) => recommendedConfig(place).replace(/^ *default-server.*\n/gm, ""),
   });
   let loadBalancer: LoadBalancer | undefined;
   const members = new Map<number, LbMember>();
@@ -152,13 +152,13 @@ async function withBalancer(
     const began = performance.now();
     const health = { isolated: false, awareness: 0 };
     loadBalancer?.update({ self: "edge", members: [...members.values()], health, joined: true });
-    await serves(haproxy, addresses, { interval: 2 });
+    await waitForServers(haproxy, addresses, { interval: 2 });
     return performance.now() - began;
   };
   try {
-    const file = join(haproxy.place.folder, "lb.json");
+    const file = join(haproxy.layout.directory, "lb.json");
     const keys = { balancer, pool: { probe: false, server_options: undefined, ...pool } };
-    writeFileSync(file, JSON.stringify(lbConfig(haproxy.place, keys)));
+    writeFileSync(file, JSON.stringify(lbConfig(haproxy.layout, keys)));
     loadBalancer = await LoadBalancer.open(readLbConfig(file), {
       log: silentLog,
       now: () => performance.now(),
@@ -171,6 +171,6 @@ async function withBalancer(
     return await measure(serve, haproxy);
   } finally {
     await loadBalancer?.stop();
-    await haproxy.end();
+    await haproxy.stop();
   }
 }

@@ -2,7 +2,7 @@ import { createServer } from "node:http";
 import { freshNet } from "#kit/loopback.js";
 import { eventually, pause } from "#kit/waiting.js";
 import { recommendedConfig } from "#traffic/haproxy.js";
-import { Stage, webPort } from "#traffic/stage.js";
+import { Testbed, webPort } from "#traffic/stage.js";
 import { Crowd } from "../peers/crowd.js";
 import { cpuOf } from "../peers/proc.js";
 import { median } from "../peers/statistics.js";
@@ -31,9 +31,10 @@ export async function benchRest(): Promise<void> {
 }
 
 async function measure(servers: number, megabytes: number): Promise<number> {
-  const stage = await Stage.open({
-    wiring: "built-in",
-    text: (place) => recommendedConfig(place).replace("inter 1s", "inter 30s") + rules(megabytes),
+  const stage = await Testbed.start({
+    integration: "built-in",
+    renderConfig: (place) =>
+      recommendedConfig(place).replace("inter 1s", "inter 30s") + rules(megabytes),
   });
   const ips = addresses(servers);
   const crowd = new Crowd(ips, servers);
@@ -41,7 +42,7 @@ async function measure(servers: number, megabytes: number): Promise<number> {
   try {
     await crowd.open();
     await crowd.enter(stage.balancer.ip);
-    const isServed = async (): Promise<boolean> => (await stage.served()).length === servers;
+    const isServed = async (): Promise<boolean> => (await stage.liveServers()).length === servers;
     await eventually(`${servers} are served`, isServed, { timeout: 180_000, interval: 500 });
     await pause(settleMillis);
     const { pid } = stage.balancer;
@@ -53,7 +54,7 @@ async function measure(servers: number, megabytes: number): Promise<number> {
     }
     return median(shares);
   } finally {
-    await stage.end();
+    await stage.stop();
     for (const one of [crowd, ...services]) one.close();
   }
 }

@@ -1,9 +1,9 @@
 import { cpus } from "node:os";
 import { parseArgs } from "node:util";
 import { timeUntil } from "#kit/waiting.js";
-import { Load } from "#traffic/load-client.js";
-import { reportLine } from "#traffic/load-record.js";
-import { Stage, type StageOptions } from "#traffic/stage.js";
+import { LoadGenerator } from "#traffic/load-client.js";
+import { formatLoadReport } from "#traffic/load-record.js";
+import { Testbed, type TestbedOptions } from "#traffic/stage.js";
 import { shown } from "../peers/tables.js";
 import { reactions } from "./reactions.js";
 
@@ -12,15 +12,15 @@ export const lbUsage = `       npm run bench -- lb [--rounds N] [--only NAME,...
 `;
 
 /** The ways of managing HAProxy that are compared. */
-const candidates: Readonly<Record<string, StageOptions>> = {
-  "gossipd, socket": { wiring: "built-in" },
+const candidates: Readonly<Record<string, TestbedOptions>> = {
+  "gossipd, socket": { integration: "built-in" },
   "gossipd, reload": {
-    wiring: "built-in",
+    integration: "built-in",
     balancer: { mode: "reload", governor: { reload_gap: "0s" } },
   },
-  "Serf, lb watch": { wiring: "sidecar" },
-  "Serf, haproxy.sh": { wiring: "handlers" },
-  "Serf, classic": { wiring: "classic" },
+  "Serf, lb watch": { integration: "sidecar" },
+  "Serf, haproxy.sh": { integration: "handlers" },
+  "Serf, classic": { integration: "classic" },
 };
 
 const base = "Serf, classic";
@@ -60,7 +60,10 @@ export async function benchLb(args: readonly string[]): Promise<void> {
   const names = Object.keys(candidates).filter((name) => values.only.split(";").includes(name));
   const samples = new Map<string, Samples>();
   for (const name of names) {
-    samples.set(name, await measure(name, candidates[name] as StageOptions, Number(values.rounds)));
+    samples.set(
+      name,
+      await measure(name, candidates[name] as TestbedOptions, Number(values.rounds)),
+    );
   }
   const [processor] = cpus();
   process.stdout.write(
@@ -81,14 +84,14 @@ async function measureReactions(rounds: number): Promise<string[][]> {
   return lines;
 }
 
-async function measure(name: string, options: StageOptions, rounds: number): Promise<Samples> {
+async function measure(name: string, options: TestbedOptions, rounds: number): Promise<Samples> {
   const samples: Samples = { join: [], leave: [], crash: [], lost: [] };
-  const stage = await Stage.open(options);
+  const stage = await Testbed.start(options);
   try {
     for (const stays of ["web1", "web2"]) await stage.add(stays);
-    await stage.inStep();
+    await stage.waitForSync();
     for (let round = 1; round <= rounds; round += 1) {
-      const load = Load.start({
+      const load = LoadGenerator.start({
         target: stage.haproxy.target,
         clients: { fresh: 10, kept: 20, post: 10 },
         rate,
@@ -99,15 +102,15 @@ async function measure(name: string, options: StageOptions, rounds: number): Pro
         samples.join.push(await join(stage, load, `dies${round}`));
         const before = load.lost;
         samples.crash.push(await crash(stage, `dies${round}`));
-        await load.more(2 * rate);
+        await load.waitForRequests(2 * rate);
         samples.lost.push(load.lost - before);
       } finally {
         const report = await load.stop();
-        process.stderr.write(`${name}, round ${round}: ${reportLine(report)}\n`);
+        process.stderr.write(`${name}, round ${round}: ${formatLoadReport(report)}\n`);
       }
     }
   } finally {
-    await stage.end();
+    await stage.stop();
   }
   return samples;
 }
@@ -115,14 +118,14 @@ async function measure(name: string, options: StageOptions, rounds: number): Pro
 /**
  * Measures the time from a running agent's join request to the first response from its web server.
  */
-async function join(stage: Stage, load: Load, name: string): Promise<number> {
+async function join(stage: Testbed, load: LoadGenerator, name: string): Promise<number> {
   const node = await stage.add(name, { joins: false });
   const began = performance.now();
   await node.agent.join(stage.balancer.gossip);
-  await timeUntil(`${name} has a request`, () => load.answered(name) > 0, { interval: 2 });
-  const first = load.firstOn(name, 0) ?? Number.NaN;
-  await stage.inStep();
-  await load.more(rate / 2);
+  await timeUntil(`${name} has a request`, () => load.responseCount(name) > 0, { interval: 2 });
+  const first = load.firstResponseAt(name, 0) ?? Number.NaN;
+  await stage.waitForSync();
+  await load.waitForRequests(rate / 2);
   return first - began;
 }
 
@@ -130,25 +133,25 @@ async function join(stage: Stage, load: Load, name: string): Promise<number> {
  * Measures the time from the leave signal to the last request that reached the web server, which
  * keeps running.
  */
-async function leave(stage: Stage, load: Load, name: string): Promise<number> {
+async function leave(stage: Testbed, load: LoadGenerator, name: string): Promise<number> {
   const node = stage.node(name);
   stage.nodes.delete(name);
   const began = performance.now();
-  node.agent.askToLeave();
+  node.agent.signalLeave();
   await node.agent.ended;
-  await stage.inStep();
-  await load.more(rate);
-  const last = load.lastOn(name) ?? began;
+  await stage.waitForSync();
+  await load.waitForRequests(rate);
+  const last = load.lastRequestAt(name) ?? began;
   await node.web.child.stop();
   return Math.max(0, last - began);
 }
 
-async function crash(stage: Stage, name: string): Promise<number> {
+async function crash(stage: Testbed, name: string): Promise<number> {
   const node = stage.node(name);
   stage.nodes.delete(name);
   const began = performance.now();
   await node.kill();
-  await stage.inStep();
+  await stage.waitForSync();
   return performance.now() - began;
 }
 

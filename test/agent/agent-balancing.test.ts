@@ -4,14 +4,14 @@ import { expect } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { runCli } from "../support/agents.js";
-import { agentTest, runAgent, untilPrinted } from "./agent-process.js";
+import { agentTest, runAgentToExit, waitForOutput } from "./agent-process.js";
 
 /**
  * Sets up a fake proxy: a config file with a managed block and a reload command that always
  * succeeds.
  */
-const test = agentTest.extend<{ site: Site }>({
-  site: async ({ directory }, use) => {
+const test = agentTest.extend<{ proxy: ProxyFixture }>({
+  proxy: async ({ directory }, use) => {
     const config = join(directory, "proxy.cfg");
     const file = join(directory, "agent.json");
     writeFileSync(config, "first\n# gossipd begin\n# gossipd end\nlast\n");
@@ -43,7 +43,7 @@ const test = agentTest.extend<{ site: Site }>({
   },
 }).concurrent;
 
-interface Site {
+interface ProxyFixture {
   readonly section: (changes?: object) => object;
   /** Writes the agent's config file and returns its path. */
   readonly write: (value: unknown) => string;
@@ -51,7 +51,7 @@ interface Site {
   readonly servers: () => string[];
 }
 
-async function untilServed({ servers }: Site, ...lines: string[]): Promise<void> {
+async function waitForServers({ servers }: ProxyFixture, ...lines: string[]): Promise<void> {
   await eventually(`the file has ${lines}`, () => servers().join() === lines.join(), {
     interval: 20,
     last: servers,
@@ -59,17 +59,17 @@ async function untilServed({ servers }: Site, ...lines: string[]): Promise<void>
 }
 
 test("keeps the proxy config in sync with the members and reports the status file in info", async ({
-  site,
+  proxy,
   start,
 }) => {
-  const agent = await start([`-config-file=${site.write({ load_balancer: site.section() })}`], {
+  const agent = await start([`-config-file=${proxy.write({ load_balancer: proxy.section() })}`], {
     name: "lb",
   });
   const args = [`-join=${agent.ip}`, "-tag=role=web"];
   const web = await start(args, { name: "web1" });
-  await untilServed(site, `server web1 ${web.ip}:80`);
-  const other = await start(args, { name: "web2" });
-  await untilServed(site, `server web1 ${web.ip}:80`, `server web2 ${other.ip}:80`);
+  await waitForServers(proxy, `server web1 ${web.ip}:80`);
+  const web2 = await start(args, { name: "web2" });
+  await waitForServers(proxy, `server web1 ${web.ip}:80`, `server web2 ${web2.ip}:80`);
   const info = JSON.parse((await agent.cli(["info", "-format=json"])).stdout) as {
     readonly load_balancer: { readonly status_file: string };
     readonly tags: object;
@@ -83,76 +83,76 @@ test("keeps the proxy config in sync with the members and reports the status fil
   web.signal("SIGTERM");
   expect(await web.exited).toBe(0);
   expect(web.output).toContain("waiting until load balancers send no requests here");
-  await untilServed(site, `server web2 ${other.ip}:80`);
+  await waitForServers(proxy, `server web2 ${web2.ip}:80`);
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);
-  expect(site.servers()).toEqual([`server web2 ${other.ip}:80`]);
+  expect(proxy.servers()).toEqual([`server web2 ${web2.ip}:80`]);
 });
 
 test("wait -lb-applied returns only after the balancer has applied the agent's view", async ({
-  site,
+  proxy,
   start,
 }) => {
   const slow = { reload: ["sleep", "0.5"] };
-  const config = site.write({ load_balancer: site.section(slow) });
+  const config = proxy.write({ load_balancer: proxy.section(slow) });
   const agent = await start([`-config-file=${config}`], { name: "lb" });
   const args = [`-join=${agent.ip}`, "-tag=role=web"];
   const web = await start(args, { name: "web1" });
   const flags = ["-tag=role=web", "-lb-applied", "-timeout=20s"];
   const first = await web.cli(["wait", "-members=1", ...flags]);
   expect(first.stdout).toBe("1 member alive with tag role=web, 1 load balancer has applied it\n");
-  expect(site.servers()).toEqual([`server web1 ${web.ip}:80`]);
-  const other = await start(args, { name: "web2" });
-  expect((await other.cli(["wait", "-members=2", ...flags])).code).toBe(0);
-  expect(site.servers()).toEqual([`server web1 ${web.ip}:80`, `server web2 ${other.ip}:80`]);
+  expect(proxy.servers()).toEqual([`server web1 ${web.ip}:80`]);
+  const web2 = await start(args, { name: "web2" });
+  expect((await web2.cli(["wait", "-members=2", ...flags])).code).toBe(0);
+  expect(proxy.servers()).toEqual([`server web1 ${web.ip}:80`, `server web2 ${web2.ip}:80`]);
 });
 
 test("leaves the proxy config unchanged after a restart until the agent has rejoined", async ({
   directory,
-  site,
+  proxy,
   start,
 }) => {
   const web = await start(["-tag=role=web"], { name: "web1" });
   const args = [
-    `-config-file=${site.write({ load_balancer: site.section() })}`,
+    `-config-file=${proxy.write({ load_balancer: proxy.section() })}`,
     `-snapshot=${join(directory, "snapshot")}`,
   ];
   const first = await start([...args, `-join=${web.ip}`], { name: "lb" });
-  await untilServed(site, `server web1 ${web.ip}:80`);
+  await waitForServers(proxy, `server web1 ${web.ip}:80`);
   await eventually("it will remember", () =>
     readFileSync(join(directory, "snapshot"), "utf8").includes("alive: web1"),
   );
   first.signal("SIGKILL");
   await first.exited;
   web.signal("SIGSTOP");
-  const again = await start(args, { name: "lb", ip: first.ip });
+  const restarted = await start(args, { name: "lb", ip: first.ip });
   const settled = performance.now() + 1_000;
   await eventually("it would have settled long ago", () => {
-    expect(site.servers()).toEqual([`server web1 ${web.ip}:80`]);
+    expect(proxy.servers()).toEqual([`server web1 ${web.ip}:80`]);
     return performance.now() > settled;
   });
-  const { stdout } = await runCli("gossipd", ["lb", "status", `-rpc-addr=${again.rpc}`]);
+  const { stdout } = await runCli("gossipd", ["lb", "status", `-rpc-addr=${restarted.rpc}`]);
   expect(stdout).toContain("warming up");
   web.signal("SIGCONT");
 });
 
 test("applies a new load balancer config on SIGHUP and keeps the old one if it is invalid", async ({
-  site,
+  proxy,
   start,
 }) => {
-  const path = site.write({ load_balancer: site.section() });
+  const path = proxy.write({ load_balancer: proxy.section() });
   const agent = await start([`-config-file=${path}`, "-tag=role=web"], { name: "lb" });
-  site.write({ load_balancer: site.section({ poools: [] }) });
+  proxy.write({ load_balancer: proxy.section({ poools: [] }) });
   agent.signal("SIGHUP");
-  await untilPrinted(agent, "load balancer configuration refused, the old one stays");
+  await waitForOutput(agent, "load balancer configuration refused, the old one stays");
   expect(agent.output).toMatch(/refused.*poools.*did you mean/);
   const pools = [{ members: "role=web", port: 81, include_self: true }];
-  site.write({ load_balancer: site.section({ pools }) });
+  proxy.write({ load_balancer: proxy.section({ pools }) });
   agent.signal("SIGHUP");
-  await untilServed(site, `server lb ${agent.ip}:81`);
-  site.write({});
+  await waitForServers(proxy, `server lb ${agent.ip}:81`);
+  proxy.write({});
   agent.signal("SIGHUP");
-  await untilPrinted(agent, "setting changed setting=load_balancer");
+  await waitForOutput(agent, "setting changed setting=load_balancer");
   await eventually("the tag is gone", async () => {
     const [self] = await agent.members();
     return self?.tags.balancer === undefined;
@@ -160,28 +160,30 @@ test("applies a new load balancer config on SIGHUP and keeps the old one if it i
 });
 
 test("fails to start with an invalid load balancer config, and config check lists all errors", async ({
-  site,
+  proxy,
 }) => {
-  const path = site.write({
-    load_balancer: site.section({ poools: [], reload: [], pools: [{ members: "(" }] }),
+  const path = proxy.write({
+    load_balancer: proxy.section({ poools: [], reload: [], pools: [{ members: "(" }] }),
   });
-  const { code, lines } = await runAgent(`-config-file=${path}`);
+  const { code, lines } = await runAgentToExit(`-config-file=${path}`);
   expect(code).toBe(1);
   expect(lines.join("\n")).toContain(`${path}: load_balancer: balancers[0].`);
   const args = [`-bind=${freshIp()}`, "-node=a", `-config-file=${path}`];
   const check = await runCli("gossipd", ["config", "check", ...args]);
   expect(check.code).toBe(1);
-  const told = check.stdout.trimEnd().split("\n");
-  expect(told.every((line) => line.startsWith(`${path}: load_balancer: balancers[0].`))).toBe(true);
-  expect(told.length).toBeGreaterThanOrEqual(3);
+  const errors = check.stdout.trimEnd().split("\n");
+  expect(errors.every((line) => line.startsWith(`${path}: load_balancer: balancers[0].`))).toBe(
+    true,
+  );
+  expect(errors.length).toBeGreaterThanOrEqual(3);
   const shown = await runCli("gossipd", ["config", "show", ...args]);
   expect(shown.stdout).toMatch(new RegExp(`^load_balancer +\\{.*\\} +file ${path}$`, "m"));
 });
 
-test("refuses to start a second agent that manages the same files", async ({ site, start }) => {
-  const path = site.write({ load_balancer: site.section() });
+test("refuses to start a second agent that manages the same files", async ({ proxy, start }) => {
+  const path = proxy.write({ load_balancer: proxy.section() });
   const first = await start([`-config-file=${path}`], { name: "lb" });
-  const { code, lines } = await runAgent(`-config-file=${path}`);
+  const { code, lines } = await runAgentToExit(`-config-file=${path}`);
   expect({ code, told: lines.some((line) => line.includes(`${first.pid}`)) }).toEqual({
     code: 1,
     told: true,

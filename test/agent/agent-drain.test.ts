@@ -4,13 +4,13 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { eventually } from "../../src/kit/waiting.js";
 import type { Agent } from "../support/agents.js";
-import { agentTest, linesOf, untilPrinted } from "./agent-process.js";
+import { agentTest, getOutputLines, waitForOutput } from "./agent-process.js";
 
 // Each test runs two agent processes, and the tests run concurrently.
-const test = agentTest.extend<{ group: Group }>({
-  group: async ({ start }, use) => {
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-drain-"));
-    const state = join(folder, "state");
+const test = agentTest.extend<{ cluster: DrainCluster }>({
+  cluster: async ({ start }, use) => {
+    const stateDir = mkdtempSync(join(tmpdir(), "gossipd-drain-"));
+    const state = join(stateDir, "state");
     writeFileSync(state, "serving");
     // This script stands in for a load balancer. It reports the state in the file for the node
     // named in the payload.
@@ -21,61 +21,64 @@ const test = agentTest.extend<{ group: Group }>({
     );
     await use({
       balancer,
-      say: (text) => writeFileSync(state, text),
+      setReportedState: (text) => writeFileSync(state, text),
       join: (args = []) =>
         start(["-profile=local", `-join=${balancer.ip}`, ...args], { name: "web" }),
-      stateSeen: async () =>
+      getStateTag: async () =>
         (await balancer.members()).find(({ name }) => name === "web")?.tags.state,
     });
-    rmSync(folder, { recursive: true });
+    rmSync(stateDir, { recursive: true });
   },
 }).concurrent;
 
-interface Group {
+interface DrainCluster {
   readonly balancer: Agent;
   /** Sets the state that the balancer reports. */
-  readonly say: (state: string) => void;
+  readonly setReportedState: (state: string) => void;
   readonly join: (args?: readonly string[]) => Promise<Agent>;
   /** Returns the leaving member's `state` tag as seen by the balancer. */
-  readonly stateSeen: () => Promise<string | undefined>;
+  readonly getStateTag: () => Promise<string | undefined>;
 }
 
 test.for(["a signal", "leave"])(
   "waits for the load balancer to remove the member before leaving via %s",
-  async (how, { directory, group }) => {
+  async (trigger, { directory, cluster }) => {
     const tags = join(directory, "tags.json");
     writeFileSync(tags, '{"role":"web"}');
-    const agent = await group.join([`-tags-file=${tags}`]);
-    const left = how === "leave" ? agent.cli(["leave"]) : agent.signal("SIGTERM");
-    await untilPrinted(agent, "waiting until load balancers send no requests here");
-    await eventually("the balancer knows", async () => (await group.stateSeen()) === "draining");
-    await untilPrinted(group.balancer, "Received event: query: lb-drained");
-    expect(await group.balancer.statuses()).toEqual({ lb: "alive", web: "alive" });
+    const agent = await cluster.join([`-tags-file=${tags}`]);
+    const left = trigger === "leave" ? agent.cli(["leave"]) : agent.signal("SIGTERM");
+    await waitForOutput(agent, "waiting until load balancers send no requests here");
+    await eventually(
+      "the balancer knows",
+      async () => (await cluster.getStateTag()) === "draining",
+    );
+    await waitForOutput(cluster.balancer, "Received event: query: lb-drained");
+    expect(await cluster.balancer.statuses()).toEqual({ lb: "alive", web: "alive" });
     expect(agent.output).not.toContain("requesting graceful leave");
-    group.say("out");
+    cluster.setReportedState("out");
     expect(await agent.exited).toBe(0);
     await left;
     expect(agent.output).toMatch(/load balancer sends no requests here .*balancer=edge member=lb/);
-    expect(await group.balancer.statuses()).toEqual({ lb: "alive", web: "left" });
+    expect(await cluster.balancer.statuses()).toEqual({ lb: "alive", web: "left" });
     // The draining state must not be persisted across restarts.
     expect(JSON.parse(readFileSync(tags, "utf8"))).toEqual({ role: "web" });
   },
 );
 
-test("leaves after drain_timeout if a balancer does not remove the member", async ({ group }) => {
-  const agent = await group.join(["-drain-timeout=5s"]);
+test("leaves after drain_timeout if a balancer does not remove the member", async ({ cluster }) => {
+  const agent = await cluster.join(["-drain-timeout=5s"]);
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);
   expect(agent.output).toMatch(
     /\[WARN\] agent: load balancer did not take us out balancer=edge member=lb state=serving inUse=2 took=/,
   );
-  expect(await group.balancer.statuses()).toEqual({ lb: "alive", web: "left" });
+  expect(await cluster.balancer.statuses()).toEqual({ lb: "alive", web: "left" });
 });
 
-test("aborts the drain on a second signal", async ({ group }) => {
-  const agent = await group.join(["-drain-timeout=1h"]);
+test("aborts the drain on a second signal", async ({ cluster }) => {
+  const agent = await cluster.join(["-drain-timeout=1h"]);
   agent.signal("SIGTERM");
-  await untilPrinted(agent, "waiting until load balancers");
+  await waitForOutput(agent, "waiting until load balancers");
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(1);
 });
@@ -83,68 +86,70 @@ test("aborts the drain on a second signal", async ({ group }) => {
 test.for([
   { what: "a drain_timeout of 0", flags: ["-drain-timeout=0"] },
   { what: "a balancer that failed", flags: [] },
-])("leaves without draining given $what", async ({ flags }, { group }) => {
-  const agent = await group.join(flags);
+])("leaves without draining given $what", async ({ flags }, { cluster }) => {
+  const agent = await cluster.join(flags);
   if (flags.length === 0) {
-    group.balancer.signal("SIGKILL");
+    cluster.balancer.signal("SIGKILL");
     await eventually("it is known", async () => (await agent.statuses()).lb === "failed");
   }
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);
-  const lines = linesOf(agent);
+  const lines = getOutputLines(agent);
   const at = lines.indexOf("==> Gracefully shutting down agent...");
   expect(lines[at + 1]).toBe("    TIME [INFO] agent: requesting graceful leave from Serf");
 });
 
-test("leaves even if the drain query exceeds query_size_limit", async ({ directory, group }) => {
+test("leaves even if the drain query exceeds query_size_limit", async ({ directory, cluster }) => {
   const file = join(directory, "c.json");
   writeFileSync(file, '{"query_size_limit":50}');
-  const agent = await group.join([`-config-file=${file}`]);
+  const agent = await cluster.join([`-config-file=${file}`]);
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);
   expect(agent.output).toContain("[WARN] agent: load balancers cannot be asked reason=");
 });
 
-test("keeps the maint state while draining", async ({ group }) => {
-  const agent = await group.join();
+test("keeps the maint state while draining", async ({ cluster }) => {
+  const agent = await cluster.join();
   expect(await agent.cli(["maint", "-no-wait"])).toMatchObject({
     code: 0,
     stdout: "web is maint\n",
   });
   agent.signal("SIGTERM");
-  await untilPrinted(agent, "waiting until load balancers");
-  group.say("out");
+  await waitForOutput(agent, "waiting until load balancers");
+  cluster.setReportedState("out");
   expect(await agent.exited).toBe(0);
-  expect(group.balancer.output).not.toContain("draining");
+  expect(cluster.balancer.output).not.toContain("draining");
 });
 
-test("drains and restores a member with commands run on another agent", async ({ group }) => {
-  const agent = await group.join();
-  const drained = group.balancer.cli(["drain", "web"]);
-  await eventually("it is draining", async () => (await group.stateSeen()) === "draining");
-  group.say("out");
+test("drains and restores a member with commands run on another agent", async ({ cluster }) => {
+  const agent = await cluster.join();
+  const drained = cluster.balancer.cli(["drain", "web"]);
+  await eventually("it is draining", async () => (await cluster.getStateTag()) === "draining");
+  cluster.setReportedState("out");
   expect(await drained).toEqual({
     code: 0,
     stdout: "web is draining\nedge on lb: out\nweb gets no requests any more\n",
     stderr: "",
   });
   expect(agent.output).toMatch(/state set by another member state=draining from=lb/);
-  group.say("serving");
-  expect(await group.balancer.cli(["ready", "web"])).toMatchObject({ code: 0 });
-  expect(await group.stateSeen()).toBeUndefined();
+  cluster.setReportedState("serving");
+  expect(await cluster.balancer.cli(["ready", "web"])).toMatchObject({ code: 0 });
+  expect(await cluster.getStateTag()).toBeUndefined();
 });
 
-test("applies lb-state only on the named member and rejects unknown states", async ({ group }) => {
-  await group.join();
-  const ask = async (payload: string) => {
+test("applies lb-state only on the named member and rejects unknown states", async ({
+  cluster,
+}) => {
+  await cluster.join();
+  const sendQuery = async (payload: string) => {
     const args = ["query", "-format=json", "-early", "-node=web", "-timeout=4s", "lb-state"];
-    const { stdout } = await group.balancer.cli([...args, payload]);
+    const { stdout } = await cluster.balancer.cli([...args, payload]);
     return (JSON.parse(stdout) as { Responses: object }).Responses;
   };
-  expect(await ask("web asleep")).toEqual({
+  expect(await sendQuery("web asleep")).toEqual({
     web: 'error: there is no state "asleep", but ready, draining, maint, starting\n',
   });
-  expect(await ask("lb maint")).toEqual({});
-  expect(await ask("web starting")).toEqual({ web: "starting\n" });
-  expect(await group.stateSeen()).toBe("starting");
+  expect(await sendQuery("lb maint")).toEqual({});
+  expect(await sendQuery("web starting")).toEqual({ web: "starting\n" });
+  expect(await cluster.getStateTag()).toBe("starting");
 });

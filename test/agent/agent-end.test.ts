@@ -7,7 +7,7 @@ import { expect } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { agentTest, linesOf, untilPrinted } from "./agent-process.js";
+import { agentTest, getOutputLines, waitForOutput } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
@@ -17,16 +17,16 @@ test.for([
 ] as const)(
   "leaves gracefully and exits with 0 on $signal",
   async ({ signal, name }, { start }) => {
-    const other = await start([], { name: "b" });
-    const agent = await start([`-join=${other.ip}`]);
+    const peer = await start([], { name: "b" });
+    const agent = await start([`-join=${peer.ip}`]);
     agent.signal(signal);
     expect(await agent.exited).toBe(0);
-    const lines = linesOf(agent);
+    const lines = getOutputLines(agent);
     const at = lines.indexOf(`==> Caught signal: ${name}`);
     expect(lines[at + 1]).toBe("==> Gracefully shutting down agent...");
     expect(lines[at + 2]).toBe("    TIME [INFO] agent: requesting graceful leave from Serf");
     expect(lines.at(-2)).toBe("    TIME [INFO] agent: shutdown complete");
-    expect(await other.statuses()).toEqual({ a: "left", b: "alive" });
+    expect(await peer.statuses()).toEqual({ a: "left", b: "alive" });
   },
 );
 
@@ -38,21 +38,21 @@ test.for([
   async ({ signal, config }, { directory, start }) => {
     const file = join(directory, "c.json");
     writeFileSync(file, JSON.stringify(config));
-    const other = await start(["-profile=local"], { name: "b" });
-    const agent = await start(["-profile=local", `-join=${other.ip}`, `-config-file=${file}`]);
+    const peer = await start(["-profile=local"], { name: "b" });
+    const agent = await start(["-profile=local", `-join=${peer.ip}`, `-config-file=${file}`]);
     agent.signal(signal);
     expect(await agent.exited).toBe(1);
     expect(agent.output).toContain("[WARN] serf: Shutdown without a Leave");
     expect(agent.output).not.toContain("graceful");
-    await untilPrinted(other, "EventMemberFailed: a");
-    expect(await other.statuses()).toEqual({ a: "failed", b: "alive" });
+    await waitForOutput(peer, "EventMemberFailed: a");
+    expect(await peer.statuses()).toEqual({ a: "failed", b: "alive" });
   },
 );
 
 test("aborts the leave and exits with 1 on a second signal", async ({ start }) => {
   const agent = await start();
   agent.signal("SIGTERM");
-  await untilPrinted(agent, "requesting graceful leave");
+  await waitForOutput(agent, "requesting graceful leave");
   agent.signal("SIGINT");
   expect(await agent.exited).toBe(1);
   expect(agent.output).toContain("[WARN] serf: Shutdown without a Leave");
@@ -60,8 +60,8 @@ test("aborts the leave and exits with 1 on a second signal", async ({ start }) =
 
 test("aborts a leave that takes longer than three seconds and exits with 1", async ({ start }) => {
   // With the wan profile, the two leave broadcasts alone take four seconds.
-  const other = await start(["-profile=wan"], { name: "b" });
-  const agent = await start(["-profile=wan", `-join=${other.ip}`]);
+  const peer = await start(["-profile=wan"], { name: "b" });
+  const agent = await start(["-profile=wan", `-join=${peer.ip}`]);
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(1);
   expect(agent.output).toContain("[WARN] serf: Shutdown without a Leave");
@@ -69,8 +69,8 @@ test("aborts a leave that takes longer than three seconds and exits with 1", asy
 
 test("responds to the leave command and then exits with 0", async ({ start }) => {
   const agent = await start();
-  const answer = { code: 0, stdout: "Graceful leave complete\n" };
-  expect(await agent.cli(["leave"])).toMatchObject(answer);
+  const expected = { code: 0, stdout: "Graceful leave complete\n" };
+  expect(await agent.cli(["leave"])).toMatchObject(expected);
   expect(await agent.exited).toBe(0);
   expect(agent.output).toContain("[INFO] agent.ipc: Graceful leave triggered");
 });
@@ -83,27 +83,27 @@ test.for([
   async (row, { directory, start }) => {
     const file = join(directory, "c.json");
     writeFileSync(file, JSON.stringify(row.config));
-    const silent = createServer(() => {});
+    const unresponsive = createServer(() => {});
     const ip = freshIp();
-    silent.listen(7_946, ip);
-    await once(silent, "listening");
-    const other = await start([], { name: "b" });
-    const own = ["-node=a", `-bind=${freshIp()}`, `-rpc-addr=${freshIp()}:7373`];
-    const joins = [`-join=${other.ip}`, `-join=${ip}`, `-config-file=${file}`];
-    const child = spawn(process.execPath, [gossipdBin, "agent", ...own, ...joins]);
+    unresponsive.listen(7_946, ip);
+    await once(unresponsive, "listening");
+    const peer = await start([], { name: "b" });
+    const baseArgs = ["-node=a", `-bind=${freshIp()}`, `-rpc-addr=${freshIp()}:7373`];
+    const joins = [`-join=${peer.ip}`, `-join=${ip}`, `-config-file=${file}`];
+    const child = spawn(process.execPath, [gossipdBin, "agent", ...baseArgs, ...joins]);
     let output = "";
-    child.stdout.on("data", (part) => {
-      output += part;
+    child.stdout.on("data", (chunk) => {
+      output += chunk;
     });
-    await eventually("it joined one", async () => (await other.statuses()).a === "alive");
+    await eventually("it joined one", async () => (await peer.statuses()).a === "alive");
     child.kill("SIGTERM");
     expect(await once(child, "close")).toEqual([row.code, null]);
-    silent.close();
+    unresponsive.close();
     expect(output).toContain("==> Joining cluster...");
     expect(output).not.toContain("error occurred");
     expect(output).toMatch(/==> Caught signal: terminated\n {4}.*agent: Gossipd agent starting\n/);
     expect(output).toContain("[INFO] agent: shutdown complete");
-    expect(await other.statuses()).toEqual({ a: row.status, b: "alive" });
+    expect(await peer.statuses()).toEqual({ a: row.status, b: "alive" });
   },
 );
 

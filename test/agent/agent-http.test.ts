@@ -2,10 +2,10 @@ import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
 import { eventually } from "../../src/kit/waiting.js";
-import { documentedFaults, paths, schemaFaultsOf } from "../http/documented.js";
+import { paths, validateAgainstSchema, validateResponse } from "../http/documented.js";
 import type { Agent } from "../support/agents.js";
-import { agentTest, runAgent } from "./agent-process.js";
-import { eventsOf, httpUrl, withHttp } from "./http-client.js";
+import { agentTest, runAgentToExit } from "./agent-process.js";
+import { httpUrl, openEventStream, startHttpAgent } from "./http-client.js";
 
 const test = agentTest.concurrent;
 
@@ -18,7 +18,7 @@ test("serves every documented GET route with a response that matches its schema"
   start,
 }) => {
   const [a, b] = [
-    await withHttp(start, [
+    await startHttpAgent(start, [
       `-event-handler=member-join,user=echo done`,
       `-event-handler=state=exit 3`,
       `-handler-journal=${join(directory, "journal")}`,
@@ -32,11 +32,11 @@ test("serves every documented GET route with a response that matches its schema"
   );
   await eventually("it is settled", async () => (await fetch(`${httpUrl(a)}/readyz`)).ok);
   for (const path of reads) {
-    const answer = await fetch(httpUrl(a) + path);
-    const type = answer.headers.get("content-type")?.replace(/;.*/, "") ?? "";
-    const faults = documentedFaults("GET", path, answer.status, type, await answer.text());
-    expect(faults, path).toEqual([]);
-    expect([path, answer.status]).toEqual([path, path === "/v1/lb" ? 404 : 200]);
+    const response = await fetch(httpUrl(a) + path);
+    const type = response.headers.get("content-type")?.replace(/;.*/, "") ?? "";
+    const violations = validateResponse("GET", path, response.status, type, await response.text());
+    expect(violations, path).toEqual([]);
+    expect([path, response.status]).toEqual([path, path === "/v1/lb" ? 404 : 200]);
   }
   const web = await getJson(a, "/v1/members?tag=role=web&status=alive");
   expect(web).toMatchObject([{ name: "b", address: b.gossip, tags: { role: "web" } }]);
@@ -46,48 +46,48 @@ test("serves every documented GET route with a response that matches its schema"
 });
 
 test("streams events live and resumes after a reconnect", async ({ start }) => {
-  const a = await withHttp(start);
-  const events = await eventsOf(a);
+  const a = await startHttpAgent(start);
+  const events = await openEventStream(a);
   const b = await start(["-profile=local"], { name: "b" });
   await b.cli(["join", a.gossip]);
   // On a fast machine, the joins of a and b may be coalesced into one event.
   const members = expect.arrayContaining([expect.objectContaining({ name: "b" })]);
-  await events.until("member", { event: "member-join", members });
+  await events.waitFor("member", { event: "member-join", members });
   await b.cli(["event", "deploy", "v2"]);
-  await events.until("user", { name: "deploy", payload: "v2" });
+  await events.waitFor("user", { name: "deploy", payload: "v2" });
   events.close();
   await b.cli(["tags", "-set", "role=web"]);
   b.signal("SIGKILL");
   await eventually("it is failed", async () => (await a.statuses()).b === "failed");
-  const again = await eventsOf(a, events.lastId);
-  await again.until("suspicion", { deed: { kind: "suspected", node: "b" } });
-  await again.until("deed", { deed: { kind: "gone", node: "b", state: "failed" } });
-  await again.until("member", {
+  const resumed = await openEventStream(a, events.lastId);
+  await resumed.waitFor("suspicion", { deed: { kind: "suspected", node: "b" } });
+  await resumed.waitFor("deed", { deed: { kind: "gone", node: "b", state: "failed" } });
+  await resumed.waitFor("member", {
     event: "member-failed",
     members: [{ name: "b", status: "failed" }],
   });
-  expect(again.names).not.toContain("reset");
-  for (const { name, data } of [...events.all, ...again.all]) {
+  expect(resumed.names).not.toContain("reset");
+  for (const { name, data } of [...events.all, ...resumed.all]) {
     const shape =
       { member: "MemberEvent", user: "UserEvent", query: "QueryEvent" }[name] ?? "Entry";
-    expect(schemaFaultsOf(shape, data), name).toEqual([]);
+    expect(validateAgainstSchema(shape, data), name).toEqual([]);
   }
-  again.close();
+  resumed.close();
 });
 
 test("sends user events and queries through the HTTP API", async ({ start }) => {
   const token = { GOSSIPD_HTTP_TOKEN: "s3cret" };
-  const a = await withHttp(start, ["-event-handler=query:load=echo 0.5"], { env: token });
+  const a = await startHttpAgent(start, ["-event-handler=query:load=echo 0.5"], { env: token });
   const post = async (path: string, body: object): Promise<unknown> => {
     const headers = { "content-type": "application/json", authorization: "Bearer s3cret" };
-    const sent = { method: "POST", headers, body: JSON.stringify(body) };
-    return await (await fetch(httpUrl(a) + path, sent)).json();
+    const init = { method: "POST", headers, body: JSON.stringify(body) };
+    return await (await fetch(httpUrl(a) + path, init)).json();
   };
-  const events = await eventsOf(a);
+  const events = await openEventStream(a);
   expect(await post("/v1/event", { name: "deploy", payloadBase64: "/w==" })).toEqual({
     sent: true,
   });
-  await events.until("user", { name: "deploy", payload: null, payloadBase64: "/w==" });
+  await events.waitFor("user", { name: "deploy", payload: null, payloadBase64: "/w==" });
   expect(await post("/v1/query", { name: "load", acks: true, timeoutMillis: 5_000 })).toEqual({
     acks: ["a"],
     responses: [{ from: "a", payload: "0.5\n", payloadBase64: "MC41Cg==" }],
@@ -124,17 +124,17 @@ test("reports load balancer status and accepts commands over HTTP", async ({
     file,
     JSON.stringify({ ...token, load_balancer: { ...section, balancers: [edge] } }),
   );
-  const a = await withHttp(start, [`-config-file=${file}`]);
-  const events = await eventsOf(a);
+  const a = await startHttpAgent(start, [`-config-file=${file}`]);
+  const events = await openEventStream(a);
   const post = async (body: object): Promise<[number, unknown]> => {
     const headers = { "content-type": "application/json", authorization: "Bearer s3cret" };
-    const sent = { method: "POST", headers, body: JSON.stringify(body) };
-    const answer = await fetch(`${httpUrl(a)}/v1/lb`, sent);
-    return [answer.status, await answer.json()];
+    const init = { method: "POST", headers, body: JSON.stringify(body) };
+    const response = await fetch(`${httpUrl(a)}/v1/lb`, init);
+    return [response.status, await response.json()];
   };
   await eventually("it is in step", async () => {
     const status = await getJson(a, "/v1/lb");
-    expect(schemaFaultsOf("LbStatus", status)).toEqual([]);
+    expect(validateAgainstSchema("LbStatus", status)).toEqual([]);
     return JSON.stringify(status).includes('"condition":"in step"');
   });
   expect(await post({ kind: "pause" })).toEqual([200, { done: expect.stringContaining("edge") }]);
@@ -143,7 +143,7 @@ test("reports load balancer status and accepts commands over HTTP", async ({
   const unknown = await post({ kind: "resume", balancer: "other" });
   expect(unknown).toMatchObject([400, { error: { message: expect.stringContaining("edge") } }]);
   await post({ kind: "override", node: "a", admission: "out", for: "1m" });
-  await events.until("balancer", { deed: { kind: "applied", balancer: "edge", nodes: ["a"] } });
+  await events.waitFor("balancer", { deed: { kind: "applied", balancer: "edge", nodes: ["a"] } });
   events.close();
 });
 
@@ -152,10 +152,10 @@ test("prints the HTTP addresses in the banner and removes the Unix socket on exi
   start,
 }) => {
   const path = join(directory, "http.sock");
-  const agent = await withHttp(start, [`-http-addr=unix:${path}`]);
+  const agent = await startHttpAgent(start, [`-http-addr=unix:${path}`]);
   expect(agent.output).toContain(`                      HTTP addr: '${agent.ip}:7380'\n`);
   expect(agent.output).toContain(`                      HTTP addr: 'unix:${path}'\n`);
-  const events = await eventsOf(agent);
+  const events = await openEventStream(agent);
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(0);
   expect(existsSync(path)).toBe(false);
@@ -163,7 +163,7 @@ test("prints the HTTP addresses in the banner and removes the Unix socket on exi
 });
 
 test("fails /readyz while the agent is leaving", async ({ start }) => {
-  const agent = await withHttp(start);
+  const agent = await startHttpAgent(start);
   const ready = async (): Promise<boolean | undefined> =>
     (await fetch(`${httpUrl(agent)}/readyz`).catch(() => undefined))?.ok;
   await eventually("it is ready", ready);
@@ -173,11 +173,11 @@ test("fails /readyz while the agent is leaving", async ({ start }) => {
 });
 
 test("fails to start with a one-line error when the HTTP port is in use", async ({ start }) => {
-  const agent = await withHttp(start);
-  const { code, lines } = await runAgent(`-http-addr=${agent.ip}:7380`);
-  const fault = `listen tcp ${agent.ip}:7380: bind: address already in use`;
+  const agent = await startHttpAgent(start);
+  const { code, lines } = await runAgentToExit(`-http-addr=${agent.ip}:7380`);
+  const reason = `listen tcp ${agent.ip}:7380: bind: address already in use`;
   expect([code, lines]).toEqual([
     1,
-    expect.arrayContaining([`==> Error starting HTTP listener: ${fault}`]),
+    expect.arrayContaining([`==> Error starting HTTP listener: ${reason}`]),
   ]);
 });

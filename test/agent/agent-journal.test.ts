@@ -5,7 +5,7 @@ import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import type { Topics } from "../../src/observe/topics.js";
 import { runCli } from "../support/agents.js";
-import { agentTest, untilPrinted } from "./agent-process.js";
+import { agentTest, waitForOutput } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
@@ -25,8 +25,8 @@ test("replays a member-leave event that was interrupted when the agent was kille
   ];
   const ip = freshIp();
   const first = await start(args, { ip });
-  const other = await start([`-encrypt=${key}`, `-join=${ip}`, "-tag=role=web"], { name: "b" });
-  await other.cli(["leave"]);
+  const peer = await start([`-encrypt=${key}`, `-join=${ip}`, "-tag=role=web"], { name: "b" });
+  await peer.cli(["leave"]);
   await eventually("the handler hangs", () => existsSync(path("pid")));
   first.signal("SIGKILL");
   await first.exited;
@@ -34,10 +34,10 @@ test("replays a member-leave event that was interrupted when the agent was kille
   writeFileSync(path("fixed"), "");
 
   const second = await start(args, { ip });
-  const ask = (...words: string[]) =>
-    runCli("gossipd", ["handlers", ...words], { env: { SERF_RPC_ADDR: second.rpc } });
+  const runHandlersCommand = (...commandArgs: string[]) =>
+    runCli("gossipd", ["handlers", ...commandArgs], { env: { SERF_RPC_ADDR: second.rpc } });
   const log = async (): Promise<Topics["handlers-log"]["answer"]["runs"]> =>
-    JSON.parse((await ask("log", "-format", "json")).stdout).runs;
+    JSON.parse((await runHandlersCommand("log", "-format", "json")).stdout).runs;
   const runs = await eventually("it is told again", async () => {
     const all = await log();
     return all.some(({ cause, result }) => cause === "recovery" && result === "ok") && all;
@@ -48,14 +48,14 @@ test("replays a member-leave event that was interrupted when the agent was kille
     ["event", "member-leave", "b", "interrupted"],
     ["recovery", "member-leave", "b", "ok"],
   ]);
-  const told = readFileSync(path("in"), "utf8").trimEnd().split("\n");
-  expect(told[0]).toMatch(/^b\t127\.\d+\.\d+\.\d+\tweb\trole=web$/);
-  expect(told).toEqual([told[0], told[0]]);
+  const inputLines = readFileSync(path("in"), "utf8").trimEnd().split("\n");
+  expect(inputLines[0]).toMatch(/^b\t127\.\d+\.\d+\.\d+\tweb\trole=web$/);
+  expect(inputLines).toEqual([inputLines[0], inputLines[0]]);
 
-  const again = await ask("rerun");
-  expect(again).toMatchObject({ code: 0 });
-  expect(again.stdout).toContain("for member-leave b\nRun 3: ok");
-  expect(again.stdout).toContain("    | ***\n");
+  const rerun = await runHandlersCommand("rerun");
+  expect(rerun).toMatchObject({ code: 0 });
+  expect(rerun.stdout).toContain("for member-leave b\nRun 3: ok");
+  expect(rerun.stdout).toContain("    | ***\n");
   const state = await second.cli(["handlers"]);
   expect(state.stdout).toContain(`retry:member-leave=${body}\n`);
   expect(state.stdout).toContain(`Journal: ${path("journal")}\n`);
@@ -77,11 +77,11 @@ test("fails to start when the journal path holds an unrelated file", async ({
 
 test("backs up a journal from a newer release and starts", async ({ directory, start }) => {
   const path = join(directory, "journal");
-  const later = '{"gossipdHandlerJournal":2,"nextId":7}\n{"ran":6}\n';
-  writeFileSync(path, later);
+  const newerJournal = '{"gossipdHandlerJournal":2,"nextId":7}\n{"ran":6}\n';
+  writeFileSync(path, newerJournal);
   const agent = await start([`-handler-journal=${path}`]);
   expect(agent.output).toContain("handler journal of a later release kept aside");
-  expect(readFileSync(`${path}.unreadable-1`, "utf8")).toBe(later);
+  expect(readFileSync(`${path}.unreadable-1`, "utf8")).toBe(newerJournal);
   expect(readFileSync(path, "utf8")).toBe('{"gossipdHandlerJournal":1,"nextId":1}\n');
 });
 
@@ -92,13 +92,13 @@ test("replaces a retrying handler on reload", async ({ directory, start }) => {
   handlers("retry:user:go=exit 1");
   const agent = await start([`-config-file=${config}`]);
   await agent.cli(["event", "go"]);
-  await untilPrinted(agent, "handler failed, runs again");
+  await waitForOutput(agent, "handler failed, runs again");
   const before = await agent.cli(["handlers"]);
   expect(before.code).toBe(1);
   expect(before.stdout).toMatch(/rests until try \d+ in/);
   handlers("user:go=true");
   agent.signal("SIGHUP");
-  await untilPrinted(agent, "event handler added");
+  await waitForOutput(agent, "event handler added");
   await agent.cli(["event", "go"]);
   await eventually("the new one ran", async () => {
     const { stdout } = await agent.cli(["handlers"]);

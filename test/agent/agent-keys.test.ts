@@ -11,7 +11,7 @@ const [oldKey, newKey] = [1, 2].map((fill) => Buffer.alloc(16, fill).toString("b
   string,
 ];
 
-const clientOf = (agent: Agent): Promise<RpcClient> =>
+const connectClient = (agent: Agent): Promise<RpcClient> =>
   RpcClient.connect({ host: agent.ip, port: 7_373, authKey: "" });
 
 test("writes an installed key to the keyring file before responding", async ({
@@ -20,7 +20,7 @@ test("writes an installed key to the keyring file before responding", async ({
 }) => {
   const file = join(directory, "keys.json");
   writeFileSync(file, JSON.stringify([oldKey]));
-  const client = await clientOf(await start([`-keyring-file=${file}`]));
+  const client = await connectClient(await start([`-keyring-file=${file}`]));
   expect(await client.keys("install", newKey)).toMatchObject({ error: undefined, numResponses: 1 });
   expect(readFileSync(file, "utf8")).toBe(`[\n  "${oldKey}",\n  "${newKey}"\n]`);
   await client.keys("use", newKey);
@@ -37,7 +37,7 @@ test("does not install a key if the keyring file cannot be written", async ({
   const agent = await start([`-keyring-file=${file}`]);
   rmSync(file);
   mkdirSync(file);
-  const client = await clientOf(agent);
+  const client = await connectClient(agent);
   const reason = `Failed to write keyring file: open ${file}: is a directory`;
   expect(await client.keys("install", newKey)).toMatchObject({
     error: "1/1 nodes reported failure",
@@ -50,7 +50,7 @@ test("does not install a key if the keyring file cannot be written", async ({
 });
 
 test("installs keys in memory when there is no keyring file", async ({ start }) => {
-  const client = await clientOf(await start([`-encrypt=${oldKey}`]));
+  const client = await connectClient(await start([`-encrypt=${oldKey}`]));
   expect(await client.keys("install", newKey)).toMatchObject({ error: undefined });
   expect((await client.keys("list")).keys).toEqual(
     new Map([

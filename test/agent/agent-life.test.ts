@@ -20,35 +20,36 @@ import { Serf } from "../../src/serf/serf.js";
 import { tempDir } from "./temp-dir.js";
 
 /** The components and the lifecycle methods to spy on. */
-const parts: Readonly<Record<string, { readonly of: object; readonly calls: readonly string[] }>> =
-  {
-    serf: { of: Serf.prototype, calls: ["start", "leave"] },
-    driver: { of: Driver.prototype, calls: ["stop"] },
-    metrics: { of: Metrics.prototype, calls: ["close"] },
-    poll: { of: MetricsPoller.prototype, calls: ["stop"] },
-    snapshot: { of: SnapshotFile.prototype, calls: ["close"] },
-    standing: { of: SelfStatus.prototype, calls: ["begin", "stop"] },
-    hub: { of: EventHub.prototype, calls: ["setHandlers", "stop"] },
-    journal: { of: HandlerJournal.prototype, calls: ["close"] },
-    balancing: { of: LbComponent.prototype, calls: ["open", "start", "reload", "stop"] },
-    address: { of: AddressMonitor.prototype, calls: ["begin", "stop"] },
-    rpc: { of: RpcServer.prototype, calls: ["listen", "close"] },
-    http: { of: HttpServer.prototype, calls: ["listen", "close"] },
-    drain: { of: Drain.prototype, calls: ["begin", "stop"] },
-    settings: { of: LiveSettings.prototype, calls: ["reload"] },
-  };
+const components: Readonly<
+  Record<string, { readonly of: object; readonly calls: readonly string[] }>
+> = {
+  serf: { of: Serf.prototype, calls: ["start", "leave"] },
+  driver: { of: Driver.prototype, calls: ["stop"] },
+  metrics: { of: Metrics.prototype, calls: ["close"] },
+  poll: { of: MetricsPoller.prototype, calls: ["stop"] },
+  snapshot: { of: SnapshotFile.prototype, calls: ["close"] },
+  standing: { of: SelfStatus.prototype, calls: ["begin", "stop"] },
+  hub: { of: EventHub.prototype, calls: ["setHandlers", "stop"] },
+  journal: { of: HandlerJournal.prototype, calls: ["close"] },
+  balancing: { of: LbComponent.prototype, calls: ["open", "start", "reload", "stop"] },
+  address: { of: AddressMonitor.prototype, calls: ["begin", "stop"] },
+  rpc: { of: RpcServer.prototype, calls: ["listen", "close"] },
+  http: { of: HttpServer.prototype, calls: ["listen", "close"] },
+  drain: { of: Drain.prototype, calls: ["begin", "stop"] },
+  settings: { of: LiveSettings.prototype, calls: ["reload"] },
+};
 
 let calls: string[] = [];
 
 beforeEach(() => {
   calls = [];
-  for (const [name, part] of Object.entries(parts)) {
-    const { of } = part as { of: Record<string, (...given: unknown[]) => unknown> };
-    for (const call of part.calls) {
-      const real = of[call] as (...given: unknown[]) => unknown;
-      vi.spyOn(of, call).mockImplementation(function (this: unknown, ...given) {
+  for (const [name, component] of Object.entries(components)) {
+    const { of } = component as { of: Record<string, (...args: unknown[]) => unknown> };
+    for (const call of component.calls) {
+      const original = of[call] as (...args: unknown[]) => unknown;
+      vi.spyOn(of, call).mockImplementation(function (this: unknown, ...args) {
         calls.push(`${name}.${call}`);
-        return real.apply(this, given);
+        return original.apply(this, args);
       });
     }
   }
@@ -57,7 +58,7 @@ beforeEach(() => {
 afterEach(() => vi.restoreAllMocks());
 
 /** Returns and clears the recorded calls, one per line. */
-function taken(): string {
+function takeCalls(): string {
   return calls.splice(0).join("\n");
 }
 
@@ -65,41 +66,41 @@ function taken(): string {
  * Runs the agent in this process and waits until it is running or has exited. Returns a promise of
  * the exit code. `onOutput` receives everything that the agent prints.
  */
-async function started(
-  companion?: SupervisedApp,
+async function startAgent(
+  app?: SupervisedApp,
   environment: Readonly<Record<string, string>> = {},
-  hear: (text: string) => void = () => {},
+  onOutput: (text: string) => void = () => {},
 ): Promise<{ code: Promise<number> }> {
   let output = "";
   let hasEnded = false;
   const out = (text: string): void => {
     output += text;
-    hear(text);
+    onOutput(text);
   };
   const ip = freshNet()(1);
-  const folder = tempDir();
+  const directory = tempDir();
   const flags = Object.entries({
     node: "a",
     bind: `${ip}:7946`,
     "rpc-addr": `${ip}:7373`,
     "http-addr": `${ip}:7380`,
-    snapshot: `${folder}/snapshot`,
+    snapshot: `${directory}/snapshot`,
   }).map(([flag, value]) => ({ flag, value }));
   const code = runAgent(
     { flags, environment },
     { program: "gossipd", out, err: out },
-    companion && (() => companion),
+    app && (() => app),
   );
   void code.then(() => {
     hasEnded = true;
   });
-  const runs = (): boolean => hasEnded || output.includes("Log data will now stream");
-  await eventually("it runs", runs, { interval: 5 });
+  const isRunning = (): boolean => hasEnded || output.includes("Log data will now stream");
+  await eventually("it runs", isRunning, { interval: 5 });
   return { code };
 }
 
 /** Creates a fake application that exits as soon as it is stopped. */
-function application(): SupervisedApp {
+function createFakeApp(): SupervisedApp {
   return {
     start: () => calls.push("companion.begin"),
     signal: () => {},
@@ -112,8 +113,8 @@ function application(): SupervisedApp {
 }
 
 test("calls the lifecycle hooks in order on start, reload, leave and stop", async () => {
-  const { code } = await started(application());
-  expect(taken()).toMatchInlineSnapshot(`
+  const { code } = await startAgent(createFakeApp());
+  expect(takeCalls()).toMatchInlineSnapshot(`
     "hub.setHandlers
     balancing.open
     serf.start
@@ -125,14 +126,14 @@ test("calls the lifecycle hooks in order on start, reload, leave and stop", asyn
     companion.begin"
   `);
   process.emit("SIGHUP");
-  expect(taken()).toMatchInlineSnapshot(`
+  expect(takeCalls()).toMatchInlineSnapshot(`
     "settings.reload
     hub.setHandlers
     balancing.reload"
   `);
   process.emit("SIGTERM");
   expect(await code).toBe(7);
-  expect(taken()).toMatchInlineSnapshot(`
+  expect(takeCalls()).toMatchInlineSnapshot(`
     "drain.begin
     address.stop
     balancing.stop
@@ -154,20 +155,20 @@ test("calls the lifecycle hooks in order on start, reload, leave and stop", asyn
 });
 
 test("does not start the application if SIGTERM arrives during startup", async () => {
-  const { code } = await started(application(), {}, (text) => {
+  const { code } = await startAgent(createFakeApp(), {}, (text) => {
     if (text.includes("agent RPC...")) process.emit("SIGTERM");
   });
   await code;
-  expect(taken()).not.toContain("companion.begin");
+  expect(takeCalls()).not.toContain("companion.begin");
 });
 
 test("skips the leave broadcast on a second signal", async () => {
-  const { code } = await started();
-  taken();
+  const { code } = await startAgent();
+  takeCalls();
   process.emit("SIGTERM");
   process.emit("SIGTERM");
   expect(await code).toBe(1);
-  expect(taken()).toMatchInlineSnapshot(`
+  expect(takeCalls()).toMatchInlineSnapshot(`
     "drain.begin
     address.stop
     balancing.stop
@@ -187,11 +188,11 @@ test("skips the leave broadcast on a second signal", async () => {
 });
 
 test("stops without leaving when leave_on_terminate is false", async () => {
-  const { code } = await started(undefined, { GOSSIPD_LEAVE_ON_TERMINATE: "false" });
-  taken();
+  const { code } = await startAgent(undefined, { GOSSIPD_LEAVE_ON_TERMINATE: "false" });
+  takeCalls();
   process.emit("SIGTERM");
   expect(await code).toBe(1);
-  expect(taken()).toMatchInlineSnapshot(`
+  expect(takeCalls()).toMatchInlineSnapshot(`
     "drain.stop
     address.stop
     balancing.stop

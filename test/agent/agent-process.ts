@@ -6,7 +6,10 @@ import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { Agent, type AgentOptions, runCli } from "../support/agents.js";
 
-export type StartAgent = (args?: readonly string[], over?: Partial<AgentOptions>) => Promise<Agent>;
+export type StartAgent = (
+  args?: readonly string[],
+  overrides?: Partial<AgentOptions>,
+) => Promise<Agent>;
 
 /** Test fixture for real agent processes. These tests mostly wait, so many can run concurrently. */
 export const agentTest = test.extend<{ start: StartAgent; directory: string }>({
@@ -16,8 +19,14 @@ export const agentTest = test.extend<{ start: StartAgent; directory: string }>({
    */
   start: async ({ directory: _ }, use) => {
     const agents: Agent[] = [];
-    await use(async (args = [], over = {}) => {
-      const agent = await Agent.start({ kind: "gossipd", name: "a", ip: freshIp(), args, ...over });
+    await use(async (args = [], overrides = {}) => {
+      const agent = await Agent.start({
+        kind: "gossipd",
+        name: "a",
+        ip: freshIp(),
+        args,
+        ...overrides,
+      });
       agents.push(agent);
       return agent;
     });
@@ -33,21 +42,21 @@ export const agentTest = test.extend<{ start: StartAgent; directory: string }>({
 });
 
 /** Runs an agent that is expected to exit on its own. */
-export async function runAgent(
+export async function runAgentToExit(
   ...args: string[]
 ): Promise<{ code: number | null; lines: string[] }> {
   const ip = freshIp();
-  const own = ["-node=a", `-bind=${ip}:7946`, `-rpc-addr=${ip}:7373`];
-  const { code, stdout } = await runCli("gossipd", ["agent", ...own, ...args]);
+  const baseArgs = ["-node=a", `-bind=${ip}:7946`, `-rpc-addr=${ip}:7373`];
+  const { code, stdout } = await runCli("gossipd", ["agent", ...baseArgs, ...args]);
   return { code, lines: stdout.split("\n") };
 }
 
 /** Returns the agent's output lines with timestamps replaced by `TIME`. */
-export function linesOf(agent: Agent): string[] {
+export function getOutputLines(agent: Agent): string[] {
   return agent.output.replaceAll(/\d{4}\/\d\d\/\d\d \d\d:\d\d:\d\d/g, "TIME").split("\n");
 }
 
-export async function untilPrinted(agent: Agent, text: string): Promise<void> {
+export async function waitForOutput(agent: Agent, text: string): Promise<void> {
   await eventually(`it prints ${text}`, () => agent.output.includes(text), {
     interval: 20,
     last: () => agent.output,

@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { agentTest, linesOf, untilPrinted } from "./agent-process.js";
+import { agentTest, getOutputLines, waitForOutput } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
@@ -19,8 +19,8 @@ test("reloads the log level, handlers and tags and preserves tags set at runtime
   const changed = { log_level: "debug", tags: { a: "2", b: "1" }, event_handlers: [handler] };
   writeFileSync(config, JSON.stringify(changed));
   agent.signal("SIGHUP");
-  await untilPrinted(agent, "EventMemberUpdate: a");
-  expect(linesOf(agent)).toEqual(
+  await waitForOutput(agent, "EventMemberUpdate: a");
+  expect(getOutputLines(agent)).toEqual(
     expect.arrayContaining(["==> Caught signal: hangup", "==> Reloading configuration..."]),
   );
   expect((await agent.members())[0]?.tags).toEqual({ a: "2", mine: "run" });
@@ -32,10 +32,10 @@ test("applies a less verbose log level immediately on reload", async ({ director
   const config = join(directory, "c.json");
   writeFileSync(config, '{"log_level":"debug"}');
   const agent = await start(["-log-level=", `-config-file=${config}`]);
-  await untilPrinted(agent, "EventMemberJoin: a");
+  await waitForOutput(agent, "EventMemberJoin: a");
   writeFileSync(config, '{"log_level":"warn"}');
   agent.signal("SIGHUP");
-  await untilPrinted(agent, "==> Reloading configuration...");
+  await waitForOutput(agent, "==> Reloading configuration...");
   await agent.cli(["tags", "-set=b=1"]);
   agent.signal("SIGTERM");
   await agent.exited;
@@ -51,11 +51,11 @@ test("keeps the old configuration when the reloaded one is invalid", async ({
   const agent = await start([`-config-file=${config}`]);
   writeFileSync(config, '{"tags":{"a":"2"},"bogus":1}');
   agent.signal("SIGHUP");
-  await untilPrinted(agent, "==> Failed to reload configs");
+  await waitForOutput(agent, "==> Failed to reload configs");
   expect(agent.output).toContain(`==> Error decoding '${config}': '' has invalid keys: bogus`);
   writeFileSync(config, '{"tags":{"a":"3"},"event_handlers":["bogus=x"]}');
   agent.signal("SIGHUP");
-  await untilPrinted(agent, "==> Invalid event script: Event 'bogus' invoking 'x'");
+  await waitForOutput(agent, "==> Invalid event script: Event 'bogus' invoking 'x'");
   expect((await agent.members())[0]?.tags).toEqual({ a: "1" });
 });
 
@@ -68,7 +68,7 @@ test("keeps the log level and applies the other settings when the new level is i
   const agent = await start([`-config-file=${config}`]);
   writeFileSync(config, '{"log_level":"loud","tags":{"a":"2"},"leave_on_terminate":false}');
   agent.signal("SIGHUP");
-  await untilPrinted(agent, "EventMemberUpdate: a");
+  await waitForOutput(agent, "EventMemberUpdate: a");
   agent.signal("SIGTERM");
   expect(await agent.exited).toBe(1);
 });
@@ -81,13 +81,13 @@ test("preserves the tags file across a reload and reads it on the next start", a
   const agent = await start([`-tags-file=${file}`]);
   await agent.cli(["tags", "-set=b=1", "-set=a=1"]);
   agent.signal("SIGHUP");
-  await untilPrinted(agent, "==> Reloading configuration...");
+  await waitForOutput(agent, "==> Reloading configuration...");
   expect((await agent.members())[0]?.tags).toEqual({ a: "1", b: "1" });
   expect(readFileSync(file, "utf8")).toBe('{\n  "a": "1",\n  "b": "1"\n}');
   agent.signal("SIGINT");
   await agent.exited;
-  const again = await start([`-tags-file=${file}`]);
-  expect((await again.members())[0]?.tags).toEqual({ a: "1", b: "1" });
+  const restarted = await start([`-tags-file=${file}`]);
+  expect((await restarted.members())[0]?.tags).toEqual({ a: "1", b: "1" });
 });
 
 test("logs changed settings, settings that need a restart, and reloads without changes", async ({
@@ -98,7 +98,7 @@ test("logs changed settings, settings that need a restart, and reloads without c
   writeFileSync(config, JSON.stringify({ log_level: "info", tags: { a: "1" } }));
   const agent = await start(["-log-level=", `-config-file=${config}`]);
   agent.signal("SIGHUP");
-  await untilPrinted(agent, "[INFO] agent: reload changed nothing");
+  await waitForOutput(agent, "[INFO] agent: reload changed nothing");
   const changed = {
     log_level: "warn",
     tags: { a: "1", b: "2" },
@@ -107,7 +107,7 @@ test("logs changed settings, settings that need a restart, and reloads without c
   };
   writeFileSync(config, JSON.stringify(changed));
   agent.signal("SIGHUP");
-  await untilPrinted(agent, "that need a restart settings=rpc_auth");
+  await waitForOutput(agent, "that need a restart settings=rpc_auth");
   // The change is logged even though the new level hides INFO lines.
   expect(agent.output).toContain(
     "[INFO] agent: setting changed setting=log_level from=info to=warn",
@@ -116,7 +116,7 @@ test("logs changed settings, settings that need a restart, and reloads without c
   expect(agent.output).not.toContain("s3cret");
   writeFileSync(config, JSON.stringify({ ...changed, log_level: "info", tags: { b: "2" } }));
   agent.signal("SIGHUP");
-  await untilPrinted(agent, "[INFO] agent: configured tag changed tag=a from=1");
+  await waitForOutput(agent, "[INFO] agent: configured tag changed tag=a from=1");
 });
 
 test("merges the environment with the config files again on reload", async ({
@@ -129,6 +129,6 @@ test("merges the environment with the config files again on reload", async ({
   expect((await agent.members())[0]?.tags).toEqual({ e: "1", f: "1" });
   writeFileSync(config, '{"tags":{"f":"2","e":"0"}}');
   agent.signal("SIGHUP");
-  await untilPrinted(agent, "configured tag changed tag=f from=1 to=2");
+  await waitForOutput(agent, "configured tag changed tag=f from=1 to=2");
   expect((await agent.members())[0]?.tags).toEqual({ e: "1", f: "2" });
 });

@@ -6,7 +6,7 @@ import { eventually } from "../../src/kit/waiting.js";
 import { paths } from "../http/documented.js";
 import { runCli } from "../support/agents.js";
 import { agentTest } from "./agent-process.js";
-import { eventsOf, httpUrl } from "./http-client.js";
+import { httpUrl, openEventStream } from "./http-client.js";
 
 const key = (fill: number): string => Buffer.alloc(32, fill).toString("base64");
 
@@ -27,9 +27,9 @@ agentTest(
   async ({ directory, start }) => {
     const journal = join(directory, "journal");
     const config = join(directory, "agent.json");
-    const known = join(directory, "known");
+    const secretsFile = join(directory, "known");
     // A handler will print this file, leaking the secrets to its output.
-    writeFileSync(known, `${secrets.encryptKey}\n${secrets.rpcAuth} ${secrets.httpToken}\n`);
+    writeFileSync(secretsFile, `${secrets.encryptKey}\n${secrets.rpcAuth} ${secrets.httpToken}\n`);
     const ip = freshIp();
     writeFileSync(
       config,
@@ -39,27 +39,27 @@ agentTest(
         http_token: secrets.httpToken,
         http_addr: [`${ip}:7380`],
         handler_journal: journal,
-        event_handlers: [`user=cat ${known}`, "query=env | grep -c GOSSIPD", "state=exit 1"],
+        event_handlers: [`user=cat ${secretsFile}`, "query=env | grep -c GOSSIPD", "state=exit 1"],
       }),
     );
     const agent = await start([`-config-file=${config}`, "-log-level=trace"], {
       ip,
       env: { CLOUD_PASSWORD: secrets.inherited },
     });
-    const other = await start(["-profile=local"], {
+    const peer = await start(["-profile=local"], {
       name: "b",
       env: { GOSSIPD_ENCRYPT_KEY: secrets.encryptKey },
     });
-    await other.cli(["join", agent.gossip]);
+    await peer.cli(["join", agent.gossip]);
     const url = httpUrl(agent);
-    const events = await eventsOf(agent);
-    const told: string[] = [];
-    const ask = async (path: string, init: RequestInit = {}): Promise<void> => {
-      const answer = await fetch(url + path, init);
-      told.push(await answer.text(), JSON.stringify([...answer.headers]));
+    const events = await openEventStream(agent);
+    const outputs: string[] = [];
+    const request = async (path: string, init: RequestInit = {}): Promise<void> => {
+      const response = await fetch(url + path, init);
+      outputs.push(await response.text(), JSON.stringify([...response.headers]));
     };
     const post = (path: string, body: string, token = secrets.httpToken): Promise<void> =>
-      ask(path, {
+      request(path, {
         method: "POST",
         headers: { "content-type": "application/json", authorization: `Bearer ${token}` },
         body,
@@ -67,7 +67,7 @@ agentTest(
     const env = { SERF_RPC_ADDR: agent.rpc, SERF_RPC_AUTH: secrets.rpcAuth };
     const cli = async (...args: string[]): Promise<void> => {
       const { stderr, stdout } = await runCli("gossipd", args, { env });
-      told.push(args[0] ?? "", stdout, stderr);
+      outputs.push(args[0] ?? "", stdout, stderr);
     };
     await post("/v1/event", '{"name":"go","payload":"x"}');
     await post("/v1/query", '{"name":"count","timeoutMillis":300}');
@@ -76,30 +76,30 @@ agentTest(
     await post("/v1/event", `{"name":"go","${secrets.httpToken}`);
     await post("/v1/event", `{"${secrets.httpToken}":1}`);
     await post("/v1/event", "{}", `${secrets.httpToken}x`);
-    await ask(`/v1/members?${secrets.httpToken}=1`);
+    await request(`/v1/members?${secrets.httpToken}=1`);
     await eventually("the run is in the journal", () =>
       readFileSync(journal, "utf8").includes('"user:go"'),
     );
     // Listing keys exposes them by design, so only install one and discard the output.
     await runCli("gossipd", ["keys", "-install", secrets.installedKey], { env });
-    for (const path of Object.keys(paths)) if (path !== "/v1/events") await ask(path);
+    for (const path of Object.keys(paths)) if (path !== "/v1/events") await request(path);
     await cli("info");
     await cli("handlers");
     await cli("handlers", "log");
     await cli("doctor");
-    await events.until("handler", {});
-    told.push(JSON.stringify(events.all), readFileSync(journal, "utf8"));
+    await events.waitFor("handler", {});
+    outputs.push(JSON.stringify(events.all), readFileSync(journal, "utf8"));
     events.close();
     agent.signal("SIGTERM");
     await agent.exited;
-    told.push(agent.output, agent.errors);
-    const everything = told.join("\n");
+    outputs.push(agent.output, agent.errors);
+    const everything = outputs.join("\n");
     expect(everything).toMatch(/\[DEBUG\] agent: Event 'user' script output: \*\*\*/);
     const leaked = Object.entries(secrets).filter(([, secret]) => everything.includes(secret));
-    const where = leaked.map(([name, secret]) => [
+    const contexts = leaked.map(([name, secret]) => [
       name,
       everything.slice(Math.max(0, everything.indexOf(secret) - 200), everything.indexOf(secret)),
     ]);
-    expect(where).toEqual([]);
+    expect(contexts).toEqual([]);
   },
 );

@@ -5,21 +5,21 @@ import { expect } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { agentTest, linesOf, runAgent, untilPrinted } from "./agent-process.js";
+import { agentTest, getOutputLines, runAgentToExit, waitForOutput } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
 test("prints the same startup output as Serf, followed by the log", async ({ start }) => {
-  const other = await start();
+  const peer = await start();
   const agent = await start([
     "-role=web",
     "-retry-interval=1ms",
-    `-join=${other.ip}`,
+    `-join=${peer.ip}`,
     "-disable-compression",
     "-profile=local",
   ]);
-  await untilPrinted(agent, "agent: joined: 1 nodes");
-  expect(linesOf(agent).slice(0, 21)).toEqual([
+  await waitForOutput(agent, "agent: joined: 1 nodes");
+  expect(getOutputLines(agent).slice(0, 21)).toEqual([
     "==> Deprecation warning: 'Role' has been replaced with 'Tags'",
     "==> Warning: 'RetryInterval' is too low. Setting to 1s",
     "==> Starting Gossipd agent...",
@@ -40,7 +40,7 @@ test("prints the same startup output as Serf, followed by the log", async ({ sta
     "",
     "    TIME [INFO] agent: Gossipd agent starting",
     `    TIME [INFO] serf: EventMemberJoin: a ${agent.ip}`,
-    `    TIME [INFO] agent: joining: [${other.ip}] replay: false`,
+    `    TIME [INFO] agent: joining: [${peer.ip}] replay: false`,
   ]);
 });
 
@@ -57,8 +57,8 @@ test("uses the invoked program name in the startup output", async ({ directory }
   const ip = freshIp();
   const child = spawn(process.execPath, [link, "agent", `-bind=${ip}`, `-rpc-addr=${ip}:7373`]);
   let output = "";
-  child.stdout.on("data", (part) => {
-    output += part;
+  child.stdout.on("data", (chunk) => {
+    output += chunk;
   });
   await eventually("it runs", () => output.includes("Log data"), {
     interval: 20,
@@ -73,7 +73,7 @@ test("uses the invoked program name in the startup output", async ({ directory }
 });
 
 test("prints the errors and the log and exits with 1 when the initial join fails", async () => {
-  const { code, lines } = await runAgent("-join=127.0.0.77:1", "-join=/x");
+  const { code, lines } = await runAgentToExit("-join=127.0.0.77:1", "-join=/x");
   expect(code).toBe(1);
   const at = lines.indexOf("==> Joining cluster...(replay: false)");
   expect(lines.slice(at + 1, at + 6)).toEqual([
@@ -88,7 +88,7 @@ test("prints the errors and the log and exits with 1 when the initial join fails
 });
 
 test("exits with 1 when the retry-join attempts are exhausted", async () => {
-  const { code, lines } = await runAgent(
+  const { code, lines } = await runAgentToExit(
     "-retry-join=127.0.0.77:1",
     "-retry-max=1",
     "-retry-interval=1s",
@@ -102,7 +102,7 @@ test("names the address and suggests other ports when the gossip or RPC port is 
   start,
 }) => {
   const agent = await start();
-  const gossip = await runAgent(`-bind=${agent.gossip}`);
+  const gossip = await runAgentToExit(`-bind=${agent.gossip}`);
   expect(gossip).toMatchObject({ code: 1 });
   expect(gossip.lines.slice(0, 2)).toEqual([
     "==> Starting Gossipd agent...",
@@ -110,7 +110,7 @@ test("names the address and suggests other ports when the gossip or RPC port is 
       `listen tcp ${agent.gossip}: bind: address already in use`,
   ]);
   expect(gossip.lines[2]).toMatch(/ports of its own: -bind /);
-  const rpc = await runAgent(`-rpc-addr=${agent.rpc}`);
+  const rpc = await runAgentToExit(`-rpc-addr=${agent.rpc}`);
   expect(rpc).toMatchObject({ code: 1 });
   expect(rpc.lines.slice(0, 2)).toEqual([
     "==> Starting Gossipd agent...",
@@ -120,7 +120,7 @@ test("names the address and suggests other ports when the gossip or RPC port is 
 });
 
 test("prints the help and exits with 1 for an unknown flag", async () => {
-  const { code, lines } = await runAgent("-bogus");
+  const { code, lines } = await runAgentToExit("-bogus");
   expect(code).toBe(1);
   expect(lines[0]).toContain("gossipd agent [options]");
 });

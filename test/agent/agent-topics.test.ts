@@ -7,7 +7,7 @@ import { agentTest } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
-const clientOf = (agent: Agent): Promise<RpcClient> =>
+const connectClient = (agent: Agent): Promise<RpcClient> =>
   RpcClient.connect({ host: agent.ip, port: 7_373, authKey: "" });
 
 test("reports local status and member details through the self and members topics", async ({
@@ -15,7 +15,7 @@ test("reports local status and member details through the self and members topic
 }) => {
   const first = await start();
   const second = await start([`-join=${first.ip}`, "-tag=role=web"], { name: "b" });
-  const client = await clientOf(second);
+  const client = await connectClient(second);
   await eventually("it is settled", async () => (await client.ask("self", {})).settled);
   expect(await client.ask("self", {})).toMatchObject({
     name: "b",
@@ -43,16 +43,19 @@ test("records a stall on a paused agent and the suspicion on its peer", async ({
   const second = await start(["-profile=local", `-join=${first.ip}`], { name: "b" });
   // A third member is needed. With only two, the remaining agent would consider itself isolated.
   await start(["-profile=local", `-join=${first.ip}`], { name: "c" });
-  const [one, two] = await Promise.all([clientOf(first), clientOf(second)]);
+  const [clientA, clientB] = await Promise.all([connectClient(first), connectClient(second)]);
   const entries = async (): Promise<readonly HistoryEntry[]> =>
-    (await two.ask("chronicle", { node: "b" })).entries;
-  await eventually("they are there", async () => (await one.ask("self", {})).members.alive === 3);
+    (await clientB.ask("chronicle", { node: "b" })).entries;
+  await eventually(
+    "they are there",
+    async () => (await clientA.ask("self", {})).members.alive === 3,
+  );
   second.signal("SIGSTOP");
   await eventually("it is suspected", async () => {
-    const { members } = await one.ask("members", { name: "b" });
+    const { members } = await clientA.ask("members", { name: "b" });
     // A suspicion learned through push/pull is attributed to this agent, so also wait for a lost
     // probe.
-    const { entries: seen } = await one.ask("chronicle", { node: "b" });
+    const { entries: seen } = await clientA.ask("chronicle", { node: "b" });
     const isLost = seen.some(({ deed }) => deed.kind === "probe" && deed.outcome === "lost");
     return isLost && members[0]?.suspectedBy.includes("a") === true;
   });
@@ -62,21 +65,21 @@ test("records a stall on a paused agent and the suspicion on its peer", async ({
   );
   const stalls = (await entries()).map(({ deed }) => deed).filter(({ kind }) => kind === "stalled");
   expect(stalls).toMatchObject([{ node: "b", how: "paused" }]);
-  const { entries: seen } = await one.ask("chronicle", { node: "b" });
+  const { entries: seen } = await clientA.ask("chronicle", { node: "b" });
   const kinds = seen.map(({ deed }) => deed.kind);
   expect(kinds).toEqual(expect.arrayContaining(["appeared", "suspected", "probe"]));
   // On a busy machine, an earlier probe may have been acked late.
   expect(seen.map(({ deed }) => deed)).toContainEqual(
     expect.objectContaining({ kind: "probe", outcome: "lost", tcp: "silent" }),
   );
-  one.close();
-  two.close();
+  clientA.close();
+  clientB.close();
 });
 
 test("reports an isolated agent as not settled without suspecting its peer", async ({ start }) => {
   const first = await start(["-profile=local"]);
   const second = await start(["-profile=local", `-join=${first.ip}`], { name: "b" });
-  const client = await clientOf(first);
+  const client = await connectClient(first);
   await eventually("they are settled", async () => {
     const { members, settled } = await client.ask("self", {});
     return settled && members.alive === 2;

@@ -9,7 +9,7 @@ test("stays responsive during 5,000 events with a blocked handler and delivers t
   directory,
   start,
 }) => {
-  const told = () => {
+  const readDelivered = () => {
     const path = join(directory, "told");
     return existsSync(path) ? readFileSync(path, "utf8") : "";
   };
@@ -42,11 +42,11 @@ test("stays responsive during 5,000 events with a blocked handler and delivers t
   await eventually("all are there", async () => Object.keys(await b.statuses()).join() === "a,b,c");
   await eventually("the handler heard of c", () => a.output.split("event: member-join").length > 3);
   await eventually("the stream goes on", () => streamed >= 500, { last: () => streamed });
-  expect(told()).toBe("");
+  expect(readDelivered()).toBe("");
 
   writeFileSync(join(directory, "open"), "");
-  await eventually("user events are told", () => told().includes("event user"));
-  const [before = ""] = told().split("event user");
+  await eventually("user events are told", () => readDelivered().includes("event user"));
+  const [before = ""] = readDelivered().split("event user");
   expect(before.split("\n")).toEqual([
     "event member-join ",
     `a\t${a.ip}\t\tn=0`,

@@ -9,13 +9,13 @@ export function httpUrl({ ip }: Agent): string {
 }
 
 /** Starts an agent named `a` with the local profile that serves HTTP at {@link httpUrl}. */
-export function withHttp(
+export function startHttpAgent(
   start: StartAgent,
   args: readonly string[] = [],
-  over: Partial<AgentOptions> = {},
+  overrides: Partial<AgentOptions> = {},
 ): Promise<Agent> {
   const ip = freshIp();
-  return start([`-http-addr=${ip}:7380`, "-profile=local", ...args], { ip, ...over });
+  return start([`-http-addr=${ip}:7380`, "-profile=local", ...args], { ip, ...overrides });
 }
 
 interface StreamEvent {
@@ -25,17 +25,17 @@ interface StreamEvent {
 
 /** Collects the server-sent events of one connection. */
 export class EventReader {
-  readonly #stop: AbortController;
+  readonly #controller: AbortController;
   #text = "";
 
-  constructor(answer: Response, stop: AbortController) {
-    this.#stop = stop;
-    void this.#read(answer.body as unknown as AsyncIterable<Uint8Array>);
+  constructor(response: Response, controller: AbortController) {
+    this.#controller = controller;
+    void this.#read(response.body as unknown as AsyncIterable<Uint8Array>);
   }
 
   get all(): StreamEvent[] {
-    const found = this.#text.matchAll(/^event: (\w+)\ndata: (.*)\n\n/gm);
-    return [...found].map(([, name = "", data = ""]) => ({ name, data: JSON.parse(data) }));
+    const matches = this.#text.matchAll(/^event: (\w+)\ndata: (.*)\n\n/gm);
+    return [...matches].map(([, name = "", data = ""]) => ({ name, data: JSON.parse(data) }));
   }
 
   get names(): string[] {
@@ -47,28 +47,28 @@ export class EventReader {
   }
 
   /** Waits for an event with the given name whose data matches `expected`. */
-  async until(name: string, wanted: object): Promise<void> {
-    const isIt = (event: StreamEvent): boolean => {
+  async waitFor(name: string, expected: object): Promise<void> {
+    const isMatch = (event: StreamEvent): boolean => {
       try {
-        expect(event.data).toMatchObject(wanted);
+        expect(event.data).toMatchObject(expected);
         return event.name === name;
       } catch {
         return false;
       }
     };
-    await eventually(`${name} ${JSON.stringify(wanted)}`, () => this.all.some(isIt), {
+    await eventually(`${name} ${JSON.stringify(expected)}`, () => this.all.some(isMatch), {
       interval: 20,
       last: () => this.#text.slice(-2_000),
     });
   }
 
   close(): void {
-    this.#stop.abort();
+    this.#controller.abort();
   }
 
-  async #read(parts: AsyncIterable<Uint8Array>): Promise<void> {
+  async #read(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     try {
-      for await (const part of parts) this.#text += Buffer.from(part).toString();
+      for await (const chunk of chunks) this.#text += Buffer.from(chunk).toString();
     } catch {
       // Either side closed the connection.
     }
@@ -76,9 +76,12 @@ export class EventReader {
 }
 
 /** Opens the agent's event stream, optionally resuming after `lastId`. */
-export async function eventsOf(agent: Agent, lastId?: string): Promise<EventReader> {
-  const stop = new AbortController();
+export async function openEventStream(agent: Agent, lastId?: string): Promise<EventReader> {
+  const controller = new AbortController();
   const headers: Record<string, string> = lastId === undefined ? {} : { "last-event-id": lastId };
-  const answer = await fetch(`${httpUrl(agent)}/v1/events`, { headers, signal: stop.signal });
-  return new EventReader(answer, stop);
+  const response = await fetch(`${httpUrl(agent)}/v1/events`, {
+    headers,
+    signal: controller.signal,
+  });
+  return new EventReader(response, controller);
 }

@@ -20,12 +20,12 @@ export interface LoopbackMember {
   readonly address: Address;
   readonly events: readonly SerfEvent[];
   readonly log: RecordedLog;
-  join(...others: Address[]): Promise<JoinResult>;
+  join(...peers: Address[]): Promise<JoinResult>;
   leave(): Promise<void>;
   statuses(): Record<string, string>;
 }
 
-export function ipOf(text: string): Bytes {
+export function parseTestIp(text: string): Bytes {
   const ip = parseIp(text);
   if (ip === undefined) throw new Error(`no address: ${text}`);
   return ip;
@@ -38,13 +38,14 @@ export const tcpLimits: TcpLimits = { gossip: 64, dialled: 64 };
 export async function startMember(
   name: string,
   bindTo: string,
-  over: Partial<SerfConfig> = {},
+  overrides: Partial<SerfConfig> = {},
 ): Promise<LoopbackMember> {
   const log = new RecordedLog();
-  const ip = ipOf(bindTo);
+  const ip = parseTestIp(bindTo);
   const sockets = await openSockets({ ip, port: 0 }, tcpLimits, log);
   const { port } = sockets.tcp.bound;
-  const address = over.advertise === undefined ? { ip, port } : { ip: over.advertise.ip, port };
+  const address =
+    overrides.advertise === undefined ? { ip, port } : { ip: overrides.advertise.ip, port };
   const serf = new Serf(
     {
       ...serfDefaults,
@@ -55,7 +56,7 @@ export async function startMember(
       keyring: undefined,
       leavePropagateDelay: 100,
       coalescePeriod: 0,
-      ...over,
+      ...overrides,
       advertise: address,
     },
     {
@@ -74,7 +75,7 @@ export async function startMember(
   });
   driver.start();
   onTestFinished(() => driver.stop());
-  const feed = <T>(input: (now: number, done: (value: T) => void) => void): Promise<T> =>
+  const runCommand = <T>(input: (now: number, done: (value: T) => void) => void): Promise<T> =>
     new Promise((resolve) => driver.dispatch((now) => input(now, resolve)));
   return {
     serf,
@@ -83,11 +84,11 @@ export async function startMember(
     address: { ip: toUnmappedIp(address.ip), port },
     events,
     log,
-    join: (...others) => {
-      const targets = others;
-      return feed((now, done) => serf.join(now, targets, false, done));
+    join: (...peers) => {
+      const targets = peers;
+      return runCommand((now, done) => serf.join(now, targets, false, done));
     },
-    leave: () => feed<void>((now, done) => serf.leave(now, done)),
+    leave: () => runCommand<void>((now, done) => serf.leave(now, done)),
     statuses: () => Object.fromEntries(serf.members().map(({ name, status }) => [name, status])),
   };
 }

@@ -2,7 +2,7 @@ import type { FileDescriptor, SnapshotDisk } from "../../src/agent/disk/snapshot
 import type { Bytes } from "../../src/base/units.js";
 
 /** Thrown to simulate a process crash during a disk call. */
-export class ProcessEnded extends Error {}
+export class SimulatedCrash extends Error {}
 
 /** Creates an error with a system error code. */
 function systemError(code: string): Error {
@@ -13,10 +13,10 @@ function systemError(code: string): Error {
  * Wraps `promise` so that a simulated crash in its continuation halts the chain instead of causing
  * an unhandled rejection.
  */
-function ending(promise: Promise<void>): Promise<void> {
-  const then = (next: () => void, failed: (error: unknown) => void): Promise<void> =>
-    promise.then(next, failed).catch((error: unknown) => {
-      if (error instanceof ProcessEnded) return new Promise<void>(() => {});
+function haltOnCrash(promise: Promise<void>): Promise<void> {
+  const then = (onFulfilled: () => void, onRejected: (error: unknown) => void): Promise<void> =>
+    promise.then(onFulfilled, onRejected).catch((error: unknown) => {
+      if (error instanceof SimulatedCrash) return new Promise<void>(() => {});
       throw error;
     });
   return Object.assign(Promise.resolve(), { then }) as Promise<void>;
@@ -25,7 +25,7 @@ function ending(promise: Promise<void>): Promise<void> {
 interface Inode {
   content: Buffer;
   /** The content that survives a power failure. */
-  safe: Buffer;
+  synced: Buffer;
   mode: number;
 }
 
@@ -34,11 +34,11 @@ export class MemoryDisk implements SnapshotDisk {
   readonly files = new Map<string, Inode>();
   readonly directories = new Set<string>();
   /** The number of calls and written bytes remaining until a simulated crash. */
-  life = Number.POSITIVE_INFINITY;
+  crashAfter = Number.POSITIVE_INFINITY;
   /** Free space in bytes. */
-  free = Number.POSITIVE_INFINITY;
+  freeBytes = Number.POSITIVE_INFINITY;
   /** Maps each method that should fail to its error code. */
-  readonly refused = new Map<keyof SnapshotDisk, string>();
+  readonly failures = new Map<keyof SnapshotDisk, string>();
   readonly #handles = new Map<FileDescriptor, Inode>();
   #lastHandle = 2;
   readonly #syncs: (() => void)[] = [];
@@ -46,18 +46,18 @@ export class MemoryDisk implements SnapshotDisk {
   constructor(files: Readonly<Record<string, string | Bytes>> = {}) {
     for (const [path, text] of Object.entries(files)) {
       const content = Buffer.from(text);
-      this.files.set(path, { content, safe: content, mode: 0o644 });
+      this.files.set(path, { content, synced: content, mode: 0o644 });
     }
   }
 
   /**
    * Returns the disk as the next process sees it. After a power failure, only synced data remains.
    */
-  next(powerLost = false): MemoryDisk {
+  afterRestart(powerLost = false): MemoryDisk {
     const disk = new MemoryDisk();
-    for (const [path, { content, safe, mode }] of this.files) {
-      const left = powerLost ? safe : content;
-      disk.files.set(path, { content: left, safe: left, mode });
+    for (const [path, { content, synced, mode }] of this.files) {
+      const surviving = powerLost ? synced : content;
+      disk.files.set(path, { content: surviving, synced: surviving, mode });
     }
     return disk;
   }
@@ -84,7 +84,7 @@ export class MemoryDisk implements SnapshotDisk {
 
   read(path: string): Bytes {
     this.#call("read");
-    return this.#named(path).content;
+    return this.#getByPath(path).content;
   }
 
   realPath(path: string): string {
@@ -93,69 +93,69 @@ export class MemoryDisk implements SnapshotDisk {
 
   open(path: string, mode: number): FileDescriptor {
     this.#call("open");
-    return this.#handle(this.files.get(path) ?? this.#make(path, mode));
+    return this.#allocateHandle(this.files.get(path) ?? this.#createInode(path, mode));
   }
 
   create(path: string, mode: number): FileDescriptor {
     this.#call("create");
-    return this.#handle(this.#make(path, mode));
+    return this.#allocateHandle(this.#createInode(path, mode));
   }
 
   getMode(path: string): number {
-    return this.#named(path).mode;
+    return this.#getByPath(path).mode;
   }
 
   /** Performs a short write for anything longer than 8 bytes. */
   write(file: FileDescriptor, bytes: Bytes): number {
     this.#call("write");
-    const inode = this.#opened(file);
+    const inode = this.#getByHandle(file);
     const wanted = bytes.length > 8 ? bytes.length - 3 : bytes.length;
-    const done = Math.min(wanted, this.free, this.life);
-    if (this.life <= 0) throw new ProcessEnded();
-    if (done === 0) throw systemError("ENOSPC");
-    inode.content = Buffer.concat([inode.content, bytes.subarray(0, done)]);
-    this.free -= done;
-    this.life -= done;
-    if (this.life <= 0) throw new ProcessEnded();
-    return done;
+    const written = Math.min(wanted, this.freeBytes, this.crashAfter);
+    if (this.crashAfter <= 0) throw new SimulatedCrash();
+    if (written === 0) throw systemError("ENOSPC");
+    inode.content = Buffer.concat([inode.content, bytes.subarray(0, written)]);
+    this.freeBytes -= written;
+    this.crashAfter -= written;
+    if (this.crashAfter <= 0) throw new SimulatedCrash();
+    return written;
   }
 
   truncate(file: FileDescriptor, length: number): void {
     this.#call("truncate");
-    const inode = this.#opened(file);
-    this.free += inode.content.length - length;
+    const inode = this.#getByHandle(file);
+    this.freeBytes += inode.content.length - length;
     inode.content = inode.content.subarray(0, length);
   }
 
   syncNow(file: FileDescriptor): void {
     this.#call("syncNow");
-    const inode = this.#opened(file);
-    inode.safe = inode.content;
+    const inode = this.#getByHandle(file);
+    inode.synced = inode.content;
   }
 
   sync(file: FileDescriptor): Promise<void> {
     this.#call("sync");
-    const inode = this.#opened(file);
+    const inode = this.#getByHandle(file);
     const promise = new Promise<void>((resolve, reject) => {
       this.#syncs.push(() => {
-        const code = this.refused.get("sync");
-        inode.safe = inode.content;
+        const code = this.failures.get("sync");
+        inode.synced = inode.content;
         if (code === undefined) resolve();
         else reject(systemError(code));
       });
     });
-    return ending(promise);
+    return haltOnCrash(promise);
   }
 
   close(file: FileDescriptor): void {
     this.#call("close");
-    this.#opened(file);
+    this.#getByHandle(file);
     this.#handles.delete(file);
   }
 
   rename(from: string, to: string): void {
     this.#call("rename");
-    const inode = this.#named(from);
+    const inode = this.#getByPath(from);
     this.remove(to);
     this.files.delete(from);
     this.files.set(to, inode);
@@ -163,54 +163,54 @@ export class MemoryDisk implements SnapshotDisk {
 
   rewrite(path: string, bytes: Bytes): void {
     this.#call("rewrite");
-    const inode = this.#named(path);
-    const more = bytes.length - inode.content.length;
-    if (more > this.free) throw systemError("ENOSPC");
-    this.free -= more;
+    const inode = this.#getByPath(path);
+    const growth = bytes.length - inode.content.length;
+    if (growth > this.freeBytes) throw systemError("ENOSPC");
+    this.freeBytes -= growth;
     inode.content = Buffer.from(bytes);
-    inode.safe = inode.content;
+    inode.synced = inode.content;
   }
 
   duplicate(from: string, to: string): void {
     this.#call("duplicate");
     if (this.files.has(to)) throw systemError("EEXIST");
-    this.files.set(to, this.#named(from));
+    this.files.set(to, this.#getByPath(from));
   }
 
   remove(path: string): void {
     const inode = this.files.get(path);
     if (inode === undefined) return;
     this.files.delete(path);
-    if (![...this.files.values()].includes(inode)) this.free += inode.content.length;
+    if (![...this.files.values()].includes(inode)) this.freeBytes += inode.content.length;
   }
 
   #call(name: keyof SnapshotDisk): void {
-    if (this.life <= 0) throw new ProcessEnded();
-    this.life -= 1;
-    const code = this.refused.get(name);
+    if (this.crashAfter <= 0) throw new SimulatedCrash();
+    this.crashAfter -= 1;
+    const code = this.failures.get(name);
     if (code !== undefined && name !== "sync") throw systemError(code);
   }
 
-  #make(path: string, mode: number): Inode {
+  #createInode(path: string, mode: number): Inode {
     this.remove(path);
-    const inode = { content: Buffer.alloc(0), safe: Buffer.alloc(0), mode };
+    const inode = { content: Buffer.alloc(0), synced: Buffer.alloc(0), mode };
     this.files.set(path, inode);
     return inode;
   }
 
-  #named(path: string): Inode {
+  #getByPath(path: string): Inode {
     const inode = this.files.get(path);
     if (inode === undefined) throw systemError("ENOENT");
     return inode;
   }
 
-  #handle(inode: Inode): FileDescriptor {
+  #allocateHandle(inode: Inode): FileDescriptor {
     this.#lastHandle += 1;
     this.#handles.set(this.#lastHandle, inode);
     return this.#lastHandle;
   }
 
-  #opened(file: FileDescriptor): Inode {
+  #getByHandle(file: FileDescriptor): Inode {
     const inode = this.#handles.get(file);
     if (inode === undefined) throw systemError("EBADF");
     return inode;

@@ -2,11 +2,11 @@
  * Runs `fn` as an unprivileged user, so that file permissions apply even when the tests run as
  * root.
  */
-export function asOrdinaryUser(step: () => void): void {
+export function asUnprivilegedUser(fn: () => void): void {
   const user = process.geteuid?.();
   if (user === 0) process.seteuid?.(65_534);
   try {
-    step();
+    fn();
   } finally {
     if (user === 0) process.seteuid?.(0);
   }

@@ -1,7 +1,7 @@
 import type { MetricSource } from "../../src/agent/prometheus/family.js";
 import { createPrometheusExporter } from "../../src/agent/prometheus/open.js";
 import { EventHistory } from "../../src/observe/chronicle.js";
-import { readScrape } from "../support/scrape.js";
+import { parseScrape } from "../support/scrape.js";
 import type { ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
 /**
@@ -13,7 +13,7 @@ export class ScrapedMember {
   readonly node: ClusterNode;
   readonly text: () => Promise<string>;
 
-  constructor(cluster: SerfCluster, name: string, parts: Partial<MetricSource> = {}) {
+  constructor(cluster: SerfCluster, name: string, overrides: Partial<MetricSource> = {}) {
     const { chronicle } = this;
     this.node = cluster.add(name, {
       observe: (observation) => chronicle.observe(observation),
@@ -34,12 +34,12 @@ export class ScrapedMember {
       lbComponent: { status: undefined },
       http: undefined,
       dns: { figures: undefined },
-      ...parts,
+      ...overrides,
     });
     this.text = async () => (await metrics()).text;
   }
 
   async scrape(): Promise<ReadonlyMap<string, number>> {
-    return readScrape(await this.text()).samples;
+    return parseScrape(await this.text()).samples;
   }
 }

@@ -3,26 +3,26 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { agentTest, linesOf, untilPrinted } from "./agent-process.js";
+import { agentTest, getOutputLines, waitForOutput } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
 test("rejoins the cluster from its snapshot after being killed", async ({ directory, start }) => {
   const file = join(directory, "snapshot");
   const ip = freshIp();
-  const other = await start([], { name: "b b" });
-  const before = await start([`-snapshot=${file}`, `-join=${other.ip}`], { ip });
+  const peer = await start([], { name: "b b" });
+  const before = await start([`-snapshot=${file}`, `-join=${peer.ip}`], { ip });
   expect(before.output).toContain("                   Snapshot: true\n");
   await eventually("both are recorded", () => /^alive: b b /m.test(readFileSync(file, "utf8")));
   before.signal("SIGKILL");
   await before.exited;
 
   const after = await start([`-snapshot=${file}`], { ip });
-  await untilPrinted(after, `Re-joined to previously known node: b b: ${other.gossip}`);
+  await waitForOutput(after, `Re-joined to previously known node: b b: ${peer.gossip}`);
   expect(await after.statuses()).toEqual({ a: "alive", "b b": "alive" });
-  await eventually("the other sees it", async () => (await other.statuses()).a === "alive");
-  expect(linesOf(after)).toContain(
-    `    TIME [INFO] serf: Attempting re-join to previously known node: b b: ${other.gossip}`,
+  await eventually("the other sees it", async () => (await peer.statuses()).a === "alive");
+  expect(getOutputLines(after)).toContain(
+    `    TIME [INFO] serf: Attempting re-join to previously known node: b b: ${peer.gossip}`,
   );
 });
 
@@ -36,10 +36,10 @@ test("retries the rejoin until a member from the snapshot is reachable", async (
   writeFileSync(file, `alive: b ${ip}:7946\n`);
   writeFileSync(config, JSON.stringify({ snapshot_path: file, reconnect_interval: "1s" }));
   const agent = await start([`-config-file=${config}`]);
-  await untilPrinted(agent, "[WARN] serf: Failed to re-join any previously known node");
-  const other = await start([], { name: "b", ip });
-  await untilPrinted(agent, "Re-joined to previously known node: b:");
-  await eventually("both are one", async () => (await other.statuses()).a === "alive");
+  await waitForOutput(agent, "[WARN] serf: Failed to re-join any previously known node");
+  const peer = await start([], { name: "b", ip });
+  await waitForOutput(agent, "Re-joined to previously known node: b:");
+  await eventually("both are one", async () => (await peer.statuses()).a === "alive");
 });
 
 test.for([
@@ -50,8 +50,8 @@ test.for([
   async (row, { directory, start }) => {
     const file = join(directory, "snapshot");
     const ip = freshIp();
-    const other = await start([], { name: "b" });
-    const before = await start([`-snapshot=${file}`, `-join=${other.ip}`, ...row.rejoin], { ip });
+    const peer = await start([], { name: "b" });
+    const before = await start([`-snapshot=${file}`, `-join=${peer.ip}`, ...row.rejoin], { ip });
     before.signal("SIGTERM");
     expect(await before.exited).toBe(0);
     expect(readFileSync(file, "utf8")).toMatch(/^leave$/m);
@@ -69,8 +69,8 @@ test("backs up a corrupt snapshot, logs a warning and starts", async ({ director
   const file = join(directory, "snapshot");
   writeFileSync(file, "alive: gone 127.0.0.1\nclock: 41\nclo");
   const agent = await start([`-snapshot=${file}`]);
-  await untilPrinted(agent, "[WARN] serf: Unrecognized snapshot line: alive: gone 127.0.0.1");
-  await untilPrinted(agent, "last snapshot line was not written to its end");
+  await waitForOutput(agent, "[WARN] serf: Unrecognized snapshot line: alive: gone 127.0.0.1");
+  await waitForOutput(agent, "last snapshot line was not written to its end");
   expect(readFileSync(`${file}.unreadable-1`, "utf8")).toContain("alive: gone");
   expect(readFileSync(file, "utf8")).toMatch(
     /^clock: 41\nevent-clock: 0\nquery-clock: 0\nalive: a /,

@@ -7,10 +7,10 @@ import { eventually } from "../../src/kit/waiting.js";
 import { tempDir } from "./temp-dir.js";
 
 /** Runs an agent in this process that is expected to fail at startup. */
-async function refused(...args: string[]): Promise<{ code: number; lines: string[] }> {
+async function runFailingAgent(...args: string[]): Promise<{ code: number; lines: string[] }> {
   let output = "";
-  const own = ["-node=a", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0"];
-  const given = [...own, ...args].map((arg) => {
+  const baseArgs = ["-node=a", "-bind=127.0.0.1:0", "-rpc-addr=127.0.0.1:0"];
+  const flags = [...baseArgs, ...args].map((arg) => {
     const [, flag = "", value = ""] = /^-([^=]*)=(.*)$/s.exec(arg) ?? [];
     return { flag, value };
   });
@@ -18,12 +18,12 @@ async function refused(...args: string[]): Promise<{ code: number; lines: string
     output += text;
   };
   const terminal = { program: "gossipd", out, err: out };
-  const code = await runAgent({ flags: given, environment: {} }, terminal);
+  const code = await runAgent({ flags, environment: {} }, terminal);
   return { code, lines: output.trimEnd().split("\n") };
 }
 
-const failed = "==> Failed to start the Gossipd agent: ";
-const setup = "==> Failed to setup the Gossipd agent: ";
+const startPrefix = "==> Failed to start the Gossipd agent: ";
+const setupPrefix = "==> Failed to setup the Gossipd agent: ";
 const levels = "[TRACE DEBUG INFO WARN ERR]";
 
 test.for([
@@ -51,47 +51,47 @@ test.for([
   },
   {
     arg: "-snapshot=/no/x",
-    line: `${failed}Error creating Serf: Failed to setup snapshot: failed to open snapshot: open /no/x: no such file or directory`,
+    line: `${startPrefix}Error creating Serf: Failed to setup snapshot: failed to open snapshot: open /no/x: no such file or directory`,
   },
   {
     arg: "-protocol=9",
-    line: `${failed}Protocol version '9' too high. Must be in range: [2, 5]`,
+    line: `${startPrefix}Protocol version '9' too high. Must be in range: [2, 5]`,
   },
   {
     arg: `-tag=a=${"x".repeat(600)}`,
-    line: `${failed}Encoded length of tags exceeds limit of 512 bytes`,
+    line: `${startPrefix}Encoded length of tags exceeds limit of 512 bytes`,
   },
   {
     arg: "-keyring-file=/nonexistent",
-    line: `${setup}open /nonexistent: no such file or directory`,
+    line: `${setupPrefix}open /nonexistent: no such file or directory`,
   },
   {
     arg: "-rpc-addr=nonsense",
     line: "==> Error starting RPC listener: listen tcp: address nonsense: missing port in address",
   },
 ])("rejects $arg with one error line and exit code 1", async ({ arg, line }) => {
-  const { code, lines } = await refused(arg);
+  const { code, lines } = await runFailingAgent(arg);
   expect(code).toBe(1);
-  expect(lines.filter((one) => !one.startsWith("==> Starting"))).toEqual([line]);
+  expect(lines.filter((outputLine) => !outputLine.startsWith("==> Starting"))).toEqual([line]);
 });
 
 test("rejects a node name with an underscore when validate_node_names is set", async () => {
   const config = join(tempDir({ "c.json": '{"validate_node_names":true}' }), "c.json");
-  const { code, lines } = await refused("-node=a_b", `-config-file=${config}`);
+  const { code, lines } = await runFailingAgent("-node=a_b", `-config-file=${config}`);
   expect(code).toBe(1);
   expect(lines).toEqual([
     "==> Starting Gossipd agent...",
-    `${failed}Node name contains invalid characters "a_b", valid are letters, digits, dashes and dots`,
+    `${startPrefix}Node name contains invalid characters "a_b", valid are letters, digits, dashes and dots`,
   ]);
 });
 
 test("rejects -tag together with -tags-file", async () => {
-  const { lines } = await refused("-tags-file=/nonexistent", "-tag=a=b");
-  expect(lines.at(-1)).toBe(`${setup}Tags config not allowed while using tag files`);
+  const { lines } = await runFailingAgent("-tags-file=/nonexistent", "-tag=a=b");
+  expect(lines.at(-1)).toBe(`${setupPrefix}Tags config not allowed while using tag files`);
 });
 
 test("prints warnings before the startup error", async () => {
-  const { lines } = await refused("-role=x", "-profile=moon");
+  const { lines } = await runFailingAgent("-role=x", "-profile=moon");
   expect(lines).toEqual([
     "==> Deprecation warning: 'Role' has been replaced with 'Tags'",
     "==> Unknown profile: moon",
@@ -109,8 +109,8 @@ test("aborts startup on a signal that arrives before the agent exists", async ()
     { flag: "bind", value: `${ip}:7946` },
     { flag: "rpc-addr", value: `${ip}:7373` },
   ];
-  const given = { flags, environment: {} };
-  expect(await runAgent(given, { program: "gossipd", out, err: out })).toBe(1);
+  const inputs = { flags, environment: {} };
+  expect(await runAgent(inputs, { program: "gossipd", out, err: out })).toBe(1);
   await eventually("the address is free", () => canListen(ip), { interval: 20 });
   expect(output).toBe("==> Starting Gossipd agent...\n==> Caught signal: terminated\n");
 });

@@ -5,7 +5,13 @@ import { test } from "vitest";
 import { AgentProcess, gossipdBin } from "../../src/kit/agent-program.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { Agent, type AgentOptions, type CliResult, membersAt, runCli } from "../support/agents.js";
+import {
+  Agent,
+  type AgentOptions,
+  type CliResult,
+  fetchCliMembers,
+  runCli,
+} from "../support/agents.js";
 
 interface RunOptions {
   /** Flags for `gossipd run`. */
@@ -15,7 +21,7 @@ interface RunOptions {
 }
 
 /** A real `gossipd run` process with the member name `app` and its own loopback address. */
-class Run extends AgentProcess {
+class RunProcess extends AgentProcess {
   constructor(app: readonly string[], { env = {}, flags = [], input = "" }: RunOptions) {
     const args = ["-profile=local", ...flags, "--", ...app];
     super([process.execPath, gossipdBin, "run"], {
@@ -35,18 +41,18 @@ class Run extends AgentProcess {
 
   /** Returns the member's `state` tag, or undefined if the agent is not reachable. */
   async state(): Promise<string | undefined> {
-    const members = await membersAt(this.ip).catch(() => []);
+    const members = await fetchCliMembers(this.ip).catch(() => []);
     return members.find(({ name }) => name === "app")?.tags.state;
   }
 
-  async untilState(state: string): Promise<void> {
+  async waitForState(state: string): Promise<void> {
     await eventually(`its state is ${state}`, async () => (await this.state()) === state, {
       last: () => this.stderr,
     });
   }
 
   /** Waits until `text` appears on stdout or stderr. */
-  async untilWritten(text: string): Promise<void> {
+  async waitForOutput(text: string): Promise<void> {
     await eventually(`it writes ${text}`, () => (this.stdout + this.stderr).includes(text), {
       interval: 20,
       last: () => this.stdout + this.stderr,
@@ -56,26 +62,26 @@ class Run extends AgentProcess {
 
 interface RunTest {
   /** Runs an application under `gossipd run` until the test ends. */
-  readonly run: (app: readonly string[], options?: RunOptions) => Run;
+  readonly run: (app: readonly string[], options?: RunOptions) => RunProcess;
   /** Like `run`, with a shell script as the application. */
-  readonly script: (commands: string, options?: RunOptions) => Run;
+  readonly script: (commands: string, options?: RunOptions) => RunProcess;
   /** Starts a peer agent that is stopped when the test ends. */
-  readonly peer: (args?: readonly string[], over?: Partial<AgentOptions>) => Promise<Agent>;
+  readonly peer: (args?: readonly string[], overrides?: Partial<AgentOptions>) => Promise<Agent>;
   /** A temporary directory for the test's files. */
-  readonly folder: string;
+  readonly directory: string;
 }
 
 export const runTest = test.extend<RunTest>({
   // biome-ignore lint/correctness/noEmptyPattern: vitest requires a destructuring pattern here
-  folder: async ({}, use) => {
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-run-"));
-    await use(folder);
-    rmSync(folder, { recursive: true, force: true });
+  directory: async ({}, use) => {
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-run-"));
+    await use(directory);
+    rmSync(directory, { recursive: true, force: true });
   },
-  run: async ({ folder: _ }, use) => {
-    const runs: Run[] = [];
+  run: async ({ directory: _ }, use) => {
+    const runs: RunProcess[] = [];
     await use((app, options = {}) => {
-      const run = new Run(app, options);
+      const run = new RunProcess(app, options);
       runs.push(run);
       return run;
     });
@@ -84,16 +90,16 @@ export const runTest = test.extend<RunTest>({
   script: async ({ run }, use) => {
     await use((commands, options) => run(["sh", "-c", commands], options));
   },
-  peer: async ({ folder: _ }, use) => {
+  peer: async ({ directory: _ }, use) => {
     const agents: Agent[] = [];
-    await use(async (args = [], over = {}) => {
-      const all = ["-profile=local", ...args];
+    await use(async (args = [], overrides = {}) => {
+      const allArgs = ["-profile=local", ...args];
       const agent = await Agent.start({
         kind: "gossipd",
         name: "peer",
         ip: freshIp(),
-        args: all,
-        ...over,
+        args: allArgs,
+        ...overrides,
       });
       agents.push(agent);
       return agent;
@@ -103,7 +109,7 @@ export const runTest = test.extend<RunTest>({
 });
 
 /** Whether a process exists, including as a zombie. */
-export function runs(pid: number): boolean {
+export function isProcessAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);
     return true;

@@ -5,8 +5,8 @@ import { eventually } from "../../src/kit/waiting.js";
 import { Pty } from "../cli/pty.js";
 import { missingPrograms } from "../support/programs.js";
 
-const interrupt = "\u0003";
-const suspend = "\u001a";
+const ctrlC = "\u0003";
+const ctrlZ = "\u001a";
 
 function agentFlags(): string[] {
   const ip = freshIp();
@@ -14,58 +14,61 @@ function agentFlags(): string[] {
 }
 
 /** An interactive terminal session that runs `gossipd run`. */
-class Person {
+class TerminalSession {
   readonly #pty: Pty;
-  #seen = 0;
+  #cursor = 0;
 
   private constructor(pty: Pty) {
     this.#pty = pty;
   }
 
-  static async start(app: readonly string[], flags: readonly string[] = []): Promise<Person> {
+  static async start(
+    app: readonly string[],
+    flags: readonly string[] = [],
+  ): Promise<TerminalSession> {
     const args = ["run", ...agentFlags(), ...flags, "--", ...app];
-    return new Person(await Pty.start(args, {}, { columns: 100, rows: 30 }));
+    return new TerminalSession(await Pty.start(args, {}, { columns: 100, rows: 30 }));
   }
 
   /** Waits until `text` appears after the previous match. */
-  async sees(text: string): Promise<void> {
-    await eventually(`${JSON.stringify(text)} is seen`, () => this.#next(text) >= 0, {
+  async waitFor(text: string): Promise<void> {
+    await eventually(`${JSON.stringify(text)} is seen`, () => this.#find(text) >= 0, {
       interval: 20,
       timeout: 40_000,
       last: () => this.#pty.output,
     });
-    this.#seen = this.#next(text) + text.length;
+    this.#cursor = this.#find(text) + text.length;
   }
 
-  #next(text: string): number {
-    return this.#pty.output.indexOf(text, this.#seen);
+  #find(text: string): number {
+    return this.#pty.output.indexOf(text, this.#cursor);
   }
 
   /**
    * Types `keys` repeatedly until `text` appears, because input is lost while the foreground
    * process group changes.
    */
-  async insists(keys: string, text: string): Promise<void> {
-    const isAnswered = (): boolean => {
-      this.types(keys);
-      return this.#next(text) >= 0;
+  async typeUntil(keys: string, text: string): Promise<void> {
+    const hasAppeared = (): boolean => {
+      this.type(keys);
+      return this.#find(text) >= 0;
     };
-    await eventually(`${JSON.stringify(text)} is seen`, isAnswered, {
+    await eventually(`${JSON.stringify(text)} is seen`, hasAppeared, {
       interval: 200,
       timeout: 40_000,
     });
   }
 
-  types(keys: string): void {
+  type(keys: string): void {
     this.#pty.press(keys);
   }
 
-  signals(name: NodeJS.Signals): void {
+  signal(name: NodeJS.Signals): void {
     this.#pty.signal(name);
   }
 
-  async leavesWith(): Promise<number> {
-    return (await this.#pty.ended()).code;
+  async exitCode(): Promise<number> {
+    return (await this.#pty.waitForExit()).code;
   }
 }
 
@@ -75,57 +78,57 @@ describe.skipIf(missingPrograms("script", "stty", "ps", "bash").length > 0)(
     const shell = ["bash", "--norc", "--noprofile", "-i"];
 
     test("supports job control in an interactive shell and exits with its status", async () => {
-      const person = await Person.start(shell);
-      person.types("sh -c 'echo first $((40 + 2)); exec sleep 100'\r");
-      await person.sees("first 42");
-      person.types(interrupt);
-      await person.sees("^C");
-      person.types("sh -c 'echo second $((40 + 2)); exec sleep 100'\r");
-      await person.sees("second 42");
-      person.types(suspend);
-      await person.sees("Stopped");
+      const session = await TerminalSession.start(shell);
+      session.type("sh -c 'echo first $((40 + 2)); exec sleep 100'\r");
+      await session.waitFor("first 42");
+      session.type(ctrlC);
+      await session.waitFor("^C");
+      session.type("sh -c 'echo second $((40 + 2)); exec sleep 100'\r");
+      await session.waitFor("second 42");
+      session.type(ctrlZ);
+      await session.waitFor("Stopped");
       // Bash refuses to exit while it has a stopped job.
-      person.types("kill -KILL %1; disown -a; : < /dev/tty && echo has $((40 + 2))\r");
-      await person.sees("has 42");
-      person.types("exit 5\r");
-      expect(await person.leavesWith()).toBe(5);
+      session.type("kill -KILL %1; disown -a; : < /dev/tty && echo has $((40 + 2))\r");
+      await session.waitFor("has 42");
+      session.type("exit 5\r");
+      expect(await session.exitCode()).toBe(5);
     });
 
     test("stops an interactive shell that ignores SIGTERM with SIGHUP", async () => {
-      const person = await Person.start(shell, ["-stop-timeout=100s"]);
-      person.types("echo up $((40 + 2))\r");
-      await person.sees("up 42");
-      person.signals("SIGTERM");
-      expect(await person.leavesWith()).toBe(129);
+      const session = await TerminalSession.start(shell, ["-stop-timeout=100s"]);
+      session.type("echo up $((40 + 2))\r");
+      await session.waitFor("up 42");
+      session.signal("SIGTERM");
+      expect(await session.exitCode()).toBe(129);
     });
 
     test("resumes an application that is suspended with Ctrl-Z", async () => {
-      const deaf = `process.on("SIGINT", () => console.log("heard"));
+      const script = `process.on("SIGINT", () => console.log("heard"));
       setInterval(() => {}, 1_000);
       console.log("up");`;
-      const person = await Person.start([process.execPath, "-e", deaf]);
-      await person.sees("up");
-      person.types(suspend);
-      await person.insists(interrupt, "heard");
-      person.signals("SIGTERM");
-      expect(await person.leavesWith()).toBe(143);
+      const session = await TerminalSession.start([process.execPath, "-e", script]);
+      await session.waitFor("up");
+      session.type(ctrlZ);
+      await session.typeUntil(ctrlC, "heard");
+      session.signal("SIGTERM");
+      expect(await session.exitCode()).toBe(143);
     });
 
     test("does not restart an application that Ctrl-C terminated", async () => {
-      const person = await Person.start(
+      const session = await TerminalSession.start(
         ["sh", "-c", "echo up; exec sleep 100"],
         ["-restart=always"],
       );
-      await person.sees("up");
-      person.types(interrupt);
-      expect(await person.leavesWith()).toBe(130);
+      await session.waitFor("up");
+      session.type(ctrlC);
+      expect(await session.exitCode()).toBe(130);
     });
 
     test("passes environment variables whose names are not shell identifiers", async () => {
       const inner = [process.execPath, gossipdBin, "run", ...agentFlags(), "--", "env"];
-      const person = await Person.start(["env", "discovery.type=single node", ...inner]);
-      await person.sees("discovery.type=single node");
-      expect(await person.leavesWith()).toBe(0);
+      const session = await TerminalSession.start(["env", "discovery.type=single node", ...inner]);
+      await session.waitFor("discovery.type=single node");
+      expect(await session.exitCode()).toBe(0);
     });
   },
 );

@@ -3,7 +3,7 @@ import { createServer } from "node:net";
 import { expect } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { agentTest, untilPrinted } from "./agent-process.js";
+import { agentTest, waitForOutput } from "./agent-process.js";
 
 const test = agentTest.concurrent;
 
@@ -12,10 +12,10 @@ test("times out clients of a stopped agent and serves them after it resumes", as
   // The kernel still accepts connections for a stopped process.
   agent.signal("SIGSTOP");
   const commands = [["members"], ["join", "127.0.0.1"], ["leave"]];
-  const ran = await Promise.all(commands.map((args) => agent.cli(args)));
+  const results = await Promise.all(commands.map((args) => agent.cli(args)));
   agent.signal("SIGCONT");
   const error = "Error connecting to Serf agent: no answer from the agent within 10 s\n";
-  for (const one of ran) expect(one).toEqual({ code: 1, stdout: error, stderr: "" });
+  for (const result of results) expect(result).toEqual({ code: 1, stdout: error, stderr: "" });
   expect(await agent.cli(["members"])).toMatchObject({ code: 0 });
 });
 
@@ -23,14 +23,14 @@ test("fails in-flight clients when the agent is killed and connects to its repla
   onTestFinished,
   start,
 }) => {
-  const silent = createServer(() => {});
+  const unresponsive = createServer(() => {});
   const ip = freshIp();
-  silent.listen(7_946, ip);
-  await once(silent, "listening");
-  onTestFinished(() => void silent.close());
+  unresponsive.listen(7_946, ip);
+  await once(unresponsive, "listening");
+  onTestFinished(() => void unresponsive.close());
   const agent = await start();
   const waiting = [agent.cli(["join", ip]), agent.cli(["monitor"])];
-  await untilPrinted(agent, "joining:");
+  await waitForOutput(agent, "joining:");
   await eventually("both are served", () => agent.output.split("Accepted client").length > 2);
   agent.signal("SIGKILL");
   const [join, monitor] = await Promise.all(waiting);

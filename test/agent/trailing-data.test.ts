@@ -6,8 +6,8 @@ import { readTagsFile, writeTagsFile } from "../../src/agent/disk/agent-files.js
 import { loadKeyring, saveKeyring } from "../../src/agent/disk/keyring-file.js";
 import { runCommandLine } from "../../src/cli/main.js";
 import { FakeTerminal } from "../cli/fake-terminal.js";
-import { embed } from "../lib/embedding.js";
-import { agentTest, untilPrinted } from "./agent-process.js";
+import { startEmbeddedAgent } from "../lib/embedding.js";
+import { agentTest, waitForOutput } from "./agent-process.js";
 import { tempDir } from "./temp-dir.js";
 
 const usedKey = Buffer.alloc(16, 1).toString("base64");
@@ -30,7 +30,7 @@ const files = {
   "proxy.conf": "# gossipd begin web\n# gossipd end web\n",
 };
 
-function warningFor(directory: string, name: string): string {
+function expectedWarning(directory: string, name: string): string {
   return `${join(directory, name)}: trailing data is ignored from line 2, column 1 `;
 }
 
@@ -54,7 +54,7 @@ test.for(["agent.json", "keyring.json", "tags.json", "lb.json"] as const)(
     const { code, stdout } = await run("config", "check", "-bind=127.0.0.1", flag, path);
     expect(code).toBe(0);
     expect(stdout.trimEnd().split("\n")).toEqual([
-      expect.stringContaining(warningFor(directory, name)),
+      expect.stringContaining(expectedWarning(directory, name)),
       "The agent would start, but part of the configuration is ignored. See the warnings above.",
     ]);
     expect(stdout).not.toContain(ignoredKey);
@@ -64,17 +64,17 @@ test.for(["agent.json", "keyring.json", "tags.json", "lb.json"] as const)(
 test("config show warns on stderr about a file in a config directory", async () => {
   const directory = tempDir({ "agent.json": files["agent.json"] });
   const { stderr } = await run("config", "show", "-bind=127.0.0.1", "-config-dir", directory);
-  expect(stderr).toContain(warningFor(directory, "agent.json"));
+  expect(stderr).toContain(expectedWarning(directory, "agent.json"));
   expect(stderr).toContain('including "encrypt_key"');
 });
 
 test("lb commands and handlers test warn on stderr", async () => {
   const directory = tempDir(files);
   const status = await run("lb", "status", "-lb", join(directory, "lb.json"));
-  expect(status.stderr).toContain(warningFor(directory, "lb.json"));
+  expect(status.stderr).toContain(expectedWarning(directory, "lb.json"));
   const members = join(directory, "members.json");
-  const shown = await run("handlers", "test", "-show", "-members", members, "true");
-  expect(shown.stderr).toContain(warningFor(directory, "members.json"));
+  const result = await run("handlers", "test", "-show", "-members", members, "true");
+  expect(result.stderr).toContain(expectedWarning(directory, "members.json"));
 });
 
 agentTest(
@@ -89,17 +89,17 @@ agentTest(
       `-lb=${directory}/lb.json`,
     ]);
     for (const name of ["agent.json", "keyring.json", "tags.json", "lb.json"]) {
-      expect(agent.output).toContain(warningFor(directory, name));
+      expect(agent.output).toContain(expectedWarning(directory, name));
     }
     // Without agent flags, doctor reads the load balancer config path that the agent reports.
     const doctor = await run("doctor", `-rpc-addr=${agent.rpc}`);
-    expect(doctor.stdout).toContain(warningFor(directory, "lb.json"));
+    expect(doctor.stdout).toContain(expectedWarning(directory, "lb.json"));
 
     writeFileSync(join(directory, "agent.json"), "{}\n\n}");
     writeFileSync(join(directory, "lb.json"), `${lb}\n\n}`);
     agent.signal("SIGHUP");
     for (const name of ["agent.json", "lb.json"]) {
-      await untilPrinted(agent, `${name}: trailing data is ignored from line 3`);
+      await waitForOutput(agent, `${name}: trailing data is ignored from line 3`);
     }
     expect(agent.output).not.toContain(ignoredKey);
   },
@@ -108,17 +108,20 @@ agentTest(
 test("the library warns through its log", async () => {
   const directory = tempDir(files);
   const lines: string[] = [];
-  await embed({ keyringFile: join(directory, "keyring.json"), log: (line) => lines.push(line) });
-  expect(lines.join("\n")).toContain(warningFor(directory, "keyring.json"));
+  await startEmbeddedAgent({
+    keyringFile: join(directory, "keyring.json"),
+    log: (line) => lines.push(line),
+  });
+  expect(lines.join("\n")).toContain(expectedWarning(directory, "keyring.json"));
 });
 
 test("the library emits a process warning if it has no log", async () => {
   const directory = tempDir(files);
   const emitted = once(process, "warning");
-  await embed({ tagsFile: join(directory, "tags.json") });
+  await startEmbeddedAgent({ tagsFile: join(directory, "tags.json") });
   expect((await emitted)[0]).toMatchObject({
     name: "GossipdWarning",
-    message: expect.stringContaining(warningFor(directory, "tags.json")),
+    message: expect.stringContaining(expectedWarning(directory, "tags.json")),
   });
 });
 

@@ -23,16 +23,16 @@ test.for([
 });
 
 /** Builds a four-second window with one sample per second. */
-function looks(...seen: { inFlight?: number; requests: number }[]): LoadWindow {
+function createWindow(...samples: { inFlight?: number; requests: number }[]): LoadWindow {
   const window = new LoadWindow(4_000);
-  for (const [second, { inFlight = 0, requests }] of seen.entries()) {
+  for (const [second, { inFlight = 0, requests }] of samples.entries()) {
     window.add(1_000 * second, { inFlight, requests, queued: 0 });
   }
   return window;
 }
 
 test("averages requests in flight and derives the request rate from the counter", () => {
-  const window = looks(
+  const window = createWindow(
     { inFlight: 100, requests: 0 },
     { inFlight: 100, requests: 1_000 },
     { inFlight: 2, requests: 1_010 },
@@ -44,13 +44,13 @@ test("averages requests in flight and derives the request rate from the counter"
 });
 
 test("discards earlier samples when the counter resets", () => {
-  const window = looks({ requests: 5_000 }, { requests: 10 }, { requests: 30 });
+  const window = createWindow({ requests: 5_000 }, { requests: 10 }, { requests: 30 });
   expect(window.load(2_000)?.requestsPerSecond).toBe(20);
 });
 
 test("reports an unknown load with a single sample or only expired samples", () => {
-  expect(looks({ requests: 5 }).load(0)).toBeUndefined();
-  const window = looks({ requests: 5 }, { requests: 6 });
+  expect(createWindow({ requests: 5 }).load(0)).toBeUndefined();
+  const window = createWindow({ requests: 5 }, { requests: 6 });
   expect(window.load(1_000)).toBeDefined();
   expect(window.load(5_000)).toBeUndefined();
 });

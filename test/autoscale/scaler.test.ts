@@ -13,13 +13,17 @@ const options = {
 const size = { minimum: 2, maximum: 8 };
 
 /** Returns a `decide` function for a pool whose servers become ready instantly. */
-function pool(running: number, given: Partial<typeof options> = {}) {
-  const scaler = new Scaler({ ...options, ...given }, running, 0);
-  return (seconds: number, inFlight: number | undefined, more: Partial<Situation> = {}) => {
+function createDecider(running: number, overrides: Partial<typeof options> = {}) {
+  const scaler = new Scaler({ ...options, ...overrides }, running, 0);
+  return (
+    seconds: number,
+    inFlight: number | undefined,
+    stateOverrides: Partial<Situation> = {},
+  ) => {
     const load = new Map<Metric, number>([["cpu_percent", 0]]);
     if (inFlight !== undefined) load.set("requests_in_flight", inFlight);
     const now = 1_000 * seconds;
-    return scaler.decide({ now, size, ready: scaler.target, starting: 0, load, ...more });
+    return scaler.decide({ now, size, ready: scaler.target, starting: 0, load, ...stateOverrides });
   };
 }
 
@@ -30,7 +34,7 @@ test.for([
   // The pool at most doubles, because a backlog overstates the real load.
   { inFlight: 70, target: 4 },
 ])("$inFlight requests in flight scale two servers to $target", ({ inFlight, target }) => {
-  expect(pool(2)(10, inFlight).target).toBe(target);
+  expect(createDecider(2)(10, inFlight).target).toBe(target);
 });
 
 test("scales up when any single metric exceeds its threshold", () => {
@@ -38,7 +42,7 @@ test("scales up when any single metric exceeds its threshold", () => {
     ["requests_in_flight", 0],
     ["cpu_percent", 250],
   ]);
-  expect(pool(2)(10, 0, { load })).toEqual({
+  expect(createDecider(2)(10, 0, { load })).toEqual({
     target: 4,
     change: "grow",
     reason: "250 cpu percent need 4 servers with 80 each",
@@ -46,7 +50,7 @@ test("scales up when any single metric exceeds its threshold", () => {
 });
 
 test("does not scale up while servers are starting or missing, or during the cooldown", () => {
-  const decide = pool(2);
+  const decide = createDecider(2);
   expect(decide(10, 40).target).toBe(4);
   expect(decide(11, 80, { ready: 2, starting: 2 })).toMatchObject({ target: 4, change: "none" });
   expect(decide(12, 80, { ready: 3 }).reason).toMatch(/3 of 4 ready$/);
@@ -58,7 +62,7 @@ test("does not scale up while servers are starting or missing, or during the coo
 });
 
 test("scales down by one after the load has been low for the whole cooldown", () => {
-  const decide = pool(4);
+  const decide = createDecider(4);
   expect(decide(100, 10).reason).toBe("little load; one less if it stays so for 60 s");
   expect(decide(159, 10).target).toBe(4);
   expect(decide(160, 10)).toEqual({
@@ -74,7 +78,7 @@ test("scales down by one after the load has been low for the whole cooldown", ()
 });
 
 test("restarts the scale-down cooldown after a load spike", () => {
-  const decide = pool(4);
+  const decide = createDecider(4);
   decide(100, 10);
   expect(decide(150, 16).reason).toBe("the load fits");
   decide(151, 10);
@@ -83,7 +87,7 @@ test("restarts the scale-down cooldown after a load spike", () => {
 });
 
 test("a missing metric prevents scaling down but not scaling up", () => {
-  const decide = pool(4);
+  const decide = createDecider(4);
   for (const second of [100, 200, 300]) {
     expect(decide(second, undefined)).toEqual({
       target: 4,
@@ -96,13 +100,13 @@ test("a missing metric prevents scaling down but not scaling up", () => {
 });
 
 test("does not scale down while a server is not ready", () => {
-  const decide = pool(4);
+  const decide = createDecider(4);
   decide(100, 0);
   expect(decide(200, 0, { ready: 3, starting: 1 }).target).toBe(4);
 });
 
 test("enforces the size bounds immediately, including when they change", () => {
-  const decide = pool(0);
+  const decide = createDecider(0);
   expect(decide(0, undefined)).toMatchObject({ target: 2, reason: "at least 2 servers now" });
   expect(decide(1, 0, { size: { minimum: 4, maximum: 8 } }).target).toBe(4);
   expect(decide(2, 35, { size: { minimum: 1, maximum: 3 } })).toMatchObject({
@@ -113,18 +117,18 @@ test("enforces the size bounds immediately, including when they change", () => {
 });
 
 test("stays within bounds and does not flap over a day of varying load", () => {
-  const decide = pool(2);
+  const decide = createDecider(2);
   let changes = 0;
-  const wrong: string[] = [];
+  const violations: string[] = [];
   for (let second = 0; second < 86_400; second += 5) {
     const load = 30 + 28 * Math.sin(second / 7_000) + 2 * Math.sin(second);
     const { target, change } = decide(second, load);
     if (change !== "none") changes += 1;
     const isShort = second > 60 && load / target > 10.5;
     if (isShort || target < size.minimum || target > size.maximum)
-      wrong.push(`${second}: ${target}`);
+      violations.push(`${second}: ${target}`);
   }
-  expect(wrong).toEqual([]);
+  expect(violations).toEqual([]);
   // Allows for two dozen load ramps of a few steps each.
   expect(changes).toBeLessThan(150);
 });

@@ -21,18 +21,18 @@ function member(status: MemberStatus, state?: string, address = "10.0.0.5"): Mem
  * Feeds a sequence of observations (second, member, container overrides) to a tracker and returns
  * the phase after each.
  */
-function history(...seen: [number, Member?, Partial<Container>?][]): string[] {
-  const servers = new Servers(30_000);
-  return seen.map(([second, one, given]) => {
-    const members = one === undefined ? [] : [one];
-    const containers = [{ ...container, ...given }];
-    return servers.update(1_000 * second, containers, members, new Set())[0]?.phase ?? "none";
+function trackPhases(...observations: [number, Member?, Partial<Container>?][]): string[] {
+  const tracker = new Servers(30_000);
+  return observations.map(([second, observedMember, overrides]) => {
+    const members = observedMember === undefined ? [] : [observedMember];
+    const containers = [{ ...container, ...overrides }];
+    return tracker.update(1_000 * second, containers, members, new Set())[0]?.phase ?? "none";
   });
 }
 
 test("tracks a server from starting through ready and away to ended", () => {
   expect(
-    history(
+    trackPhases(
       [0],
       [1, member("alive", "starting")],
       [2, member("alive", "ready")],
@@ -47,7 +47,7 @@ test("tracks a server from starting through ready and away to ended", () => {
 });
 
 test("marks a running container as lost while its member is failed", () => {
-  expect(history([0, member("alive")], [1, member("failed")], [2, member("alive")])).toEqual([
+  expect(trackPhases([0, member("alive")], [1, member("failed")], [2, member("alive")])).toEqual([
     "ready",
     "lost",
     "ready",
@@ -56,7 +56,7 @@ test("marks a running container as lost while its member is failed", () => {
 
 test("ignores the stale member of an earlier container with the same name", () => {
   expect(
-    history(
+    trackPhases(
       // The same name at another address, then at the same address. Docker reuses both names and
       // addresses.
       [0, member("failed", "ready", "10.0.0.9")],
@@ -70,7 +70,7 @@ test("ignores the stale member of an earlier container with the same name", () =
 
 test("marks a server as late after the start timeout until it becomes ready", () => {
   expect(
-    history(
+    trackPhases(
       [0],
       [29],
       [30],
@@ -85,7 +85,7 @@ test("marks a server as late after the start timeout until it becomes ready", ()
 });
 
 test("reports stopping for a container being stopped regardless of its member's state", () => {
-  const servers = new Servers(30_000);
-  const [server] = servers.update(0, [container], [member("alive")], new Set(["c1"]));
+  const tracker = new Servers(30_000);
+  const [server] = tracker.update(0, [container], [member("alive")], new Set(["c1"]));
   expect(server?.phase).toBe("stopping");
 });

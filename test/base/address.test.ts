@@ -89,11 +89,11 @@ describe("formatIp and parseIp", () => {
       fc.uint8Array({ minLength: 16, maxLength: 16 }),
     );
     fc.assert(
-      fc.property(ip, (given) => {
-        const own = Uint8Array.from(given);
-        const text = formatIp(own);
+      fc.property(ip, (input) => {
+        const ipBytes = Uint8Array.from(input);
+        const text = formatIp(ipBytes);
         expect(isIP(text)).not.toBe(0);
-        expect(parseIp(text)).toEqual(toUnmappedIp(own));
+        expect(parseIp(text)).toEqual(toUnmappedIp(ipBytes));
       }),
       { numRuns: 500 },
     );
@@ -116,8 +116,8 @@ describe("formatIp and parseIp", () => {
     const text = fc.array(part, { maxLength: 10 }).map((parts) => parts.join(""));
     const colons = fc.array(part, { maxLength: 10 }).map((parts) => parts.join(":"));
     fc.assert(
-      fc.property(fc.oneof(text, colons), (given) => {
-        expect(parseIp(given)?.length).toBe({ 0: undefined, 4: 4, 6: 16 }[isIP(given)]);
+      fc.property(fc.oneof(text, colons), (input) => {
+        expect(parseIp(input)?.length).toBe({ 0: undefined, 4: 4, 6: 16 }[isIP(input)]);
       }),
       { numRuns: 2_000 },
     );
@@ -134,10 +134,10 @@ describe("address formatting and comparison", () => {
   });
 
   test("treats addresses as equal only if both IP and port match", () => {
-    const one = { ip: bytes("7f000001"), port: 1 };
-    expect(sameAddress(one, { ip: bytes("7f000001"), port: 1 })).toBe(true);
-    expect(sameAddress(one, { ...one, port: 2 })).toBe(false);
-    expect(sameAddress(one, { ...one, ip: bytes("7f000002") })).toBe(false);
+    const address = { ip: bytes("7f000001"), port: 1 };
+    expect(sameAddress(address, { ip: bytes("7f000001"), port: 1 })).toBe(true);
+    expect(sameAddress(address, { ...address, port: 2 })).toBe(false);
+    expect(sameAddress(address, { ...address, ip: bytes("7f000002") })).toBe(false);
   });
 
   test.for([
@@ -158,9 +158,9 @@ test.for([
   ["::ffff:10.0.0.1", "10.0.0.2", false],
   ["fd00::10.0.0.1", "10.0.0.1", false],
   ["fd00::1", "fd00::1", true],
-] as const)("sameAddress for %s and %s returns %s", ([one, other, same]) => {
-  const address = { ip: parseIp(one) as Uint8Array, port: 7946 };
-  const from = { ip: parseIp(other) as Uint8Array, port: 7946 };
+] as const)("sameAddress for %s and %s returns %s", ([a, b, same]) => {
+  const address = { ip: parseIp(a) as Uint8Array, port: 7946 };
+  const from = { ip: parseIp(b) as Uint8Array, port: 7946 };
   expect(sameAddress(address, from)).toBe(same);
   expect(sameAddress(address, { ...from, port: 7947 })).toBe(false);
 });

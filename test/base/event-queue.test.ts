@@ -10,7 +10,7 @@ test("pops items in time order, and in insertion order for equal times", () => {
       const queue = new EventQueue<string>();
       const items = instants.map((at, order) => ({ at, text: `${at} ${order}` }));
       for (const { at, text } of items) queue.add(at, text);
-      const expected = items.toSorted((one, other) => one.at - other.at).map(({ text }) => text);
+      const expected = items.toSorted((a, b) => a.at - b.at).map(({ text }) => text);
       expect(instants.map(() => queue.pop())).toEqual(expected);
       expect(queue.pop()).toBeUndefined();
     }),

@@ -20,7 +20,7 @@ test("locates a syntax error after very long strings", () => {
   expect(findJsonSyntaxError(text, 0)).toEqual({ index, expected: ", or ]" });
 });
 
-function at(line: number, column: number, expected: string): string {
+function syntaxErrorAt(line: number, column: number, expected: string): string {
   return `invalid JSON at line ${line}, column ${column}: expected ${expected}`;
 }
 
@@ -30,22 +30,22 @@ test.for([
   { text: '{"a":1', fault: /^unexpected EOF$/ },
   { text: '{"a', fault: /^unexpected EOF$/ },
   { text: '["a\\"]', fault: /^unexpected EOF$/ },
-  { text: "{a:1}", fault: at(1, 2, "a key in double quotes") },
-  { text: '{"a" 1}', fault: at(1, 6, "a colon") },
-  { text: '{"a":1,}', fault: at(1, 8, "a key in double quotes") },
-  { text: '{\n  "a": 1\n  "b": 2\n}', fault: at(3, 3, ", or }") },
+  { text: "{a:1}", fault: syntaxErrorAt(1, 2, "a key in double quotes") },
+  { text: '{"a" 1}', fault: syntaxErrorAt(1, 6, "a colon") },
+  { text: '{"a":1,}', fault: syntaxErrorAt(1, 8, "a key in double quotes") },
+  { text: '{\n  "a": 1\n  "b": 2\n}', fault: syntaxErrorAt(3, 3, ", or }") },
   { text: "# web\n{}", fault: /expected a value; JSON has no comments$/ },
   { text: '{"a":1, // one\n}', fault: /column 9: expected a key .*; JSON has no comments$/ },
   { text: "[1,\n]", fault: /line 2, column 1: .*; no comma stands behind the last one$/ },
-  { text: "[1 2]", fault: at(1, 4, ", or ]") },
-  { text: "[1,]", fault: at(1, 4, "a value") },
-  { text: "[01]", fault: at(1, 2, "a value") },
-  { text: "[truely]", fault: at(1, 2, "a value") },
+  { text: "[1 2]", fault: syntaxErrorAt(1, 4, ", or ]") },
+  { text: "[1,]", fault: syntaxErrorAt(1, 4, "a value") },
+  { text: "[01]", fault: syntaxErrorAt(1, 2, "a value") },
+  { text: "[truely]", fault: syntaxErrorAt(1, 2, "a value") },
   { text: '["a\nb"]', fault: /line 1, column 2: expected a string on one line/ },
   { text: '["\\x"]', fault: /line 1, column 2: expected a string/ },
-  { text: "[}]", fault: at(1, 2, "a value") },
-  { text: "nonsense", fault: at(1, 1, "a value") },
-  { text: "}", fault: at(1, 1, "a value") },
+  { text: "[}]", fault: syntaxErrorAt(1, 2, "a value") },
+  { text: "nonsense", fault: syntaxErrorAt(1, 1, "a value") },
+  { text: "}", fault: syntaxErrorAt(1, 1, "a value") },
 ])("rejects invalid JSON $text with a descriptive error", ({ text, fault }) => {
   expect(() => parseFirstJson(text)).toThrow(fault);
 });
@@ -62,15 +62,15 @@ describe("findJsonSyntaxError", () => {
 
   test("agrees with JSON.parse on random sequences of JSON tokens", () => {
     const character = fc.constantFrom(...'[[]]{{}},,::""\\u0123-+.eE tfn \n');
-    const word = fc.constantFrom("true", "null", '"a"', '"a":', "1", "-0.5e3", "[", "]", "{", "}");
-    const texts = fc.array(fc.oneof(character, word), { maxLength: 12 });
+    const token = fc.constantFrom("true", "null", '"a"', '"a":', "1", "-0.5e3", "[", "]", "{", "}");
+    const sequences = fc.array(fc.oneof(character, token), { maxLength: 12 });
     fc.assert(
-      fc.property(texts, (parts) => {
+      fc.property(sequences, (parts) => {
         // Wrap the input in an array, because trailing data is not a syntax error.
         const text = `[${parts.join("")}]`;
-        const fault = findJsonSyntaxError(text, 0);
-        if (isJson(text)) expect(fault).toBeUndefined();
-        else if (fault === undefined) expect(parseFirstJson(text)).toBeDefined();
+        const error = findJsonSyntaxError(text, 0);
+        if (isJson(text)) expect(error).toBeUndefined();
+        else if (error === undefined) expect(parseFirstJson(text)).toBeDefined();
       }),
       { numRuns: 2_000 },
     );

@@ -4,9 +4,9 @@ import { OperatorError } from "../../src/base/errors.js";
 import { lazyImport } from "../../src/base/late-module.js";
 
 test("asks for a restart when an ES module is missing", async () => {
-  const gone = "../../src/base/gone.js";
+  const missingPath = "../../src/base/gone.js";
   const loading = lazyImport(
-    () => import(/* @vite-ignore */ `file://${import.meta.dirname}/${gone}`),
+    () => import(/* @vite-ignore */ `file://${import.meta.dirname}/${missingPath}`),
   );
   await expect(loading).rejects.toThrow(OperatorError);
   await expect(loading).rejects.toThrow("restart the agent");
@@ -18,6 +18,6 @@ test("asks for a restart when a CommonJS module is missing", async () => {
 });
 
 test("rethrows other load errors unchanged", async () => {
-  const fault = new Error("ours");
-  await expect(lazyImport(() => Promise.reject(fault))).rejects.toBe(fault);
+  const error = new Error("ours");
+  await expect(lazyImport(() => Promise.reject(error))).rejects.toBe(error);
 });

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { type Random, randomIntBelow, SeededRandom, shuffle } from "../../src/base/random.js";
 import "../support/seed.js";
 
-const draw = (random: Random, count: number): number[] =>
+const takeNumbers = (random: Random, count: number): number[] =>
   Array.from({ length: count }, () => random.next());
 
 /** A BigInt reference implementation of sfc32, following its author's description. */
@@ -28,23 +28,23 @@ describe("SeededRandom", () => {
     fc.assert(
       fc.property(fc.nat(0xffff_ffff), fc.nat(0xffff_ffff), (seed, stream) => {
         const expected = reference(seed, stream);
-        const numbers = draw(new SeededRandom(seed, stream), 50);
+        const numbers = takeNumbers(new SeededRandom(seed, stream), 50);
         expect(numbers).toEqual(numbers.map(() => expected.next().value));
       }),
     );
   });
 
   test("repeats for the same seed and differs for another seed or stream", () => {
-    const first = draw(new SeededRandom(1), 20);
-    expect(draw(new SeededRandom(1), 20)).toEqual(first);
-    expect(draw(new SeededRandom(2 ** 32 + 1), 20)).toEqual(first);
-    expect(draw(new SeededRandom(2), 20)).not.toEqual(first);
-    expect(draw(new SeededRandom(1, 1), 20)).not.toEqual(first);
+    const first = takeNumbers(new SeededRandom(1), 20);
+    expect(takeNumbers(new SeededRandom(1), 20)).toEqual(first);
+    expect(takeNumbers(new SeededRandom(2 ** 32 + 1), 20)).toEqual(first);
+    expect(takeNumbers(new SeededRandom(2), 20)).not.toEqual(first);
+    expect(takeNumbers(new SeededRandom(1, 1), 20)).not.toEqual(first);
   });
 
   test("is uniformly distributed over [0, 1)", () => {
     const buckets = new Array<number>(16).fill(0);
-    const values = draw(new SeededRandom(3), 160_000);
+    const values = takeNumbers(new SeededRandom(3), 160_000);
     expect(values.every((value) => value >= 0 && value < 1)).toBe(true);
     for (const value of values) {
       const bucket = Math.floor(value * 16);

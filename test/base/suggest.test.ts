@@ -13,8 +13,8 @@ test.for([
   ["x", undefined],
   ["leave_on_interrupt", undefined],
   ["", undefined],
-] as const)("maps '%s' to the suggestion %s", ([given, meant]) => {
-  expect(suggest(given, known)).toBe(meant);
+] as const)("maps '%s' to the suggestion %s", ([input, expected]) => {
+  expect(suggest(input, known)).toBe(expected);
 });
 
 test("returns undefined when there are no candidates", () => {

@@ -7,16 +7,16 @@ import "../support/seed.js";
  * Schedules a timer for each of `instants`. Returns an array that collects the index of each timer
  * as it fires.
  */
-function ask(queue: TimerQueue, instants: readonly number[]): number[] {
+function schedule(queue: TimerQueue, instants: readonly number[]): number[] {
   const called: number[] = [];
-  for (const [place, when] of instants.entries()) queue.at(when, () => called.push(place));
+  for (const [index, when] of instants.entries()) queue.at(when, () => called.push(index));
   return called;
 }
 
 describe("TimerQueue", () => {
   test("runs timers in time order and only when they are due", () => {
     const queue = new TimerQueue();
-    const called = ask(queue, [30, 10, 20]);
+    const called = schedule(queue, [30, 10, 20]);
     expect(queue.deadline()).toBe(10);
     queue.runDue(9.9);
     expect(called).toEqual([]);
@@ -30,17 +30,17 @@ describe("TimerQueue", () => {
 
   test("runs timers with the same due time in scheduling order", () => {
     const queue = new TimerQueue();
-    const called = ask(queue, new Array<number>(50).fill(7));
+    const called = schedule(queue, new Array<number>(50).fill(7));
     queue.runDue(7);
-    expect(called).toEqual(Array.from({ length: 50 }, (_, place) => place));
+    expect(called).toEqual(Array.from({ length: 50 }, (_, index) => index));
   });
 
   test("passes the current time, not the scheduled time, to the callback", () => {
     const queue = new TimerQueue();
-    const told: number[] = [];
-    queue.at(10, (now) => told.push(now));
+    const times: number[] = [];
+    queue.at(10, (now) => times.push(now));
     queue.runDue(25);
-    expect(told).toEqual([25]);
+    expect(times).toEqual([25]);
   });
 
   test("runs a timer scheduled by a callback in the same pass if it is due", () => {
@@ -65,20 +65,20 @@ describe("TimerQueue", () => {
         const queue = new TimerQueue();
         const called: number[] = [];
         const expected: number[] = [];
-        let waiting: { when: number; order: number }[] = [];
-        for (const [order, one] of steps.entries()) {
-          if ("at" in one) {
-            queue.at(one.at, () => called.push(order));
-            waiting.push({ when: one.at, order });
+        let pending: { when: number; order: number }[] = [];
+        for (const [order, operation] of steps.entries()) {
+          if ("at" in operation) {
+            queue.at(operation.at, () => called.push(order));
+            pending.push({ when: operation.at, order });
           } else {
-            queue.runDue(one.run);
-            const due = waiting.filter(({ when }) => when <= one.run);
-            waiting = waiting.filter(({ when }) => when > one.run);
+            queue.runDue(operation.run);
+            const due = pending.filter(({ when }) => when <= operation.run);
+            pending = pending.filter(({ when }) => when > operation.run);
             due.sort((a, b) => a.when - b.when || a.order - b.order);
-            expected.push(...due.map(({ order: place }) => place));
+            expected.push(...due.map(({ order: index }) => index));
           }
           expect(queue.deadline()).toBe(
-            waiting.length === 0 ? undefined : Math.min(...waiting.map(({ when }) => when)),
+            pending.length === 0 ? undefined : Math.min(...pending.map(({ when }) => when)),
           );
         }
         expect(called).toEqual(expected);

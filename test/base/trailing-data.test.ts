@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { warnOfTrailingData } from "../../src/base/trailing-data.js";
 
-function warningsFor(text: string): string[] {
+function collectWarnings(text: string): string[] {
   const warnings: string[] = [];
   const file = { path: "a.json", text, knownKeys: new Set(["encrypt_key"]) };
   warnOfTrailingData(file, (warning) => warnings.push(warning));
@@ -11,7 +11,7 @@ function warningsFor(text: string): string[] {
 test.for(["", "{}", "{} \r\n\t\n", '{"a": "} x"}', '{"a": 1', '{"a" 1} x', "null\n"])(
   "does not warn about %j",
   (text) => {
-    expect(warningsFor(text)).toEqual([]);
+    expect(collectWarnings(text)).toEqual([]);
   },
 );
 
@@ -21,12 +21,12 @@ test.for([
   { text: "\n{}\n\n  # comment", position: "line 4, column 3" },
   { text: "null {}", position: "line 1, column 6" },
 ])("locates the trailing data of $text at $position", ({ position, text }) => {
-  expect(warningsFor(text)).toEqual([expect.stringContaining(`ignored from ${position} `)]);
+  expect(collectWarnings(text)).toEqual([expect.stringContaining(`ignored from ${position} `)]);
 });
 
 test("names the known keys that are ignored, and quotes nothing else", () => {
   const text = '{\n  "tags": {"role": "web"}},\n  "Encrypt_Key": "secret", "secret": 1\n}\n';
-  expect(warningsFor(text)).toEqual([
+  expect(collectWarnings(text)).toEqual([
     'Warning: a.json: trailing data is ignored from line 2, column 27 to the end of the file, including "encrypt_key". ' +
       "The JSON value ends at line 2, column 26: check for an extra closing bracket, move the data into the value, or delete it.",
   ]);

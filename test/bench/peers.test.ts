@@ -29,12 +29,12 @@ describe("statistics", () => {
 
 describe("BenchResults", () => {
   test("groups samples by metric and condition and sorts the rows by metric", () => {
-    const sheet = new Sheet();
-    sheet.add("serf", "10 agents", [{ figure: "killLast", value: 6_000 }]);
-    sheet.add("serf", "1 agent", [{ figure: "start", value: 10 }]);
-    sheet.add("gossipd", "10 agents", [{ figure: "killLast", value: 2_000 }]);
-    sheet.add("gossipd", "50 agents", [{ figure: "lost", variant: "200/s", value: 1 }]);
-    expect(sheet.rows()).toEqual([
+    const results = new Sheet();
+    results.add("serf", "10 agents", [{ figure: "killLast", value: 6_000 }]);
+    results.add("serf", "1 agent", [{ figure: "start", value: 10 }]);
+    results.add("gossipd", "10 agents", [{ figure: "killLast", value: 2_000 }]);
+    results.add("gossipd", "50 agents", [{ figure: "lost", variant: "200/s", value: 1 }]);
+    expect(results.rows()).toEqual([
       { figure: "start", condition: "1 agent", values: { serf: [10], gossipd: [], floor: [] } },
       {
         figure: "lost",
@@ -77,19 +77,19 @@ describe("BenchResults", () => {
 });
 
 describe("result tables", () => {
-  const sheet = new Sheet();
-  sheet.add("serf", "1 agent", [
+  const results = new Sheet();
+  results.add("serf", "1 agent", [
     { figure: "start", value: 8.04 },
     { figure: "start", value: 7 },
     { figure: "start", value: 9 },
   ]);
-  sheet.add("floor", "1 agent", [{ figure: "start", value: 32 }]);
-  sheet.add("gossipd", "1 agent", [{ figure: "start", value: 48 }]);
-  sheet.add("serf", "50 agents", [{ figure: "falseFailed", value: 0 }]);
-  sheet.add("gossipd", "50 agents", [{ figure: "falseFailed", value: 2 }]);
+  results.add("floor", "1 agent", [{ figure: "start", value: 32 }]);
+  results.add("gossipd", "1 agent", [{ figure: "start", value: 48 }]);
+  results.add("serf", "50 agents", [{ figure: "falseFailed", value: 0 }]);
+  results.add("gossipd", "50 agents", [{ figure: "falseFailed", value: 2 }]);
 
   test("renders a Markdown table", () => {
-    expect(markdownTable(sheet.rows())).toBe(
+    expect(markdownTable(results.rows())).toBe(
       [
         "| figure | at | unit | Serf | gossipd | x Serf | x floor | aim |  |",
         "| --- | --- | --- | ---: | ---: | ---: | ---: | --- | --- |",
@@ -101,7 +101,7 @@ describe("result tables", () => {
   });
 
   test("aligns the columns of the text table", () => {
-    const [first = "", second = ""] = textTable(sheet.rows()).split("\n");
+    const [first = "", second = ""] = textTable(results.rows()).split("\n");
     expect(first.indexOf("gossipd")).toBe(second.indexOf("48.0"));
   });
 
@@ -117,7 +117,7 @@ describe("result tables", () => {
   });
 
   test("formats a failure as one line", () => {
-    const failure = sheet.fail("kill, 50 serf", new Error("waited in vain"));
+    const failure = results.fail("kill, 50 serf", new Error("waited in vain"));
     expect(failureLines([failure])).toBe("FAILED kill, 50 serf: waited in vain\n");
   });
 });

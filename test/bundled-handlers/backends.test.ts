@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { botheredMembers, hostileMembers, otherMembers } from "./hostile.js";
+import { hostileMembers, membersWithHostileTags, unrelatedMembers } from "./hostile.js";
 import { Sandbox, shells } from "./sandbox.js";
 
 describe.for(shells)("backends.sh in $name", (shell) => {
   test("lists the alive members with the role, sorted by name", async () => {
-    const box = new Sandbox(shell);
-    box.members([
+    const sandbox = new Sandbox(shell);
+    sandbox.setMembers([
       { name: "web2", ip: "10.0.0.2", tags: { port: "8080", role: "web", zone: "x" } },
       { name: "db1", ip: "10.0.0.3", tags: { role: "db" } },
       { name: "web1", ip: "10.0.0.1", tags: { role: "web" } },
@@ -15,7 +15,7 @@ describe.for(shells)("backends.sh in $name", (shell) => {
       { name: "web6", ip: "10.0.0.7", status: "none" },
       { name: "6.web_X-1", ip: "[2001:db8::5]", tags: { port: "65535", role: "web" } },
     ]);
-    const { status, stdout, stderr } = await box.run("backends.sh");
+    const { status, stdout, stderr } = await sandbox.run("backends.sh");
     expect(stdout.split("\n")).toEqual([
       "6.web_X-1 [2001:db8::5] 65535",
       "web1 10.0.0.1 80",
@@ -23,55 +23,58 @@ describe.for(shells)("backends.sh in $name", (shell) => {
       "",
     ]);
     expect({ status, stderr }).toEqual({ status: 0, stderr: "" });
-    expect(box.read("asked")).toBe("members -format=json\n");
+    expect(sandbox.read("asked")).toBe("members -format=json\n");
   });
 
   test("omits members whose state is not ready and treats them as having left", async () => {
-    const box = new Sandbox(shell);
+    const sandbox = new Sandbox(shell);
     const member = (name: string, state: string) => ({ name, tags: { role: "web", state } });
-    const waiting = [member("a", "draining"), member("b", "maint"), member("c", "whatever")];
-    box.members([...waiting, member("d", "ready"), member("e", "")]);
-    expect((await box.run("backends.sh")).stdout).toBe("d 10.0.0.1 80\ne 10.0.0.1 80\n");
-    box.members(waiting);
-    expect(await box.run("backends.sh")).toEqual({ status: 0, stdout: "", stderr: "" });
+    const notReady = [member("a", "draining"), member("b", "maint"), member("c", "whatever")];
+    sandbox.setMembers([...notReady, member("d", "ready"), member("e", "")]);
+    expect((await sandbox.run("backends.sh")).stdout).toBe("d 10.0.0.1 80\ne 10.0.0.1 80\n");
+    sandbox.setMembers(notReady);
+    expect(await sandbox.run("backends.sh")).toEqual({ status: 0, stdout: "", stderr: "" });
     // The only member is still starting, so the current list must be kept.
-    box.members([member("a", "starting")]);
-    expect(await box.run("backends.sh")).toEqual({ status: 3, stdout: "", stderr: "" });
+    sandbox.setMembers([member("a", "starting")]);
+    expect(await sandbox.run("backends.sh")).toEqual({ status: 3, stdout: "", stderr: "" });
   });
 
   test("honours BACKEND_ROLE and BACKEND_PORT", async () => {
-    const box = new Sandbox(shell);
-    box.members([
+    const sandbox = new Sandbox(shell);
+    sandbox.setMembers([
       { name: "db1", tags: { role: "d.b" } },
       { name: "web1" },
       { name: "x", tags: { role: "dxb" } },
     ]);
-    const { stdout } = await box.run("backends.sh", { BACKEND_ROLE: "d.b", BACKEND_PORT: "5432" });
+    const { stdout } = await sandbox.run("backends.sh", {
+      BACKEND_ROLE: "d.b",
+      BACKEND_PORT: "5432",
+    });
     expect(stdout).toBe("db1 10.0.0.1 5432\n");
   });
 
   test("matches the role literally, not as a pattern", async () => {
-    const box = new Sandbox(shell);
-    box.members([
+    const sandbox = new Sandbox(shell);
+    sandbox.setMembers([
       { name: "a", tags: { role: "c++" } },
       { name: "b", tags: { role: "cc" } },
     ]);
-    const { stdout } = await box.run("backends.sh", { BACKEND_ROLE: "c++" });
+    const { stdout } = await sandbox.run("backends.sh", { BACKEND_ROLE: "c++" });
     expect(stdout).toBe("a 10.0.0.1 80\n");
   });
 
   test("skips every member with a hostile name, address or port", async () => {
-    const box = new Sandbox(shell);
-    box.members([...hostileMembers, ...otherMembers, ...botheredMembers]);
-    const { status, stdout, stderr } = await box.run("backends.sh");
+    const sandbox = new Sandbox(shell);
+    sandbox.setMembers([...hostileMembers, ...unrelatedMembers, ...membersWithHostileTags]);
+    const { status, stdout, stderr } = await sandbox.run("backends.sh");
     expect(stdout.trimEnd().split("\n")).toEqual(
-      botheredMembers.map(({ name, ip, tags }) => `${name} ${ip} ${tags?.port}`),
+      membersWithHostileTags.map(({ name, ip, tags }) => `${name} ${ip} ${tags?.port}`),
     );
     expect(status).toBe(0);
-    expect(box.files("canary")).toEqual([]);
-    const told = stderr.trimEnd().split("\n");
-    expect(told).toHaveLength(hostileMembers.length);
-    for (const line of told) {
+    expect(sandbox.files("canary")).toEqual([]);
+    const warnings = stderr.trimEnd().split("\n");
+    expect(warnings).toHaveLength(hostileMembers.length);
+    for (const line of warnings) {
       expect(line).toMatch(/^backends\.sh: left out, [a-z, ]*: [A-Za-z0-9._?-]{0,60}$/);
     }
   });
@@ -97,16 +100,16 @@ describe.for(shells)("backends.sh in $name", (shell) => {
       status: 0,
     },
   ])("when no member is alive because $what, exits with $status", async ({ members, status }) => {
-    const box = new Sandbox(shell);
-    box.members(members);
-    expect(await box.run("backends.sh")).toEqual({ status, stdout: "", stderr: "" });
+    const sandbox = new Sandbox(shell);
+    sandbox.setMembers(members);
+    expect(await sandbox.run("backends.sh")).toEqual({ status, stdout: "", stderr: "" });
   });
 
   test("exits with 1 when the agent is unreachable", async () => {
-    const box = new Sandbox(shell);
-    box.write("unable", "");
-    box.write("members", "Error connecting to Serf agent: dial tcp\n");
-    const { status, stdout, stderr } = await box.run("backends.sh");
+    const sandbox = new Sandbox(shell);
+    sandbox.write("unable", "");
+    sandbox.write("members", "Error connecting to Serf agent: dial tcp\n");
+    const { status, stdout, stderr } = await sandbox.run("backends.sh");
     expect({ status, stdout }).toEqual({ status: 1, stdout: "" });
     expect(stderr).toBe("backends.sh: Error connecting to Serf agent: dial tcp\n");
   });
@@ -114,18 +117,18 @@ describe.for(shells)("backends.sh in $name", (shell) => {
   test.for(["", "\n", "web1  10.0.0.1:7946  alive  role=web\n", "{}\n"])(
     "exits with 2 for the malformed member list %j",
     async (text) => {
-      const box = new Sandbox(shell);
-      box.write("members", text);
-      expect(await box.run("backends.sh")).toMatchObject({ status: 2, stdout: "" });
+      const sandbox = new Sandbox(shell);
+      sandbox.write("members", text);
+      expect(await sandbox.run("backends.sh")).toMatchObject({ status: 2, stdout: "" });
     },
   );
 
   test("lists 5,000 members", async () => {
-    const box = new Sandbox(shell);
-    box.members(
+    const sandbox = new Sandbox(shell);
+    sandbox.setMembers(
       Array.from({ length: 5_000 }, (_, index) => ({ name: `w${String(index).padStart(4, "0")}` })),
     );
-    const { stdout } = await box.run("backends.sh");
+    const { stdout } = await sandbox.run("backends.sh");
     expect(stdout.split("\n")).toHaveLength(5_001);
   });
 });

@@ -1,7 +1,7 @@
 import type { ListedMember } from "./sandbox.js";
 
 /** Payloads that attempt command injection or try to break out of a line, word or quote. */
-const texts: readonly string[] = [
+const payloads: readonly string[] = [
   "$(touch canary)",
   "`touch canary`",
   "'; touch canary; '",
@@ -62,8 +62,8 @@ const texts: readonly string[] = [
 
 /** Members that must be rejected because their name, port or address is hostile. */
 export const hostileMembers: readonly ListedMember[] = [
-  ...texts.map((name) => ({ name, tags: { role: "web", port: "80" } })),
-  ...texts.map((port, index) => ({ name: `port-${index}`, tags: { role: "web", port } })),
+  ...payloads.map((name) => ({ name, tags: { role: "web", port: "80" } })),
+  ...payloads.map((port, index) => ({ name: `port-${index}`, tags: { role: "web", port } })),
   ...[
     "0",
     "65536",
@@ -77,7 +77,7 @@ export const hostileMembers: readonly ListedMember[] = [
     " 80",
     "8.0",
   ].map((port, index) => ({ name: `number-${index}`, tags: { role: "web", port } })),
-  ...texts
+  ...payloads
     .concat("256.1.1.1", "1.2.3", "1.2.3.4.5", "999999999999.1.1.1", "localhost", "<nil>", "?0102")
     .concat("[::1%eth0]", "[::1];", "10.0.0.1 backup", "0x7f.0.0.1", "[::1")
     .map((ip, index) => ({ name: `address-${index}`, ip })),
@@ -86,8 +86,8 @@ export const hostileMembers: readonly ListedMember[] = [
 /**
  * Members that must be ignored because they do not have the role, however closely they imitate it.
  */
-export const otherMembers: readonly ListedMember[] = [
-  ...texts.map((role, index) => ({ name: `role-${index}`, tags: { role } })),
+export const unrelatedMembers: readonly ListedMember[] = [
+  ...payloads.map((role, index) => ({ name: `role-${index}`, tags: { role } })),
   ...["Web", "web ", " web", "webs", "we", "web,web", "w.b"].map((role, index) => ({
     name: `like-${index}`,
     tags: { role },
@@ -98,7 +98,7 @@ export const otherMembers: readonly ListedMember[] = [
 ];
 
 /** Valid members with hostile values in unused tags. They must be kept. */
-export const botheredMembers: readonly ListedMember[] = texts.map((text, index) => ({
+export const membersWithHostileTags: readonly ListedMember[] = payloads.map((text, index) => ({
   name: `good-${String(index).padStart(2, "0")}`,
   ip: `10.1.0.${index}`,
   tags: { role: "web", port: String(8000 + index), note: text, [`z${text}`]: text },

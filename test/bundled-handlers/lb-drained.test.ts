@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { Sandbox, shells } from "./sandbox.js";
 
 /** Builds a `show stat` row with only the columns that the script reads. */
-const stat = (server: string, inUse: number, status: string): string =>
+const statRow = (server: string, inUse: number, status: string): string =>
   ["web", server, "0", "0", String(inUse), ...Array(12).fill(""), status].join(",");
 
 const header = "# pxname,svname,qcur,qmax,scur,smax";
@@ -10,42 +10,65 @@ const noWorkers = "# workers\n12 worker 1 0 2d 2.6\n# old workers\n# programs\n"
 
 describe.for(shells)("lb-drained.sh in $name", (shell) => {
   /** Runs the script for `node` with canned responses from HAProxy's sockets. */
-  async function ask(node: string, stats: readonly string[], proc = noWorkers) {
-    const box = new Sandbox(shell);
-    box.write("stat", stats.join("\n"));
-    box.write("proc", proc);
-    box.script("bin/socat", 'case $4 in *admin*) cat "$DIR/stat" ;; *) cat "$DIR/proc" ;; esac');
-    return await box.run("lb-drained.sh", { DIR: box.dir }, `${node}\n`);
+  async function queryDrained(node: string, stats: readonly string[], proc = noWorkers) {
+    const sandbox = new Sandbox(shell);
+    sandbox.write("stat", stats.join("\n"));
+    sandbox.write("proc", proc);
+    sandbox.writeScript(
+      "bin/socat",
+      'case $4 in *admin*) cat "$DIR/stat" ;; *) cat "$DIR/proc" ;; esac',
+    );
+    return await sandbox.run("lb-drained.sh", { DIR: sandbox.dir }, `${node}\n`);
   }
 
-  const line = (state: string, inUse: number): string =>
+  const expectedLine = (state: string, inUse: number): string =>
     `{"balancer":"haproxy","node":"web1","state":"${state}","inUse":${inUse}}\n`;
 
   test.for([
-    { what: "gets requests", stats: [header, stat("web1", 2, "UP")], is: line("serving", 2) },
-    { what: "may get some", stats: [header, stat("web1", 0, "no check")], is: line("serving", 0) },
+    {
+      what: "gets requests",
+      stats: [header, statRow("web1", 2, "UP")],
+      is: expectedLine("serving", 2),
+    },
+    {
+      what: "may get some",
+      stats: [header, statRow("web1", 0, "no check")],
+      is: expectedLine("serving", 0),
+    },
     {
       what: "is in two pools",
-      stats: [header, stat("web1", 1, "MAINT"), stat("web1", 1, "UP")],
-      is: line("serving", 2),
+      stats: [header, statRow("web1", 1, "MAINT"), statRow("web1", 1, "UP")],
+      is: expectedLine("serving", 2),
     },
-    { what: "drains", stats: [header, stat("web1", 3, "DRAIN")], is: line("draining", 3) },
-    { what: "has drained", stats: [header, stat("web1", 0, "MAINT")], is: line("out", 0) },
-    { what: "is not there", stats: [header, stat("web10", 5, "UP")], is: line("out", 0) },
+    {
+      what: "drains",
+      stats: [header, statRow("web1", 3, "DRAIN")],
+      is: expectedLine("draining", 3),
+    },
+    {
+      what: "has drained",
+      stats: [header, statRow("web1", 0, "MAINT")],
+      is: expectedLine("out", 0),
+    },
+    {
+      what: "is not there",
+      stats: [header, statRow("web10", 5, "UP")],
+      is: expectedLine("out", 0),
+    },
     {
       what: "is still served by a process of before the reload",
       stats: [header],
       proc: "# workers\n12 worker 1 0 2d 2.6\n# old workers\n11 worker 2 1 3d 2.6\n",
-      is: line("draining", 1),
+      is: expectedLine("draining", 1),
     },
-    { what: "is at a proxy that cannot be asked", stats: [], is: line("unknown", 0) },
+    { what: "is at a proxy that cannot be asked", stats: [], is: expectedLine("unknown", 0) },
   ])("reports a node that $what as $is", async ({ is, proc, stats }) => {
-    expect(await ask("web1", stats, proc)).toEqual({ status: 0, stdout: is, stderr: "" });
+    expect(await queryDrained("web1", stats, proc)).toEqual({ status: 0, stdout: is, stderr: "" });
   });
 
   test("exits with 1 and no response for an invalid server name", async () => {
     for (const name of ['web1"', "we b", "$(id)", "a,b"]) {
-      expect(await ask(name, [header])).toMatchObject({ status: 1, stdout: "" });
+      expect(await queryDrained(name, [header])).toMatchObject({ status: 1, stdout: "" });
     }
   });
 });

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { Sandbox, shells } from "./sandbox.js";
 
-const time = "\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d:\\d\\dZ";
+const timestampPattern = "\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d:\\d\\dZ";
 
 describe.for(shells)("log.sh in $name", (shell) => {
   test.for([
@@ -36,17 +36,19 @@ describe.for(shells)("log.sh in $name", (shell) => {
       lines: [`user ${"e".repeat(300 - 26)} ${"y".repeat(1_000)}`],
     },
   ])("writes $what", async ({ event, stdin, lines }) => {
-    const box = new Sandbox(shell);
-    box.write("events.log", "before\n");
-    const environment = { ...event, GOSSIPD_EVENT_LOG: box.path("events.log") };
-    expect(await box.run("log.sh", environment, stdin)).toEqual({
+    const sandbox = new Sandbox(shell);
+    sandbox.write("events.log", "before\n");
+    const environment = { ...event, GOSSIPD_EVENT_LOG: sandbox.path("events.log") };
+    expect(await sandbox.run("log.sh", environment, stdin)).toEqual({
       status: 0,
       stdout: "",
       stderr: "",
     });
-    const [before, ...written] = box.read("events.log").split("\n").slice(0, -1);
+    const [before, ...written] = sandbox.read("events.log").split("\n").slice(0, -1);
     expect(before).toBe("before");
-    for (const line of written) expect(line).toMatch(new RegExp(`^${time} `));
-    expect(written.map((line) => line.replace(new RegExp(`^${time} `), ""))).toEqual(lines);
+    for (const line of written) expect(line).toMatch(new RegExp(`^${timestampPattern} `));
+    expect(written.map((line) => line.replace(new RegExp(`^${timestampPattern} `), ""))).toEqual(
+      lines,
+    );
   });
 });

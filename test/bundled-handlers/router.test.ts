@@ -2,15 +2,15 @@ import { chmodSync, mkdirSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { Sandbox, type Shell, shells } from "./sandbox.js";
 
-function folder(shell?: Shell): Sandbox {
-  const box = new Sandbox(shell);
-  mkdirSync(box.path("on"));
+function createRouterSandbox(shell?: Shell): Sandbox {
+  const sandbox = new Sandbox(shell);
+  mkdirSync(sandbox.path("on"));
   for (const name of ["member-join", "member-failed", "state", "user-deploy", "query-load.1_x-y"]) {
-    box.script(`on/${name}.sh`, `echo "${name}:$SERF_EVENT"; cat; exit 7`);
+    sandbox.writeScript(`on/${name}.sh`, `echo "${name}:$SERF_EVENT"; cat; exit 7`);
   }
-  box.script("canary.sh", "echo caught");
-  box.script("on/user-.sh", "echo caught");
-  return box;
+  sandbox.writeScript("canary.sh", "echo caught");
+  sandbox.writeScript("on/user-.sh", "echo caught");
+  return sandbox;
 }
 
 describe.for(shells)("router.sh in $name", (shell) => {
@@ -23,9 +23,9 @@ describe.for(shells)("router.sh in $name", (shell) => {
   ])(
     "routes $event to its script with stdin and returns its exit status",
     async ({ event, script }) => {
-      const box = folder(shell);
-      const environment = { ...event, ROUTER_DIR: box.path("on") };
-      expect(await box.run("router.sh", environment, "a\nb\n")).toEqual({
+      const sandbox = createRouterSandbox(shell);
+      const environment = { ...event, ROUTER_DIR: sandbox.path("on") };
+      expect(await sandbox.run("router.sh", environment, "a\nb\n")).toEqual({
         status: 7,
         stdout: `${script}:${event.SERF_EVENT}\na\nb\n`,
         stderr: "",
@@ -40,9 +40,13 @@ describe.for(shells)("router.sh in $name", (shell) => {
     { SERF_EVENT: "query", SERF_QUERY_NAME: "x".repeat(10_000) },
     { SERF_EVENT: "member-join", SERF_USER_EVENT: "deploy", ROUTER_DIR: "/no/such" },
   ])("silently ignores %j, which has no script", async (event) => {
-    const box = folder(shell);
-    const environment = { ROUTER_DIR: box.path("on"), ...event };
-    expect(await box.run("router.sh", environment)).toEqual({ status: 0, stdout: "", stderr: "" });
+    const sandbox = createRouterSandbox(shell);
+    const environment = { ROUTER_DIR: sandbox.path("on"), ...event };
+    expect(await sandbox.run("router.sh", environment)).toEqual({
+      status: 0,
+      stdout: "",
+      stderr: "",
+    });
   });
 
   test.for([
@@ -60,41 +64,41 @@ describe.for(shells)("router.sh in $name", (shell) => {
     "deploy?",
     "déploy",
   ])("rejects the event or query name %j", async (name) => {
-    const box = folder(shell);
+    const sandbox = createRouterSandbox(shell);
     for (const event of [
       { SERF_EVENT: "user", SERF_USER_EVENT: name },
       { SERF_EVENT: "query", SERF_QUERY_NAME: name },
     ]) {
-      const ran = await box.run("router.sh", { ...event, ROUTER_DIR: box.path("on") });
-      expect(ran).toEqual({
+      const result = await sandbox.run("router.sh", { ...event, ROUTER_DIR: sandbox.path("on") });
+      expect(result).toEqual({
         status: 1,
         stdout: "",
         stderr: "router.sh: this name has no script\n",
       });
     }
-    expect(box.files("canary")).toEqual(["canary.sh"]);
+    expect(sandbox.files("canary")).toEqual(["canary.sh"]);
   });
 
   test.for(["", "deploy", "member-join/../canary", "../canary"])(
     "rejects the event type %j",
     async (event) => {
-      const ran = await folder(shell).run("router.sh", { SERF_EVENT: event });
-      expect(ran).toMatchObject({ status: 1, stdout: "" });
+      const result = await createRouterSandbox(shell).run("router.sh", { SERF_EVENT: event });
+      expect(result).toMatchObject({ status: 1, stdout: "" });
     },
   );
 
   test("ignores a script that is not executable", async () => {
-    const box = folder(shell);
-    chmodSync(box.path("on/member-join.sh"), 0o644);
-    const environment = { SERF_EVENT: "member-join", ROUTER_DIR: box.path("on") };
-    expect(await box.run("router.sh", environment)).toMatchObject({ status: 0, stdout: "" });
+    const sandbox = createRouterSandbox(shell);
+    chmodSync(sandbox.path("on/member-join.sh"), 0o644);
+    const environment = { SERF_EVENT: "member-join", ROUTER_DIR: sandbox.path("on") };
+    expect(await sandbox.run("router.sh", environment)).toMatchObject({ status: 0, stdout: "" });
   });
 });
 
 test("router.sh defaults to the scripts in its own directory", async () => {
-  const box = new Sandbox();
+  const sandbox = new Sandbox();
   const environment = { SERF_EVENT: "member-join", HAPROXY_CFG: "/no/such.cfg" };
-  expect(await box.run("router.sh", environment)).toMatchObject({
+  expect(await sandbox.run("router.sh", environment)).toMatchObject({
     status: 1,
     stderr: "update-block.sh: no file /no/such.cfg\n",
   });

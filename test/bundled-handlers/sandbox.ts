@@ -39,7 +39,7 @@ function membersJson(members: readonly ListedMember[]): string {
   return `${toJson({ members: listed.length === 0 ? null : listed })}\n`;
 }
 
-export interface Ran {
+export interface ScriptResult {
   readonly status: number | null;
   readonly stdout: string;
   readonly stderr: string;
@@ -88,7 +88,7 @@ export class Sandbox {
   constructor(shell: Shell = shells[0] as Shell) {
     this.#shell = shell;
     mkdirSync(this.path("bin"));
-    this.script(
+    this.writeScript(
       "bin/gossipd",
       'echo "$*" >>"$DIR/asked"; cat "$DIR/members"; [ ! -e "$DIR/unable" ]',
     );
@@ -97,7 +97,7 @@ export class Sandbox {
         symlinkSync(findProgram("busybox") as string, this.path(`bin/${tool}`));
       }
     }
-    this.members([]);
+    this.setMembers([]);
     onTestFinished(() => rmSync(this.dir, { recursive: true, force: true }));
   }
 
@@ -105,15 +105,15 @@ export class Sandbox {
     return join(this.dir, name);
   }
 
-  members(members: readonly ListedMember[]): void {
-    this.write("members", membersJson(members));
+  setMembers(setMembers: readonly ListedMember[]): void {
+    this.write("members", membersJson(setMembers));
   }
 
   write(name: string, text: string): void {
     writeFileSync(this.path(name), text);
   }
 
-  script(name: string, text: string): void {
+  writeScript(name: string, text: string): void {
     // The path may be a symlink to BusyBox, which must not be overwritten.
     rmSync(this.path(name), { force: true });
     this.write(name, `#!/bin/sh\n${text}\n`);
@@ -133,7 +133,11 @@ export class Sandbox {
   }
 
   /** Runs one of the shipped handlers to completion. */
-  run(handler: string, environment: Record<string, string> = {}, stdin = ""): Promise<Ran> {
+  run(
+    handler: string,
+    environment: Record<string, string> = {},
+    stdin = "",
+  ): Promise<ScriptResult> {
     const [command = "sh", ...args] = this.#shell.command;
     const child = spawn(command, [...args, join(handlersDir, handler)], {
       cwd: this.dir,

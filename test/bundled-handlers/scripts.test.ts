@@ -40,16 +40,16 @@ test.skipIf(missingPrograms("shellcheck").length > 0)("all scripts pass shellche
 
 describe.for(["member-join.sh", "member-leave.sh"])("%s", (name) => {
   test("updates the config like haproxy.sh", async () => {
-    const box = new Sandbox();
-    box.members([{ name: "web1" }]);
-    box.write("proxy.cfg", "# gossipd begin\n# gossipd end\n");
+    const sandbox = new Sandbox();
+    sandbox.setMembers([{ name: "web1" }]);
+    sandbox.write("proxy.cfg", "# gossipd begin\n# gossipd end\n");
     const environment = {
       SERF_EVENT: name.slice(0, -3),
-      HAPROXY_CFG: box.path("proxy.cfg"),
+      HAPROXY_CFG: sandbox.path("proxy.cfg"),
       HAPROXY_CHECK: "true",
       HAPROXY_RELOAD: "true",
     };
-    expect(await box.run(name, environment)).toEqual({ status: 0, stdout: "", stderr: "" });
-    expect(box.read("proxy.cfg")).toContain("server web1 10.0.0.1:80\n");
+    expect(await sandbox.run(name, environment)).toEqual({ status: 0, stdout: "", stderr: "" });
+    expect(sandbox.read("proxy.cfg")).toContain("server web1 10.0.0.1:80\n");
   });
 });

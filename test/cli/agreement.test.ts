@@ -5,22 +5,22 @@ import { eventually } from "../../src/kit/waiting.js";
 import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { handleViewRequest, viewQuery } from "../../src/observe/view/view-exchange.js";
 import type { QueryRecord, RpcQueryParams } from "../../src/rpc/api.js";
-import { embed, gossipOf } from "../lib/embedding.js";
-import { Bench } from "../rpc/bench.js";
+import { getGossipAddress, startEmbeddedAgent } from "../lib/embedding.js";
+import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
-import { run } from "./run-command.js";
+import { runCliCommand } from "./run-command.js";
 
 /** Starts a fake agent named `a` in a cluster where each member has the view given in `views`. */
-async function cluster(views: Readonly<Record<string, readonly Member[] | "serf">>) {
-  const bench = await Bench.start();
-  bench.api.sections = new Map([["agent", new Map([["name", "a"]])]]);
-  bench.api.known = views.a as readonly Member[];
-  bench.api.answering = (question) =>
-    Object.entries(views).flatMap(([name, view]) => answersOf(name, view, question));
-  return bench;
+async function startFakeCluster(views: Readonly<Record<string, readonly Member[] | "serf">>) {
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.statsSections = new Map([["agent", new Map([["name", "a"]])]]);
+  fakeAgent.api.memberList = views.a as readonly Member[];
+  fakeAgent.api.onQuery = (query) =>
+    Object.entries(views).flatMap(([name, view]) => createReplies(name, view, query));
+  return fakeAgent;
 }
 
-function answersOf(
+function createReplies(
   from: string,
   view: readonly Member[] | "serf",
   { filterNodes, name, payload }: RpcQueryParams,
@@ -28,12 +28,12 @@ function answersOf(
   if (filterNodes.length > 0 && !filterNodes.includes(from)) return [];
   if (view === "serf" || name !== viewQuery) return [{ kind: "ack", from }];
   const digest = new ViewDigest(
-    view.map((one) => ({ ...one, address: formatAddress(one.address) })),
+    view.map((entry) => ({ ...entry, address: formatAddress(entry.address) })),
   );
-  const answer = handleViewRequest(Buffer.from(payload).toString(), digest, 300) ?? "";
+  const response = handleViewRequest(Buffer.from(payload).toString(), digest, 300) ?? "";
   return [
     { kind: "ack", from },
-    { kind: "response", from, payload: Buffer.from(answer) },
+    { kind: "response", from, payload: Buffer.from(response) },
   ];
 }
 
@@ -41,8 +41,8 @@ const all = ["a", "b", "c", "d"].map((name) => member(name, { tags: { role: "web
 
 describe("members -agree", () => {
   test("reports agreement and exits with 0 when all views match", async () => {
-    const { code, stdout } = await run(
-      await cluster({ a: all, b: all, c: all, d: all }),
+    const { code, stdout } = await runCliCommand(
+      await startFakeCluster({ a: all, b: all, c: all, d: all }),
       "members",
       "-agree",
     );
@@ -52,15 +52,15 @@ describe("members -agree", () => {
   });
 
   test("lists the members that differ and their differences", async () => {
-    const odd = [
+    const divergent = [
       member("a", { tags: { role: "web" }, status: "failed" }),
       member("b", { tags: { role: "web" } }),
       member("c", { tags: { role: "db", zone: "1" } }),
       member("d", { tags: { role: "web" }, ip: [10, 0, 0, 4] }),
       member("e\n"),
     ];
-    const { code, stdout } = await run(
-      await cluster({ a: all, b: all, c: odd, d: odd }),
+    const { code, stdout } = await runCliCommand(
+      await startFakeCluster({ a: all, b: all, c: divergent, d: divergent }),
       "members",
       "--agree",
     );
@@ -78,24 +78,24 @@ describe("members -agree", () => {
   });
 
   test("notes when the local agent is in the minority", async () => {
-    const bench = await cluster({ a: all.slice(0, 3), b: all, c: all, d: all });
-    const { stdout } = await run(bench, "members", "-agree");
+    const fakeAgent = await startFakeCluster({ a: all.slice(0, 3), b: all, c: all, d: all });
+    const { stdout } = await runCliCommand(fakeAgent, "members", "-agree");
     expect(stdout).toContain("do not agree; most see it otherwise than a\n");
   });
 
   test("lists Serf agents as unresponsive and still reports agreement", async () => {
-    const bench = await cluster({ a: all, b: all, c: "serf", d: "serf" });
-    const { code, stdout } = await run(bench, "members", "-agree");
+    const fakeAgent = await startFakeCluster({ a: all, b: all, c: "serf", d: "serf" });
+    const { code, stdout } = await runCliCommand(fakeAgent, "members", "-agree");
     expect(stdout).toContain("2 of 4 answered and agree\nsame here:  a, b\nno answer:  c, d (");
     expect(code).toBe(0);
   });
 
   test("compares views when the local agent is a Serf agent", async () => {
-    const bench = await cluster({ a: all, b: all, c: all.slice(0, 2), d: all });
-    const answer = bench.api.answering;
-    bench.api.answering = (question) =>
-      (answer?.(question) ?? []).filter((one) => one.kind !== "response" || one.from !== "a");
-    const { code, stdout } = await run(bench, "members", "-agree", "-format=json");
+    const fakeAgent = await startFakeCluster({ a: all, b: all, c: all.slice(0, 2), d: all });
+    const original = fakeAgent.api.onQuery;
+    fakeAgent.api.onQuery = (query) =>
+      (original?.(query) ?? []).filter((reply) => reply.kind !== "response" || reply.from !== "a");
+    const { code, stdout } = await runCliCommand(fakeAgent, "members", "-agree", "-format=json");
     expect(JSON.parse(stdout)).toMatchObject({
       node: "a",
       members: 4,
@@ -116,25 +116,25 @@ describe("members -agree", () => {
   });
 
   test("does not count a remembered left member as disagreement", async () => {
-    const gone = [...all, member("old", { status: "left" })];
-    const bench = await cluster({ a: all, b: gone, c: all, d: all });
-    const { code, stdout } = await run(bench, "members", "-agree");
+    const withLeftMember = [...all, member("old", { status: "left" })];
+    const fakeAgent = await startFakeCluster({ a: all, b: withLeftMember, c: all, d: all });
+    const { code, stdout } = await runCliCommand(fakeAgent, "members", "-agree");
     expect(stdout).toContain("remembers:  b\n  old  left there, unknown here\n");
     expect(code).toBe(0);
   });
 
   test("exits with 2 when no other member responds", async () => {
-    const bench = await cluster({ a: all, b: "serf", c: "serf", d: "serf" });
-    expect((await run(bench, "members", "-agree")).code).toBe(2);
+    const fakeAgent = await startFakeCluster({ a: all, b: "serf", c: "serf", d: "serf" });
+    expect((await runCliCommand(fakeAgent, "members", "-agree")).code).toBe(2);
   });
 
   test("truncates the list when hundreds of members differ", async () => {
     const many = Array.from({ length: 400 }, (_, index) =>
       member(`web-${index}`, { status: "leaving" }),
     );
-    const other = many.map((one) => ({ ...one, status: "left" as const }));
-    const bench = await cluster({ a: many, b: other });
-    const { code, stdout } = await run(bench, "members", "-agree");
+    const leftMembers = many.map((entry) => ({ ...entry, status: "left" as const }));
+    const fakeAgent = await startFakeCluster({ a: many, b: leftMembers });
+    const { code, stdout } = await runCliCommand(fakeAgent, "members", "-agree");
     expect(stdout).toContain("differs:    b\n  web-0    left there, leaving here\n");
     expect(stdout).toMatch(/\n {2}and at least \d+ differences more\n$/);
     expect(code).toBe(1);
@@ -142,13 +142,21 @@ describe("members -agree", () => {
 });
 
 test("members -agree reports agreement between two real agents", async () => {
-  const one = await embed({ name: "one", rpcAddr: "127.0.0.1:0", tags: { role: "lb" } });
-  const two = await embed({ name: "two", join: [gossipOf(one)], tags: { role: "web" } });
+  const first = await startEmbeddedAgent({
+    name: "one",
+    rpcAddr: "127.0.0.1:0",
+    tags: { role: "lb" },
+  });
+  const second = await startEmbeddedAgent({
+    name: "two",
+    join: [getGossipAddress(first)],
+    tags: { role: "web" },
+  });
   await eventually("both know both", () =>
-    [one, two].every((agent) => agent.members({ status: "alive" }).length === 2),
+    [first, second].every((agent) => agent.members({ status: "alive" }).length === 2),
   );
-  const port = Number(/:(\d+)$/.exec(one.rpcAddress ?? "")?.[1]);
-  const { code, stdout } = await run({ host: "127.0.0.1", port }, "members", "-agree");
+  const port = Number(/:(\d+)$/.exec(first.rpcAddress ?? "")?.[1]);
+  const { code, stdout } = await runCliCommand({ host: "127.0.0.1", port }, "members", "-agree");
   expect(stdout).toContain("2 of 2 answered and agree\nsame here:  one, two\n");
   expect(code).toBe(0);
 });

@@ -16,10 +16,10 @@ const options: readonly OptionSpec[] = [
   { flag: "protocol", kind: "integer", help: "" },
 ];
 
-function parse(line: string, tail?: Command["tail"]): { given: string[]; rest: readonly string[] } {
+function parse(line: string, tail?: Command["tail"]): { flags: string[]; rest: readonly string[] } {
   const command = tail === undefined ? { options } : { options, tail };
-  const { flags: given, positionals } = parseArguments(command, line === "" ? [] : line.split(" "));
-  return { given: given.map(({ flag, value }) => `${flag}:${value}`), rest: positionals };
+  const { flags, positionals } = parseArguments(command, line === "" ? [] : line.split(" "));
+  return { flags: flags.map(({ flag, value }) => `${flag}:${value}`), rest: positionals };
 }
 
 test.for([
@@ -38,8 +38,8 @@ test.for([
   ["--detailed=T -detailed=0", ["detailed:true", "detailed:false"], []],
   ["-name a -- -name b", ["name:a"], ["-name", "b"]],
   ["-protocol -3", ["protocol:-3"], []],
-] as const)("parses '%s' like Go's flag package", ([line, given, rest]) => {
-  expect(parse(line)).toEqual({ given, rest });
+] as const)("parses '%s' like Go's flag package", ([line, flags, rest]) => {
+  expect(parse(line)).toEqual({ flags, rest });
 });
 
 test.for([
@@ -48,8 +48,8 @@ test.for([
   ["a -- -name b", [], ["a", "-name", "b"]],
   ["a -x -name b", ["name:b"], ["a", "-x"]],
   ["-name a - b", ["name:a"], ["-", "b"]],
-] as const)("parses interspersed flags in '%s'", ([line, given, rest]) => {
-  expect(parse(line)).toEqual({ given, rest });
+] as const)("parses interspersed flags in '%s'", ([line, flags, rest]) => {
+  expect(parse(line)).toEqual({ flags, rest });
 });
 
 test.for([
@@ -61,8 +61,8 @@ test.for([
   ["deploy -name=a", [], ["deploy", "-name=a"]],
   ["deploy -rpc-auth=a", ["rpc-auth:a"], ["deploy"]],
   ["deploy -- -rpc-auth=a", [], ["deploy", "-rpc-auth=a"]],
-] as const)("separates flags from the payload in '%s'", ([line, given, rest]) => {
-  expect(parse(line, "payload")).toEqual({ given, rest });
+] as const)("separates flags from the payload in '%s'", ([line, flags, rest]) => {
+  expect(parse(line, "payload")).toEqual({ flags, rest });
 });
 
 test.for([
@@ -70,14 +70,14 @@ test.for([
   ["-name a -- app -- -x", ["name:a"], ["app", "--", "-x"]],
 ] as const)(
   "passes the application's arguments in '%s' through unparsed",
-  ([line, given, rest]) => {
-    expect(parse(line, "application")).toEqual({ given, rest });
+  ([line, flags, rest]) => {
+    expect(parse(line, "application")).toEqual({ flags, rest });
   },
 );
 
 test("throws HelpWanted for -h in a flag position but not as a flag's value", () => {
   expect(() => parse("-name a -h app", "application")).toThrow(HelpWanted);
-  expect(parse("-name -h app", "application").given).toEqual(["name:-h"]);
+  expect(parse("-name -h app", "application").flags).toEqual(["name:-h"]);
 });
 
 test.for([
@@ -136,8 +136,8 @@ test.for([
   [["-name", "-help"], true],
   [["--", "-h"], false],
   [["-hh", "h", "help"], false],
-] as const)("hasHelpFlag(%j) returns %s", ([argv, asks]) => {
-  expect(hasHelpFlag(argv)).toBe(asks);
+] as const)("hasHelpFlag(%j) returns %s", ([argv, expected]) => {
+  expect(hasHelpFlag(argv)).toBe(expected);
 });
 
 test("splits a tag at the first equals sign and rejects an empty key", () => {

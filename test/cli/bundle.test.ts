@@ -11,67 +11,70 @@ const { inputs }: Metafile = JSON.parse(
 );
 
 /** Returns the source files and packages that are evaluated before `source` runs. */
-function staticImportsOf(source: string): string[] {
+function listStaticImports(source: string): string[] {
   expect(inputs).toHaveProperty([source]);
-  const found = new Set(["src/cli/main.ts", source]);
-  for (const path of found) {
+  const reachable = new Set(["src/cli/main.ts", source]);
+  for (const path of reachable) {
     // The stub of a lazy import requires its module on first use only.
     if (path.startsWith("lazy:")) continue;
     for (const next of inputs[path]?.imports ?? []) {
-      if (next.kind !== "dynamic-import") found.add(next.path);
+      if (next.kind !== "dynamic-import") reachable.add(next.path);
     }
   }
-  return [...found].map((path) => path.replace("node_modules/", ""));
+  return [...reachable].map((path) => path.replace("node_modules/", ""));
 }
 
 /** Returns the file that the registry imports for a command. */
-function sourceOf(command: string): string {
+function findCommandSource(command: string): string {
   const load = commandRegistry.find(({ name }) => name === command)?.load;
   return `src/cli/${/commands\/[\w-]+/.exec(String(load))?.[0]}.ts`;
 }
 
-function matching(paths: readonly string[], pattern: RegExp): string[] {
+function filterMatching(paths: readonly string[], pattern: RegExp): string[] {
   return paths.filter((path) => pattern.test(path));
 }
 
-const clients = commandRegistry
+const clientCommands = commandRegistry
   .map(({ name }) => name)
   .filter((name) => !["agent", "config", "completion", "doctor", "run"].includes(name));
 
 describe("modules evaluated at startup", () => {
-  test.for(clients)("%s does not load the agent, the protocol core or the logger", (name) => {
-    // Clients share the text codec with the agent.
-    const unwanted =
-      /^src\/(agent|handlers\/(dispatch|journal)|swim|serf|sim|wire(?!\/(text|plain-bytes)\.))\/|^(uplot|pino|re2js|commander)/;
-    expect(matching(staticImportsOf(sourceOf(name)), unwanted)).toEqual([]);
-  });
+  test.for(clientCommands)(
+    "%s does not load the agent, the protocol core or the logger",
+    (name) => {
+      // Clients share the text codec with the agent.
+      const unwanted =
+        /^src\/(agent|handlers\/(dispatch|journal)|swim|serf|sim|wire(?!\/(text|plain-bytes)\.))\/|^(uplot|pino|re2js|commander)/;
+      expect(filterMatching(listStaticImports(findCommandSource(name)), unwanted)).toEqual([]);
+    },
+  );
 
   test.for(["agent", "config"])("%s does not load the load balancer", (name) => {
-    const loaded = staticImportsOf(sourceOf(name));
+    const loaded = listStaticImports(findCommandSource(name));
     expect(loaded).toContain("src/agent/config/lb-config.ts");
-    expect(matching(loaded, /^(src\/lb\/|liquidjs|diff)/)).toEqual([]);
+    expect(filterMatching(loaded, /^(src\/lb\/|liquidjs|diff)/)).toEqual([]);
   });
 
   test.for(["agent", "doctor"])("%s does not load the application supervisor", (name) => {
     const unwanted = /^src\/supervise\/(application|ask|guard|supervisor)\.ts/;
-    expect(matching(staticImportsOf(sourceOf(name)), unwanted)).toEqual([]);
+    expect(filterMatching(listStaticImports(findCommandSource(name)), unwanted)).toEqual([]);
   });
 
   test("agent does not load the HTTP server or Prometheus metrics", () => {
-    const loaded = staticImportsOf(sourceOf("agent"));
+    const loaded = listStaticImports(findCommandSource("agent"));
     expect(loaded).toContain("src/agent/api/http-service.ts");
     const unwanted = /^(src\/(http|agent\/prometheus)\/|hono|@hono|prom-client|preact)/;
-    expect(matching(loaded, unwanted)).toEqual([]);
+    expect(filterMatching(loaded, unwanted)).toEqual([]);
   });
 
   test("the HTTP server does not load its routes before the first request", () => {
     const unwanted = /^(src\/http\/app\.ts|hono|@hono|prom-client)/;
-    expect(matching(staticImportsOf("src/http/server.ts"), unwanted)).toEqual([]);
+    expect(filterMatching(listStaticImports("src/http/server.ts"), unwanted)).toEqual([]);
   });
 });
 
 test("the command line bundle contains neither the simulator nor its plots", () => {
-  expect(matching(Object.keys(inputs), /^(src\/sim|node_modules\/uplot)\//)).toEqual([]);
+  expect(filterMatching(Object.keys(inputs), /^(src\/sim|node_modules\/uplot)\//)).toEqual([]);
 });
 
 test("prom-client is imported by file, because its index loads every metric type", () => {
@@ -81,7 +84,7 @@ test("prom-client is imported by file, because its index loads every metric type
 });
 
 /** Runs the built program and returns what it passes to `require`. */
-function requiredBy(...args: string[]): string[] {
+function traceRequires(...args: string[]): string[] {
   const script = `const Module = require("node:module");
     const { require: load } = Module.prototype;
     Module.prototype.require = function (id) {
@@ -97,21 +100,21 @@ function requiredBy(...args: string[]): string[] {
   return [...new Set(stdout.match(/(?<=^require ).*/gm))];
 }
 
-function chunksIn(required: readonly string[]): string[] {
+function getChunkNames(required: readonly string[]): string[] {
   const names = required.flatMap((id) => /(?<=\/)[a-z]+(?=[\w-]*\.cjs$)/.exec(id) ?? []);
   return [...new Set(names)].sort();
 }
 
 test("the agent starts from three chunks, and defers unused built-in modules and re2js", () => {
-  const required = requiredBy("agent", "-profile=moon");
-  expect(chunksIn(required)).toEqual(["agent", "main", "shared"]);
-  expect(matching(required, /^(re2js|node:(child_process|zlib|dns\/promises))$/)).toEqual([]);
+  const required = traceRequires("agent", "-profile=moon");
+  expect(getChunkNames(required)).toEqual(["agent", "main", "shared"]);
+  expect(filterMatching(required, /^(re2js|node:(child_process|zlib|dns\/promises))$/)).toEqual([]);
 });
 
 test.for(["members", "health"])("%s needs only the entry file", (name) => {
-  expect(chunksIn(requiredBy(name, "-rpc-addr=127.0.0.1:1"))).toEqual(["main"]);
+  expect(getChunkNames(traceRequires(name, "-rpc-addr=127.0.0.1:1"))).toEqual(["main"]);
 });
 
-test.for(clients)("%s does not load the agent's chunk", (name) => {
-  expect(chunksIn(requiredBy(name, "-h"))).not.toContain("agent");
+test.for(clientCommands)("%s does not load the agent's chunk", (name) => {
+  expect(getChunkNames(traceRequires(name, "-h"))).not.toContain("agent");
 });

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { Bench } from "../rpc/bench.js";
+import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { FakeTerminal } from "./fake-terminal.js";
-import { bad, good, run } from "./run-command.js";
+import { failureResult, runCliCommand, successResult } from "./run-command.js";
 
 const cluster = [
   member("web-2", { ip: [10, 0, 0, 2], port: 7947, tags: { role: "web", dc: "b" } }),
@@ -13,10 +13,10 @@ const cluster = [
 ];
 
 test("members lists members sorted by name", async () => {
-  const bench = await Bench.start();
-  bench.api.known = cluster;
-  expect(await run(bench, "members", "ignored")).toEqual(
-    good(
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.memberList = cluster;
+  expect(await runCliCommand(fakeAgent, "members", "ignored")).toEqual(
+    successResult(
       [
         "db     [fd00::1]:7946  failed   ",
         "web-1  10.0.0.1:7946   leaving  role=web",
@@ -27,21 +27,21 @@ test("members lists members sorted by name", async () => {
 });
 
 test("members -detailed adds the protocol version columns", async () => {
-  const bench = await Bench.start();
-  bench.api.known = cluster.slice(0, 2);
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.memberList = cluster.slice(0, 2);
   const versions = "Protocol Version: 5  Available Protocol Range: [2, 5]";
-  expect(await run(bench, "members", "-detailed")).toEqual(
-    good(
+  expect(await runCliCommand(fakeAgent, "members", "-detailed")).toEqual(
+    successResult(
       `db     [fd00::1]:7946  failed                 ${versions}\nweb-2  10.0.0.2:7947   alive   dc=b,role=web  ${versions}\n`,
     ),
   );
 });
 
 test("members -format=json matches Serf's format", async () => {
-  const bench = await Bench.start();
-  bench.api.known = cluster.slice(0, 1);
-  expect(await run(bench, "members", "-format=json", "-detailed")).toEqual(
-    good(`{
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.memberList = cluster.slice(0, 1);
+  expect(await runCliCommand(fakeAgent, "members", "-format=json", "-detailed")).toEqual(
+    successResult(`{
   "members": [
     {
       "name": "web-2",
@@ -65,25 +65,27 @@ test("members -format=json matches Serf's format", async () => {
 });
 
 test("members prints an empty line, or null in JSON, when nothing matches", async () => {
-  const bench = await Bench.start();
-  expect(await run(bench, "members", "-name", "nobody")).toEqual(good("\n"));
-  expect(await run(bench, "members", "-format", "json")).toEqual(good('{\n  "members": null\n}\n'));
+  const fakeAgent = await TestRpcServer.start();
+  expect(await runCliCommand(fakeAgent, "members", "-name", "nobody")).toEqual(successResult("\n"));
+  expect(await runCliCommand(fakeAgent, "members", "-format", "json")).toEqual(
+    successResult('{\n  "members": null\n}\n'),
+  );
 });
 
 test("members escapes control characters and spaces in names and tags", async () => {
-  const bench = await Bench.start();
-  bench.api.known = [
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.memberList = [
     member("evil  10.9.9.9:1  alive\nx", { tags: { a: "1\n2", b: "3\t4", c: "5|6", d: "7,8=9" } }),
     member("plain"),
     member("\u001b[2Jclear", { tags: { "k\r": "\u009b" } }),
   ];
-  expect((await run(bench, "members")).stdout.split("\n")).toEqual([
+  expect((await runCliCommand(fakeAgent, "members")).stdout.split("\n")).toEqual([
     "\\x1b[2Jclear                            127.0.0.1:7946  alive  k\\r=\\u009b",
     "evil\\x20\\x2010.9.9.9:1\\x20\\x20alive\\nx  127.0.0.1:7946  alive  a=1\\n2,b=3\\t4,c=5|6,d=7,8=9",
     "plain                                   127.0.0.1:7946  alive",
     "",
   ]);
-  const { stdout } = await run(bench, "members", "-format=json");
+  const { stdout } = await runCliCommand(fakeAgent, "members", "-format=json");
   const { members } = JSON.parse(stdout) as { members: { name: string; tags: object }[] };
   expect(members[1]).toMatchObject({
     name: "evil  10.9.9.9:1  alive\nx",
@@ -108,9 +110,9 @@ test.for([
     ["db", "web-1", "web-2"],
   ],
 ] as const)("members %j selects %j", async ([flags, names]) => {
-  const bench = await Bench.start();
-  bench.api.known = cluster;
-  const { stdout } = await run(bench, "members", ...flags);
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.memberList = cluster;
+  const { stdout } = await runCliCommand(fakeAgent, "members", ...flags);
   expect(
     stdout
       .split("\n")
@@ -120,20 +122,27 @@ test.for([
 });
 
 test("members -role prints its deprecation warning to stdout for text and to stderr otherwise", async () => {
-  const bench = await Bench.start();
-  bench.api.known = cluster;
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.memberList = cluster;
   const warning = "Deprecation warning: 'Role' has been replaced with 'Tags'\n";
-  const text = await run(bench, "members", "-role", "web", "-tag", "dc=b");
-  expect(text).toEqual(good(`${warning}web-2  10.0.0.2:7947  alive  dc=b,role=web\n`));
-  const json = await run(bench, "members", "-role", "web", "-format", "json");
+  const text = await runCliCommand(fakeAgent, "members", "-role", "web", "-tag", "dc=b");
+  expect(text).toEqual(successResult(`${warning}web-2  10.0.0.2:7947  alive  dc=b,role=web\n`));
+  const json = await runCliCommand(fakeAgent, "members", "-role", "web", "-format", "json");
   expect(json.stderr).toBe(warning);
-  const filled = await run(bench, "members", "-role", "web", "-template", "{{ members.size }}");
-  expect([filled.stdout.trim(), filled.stderr]).toEqual(["2", warning]);
+  const templated = await runCliCommand(
+    fakeAgent,
+    "members",
+    "-role",
+    "web",
+    "-template",
+    "{{ members.size }}",
+  );
+  expect([templated.stdout.trim(), templated.stderr]).toEqual(["2", warning]);
   expect(JSON.parse(json.stdout)).toMatchObject({
     members: [{ name: "web-1" }, { name: "web-2" }],
   });
-  expect(await run(bench, "members", "-role", "web", "-tag", "x")).toEqual(
-    bad(`${warning}Error: Invalid tag: 'x'\n`),
+  expect(await runCliCommand(fakeAgent, "members", "-role", "web", "-tag", "x")).toEqual(
+    failureResult(`${warning}Error: Invalid tag: 'x'\n`),
   );
 });
 
@@ -162,8 +171,8 @@ test.for([
     ["members", "-rpc-addr=a:99999"],
     "Error connecting to Serf agent: dial tcp: address 99999: invalid port\n",
   ],
-] as const)("%j fails with one line on stdout", async ([words, line]) => {
-  expect(await run(await Bench.start(), ...words)).toEqual(bad(line));
+] as const)("%j fails with one line on stdout", async ([args, line]) => {
+  expect(await runCliCommand(await TestRpcServer.start(), ...args)).toEqual(failureResult(line));
 });
 
 test.for([
@@ -172,10 +181,10 @@ test.for([
   [["force-leave", "a"], "Error force leaving: no such luck\n"],
   [["members"], "Error retrieving members: no such luck\n"],
   [["tags", "-delete=a"], "Error setting tags: no such luck\n"],
-] as const)("%j prints the agent's error with Serf's prefix", async ([words, line]) => {
-  const bench = await Bench.start();
-  bench.api.failure = "no such luck";
-  expect(await run(bench, ...words)).toEqual(bad(line));
+] as const)("%j prints the agent's error with Serf's prefix", async ([args, line]) => {
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.failure = "no such luck";
+  expect(await runCliCommand(fakeAgent, ...args)).toEqual(failureResult(line));
 });
 
 test.for([
@@ -189,35 +198,40 @@ test.for([
   [["tags"], "Usage: gossipd tags [options]\n"],
 ] as const)(
   "%j prints the usage to stdout when arguments are missing or extra",
-  async ([words, start]) => {
-    const ran = await run(await Bench.start(), ...words);
-    expect(ran.stdout.startsWith(start)).toBe(true);
-    expect(ran).toMatchObject({ code: 1, stderr: "" });
+  async ([args, start]) => {
+    const result = await runCliCommand(await TestRpcServer.start(), ...args);
+    expect(result.stdout.startsWith(start)).toBe(true);
+    expect(result).toMatchObject({ code: 1, stderr: "" });
   },
 );
 
 test("join reports the number of nodes contacted, or the failures", async () => {
-  const bench = await Bench.start();
-  bench.api.joined = { contacted: 2, error: "" };
-  expect(await run(bench, "join", "a", "-replay", "b", "--", "-x")).toEqual(
-    good("Successfully joined cluster by contacting 2 nodes.\n"),
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.joinResult = { contacted: 2, error: "" };
+  expect(await runCliCommand(fakeAgent, "join", "a", "-replay", "b", "--", "-x")).toEqual(
+    successResult("Successfully joined cluster by contacting 2 nodes.\n"),
   );
-  bench.api.joined = { contacted: 0, error: "1 error occurred:\n\t* Failed to join a: x\n\n" };
-  expect(await run(bench, "join", "a")).toEqual(
-    bad("Error joining the cluster: 1 error occurred:\n\t* Failed to join a: x\n\n\n"),
+  fakeAgent.api.joinResult = {
+    contacted: 0,
+    error: "1 error occurred:\n\t* Failed to join a: x\n\n",
+  };
+  expect(await runCliCommand(fakeAgent, "join", "a")).toEqual(
+    failureResult("Error joining the cluster: 1 error occurred:\n\t* Failed to join a: x\n\n\n"),
   );
-  expect(bench.api.calls).toEqual(["join a b -x true", "join a false"]);
+  expect(fakeAgent.api.calls).toEqual(["join a b -x true", "join a false"]);
 });
 
 test("leave, force-leave and tags send the matching RPC requests", async () => {
-  const bench = await Bench.start();
-  expect(await run(bench, "force-leave", "a")).toEqual(good(""));
-  expect(await run(bench, "force-leave", "-prune", "a")).toEqual(good(""));
-  expect(await run(bench, "tags", "-set", "a=b=c", "-set=d=", "-delete", "e")).toEqual(
-    good("Successfully updated agent tags\n"),
+  const fakeAgent = await TestRpcServer.start();
+  expect(await runCliCommand(fakeAgent, "force-leave", "a")).toEqual(successResult(""));
+  expect(await runCliCommand(fakeAgent, "force-leave", "-prune", "a")).toEqual(successResult(""));
+  expect(
+    await runCliCommand(fakeAgent, "tags", "-set", "a=b=c", "-set=d=", "-delete", "e"),
+  ).toEqual(successResult("Successfully updated agent tags\n"));
+  expect(await runCliCommand(fakeAgent, "leave")).toEqual(
+    successResult("Graceful leave complete\n"),
   );
-  expect(await run(bench, "leave")).toEqual(good("Graceful leave complete\n"));
-  expect(bench.api.calls).toEqual([
+  expect(fakeAgent.api.calls).toEqual([
     "forceLeave a false",
     "forceLeave a true",
     'setTags [["a","b=c"],["d",""]] ["e"]',
@@ -226,67 +240,71 @@ test("leave, force-leave and tags send the matching RPC requests", async () => {
 });
 
 test("info prints sorted sections as text and as JSON", async () => {
-  const bench = await Bench.start();
-  bench.api.sections = new Map([
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.statsSections = new Map([
     ["tags", new Map([["role", "web\nx"]])],
     ["agent", new Map([["name", "a"]])],
     ["event_handlers", new Map()],
   ]);
-  expect(await run(bench, "info")).toEqual(
-    good("agent:\n\tname = a\nevent_handlers:\ntags:\n\trole = web\\nx\n"),
+  expect(await runCliCommand(fakeAgent, "info")).toEqual(
+    successResult("agent:\n\tname = a\nevent_handlers:\ntags:\n\trole = web\\nx\n"),
   );
-  expect(await run(bench, "info", "-format=json")).toEqual(
-    good(
+  expect(await runCliCommand(fakeAgent, "info", "-format=json")).toEqual(
+    successResult(
       '{\n  "agent": {\n    "name": "a"\n  },\n  "event_handlers": {},\n  "tags": {\n    "role": "web\\nx"\n  }\n}\n',
     ),
   );
 });
 
 test("-rpc-addr and -rpc-auth take precedence over SERF_RPC_ADDR and SERF_RPC_AUTH", async () => {
-  const bench = await Bench.start({ authKey: "secret" });
-  const here = `127.0.0.1:${bench.port}`;
-  const outcome = async (env: Record<string, string>, ...flags: string[]): Promise<string> => {
+  const fakeAgent = await TestRpcServer.start({ authKey: "secret" });
+  const address = `127.0.0.1:${fakeAgent.port}`;
+  const runMembers = async (env: Record<string, string>, ...flags: string[]): Promise<string> => {
     const terminal = new FakeTerminal(env);
     await runCommandLine(["members", ...flags], terminal);
     return terminal.stdout;
   };
-  const refused = "Error connecting to Serf agent: Invalid authentication token\n";
-  const wanted = "Error retrieving members: Authentication required\n";
-  expect(await outcome({ SERF_RPC_ADDR: here, SERF_RPC_AUTH: "secret" })).toBe("\n");
-  expect(await outcome({ SERF_RPC_ADDR: here })).toBe(wanted);
-  expect(await outcome({ SERF_RPC_ADDR: here, SERF_RPC_AUTH: "" })).toBe(wanted);
-  expect(await outcome({ SERF_RPC_ADDR: here, SERF_RPC_AUTH: "wrong" })).toBe(refused);
+  const invalidToken = "Error connecting to Serf agent: Invalid authentication token\n";
+  const authRequired = "Error retrieving members: Authentication required\n";
+  expect(await runMembers({ SERF_RPC_ADDR: address, SERF_RPC_AUTH: "secret" })).toBe("\n");
+  expect(await runMembers({ SERF_RPC_ADDR: address })).toBe(authRequired);
+  expect(await runMembers({ SERF_RPC_ADDR: address, SERF_RPC_AUTH: "" })).toBe(authRequired);
+  expect(await runMembers({ SERF_RPC_ADDR: address, SERF_RPC_AUTH: "wrong" })).toBe(invalidToken);
   const env = { SERF_RPC_ADDR: "127.0.0.1:1", SERF_RPC_AUTH: "wrong" };
-  expect(await outcome(env, "-rpc-addr", here, "-rpc-auth=secret")).toBe("\n");
-  expect(await outcome(env, "-rpc-addr", here, "-rpc-auth=")).toBe(wanted);
+  expect(await runMembers(env, "-rpc-addr", address, "-rpc-auth=secret")).toBe("\n");
+  expect(await runMembers(env, "-rpc-addr", address, "-rpc-auth=")).toBe(authRequired);
 });
 
 test("falls back to GOSSIPD_RPC_ADDR and GOSSIPD_RPC_AUTH when the SERF_ variables are unset", async () => {
-  const bench = await Bench.start({ authKey: "secret" });
-  const here = `127.0.0.1:${bench.port}`;
-  const outcome = async (env: Record<string, string>): Promise<string> => {
+  const fakeAgent = await TestRpcServer.start({ authKey: "secret" });
+  const address = `127.0.0.1:${fakeAgent.port}`;
+  const runMembers = async (env: Record<string, string>): Promise<string> => {
     const terminal = new FakeTerminal({ GOSSIPD_RPC_AUTH: "secret", ...env });
     await runCommandLine(["members"], terminal);
     return terminal.stdout;
   };
   for (const host of ["127.0.0.1", "0.0.0.0", "", "[::ffff:127.0.0.1]"]) {
-    expect(await outcome({ GOSSIPD_RPC_ADDR: `${host}:${bench.port}` })).toBe("\n");
+    expect(await runMembers({ GOSSIPD_RPC_ADDR: `${host}:${fakeAgent.port}` })).toBe("\n");
   }
-  expect(await outcome({ GOSSIPD_RPC_ADDR: `[::]:${bench.port}` })).toMatch(/^$|tcp \[::1\]:/);
-  expect(await outcome({ SERF_RPC_ADDR: here, GOSSIPD_RPC_ADDR: "127.0.0.1:1" })).toBe("\n");
-  expect(await outcome({ SERF_RPC_ADDR: here, SERF_RPC_AUTH: "wrong" })).toContain("Invalid auth");
-  expect(await outcome({ SERF_RPC_ADDR: "", GOSSIPD_RPC_ADDR: "" })).not.toBe("\n");
+  expect(await runMembers({ GOSSIPD_RPC_ADDR: `[::]:${fakeAgent.port}` })).toMatch(
+    /^$|tcp \[::1\]:/,
+  );
+  expect(await runMembers({ SERF_RPC_ADDR: address, GOSSIPD_RPC_ADDR: "127.0.0.1:1" })).toBe("\n");
+  expect(await runMembers({ SERF_RPC_ADDR: address, SERF_RPC_AUTH: "wrong" })).toContain(
+    "Invalid auth",
+  );
+  expect(await runMembers({ SERF_RPC_ADDR: "", GOSSIPD_RPC_ADDR: "" })).not.toBe("\n");
 });
 
 test("monitor streams logs and events until interrupted", async () => {
-  const bench = await Bench.start();
-  bench.api.backlog = ["2020/01/01 00:00:00 [INFO] agent: hello"];
-  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${bench.port}` });
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.backlog = ["2020/01/01 00:00:00 [INFO] agent: hello"];
+  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${fakeAgent.port}` });
   const code = runCommandLine(["monitor", "-log-level=debug"], terminal);
-  await eventually("the monitor to follow", () => bench.api.subscriptions === 2);
-  bench.api.log("new\nlines");
+  await eventually("the monitor to follow", () => fakeAgent.api.subscriptions === 2);
+  fakeAgent.api.log("new\nlines");
   const payload = Buffer.alloc(0);
-  bench.api.emit({ kind: "user", ltime: 1, name: "deploy", payload, coalesce: false });
+  fakeAgent.api.emit({ kind: "user", ltime: 1, name: "deploy", payload, coalesce: false });
   await eventually("the event to be shown", () => terminal.stdout.includes("Payload"));
   terminal.interrupt();
   expect(await code).toBe(0);
@@ -297,11 +315,11 @@ test("monitor streams logs and events until interrupted", async () => {
 });
 
 test("monitor exits with 1 when the agent disconnects", async () => {
-  const bench = await Bench.start();
-  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${bench.port}` });
+  const fakeAgent = await TestRpcServer.start();
+  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${fakeAgent.port}` });
   const code = runCommandLine(["monitor"], terminal);
-  await eventually("the monitor to follow", () => bench.api.subscriptions === 2);
-  await bench.server.close();
+  await eventually("the monitor to follow", () => fakeAgent.api.subscriptions === 2);
+  await fakeAgent.server.close();
   expect(await code).toBe(1);
   expect(terminal.stdout).toBe(
     "\nRemote side ended the monitor! This usually means that the\nremote side has exited or crashed.\n",

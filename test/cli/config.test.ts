@@ -7,7 +7,7 @@ import { FakeTerminal } from "./fake-terminal.js";
 
 type Variables = Readonly<Record<string, string>>;
 
-async function config(args: readonly string[], env: Variables = {}) {
+async function runConfig(args: readonly string[], env: Variables = {}) {
   const terminal = new FakeTerminal(env);
   const code = await runCommandLine(["config", ...args], terminal);
   return { code, stdout: terminal.stdout, stderr: terminal.stderr };
@@ -20,7 +20,7 @@ const bind = "-bind=127.0.0.1";
 
 describe("config check", () => {
   test("reports a valid configuration and exits with 0", async () => {
-    expect(await config(["check", bind, "-node=a", `-encrypt=${key}`])).toEqual({
+    expect(await runConfig(["check", bind, "-node=a", `-encrypt=${key}`])).toEqual({
       code: 0,
       stdout: "The configuration is valid.\n",
       stderr: "",
@@ -28,7 +28,9 @@ describe("config check", () => {
   });
 
   test("prints warnings and still exits with 0", async () => {
-    const { code, stdout } = await config(["check", bind, "-role=web"], { GOSSIPD_NODENAME: "a" });
+    const { code, stdout } = await runConfig(["check", bind, "-role=web"], {
+      GOSSIPD_NODENAME: "a",
+    });
     expect({ code, lines: stdout.split("\n") }).toEqual({
       code: 0,
       lines: [
@@ -41,24 +43,24 @@ describe("config check", () => {
   });
 
   test("warns about a non-loopback rpc_addr without rpc_auth", async () => {
-    const open = ["check", bind, "-rpc-addr=0.0.0.0:7373"];
-    const { code, stdout } = await config(open);
+    const args = ["check", bind, "-rpc-addr=0.0.0.0:7373"];
+    const { code, stdout } = await runConfig(args);
     expect({ code, stdout }).toEqual({
       code: 0,
       stdout:
         "Warning: rpc_addr 0.0.0.0:7373 lets other machines command the agent without a token; set rpc_auth\n" +
         "The configuration is valid.\n",
     });
-    expect((await config(open, { GOSSIPD_RPC_AUTH: "token" })).stdout).toBe(
+    expect((await runConfig(args, { GOSSIPD_RPC_AUTH: "token" })).stdout).toBe(
       "The configuration is valid.\n",
     );
   });
 
   test("warns about unrunnable handler scripts and literal quotes in values", async () => {
-    const folder = tempDir({ "plain.sh": "#!/bin/sh\n" });
-    const [plain, missing] = [join(folder, "plain.sh"), join(folder, "missing.sh")];
+    const directory = tempDir({ "plain.sh": "#!/bin/sh\n" });
+    const [plain, missing] = [join(directory, "plain.sh"), join(directory, "missing.sh")];
     const args = [`-event-handler=member-join=${plain} x`, `-event-handler=sh ${plain}`];
-    const { code, stdout } = await config(["check", bind, ...args, '-tag=a="b"'], {
+    const { code, stdout } = await runConfig(["check", bind, ...args, '-tag=a="b"'], {
       GOSSIPD_EVENT_HANDLERS: `"user:x=${missing}"`,
       GOSSIPD_RPC_AUTH: "'secret'",
     });
@@ -98,7 +100,7 @@ describe("config check", () => {
       "-iface=nonexistent0",
       "-log-level=loud",
     ];
-    const { code, stdout, stderr } = await config(args, {
+    const { code, stdout, stderr } = await runConfig(args, {
       GOSSIPD_PROFILE: "moon",
       GOSSIPD_RETRY_MAX_ATTEMPTS: "many",
       GOSSIPD_RETRY_JOIN: "a:b:c",
@@ -143,7 +145,7 @@ describe("config check", () => {
     ["-bind=127.0.0.1:x", "Invalid bind address: address tcp/x: unknown port (flag -bind)"],
     ["-advertise=1:2:3", "Invalid advertise address: address 1:2:3: too many colons in address"],
   ] as const)("rejects the flag %s", async ([arg, line]) => {
-    const { code, stdout } = await config(["check", bind, arg]);
+    const { code, stdout } = await runConfig(["check", bind, arg]);
     expect(code).toBe(1);
     expect(stdout).toContain(line);
     expect(stdout.trimEnd().split("\n")).toHaveLength(1);
@@ -162,7 +164,7 @@ describe("config check", () => {
     ],
     [{ GOSSIPD_SNAPSHOT_PATH: "/" }, "failed to open snapshot: open /: is a directory"],
   ] as const)("rejects the environment %j", async ([env, line]) => {
-    const { code, stdout } = await config(["check", bind], env);
+    const { code, stdout } = await runConfig(["check", bind], env);
     const variable = Object.keys(env).at(-1);
     expect({ code, stdout }).toEqual({ code: 1, stdout: `${line} (environment ${variable})\n` });
   });
@@ -170,7 +172,7 @@ describe("config check", () => {
   test("rejects a snapshot path that is a symlink loop", async () => {
     const loop = join(tempDir(), "loop");
     symlinkSync(loop, loop);
-    const { code, stdout } = await config(["check", bind, `-snapshot=${loop}`]);
+    const { code, stdout } = await runConfig(["check", bind, `-snapshot=${loop}`]);
     const reason = `open ${loop}: too many levels of symbolic links`;
     expect({ code, stdout }).toEqual({
       code: 1,
@@ -179,7 +181,7 @@ describe("config check", () => {
   });
 
   test("names both sources of conflicting settings", async () => {
-    const { stdout } = await config(["check", bind, "-tags-file=/nonexistent", "-tag=a=1"]);
+    const { stdout } = await runConfig(["check", bind, "-tags-file=/nonexistent", "-tag=a=1"]);
     expect(stdout).toBe(
       "Tags config not allowed while using tag files (flag -tag, flag -tags-file)\n",
     );
@@ -195,13 +197,15 @@ describe("config show", () => {
       log_level: "warn",
     };
     const path = join(tempDir({ "c.json": JSON.stringify(file) }), "c.json");
-    const { code, stdout, stderr } = await config(
+    const { code, stdout, stderr } = await runConfig(
       ["show", bind, `-config-file=${path}`, "-tag=b=2", "-join=g1", "-node=g"],
       { GOSSIPD_START_JOIN: "e1,e2", GOSSIPD_RETRY_INTERVAL: "90s" },
     );
     const rows = stdout.split("\n").map((line) => line.split(/ {2,}/));
-    const shown = [/^node_name$/, /^bind$/, /^start_join$/, /^tags/, /^log_level$/, /^retry_/];
-    expect(rows.filter(([name = ""]) => shown.some((one) => one.test(name))).sort()).toEqual([
+    const patterns = [/^node_name$/, /^bind$/, /^start_join$/, /^tags/, /^log_level$/, /^retry_/];
+    expect(
+      rows.filter(([name = ""]) => patterns.some((pattern) => pattern.test(name))).sort(),
+    ).toEqual([
       ["bind", '"127.0.0.1"', "flag -bind"],
       ["log_level", '"warn"', `file ${path}`],
       ["node_name", '"g"', "flag -node"],
@@ -220,7 +224,7 @@ describe("config show", () => {
   });
 
   test("prints values in config file form with their sources as JSON", async () => {
-    const { code, stdout } = await config(["show", bind, "-join=a", "-format", "json"], {
+    const { code, stdout } = await runConfig(["show", bind, "-join=a", "-format", "json"], {
       GOSSIPD_TAGS: "a=1",
     });
     expect(JSON.parse(stdout)).toMatchObject({
@@ -237,7 +241,7 @@ describe("config show", () => {
   });
 
   test.for([[], ["-format=json"]])("hides secrets with the flags %j", async (format) => {
-    const { stdout, stderr } = await config(["show", bind, ...format], {
+    const { stdout, stderr } = await runConfig(["show", bind, ...format], {
       GOSSIPD_ENCRYPT_KEY: key,
       GOSSIPD_RPC_AUTH: "s3cret",
     });
@@ -246,7 +250,7 @@ describe("config show", () => {
   });
 
   test("prints the settings to stdout and errors to stderr", async () => {
-    const { code, stdout, stderr } = await config(["show", bind, "-profile=moon"]);
+    const { code, stdout, stderr } = await runConfig(["show", bind, "-profile=moon"]);
     expect(stdout).toMatch(/^profile +"moon" +flag -profile$/m);
     expect({ code, stderr }).toEqual({
       code: 1,
@@ -261,7 +265,7 @@ describe("config usage", () => {
     [["shwo"], "There is no config shwo, did you mean show?"],
     [["bogus", "-node=a"], "There is no config bogus"],
   ] as const)("config %j prints an error and the usage", async ([args, line]) => {
-    const { code, stdout } = await config(args);
+    const { code, stdout } = await runConfig(args);
     expect(code).toBe(1);
     expect(stdout).toMatch(
       new RegExp(`^${line.replace(/[.?]/g, "\\$&")}\n\nUsage: gossipd config `),
@@ -273,13 +277,13 @@ describe("config usage", () => {
     [["check", "-h"], "Usage: gossipd config check [agent options]"],
     [["show", "-bind=x", "-h"], "Usage: gossipd config show [agent options]"],
   ] as const)("config %j prints the help", async ([args, first]) => {
-    const { code, stderr, stdout } = await config(args);
+    const { code, stderr, stdout } = await runConfig(args);
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
     expect(stdout.startsWith(first)).toBe(true);
   });
 
   test("rejects an unknown flag and suggests a similar one", async () => {
-    const { code, stderr } = await config(["check", "-nodes=a"]);
+    const { code, stderr } = await runConfig(["check", "-nodes=a"]);
     expect({ code, stderr }).toEqual({
       code: 1,
       stderr: "flag provided but not defined: -nodes\nDid you mean -node?\n",

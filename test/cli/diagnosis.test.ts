@@ -13,13 +13,13 @@ import {
   quotePath,
 } from "../../src/doctor/finding.js";
 
-function fault(check: CheckName, about: string): readonly Finding[] {
-  const findings = new FindingCollector(check, about);
-  findings.fail(`${about} is wrong`, { cause: "because", remedy: ["do this", "then that"] });
+function createFailure(check: CheckName, subject: string): readonly Finding[] {
+  const findings = new FindingCollector(check, subject);
+  findings.fail(`${subject} is wrong`, { cause: "because", remedy: ["do this", "then that"] });
   return findings.all;
 }
 
-function well(): readonly Finding[] {
+function createPassingFindings(): readonly Finding[] {
   const findings = new FindingCollector("members", "members");
   findings.ok("3");
   findings.skip("no key");
@@ -28,10 +28,10 @@ function well(): readonly Finding[] {
 
 test("prints symptoms first, then failures from cause to effect with their remedies", () => {
   const findings = [
-    ...fault("pool", "backend web"),
-    ...fault("backend", "web1"),
-    ...fault("handler", "h.sh"),
-    ...well(),
+    ...createFailure("pool", "backend web"),
+    ...createFailure("backend", "web1"),
+    ...createFailure("handler", "h.sh"),
+    ...createPassingFindings(),
   ];
   expect(formatDoctorText({ findings, cutOff: [] }, false)).toBe(`backend web: backend web is wrong
 
@@ -52,7 +52,10 @@ test("prints symptoms first, then failures from cause to effect with their remed
 });
 
 test("lists a pool failure as a cause when it is the only failure", () => {
-  const text = formatDoctorText({ findings: fault("pool", "backend web"), cutOff: [] }, false);
+  const text = formatDoctorText(
+    { findings: createFailure("pool", "backend web"), cutOff: [] },
+    false,
+  );
   expect(text).toMatch(/^1 fault:\n\n1\. backend web: backend web is wrong\n/);
 });
 
@@ -69,11 +72,11 @@ Nothing else found: 0 checks well, 0 skipped.
 });
 
 test("reports the verdict through the exit code, JSON and the summary line", () => {
-  const faults = { findings: fault("pool", "web"), cutOff: [] };
-  const unable = { findings: well(), cutOff: ["the cluster"] };
-  const fine = { findings: well(), cutOff: [] };
-  expect([fine, faults, unable].map(getDoctorExitCode)).toEqual([0, 1, 2]);
-  expect(JSON.parse(formatDoctorJson(faults))).toEqual({
+  const failing = { findings: createFailure("pool", "web"), cutOff: [] };
+  const timedOut = { findings: createPassingFindings(), cutOff: ["the cluster"] };
+  const healthy = { findings: createPassingFindings(), cutOff: [] };
+  expect([healthy, failing, timedOut].map(getDoctorExitCode)).toEqual([0, 1, 2]);
+  expect(JSON.parse(formatDoctorJson(failing))).toEqual({
     verdict: "faults",
     cutOff: [],
     findings: [
@@ -87,17 +90,17 @@ test("reports the verdict through the exit code, JSON and the summary line", () 
       },
     ],
   });
-  expect(formatDoctorText(fine, true)).toBe(
+  expect(formatDoctorText(healthy, true)).toBe(
     "well     members: 3\nskipped  members: no key\nNo fault found: 1 check well, 1 skipped.\n",
   );
-  expect(formatDoctorText(unable, false)).toContain(
+  expect(formatDoctorText(timedOut, false)).toContain(
     "Not finished in time: the cluster\nUnable to tell",
   );
 });
 
 test("escapes control characters in findings and quotes shell arguments", () => {
   const text = formatDoctorText(
-    { findings: fault("members", "a\u001b[2Jb\nc"), cutOff: [] },
+    { findings: createFailure("members", "a\u001b[2Jb\nc"), cutOff: [] },
     false,
   );
   expect(text).toContain("a\\x1b[2Jb\\nc");

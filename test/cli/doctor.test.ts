@@ -5,27 +5,27 @@ import { runCommandLine } from "../../src/cli/main.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
 /** Starts a server that closes every connection immediately, and returns its port. */
-async function portOfNoAgent(): Promise<number> {
+async function startNonAgentServer(): Promise<number> {
   const server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
   await once(server, "listening");
   onTestFinished(() => void server.close());
   return (server.address() as AddressInfo).port;
 }
 
-async function diagnosisWith(address: string): Promise<string> {
+async function runDoctorAt(address: string): Promise<string> {
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: address });
   await runCommandLine(["doctor"], terminal);
   return terminal.stdout;
 }
 
 test("doctor strips the quotes that a Docker env file leaves around SERF_RPC_ADDR", async () => {
-  const address = `127.0.0.1:${await portOfNoAgent()}`;
-  expect(await diagnosisWith(`"${address}"`)).toContain(`agent at ${address}: it is not running`);
+  const address = `127.0.0.1:${await startNonAgentServer()}`;
+  expect(await runDoctorAt(`"${address}"`)).toContain(`agent at ${address}: it is not running`);
 });
 
 test("doctor prints an IPv6 agent address in brackets", async () => {
-  const address = `[::ffff:127.0.0.1]:${await portOfNoAgent()}`;
-  expect(await diagnosisWith(address)).toContain(`agent at ${address}: it is not running`);
+  const address = `[::ffff:127.0.0.1]:${await startNonAgentServer()}`;
+  expect(await runDoctorAt(address)).toContain(`agent at ${address}: it is not running`);
 });
 
 test.for([

@@ -1,31 +1,31 @@
 import { describe, expect, test } from "vitest";
 import { eventually } from "../../src/kit/waiting.js";
 import type { QueryRecord } from "../../src/rpc/api.js";
-import { Bench } from "../rpc/bench.js";
+import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
-import { bad, begin, good, run } from "./run-command.js";
+import { failureResult, runCliCommand, startCommand, successResult } from "./run-command.js";
 
-const says = (from: string, text: string): QueryRecord => {
+const responseFrom = (from: string, text: string): QueryRecord => {
   return { kind: "response", from, payload: Buffer.from(text) };
 };
 const done: QueryRecord = { kind: "done" };
 
-const line = (balancer: string, state: string, inUse = 0, node = "web1"): string =>
+const drainStatusLine = (balancer: string, state: string, inUse = 0, node = "web1"): string =>
   `${JSON.stringify({ balancer, node, state, inUse })}\n`;
 
 /** Starts a fake agent web1 in a cluster with balancers. Every query gets the same `replies`. */
-async function cluster(...replies: readonly QueryRecord[]): Promise<Bench> {
-  const bench = await Bench.start();
-  bench.api.sections = new Map([["agent", new Map([["name", "web1"]])]]);
-  bench.api.known = [
+async function startFakeCluster(...replies: readonly QueryRecord[]): Promise<TestRpcServer> {
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.statsSections = new Map([["agent", new Map([["name", "web1"]])]]);
+  fakeAgent.api.memberList = [
     member("lb1", { tags: { balancer: "edge" } }),
     member("lb2", { tags: { balancer: "edge" }, status: "failed" }),
     member("web1", { tags: { role: "web" } }),
     member("web 2", { tags: { role: "web" } }),
     member("web3", { status: "left" }),
   ];
-  bench.api.replies = replies;
-  return bench;
+  fakeAgent.api.replies = replies;
+  return fakeAgent;
 }
 
 const hex = (text: string): string => Buffer.from(text).toString("hex");
@@ -38,11 +38,14 @@ describe.for([
   const outcome = wanted === "out" ? "gets no requests any more" : "gets requests";
 
   test("sets the local tag, queries the alive balancers and prints their responses", async () => {
-    const bench = await cluster(says("lb1", line("edge", wanted)), done);
-    expect(await run(bench, command)).toEqual(
-      good(`web1 is ${state}\nedge on lb1: ${wanted}\nweb1 ${outcome}\n`),
+    const fakeAgent = await startFakeCluster(
+      responseFrom("lb1", drainStatusLine("edge", wanted)),
+      done,
     );
-    expect(bench.api.calls).toEqual([
+    expect(await runCliCommand(fakeAgent, command)).toEqual(
+      successResult(`web1 is ${state}\nedge on lb1: ${wanted}\nweb1 ${outcome}\n`),
+    );
+    expect(fakeAgent.api.calls).toEqual([
       `setTags ${set}`,
       'membersFiltered  alive [["balancer","[\\\\s\\\\S]+"]]',
       `query lb-drained ${hex("web1")} [[],[["balancer","."]]] false,0,1000`,
@@ -50,44 +53,53 @@ describe.for([
   });
 
   test("exits with 1 and names the balancers that did not acknowledge", async () => {
-    const other = wanted === "out" ? "serving" : "draining";
-    const bench = await cluster(says("lb1", line("edge", other, 1)), done);
-    expect(await run(bench, command, "-timeout=0.3s")).toEqual(
-      bad(
-        `web1 is ${state}\nedge on lb1: ${other}, 1 request under way\n` +
+    const pendingState = wanted === "out" ? "serving" : "draining";
+    const fakeAgent = await startFakeCluster(
+      responseFrom("lb1", drainStatusLine("edge", pendingState, 1)),
+      done,
+    );
+    expect(await runCliCommand(fakeAgent, command, "-timeout=0.3s")).toEqual(
+      failureResult(
+        `web1 is ${state}\nedge on lb1: ${pendingState}, 1 request under way\n` +
           "Not acknowledged within 300ms: edge on lb1\n",
       ),
     );
   });
 
   test("returns immediately when the cluster has no balancers", async () => {
-    const bench = await cluster();
-    bench.api.known = [member("web1")];
-    expect(await run(bench, command)).toEqual(
-      good(`web1 is ${state}\nNo member has a tag balancer: there is nobody to wait for.\n`),
+    const fakeAgent = await startFakeCluster();
+    fakeAgent.api.memberList = [member("web1")];
+    expect(await runCliCommand(fakeAgent, command)).toEqual(
+      successResult(
+        `web1 is ${state}\nNo member has a tag balancer: there is nobody to wait for.\n`,
+      ),
     );
   });
 
   test("only sets the tag with -no-wait", async () => {
-    const bench = await cluster();
-    expect(await run(bench, command, "-no-wait")).toEqual(good(`web1 is ${state}\n`));
-    expect(bench.api.calls).toEqual([`setTags ${set}`]);
+    const fakeAgent = await startFakeCluster();
+    expect(await runCliCommand(fakeAgent, command, "-no-wait")).toEqual(
+      successResult(`web1 is ${state}\n`),
+    );
+    expect(fakeAgent.api.calls).toEqual([`setTags ${set}`]);
   });
 
   test("sends an lb-state query to change another member's tag", async () => {
-    const bench = await cluster(says("web 2", `${state}\n`), done);
-    expect(await run(bench, command, "-no-wait", "web 2")).toEqual(good(`web 2 is ${state}\n`));
-    expect(bench.api.calls).toEqual([
+    const fakeAgent = await startFakeCluster(responseFrom("web 2", `${state}\n`), done);
+    expect(await runCliCommand(fakeAgent, command, "-no-wait", "web 2")).toEqual(
+      successResult(`web 2 is ${state}\n`),
+    );
+    expect(fakeAgent.api.calls).toEqual([
       `query lb-state ${hex(`web 2 ${state}`)} [["web 2"],[]] false,0,6000`,
     ]);
   });
 
   test("suggests serf tags when the target member does not respond", async () => {
-    const bench = await cluster(done);
-    const how = state === "ready" ? "-delete state" : `-set state=${state}`;
-    expect(await run(bench, command, "web 2")).toEqual(
-      bad(
-        `web 2 did not answer: an agent of Serf changes only its own tags, so on its machine: serf tags ${how}\n`,
+    const fakeAgent = await startFakeCluster(done);
+    const tagFlags = state === "ready" ? "-delete state" : `-set state=${state}`;
+    expect(await runCliCommand(fakeAgent, command, "web 2")).toEqual(
+      failureResult(
+        `web 2 did not answer: an agent of Serf changes only its own tags, so on its machine: serf tags ${tagFlags}\n`,
       ),
     );
   });
@@ -98,39 +110,49 @@ test.for([
   ["web3", "web3 is left, only a member that is alive can be asked\n"],
   ["no\nbody", "There is no member no\\nbody\n"],
 ])("drain %j fails for an unknown or departed member", async ([node, text]) => {
-  expect(await run(await cluster(), "drain", node as string)).toEqual(bad(text as string));
+  expect(await runCliCommand(await startFakeCluster(), "drain", node as string)).toEqual(
+    failureResult(text as string),
+  );
 });
 
 test("drain prints the target member's error with control characters escaped", async () => {
-  const bench = await cluster(says("web 2", "error: tags too long\u001b[2J\n"), done);
-  expect(await run(bench, "drain", "web 2")).toEqual(
-    bad("web 2 refused: error: tags too long\\x1b[2J\n"),
+  const fakeAgent = await startFakeCluster(
+    responseFrom("web 2", "error: tags too long\u001b[2J\n"),
+    done,
+  );
+  expect(await runCliCommand(fakeAgent, "drain", "web 2")).toEqual(
+    failureResult("web 2 refused: error: tags too long\\x1b[2J\n"),
   );
 });
 
 test("drain rejects more than one node", async () => {
-  const ran = await run(await cluster(), "drain", "a", "b");
-  expect(ran.code).toBe(1);
-  expect(ran.stdout).toMatch(
+  const result = await runCliCommand(await startFakeCluster(), "drain", "a", "b");
+  expect(result.code).toBe(1);
+  expect(result.stdout).toMatch(
     /^Name one node at most\.\n\nUsage: gossipd drain \[options\] \[NODE\]/,
   );
 });
 
 test("drain shows a progress line on a TTY and clears it afterwards", async () => {
-  const bench = await cluster(says("lb1", line("edge", "draining", 3)));
-  const { ran, terminal } = begin(bench, "drain", "-timeout=20s");
+  const fakeAgent = await startFakeCluster(
+    responseFrom("lb1", drainStatusLine("edge", "draining", 3)),
+  );
+  const { result, terminal } = startCommand(fakeAgent, "drain", "-timeout=20s");
   terminal.stderrColumns = 60;
   await eventually("a line", () => terminal.stderr !== "");
   expect(terminal.stderr).toBe("\rWaiting for edge on lb1 (draining, 3 requests under way)\x1b[K");
-  bench.api.replies = [says("lb1", line("edge", "out")), done];
-  expect(await ran).toMatchObject({ code: 0 });
+  fakeAgent.api.replies = [responseFrom("lb1", drainStatusLine("edge", "out")), done];
+  expect(await result).toMatchObject({ code: 0 });
   expect(terminal.stderr).toSatisfy((text: string) => text.endsWith("\r\x1b[K"));
 });
 
 test("drain exits with 1 when interrupted", async () => {
-  const bench = await cluster(says("lb1", line("edge", "serving")), done);
-  const { ran, terminal } = begin(bench, "drain");
-  await eventually("it asks", () => bench.api.calls.some((call) => call.startsWith("query")));
+  const fakeAgent = await startFakeCluster(
+    responseFrom("lb1", drainStatusLine("edge", "serving")),
+    done,
+  );
+  const { result, terminal } = startCommand(fakeAgent, "drain");
+  await eventually("it asks", () => fakeAgent.api.calls.some((call) => call.startsWith("query")));
   terminal.interrupt();
-  expect(await ran).toEqual(bad("web1 is draining\n"));
+  expect(await result).toEqual(failureResult("web1 is draining\n"));
 });

@@ -3,9 +3,9 @@ import { formatEventInfo } from "../../src/cli/go-syntax.js";
 import { member } from "../rpc/scripted-api.js";
 
 test("formats a member event as serf monitor does", () => {
-  const one = member("a1", { ip: [127, 0, 0, 31], port: 27901, tags: { x: "a b", d: "" } });
+  const subject = member("a1", { ip: [127, 0, 0, 31], port: 27901, tags: { x: "a b", d: "" } });
   const map = "map[interface {}]interface {}";
-  expect(formatEventInfo({ kind: "member", event: "member-update", members: [one] })).toBe(
+  expect(formatEventInfo({ kind: "member", event: "member-update", members: [subject] })).toBe(
     `Event Info:
 \tEvent: "member-update"
 \tMembers: []interface {}{${map}{"Addr":[]uint8{0x7f, 0x0, 0x0, 0x1f}, "DelegateCur":5, "DelegateMax":5, "DelegateMin":2, "Name":"a1", "Port":0x6cfd, "ProtocolCur":2, "ProtocolMax":5, "ProtocolMin":1, "Status":"alive", "Tags":${map}{"d":"", "x":"a b"}}}
@@ -14,8 +14,8 @@ test("formats a member event as serf monitor does", () => {
 });
 
 test("sorts tags by key when one key is a prefix of another", () => {
-  const one = member("a1", { tags: { "c++": "17", c: "99" } });
-  const text = formatEventInfo({ kind: "member", event: "member-join", members: [one] });
+  const subject = member("a1", { tags: { "c++": "17", c: "99" } });
+  const text = formatEventInfo({ kind: "member", event: "member-join", members: [subject] });
   expect(text).toContain('{"c":"99", "c++":"17"}');
 });
 

@@ -13,7 +13,7 @@ export class FakeTerminal implements Terminal {
   /** Simulates SIGINT by calling the most recently registered handler. */
   interrupt: () => void = () => {};
   /** Number of SIGINT handlers that the command has registered. */
-  interrupts = 0;
+  interruptHandlerCount = 0;
 
   constructor(env: Readonly<Record<string, string | undefined>> = {}, program = "gossipd") {
     this.env = env;
@@ -28,9 +28,9 @@ export class FakeTerminal implements Terminal {
     this.stderr += text;
   }
 
-  onInterrupt(run: () => void): void {
-    this.interrupt = run;
-    this.interrupts += 1;
+  onInterrupt(handler: () => void): void {
+    this.interrupt = handler;
+    this.interruptHandlerCount += 1;
   }
 
   onTerminate(): void {}
@@ -47,12 +47,12 @@ export class FakeScreen implements Screen {
   columns = 80;
   rows = 10;
   /** Undefined while the screen is not open. */
-  user: ScreenListener | undefined;
+  listener: ScreenListener | undefined;
 
-  open(user: ScreenListener): () => void {
-    this.user = user;
+  open(listener: ScreenListener): () => void {
+    this.listener = listener;
     return () => {
-      this.user = undefined;
+      this.listener = undefined;
     };
   }
 }

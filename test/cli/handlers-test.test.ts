@@ -24,18 +24,18 @@ import { readMembersFile, sampleMembers } from "../../src/cli/handlers/members-f
 import { runCommandLine } from "../../src/cli/main.js";
 import { buildHandlerInput } from "../../src/handlers/script/handler-input.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { isGone } from "../handlers/handler-scripts.js";
+import { hasExited } from "../handlers/handler-scripts.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
-function folder(): string {
+function createTempDir(): string {
   const dir = mkdtempSync(join(tmpdir(), "gossipd-test-"));
   onTestFinished(() => rmSync(dir, { recursive: true, force: true }));
   return dir;
 }
 
 /** Runs a handler test in a watched directory, which the script sees as `$DIR`. */
-async function tried(script: string, more: Partial<HandlerTestOptions> = {}) {
-  const dir = more.cwd ?? folder();
+async function testScript(script: string, overrides: Partial<HandlerTestOptions> = {}) {
+  const dir = overrides.cwd ?? createTempDir();
   const task: HandlerTestOptions = {
     script,
     event: { kind: "member-join", members: sampleMembers },
@@ -45,7 +45,7 @@ async function tried(script: string, more: Partial<HandlerTestOptions> = {}) {
     watchedDirectories: [dir],
     timeout: 10_000,
     hostile: true,
-    ...more,
+    ...overrides,
   };
   const report = await runHandlerTest(task);
   for (const { backup } of report.hostile?.putBack.left ?? []) {
@@ -113,21 +113,21 @@ describe("handlers test warnings", () => {
       ids: ["hostile-failed"],
     },
   ])("warns about $what", async ({ ids, script }) => {
-    expect((await tried(script)).ids).toEqual(ids);
+    expect((await testScript(script)).ids).toEqual(ids);
   });
 
   test("warns about a leftover process and terminates it", async () => {
-    const { ids, report } = await tried("cat >/dev/null; sleep 300 >/dev/null 2>&1 &", {
+    const { ids, report } = await testScript("cat >/dev/null; sleep 300 >/dev/null 2>&1 &", {
       hostile: false,
     });
     expect(ids).toEqual(["child-left"]);
     const [left] = report.trial.leftBehind;
     expect(left?.name).toBe("sleep");
-    await eventually("it has ended", () => isGone(left?.pid ?? 0), { interval: 5 });
+    await eventually("it has ended", () => hasExited(left?.pid ?? 0), { interval: 5 });
   });
 
   test("warns when a background process holds the output open until the timeout", async () => {
-    const { ids, report } = await tried("cat >/dev/null; sleep 300 &", {
+    const { ids, report } = await testScript("cat >/dev/null; sleep 300 &", {
       hostile: false,
       timeout: 300,
     });
@@ -136,7 +136,7 @@ describe("handlers test warnings", () => {
   });
 
   test("warns when a background process holds the output open briefly", async () => {
-    const { ids, report, warnings } = await tried("cat >/dev/null; sleep 0.5 &", {
+    const { ids, report, warnings } = await testScript("cat >/dev/null; sleep 0.5 &", {
       hostile: false,
     });
     expect(ids).toEqual(["output-held"]);
@@ -145,15 +145,15 @@ describe("handlers test warnings", () => {
   });
 
   test("warns about a redirect to a file outside the watched directories", async () => {
-    const elsewhere = join(folder(), "proxy.cfg");
-    const { ids, report } = await tried(`cat >${elsewhere}`);
+    const outsidePath = join(createTempDir(), "proxy.cfg");
+    const { ids, report } = await testScript(`cat >${outsidePath}`);
     expect(ids).toEqual(["wrote-outside"]);
-    expect(report.outside).toEqual([elsewhere]);
+    expect(report.outside).toEqual([outsidePath]);
   });
 });
 
 test("handlers test shows the diff of the first run only", async () => {
-  const { dir, report, warnings } = await tried("cat >>list; rm -f none");
+  const { dir, report, warnings } = await testScript("cat >>list; rm -f none");
   expect(await formatHandlerTestReport(report, warnings)).toContain(`  created: ${dir}/list
     --- /dev/null
     +++ ${dir}/list
@@ -169,12 +169,12 @@ Warnings: none
 
 describe("handlers test with hostile tags", () => {
   test("changes only a private copy when the script uses relative paths", async () => {
-    const cwd = folder();
+    const cwd = createTempDir();
     const names = ["changed", "mode", "removed"];
     for (const name of names) writeFileSync(join(cwd, name), "kept\n", { mode: 0o600 });
     const script =
       "if grep -q x7a; then echo no >changed; rm removed; chmod 777 mode; mkdir sub; echo >sub/new; fi";
-    const { report } = await tried(script, { cwd });
+    const { report } = await testScript(script, { cwd });
     expect(readdirSync(cwd).sort()).toEqual(names);
     for (const name of names) expect(readFileSync(join(cwd, name), "utf8")).toBe("kept\n");
     expect(report.hostile?.putBack).toEqual({
@@ -185,7 +185,7 @@ describe("handlers test with hostile tags", () => {
   });
 
   test("finds scripts, large files, links, node_modules and parent directories from the copy", async () => {
-    const parent = folder();
+    const parent = createTempDir();
     const cwd = join(parent, "work");
     mkdirSync(join(cwd, "node_modules"), { recursive: true });
     for (const name of ["../sibling", "node_modules/a"]) writeFileSync(join(cwd, name), "a");
@@ -193,7 +193,7 @@ describe("handlers test with hostile tags", () => {
     symlinkSync("../sibling", join(cwd, "link"));
     const source = "#!/bin/sh\ncat - large link node_modules/a ../sibling >/dev/null\n";
     writeFileSync(join(cwd, "handler.sh"), source, { mode: 0o755 });
-    const { ids, report } = await tried("./handler.sh", { cwd });
+    const { ids, report } = await testScript("./handler.sh", { cwd });
     expect(ids).toEqual([]);
     expect(report.hostile?.trial.exitStatus).toBe(0);
     expect(readdirSync(parent).sort()).toEqual(["sibling", "work"]);
@@ -201,12 +201,12 @@ describe("handlers test with hostile tags", () => {
   });
 
   test("detects a split value in a file of the private copy", async () => {
-    const { ids } = await tried(`set -f; ${readRows}; do echo $tags >>out; done`);
+    const { ids } = await testScript(`set -f; ${readRows}; do echo $tags >>out; done`);
     expect(ids).toEqual(["value-split"]);
   });
 
   test("keeps a real file that is named after test data, which another program may have created", async () => {
-    const { dir, report } = await tried('while read -r name _; do : >"$DIR/$name"; done');
+    const { dir, report } = await testScript('while read -r name _; do : >"$DIR/$name"; done');
     const named = readdirSync(dir).filter((name) => name.includes(report.hostile?.marker ?? "?"));
     expect(named).not.toEqual([]);
     expect(report.hostile?.putBack.left.filter(({ hasTestData }) => hasTestData)).toHaveLength(
@@ -215,14 +215,14 @@ describe("handlers test with hostile tags", () => {
   });
 
   test("saves the previous content of a real file that is removed", async () => {
-    const cwd = folder();
+    const cwd = createTempDir();
     writeFileSync(join(cwd, "site"), "kept\n");
-    const { report } = await tried('if grep -q x7a; then rm "$DIR/site"; fi', { cwd });
+    const { report } = await testScript('if grep -q x7a; then rm "$DIR/site"; fi', { cwd });
     expect(readFileSync(report.hostile?.putBack.left[0]?.backup ?? "", "utf8")).toBe("kept\n");
   });
 
   test("reports test data in a real file and saves the previous content", async () => {
-    const { dir, ids, report, warnings } = await tried('{ cat; echo other; } >>"$DIR/list"');
+    const { dir, ids, report, warnings } = await testScript('{ cat; echo other; } >>"$DIR/list"');
     expect(ids).toEqual([]);
     expect(await formatHandlerTestReport(report, warnings)).toContain(
       `Action needed: ${dir}/list contains`,
@@ -239,13 +239,13 @@ describe("handlers test with hostile tags", () => {
 
   test("ignores test data that an earlier run left in a file", async () => {
     const script = 'cat >>"$DIR/log"';
-    const { dir } = await tried(script);
-    expect((await tried(script, { cwd: dir })).ids).toEqual([]);
+    const { dir } = await testScript(script);
+    expect((await testScript(script, { cwd: dir })).ids).toEqual([]);
   });
 
   test("warns of a write outside the watched directories that leaves test data", async () => {
-    const path = join(folder(), "proxy.cfg");
-    const { ids, report } = await tried(`cat >new && cp new ${path}`);
+    const path = join(createTempDir(), "proxy.cfg");
+    const { ids, report } = await testScript(`cat >new && cp new ${path}`);
     expect(ids).toEqual(["wrote-outside"]);
     expect(report.outside).toEqual([path]);
   });
@@ -254,9 +254,9 @@ describe("handlers test with hostile tags", () => {
 describe("handlers test with concurrent writes by another program", () => {
   /** Tests a script that writes no watched file, and calls `write` in the middle of its hostile run. */
   async function testDuring(cwd: string, write: () => void, command = "true") {
-    const signals = folder();
+    const signals = createTempDir();
     const pause = ': >"$SIGNALS/paused"; until [ -e "$SIGNALS/resume" ]; do sleep 0.02; done';
-    const result = tried(`${command}; if grep -q x7a; then ${pause}; fi`, {
+    const result = testScript(`${command}; if grep -q x7a; then ${pause}; fi`, {
       cwd,
       environment: { PATH: process.env.PATH, SIGNALS: signals },
       timeout: 200_000,
@@ -268,7 +268,7 @@ describe("handlers test with concurrent writes by another program", () => {
   }
 
   test("reports concurrent writes without reverting them or warning", async () => {
-    const cwd = folder();
+    const cwd = createTempDir();
     for (const name of ["log", "old"]) writeFileSync(join(cwd, name), "one\n");
     const { ids, report } = await testDuring(cwd, () => {
       writeFileSync(join(cwd, "log"), "one\ntwo\n");
@@ -287,44 +287,44 @@ describe("handlers test with concurrent writes by another program", () => {
   });
 
   test("does not warn when another program writes an outside file that the script only reads", async () => {
-    const log = join(folder(), "app.log");
+    const log = join(createTempDir(), "app.log");
     writeFileSync(log, "one\n");
     const write = (): void => writeFileSync(log, "two\n");
-    const { ids, report } = await testDuring(folder(), write, `wc -l ${log}`);
+    const { ids, report } = await testDuring(createTempDir(), write, `wc -l ${log}`);
     expect(ids).toEqual([]);
     expect(report).toMatchObject({ outside: [], outsideUnattributed: [log] });
   });
 
   test("applies the limit on watched files only at the start", async () => {
-    const cwd = folder();
+    const cwd = createTempDir();
     const { ids } = await testDuring(cwd, () => {
       for (let index = 0; index <= 5_000; index += 1) writeFileSync(join(cwd, `${index}`), "");
     });
     expect(ids).toEqual([]);
-    await expect(tried("true", { cwd })).rejects.toThrow("has more than 5000 files");
+    await expect(testScript("true", { cwd })).rejects.toThrow("has more than 5000 files");
   });
 });
 
 test("handlers test passes the same environment and stdin as the agent, without secrets", async () => {
-  const { dir, task } = await tried('env >"$DIR/env"; cat >"$DIR/in"', { hostile: false });
+  const { dir, task } = await testScript('env >"$DIR/env"; cat >"$DIR/in"', { hostile: false });
   const { environment, stdin } = buildScriptInput(task);
   expect(Buffer.from(stdin)).toEqual(Buffer.from(buildHandlerInput(task.event)));
   expect(readFileSync(join(dir, "in"))).toEqual(Buffer.from(stdin));
   expect(environment.GOSSIPD_RPC_AUTH).toBeUndefined();
   const expected = Object.entries(environment).map(([name, value]) => `${name}=${value}`);
-  const found = readFileSync(join(dir, "env"), "utf8");
-  for (const line of expected) expect(found).toContain(line);
+  const actual = readFileSync(join(dir, "env"), "utf8");
+  for (const line of expected) expect(actual).toContain(line);
 });
 
 describe("handlers test command", () => {
-  async function show(...words: string[]) {
+  async function runTestCommand(...args: string[]) {
     const terminal = new FakeTerminal({ SERF_RPC_AUTH: "secret" });
-    const code = await runCommandLine(["handlers", "test", ...words], terminal);
+    const code = await runCommandLine(["handlers", "test", ...args], terminal);
     return { code, stdout: terminal.stdout };
   }
 
   test("-show prints the environment and stdin without running the script", async () => {
-    const dir = folder();
+    const dir = createTempDir();
     const file = join(dir, "nodes.json");
     const members = [
       { name: "b", addr: "10.0.0.2:8000", tags: { role: "db" } },
@@ -342,7 +342,7 @@ describe("handlers test command", () => {
       "-tag",
       "k=v",
     ];
-    expect(await show(...flags, `touch ${dir}/ran`)).toEqual({
+    expect(await runTestCommand(...flags, `touch ${dir}/ran`)).toEqual({
       code: 0,
       stdout: `Environment, beside what the agent itself was given:
   SERF_EVENT=member-failed
@@ -365,15 +365,22 @@ Standard input:
     { event: "state", line: "SERF_EVENT=state", stdin: "    | web1" },
     { event: "state+json", line: "SERF_EVENT=state", stdin: '    | {"members":[{"name":"web1"' },
   ])("builds the input for the event $event", async ({ event, line, stdin }) => {
-    const { code, stdout } = await show("true", "-show", "-event", event, "-payload", "v1");
+    const { code, stdout } = await runTestCommand(
+      "true",
+      "-show",
+      "-event",
+      event,
+      "-payload",
+      "v1",
+    );
     expect(code).toBe(0);
     expect(stdout).toContain(line);
     expect(stdout).toContain(stdin);
   });
 
   test("rejects an invalid members file, an unknown event and extra arguments", async () => {
-    const path = join(folder(), "nodes.json");
-    for (const [text, fault] of [
+    const path = join(createTempDir(), "nodes.json");
+    for (const [text, message] of [
       ["", "EOF"],
       ["{}", "expected a list of members"],
       ["[1]", "member 1: expected an object"],
@@ -384,16 +391,18 @@ Standard input:
       ['[{"name":"a","ip":"1.2.3.4","port":70000}]', "member 1: port is none"],
     ] as const) {
       writeFileSync(path, text);
-      expect(() => readMembersFile(path), text).toThrow(`${path}: ${fault}`);
+      expect(() => readMembersFile(path), text).toThrow(`${path}: ${message}`);
     }
-    expect((await show("-event", "odd", "true")).stdout).toContain("-event: there is no odd");
-    expect((await show("a", "b")).code).toBe(1);
+    expect((await runTestCommand("-event", "odd", "true")).stdout).toContain(
+      "-event: there is no odd",
+    );
+    expect((await runTestCommand("a", "b")).code).toBe(1);
   });
 });
 
 test("handlers test treats an unreadable path in a script as not written", async () => {
-  const loop = join(folder(), "loop");
+  const loop = join(createTempDir(), "loop");
   symlinkSync(loop, loop);
-  const { report } = await tried(`cat >/dev/null # ${loop}`, { hostile: false });
+  const { report } = await testScript(`cat >/dev/null # ${loop}`, { hostile: false });
   expect(report.outside).toEqual([]);
 });

@@ -2,13 +2,13 @@ import { expect, test } from "vitest";
 import { formatHandlerStates } from "../../src/cli/handlers/text.js";
 import { formatTimestamp } from "../../src/cli/output.js";
 import type { HandlerRun, HandlerState, RerunResult } from "../../src/observe/handler-run.js";
-import { Bench } from "../rpc/bench.js";
-import { run } from "./run-command.js";
+import { TestRpcServer } from "../rpc/bench.js";
+import { runCliCommand } from "./run-command.js";
 
 const at = "2030-01-01T00:00:00.000Z";
 const now = Date.parse(at) + 61_000;
 
-function ranOf(more: Partial<HandlerRun> = {}): HandlerRun {
+function createRun(overrides: Partial<HandlerRun> = {}): HandlerRun {
   return {
     id: 7,
     script: "/etc/a.sh -x",
@@ -24,11 +24,11 @@ function ranOf(more: Partial<HandlerRun> = {}): HandlerRun {
     failure: null,
     exitStatus: 0,
     output: "",
-    ...more,
+    ...overrides,
   };
 }
 
-function stateOf(more: Partial<HandlerState> = {}): HandlerState {
+function createHandlerState(overrides: Partial<HandlerState> = {}): HandlerState {
   return {
     script: "/etc/a.sh -x",
     filters: ["retry:member-join", "member-leave"],
@@ -39,26 +39,29 @@ function stateOf(more: Partial<HandlerState> = {}): HandlerState {
     resting: null,
     counts: { runs: 3, failures: 1, timeouts: 0, retries: 1, givenUp: 0 },
     times: { sumMillis: 120, buckets: [] },
-    lastRun: ranOf(),
+    lastRun: createRun(),
     lastSuccessAt: at,
     seen: null,
-    ...more,
+    ...overrides,
   };
 }
 
 test("handlers prints each handler's activity, last run and known members", () => {
-  const failed = ranOf({ result: "failed", failure: "exit status 3", exitStatus: 3 });
+  const failed = createRun({ result: "failed", failure: "exit status 3", exitStatus: 3 });
   const states = [
-    stateOf({ seen: { present: 2, gone: ["x"], unknown: [] } }),
-    stateOf({
+    createHandlerState({ seen: { present: 2, gone: ["x"], unknown: [] } }),
+    createHandlerState({
       script: "b\u001b[2J",
       retries: false,
-      running: ranOf({ id: 9, result: "running", tookMillis: null }),
+      running: createRun({ id: 9, result: "running", tookMillis: null }),
       waiting: 4,
       lastRun: failed,
       lastSuccessAt: null,
     }),
-    stateOf({ lastRun: null, resting: { attempt: 3, until: new Date(now + 2_000).toISOString() } }),
+    createHandlerState({
+      lastRun: null,
+      resting: { attempt: 3, until: new Date(now + 2_000).toISOString() },
+    }),
   ];
   expect(formatHandlerStates({ handlers: states, journal: "/var/j" }, now)).toBe(`\
 retry:member-join,member-leave=b\\x1b[2J
@@ -91,20 +94,20 @@ test.for([
 ] as const)(
   "handlers exits with $code when the last run's result is $result",
   async ({ code, result }) => {
-    const bench = await Bench.start();
-    const handlers = [stateOf({ lastRun: ranOf({ result }) })];
-    bench.api.topics = new Map([["handlers", { handlers, journal: null }]]);
-    const ran = await run(bench, "handlers", "-format", "json");
-    expect(ran.code).toBe(code);
-    expect(JSON.parse(ran.stdout)).toMatchObject({ handlers });
+    const fakeAgent = await TestRpcServer.start();
+    const handlers = [createHandlerState({ lastRun: createRun({ result }) })];
+    fakeAgent.api.topics = new Map([["handlers", { handlers, journal: null }]]);
+    const outcome = await runCliCommand(fakeAgent, "handlers", "-format", "json");
+    expect(outcome.code).toBe(code);
+    expect(JSON.parse(outcome.stdout)).toMatchObject({ handlers });
   },
 );
 
 test("handlers log sends the filters and prints one row per run", async () => {
-  const bench = await Bench.start();
+  const fakeAgent = await TestRpcServer.start();
   const runs = [
-    ranOf({ output: "one\nrow 2\u0007\n" }),
-    ranOf({
+    createRun({ output: "one\nrow 2\u0007\n" }),
+    createRun({
       id: 12,
       attempt: 2,
       cause: "retry",
@@ -115,19 +118,22 @@ test("handlers log sends the filters and prints one row per run", async () => {
       failure: "exit status 1",
     }),
   ];
-  bench.api.topics = new Map([["handlers-log", { runs }]]);
+  fakeAgent.api.topics = new Map([["handlers-log", { runs }]]);
   const flags = ["-script", "a", "-node", "n", "-failed", "-since", "5m", "-limit", "9", "-output"];
-  const ran = await run(bench, "handlers", "log", ...flags);
-  const asked = {
+  const outcome = await runCliCommand(fakeAgent, "handlers", "log", ...flags);
+  const expectedRequest = {
     script: "a",
     node: "n",
     within: 300_000,
     limit: 9,
     results: ["failed", "timed out", "stopped", "interrupted"],
   };
-  expect(bench.api.calls).toEqual([`ask handlers-log ${JSON.stringify(asked)}`]);
-  const stdout = ran.stdout.replaceAll(new RegExp(formatTimestamp(at, Date.now()), "g"), "TIME");
-  expect({ ...ran, stdout }).toEqual({
+  expect(fakeAgent.api.calls).toEqual([`ask handlers-log ${JSON.stringify(expectedRequest)}`]);
+  const stdout = outcome.stdout.replaceAll(
+    new RegExp(formatTimestamp(at, Date.now()), "g"),
+    "TIME",
+  );
+  expect({ ...outcome, stdout }).toEqual({
     code: 0,
     stderr: "",
     stdout: `\
@@ -140,19 +146,19 @@ test("handlers log sends the filters and prints one row per run", async () => {
 });
 
 test.for([
-  { words: ["12"], asked: { id: 12, wait: 30_000 }, ended: ranOf({ id: 13 }), code: 0 },
+  { words: ["12"], asked: { id: 12, wait: 30_000 }, ended: createRun({ id: 13 }), code: 0 },
   {
     words: ["a b"],
     asked: { script: "a b", wait: 30_000 },
-    ended: ranOf({ result: "failed" }),
+    ended: createRun({ result: "failed" }),
     code: 1,
   },
   { words: ["-wait", "0s"], asked: { wait: 0 }, ended: null, code: 2 },
 ] as const)(
   "handlers rerun $words sends the request and exits according to the result",
   async ({ asked, code, ended, words }) => {
-    const bench = await Bench.start();
-    const answer: RerunResult = {
+    const fakeAgent = await TestRpcServer.start();
+    const response: RerunResult = {
       script: "a b",
       event: "member-join",
       nodes: ["x"],
@@ -160,22 +166,22 @@ test.for([
       leftOut: ["y"],
       run: ended,
     };
-    bench.api.topics = new Map([["handlers-rerun", answer]]);
-    const ran = await run(bench, "handlers", "rerun", ...words);
-    expect(bench.api.calls).toEqual([`ask handlers-rerun ${JSON.stringify(asked)}`]);
-    expect(ran.code).toBe(code);
-    expect(ran.stdout).toContain("Ran 'a b' again for member-join x\nLeft out, because");
+    fakeAgent.api.topics = new Map([["handlers-rerun", response]]);
+    const outcome = await runCliCommand(fakeAgent, "handlers", "rerun", ...words);
+    expect(fakeAgent.api.calls).toEqual([`ask handlers-rerun ${JSON.stringify(asked)}`]);
+    expect(outcome.code).toBe(code);
+    expect(outcome.stdout).toContain("Ran 'a b' again for member-join x\nLeft out, because");
   },
 );
 
 test("handlers distinguishes a Serf agent from an agent without handlers", async () => {
-  const bench = await Bench.start();
-  bench.api.topics = undefined;
-  const ran = await run(bench, "handlers");
-  expect(ran.code).toBe(1);
-  expect(ran.stdout).toContain("it is one of Serf's, or an older gossipd");
-  bench.api.topics = new Map([["handlers", { handlers: [], journal: null }]]);
-  expect(await run(bench, "handlers")).toMatchObject({
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.topics = undefined;
+  const outcome = await runCliCommand(fakeAgent, "handlers");
+  expect(outcome.code).toBe(1);
+  expect(outcome.stdout).toContain("it is one of Serf's, or an older gossipd");
+  fakeAgent.api.topics = new Map([["handlers", { handlers: [], journal: null }]]);
+  expect(await runCliCommand(fakeAgent, "handlers")).toMatchObject({
     code: 0,
     stdout: "This agent has no event handlers.\n",
   });

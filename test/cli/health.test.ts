@@ -3,22 +3,25 @@ import { createServer, type Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
 import type { SelfInfo } from "../../src/observe/member-info.js";
-import { Bench } from "../rpc/bench.js";
+import { TestRpcServer } from "../rpc/bench.js";
 import { FakeTerminal } from "./fake-terminal.js";
-import { bad, good, run } from "./run-command.js";
+import { failureResult, runCliCommand, successResult } from "./run-command.js";
 
-type Parts = Partial<Pick<SelfInfo, "joined" | "isolated">> & { readonly alive?: number };
+type SelfOverrides = Partial<Pick<SelfInfo, "joined" | "isolated">> & { readonly alive?: number };
 
 /** Starts a fake agent named `web` with the given `state` tag and self status. */
-async function agent(state: string, { alive = 3, isolated = false, joined = true }: Parts = {}) {
-  const bench = await Bench.start();
+async function startFakeAgent(
+  state: string,
+  { alive = 3, isolated = false, joined = true }: SelfOverrides = {},
+) {
+  const fakeAgent = await TestRpcServer.start();
   const members = { alive, leaving: 0, left: 0, failed: 0, suspected: 0 };
-  bench.api.topics = new Map([["self", { joined, isolated, members }]]);
-  bench.api.sections = sections(state, "v24.0.0");
-  return bench;
+  fakeAgent.api.topics = new Map([["self", { joined, isolated, members }]]);
+  fakeAgent.api.statsSections = createStats(state, "v24.0.0");
+  return fakeAgent;
 }
 
-function sections(state: string, version: string) {
+function createStats(state: string, version: string) {
   return new Map([
     ["agent", new Map([["name", "web"]])],
     ["runtime", new Map([["version", version]])],
@@ -33,41 +36,47 @@ test.for([
   ["draining", {}, "3 members alive, state draining"],
   ["maint", {}, "3 members alive, state maint"],
   ["", { isolated: true }, "3 members alive, but it hears nobody"],
-] as const)("health passes for the state '%s' with %j", async ([state, parts, words]) => {
-  const bench = await agent(state, parts);
-  expect(await run(bench, "health")).toEqual(good(`web is healthy: ${words}\n`));
+] as const)("health passes for the state '%s' with %j", async ([state, overrides, detail]) => {
+  const fakeAgent = await startFakeAgent(state, overrides);
+  expect(await runCliCommand(fakeAgent, "health")).toEqual(
+    successResult(`web is healthy: ${detail}\n`),
+  );
 });
 
 test.for([
   ["starting", {}, "its state is starting, the application has not passed its checks"],
   ["", { joined: false }, "nobody whom it is to join has answered yet"],
   ["starting", { joined: false }, "nobody whom it is to join has answered yet"],
-] as const)("health fails for the state '%s' with %j", async ([state, parts, words]) => {
-  const bench = await agent(state, parts);
-  expect(await run(bench, "health")).toEqual(bad(`web is not healthy: ${words}\n`));
+] as const)("health fails for the state '%s' with %j", async ([state, overrides, detail]) => {
+  const fakeAgent = await startFakeAgent(state, overrides);
+  expect(await runCliCommand(fakeAgent, "health")).toEqual(
+    failureResult(`web is not healthy: ${detail}\n`),
+  );
 });
 
 test.for(["draining", "maint"])("health -ready fails for the state %s", async (state) => {
-  const ran = await run(await agent(state), "health", "-ready");
-  expect(ran).toEqual(bad(`web is not ready: its state is ${state}\n`));
+  const result = await runCliCommand(await startFakeAgent(state), "health", "-ready");
+  expect(result).toEqual(failureResult(`web is not ready: its state is ${state}\n`));
 });
 
 test("health -ready passes for the state ready and for no state", async () => {
-  expect((await run(await agent("ready"), "health", "-ready")).code).toBe(0);
-  expect((await run(await agent(""), "health", "-ready")).code).toBe(0);
+  expect((await runCliCommand(await startFakeAgent("ready"), "health", "-ready")).code).toBe(0);
+  expect((await runCliCommand(await startFakeAgent(""), "health", "-ready")).code).toBe(0);
 });
 
 test("health passes for a responsive Serf agent unless its state is starting", async () => {
-  const bench = await agent("");
-  bench.api.sections = sections("", "go1.21");
-  expect(await run(bench, "health")).toEqual(good("web is healthy: it answers\n"));
-  bench.api.sections = sections("starting", "go1.21");
-  expect((await run(bench, "health")).code).toBe(1);
+  const fakeAgent = await startFakeAgent("");
+  fakeAgent.api.statsSections = createStats("", "go1.21");
+  expect(await runCliCommand(fakeAgent, "health")).toEqual(
+    successResult("web is healthy: it answers\n"),
+  );
+  fakeAgent.api.statsSections = createStats("starting", "go1.21");
+  expect((await runCliCommand(fakeAgent, "health")).code).toBe(1);
 });
 
 test("health escapes control characters in the state tag", async () => {
-  const ran = await run(await agent("a\nb\u001b[2J"), "health");
-  expect(ran).toEqual(good("web is healthy: 3 members alive, state a\\nb\\x1b[2J\n"));
+  const result = await runCliCommand(await startFakeAgent("a\nb\u001b[2J"), "health");
+  expect(result).toEqual(successResult("web is healthy: 3 members alive, state a\\nb\\x1b[2J\n"));
 });
 
 test("health prints one line and exits with 1 when no agent is running", async () => {
@@ -96,12 +105,12 @@ test("health gives up on an unresponsive agent after -timeout", async () => {
 test("health accepts a -timeout above Node's maximum timer delay", async () => {
   const warn = vi.spyOn(process, "emitWarning");
   onTestFinished(() => warn.mockRestore());
-  expect((await run(await agent(""), "health", "-timeout=1000h")).code).toBe(0);
+  expect((await runCliCommand(await startFakeAgent(""), "health", "-timeout=1000h")).code).toBe(0);
   expect(warn).not.toHaveBeenCalled();
 });
 
 test("health rejects a node name argument", async () => {
-  const ran = await run(await agent(""), "health", "web");
-  expect(ran.code).toBe(1);
-  expect(ran.stdout.split("\n")[0]).toBe("Only the local agent can be asked.");
+  const result = await runCliCommand(await startFakeAgent(""), "health", "web");
+  expect(result.code).toBe(1);
+  expect(result.stdout.split("\n")[0]).toBe("Only the local agent can be asked.");
 });

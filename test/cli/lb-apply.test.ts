@@ -6,52 +6,52 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { runCommandLine } from "../../src/cli/main.js";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { StateDir } from "../../src/lb/file/state-dir.js";
-import { Bench } from "../rpc/bench.js";
+import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { FakeTerminal } from "./fake-terminal.js";
-import type { Ran } from "./run-command.js";
+import type { CommandResult } from "./run-command.js";
 
 const lb = member("lb1", { tags: { role: "lb" } });
 const web1 = member("web1", { ip: [10, 0, 0, 1], tags: { role: "web", port: "80" } });
 const web2 = member("web2", { ip: [10, 0, 0, 2], tags: { role: "web", port: "80" } });
 
-const before = "# mine\nweb:\n    # gossipd begin web\n    # gossipd end web\n# mine too\n";
+const initialConfig = "# mine\nweb:\n    # gossipd begin web\n    # gossipd end web\n# mine too\n";
 
-function fileWith(...lines: readonly string[]): string {
-  const own = lines.map((line) => `    ${line}\n`).join("");
-  return before.replace("    # gossipd end", `${own}    # gossipd end`);
+function configWithServers(...lines: readonly string[]): string {
+  const managedLines = lines.map((line) => `    ${line}\n`).join("");
+  return initialConfig.replace("    # gossipd end", `${managedLines}    # gossipd end`);
 }
 
 /**
  * Test fixture with a command-driven proxy (a config file plus check and reload scripts) and a fake
  * agent.
  */
-class Place {
-  readonly bench: Bench;
-  readonly folder = mkdtempSync(join(tmpdir(), "gossipd-lb-apply-"));
-  readonly file = join(this.folder, "proxy.conf");
-  readonly config = join(this.folder, "lb.json");
+class LbFixture {
+  readonly fakeAgent: TestRpcServer;
+  readonly directory = mkdtempSync(join(tmpdir(), "gossipd-lb-apply-"));
+  readonly file = join(this.directory, "proxy.conf");
+  readonly config = join(this.directory, "lb.json");
 
-  static async make(...members: readonly ReturnType<typeof member>[]): Promise<Place> {
-    const bench = await Bench.start();
-    bench.api.known = [lb, ...members];
-    bench.api.sections = new Map([["agent", new Map([["name", "lb1"]])]]);
-    return new Place(bench);
+  static async create(...members: readonly ReturnType<typeof member>[]): Promise<LbFixture> {
+    const fakeAgent = await TestRpcServer.start();
+    fakeAgent.api.memberList = [lb, ...members];
+    fakeAgent.api.statsSections = new Map([["agent", new Map([["name", "lb1"]])]]);
+    return new LbFixture(fakeAgent);
   }
 
-  private constructor(bench: Bench) {
-    this.bench = bench;
-    onTestFinished(() => rmSync(this.folder, { recursive: true, force: true }));
-    writeFileSync(this.file, before);
-    this.script("check.sh", "! grep -q 10.6.6.6 $1");
-    this.script("reload.sh", `echo reload >>${join(this.folder, "reloads")}`);
+  private constructor(fakeAgent: TestRpcServer) {
+    this.fakeAgent = fakeAgent;
+    onTestFinished(() => rmSync(this.directory, { recursive: true, force: true }));
+    writeFileSync(this.file, initialConfig);
+    this.writeScript("check.sh", "! grep -q 10.6.6.6 $1");
+    this.writeScript("reload.sh", `echo reload >>${join(this.directory, "reloads")}`);
     this.configure({});
   }
 
   configure(balancer: object): void {
     const pools = [{ members: "role=web", probe: false }];
-    const own = {
+    const defaults = {
       name: "edge",
       config: "proxy.conf",
       check: ["./check.sh", "%f"],
@@ -60,12 +60,12 @@ class Place {
       empty_line: "nobody",
       pools,
     };
-    const config = { state_dir: "state", balancers: [{ ...own, ...balancer }] };
+    const config = { state_dir: "state", balancers: [{ ...defaults, ...balancer }] };
     writeFileSync(this.config, JSON.stringify(config));
   }
 
-  script(name: string, text: string): void {
-    const path = join(this.folder, name);
+  writeScript(name: string, text: string): void {
+    const path = join(this.directory, name);
     writeFileSync(path, `#!/bin/sh\n${text}\n`);
     chmodSync(path, 0o755);
   }
@@ -76,23 +76,23 @@ class Place {
 
   get reloads(): number {
     try {
-      return readFileSync(join(this.folder, "reloads"), "utf8").split("\n").length - 1;
+      return readFileSync(join(this.directory, "reloads"), "utf8").split("\n").length - 1;
     } catch {
       return 0;
     }
   }
 
-  async lb(...words: readonly string[]): Promise<Ran> {
+  async runLb(...args: readonly string[]): Promise<CommandResult> {
     const terminal = new FakeTerminal(this.env);
-    const code = await runCommandLine(["lb", ...words], terminal);
+    const code = await runCommandLine(["lb", ...args], terminal);
     return { code, stdout: terminal.stdout, stderr: terminal.stderr };
   }
 
   /** Runs an `lb` command in a child process. */
-  async process(...words: readonly string[]): Promise<Ran> {
+  async spawnLb(...lbArgs: readonly string[]): Promise<CommandResult> {
     const env = { ...process.env, ...this.env };
     return await new Promise((resolve) => {
-      const args = [gossipdBin, "lb", ...words];
+      const args = [gossipdBin, "lb", ...lbArgs];
       execFile(process.execPath, args, { env }, (error, stdout, stderr) => {
         resolve({ code: error === null ? 0 : Number(error.code), stdout, stderr });
       });
@@ -100,42 +100,45 @@ class Place {
   }
 
   get env(): Record<string, string> {
-    return { GOSSIPD_LB: this.config, SERF_RPC_ADDR: `127.0.0.1:${this.bench.port}` };
+    return { GOSSIPD_LB: this.config, SERF_RPC_ADDR: `127.0.0.1:${this.fakeAgent.port}` };
   }
 }
 
 describe("lb render and lb diff", () => {
   test("render prints the desired config without writing it", async () => {
-    const place = await Place.make(web2, web1);
-    expect(await place.lb("render")).toEqual({
+    const fixture = await LbFixture.create(web2, web1);
+    expect(await fixture.runLb("render")).toEqual({
       code: 0,
-      stdout: fileWith("server web1 10.0.0.1:80", "server web2 10.0.0.2:80"),
+      stdout: configWithServers("server web1 10.0.0.1:80", "server web2 10.0.0.2:80"),
       stderr: "",
     });
-    expect(place.text).toBe(before);
+    expect(fixture.text).toBe(initialConfig);
   });
 
   test("diff shows the file diff, the planned reload and rejected members", async () => {
-    const place = await Place.make(web1, member("web2", { tags: { role: "web", port: "none" } }));
-    const { code, stdout } = await place.lb("diff");
+    const fixture = await LbFixture.create(
+      web1,
+      member("web2", { tags: { role: "web", port: "none" } }),
+    );
+    const { code, stdout } = await fixture.runLb("diff");
     expect(code).toBe(1);
-    expect(stdout).toContain(`--- ${place.file}`);
+    expect(stdout).toContain(`--- ${fixture.file}`);
     expect(stdout).toContain("\n+    server web1 10.0.0.1:80\n");
     expect(stdout).toMatch(/^edge: reload: /m);
     expect(stdout).toMatch(/^edge: refused: web: web2: .*port/m);
-    expect(place.text).toBe(before);
+    expect(fixture.text).toBe(initialConfig);
   });
 
   test("diff exits with 2 and writes to stderr when it cannot compute the diff", async () => {
-    const place = await Place.make(web1);
-    writeFileSync(place.file, "no markers\n");
-    expect(await place.lb("diff")).toMatchObject({
+    const fixture = await LbFixture.create(web1);
+    writeFileSync(fixture.file, "no markers\n");
+    expect(await fixture.runLb("diff")).toMatchObject({
       code: 2,
       stdout: "",
       stderr: expect.stringMatching(/gossipd begin/),
     });
-    await place.bench.server.close();
-    expect(await place.lb("diff")).toMatchObject({
+    await fixture.fakeAgent.server.close();
+    expect(await fixture.runLb("diff")).toMatchObject({
       code: 2,
       stdout: "",
       stderr: expect.stringMatching(/^Error connecting to Serf agent/),
@@ -143,20 +146,20 @@ describe("lb render and lb diff", () => {
   });
 
   test("diff works while another process holds the state lock", async () => {
-    const place = await Place.make(web1);
-    const state = await StateDir.open(join(place.folder, "state"), new RecordedLog());
+    const fixture = await LbFixture.create(web1);
+    const state = await StateDir.open(join(fixture.directory, "state"), new RecordedLog());
     onTestFinished(() => state.close());
-    expect(await place.lb("diff")).toMatchObject({ code: 1, stderr: "" });
+    expect(await fixture.runLb("diff")).toMatchObject({ code: 1, stderr: "" });
   });
 
   test("diff asks the agent for its configuration file when -lb is not set", async () => {
-    const place = await Place.make(web1);
-    await place.lb("apply");
-    const { api, port } = place.bench;
-    const keeps = async (lbFile: string | null): Promise<Ran> => {
-      const file = join(place.folder, "state", "status.json");
-      api.sections = new Map([
-        ...api.sections,
+    const fixture = await LbFixture.create(web1);
+    await fixture.runLb("apply");
+    const { api, port } = fixture.fakeAgent;
+    const diffWithAgentFile = async (lbFile: string | null): Promise<CommandResult> => {
+      const file = join(fixture.directory, "state", "status.json");
+      api.statsSections = new Map([
+        ...api.statsSections,
         ["load_balancer", new Map([["status_file", file]])],
       ]);
       api.topics = new Map([["setup", { lbFile }]]);
@@ -164,69 +167,71 @@ describe("lb render and lb diff", () => {
       const code = await runCommandLine(["lb", "diff"], terminal);
       return { code, stdout: terminal.stdout, stderr: terminal.stderr };
     };
-    expect(await keeps(place.config)).toEqual({ code: 0, stdout: "", stderr: "" });
-    expect(await keeps(null)).toMatchObject({
+    expect(await diffWithAgentFile(fixture.config)).toEqual({ code: 0, stdout: "", stderr: "" });
+    expect(await diffWithAgentFile(null)).toMatchObject({
       code: 2,
       stderr: expect.stringMatching(/configured in no file. Give -lb/),
     });
   });
 
   test("render selects a balancer by -balancer and rejects an unknown name", async () => {
-    const place = await Place.make(web1);
-    expect(await place.lb("render", "-balancer=edge")).toMatchObject({ code: 0 });
-    expect(await place.lb("render", "-balancer=other")).toEqual({
+    const fixture = await LbFixture.create(web1);
+    expect(await fixture.runLb("render", "-balancer=edge")).toMatchObject({ code: 0 });
+    expect(await fixture.runLb("render", "-balancer=other")).toEqual({
       code: 1,
       stdout: "",
-      stderr: `${place.config} has no balancer other, but edge\n`,
+      stderr: `${fixture.config} has no balancer other, but edge\n`,
     });
   });
 });
 
 describe("lb apply", () => {
   test("writes the config and reloads once, and a second run is a no-op", async () => {
-    const place = await Place.make(web1, web2);
-    const first = await place.lb("apply");
+    const fixture = await LbFixture.create(web1, web2);
+    const first = await fixture.runLb("apply");
     expect(first).toMatchObject({ code: 0, stderr: "" });
     expect(first.stdout).toMatch(
       /^edge: confirmed, by a reload, [\d.]+m?s, version [\da-f]{12}\n$/,
     );
-    expect(place.text).toBe(fileWith("server web1 10.0.0.1:80", "server web2 10.0.0.2:80"));
-    expect(await place.lb("diff")).toEqual({ code: 0, stdout: "", stderr: "" });
-    expect((await place.lb("apply")).stdout).toMatch(
+    expect(fixture.text).toBe(
+      configWithServers("server web1 10.0.0.1:80", "server web2 10.0.0.2:80"),
+    );
+    expect(await fixture.runLb("diff")).toEqual({ code: 0, stdout: "", stderr: "" });
+    expect((await fixture.runLb("apply")).stdout).toMatch(
       /^edge: nothing to do, the proxy was left alone/,
     );
-    expect(place.reloads).toBe(1);
+    expect(fixture.reloads).toBe(1);
   });
 
   test("prints nothing with -q unless validation fails", async () => {
-    const place = await Place.make(web1);
-    expect(await place.lb("apply", "-q")).toEqual({ code: 0, stdout: "", stderr: "" });
-    place.bench.api.known = [
+    const fixture = await LbFixture.create(web1);
+    expect(await fixture.runLb("apply", "-q")).toEqual({ code: 0, stdout: "", stderr: "" });
+    fixture.fakeAgent.api.memberList = [
       lb,
       member("web1", { ip: [10, 6, 6, 6], tags: { role: "web", port: "80" } }),
     ];
-    const refused = await place.lb("apply", "-q");
-    expect(refused).toMatchObject({
+    const rejected = await fixture.runLb("apply", "-q");
+    expect(rejected).toMatchObject({
       code: 1,
       stdout: "",
       stderr: expect.stringMatching(/^edge: failed: .*check\.sh/m),
     });
-    expect(place.text).toBe(fileWith("server web1 10.0.0.1:80"));
+    expect(fixture.text).toBe(configWithServers("server web1 10.0.0.1:80"));
   });
 
   test("writes a status that lb status can read", async () => {
-    const place = await Place.make(web1);
-    await place.lb("apply");
-    const { code, stdout } = await place.lb("status");
+    const fixture = await LbFixture.create(web1);
+    await fixture.runLb("apply");
+    const { code, stdout } = await fixture.runLb("status");
     expect(code).toBe(0);
     expect(stdout).toContain("Nobody keeps this in step between passes");
   });
 
   test("waits for the state lock until -timeout expires", async () => {
-    const place = await Place.make(web1);
-    const state = await StateDir.open(join(place.folder, "state"), new RecordedLog());
-    const ran = await place.lb("apply", "-timeout=100ms");
-    expect(ran).toMatchObject({
+    const fixture = await LbFixture.create(web1);
+    const state = await StateDir.open(join(fixture.directory, "state"), new RecordedLog());
+    const result = await fixture.runLb("apply", "-timeout=100ms");
+    expect(result).toMatchObject({
       code: 1,
       stdout: "",
       stderr: expect.stringMatching(/is in use by process \d+/),
@@ -234,25 +239,25 @@ describe("lb apply", () => {
     // Release the lock while `apply` is waiting for it. The test also passes if `apply` starts
     // later than that.
     setTimeout(() => void state.close(), 300);
-    expect(await place.lb("apply")).toMatchObject({ code: 0, stderr: "" });
+    expect(await fixture.runLb("apply")).toMatchObject({ code: 0, stderr: "" });
   });
 
   test("converges on the latest members when several processes run concurrently", async () => {
-    const place = await Place.make(web1);
-    const first = [place.process("apply", "-q"), place.process("apply", "-q")];
-    place.bench.api.known = [lb, web2];
-    const all = await Promise.all([
+    const fixture = await LbFixture.create(web1);
+    const first = [fixture.spawnLb("apply", "-q"), fixture.spawnLb("apply", "-q")];
+    fixture.fakeAgent.api.memberList = [lb, web2];
+    const results = await Promise.all([
       ...first,
-      place.process("apply", "-q"),
-      place.process("apply", "-q"),
+      fixture.spawnLb("apply", "-q"),
+      fixture.spawnLb("apply", "-q"),
     ]);
-    expect(all).toEqual(all.map(() => ({ code: 0, stdout: "", stderr: "" })));
-    expect(place.text).toContain("server web2 10.0.0.2:80");
-    expect(await place.lb("diff")).toMatchObject({ code: 0 });
+    expect(results).toEqual(results.map(() => ({ code: 0, stdout: "", stderr: "" })));
+    expect(fixture.text).toContain("server web2 10.0.0.2:80");
+    expect(await fixture.runLb("diff")).toMatchObject({ code: 0 });
   });
 
   test("rejects names and tags that would inject configuration", async () => {
-    const place = await Place.make(
+    const fixture = await LbFixture.create(
       web1,
       member("evil\n    server x 1.2.3.4:5", {
         ip: [10, 0, 0, 9],
@@ -263,9 +268,9 @@ describe("lb apply", () => {
         tags: { role: "web", port: "80; include /etc/passwd" },
       }),
     );
-    const ran = await place.lb("apply");
-    expect(ran.code).toBe(0);
-    expect(ran.stdout.match(/^edge: refused: /gm)?.length).toBe(2);
-    expect(place.text).toBe(fileWith("server web1 10.0.0.1:80"));
+    const result = await fixture.runLb("apply");
+    expect(result.code).toBe(0);
+    expect(result.stdout.match(/^edge: refused: /gm)?.length).toBe(2);
+    expect(fixture.text).toBe(configWithServers("server web1 10.0.0.1:80"));
   });
 });

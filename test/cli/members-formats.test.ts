@@ -10,27 +10,27 @@ import {
   formatMembersHosts,
   renderMembersTemplate,
 } from "../../src/cli/members/formats.js";
-import { Bench } from "../rpc/bench.js";
+import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { anyCharacter } from "../support/seed.js";
-import { run } from "./run-command.js";
+import { runCliCommand } from "./run-command.js";
 
 const cluster = [
   member("web-2", { ip: [10, 0, 0, 2], port: 7947, tags: { role: "web", "data-center": "b" } }),
   member("db", { ip: [0xfd, ...Array<number>(14).fill(0), 1], status: "failed" }),
 ];
 
-async function shown(...flags: string[]): Promise<string> {
-  const bench = await Bench.start();
-  bench.api.known = cluster;
-  const { code, stdout, stderr } = await run(bench, "members", ...flags);
+async function runMembers(...flags: string[]): Promise<string> {
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.memberList = cluster;
+  const { code, stdout, stderr } = await runCliCommand(fakeAgent, "members", ...flags);
   expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
   return stdout;
 }
 
 describe("members -format=csv", () => {
   test("prints a header and one record per member", async () => {
-    expect(await shown("-format=csv")).toBe(
+    expect(await runMembers("-format=csv")).toBe(
       [
         "name,ip,port,status,protocol,tags",
         "db,fd00::1,7946,failed,5,{}",
@@ -70,8 +70,8 @@ describe("members -format=csv", () => {
 
 describe("members -format=hosts", () => {
   test("lists only alive members unless -status is set", async () => {
-    expect(await shown("-format=hosts")).toBe("10.0.0.2\tweb-2\n");
-    expect(await shown("-format=hosts", "-status=.*")).toBe("fd00::1\tdb\n10.0.0.2\tweb-2\n");
+    expect(await runMembers("-format=hosts")).toBe("10.0.0.2\tweb-2\n");
+    expect(await runMembers("-format=hosts", "-status=.*")).toBe("fd00::1\tdb\n10.0.0.2\tweb-2\n");
   });
 
   test.for([
@@ -115,14 +115,14 @@ describe("members -format=hosts", () => {
 
   test("includes dotted names only if they are under -domain", async () => {
     const names = ["web", "db.corp.test", "www.example.com", "evilcorp.test", "corp.test"];
-    const bench = await Bench.start();
-    bench.api.known = names.map((name) => member(name));
-    const plain = await run(bench, "members", "-format=hosts");
-    expect(plain.stdout).toBe("127.0.0.1\tweb\n");
-    expect(plain.stderr.match(/is left out: it has a dot; -domain/g)).toHaveLength(4);
+    const fakeAgent = await TestRpcServer.start();
+    fakeAgent.api.memberList = names.map((name) => member(name));
+    const withoutDomain = await runCliCommand(fakeAgent, "members", "-format=hosts");
+    expect(withoutDomain.stdout).toBe("127.0.0.1\tweb\n");
+    expect(withoutDomain.stderr.match(/is left out: it has a dot; -domain/g)).toHaveLength(4);
     for (const domain of ["corp.test", ".Corp.Test."]) {
-      const { code, stderr, stdout } = await run(
-        bench,
+      const { code, stderr, stdout } = await runCliCommand(
+        fakeAgent,
         "members",
         "-format=hosts",
         `-domain=${domain}`,
@@ -136,19 +136,24 @@ describe("members -format=hosts", () => {
   });
 
   test("rejects an invalid -domain, and -domain with another format", async () => {
-    const bench = await Bench.start();
-    bench.api.known = [member("web")];
+    const fakeAgent = await TestRpcServer.start();
+    fakeAgent.api.memberList = [member("web")];
     for (const domain of ["", ".", "a b", "*"]) {
-      const { code, stdout } = await run(bench, "members", "-format=hosts", `-domain=${domain}`);
+      const { code, stdout } = await runCliCommand(
+        fakeAgent,
+        "members",
+        "-format=hosts",
+        `-domain=${domain}`,
+      );
       expect({ code, stdout }).toEqual({ code: 1, stdout: expect.stringContaining("-domain: ") });
     }
-    expect((await run(bench, "members", "-domain=corp.test")).code).toBe(1);
+    expect((await runCliCommand(fakeAgent, "members", "-domain=corp.test")).code).toBe(1);
   });
 
   test("writes warnings to stderr", async () => {
-    const bench = await Bench.start();
-    bench.api.known = [member("localhost")];
-    expect(await run(bench, "members", "-format=hosts")).toEqual({
+    const fakeAgent = await TestRpcServer.start();
+    fakeAgent.api.memberList = [member("localhost")];
+    expect(await runCliCommand(fakeAgent, "members", "-format=hosts")).toEqual({
       code: 0,
       stdout: "",
       stderr: 'Warning: "localhost" is left out: the name has a meaning of its own\n',
@@ -158,7 +163,7 @@ describe("members -format=hosts", () => {
 
 describe("members -format=env", () => {
   test("prints numbered variables for each member and tag", async () => {
-    expect((await shown("-format=env")).split("\n")).toEqual([
+    expect((await runMembers("-format=env")).split("\n")).toEqual([
       "GOSSIPD_MEMBERS='2'",
       "GOSSIPD_ADDRESSES='[fd00::1]:7946 10.0.0.2:7947'",
       "GOSSIPD_MEMBER_1_NAME='db'",
@@ -185,7 +190,7 @@ describe("members -format=env", () => {
   });
 
   test("round-trips hostile values through eval without executing them", () => {
-    const nasty = [
+    const hostile = [
       "'; touch /tmp/owned; '",
       "$(touch owned)`touch owned`",
       "a'b\"c\\d\ne\tf$HOME!!",
@@ -194,9 +199,9 @@ describe("members -format=env", () => {
       "é\u2028\ufffd",
       "",
     ];
-    const members = nasty.map((text) => member(`n${text}`, { tags: { "k;$(x)": text } }));
+    const members = hostile.map((text) => member(`n${text}`, { tags: { "k;$(x)": text } }));
     const { text } = formatMembersEnv(members);
-    const prints = nasty.map(
+    const prints = hostile.map(
       (_, index) =>
         `printf '%s\\0%s\\0' "$GOSSIPD_MEMBER_${index + 1}_NAME" "$GOSSIPD_MEMBER_${index + 1}_TAG_K___X_"`,
     );
@@ -205,7 +210,9 @@ describe("members -format=env", () => {
       env: { PATH: "" },
       encoding: "utf8",
     });
-    expect(output.split("\0").slice(0, -1)).toEqual(nasty.flatMap((one) => [`n${one}`, one]));
+    expect(output.split("\0").slice(0, -1)).toEqual(
+      hostile.flatMap((value) => [`n${value}`, value]),
+    );
   });
 });
 
@@ -215,26 +222,26 @@ describe("members -format=template", () => {
 
   test("renders an inline template for each member", async () => {
     const text = "db [fd00::1]:7946 -\nweb-2 10.0.0.2:7947 web\n";
-    expect(await shown("-format=template", "-template", list)).toBe(text);
-    expect(await shown("-template", list)).toBe(text);
+    expect(await runMembers("-format=template", "-template", list)).toBe(text);
+    expect(await runMembers("-template", list)).toBe(text);
   });
 
   test("reads the template from @FILE", async () => {
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-test-"));
-    onTestFinished(() => rmSync(folder, { recursive: true }));
-    const file = join(folder, "t.liquid");
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-test-"));
+    onTestFinished(() => rmSync(directory, { recursive: true }));
+    const file = join(directory, "t.liquid");
     writeFileSync(file, "{{ members.size }} \\n members");
-    expect(await shown("-template", `@${file}`)).toBe("2 \\n members\n");
+    expect(await runMembers("-template", `@${file}`)).toBe("2 \\n members\n");
   });
 
   test("escapes output unless the json, shell or raw filter is used", async () => {
     const hostile = [member("a\n\u001b[2J'b")];
-    const made = (text: string) => renderMembersTemplate(hostile, text);
-    expect(await made("{{ members[0].name }}")).toBe("a\\n\\x1b[2J'b\n");
-    expect(await made("{{ members[0].name | json }}")).toBe('"a\\n\\u001b[2J\'b"\n');
-    expect(await made("{{ members[0].name | shell }}")).toBe("'a\n\u001b[2J'\\''b'\n");
-    expect(await made("{{ members[0].name | raw }}")).toBe("a\n\u001b[2J'b\n");
-    expect(JSON.parse(await made("{{ members | json }}"))).toMatchObject([{ port: 7946 }]);
+    const render = (text: string) => renderMembersTemplate(hostile, text);
+    expect(await render("{{ members[0].name }}")).toBe("a\\n\\x1b[2J'b\n");
+    expect(await render("{{ members[0].name | json }}")).toBe('"a\\n\\u001b[2J\'b"\n');
+    expect(await render("{{ members[0].name | shell }}")).toBe("'a\n\u001b[2J'\\''b'\n");
+    expect(await render("{{ members[0].name | raw }}")).toBe("a\n\u001b[2J'b\n");
+    expect(JSON.parse(await render("{{ members | json }}"))).toMatchObject([{ port: 7946 }]);
   });
 
   test.for([
@@ -244,25 +251,25 @@ describe("members -format=template", () => {
     ["{% include '/etc/passwd' %}", "-template, line 1: "],
     ["{% render 'package.json' %}", "-template, line 1: "],
     ["@/nowhere", "-template=@/nowhere: cannot be read: no such file or directory"],
-  ] as const)("rejects the template %s with: %s", async ([template, words]) => {
-    const bench = await Bench.start();
-    bench.api.known = cluster;
-    const { code, stdout } = await run(bench, "members", "-template", template);
-    expect(stdout).toContain(words);
+  ] as const)("rejects the template %s with: %s", async ([template, message]) => {
+    const fakeAgent = await TestRpcServer.start();
+    fakeAgent.api.memberList = cluster;
+    const { code, stdout } = await runCliCommand(fakeAgent, "members", "-template", template);
+    expect(stdout).toContain(message);
     expect(stdout.trim().split("\n")).toHaveLength(1);
     expect(code).toBe(1);
   });
 
   test("requires -template", async () => {
-    const bench = await Bench.start();
-    const { stdout } = await run(bench, "members", "-format=template");
+    const fakeAgent = await TestRpcServer.start();
+    const { stdout } = await runCliCommand(fakeAgent, "members", "-format=template");
     expect(stdout).toBe("-format template needs -template TEXT or @FILE\n");
   });
 
   test("does not expose prototypes or evaluate template syntax in member names", async () => {
     const template = "{{ members[0].name }} {{ members[0].tags.constructor }}";
-    const made = renderMembersTemplate([member("{{ 1 }}")], template);
-    await expect(made).rejects.toThrow("undefined variable");
+    const rendered = renderMembersTemplate([member("{{ 1 }}")], template);
+    await expect(rendered).rejects.toThrow("undefined variable");
     const plain = await renderMembersTemplate(
       [member("{{ 1 }}{% raw %}")],
       "{{ members[0].name }}",

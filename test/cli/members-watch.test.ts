@@ -4,10 +4,10 @@ import { runCommandLine } from "../../src/cli/main.js";
 import { diffMemberLists } from "../../src/cli/members/changes.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { Bench } from "../rpc/bench.js";
+import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { FakeScreen, FakeTerminal } from "./fake-terminal.js";
-import { begin } from "./run-command.js";
+import { startCommand } from "./run-command.js";
 
 const web = member("web", { tags: { role: "web", zone: "1" } });
 
@@ -26,26 +26,28 @@ test.for([
   [undefined, "web: new, alive at 127.0.0.1:7946", web],
   [web, "web: gone from the list, was alive", undefined],
   [web, "", web],
-] as const)("diffMemberLists describes change %# of %s", ([before, words, after]) => {
-  const list = (one: typeof before) => (one === undefined ? [] : [one]);
-  const changes = diffMemberLists(list(before), list(after));
-  expect(changes.map((one) => `${one.member.name}: ${one.description}`).join()).toBe(words);
+] as const)("diffMemberLists describes change %# of %s", ([before, expected, after]) => {
+  const toList = (entry: typeof before) => (entry === undefined ? [] : [entry]);
+  const changes = diffMemberLists(toList(before), toList(after));
+  expect(changes.map((change) => `${change.member.name}: ${change.description}`).join()).toBe(
+    expected,
+  );
 });
 
-function tellOf(bench: Bench): void {
-  bench.api.emit({ kind: "member", event: "member-update", members: [] });
+function emitMemberEvent(fakeAgent: TestRpcServer): void {
+  fakeAgent.api.emit({ kind: "member", event: "member-update", members: [] });
 }
 
 test("members -watch prints the list and then one line per change when piped", async () => {
-  const bench = await Bench.start();
-  bench.api.known = [web];
-  const { terminal, ran } = begin(bench, "members", "-watch");
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.memberList = [web];
+  const { terminal, result } = startCommand(fakeAgent, "members", "-watch");
   await eventually("the list", () => terminal.stdout.includes("web  127.0.0.1:7946  alive"));
-  bench.api.known = [{ ...web, status: "failed" }, member("new\u001b[2J")];
-  tellOf(bench);
+  fakeAgent.api.memberList = [{ ...web, status: "failed" }, member("new\u001b[2J")];
+  emitMemberEvent(fakeAgent);
   await eventually("the changes", () => terminal.stdout.includes("failed"));
   terminal.interrupt();
-  const { code, stdout } = await ran;
+  const { code, stdout } = await result;
   expect(
     stdout
       .replace(/^\d\d:\d\d:\d\d\.\d{3}/gm, "TIME")
@@ -56,15 +58,15 @@ test("members -watch prints the list and then one line per change when piped", a
 });
 
 test("members -watch -format=json prints one line per member and per change", async () => {
-  const bench = await Bench.start();
-  bench.api.known = [web];
-  const { terminal, ran } = begin(bench, "members", "-watch", "-format=json");
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.memberList = [web];
+  const { terminal, result } = startCommand(fakeAgent, "members", "-watch", "-format=json");
   await eventually("the list", () => terminal.stdout.endsWith("\n"));
-  bench.api.known = [];
-  tellOf(bench);
+  fakeAgent.api.memberList = [];
+  emitMemberEvent(fakeAgent);
   await eventually("the change", () => terminal.stdout.split("\n").length > 2);
   terminal.interrupt();
-  const lines = (await ran).stdout.trim().split("\n");
+  const lines = (await result).stdout.trim().split("\n");
   expect(lines.map((line) => JSON.parse(line) as object)).toMatchObject([
     { change: "known", member: { name: "web", tags: { role: "web" } } },
     { change: "gone", member: { name: "web" } },
@@ -78,19 +80,19 @@ test("members -watch exits with 1 when no agent is running", async () => {
 });
 
 test("members -watch reconnects to a restarted agent and prints the changes", async () => {
-  const bench = await Bench.start({ host: freshIp() });
-  bench.api.known = [web];
-  const { terminal, ran } = begin(bench, "members", "-watch");
+  const fakeAgent = await TestRpcServer.start({ host: freshIp() });
+  fakeAgent.api.memberList = [web];
+  const { terminal, result } = startCommand(fakeAgent, "members", "-watch");
   await eventually("the list", () => terminal.stdout.includes("alive"));
-  await bench.server.close();
+  await fakeAgent.server.close();
   await eventually("it says so", () => terminal.stderr.includes("looking for the agent again\n"));
-  const again = new Bench({});
-  onTestFinished(() => again.server.close());
-  again.api.known = [{ ...web, status: "left" }];
-  await again.server.listen(bench.host, bench.port);
+  const restarted = new TestRpcServer({});
+  onTestFinished(() => restarted.server.close());
+  restarted.api.memberList = [{ ...web, status: "left" }];
+  await restarted.server.listen(fakeAgent.host, fakeAgent.port);
   await eventually("the change", () => terminal.stdout.includes("alive -> left"));
   terminal.interrupt();
-  expect((await ran).code).toBe(0);
+  expect((await result).code).toBe(0);
 });
 
 test.for([
@@ -98,36 +100,36 @@ test.for([
   ["-agree", "-format=env"],
   ["-agree", "-watch"],
 ])("members rejects %s together with %s", async (flags) => {
-  const bench = await Bench.start();
-  const { ran } = begin(bench, "members", ...flags);
-  expect(await ran).toMatchObject({
+  const fakeAgent = await TestRpcServer.start();
+  const { result } = startCommand(fakeAgent, "members", ...flags);
+  expect(await result).toMatchObject({
     code: 1,
     stdout: expect.stringMatching(/^-\w+ .*(goes with -format text and json|do not go together)/),
   });
 });
 
 /** Starts `members -watch` on a fake screen. */
-function watched(bench: Bench, columns: number, rows: number) {
-  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${bench.port}` });
+function startWatch(fakeAgent: TestRpcServer, columns: number, rows: number) {
+  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${fakeAgent.port}` });
   const screen = new FakeScreen();
   terminal.display = screen;
   terminal.useColours = true;
   Object.assign(screen, { columns, rows });
   const ran = runCommandLine(["members", "-watch"], terminal);
   /** Returns the lines of the latest frame, without colours. */
-  const shown = (): string[] => {
+  const getFrame = (): string[] => {
     const last = terminal.stdout.split("\u001b[H").at(-1) ?? "";
     const lines = stripVTControlCharacters(last.split("\u001b[J")[0] ?? "").split("\r\n");
     return lines.map((line) => line.trimEnd());
   };
-  return { terminal, screen, ran, shown };
+  return { terminal, screen, ran, shown: getFrame };
 }
 
 test("members -watch redraws in place on a TTY, highlights changes and exits on q", async () => {
-  const bench = await Bench.start();
-  bench.api.known = [web, member("db")];
-  const { ran, screen, shown, terminal } = watched(bench, 80, 6);
-  await eventually("it is drawn", () => screen.user !== undefined);
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.memberList = [web, member("db")];
+  const { ran, screen, shown, terminal } = startWatch(fakeAgent, 80, 6);
+  await eventually("it is drawn", () => screen.listener !== undefined);
   expect(shown()).toEqual([
     "2 members: 2 alive",
     "NAME  ADDRESS         STATUS  CHANGED  TAGS",
@@ -136,38 +138,38 @@ test("members -watch redraws in place on a TTY, highlights changes and exits on 
     "",
     "q quits, arrows scroll",
   ]);
-  bench.api.known = [{ ...web, status: "failed" }, member("db")];
-  tellOf(bench);
+  fakeAgent.api.memberList = [{ ...web, status: "failed" }, member("db")];
+  emitMemberEvent(fakeAgent);
   await eventually("it is drawn anew", () => shown()[0] === "2 members: 1 alive, 1 failed");
   expect(shown()[2]).toBe("web   127.0.0.1:7946  failed  alive -> failed  role=web,zone=1");
   expect(terminal.stdout).toContain("\u001b[31mfailed");
-  screen.user?.onKey("q");
+  screen.listener?.onKey("q");
   expect(await ran).toBe(0);
-  expect(screen.user).toBeUndefined();
+  expect(screen.listener).toBeUndefined();
   expect(terminal.stdout.split("\u001b[J").at(-1)).toBe(
     "db   127.0.0.1:7946  alive   \nweb  127.0.0.1:7946  failed  role=web,zone=1\n",
   );
 });
 
 test("members -watch scrolls a long list and adapts to a resize", async () => {
-  const bench = await Bench.start();
-  bench.api.known = Array.from({ length: 30 }, (_, index) => member(`n${10 + index}`));
-  const { ran, screen, shown } = watched(bench, 80, 10);
-  await eventually("it is drawn", () => screen.user !== undefined);
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.memberList = Array.from({ length: 30 }, (_, index) => member(`n${10 + index}`));
+  const { ran, screen, shown } = startWatch(fakeAgent, 80, 10);
+  await eventually("it is drawn", () => screen.listener !== undefined);
   const names = () =>
     shown()
       .slice(2, -1)
       .map((line) => line.split(" ")[0]);
   expect(names()).toEqual(["n10", "n11", "n12", "n13", "n14", "n15", "n16"]);
-  screen.user?.onKey("down");
+  screen.listener?.onKey("down");
   expect(names()[0]).toBe("n11");
-  screen.user?.onKey("end");
+  screen.listener?.onKey("end");
   expect(names().at(-1)).toBe("n39");
   expect(shown().at(-1)).toContain("(24-30 of 30)");
   Object.assign(screen, { rows: 5, columns: 20 });
-  screen.user?.onResize();
+  screen.listener?.onResize();
   expect(shown()).toHaveLength(5);
   expect(Math.max(...shown().map((line) => line.length))).toBeLessThanOrEqual(20);
-  screen.user?.onKey("ctrl-c");
+  screen.listener?.onKey("ctrl-c");
   expect(await ran).toBe(0);
 });

@@ -31,8 +31,8 @@ test.for([
   ["c1\u009b line\u2028 par\u2029", "c1\\u009b line\\u2028 par\\u2029"],
   ["turned\u202eround\u2066", "turned\\u202eround\\u2066"],
   ["as it is: |,= é日本 \u{1f600} \\n", "as it is: |,= é日本 \u{1f600} \\n"],
-] as const)("escapeControls renders %j on one line", ([text, shown]) => {
-  expect(escapeControls(text)).toBe(shown);
+] as const)("escapeControls renders %j on one line", ([text, expected]) => {
+  expect(escapeControls(text)).toBe(expected);
 });
 
 test("escapeWord escapes all whitespace so that a name stays one word", () => {

@@ -7,12 +7,12 @@ import { expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { Bench } from "../rpc/bench.js";
+import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { runCli } from "../support/agents.js";
 
 /** Each client command, with the prefix of its error message when authentication is required. */
-const clients: readonly { args: string[]; error: string }[] = [
+const clientCommands: readonly { args: string[]; error: string }[] = [
   { args: ["join", "127.0.0.1:1"], error: "Error joining the cluster" },
   { args: ["leave"], error: "Error leaving" },
   { args: ["force-leave", "x"], error: "Error force leaving" },
@@ -31,7 +31,7 @@ const clients: readonly { args: string[]; error: string }[] = [
 ];
 
 const names = [
-  ...clients.map(({ args }) => args[0] as string),
+  ...clientCommands.map(({ args }) => args[0] as string),
   "agent",
   "keygen",
   "version",
@@ -54,47 +54,50 @@ test.for(names)("%s rejects an unknown flag", async (name) => {
 });
 
 test("wait exits with 1 on an invalid pattern and prints only the error", async () => {
-  const bench = await Bench.start();
-  bench.api.members = () => {
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.members = () => {
     throw new OperatorError("Failed to compile regex for name: x");
   };
-  const ran = await runCli("gossipd", ["wait", "-name=(", "-timeout=1s"], {
-    env: { SERF_RPC_ADDR: `127.0.0.1:${bench.port}` },
+  const result = await runCli("gossipd", ["wait", "-name=(", "-timeout=1s"], {
+    env: { SERF_RPC_ADDR: `127.0.0.1:${fakeAgent.port}` },
   });
-  expect(ran).toMatchObject({
+  expect(result).toMatchObject({
     code: 1,
     stdout: "Error retrieving members: Failed to compile regex for name: x\n",
   });
 });
 
-test.for(clients)("$args.0 reports that no agent is running", async ({ args }) => {
-  const ran = await runCli("gossipd", args, { env: { SERF_RPC_ADDR: "127.0.0.1:1" } });
-  expect(ran).toEqual({
+test.for(clientCommands)("$args.0 reports that no agent is running", async ({ args }) => {
+  const result = await runCli("gossipd", args, { env: { SERF_RPC_ADDR: "127.0.0.1:1" } });
+  expect(result).toEqual({
     code: 1,
     stdout: "Error connecting to Serf agent: dial tcp 127.0.0.1:1: connect: connection refused\n",
     stderr: expect.stringMatching(/^No agent runs at 127\.0\.0\.1:1\./),
   });
 });
 
-test.for(clients)("$args.0 reports a missing or invalid auth token", async ({ args, error }) => {
-  const bench = await Bench.start({ authKey: "secret" });
-  const env = { SERF_RPC_ADDR: `127.0.0.1:${bench.port}` };
-  expect(await runCli("gossipd", args, { env })).toEqual({
-    code: 1,
-    stdout: `${error}: Authentication required\n`,
-    stderr: "",
-  });
-  expect(await runCli("gossipd", args, { env: { ...env, SERF_RPC_AUTH: "wrong" } })).toEqual({
-    code: 1,
-    stdout: "Error connecting to Serf agent: Invalid authentication token\n",
-    stderr: "",
-  });
-});
+test.for(clientCommands)(
+  "$args.0 reports a missing or invalid auth token",
+  async ({ args, error }) => {
+    const fakeAgent = await TestRpcServer.start({ authKey: "secret" });
+    const env = { SERF_RPC_ADDR: `127.0.0.1:${fakeAgent.port}` };
+    expect(await runCli("gossipd", args, { env })).toEqual({
+      code: 1,
+      stdout: `${error}: Authentication required\n`,
+      stderr: "",
+    });
+    expect(await runCli("gossipd", args, { env: { ...env, SERF_RPC_AUTH: "wrong" } })).toEqual({
+      code: 1,
+      stdout: "Error connecting to Serf agent: Invalid authentication token\n",
+      stderr: "",
+    });
+  },
+);
 
 test("members connects with SERF_RPC_ADDR and SERF_RPC_AUTH and prints the list", async () => {
-  const bench = await Bench.start({ authKey: "secret" });
-  bench.api.known = [member("a", { tags: { role: "web" } })];
-  const env = { SERF_RPC_ADDR: `127.0.0.1:${bench.port}`, SERF_RPC_AUTH: "secret" };
+  const fakeAgent = await TestRpcServer.start({ authKey: "secret" });
+  fakeAgent.api.memberList = [member("a", { tags: { role: "web" } })];
+  const env = { SERF_RPC_ADDR: `127.0.0.1:${fakeAgent.port}`, SERF_RPC_AUTH: "secret" };
   expect(await runCli("gossipd", ["members"], { env })).toEqual({
     code: 0,
     stdout: "a  127.0.0.1:7946  alive  role=web\n",
@@ -103,36 +106,38 @@ test("members connects with SERF_RPC_ADDR and SERF_RPC_AUTH and prints the list"
 });
 
 test("monitor exits with 0 on SIGINT", async () => {
-  const bench = await Bench.start();
-  const address = `-rpc-addr=127.0.0.1:${bench.port}`;
+  const fakeAgent = await TestRpcServer.start();
+  const address = `-rpc-addr=127.0.0.1:${fakeAgent.port}`;
   const child = spawn(process.execPath, [gossipdBin, "monitor", address], { stdio: "ignore" });
   onTestFinished(() => void child.kill("SIGKILL"));
-  await eventually("the monitor to follow", () => bench.api.subscriptions === 2);
+  await eventually("the monitor to follow", () => fakeAgent.api.subscriptions === 2);
   child.kill("SIGINT");
   expect(await once(child, "exit")).toEqual([0, null]);
 });
 
 test("query exits with 1 on SIGINT", async () => {
-  const bench = await Bench.start();
-  const address = `-rpc-addr=127.0.0.1:${bench.port}`;
+  const fakeAgent = await TestRpcServer.start();
+  const address = `-rpc-addr=127.0.0.1:${fakeAgent.port}`;
   const child = spawn(process.execPath, [gossipdBin, "query", address, "x"], { stdio: "ignore" });
   onTestFinished(() => void child.kill("SIGKILL"));
-  await eventually("the query to run", () => bench.api.asked.length === 1);
+  await eventually("the query to run", () => fakeAgent.api.runningQueries.length === 1);
   child.kill("SIGINT");
   expect(await once(child, "exit")).toEqual([1, null]);
 });
 
 test("exits without a stack trace when stdout is closed early", async () => {
-  const bench = await Bench.start();
+  const fakeAgent = await TestRpcServer.start();
   const tags = { long: "x".repeat(400) };
-  bench.api.known = Array.from({ length: 5_000 }, (_, index) => member(`m${index}`, { tags }));
+  fakeAgent.api.memberList = Array.from({ length: 5_000 }, (_, index) =>
+    member(`m${index}`, { tags }),
+  );
   const child = spawn(process.execPath, [gossipdBin, "members"], {
-    env: { ...process.env, SERF_RPC_ADDR: `127.0.0.1:${bench.port}` },
+    env: { ...process.env, SERF_RPC_ADDR: `127.0.0.1:${fakeAgent.port}` },
     stdio: ["ignore", "pipe", "pipe"],
   });
   let errors = "";
-  child.stderr.on("data", (part: Buffer) => {
-    errors += part.toString();
+  child.stderr.on("data", (chunk: Buffer) => {
+    errors += chunk.toString();
   });
   child.stdout.once("data", () => child.stdout.destroy());
   const [code] = (await once(child, "close")) as [number | null];
@@ -140,16 +145,16 @@ test("exits without a stack trace when stdout is closed early", async () => {
 });
 
 test("uses the name serf in help when invoked through a serf symlink", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-test-"));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
-  const link = join(folder, "serf");
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-test-"));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const link = join(directory, "serf");
   symlinkSync(gossipdBin, link);
   const child = spawn(process.execPath, [link, "members", "-h"], {
     stdio: ["ignore", "pipe", "ignore"],
   });
   let text = "";
-  child.stdout.on("data", (part: Buffer) => {
-    text += part.toString();
+  child.stdout.on("data", (chunk: Buffer) => {
+    text += chunk.toString();
   });
   await once(child, "close");
   expect(text).toMatch(/^Usage: serf members /);

@@ -42,9 +42,11 @@ test("the usage lists all commands in groups within 80 columns", async () => {
 test.for(["-v", "--version", "-v members", "--version bogus", "version", "version extra"])(
   "'%s' prints the version",
   async (line) => {
-    const ran = await run(line);
-    expect(ran.stdout).toMatch(/^\d+\.\d+\.\d+\nAgent Protocol: 5 \(Understands back to: 2\)\n$/);
-    expect({ code: ran.code, stderr: ran.stderr }).toEqual({ code: 0, stderr: "" });
+    const result = await run(line);
+    expect(result.stdout).toMatch(
+      /^\d+\.\d+\.\d+\nAgent Protocol: 5 \(Understands back to: 2\)\n$/,
+    );
+    expect({ code: result.code, stderr: result.stderr }).toEqual({ code: 0, stderr: "" });
   },
 );
 
@@ -53,12 +55,15 @@ test.for([
   ["Members", "Did you mean members?\n"],
   ["force_leave -h", "Did you mean force-leave?\n"],
   ["frobnicate", ""],
-] as const)("'%s' reports an unknown command and suggests a close match", async ([line, meant]) => {
-  const { code, stderr, stdout } = await run(line);
-  const [name] = line.split(" ");
-  expect(stderr).toBe(`There is no command ${name}.\n${meant}All commands: gossipd -h\n`);
-  expect({ code, stdout }).toEqual({ code: 127, stdout: "" });
-});
+] as const)(
+  "'%s' reports an unknown command and suggests a close match",
+  async ([line, suggestion]) => {
+    const { code, stderr, stdout } = await run(line);
+    const [name] = line.split(" ");
+    expect(stderr).toBe(`There is no command ${name}.\n${suggestion}All commands: gossipd -h\n`);
+    expect({ code, stdout }).toEqual({ code: 127, stdout: "" });
+  },
+);
 
 test.for([
   ["members -formt=json", "Did you mean -format?\n", "-format"],
@@ -67,15 +72,15 @@ test.for([
   ["members -bogus", "", undefined],
 ] as const)(
   "'%s' reports an unknown flag as Go does and suggests a close match",
-  async ([line, meant, shown]) => {
+  async ([line, suggestion, helpFlag]) => {
     const [command = "", flag = ""] = line.split(/ |=/);
     const { code, stderr, stdout } = await run(line);
     expect(code).toBe(1);
-    expect(stderr).toBe(`flag provided but not defined: ${flag}\n${meant}`);
+    expect(stderr).toBe(`flag provided but not defined: ${flag}\n${suggestion}`);
     expect(stdout).toMatch(
       new RegExp(`^Usage: gossipd ${command} .*More: gossipd ${command} -h\n$`, "s"),
     );
-    expect(stdout.match(/^ {2}-\S+/gm)).toEqual(shown === undefined ? null : [`  ${shown}`]);
+    expect(stdout.match(/^ {2}-\S+/gm)).toEqual(helpFlag === undefined ? null : [`  ${helpFlag}`]);
   },
 );
 
@@ -91,9 +96,9 @@ test.for([
 });
 
 test("treats -v after the command as one of the command's flags", async () => {
-  const ran = await run("members -v");
-  expect(ran.stderr).toBe("flag provided but not defined: -v\n");
-  expect(ran.code).toBe(1);
+  const result = await run("members -v");
+  expect(result.stderr).toBe("flag provided but not defined: -v\n");
+  expect(result.code).toBe(1);
 });
 
 test.for([
@@ -137,20 +142,20 @@ test("uses the invoked program name in usage and help", async () => {
 });
 
 test("keygen prints 32 random bytes in base64", async () => {
-  const [one, other] = [await run("keygen"), await run("keygen extra")];
-  expect(one.stdout).toMatch(/^[A-Za-z0-9+/]{43}=\n$/);
-  expect(Buffer.from(one.stdout, "base64")).toHaveLength(32);
-  expect(other.stdout).not.toBe(one.stdout);
-  expect([one.code, other.code]).toEqual([0, 0]);
+  const [first, second] = [await run("keygen"), await run("keygen extra")];
+  expect(first.stdout).toMatch(/^[A-Za-z0-9+/]{43}=\n$/);
+  expect(Buffer.from(first.stdout, "base64")).toHaveLength(32);
+  expect(second.stdout).not.toBe(first.stdout);
+  expect([first.code, second.code]).toEqual([0, 0]);
 });
 
 test.for(commandRegistry.map(({ name }) => name))(
   "the help of %s fits in 80 columns and has no doubled full stops",
   async (name) => {
     const { stdout } = await run(`${name} -h`);
-    const odd = stdout
+    const badLines = stdout
       .split("\n")
       .filter((line) => line.length > 80 || /[^.]\.\.(\s|$)/.test(line));
-    expect(odd).toEqual([]);
+    expect(badLines).toEqual([]);
   },
 );

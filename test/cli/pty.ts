@@ -15,7 +15,7 @@ export class Pty {
   /** Everything written to the terminal so far. */
   output = "";
   readonly #child: ChildProcess;
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #exited: Promise<unknown>;
 
   /**
@@ -28,7 +28,7 @@ export class Pty {
     size: { readonly columns: number; readonly rows: number },
   ): Promise<Pty> {
     const pty = new Pty(args, env, size);
-    await eventually("the terminal is there", () => pty.#note("tty").includes("/dev/pts/"));
+    await eventually("the terminal is there", () => pty.#readRecord("tty").includes("/dev/pts/"));
     return pty;
   }
 
@@ -37,21 +37,21 @@ export class Pty {
     env: Readonly<Record<string, string>>,
     { columns, rows }: { readonly columns: number; readonly rows: number },
   ) {
-    this.#folder = mkdtempSync(join(tmpdir(), "gossipd-test-"));
-    const run = join(this.#folder, "run");
+    this.#directory = mkdtempSync(join(tmpdir(), "gossipd-test-"));
+    const scriptPath = join(this.#directory, "run");
     writeFileSync(
-      run,
+      scriptPath,
       `stty columns ${columns} rows ${rows}
-cd "${this.#folder}"
+cd "${this.#directory}"
 stty -g > before
 tty > tty
-"${process.execPath}" "${gossipdBin}" ${args.map((word) => `'${word.replaceAll("'", "'\\''")}'`).join(" ")}
+"${process.execPath}" "${gossipdBin}" ${args.map((arg) => `'${arg.replaceAll("'", "'\\''")}'`).join(" ")}
 echo $? > code
 stty -g > after
 `,
     );
     const { NO_COLOR: _, ...inherited } = process.env;
-    this.#child = spawn("script", ["-qfc", `sh ${run}`, "/dev/null"], {
+    this.#child = spawn("script", ["-qfc", `sh ${scriptPath}`, "/dev/null"], {
       env: { ...inherited, TERM: "xterm-256color", ...env },
       stdio: ["pipe", "pipe", "ignore"],
     });
@@ -62,7 +62,7 @@ stty -g > after
     onTestFinished(async () => {
       this.#child.kill("SIGKILL");
       await this.#exited;
-      rmSync(this.#folder, { recursive: true });
+      rmSync(this.#directory, { recursive: true });
     });
   }
 
@@ -71,13 +71,13 @@ stty -g > after
   }
 
   resize(columns: number, rows: number): void {
-    const tty = this.#note("tty").trim();
+    const tty = this.#readRecord("tty").trim();
     execFileSync("stty", ["-F", tty, "columns", String(columns), "rows", String(rows)]);
   }
 
   /** Sends a signal to the gossipd process rather than to its wrapper. */
   signal(name: NodeJS.Signals): void {
-    const tty = this.#note("tty").trim().replace("/dev/", "");
+    const tty = this.#readRecord("tty").trim().replace("/dev/", "");
     const listed = execFileSync("ps", ["-t", tty, "-o", "pid=,args="], { encoding: "utf8" });
     const processes = listed.split("\n").map((line) => line.trim().split(/ +/));
     const [pid] = processes.find(([, program]) => program === process.execPath) ?? [];
@@ -88,17 +88,19 @@ stty -g > after
    * Waits for the process to exit. Returns its exit code and whether it restored the terminal
    * settings.
    */
-  async ended(): Promise<{ readonly code: number; readonly restored: boolean }> {
+  async waitForExit(): Promise<{ readonly code: number; readonly restored: boolean }> {
     await this.#exited;
     return {
-      code: Number(this.#note("code")),
-      restored: this.#note("before") !== "" && this.#note("before") === this.#note("after"),
+      code: Number(this.#readRecord("code")),
+      restored:
+        this.#readRecord("before") !== "" &&
+        this.#readRecord("before") === this.#readRecord("after"),
     };
   }
 
-  #note(name: string): string {
+  #readRecord(name: string): string {
     try {
-      return readFileSync(join(this.#folder, name), "utf8");
+      return readFileSync(join(this.#directory, name), "utf8");
     } catch {
       return "";
     }

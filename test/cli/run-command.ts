@@ -1,35 +1,38 @@
 import { runCommandLine } from "../../src/cli/main.js";
-import type { Bench } from "../rpc/bench.js";
+import type { TestRpcServer } from "../rpc/bench.js";
 import { FakeTerminal } from "./fake-terminal.js";
 
-export interface Ran {
+export interface CommandResult {
   readonly code: number;
   readonly stdout: string;
   readonly stderr: string;
 }
 
 /** A command that is running in this process. */
-export interface Running {
+export interface RunningCommand {
   readonly terminal: FakeTerminal;
-  readonly ran: Promise<Ran>;
+  readonly result: Promise<CommandResult>;
 }
 
 /** Starts a command against `agent`. `args` are the command's name and arguments. */
-export function begin(bench: Pick<Bench, "host" | "port">, ...words: readonly string[]): Running {
-  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `${bench.host}:${bench.port}` });
-  const ran = runCommandLine(words, terminal).then((code) => {
+export function startCommand(
+  agent: Pick<TestRpcServer, "host" | "port">,
+  ...args: readonly string[]
+): RunningCommand {
+  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `${agent.host}:${agent.port}` });
+  const result = runCommandLine(args, terminal).then((code) => {
     return { code, stdout: terminal.stdout, stderr: terminal.stderr };
   });
-  return { terminal, ran };
+  return { terminal, result };
 }
 
 /** Runs a command against `agent` and resolves with its exit code and output. */
-export async function run(
-  bench: Pick<Bench, "host" | "port">,
-  ...words: readonly string[]
-): Promise<Ran> {
-  return await begin(bench, ...words).ran;
+export async function runCliCommand(
+  agent: Pick<TestRpcServer, "host" | "port">,
+  ...args: readonly string[]
+): Promise<CommandResult> {
+  return await startCommand(agent, ...args).result;
 }
 
-export const good = (stdout: string): Ran => ({ code: 0, stdout, stderr: "" });
-export const bad = (stdout: string): Ran => ({ code: 1, stdout, stderr: "" });
+export const successResult = (stdout: string): CommandResult => ({ code: 0, stdout, stderr: "" });
+export const failureResult = (stdout: string): CommandResult => ({ code: 1, stdout, stderr: "" });

@@ -16,14 +16,14 @@ import {
   formatTrafficBytes,
 } from "../../src/sim/report/units.js";
 import { FakeTerminal } from "./fake-terminal.js";
-import { bad, type Ran } from "./run-command.js";
+import { type CommandResult, failureResult } from "./run-command.js";
 
-const folder = mkdtempSync(join(tmpdir(), "gossipd-simulate-"));
-afterAll(() => rmSync(folder, { recursive: true }));
+const directory = mkdtempSync(join(tmpdir(), "gossipd-simulate-"));
+afterAll(() => rmSync(directory, { recursive: true }));
 
-async function simulate(...words: readonly string[]): Promise<Ran> {
+async function runSimulate(...args: readonly string[]): Promise<CommandResult> {
   const terminal = new FakeTerminal();
-  const code = await runCommandLine(["simulate", ...words], terminal);
+  const code = await runCommandLine(["simulate", ...args], terminal);
   return { code, stdout: terminal.stdout, stderr: terminal.stderr };
 }
 
@@ -31,14 +31,14 @@ async function simulate(...words: readonly string[]): Promise<Ran> {
 const small = ["-steady=2s", "-leave=1", "--kill", "1", "--kill-hosts=20%"];
 
 describe("simulate text output", () => {
-  let ran: Ran;
+  let result: CommandResult;
   beforeAll(async () => {
-    ran = await simulate("-nodes=6,10", ...small);
+    result = await runSimulate("-nodes=6,10", ...small);
   });
 
   test("prints one table per metric, with a row for each cluster size", () => {
-    expect(ran).toMatchObject({ code: 0, stderr: "" });
-    const [, ...tables] = ran.stdout.split("\n\n").map((table) => table.split("\n"));
+    expect(result).toMatchObject({ code: 0, stderr: "" });
+    const [, ...tables] = result.stdout.split("\n\n").map((table) => table.split("\n"));
     expect(tables.map(([title]) => title)).toEqual([
       "JOIN, ALL MEMBERS AT ONCE AND THROUGH ONE",
       "CRASHES, UNTIL THEY ARE KNOWN AS FAILURES",
@@ -58,21 +58,24 @@ describe("simulate text output", () => {
   });
 
   test("prints the parameters and a command line that reproduces the run", () => {
-    expect(ran.stdout).toContain(
+    expect(result.stdout).toContain(
       "gossipd simulate -nodes=6,10 -steady=2s -leave=1 -kill=1 -kill-hosts=20% -seed=1\n",
     );
-    expect(ran.stdout).toMatch(/^Profile lan, 0.2 to 1 ms .*, 0 % .* lost, compressed, seed 1\n/);
+    expect(result.stdout).toMatch(
+      /^Profile lan, 0.2 to 1 ms .*, 0 % .* lost, compressed, seed 1\n/,
+    );
   });
 
   test("produces the same results for the same seed", async () => {
-    const again = await simulate("-nodes=6,10", ...small);
-    const figures = ({ stdout }: Ran): string | undefined => stdout.split("THE SIMULATION")[0];
-    expect(figures(again)).toBe(figures(ran));
+    const again = await runSimulate("-nodes=6,10", ...small);
+    const figures = ({ stdout }: CommandResult): string | undefined =>
+      stdout.split("THE SIMULATION")[0];
+    expect(figures(again)).toBe(figures(result));
   });
 });
 
 test("simulate -format=json includes every metric and uses null for missing values", async () => {
-  const { code, stderr, stdout } = await simulate(
+  const { code, stderr, stdout } = await runSimulate(
     "-nodes=6",
     "-format=json",
     "-repeat=2",
@@ -103,10 +106,10 @@ test("simulate -format=json includes every metric and uses null for missing valu
 });
 
 describe("simulate -html report", () => {
-  const path = join(folder, "report.html");
+  const path = join(directory, "report.html");
   let page = "";
   beforeAll(async () => {
-    expect(await simulate("-nodes=6,10", "-html", path, ...small)).toMatchObject({ code: 0 });
+    expect(await runSimulate("-nodes=6,10", "-html", path, ...small)).toMatchObject({ code: 0 });
     page = readFileSync(path, "utf8");
   });
 
@@ -147,7 +150,7 @@ describe("simulate -html report", () => {
     ]);
     expect(page.match(/<div class="plot">/g)).toHaveLength(plots.length);
     for (const { series, x, xs, y } of plots) {
-      expect(xs).toEqual(xs.toSorted((one, other) => one - other));
+      expect(xs).toEqual(xs.toSorted((a, b) => a - b));
       expect(`${x.label}, ${y.label}`).not.toBe(", ");
       for (const { ys } of series) {
         expect(ys).toHaveLength(xs.length);
@@ -164,14 +167,14 @@ describe("simulate -html report", () => {
   });
 
   test("replaces an existing report and leaves no temporary file", async () => {
-    await simulate("-nodes=5", "-html", path, "-steady=1s", "-watch=1s");
+    await runSimulate("-nodes=5", "-html", path, "-steady=1s", "-watch=1s");
     expect(readFileSync(path, "utf8")).toContain("of 5 members");
-    expect(readdirSync(folder)).toEqual(["report.html"]);
+    expect(readdirSync(directory)).toEqual(["report.html"]);
   });
 
   test("escapes HTML in the command line", async () => {
-    const file = join(folder, "<img src=x>.html");
-    await simulate("-nodes=5", "-html", file, "-steady=1s", "-watch=1s");
+    const file = join(directory, "<img src=x>.html");
+    await runSimulate("-nodes=5", "-html", file, "-steady=1s", "-watch=1s");
     const text = readFileSync(file, "utf8");
     expect(text).toContain("&lt;img src=x&gt;");
     expect(text).not.toContain("<img");
@@ -203,23 +206,23 @@ test.for([
     ["-nodes=100000", "-kill=5%"],
     "-nodes=100000: that 94999 members hear of 5001 others cannot be kept; ask for fewer that go",
   ],
-] as const)("simulate rejects %j with a one-line error", async ([words, line]) => {
-  expect(await simulate(...words)).toEqual(bad(`${line}\n`));
+] as const)("simulate rejects %j with a one-line error", async ([args, line]) => {
+  expect(await runSimulate(...args)).toEqual(failureResult(`${line}\n`));
 });
 
 test("simulate rejects an unwritable -html path before it starts", async () => {
-  const missing = join(folder, "nowhere", "report.html");
-  const { code, stdout } = await simulate("-nodes=1000", `-html=${missing}`);
+  const missing = join(directory, "nowhere", "report.html");
+  const { code, stdout } = await runSimulate("-nodes=1000", `-html=${missing}`);
   expect(code).toBe(1);
   expect(stdout).toMatch(/^-html=\S+: cannot be written: ENOENT[^\n]*\n$/);
-  mkdirSync(join(folder, "taken"));
-  const taken = await simulate("-nodes=1000", `-html=${join(folder, "taken")}`);
+  mkdirSync(join(directory, "taken"));
+  const taken = await runSimulate("-nodes=1000", `-html=${join(directory, "taken")}`);
   expect(taken.stdout).toMatch(/: cannot be written: it is a directory\n$/);
-  rmSync(join(folder, "taken"), { recursive: true });
+  rmSync(join(directory, "taken"), { recursive: true });
 });
 
 test("simulate rejects a positional argument and prints the usage", async () => {
-  const { code, stdout } = await simulate("1000");
+  const { code, stdout } = await runSimulate("1000");
   expect(code).toBe(1);
   expect(stdout).toMatch(/^simulate takes flags only\.\n\nUsage: gossipd simulate \[options\]\n/);
 });
@@ -228,17 +231,18 @@ test("simulate reports a cluster that exceeds the memory limit", async () => {
   const worker = new URL("../../dist/bundle/simulate/worker.js", import.meta.url);
   const job = parseSimulationJob(parseArguments({ options: simulateOptions }, ["-nodes=2000"]));
   const never = new Promise<void>(() => {});
-  const ran = simulation(worker, job, never, () => {}, 50 * 2 ** 20);
-  await expect(ran).rejects.toThrow(
+  const result = simulation(worker, job, never, () => {}, 50 * 2 ** 20);
+  await expect(result).rejects.toThrow(
     /^-nodes=2000: so many members do not fit into the 40.0 MiB of memory /,
   );
 });
 
 test("simulate exits with 130 and produces no output when interrupted", async () => {
   const terminal = new FakeTerminal();
-  const path = join(folder, "interrupted.html");
+  const path = join(directory, "interrupted.html");
   const running = runCommandLine(["simulate", "-nodes=1000", "-html", path], terminal);
-  while (terminal.interrupts === 0) await new Promise((resolve) => setImmediate(resolve));
+  while (terminal.interruptHandlerCount === 0)
+    await new Promise((resolve) => setImmediate(resolve));
   terminal.interrupt();
   expect(await running).toBe(130);
   expect({ out: terminal.stdout, err: terminal.stderr }).toEqual({ out: "", err: "" });

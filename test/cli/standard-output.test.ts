@@ -7,32 +7,32 @@ import { StandardOutput } from "../../src/cli/standard-output.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 /** Creates a `StandardOutput` that writes to `path`, and an array that collects its errors. */
-function outputTo(path: string): { output: StandardOutput; faults: string[] } {
+function createOutput(path: string): { output: StandardOutput; errors: string[] } {
   const stream = Object.assign(new PassThrough(), { fd: openSync(path, "a") });
-  const faults: string[] = [];
+  const errors: string[] = [];
   const output = new StandardOutput(
     stream as unknown as ConstructorParameters<typeof StandardOutput>[0],
     (error) => {
-      faults.push(formatSystemError(error));
+      errors.push(formatSystemError(error));
     },
   );
-  return { output, faults };
+  return { output, errors };
 }
 
 test("StandardOutput writes a file completely or reports the error", () => {
   const path = join(tempDir(), "out");
-  const { output } = outputTo(path);
+  const { output } = createOutput(path);
   output.write("a text\n");
   output.write(Uint8Array.of(0xff, 0x0a));
   expect(readFileSync(path)).toEqual(Buffer.from("a text\n\xff\n", "latin1"));
-  const full = outputTo("/dev/full");
+  const full = createOutput("/dev/full");
   full.output.write("a text\n");
-  expect(full.faults).toEqual(["no space left on device"]);
+  expect(full.errors).toEqual(["no space left on device"]);
 });
 
 test("StandardOutput ignores write errors in log mode", () => {
-  const { faults, output } = outputTo("/dev/full");
+  const { errors, output } = createOutput("/dev/full");
   output.enableLogMode();
   for (let line = 0; line < 3; line += 1) output.write(`${line}\n`);
-  expect(faults).toEqual([]);
+  expect(errors).toEqual([]);
 });

@@ -4,7 +4,7 @@ import { renderTable } from "../../src/cli/live/table.js";
 import { parseKeys } from "../../src/cli/live/tty-screen.js";
 import { supportsColours } from "../../src/cli/standard-output.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { Bench } from "../rpc/bench.js";
+import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { missingPrograms } from "../support/programs.js";
 import { Pty } from "./pty.js";
@@ -50,20 +50,20 @@ describe.skipIf(missingPrograms("script", "stty", "ps").length > 0)(
     const enter = "\u001b[?1049h";
     const leave = "\u001b[?1049l";
 
-    async function started(args: readonly string[], env: Record<string, string> = {}) {
-      const bench = await Bench.start();
-      bench.api.topics = undefined;
-      bench.api.sections = new Map([["agent", new Map([["name", "n10"]])]]);
-      bench.api.known = Array.from({ length: 40 }, (_, index) =>
+    async function startOnPty(args: readonly string[], env: Record<string, string> = {}) {
+      const fakeAgent = await TestRpcServer.start();
+      fakeAgent.api.topics = undefined;
+      fakeAgent.api.statsSections = new Map([["agent", new Map([["name", "n10"]])]]);
+      fakeAgent.api.memberList = Array.from({ length: 40 }, (_, index) =>
         member(`n${10 + index}`, { status: index === 1 ? "failed" : "alive" }),
       );
       const size = { columns: 60, rows: 12 };
-      const address = { SERF_RPC_ADDR: `127.0.0.1:${bench.port}` };
-      return { bench, pty: await Pty.start(args, { ...address, ...env }, size) };
+      const address = { SERF_RPC_ADDR: `127.0.0.1:${fakeAgent.port}` };
+      return { bench: fakeAgent, pty: await Pty.start(args, { ...address, ...env }, size) };
     }
 
     /** Returns the lines of the latest frame. */
-    function picture({ output }: Pty): string[] {
+    function getFrame({ output }: Pty): string[] {
       const last = output.split("\u001b[H").findLast((part) => part.includes("\u001b[J")) ?? "";
       const lines = stripVTControlCharacters(last.split("\u001b[J")[0] ?? "").split("\r\n");
       return lines.map((line) => line.trimEnd());
@@ -75,58 +75,58 @@ describe.skipIf(missingPrograms("script", "stty", "ps").length > 0)(
       ["members -watch", "q"],
     ] as const)(
       "%s draws, follows a resize and restores the terminal on %j",
-      async ([words, key]) => {
-        const { pty } = await started(words.split(" "));
+      async ([commandLine, key]) => {
+        const { pty } = await startOnPty(commandLine.split(" "));
         await eventually("it is drawn", () => pty.output.includes("\u001b[J"), {
           last: () => pty.output,
         });
         expect(pty.output.split(enter)).toHaveLength(2);
-        expect(picture(pty)).toHaveLength(12);
+        expect(getFrame(pty)).toHaveLength(12);
         expect(pty.output).toContain("\u001b[31mfailed");
         pty.resize(40, 8);
-        await eventually("it has shrunk", () => picture(pty).length === 8, {
-          last: () => picture(pty),
+        await eventually("it has shrunk", () => getFrame(pty).length === 8, {
+          last: () => getFrame(pty),
         });
-        expect(Math.max(...picture(pty).map((line) => line.length))).toBeLessThanOrEqual(40);
+        expect(Math.max(...getFrame(pty).map((line) => line.length))).toBeLessThanOrEqual(40);
         pty.press("\u001b[F");
         await eventually("it has scrolled", () =>
-          picture(pty).some((line) => line.startsWith("n49 ")),
+          getFrame(pty).some((line) => line.startsWith("n49 ")),
         );
         pty.press(key);
-        expect(await pty.ended()).toEqual({ code: 0, restored: true });
+        expect(await pty.waitForExit()).toEqual({ code: 0, restored: true });
         expect(pty.output.split(leave)).toHaveLength(2);
         expect(pty.output.lastIndexOf(leave)).toBeGreaterThan(pty.output.lastIndexOf("\u001b[H"));
       },
     );
 
     test("top restores the terminal on SIGTERM", async () => {
-      const { pty } = await started(["top"]);
+      const { pty } = await startOnPty(["top"]);
       await eventually("it is drawn", () => pty.output.includes("\u001b[J"));
       pty.signal("SIGTERM");
-      expect(await pty.ended()).toEqual({ code: 143, restored: true });
+      expect(await pty.waitForExit()).toEqual({ code: 143, restored: true });
       expect(pty.output.split(leave)).toHaveLength(2);
     });
 
     test("top uses no colours when NO_COLOR is set", async () => {
-      const { pty } = await started(["top"], { NO_COLOR: "1" });
+      const { pty } = await startOnPty(["top"], { NO_COLOR: "1" });
       await eventually("it is drawn", () => pty.output.includes("\u001b[J"));
       expect(pty.output).toContain("failed");
       expect(pty.output).not.toContain("\u001b[31m");
       expect(pty.output).not.toContain("\u001b[1m");
       pty.press("q");
-      expect((await pty.ended()).code).toBe(0);
+      expect((await pty.waitForExit()).code).toBe(0);
     });
 
     test("top prints once without escape sequences when TERM is dumb", async () => {
-      const { pty } = await started(["top"], { TERM: "dumb" });
-      expect(await pty.ended()).toEqual({ code: 0, restored: true });
+      const { pty } = await startOnPty(["top"], { TERM: "dumb" });
+      expect(await pty.waitForExit()).toEqual({ code: 0, restored: true });
       expect(pty.output).toContain("n49");
       expect(pty.output).not.toContain("\u001b");
     });
 
     test("members prints the same output on a TTY as in a pipe", async () => {
-      const { pty } = await started(["members"]);
-      await pty.ended();
+      const { pty } = await startOnPty(["members"]);
+      await pty.waitForExit();
       const rows = pty.output.split("\r\n");
       expect(rows[0]).toBe("n10  127.0.0.1:7946  alive   ");
       expect(rows).toHaveLength(41);

@@ -9,16 +9,16 @@ import { eventually } from "../../src/kit/waiting.js";
 import type { LbStatus } from "../../src/lb/report/status.js";
 import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
 import type { MemberInfo, SelfInfo } from "../../src/observe/member-info.js";
-import { embed, gossipOf } from "../lib/embedding.js";
-import { Bench } from "../rpc/bench.js";
+import { getGossipAddress, startEmbeddedAgent } from "../lib/embedding.js";
+import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { balancerStatus, serverStatus } from "../support/balancer-status.js";
 import { FakeScreen, FakeTerminal } from "./fake-terminal.js";
-import { run } from "./run-command.js";
+import { runCliCommand } from "./run-command.js";
 
 const versions = { min: 1, max: 5, current: 2 };
 
-function info(name: string, parts: Partial<MemberInfo> = {}): MemberInfo {
+function createMemberInfo(name: string, overrides: Partial<MemberInfo> = {}): MemberInfo {
   return {
     name,
     address: "10.0.0.1:7946",
@@ -34,7 +34,7 @@ function info(name: string, parts: Partial<MemberInfo> = {}): MemberInfo {
     lostProbes: 0,
     suspectedBy: [],
     suspectedSince: null,
-    ...parts,
+    ...overrides,
   };
 }
 
@@ -76,9 +76,9 @@ const handler = {
   lastRun: failed,
 } as unknown as HandlerState;
 
-async function bench(): Promise<Bench> {
-  const started = await Bench.start();
-  started.api.sections = new Map([
+async function startFakeAgent(): Promise<TestRpcServer> {
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.statsSections = new Map([
     ["agent", new Map([["name", "n1"]])],
     [
       "serf",
@@ -89,17 +89,17 @@ async function bench(): Promise<Bench> {
     ],
   ]);
   const members = [
-    info("n1"),
-    info("n2", { rttMillis: 1.234, lastRttMillis: 12.34, tags: { role: "web" } }),
-    info("n3", { suspectedBy: ["n1", "n2"], suspectedSince: ago(3), lostProbes: 2 }),
-    info("n4\u001b[2J", { status: "failed", rttMillis: 150.4 }),
+    createMemberInfo("n1"),
+    createMemberInfo("n2", { rttMillis: 1.234, lastRttMillis: 12.34, tags: { role: "web" } }),
+    createMemberInfo("n3", { suspectedBy: ["n1", "n2"], suspectedSince: ago(3), lostProbes: 2 }),
+    createMemberInfo("n4\u001b[2J", { status: "failed", rttMillis: 150.4 }),
   ];
-  started.api.topics = new Map<string, unknown>([
+  fakeAgent.api.topics = new Map<string, unknown>([
     ["self", self],
     ["members", { members }],
     ["handlers", { handlers: [handler], journal: null }],
   ]);
-  return started;
+  return fakeAgent;
 }
 
 const table = [
@@ -111,7 +111,7 @@ const table = [
 ];
 
 test("top prints one uncoloured snapshot when stdout is not a TTY", async () => {
-  const { code, stdout } = await run(await bench(), "top");
+  const { code, stdout } = await runCliCommand(await startFakeAgent(), "top");
   const lines = stdout.replace(/\b(\d+h)?(\d+m)?\d+s\b/g, "AGE").split("\n");
   expect(lines.slice(0, 4)).toEqual([
     "n1  10.0.0.1:7946  gossipd 0.1.0  up AGE  lan  encrypted  settled  dns 127.0.0.1:8600",
@@ -124,10 +124,10 @@ test("top prints one uncoloured snapshot when stdout is not a TTY", async () => 
 });
 
 test("top shows each balancer's condition, server count and error", async () => {
-  const started = await bench();
-  const folder = await mkdtemp(join(tmpdir(), "gossipd-top-"));
-  onTestFinished(() => rm(folder, { recursive: true }));
-  const file = join(folder, "status.json");
+  const fakeAgent = await startFakeAgent();
+  const directory = await mkdtemp(join(tmpdir(), "gossipd-top-"));
+  onTestFinished(() => rm(directory, { recursive: true }));
+  const file = join(directory, "status.json");
   const pools = [
     {
       name: "web",
@@ -157,9 +157,9 @@ test("top shows each balancer's condition, server count and error", async () => 
     balancers,
   };
   await writeFile(file, JSON.stringify(status));
-  const parts = new Map([["load_balancer", new Map([["status_file", file]])]]);
-  started.api.sections = new Map([...started.api.sections, ...parts]);
-  const { stdout } = await run(started, "top");
+  const lbSection = new Map([["load_balancer", new Map([["status_file", file]])]]);
+  fakeAgent.api.statsSections = new Map([...fakeAgent.api.statsSections, ...lbSection]);
+  const { stdout } = await runCliCommand(fakeAgent, "top");
   expect(stdout.split("\n").slice(2, 4)).toEqual([
     "balancer inner       failed              0 of 0 up          refused\\x1b[2J",
     "balancer edge        in step             1 of 3 up",
@@ -167,7 +167,7 @@ test("top shows each balancer's condition, server count and error", async () => 
 });
 
 test("top -format=json prints the whole snapshot", async () => {
-  const { stdout } = await run(await bench(), "top", "-format=json");
+  const { stdout } = await runCliCommand(await startFakeAgent(), "top", "-format=json");
   expect(JSON.parse(stdout)).toMatchObject({
     node: "n1",
     self: { settled: true },
@@ -182,7 +182,7 @@ test.for([
   ["trouble", ["n4\\x1b[2J", "n3", "n1", "n2"]],
   ["rtt", ["n4\\x1b[2J", "n2", "n1", "n3"]],
 ] as const)("top -sort %s orders the members as %j", async ([order, names]) => {
-  const { stdout } = await run(await bench(), "top", "-sort", order);
+  const { stdout } = await runCliCommand(await startFakeAgent(), "top", "-sort", order);
   expect(
     stdout
       .split("\n")
@@ -195,15 +195,18 @@ test.for([
   ["-sort=age", "-sort=age: must be trouble, name or rtt"],
   ["-interval=1ms", "-interval must be 200ms or more."],
   ["-format=csv", 'Encoding error: Invalid output format "csv"'],
-] as const)("top rejects %s", async ([flag, words]) => {
-  const ran = await run(await bench(), "top", flag);
-  expect({ code: ran.code, first: ran.stdout.split("\n")[0] }).toEqual({ code: 1, first: words });
+] as const)("top rejects %s", async ([flag, message]) => {
+  const result = await runCliCommand(await startFakeAgent(), "top", flag);
+  expect({ code: result.code, first: result.stdout.split("\n")[0] }).toEqual({
+    code: 1,
+    first: message,
+  });
 });
 
 test("top shortens long names to fit all columns in 80 characters", () => {
   const name = (end: string): string => `web-frontend-production-7d9c8b6f5-${end}.example.internal`;
   const members = ["k2x9p", "q8w4z"].map((end) => ({
-    ...info(name(end), { address: "10.100.200.30:7946", tags: { role: "web" } }),
+    ...createMemberInfo(name(end), { address: "10.100.200.30:7946", tags: { role: "web" } }),
   }));
   const lines = renderMemberTable(members, "trouble", new Date(), 80, String);
   expect(lines.every((line) => line.length <= 80)).toBe(true);
@@ -214,12 +217,12 @@ test("top shortens long names to fit all columns in 80 characters", () => {
 });
 
 test("top estimates RTTs from coordinates for a Serf agent", async () => {
-  const serf = await bench();
+  const serf = await startFakeAgent();
   serf.api.topics = undefined;
-  serf.api.known = [member("n1"), member("n2", { tags: { role: "web" } })];
+  serf.api.memberList = [member("n1"), member("n2", { tags: { role: "web" } })];
   const at = (x: number) => ({ vec: [x, 0], height: 0, adjustment: 0, error: 1 });
   serf.api.coordinates.set("n1", at(0)).set("n2", at(0.005));
-  const { stdout } = await run(serf, "top");
+  const { stdout } = await runCliCommand(serf, "top");
   expect(stdout.split("\n")).toEqual([
     "n1  encrypted  an agent of Serf tells no more",
     "2 members: 2 alive  health 0 (well)",
@@ -232,51 +235,56 @@ test("top estimates RTTs from coordinates for a Serf agent", async () => {
 });
 
 test("top omits the health score when the agent does not report one", async () => {
-  const serf = await bench();
+  const serf = await startFakeAgent();
   serf.api.topics = undefined;
-  serf.api.known = [member("n1")];
-  serf.api.sections = new Map([["agent", new Map([["name", "n1"]])]]);
-  const { stdout } = await run(serf, "top");
+  serf.api.memberList = [member("n1")];
+  serf.api.statsSections = new Map([["agent", new Map([["name", "n1"]])]]);
+  const { stdout } = await runCliCommand(serf, "top");
   expect(stdout.split("\n")[1]).toBe("1 member: 1 alive");
 });
 
 test("top refreshes in colour on a TTY until q is pressed", async () => {
-  const started = await bench();
-  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${started.port}` });
+  const fakeAgent = await startFakeAgent();
+  const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${fakeAgent.port}` });
   const screen = new FakeScreen();
   Object.assign(screen, { columns: 70, rows: 12 });
   terminal.display = screen;
   terminal.useColours = true;
-  const ran = runCommandLine(["top", "-interval=200ms"], terminal);
-  const shown = (): string[] => {
+  const exitCode = runCommandLine(["top", "-interval=200ms"], terminal);
+  const getFrame = (): string[] => {
     const last = terminal.stdout.split("\u001b[H").at(-1) ?? "";
     const lines = stripVTControlCharacters(last.split("\u001b[J")[0] ?? "").split("\r\n");
     return lines.map((line) => line.trimEnd());
   };
-  await eventually("it is drawn", () => screen.user !== undefined);
-  expect(shown()).toHaveLength(12);
-  expect(shown().every((line) => line.length <= 70)).toBe(true);
-  expect(shown().slice(-1)).toEqual(["q quits, s sorts (by trouble), arrows scroll"]);
-  screen.user?.onKey("s");
-  expect(shown().slice(-1)).toEqual(["q quits, s sorts (by name), arrows scroll"]);
+  await eventually("it is drawn", () => screen.listener !== undefined);
+  expect(getFrame()).toHaveLength(12);
+  expect(getFrame().every((line) => line.length <= 70)).toBe(true);
+  expect(getFrame().slice(-1)).toEqual(["q quits, s sorts (by trouble), arrows scroll"]);
+  screen.listener?.onKey("s");
+  expect(getFrame().slice(-1)).toEqual(["q quits, s sorts (by name), arrows scroll"]);
   expect(terminal.stdout).toContain("\u001b[31mfailed");
-  started.api.topics = new Map([...(started.api.topics ?? []), ["members", { members: [] }]]);
-  await eventually("it is drawn anew", () => shown()[1]?.startsWith("0 members"));
-  await started.server.close();
+  fakeAgent.api.topics = new Map([...(fakeAgent.api.topics ?? []), ["members", { members: [] }]]);
+  await eventually("it is drawn anew", () => getFrame()[1]?.startsWith("0 members"));
+  await fakeAgent.server.close();
   await eventually("it says that the agent is away", () =>
-    shown().at(-1)?.startsWith("agent away: "),
+    getFrame().at(-1)?.startsWith("agent away: "),
   );
-  screen.user?.onKey("q");
-  expect(await ran).toBe(0);
-  expect(screen.user).toBeUndefined();
+  screen.listener?.onKey("q");
+  expect(await exitCode).toBe(0);
+  expect(screen.listener).toBeUndefined();
 });
 
 test("top shows a real agent and its filtered members", async () => {
-  const one = await embed({ name: "one", rpcAddr: "127.0.0.1:0" });
-  await embed({ name: "two", join: [gossipOf(one)], tags: { role: "web" } });
-  await eventually("both are members", () => one.members().length === 2);
-  const port = Number(/:(\d+)$/.exec(one.rpcAddress ?? "")?.[1]);
-  const { code, stdout } = await run({ host: "127.0.0.1", port }, "top", "-tag", "role=web");
+  const agent = await startEmbeddedAgent({ name: "one", rpcAddr: "127.0.0.1:0" });
+  await startEmbeddedAgent({ name: "two", join: [getGossipAddress(agent)], tags: { role: "web" } });
+  await eventually("both are members", () => agent.members().length === 2);
+  const port = Number(/:(\d+)$/.exec(agent.rpcAddress ?? "")?.[1]);
+  const { code, stdout } = await runCliCommand(
+    { host: "127.0.0.1", port },
+    "top",
+    "-tag",
+    "role=web",
+  );
   expect(stdout).toMatch(/^one {2}127\.\S+ {2}gossipd \d\S+ {2}up \d+s {2}local {2}not encrypted /);
   expect(stdout).toMatch(/\n1 member: 1 alive {2}health 0 \(well\) {2}loop delay /);
   expect(stdout).toMatch(/\ntwo {3}127\.\S+ {2}alive .*role=web\n$/);

@@ -12,24 +12,24 @@ import { ViewDigest } from "../../src/observe/view/view-digest.js";
 import { handleViewRequest } from "../../src/observe/view/view-exchange.js";
 import type { QueryRecord } from "../../src/rpc/api.js";
 import { RpcClient } from "../../src/rpc/client.js";
-import { embed, gossipOf } from "../lib/embedding.js";
-import { Bench } from "../rpc/bench.js";
+import { getGossipAddress, startEmbeddedAgent } from "../lib/embedding.js";
+import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
 import { FakeTerminal } from "./fake-terminal.js";
-import { begin, run } from "./run-command.js";
+import { runCliCommand, startCommand } from "./run-command.js";
 
 const web = (name: string, status: Member["status"] = "alive"): Member =>
   member(name, { tags: { role: "web" }, status });
 
-function selfInfo(parts: Partial<SelfInfo>): Partial<SelfInfo> {
+function createSelfInfo(overrides: Partial<SelfInfo>): Partial<SelfInfo> {
   const members = { alive: 1, leaving: 0, left: 0, failed: 0, suspected: 0 };
-  return { joined: true, settled: false, isolated: false, members, ...parts };
+  return { joined: true, settled: false, isolated: false, members, ...overrides };
 }
 
-async function benchWith(...members: Member[]): Promise<Bench> {
-  const bench = await Bench.start();
-  bench.api.known = members;
-  return bench;
+async function startFakeAgent(...members: Member[]): Promise<TestRpcServer> {
+  const fakeAgent = await TestRpcServer.start();
+  fakeAgent.api.memberList = members;
+  return fakeAgent;
 }
 
 describe("wait -members", () => {
@@ -43,32 +43,37 @@ describe("wait -members", () => {
     [["-members=0", "-exactly", "-status=failed"], 2, "Not: 1 of 0 members failed\n"],
     [["-status=left"], 2, "Not: 0 of 1 member left\n"],
   ] as const)("%j exits with %i and prints %s", async ([flags, code, stdout]) => {
-    const bench = await benchWith(web("a"), web("b"), member("db"), web("c", "failed"));
-    const ran = await run(bench, "wait", "-timeout=0", ...flags);
-    expect(ran).toEqual({ code, stdout, stderr: "" });
+    const fakeAgent = await startFakeAgent(web("a"), web("b"), member("db"), web("c", "failed"));
+    const result = await runCliCommand(fakeAgent, "wait", "-timeout=0", ...flags);
+    expect(result).toEqual({ code, stdout, stderr: "" });
   });
 
   test("returns as soon as enough members have joined", async () => {
-    const bench = await benchWith(web("a"));
-    const { ran, terminal } = begin(bench, "wait", "-members=2");
-    await eventually("it has looked", () => bench.api.calls.length > 1);
+    const fakeAgent = await startFakeAgent(web("a"));
+    const { result, terminal } = startCommand(fakeAgent, "wait", "-members=2");
+    await eventually("it has looked", () => fakeAgent.api.calls.length > 1);
     expect(terminal.stdout).toBe("");
-    bench.api.known = [web("a"), web("b")];
-    bench.api.emit({ kind: "member", event: "member-join", members: [web("b")] });
-    expect(await ran).toEqual({ code: 0, stdout: "2 members alive\n", stderr: "" });
+    fakeAgent.api.memberList = [web("a"), web("b")];
+    fakeAgent.api.emit({ kind: "member", event: "member-join", members: [web("b")] });
+    expect(await result).toEqual({ code: 0, stdout: "2 members alive\n", stderr: "" });
   });
 
   test("accepts a -timeout above Node's maximum timer delay", async () => {
-    const bench = await benchWith(web("a"));
-    const { ran } = begin(bench, "wait", "-members=2", "-timeout=1000h");
-    await eventually("it has looked", () => bench.api.calls.length > 1);
-    bench.api.known = [web("a"), web("b")];
-    expect(await ran).toEqual({ code: 0, stdout: "2 members alive\n", stderr: "" });
+    const fakeAgent = await startFakeAgent(web("a"));
+    const { result } = startCommand(fakeAgent, "wait", "-members=2", "-timeout=1000h");
+    await eventually("it has looked", () => fakeAgent.api.calls.length > 1);
+    fakeAgent.api.memberList = [web("a"), web("b")];
+    expect(await result).toEqual({ code: 0, stdout: "2 members alive\n", stderr: "" });
   });
 
   test("exits with 2 and prints the unmet condition on timeout", async () => {
-    const ran = await run(await benchWith(web("a")), "wait", "-members=2", "-timeout=2s");
-    expect(ran).toEqual({
+    const result = await runCliCommand(
+      await startFakeAgent(web("a")),
+      "wait",
+      "-members=2",
+      "-timeout=2s",
+    );
+    expect(result).toEqual({
       code: 2,
       stdout: "Not within 2s: 1 of 2 members alive\n",
       stderr: "",
@@ -81,41 +86,41 @@ test.for([
   [["-exactly"], "-exactly goes with -members."],
   [["-members=-1"], "-members must be 0 or more."],
   [["-members=1", "5"], "Everything is said by flags."],
-] as const)("wait rejects %j", async ([flags, words]) => {
-  const ran = await run(await benchWith(), "wait", ...flags);
-  expect(ran.code).toBe(1);
-  expect(ran.stdout.split("\n")[0]).toBe(words);
+] as const)("wait rejects %j", async ([flags, message]) => {
+  const result = await runCliCommand(await startFakeAgent(), "wait", ...flags);
+  expect(result.code).toBe(1);
+  expect(result.stdout.split("\n")[0]).toBe(message);
 });
 
 test("wait fails immediately on an invalid pattern or auth token", async () => {
-  expect(await run(await benchWith(), "wait", "-name=(")).toMatchObject({
+  expect(await runCliCommand(await startFakeAgent(), "wait", "-name=(")).toMatchObject({
     code: 1,
     stdout: expect.stringContaining("Failed to compile regex: ("),
   });
-  const locked = await Bench.start({ authKey: "secret" });
-  expect(await run(locked, "wait", "-members=1", "-rpc-auth=wrong")).toMatchObject({
+  const locked = await TestRpcServer.start({ authKey: "secret" });
+  expect(await runCliCommand(locked, "wait", "-members=1", "-rpc-auth=wrong")).toMatchObject({
     code: 1,
     stdout: expect.stringContaining("Invalid authentication token"),
   });
 });
 
 test("wait keeps retrying while the agent is not running or restarts", async () => {
-  const bench = await Bench.start({ host: freshIp() });
-  const { host, port } = bench;
-  await bench.server.close();
-  const { ran, terminal } = begin(bench, "wait", "-members=2");
+  const fakeAgent = await TestRpcServer.start({ host: freshIp() });
+  const { host, port } = fakeAgent;
+  await fakeAgent.server.close();
+  const { result, terminal } = startCommand(fakeAgent, "wait", "-members=2");
   terminal.stderrColumns = 200;
   await eventually("it waits", () => terminal.stderr.includes("connection refused"));
-  const first = new Bench({});
-  first.api.known = [web("a")];
+  const first = new TestRpcServer({});
+  first.api.memberList = [web("a")];
   await first.server.listen(host, port);
   await eventually("it sees one", () => terminal.stderr.includes("1 of 2 members alive"));
   await first.server.close();
-  const second = new Bench({});
+  const second = new TestRpcServer({});
   onTestFinished(() => second.server.close());
-  second.api.known = [web("a"), web("b")];
+  second.api.memberList = [web("a"), web("b")];
   await second.server.listen(host, port);
-  expect(await ran).toMatchObject({ code: 0, stdout: "2 members alive\n" });
+  expect(await result).toMatchObject({ code: 0, stdout: "2 members alive\n" });
 });
 
 test("wait honours -timeout when the agent accepts the connection but does not respond", async () => {
@@ -146,50 +151,53 @@ test("wait reports the connection error and a hint on timeout when no agent is r
 });
 
 test("wait shows a progress line truncated to the terminal width", async () => {
-  const bench = await benchWith(web("a"));
-  const { ran, terminal } = begin(bench, "wait", "-members=2", "-timeout=10s");
+  const fakeAgent = await startFakeAgent(web("a"));
+  const { result, terminal } = startCommand(fakeAgent, "wait", "-members=2", "-timeout=10s");
   terminal.stderrColumns = 30;
   await eventually("it says so", () => terminal.stderr !== "");
   terminal.interrupt();
-  expect((await ran).code).toBe(1);
+  expect((await result).code).toBe(1);
   const lines = terminal.stderr.split("\r").slice(1);
   expect(lines[0]).toBe("Waiting 0s: 1 of 2 members al\u001b[K");
 });
 
 describe("wait -settled", () => {
   test.for([
-    [selfInfo({ settled: true }), 0, "settled\n"],
-    [selfInfo({}), 2, "Not: not settled: the members have just changed\n"],
-    [selfInfo({ joined: false }), 2, "Not: not settled: it has not joined yet\n"],
-    [selfInfo({ isolated: true }), 2, "Not: not settled: it hears nobody\n"],
+    [createSelfInfo({ settled: true }), 0, "settled\n"],
+    [createSelfInfo({}), 2, "Not: not settled: the members have just changed\n"],
+    [createSelfInfo({ joined: false }), 2, "Not: not settled: it has not joined yet\n"],
+    [createSelfInfo({ isolated: true }), 2, "Not: not settled: it hears nobody\n"],
   ] as const)("the self status %j exits with %i and prints %s", async ([self, code, stdout]) => {
-    const bench = await benchWith(web("a"));
-    bench.api.topics = new Map([["self", self]]);
-    expect(await run(bench, "wait", "-settled", "-timeout=0")).toMatchObject({ code, stdout });
+    const fakeAgent = await startFakeAgent(web("a"));
+    fakeAgent.api.topics = new Map([["self", self]]);
+    expect(await runCliCommand(fakeAgent, "wait", "-settled", "-timeout=0")).toMatchObject({
+      code,
+      stdout,
+    });
   });
 
   test("treats a Serf agent as settled after two seconds without changes", async () => {
-    const bench = await benchWith(web("a"));
-    bench.api.topics = undefined;
-    const agent = await RpcClient.connect({ host: "127.0.0.1", port: bench.port, authKey: "" });
+    const fakeAgent = await startFakeAgent(web("a"));
+    fakeAgent.api.topics = undefined;
+    const agent = await RpcClient.connect({ host: "127.0.0.1", port: fakeAgent.port, authKey: "" });
     onTestFinished(() => agent.close());
     let now = 0;
     const condition = createSettledCondition(() => now);
-    const look = async (at: number) => {
+    const isSettledAt = async (at: number) => {
       now = at;
       return (await condition(agent)).isMet;
     };
-    expect(await look(0)).toBe(false);
-    expect(await look(1_900)).toBe(false);
-    bench.api.known = [web("a", "failed")];
-    expect(await look(2_000)).toBe(false);
-    expect(await look(3_999)).toBe(false);
-    expect(await look(4_000)).toBe(true);
+    expect(await isSettledAt(0)).toBe(false);
+    expect(await isSettledAt(1_900)).toBe(false);
+    fakeAgent.api.memberList = [web("a", "failed")];
+    expect(await isSettledAt(2_000)).toBe(false);
+    expect(await isSettledAt(3_999)).toBe(false);
+    expect(await isSettledAt(4_000)).toBe(true);
   });
 });
 
 /** Returns a query handler that responds to view queries and to `lb-status`. */
-function answering(
+function createResponder(
   views: Readonly<Record<string, readonly Member[]>>,
   balancers: Readonly<Record<string, object>> = {},
 ) {
@@ -209,8 +217,8 @@ function answering(
       });
     }
     return Object.entries(views).map(([from, members]) => {
-      const entries = members.map((one) => {
-        return { ...one, address: formatAddress(one.address) };
+      const entries = members.map((entry) => {
+        return { ...entry, address: formatAddress(entry.address) };
       });
       const text =
         handleViewRequest(Buffer.from(payload).toString(), new ViewDigest(entries), 800) ?? "";
@@ -226,12 +234,12 @@ describe("wait -agree", () => {
     ["both see the same", { a: all, b: all }, 0, "2 of 2 told what they see, and agree\n"],
     ["one remembers who is gone", { a: all, b: [...all, web("c", "left")] }, 0, "2 of 2 told"],
     ["one sees less", { a: all, b: all.slice(1) }, 2, "Not: b sees other members than the agent\n"],
-  ] as const)("reports the result when %s", async ([_, views, code, words]) => {
-    const bench = await benchWith(...all);
-    bench.api.answering = answering(views);
-    const ran = await run(bench, "wait", "-agree", "-timeout=0");
-    expect(ran.stdout).toContain(words);
-    expect(ran.code).toBe(code);
+  ] as const)("reports the result when %s", async ([_, views, code, message]) => {
+    const fakeAgent = await startFakeAgent(...all);
+    fakeAgent.api.onQuery = createResponder(views);
+    const result = await runCliCommand(fakeAgent, "wait", "-agree", "-timeout=0");
+    expect(result.stdout).toContain(message);
+    expect(result.code).toBe(code);
   });
 });
 
@@ -250,36 +258,41 @@ describe("wait -lb-applied", () => {
     ],
     ["it is held", { holds: 2 }, 2, "Not: edge on lb: 2 held\n"],
     ["it knows nobody", { version: null, applied: null }, 2, "does not know the members yet"],
-  ] as const)("reports the balancer status (%s)", async ([_, status, code, words]) => {
-    const bench = await benchWith(...all);
-    bench.api.answering = answering({ lb: all }, { lb: status });
-    const ran = await run(bench, "wait", "-lb-applied", "-timeout=0");
-    expect(ran.stdout).toContain(words);
-    expect(ran.code).toBe(code);
+  ] as const)("reports the balancer status (%s)", async ([_, status, code, message]) => {
+    const fakeAgent = await startFakeAgent(...all);
+    fakeAgent.api.onQuery = createResponder({ lb: all }, { lb: status });
+    const result = await runCliCommand(fakeAgent, "wait", "-lb-applied", "-timeout=0");
+    expect(result.stdout).toContain(message);
+    expect(result.code).toBe(code);
   });
 
   test("is not met while the balancer's member has a different view", async () => {
-    const bench = await benchWith(...all);
-    bench.api.answering = answering({ lb: [lb] }, { lb: {} });
-    const ran = await run(bench, "wait", "-lb-applied", "-timeout=0");
-    expect(ran.stdout).toBe("Not: lb sees other members than the agent\n");
+    const fakeAgent = await startFakeAgent(...all);
+    fakeAgent.api.onQuery = createResponder({ lb: [lb] }, { lb: {} });
+    const result = await runCliCommand(fakeAgent, "wait", "-lb-applied", "-timeout=0");
+    expect(result.stdout).toBe("Not: lb sees other members than the agent\n");
   });
 
   test("is not met when the cluster has no balancer", async () => {
-    const ran = await run(await benchWith(web("a")), "wait", "-lb-applied", "-timeout=0");
-    expect(ran).toMatchObject({ code: 2, stdout: "Not: no member has a load balancer\n" });
+    const result = await runCliCommand(
+      await startFakeAgent(web("a")),
+      "wait",
+      "-lb-applied",
+      "-timeout=0",
+    );
+    expect(result).toMatchObject({ code: 2, stdout: "Not: no member has a load balancer\n" });
   });
 });
 
 test("wait succeeds once real agents have joined, settled and agree", async () => {
-  const one = await embed({ name: "one", rpcAddr: "127.0.0.1:0" });
-  const port = Number(/:(\d+)$/.exec(one.rpcAddress ?? "")?.[1]);
+  const agent = await startEmbeddedAgent({ name: "one", rpcAddr: "127.0.0.1:0" });
+  const port = Number(/:(\d+)$/.exec(agent.rpcAddress ?? "")?.[1]);
   const flags = ["-members=2", "-tag", "role=web", "-settled", "-agree", "-timeout=60s"];
-  const { ran } = begin({ host: "127.0.0.1", port }, "wait", ...flags);
+  const { result } = startCommand({ host: "127.0.0.1", port }, "wait", ...flags);
   for (const name of ["two", "three"]) {
-    await embed({ name, join: [gossipOf(one)], tags: { role: "web" } });
+    await startEmbeddedAgent({ name, join: [getGossipAddress(agent)], tags: { role: "web" } });
   }
-  expect(await ran).toEqual({
+  expect(await result).toEqual({
     code: 0,
     stdout: "2 members alive with tag role=web, settled, 3 of 3 told what they see, and agree\n",
     stderr: "",

@@ -24,16 +24,16 @@ async function listen(server: Server): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-async function webServer(name: string): Promise<{ backend: Backend; server: Server }> {
+async function startWebServer(name: string): Promise<{ backend: Backend; server: Server }> {
   const server = createWebServer(name);
   return { backend: { name, ip, port: await listen(server) }, server };
 }
 
 /** Starts load through `balancer` and returns helpers that wait for response counts. */
-async function requestsThrough(balancer: BuiltinBalancer) {
+async function startTraffic(balancer: BuiltinBalancer) {
   const port = await listen(balancer.server);
   const tally = new RequestTally();
-  const waiting = new Set<() => void>();
+  const waiters = new Set<() => void>();
   const stop = startLoad({
     ip,
     port,
@@ -42,63 +42,63 @@ async function requestsThrough(balancer: BuiltinBalancer) {
     pause: 1,
     onOutcome: (outcome) => {
       tally.add(outcome);
-      for (const look of waiting) look();
+      for (const check of waiters) check();
     },
   });
-  const until = (isSo: () => boolean) =>
+  const until = (condition: () => boolean) =>
     new Promise<void>((resolve) => {
-      const look = () => {
-        if (!isSo()) return;
-        waiting.delete(look);
+      const check = () => {
+        if (!condition()) return;
+        waiters.delete(check);
         resolve();
       };
-      waiting.add(look);
+      waiters.add(check);
     });
-  const answersBy = (name: string) => tally.answeredBy.get(name) ?? 0;
-  const more = (name: string, count = 30) => {
-    const enough = answersBy(name) + count;
-    return until(() => answersBy(name) >= enough);
+  const responsesFrom = (name: string) => tally.answeredBy.get(name) ?? 0;
+  const waitForResponses = (name: string, count = 30) => {
+    const target = responsesFrom(name) + count;
+    return until(() => responsesFrom(name) >= target);
   };
-  return { tally, stop, more, until, answersBy };
+  return { tally, stop, waitForResponses, until, responsesFrom };
 }
 
 test("loses no request while backends are added and removed", async () => {
-  const [one, two, three] = [
-    await webServer("web1"),
-    await webServer("web2"),
-    await webServer("web3"),
+  const [web1, web2, web3] = [
+    await startWebServer("web1"),
+    await startWebServer("web2"),
+    await startWebServer("web3"),
   ];
   const balancer = new BuiltinBalancer();
-  balancer.backends = [one.backend, two.backend];
-  const { tally, stop, more, answersBy } = await requestsThrough(balancer);
-  await Promise.all([more("web1"), more("web2")]);
-  balancer.backends = [one.backend, two.backend, three.backend];
-  await more("web3");
-  balancer.backends = [one.backend, three.backend];
-  two.server.close();
-  await more("web1");
-  const afterwards = answersBy("web2");
-  await more("web3");
-  expect(answersBy("web2")).toBe(afterwards);
+  balancer.backends = [web1.backend, web2.backend];
+  const { tally, stop, waitForResponses, responsesFrom } = await startTraffic(balancer);
+  await Promise.all([waitForResponses("web1"), waitForResponses("web2")]);
+  balancer.backends = [web1.backend, web2.backend, web3.backend];
+  await waitForResponses("web3");
+  balancer.backends = [web1.backend, web3.backend];
+  web2.server.close();
+  await waitForResponses("web1");
+  const countAfterRemoval = responsesFrom("web2");
+  await waitForResponses("web3");
+  expect(responsesFrom("web2")).toBe(countAfterRemoval);
   await stop();
   expect(Object.fromEntries(tally.lostByReason)).toEqual({});
 });
 
 test("retries on the next backend when a connection is refused", async () => {
-  const [one, dead] = [await webServer("web1"), await webServer("web2")];
+  const [web1, dead] = [await startWebServer("web1"), await startWebServer("web2")];
   dead.server.close();
   await once(dead.server, "close");
   const balancer = new BuiltinBalancer();
-  balancer.backends = [dead.backend, one.backend];
-  const { tally, stop, more } = await requestsThrough(balancer);
-  await more("web1", 60);
+  balancer.backends = [dead.backend, web1.backend];
+  const { tally, stop, waitForResponses } = await startTraffic(balancer);
+  await waitForResponses("web1", 60);
   await stop();
   expect(Object.fromEntries(tally.lostByReason)).toEqual({});
 });
 
 test("responds 503 to every request when there are no backends", async () => {
   const balancer = new BuiltinBalancer();
-  const { tally, stop, until } = await requestsThrough(balancer);
+  const { tally, stop, until } = await startTraffic(balancer);
   await until(() => tally.lost >= 30);
   await stop();
   expect([...tally.lostByReason.keys()].sort()).toEqual(["GET status 503", "POST status 503"]);
@@ -106,15 +106,15 @@ test("responds 503 to every request when there are no backends", async () => {
 });
 
 test("loses only the in-flight requests when a backend drops its connections", async () => {
-  const [one, two] = [await webServer("web1"), await webServer("web2")];
+  const [web1, web2] = [await startWebServer("web1"), await startWebServer("web2")];
   const balancer = new BuiltinBalancer();
-  balancer.backends = [one.backend, two.backend];
-  const { tally, stop, more } = await requestsThrough(balancer);
-  await more("web2");
-  two.server.close();
-  two.server.closeAllConnections();
-  await more("web1", 60);
+  balancer.backends = [web1.backend, web2.backend];
+  const { tally, stop, waitForResponses } = await startTraffic(balancer);
+  await waitForResponses("web2");
+  web2.server.close();
+  web2.server.closeAllConnections();
+  await waitForResponses("web1", 60);
   await stop();
   expect(tally.lost).toBeLessThanOrEqual(6);
-  for (const why of tally.lostByReason.keys()) expect(why).toMatch(/^(GET|POST) status 502$/);
+  for (const reason of tally.lostByReason.keys()) expect(reason).toMatch(/^(GET|POST) status 502$/);
 });

@@ -9,7 +9,7 @@ const nodes = { running: ["web1", "web3"], stopped: ["web2"] };
 afterEach(() => vi.restoreAllMocks());
 
 /** Creates an interactive session whose steps never finish. */
-function keyboard(cluster = nodes) {
+function createSession(cluster = nodes) {
   const write = vi.spyOn(process.stdout, "write").mockReturnValue(true);
   const steps: DemoStep[] = [];
   const interactive = new InteractiveSession(cluster, {
@@ -19,7 +19,12 @@ function keyboard(cluster = nodes) {
     for (const key of keys) interactive.handleKey(key);
     await Promise.resolve();
   };
-  return { interactive, press, steps, said: () => write.mock.calls.map(([text]) => text).join("") };
+  return {
+    interactive,
+    press,
+    steps,
+    output: () => write.mock.calls.map(([text]) => text).join(""),
+  };
 }
 
 test.for([
@@ -29,7 +34,7 @@ test.for([
   { keys: "31k", step: { kind: "kill", name: "web1" } },
   { keys: "r", step: { kind: "return", name: "web2" } },
 ])("the keys $keys run the step $step", async ({ keys, step }) => {
-  const { press, steps } = keyboard();
+  const { press, steps } = createSession();
   await press(keys);
   expect(steps).toEqual([step]);
 });
@@ -46,9 +51,9 @@ test.for([
   { keys: "h", cluster: nodes, text: /this help/ },
   { keys: "x", cluster: nodes, text: /^$/ },
 ])("the key $keys runs no step and prints $text", async ({ cluster, keys, text }) => {
-  const { press, said, steps } = keyboard(cluster);
+  const { press, output, steps } = createSession(cluster);
   await press(keys);
-  expect(said()).toMatch(text);
+  expect(output()).toMatch(text);
   expect(steps).toEqual([]);
 });
 
@@ -60,10 +65,13 @@ test.for(["q", "\x03", "\x04"])("%j quits, and aborting restores the terminal", 
       return input;
     },
   });
-  const ending = new AbortController();
-  const running = keyboard().interactive.run(input as unknown as ReadStream, ending.signal);
+  const controller = new AbortController();
+  const running = createSession().interactive.run(
+    input as unknown as ReadStream,
+    controller.signal,
+  );
   input.write(key);
   await running;
-  ending.abort();
+  controller.abort();
   expect(modes).toEqual([true, false]);
 });

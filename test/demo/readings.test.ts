@@ -15,8 +15,8 @@ test.for([
   { line: `${stamp} [INFO] serf: EventMemberUpdate: web1`, news: ["was updated", "web1"] },
   { line: `${stamp} [INFO] agent: Received event: member-join`, news: undefined },
 ])("parses the member event $news from $line", ({ line, news }) => {
-  const read = parseMemberEvent(line);
-  expect(read && [read.label, read.name]).toEqual(news);
+  const event = parseMemberEvent(line);
+  expect(event && [event.label, event.name]).toEqual(news);
 });
 
 test.for([
@@ -74,10 +74,10 @@ test("diffLines returns the added and removed lines", () => {
 });
 
 test("parses options and rejects unknown options and proxies", () => {
-  const none = { help: false, script: false, proxy: "auto", agent: undefined };
-  expect(parseOptions([])).toEqual(none);
+  const defaults = { help: false, script: false, proxy: "auto", agent: undefined };
+  expect(parseOptions([])).toEqual(defaults);
   expect(parseOptions(["--script", "--proxy", "nginx"])).toEqual({
-    ...none,
+    ...defaults,
     script: true,
     proxy: "nginx",
   });

@@ -19,15 +19,15 @@ const lost = (began: number, took = 7): RequestOutcome => ({
 });
 
 /** Creates a phase that starts at `began` and converges half a second later. */
-function phase(title: string, planned: boolean, began: number): Phase {
-  const watch = new ConvergenceChecker(nodes, nodes, began, 5_000);
-  watch.observe(began + 500, [...nodes.values()]);
-  return new Phase(title, planned, watch);
+function createPhase(title: string, planned: boolean, began: number): Phase {
+  const checker = new ConvergenceChecker(nodes, nodes, began, 5_000);
+  checker.observe(began + 500, [...nodes.values()]);
+  return new Phase(title, planned, checker);
 }
 
 test("summarises a passing run as a table and a success message", () => {
-  const start = phase("1 nodes", true, 0);
-  const crash = phase("kill -9 web2", false, 1_000);
+  const start = createPhase("1 nodes", true, 0);
+  const crash = createPhase("kill -9 web2", false, 1_000);
   start.add(answered(600, "web1"));
   crash.add(answered(1_200, "web1"));
   crash.add(answered(1_200, "web2"));
@@ -47,7 +47,7 @@ test("summarises a passing run as a table and a success message", () => {
 });
 
 test("fails a run in which a graceful change lost a request", () => {
-  const stop = phase("stop web1", true, 0);
+  const stop = createPhase("stop web1", true, 0);
   stop.add(lost(100));
   expect(evaluateRun([stop])).toEqual({
     passed: false,
@@ -56,7 +56,7 @@ test("fails a run in which a graceful change lost a request", () => {
 });
 
 test("fails a run that lost a request after converging from a crash", () => {
-  const crash = phase("kill -9 web1", false, 0);
+  const crash = createPhase("kill -9 web1", false, 0);
   crash.add(lost(400));
   crash.add(lost(600));
   expect(evaluateRun([crash]).lines).toEqual([
@@ -84,9 +84,9 @@ test.for([
   "assigns a request that started at $began and took $took to the phase $title",
   ({ began, took, title }) => {
     const phases = [
-      phase("start", true, 0),
-      phase("kill", false, 1_000),
-      phase("return", true, 2_000),
+      createPhase("start", true, 0),
+      createPhase("kill", false, 1_000),
+      createPhase("return", true, 2_000),
     ];
     expect(findPhase(lost(began, took), phases)?.title).toBe(title);
   },

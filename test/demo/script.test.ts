@@ -23,7 +23,7 @@ test.for(variants)(
       initialNodes.map((name, host) => [name, `127.0.0.${host}:1`]),
     );
     const gone = new Set<string>();
-    for (const [turn, step] of steps.entries()) {
+    for (const [index, step] of steps.entries()) {
       const { kind, name } = step;
       const running = expected.has(name);
       if (kind === "stop" || kind === "kill") expect(running, `${kind} ${name}`).toBe(true);
@@ -32,7 +32,7 @@ test.for(variants)(
       if (kind === "stop" || (kind === "kill" && killedReturn)) gone.add(name);
       const change: ClusterChange =
         kind === "add" || kind === "return"
-          ? { kind, name, address: `127.0.0.9:${turn}` }
+          ? { kind, name, address: `127.0.0.9:${index}` }
           : { kind, name };
       expected = applyChange(expected, change);
     }

@@ -8,24 +8,24 @@ import { parseSelector } from "../../src/lb/selector.js";
 /** Builds an alive member at 10.0.0.`lastOctet`, with optional overrides. */
 export function member(
   name: string,
-  last: number,
+  lastOctet: number,
   tags: Readonly<Record<string, string>>,
-  more: Partial<LbMember> = {},
+  overrides: Partial<LbMember> = {},
 ): LbMember {
-  const known = {
-    ip: `10.0.0.${last}`,
+  const defaults = {
+    ip: `10.0.0.${lastOctet}`,
     gossipPort: 7_946,
     status: "alive",
     suspected: false,
   } as const;
-  return { name, tags: new Map(Object.entries(tags)), ...known, ...more };
+  return { name, tags: new Map(Object.entries(tags)), ...defaults, ...overrides };
 }
 
 export const web1 = member("web1", 1, { role: "web", port: "8080" });
 export const web2 = member("web2", 2, { role: "web", port: "8081", weight: "50" });
 export const db1 = member("db1", 3, { role: "db", port: "5432", state: "maint", app: "Shop" });
 
-export interface How {
+export interface DnsQueryOptions {
   readonly members?: readonly LbMember[];
   readonly protocol?: "udp" | "tcp";
   readonly ip?: string;
@@ -39,34 +39,38 @@ export interface How {
 }
 
 const domain = "gossipd";
-const chance = new SeededRandom(1);
+const defaultRandom = new SeededRandom(1);
 
 /** Passes a raw query to the responder and returns its raw response. */
-export function ask(asked: Buffer, how: How = {}): DnsResponse | undefined {
-  const { ip = "10.0.9.9", isJoined = true, isLocal = false, protocol = "udp" } = how;
+export function respondTo(query: Buffer, options: DnsQueryOptions = {}): DnsResponse | undefined {
+  const { ip = "10.0.9.9", isJoined = true, isLocal = false, protocol = "udp" } = options;
   const services = new Map(
-    Object.entries(how.services ?? {}).map(([name, text]) => [name, parseSelector(text)]),
+    Object.entries(options.services ?? {}).map(([name, text]) => [name, parseSelector(text)]),
   );
-  const view = { self: "web1", members: how.members ?? [web1, web2, db1] };
-  const directory = isJoined ? new NameIndex({ domain, services }, view) : undefined;
-  const { random = chance, ttl = 0 } = how;
-  return handleDnsQuery(asked, { ip, protocol, isLocal }, { domain, ttl, directory, random });
+  const view = { self: "web1", members: options.members ?? [web1, web2, db1] };
+  const nameIndex = isJoined ? new NameIndex({ domain, services }, view) : undefined;
+  const { random = defaultRandom, ttl = 0 } = options;
+  return handleDnsQuery(
+    query,
+    { ip, protocol, isLocal },
+    { domain, ttl, directory: nameIndex, random },
+  );
 }
 
-export function question(text: string, takes?: number): Buffer {
+export function encodeQuery(text: string, udpPayloadSize?: number): Buffer {
   const [type, name] = text.split(" ") as [packet.RecordType, string];
-  const edns = { type: "OPT", name: ".", udpPayloadSize: takes, flags: 0, options: [] } as const;
+  const edns = { type: "OPT", name: ".", udpPayloadSize, flags: 0, options: [] } as const;
   return packet.encode({
     type: "query",
     id: 4_711,
     flags: packet.RECURSION_DESIRED,
     questions: [{ type, name }],
-    ...(takes === undefined ? {} : { additionals: [edns as unknown as packet.OptAnswer] }),
+    ...(udpPayloadSize === undefined ? {} : { additionals: [edns as unknown as packet.OptAnswer] }),
   });
 }
 
 /** A response as decoded by dns-packet, which independently checks our encoding. */
-export interface Heard {
+export interface DecodedResponse {
   readonly rcode: string;
   readonly aa: boolean;
   readonly tc: boolean;
@@ -81,13 +85,13 @@ export interface Heard {
 }
 
 /** Runs a query given as `TYPE name` and returns the decoded response. */
-export function hear(text: string, how: How = {}): Heard {
-  const answered = ask(question(text, how.takes), how);
-  if (answered === undefined) throw new Error(`no answer to ${text}`);
-  return heard(answered.bytes);
+export function runDnsQuery(text: string, options: DnsQueryOptions = {}): DecodedResponse {
+  const response = respondTo(encodeQuery(text, options.takes), options);
+  if (response === undefined) throw new Error(`no answer to ${text}`);
+  return decodeResponse(response.bytes);
 }
 
-export function heard(bytes: Buffer): Heard {
+export function decodeResponse(bytes: Buffer): DecodedResponse {
   const message = packet.decode(bytes) as packet.DecodedPacket & { readonly rcode: string };
   const { additionals = [], answers = [], authorities = [], questions = [] } = message;
   const records = answers as readonly (packet.Answer & { readonly ttl: number })[];
@@ -97,16 +101,16 @@ export function heard(bytes: Buffer): Heard {
     tc: message.flag_tc,
     bytes,
     question: questions.map(({ name }) => name).join(),
-    answers: records.map(shown),
+    answers: records.map(formatRecord),
     additionals: additionals
       .filter(({ type }) => type !== "OPT")
-      .map((one) => `${one.name} ${shown(one)}`),
+      .map((record) => `${record.name} ${formatRecord(record)}`),
     authorities,
     ttls: new Set(records.map(({ ttl }) => ttl)),
   };
 }
 
-function shown(record: packet.Answer): string {
+function formatRecord(record: packet.Answer): string {
   if (record.type === "SRV") {
     const { port, priority, target, weight } = record.data;
     return `${priority} ${weight} ${port} ${target}`;

@@ -2,52 +2,52 @@ import { createSocket } from "node:dgram";
 import { Resolver } from "node:dns/promises";
 import { once } from "node:events";
 import { connect } from "node:net";
-import { type Heard, heard, question } from "./asking.js";
+import { type DecodedResponse, decodeResponse, encodeQuery } from "./asking.js";
 
 /** Creates a c-ares resolver that queries the server at `address`. */
-export function resolverAt(address: string): Resolver {
+export function createResolver(address: string): Resolver {
   const resolver = new Resolver({ timeout: 5_000, tries: 1 });
   resolver.setServers([address]);
   return resolver;
 }
 
 /** Sends a `TYPE name` query over UDP and resolves with the decoded response. */
-export async function askUdp(address: string, text: string): Promise<Heard> {
+export async function queryUdp(address: string, query: string): Promise<DecodedResponse> {
   const [host, port] = splitAddress(address);
   const socket = createSocket("udp4");
-  socket.send(question(text), port, host);
+  socket.send(encodeQuery(query), port, host);
   const [bytes] = (await once(socket, "message")) as [Buffer];
   socket.close();
-  return heard(bytes);
+  return decodeResponse(bytes);
 }
 
 /**
  * Pipelines all `queries` over one TCP connection and resolves with the first `count` responses.
  */
-export async function askTcp(
+export async function queryTcp(
   address: string,
-  texts: readonly string[],
-  count = texts.length,
-): Promise<Heard[]> {
+  queries: readonly string[],
+  count = queries.length,
+): Promise<DecodedResponse[]> {
   const [host, port] = splitAddress(address);
   const socket = connect({ host, port });
-  const frames = texts.map((text) => framed(question(text)));
+  const frames = queries.map((query) => addLengthPrefix(encodeQuery(query)));
   socket.write(Buffer.concat(frames));
-  const answers: Heard[] = [];
-  let rest: Buffer = Buffer.alloc(0);
+  const responses: DecodedResponse[] = [];
+  let buffered: Buffer = Buffer.alloc(0);
   for await (const chunk of socket) {
-    rest = Buffer.concat([rest, chunk]);
-    while (rest.length >= 2 && rest.length >= 2 + rest.readUInt16BE(0)) {
-      const end = 2 + rest.readUInt16BE(0);
-      answers.push(heard(rest.subarray(2, end)));
-      rest = rest.subarray(end);
+    buffered = Buffer.concat([buffered, chunk]);
+    while (buffered.length >= 2 && buffered.length >= 2 + buffered.readUInt16BE(0)) {
+      const end = 2 + buffered.readUInt16BE(0);
+      responses.push(decodeResponse(buffered.subarray(2, end)));
+      buffered = buffered.subarray(end);
     }
-    if (answers.length >= count) break;
+    if (responses.length >= count) break;
   }
-  return answers;
+  return responses;
 }
 
-function framed(bytes: Buffer): Buffer {
+function addLengthPrefix(bytes: Buffer): Buffer {
   return Buffer.concat([Buffer.from([bytes.length >> 8, bytes.length & 255]), bytes]);
 }
 

@@ -2,8 +2,24 @@ import { expect, test } from "vitest";
 import { readMessage } from "../../src/dns/read-message.js";
 
 /** Builds a message whose header declares `answerCount` answers, followed by `rest`. */
-function message(answers: number, ...rest: readonly (string | readonly number[])[]): Buffer {
-  const header = Buffer.from([0, 1, 0x84, 0, 0, 0, answers >> 8, answers & 255, 0, 0, 0, 0]);
+function buildMessage(
+  answerCount: number,
+  ...rest: readonly (string | readonly number[])[]
+): Buffer {
+  const header = Buffer.from([
+    0,
+    1,
+    0x84,
+    0,
+    0,
+    0,
+    answerCount >> 8,
+    answerCount & 255,
+    0,
+    0,
+    0,
+    0,
+  ]);
   return Buffer.concat([header, ...rest.map((part) => Buffer.from(part as string, "latin1"))]);
 }
 
@@ -12,23 +28,26 @@ const txt = [0, 16, 0, 1, 0, 0, 0, 120];
 test.for([
   {
     is: "a text that runs past the end of its record, with as many records as can be said",
-    bytes: message(65_535, "\x01a\0", txt, [0, 2], "\xffx", "\0".repeat(60)),
+    bytes: buildMessage(65_535, "\x01a\0", txt, [0, 2], "\xffx", "\0".repeat(60)),
   },
-  { is: "fewer records than it says", bytes: message(2, "\0", txt, [0, 2], "\x01x") },
-  { is: "a name that points to itself", bytes: message(1, [0xc0, 12], txt, [0, 0]) },
-  { is: "a name that points into the header", bytes: message(1, [0xc0, 2], txt, [0, 0]) },
-  { is: "a name that points ahead", bytes: message(1, [0xc0, 24], txt, [0, 2], "\x01x\0") },
-  { is: "a name that does not end", bytes: message(1, "\x01a".repeat(200), "\0", txt, [0, 0]) },
+  { is: "fewer records than it says", bytes: buildMessage(2, "\0", txt, [0, 2], "\x01x") },
+  { is: "a name that points to itself", bytes: buildMessage(1, [0xc0, 12], txt, [0, 0]) },
+  { is: "a name that points into the header", bytes: buildMessage(1, [0xc0, 2], txt, [0, 0]) },
+  { is: "a name that points ahead", bytes: buildMessage(1, [0xc0, 24], txt, [0, 2], "\x01x\0") },
+  {
+    is: "a name that does not end",
+    bytes: buildMessage(1, "\x01a".repeat(200), "\0", txt, [0, 0]),
+  },
   {
     is: "an address of three bytes",
-    bytes: message(1, "\0", [0, 1], txt.slice(2), [0, 3, 1, 2, 3]),
+    bytes: buildMessage(1, "\0", [0, 1], txt.slice(2), [0, 3, 1, 2, 3]),
   },
 ])("rejects a message with $is", ({ bytes }) => {
   expect(readMessage(bytes)).toBeUndefined();
 });
 
 test("parses compressed and escaped names in an mDNS service response", () => {
-  const bytes = message(
+  const bytes = buildMessage(
     3,
     "\x04_ipp\x04_tcp\x05local\0",
     [0, 12, 0x80, 1, 0, 0, 0, 120, 0, 8],

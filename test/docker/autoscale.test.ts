@@ -2,20 +2,20 @@ import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, afterEach, beforeAll, expect, onTestFailed, test } from "vitest";
 import { timeUntil } from "../../src/kit/waiting.js";
-import { Load } from "../traffic/support/load-client.js";
+import { LoadGenerator } from "../traffic/support/load-client.js";
 import { AutoscaleStack } from "./autoscale/stack.js";
 import { docker } from "./support/engine.js";
-import { note } from "./support/figures.js";
+import { recordFaultResult } from "./support/figures.js";
 import { expectRecovered } from "./support/losses.js";
 
 const stack = new AutoscaleStack();
 const { project } = stack;
-const loads: Load[] = [];
+const loads: LoadGenerator[] = [];
 
 beforeAll(async () => {
   await project.up();
-  await stack.open();
-  await stack.untilReady(2);
+  await stack.resolveAddresses();
+  await stack.waitUntilReady(2);
 });
 afterAll(async () => await project.down());
 
@@ -24,37 +24,37 @@ afterEach(async () => {
 });
 
 /** Each request takes 200 ms, so `rate / 5` requests are in flight at any time. */
-function requests(rate: number): Load {
-  const load = Load.start({ target: stack.service, clients: clientsFor(rate), rate });
+function startRequests(rate: number): LoadGenerator {
+  const load = LoadGenerator.start({ target: stack.service, clients: clientsForRate(rate), rate });
   loads.push(load);
   return load;
 }
 
-function clientsFor(rate: number): { fresh: number; kept: number } {
+function clientsForRate(rate: number): { fresh: number; kept: number } {
   return { fresh: Math.ceil(rate / 2), kept: Math.ceil(rate / 4) };
 }
 
-function tellLogsOnFailure(): void {
+function printLogsOnFailure(): void {
   onTestFailed(async () => {
     process.stderr.write(`${await project.logs()}\n${JSON.stringify(await stack.events())}\n`);
   });
 }
 
 test("the controller API reports pools and servers, and the published ports respond", async () => {
-  tellLogsOnFailure();
-  expect(await stack.page("/")).toMatchObject({ services: [{ name: "web", target: 2 }] });
-  expect(await stack.page("/status")).toMatchObject({
+  printLogsOnFailure();
+  expect(await stack.getJson("/")).toMatchObject({ services: [{ name: "web", target: 2 }] });
+  expect(await stack.getJson("/status")).toMatchObject({
     ok: true,
     belowMinimum: [],
     loadUnknown: [],
   });
-  expect(await stack.page("/services")).toMatchObject([{ name: "web", servers: { ready: 2 } }]);
-  expect(await stack.page("/servers")).toMatchObject([
+  expect(await stack.getJson("/services")).toMatchObject([{ name: "web", servers: { ready: 2 } }]);
+  expect(await stack.getJson("/servers")).toMatchObject([
     { name: "web-1", phase: "ready" },
     { name: "web-2", phase: "ready" },
   ]);
-  const nowhere = await fetch(`${stack.api}/services/nothing/stats`);
-  expect(nowhere.status).toBe(404);
+  const notFound = await fetch(`${stack.api}/services/nothing/stats`);
+  expect(notFound.status).toBe(404);
   expect((await fetch(`${stack.api}/services`, { method: "POST" })).status).toBe(405);
   for (const port of [8000, 8088, 8406]) {
     expect((await fetch(`http://127.0.0.1:${port}/`)).status).toBe(200);
@@ -62,15 +62,15 @@ test("the controller API reports pools and servers, and the published ports resp
 });
 
 test("scales up under load without losing requests", async () => {
-  tellLogsOnFailure();
-  const load = requests(130);
-  const began = performance.now();
-  await stack.untilReady(4);
-  const took = performance.now() - began;
+  printLogsOnFailure();
+  const load = startRequests(130);
+  const startedAt = performance.now();
+  await stack.waitUntilReady(4);
+  const took = performance.now() - startedAt;
   const added = ["web-3", "web-4"];
-  await timeUntil("the new ones answer", () => added.every((name) => load.answered(name) > 0));
+  await timeUntil("the new ones answer", () => added.every((name) => load.responseCount(name) > 0));
   const { lost, total, latency } = await load.stop();
-  note({
+  recordFaultResult({
     ...{ stack: "autoscale", breaks: "load rises to 26 requests at a time" },
     ...{ happens: `2 servers become 4; p99 ${Math.round(latency.fresh?.p99 ?? 0)} ms` },
     ...{ took, lost: lost.length, of: total },
@@ -79,28 +79,30 @@ test("scales up under load without losing requests", async () => {
 });
 
 test("replaces a killed container and reuses its name", async () => {
-  tellLogsOnFailure();
-  const load = requests(130);
-  await stack.untilReady(4);
-  await load.more(150);
+  printLogsOnFailure();
+  const load = startRequests(130);
+  await stack.waitUntilReady(4);
+  await load.waitForRequests(150);
   const [victim = ""] = await stack.containers("web-2");
-  const began = performance.now();
+  const startedAt = performance.now();
   await docker("kill", victim);
-  const killed = performance.now();
+  const killedAt = performance.now();
   await timeUntil("another has its place", async () => {
     const [now] = await stack.containers("web-2");
-    return now !== undefined && now !== victim && load.firstOn("web-2", killed) !== undefined;
+    return (
+      now !== undefined && now !== victim && load.firstResponseAt("web-2", killedAt) !== undefined
+    );
   });
-  const took = (load.firstOn("web-2", killed) ?? began) - began;
+  const took = (load.firstResponseAt("web-2", killedAt) ?? startedAt) - startedAt;
   const { lost, total } = await expectRecovered(load);
-  note({
+  recordFaultResult({
     ...{ stack: "autoscale", breaks: "a web container is killed under load" },
     ...{ happens: "another one takes its name and serves" },
     ...{ took, lost: lost.length, of: total },
   });
   // Until the failure is detected, requests on open connections to the container hang. They all fail when
   // its sessions are closed, so a client loses one request at most.
-  const { fresh, kept } = clientsFor(130);
+  const { fresh, kept } = clientsForRate(130);
   expect(lost.length).toBeLessThanOrEqual(fresh + kept);
   expect(
     (await stack.events()).some(({ kind, text }) => kind === "ended" && text.includes("137")),
@@ -108,28 +110,28 @@ test("replaces a killed container and reuses its name", async () => {
 });
 
 test("the pool keeps serving while the controller is down and is adopted after its restart", async () => {
-  tellLogsOnFailure();
-  const load = requests(130);
-  await stack.untilReady(4);
+  printLogsOnFailure();
+  const load = startRequests(130);
+  await stack.waitUntilReady(4);
   const before = await stack.containers();
   const controller = await project.container("controller");
-  const began = performance.now();
+  const startedAt = performance.now();
   await docker("kill", controller);
   try {
     // The length of the outage is an input of this test, and no assertion depends on it.
     await sleep(4_000);
-    await load.more(150);
+    await load.waitForRequests(150);
     expect(await stack.containers()).toEqual(before);
   } finally {
     await docker("start", controller);
-    await stack.open();
+    await stack.resolveAddresses();
   }
-  await stack.untilReady(4);
-  const took = performance.now() - began;
-  await load.more(150);
+  await stack.waitUntilReady(4);
+  const took = performance.now() - startedAt;
+  await load.waitForRequests(150);
   expect(await stack.containers()).toEqual(before);
   const { lost, total } = await load.stop();
-  note({
+  recordFaultResult({
     ...{ stack: "autoscale", breaks: "the controller is killed, and started after 4 s" },
     ...{ happens: "the pool serves on; the controller takes it over" },
     ...{ took, lost: lost.length, of: total },
@@ -141,16 +143,16 @@ test("the pool keeps serving while the controller is down and is adopted after i
 });
 
 test("scales down by draining and then stopping servers, without losing requests", async () => {
-  tellLogsOnFailure();
-  const load = requests(20);
-  const began = performance.now();
+  printLogsOnFailure();
+  const load = startRequests(20);
+  const startedAt = performance.now();
   await timeUntil("two are left", async () => (await stack.containers()).length === 2, {
     interval: 250,
   });
-  const took = performance.now() - began;
-  await stack.untilReady(2);
+  const took = performance.now() - startedAt;
+  await stack.waitUntilReady(2);
   const { lost, total } = await load.stop();
-  note({
+  recordFaultResult({
     ...{ stack: "autoscale", breaks: "load falls to 4 requests at a time" },
     ...{ happens: "4 servers become 2, one after the other" },
     ...{ took, lost: lost.length, of: total },
@@ -159,7 +161,7 @@ test("scales down by draining and then stopping servers, without losing requests
 });
 
 test("Prometheus scrapes all targets and every dashboard query returns data", async () => {
-  tellLogsOnFailure();
+  printLogsOnFailure();
   const dashboard = new URL("../../docker/autoscale/dashboard.json", import.meta.url);
   const { panels } = JSON.parse(readFileSync(dashboard, "utf8")) as {
     panels: { title: string; targets: { expr: string }[] }[];
@@ -168,28 +170,28 @@ test("Prometheus scrapes all targets and every dashboard query returns data", as
   await timeUntil(
     "all targets are up",
     async () => {
-      const up = await stack.prometheus("up == 1");
-      return up.length === 6 && (await stack.prometheus("up == 0")).length === 0;
+      const up = await stack.queryPrometheus("up == 1");
+      return up.length === 6 && (await stack.queryPrometheus("up == 0")).length === 0;
     },
     { interval: 500 },
   );
   const empty: string[] = [];
   for (const { title, targets } of panels) {
     for (const { expr } of targets) {
-      const values = await stack.prometheus(expr.replaceAll("$service", "web"));
+      const values = await stack.queryPrometheus(expr.replaceAll("$service", "web"));
       if (values.length === 0) empty.push(`${title}: ${expr}`);
     }
   }
   expect(empty).toEqual([]);
-  expect(await stack.prometheus("gossipd_balancer_in_step")).toEqual(["1"]);
+  expect(await stack.queryPrometheus("gossipd_balancer_in_step")).toEqual(["1"]);
 });
 
 test("the control plane uses less than 150 MB", async () => {
-  tellLogsOnFailure();
-  const used = await stack.megabytes(["controller", "balancer", "prometheus"]);
-  const all = Object.values(used).reduce((sum, one) => sum + one, 0);
-  const parts = Object.entries(used).map(([name, one]) => `${name} ${Math.round(one)}`);
-  note({
+  printLogsOnFailure();
+  const used = await stack.memoryUsage(["controller", "balancer", "prometheus"]);
+  const all = Object.values(used).reduce((sum, megabytes) => sum + megabytes, 0);
+  const parts = Object.entries(used).map(([name, megabytes]) => `${name} ${Math.round(megabytes)}`);
+  recordFaultResult({
     ...{ stack: "autoscale", breaks: "nothing" },
     ...{ happens: `the control plane uses ${Math.round(all)} MB (${parts.join(", ")})` },
     ...{ took: undefined, lost: undefined, of: undefined },

@@ -1,17 +1,17 @@
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
 import { timeUntil } from "../../src/kit/waiting.js";
-import { Load } from "../traffic/support/load-client.js";
-import { commandsOf, diagnose, wordsOf } from "./cache/doctor.js";
+import { LoadGenerator } from "../traffic/support/load-client.js";
+import { diagnose, extractRemedyCommands, formatFinding } from "./cache/doctor.js";
 import { docker } from "./support/engine.js";
-import { note } from "./support/figures.js";
+import { recordFaultResult } from "./support/figures.js";
 import { expectRecovered } from "./support/losses.js";
-import { Project } from "./support/project.js";
+import { ComposeProject } from "./support/project.js";
 
-const project = new Project({ stack: "cache" });
+const project = new ComposeProject({ stack: "cache" });
 const nodes = ["cache1", "cache2", "cache3", "cache4"];
 
 /** The finding and remedy that doctor must report for each misconfigured node. */
-const mistakes: Readonly<Record<string, readonly string[]>> = {
+const expectedFindings: Readonly<Record<string, readonly string[]>> = {
   cache1: [
     "program /opt/cache/sbin/cache_server\nthere is no such file",
     "mkdir -p /opt/cache/sbin && cp /opt/cache/bin/cache_server /opt/cache/sbin/cache_server",
@@ -40,7 +40,7 @@ beforeAll(async () => {
   host = await project.address(await project.container("balancer"));
   await timeUntil("all know each other, and none is ready", async () => {
     // The balancer's agent may not accept RPC connections yet.
-    const known = await states().catch(() => []);
+    const known = await readStates().catch(() => []);
     return known.join() === "starting,starting,starting,starting";
   });
 });
@@ -54,7 +54,7 @@ afterEach(async ({ task }) => {
 });
 
 /** Returns the `state` tag of each alive node, as seen by the balancer. */
-async function states(): Promise<readonly string[]> {
+async function readStates(): Promise<readonly string[]> {
   const command = "gossipd members -status alive -tag role=cache -format json";
   const { members } = JSON.parse(await project.exec("balancer", command)) as {
     readonly members: readonly { readonly tags: Readonly<Record<string, string>> }[] | null;
@@ -63,7 +63,7 @@ async function states(): Promise<readonly string[]> {
 }
 
 async function isReady(): Promise<boolean> {
-  return (await states()).join() === "ready,ready,ready,ready";
+  return (await readStates()).join() === "ready,ready,ready,ready";
 }
 
 function get(path = "/"): Promise<Response> {
@@ -71,29 +71,31 @@ function get(path = "/"): Promise<Response> {
 }
 
 /** Returns the response status, or 0 if the connection broke, for example because the node died. */
-async function status(): Promise<number> {
+async function fetchStatus(): Promise<number> {
   const response = await get().catch(() => undefined);
   await response?.text();
   return response?.status ?? 0;
 }
 
 /** Returns the Compose service that serves `/`. */
-async function answering(): Promise<string> {
+async function findServingNode(): Promise<string> {
   const node = (await get()).headers.get("x-served-by") ?? "";
   return node.replace("node", "cache");
 }
 
 /** Returns the PID of a node's cache server, or an empty string if it is not running. */
-async function programOf(service: string): Promise<string> {
-  const look = "tr '\\0' ' ' < $p/cmdline | grep -q '^node /opt/cache' && basename $p";
-  return (await project.exec(service, `for p in /proc/[0-9]*; do ${look}; done; true`)).trim();
+async function findProgramPid(service: string): Promise<string> {
+  const matchProcess = "tr '\\0' ' ' < $p/cmdline | grep -q '^node /opt/cache' && basename $p";
+  return (
+    await project.exec(service, `for p in /proc/[0-9]*; do ${matchProcess}; done; true`)
+  ).trim();
 }
 
 const clients = { fresh: 4, kept: 4 };
 
 /** Sends requests until the load is stopped or the test ends. */
-function load(): Load {
-  const requests = Load.start({ target: { host, port: 8080 }, clients, rate: 100 });
+function startLoad(): LoadGenerator {
+  const requests = LoadGenerator.start({ target: { host, port: 8080 }, clients, rate: 100 });
   onTestFinished(async () => void (await requests.stop()));
   return requests;
 }
@@ -108,22 +110,23 @@ test("initially responds with 503 and a hint to run doctor", async () => {
 
 test("doctor on the balancer reports each node's problem and remedy", async () => {
   await timeUntil("the node with the wrong port listens", async () =>
-    (await diagnose(project, "cache4")).faults.some((one) => /9084/.test(one.found)),
+    (await diagnose(project, "cache4")).failures.some((failure) => /9084/.test(failure.found)),
   );
-  const began = performance.now();
-  const { exitCode, faults } = await diagnose(project, "balancer");
-  const took = performance.now() - began;
+  const startedAt = performance.now();
+  const { exitCode, failures } = await diagnose(project, "balancer");
+  const took = performance.now() - startedAt;
   expect(exitCode).toBe(1);
-  const said = faults.map(wordsOf).join("\n\n");
-  for (const [service, words] of Object.entries(mistakes)) {
-    for (const word of words) {
-      const where = word.startsWith("mkdir") || /^(cp|sed) /.test(word) ? `on ${service}: ` : "";
-      expect(said).toContain(`${where}${word}`);
+  const report = failures.map(formatFinding).join("\n\n");
+  for (const [service, phrases] of Object.entries(expectedFindings)) {
+    for (const phrase of phrases) {
+      const where =
+        phrase.startsWith("mkdir") || /^(cp|sed) /.test(phrase) ? `on ${service}: ` : "";
+      expect(report).toContain(`${where}${phrase}`);
     }
   }
-  expect(said).toContain("HAProxy answers 503");
-  expect(said).toContain("no member of it is ready: cache1 is starting");
-  note({
+  expect(report).toContain("HAProxy answers 503");
+  expect(report).toContain("no member of it is ready: cache1 is starting");
+  recordFaultResult({
     stack: "cache",
     breaks: "all nodes, each in its own way",
     happens: "503, and the doctor at the balancer names each cause and remedy",
@@ -134,23 +137,23 @@ test("doctor on the balancer reports each node's problem and remedy", async () =
 });
 
 test.for(nodes)("doctor on %s reports that node's problem and remedy", async (service) => {
-  const { exitCode, faults } = await diagnose(project, service);
+  const { exitCode, failures } = await diagnose(project, service);
   expect(exitCode).toBe(1);
-  const said = faults.map(wordsOf).join("\n\n");
-  for (const word of mistakes[service] ?? []) expect(said).toContain(word);
+  const report = failures.map(formatFinding).join("\n\n");
+  for (const phrase of expectedFindings[service] ?? []) expect(report).toContain(phrase);
 });
 
 test("the stack recovers on its own after the suggested remedies are run", async () => {
-  const { faults } = await diagnose(project, "balancer");
-  const commands = commandsOf(faults);
+  const { failures } = await diagnose(project, "balancer");
+  const commands = extractRemedyCommands(failures);
   expect(new Set(commands.map(({ service }) => service))).toEqual(new Set(nodes));
-  const began = performance.now();
+  const startedAt = performance.now();
   for (const { command, service } of commands) await project.exec(service, command);
-  await timeUntil("the first answer", async () => (await status()) === 200, { interval: 100 });
-  const first = performance.now() - began;
+  await timeUntil("the first answer", async () => (await fetchStatus()) === 200, { interval: 100 });
+  const first = performance.now() - startedAt;
   await timeUntil("all nodes are ready", isReady, { interval: 250 });
-  const took = performance.now() - began;
-  note({
+  const took = performance.now() - startedAt;
+  recordFaultResult({
     stack: "cache",
     breaks: "nothing any more: the remedies are typed",
     happens: `the first answer after ${(first / 1_000).toFixed(1)} s, then all nodes serve`,
@@ -164,39 +167,39 @@ test("the stack recovers on its own after the suggested remedies are run", async
 });
 
 test("routes each key to a stable node and spreads keys across all nodes", async () => {
-  const homes = new Map<string, string>();
+  const owners = new Map<string, string>();
   for (let key = 0; key < 40; key += 1) {
     const url = `http://${host}:8080/key/${key}`;
     const put = await fetch(url, { method: "PUT", body: `value ${key}` });
     expect(put.status).toBe(201);
-    homes.set(`/key/${key}`, put.headers.get("x-served-by") ?? "");
+    owners.set(`/key/${key}`, put.headers.get("x-served-by") ?? "");
   }
-  expect([...new Set(homes.values())].sort()).toEqual(["node1", "node2", "node3", "node4"]);
-  for (const [path, home] of homes) {
+  expect([...new Set(owners.values())].sort()).toEqual(["node1", "node2", "node3", "node4"]);
+  for (const [path, owner] of owners) {
     const response = await get(path);
     expect([response.headers.get("x-served-by"), await response.text()]).toEqual([
-      home,
+      owner,
       `value ${path.slice(5)}`,
     ]);
   }
 });
 
 test("a restarted node keeps its fixes and data, and no request is lost", async () => {
-  const service = await answering();
+  const service = await findServingNode();
   const container = await project.container(service);
-  const words = await (await get()).text();
-  const requests = load();
-  await requests.more(100);
-  const began = performance.now();
+  const body = await (await get()).text();
+  const requests = startLoad();
+  await requests.waitForRequests(100);
+  const startedAt = performance.now();
   await docker("restart", container);
   await timeUntil("it is ready again", isReady);
-  const took = performance.now() - began;
-  await requests.more(100);
+  const took = performance.now() - startedAt;
+  await requests.waitForRequests(100);
   const report = await requests.stop();
   expect(report.losses).toEqual({});
-  const own = `http://${await project.address(container)}:${service.replace("cache", "808")}/`;
-  expect(await (await fetch(own)).text()).toBe(words);
-  note({
+  const nodeUrl = `http://${await project.address(container)}:${service.replace("cache", "808")}/`;
+  expect(await (await fetch(nodeUrl)).text()).toBe(body);
+  recordFaultResult({
     stack: "cache",
     breaks: "a node is restarted",
     happens: "its keys are served elsewhere; it comes back with its values",
@@ -207,22 +210,22 @@ test("a restarted node keeps its fixes and data, and no request is lost", async 
 });
 
 test("restarts a killed cache server", async () => {
-  const service = await answering();
-  const requests = load();
-  await requests.more(100);
-  const began = performance.now();
-  const before = await programOf(service);
+  const service = await findServingNode();
+  const requests = startLoad();
+  await requests.waitForRequests(100);
+  const startedAt = performance.now();
+  const before = await findProgramPid(service);
   await project.exec(service, `kill -9 ${before}`);
   await timeUntil("it runs again", async () => {
-    const now = await programOf(service);
+    const now = await findProgramPid(service);
     return now !== "" && now !== before;
   });
   await timeUntil("all are ready again", isReady);
-  const took = performance.now() - began;
+  const took = performance.now() - startedAt;
   const report = await expectRecovered(requests);
   // Only requests in flight may be lost, and a client has one at a time.
   expect(report.lost.length).toBeLessThanOrEqual(clients.fresh + clients.kept);
-  note({
+  recordFaultResult({
     stack: "cache",
     breaks: "the program of a node is killed",
     happens: "it is started again",
@@ -234,18 +237,18 @@ test("restarts a killed cache server", async () => {
 
 test("doctor names all killed nodes, and they serve again after a restart", async () => {
   const containers = await Promise.all(nodes.map((service) => project.container(service)));
-  const began = performance.now();
+  const startedAt = performance.now();
   await docker("kill", ...containers);
-  await timeUntil("answers are 503", async () => (await status()) === 503, { interval: 50 });
-  const took = performance.now() - began;
-  await timeUntil("the balancer knows", async () => (await states()).length === 0);
-  const said = (await diagnose(project, "balancer")).faults.map(wordsOf).join("\n\n");
-  for (const service of nodes) expect(said).toContain(`${service} is failed`);
-  expect(said).toContain("start them again: docker start");
+  await timeUntil("answers are 503", async () => (await fetchStatus()) === 503, { interval: 50 });
+  const took = performance.now() - startedAt;
+  await timeUntil("the balancer knows", async () => (await readStates()).length === 0);
+  const report = (await diagnose(project, "balancer")).failures.map(formatFinding).join("\n\n");
+  for (const service of nodes) expect(report).toContain(`${service} is failed`);
+  expect(report).toContain("start them again: docker start");
   await docker("start", ...containers);
   await timeUntil("all nodes are ready", isReady, { interval: 250 });
-  await timeUntil("an answer", async () => (await status()) === 200, { interval: 100 });
-  note({
+  await timeUntil("an answer", async () => (await fetchStatus()) === 200, { interval: 100 });
+  recordFaultResult({
     stack: "cache",
     breaks: "all nodes are killed",
     happens: "503; the doctor says that they are gone, and how to start them",

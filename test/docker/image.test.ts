@@ -5,10 +5,10 @@ import manifest from "../../package.json" with { type: "json" };
 import { timeUntil } from "../../src/kit/waiting.js";
 import { buildImage, type Host, Hosts, toolsImage } from "./image/hosts.js";
 import { docker, gossipdImage } from "./support/engine.js";
-import { note } from "./support/figures.js";
+import { recordFaultResult } from "./support/figures.js";
 
 const stack = "image";
-const copied = "gossipd-test-image-copied";
+const copiedImage = "gossipd-test-image-copied";
 
 let hosts: Hosts;
 
@@ -18,7 +18,7 @@ beforeEach(() => {
 });
 afterEach(() => hosts.remove());
 afterAll(async () => {
-  await docker("rmi", copied, toolsImage).catch(() => {});
+  await docker("rmi", copiedImage, toolsImage).catch(() => {});
 });
 
 describe("image contents", () => {
@@ -41,13 +41,13 @@ describe("image contents", () => {
   });
 
   test("can be copied into another image with one COPY instruction", async () => {
-    await buildImage(copied, [
+    await buildImage(copiedImage, [
       "FROM debian:bookworm-slim",
       `COPY --from=${gossipdImage} /usr/local /usr/local`,
       'HEALTHCHECK --interval=1s CMD ["gossipd", "health"]',
       'CMD ["gossipd", "agent"]',
     ]);
-    const host = await hosts.start("copied", { image: copied });
+    const host = await hosts.start("copied", { image: copiedImage });
     await timeUntil("the engine sees it", async () => (await host.health()) === "healthy");
     const processes = await host.exec("sh", "-c", "cat /proc/1/comm");
     expect(processes).toBe("tini");
@@ -62,10 +62,10 @@ describe("image contents", () => {
       process.argv.push("gossipd", "run", "-h");
       require("${home}/start.cjs");`;
     const host = await hosts.start("plain");
-    const said = await host.exec(`${home}/node`, "-e", watch);
-    expect(said).toContain("rejected: false");
-    expect(said).not.toContain("rejected: true");
-    await timeUntil("it is well", async () => (await host.tries("gossipd", "health")).isWell);
+    const output = await host.exec(`${home}/node`, "-e", watch);
+    expect(output).toContain("rejected: false");
+    expect(output).not.toContain("rejected: true");
+    await timeUntil("it is well", async () => (await host.tryExec("gossipd", "health")).ok);
     expect(await host.logs()).not.toContain("Warning");
   });
 
@@ -78,7 +78,7 @@ describe("image contents", () => {
 
   test("loads external dependencies on demand", async () => {
     const host = await hosts.start("lazy", { command: ["agent", "-http-addr", "7380"] });
-    await timeUntil("it is healthy", async () => (await host.tries("gossipd", "health")).isWell);
+    await timeUntil("it is healthy", async () => (await host.tryExec("gossipd", "health")).ok);
     expect(await host.exec("gossipd", "members", "-name", "(lazy|other)+")).toContain("alive");
     expect(await host.exec("gossipd", "members", "-h")).toContain("-format");
     const scrape = 'fetch("http://127.0.0.1:7380/metrics").then((r) => r.text()).then(console.log)';
@@ -91,7 +91,7 @@ describe("image contents", () => {
     const host = await hosts.start("bare", {
       flags: ["--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges"],
     });
-    await timeUntil("it is well", async () => (await host.tries("gossipd", "health")).isWell);
+    await timeUntil("it is well", async () => (await host.tryExec("gossipd", "health")).ok);
     expect(await host.exec("id", "-u")).toBe("7946");
   });
 });
@@ -100,26 +100,26 @@ describe("gossipd health", () => {
   test("follows the member's state tag", async () => {
     const host = await hosts.start("web", { env: { GOSSIPD_TAGS: "role=web,state=starting" } });
     await timeUntil("the agent answers", async () =>
-      (await host.tries("gossipd", "health")).said.includes("starting"),
+      (await host.tryExec("gossipd", "health")).output.includes("starting"),
     );
-    const starting = await host.tries("gossipd", "health");
-    expect(starting.isWell).toBe(false);
-    expect(starting.said).toContain("web is not healthy: its state is starting");
+    const starting = await host.tryExec("gossipd", "health");
+    expect(starting.ok).toBe(false);
+    expect(starting.output).toContain("web is not healthy: its state is starting");
     await host.exec("gossipd", "tags", "-set", "state=ready");
     await host.exec("gossipd", "health");
     const times: number[] = [];
     for (let number = 0; number < 5; number += 1) {
-      const began = performance.now();
+      const startedAt = performance.now();
       await host.exec(
         "sh",
         "-c",
         "for one in 1 2 3 4 5; do gossipd health > /dev/null || exit 1; done",
       );
-      times.push((performance.now() - began) / 5);
+      times.push((performance.now() - startedAt) / 5);
     }
     await timeUntil("the engine sees it", async () => (await host.health()) === "healthy");
     const took = Math.min(...times);
-    note({
+    recordFaultResult({
       stack,
       breaks: "nothing: `gossipd health`",
       happens: "the agent is asked and answers",
@@ -136,10 +136,10 @@ describe("gossipd health", () => {
       env: { GOSSIPD_RETRY_JOIN: "lb" },
     });
     await timeUntil("the agent answers", async () =>
-      (await web.tries("gossipd", "health")).said.includes("nobody whom it is to join"),
+      (await web.tryExec("gossipd", "health")).output.includes("nobody whom it is to join"),
     );
     await hosts.start("lb", { networks: [network] });
-    await timeUntil("it has joined", async () => (await web.tries("gossipd", "health")).isWell);
+    await timeUntil("it has joined", async () => (await web.tryExec("gossipd", "health")).ok);
   });
 });
 
@@ -172,16 +172,16 @@ test("advertises the address of the network that contains the seed", async () =>
   const back = await hosts.network("back");
   const lb = await hosts.start("lb", { networks: [back] });
   const env = { GOSSIPD_RETRY_JOIN: "lb" };
-  const one = await hosts.start("one", { networks: [front, back], env });
-  const other = await hosts.start("other", { networks: [back, front], env });
+  const first = await hosts.start("one", { networks: [front, back], env });
+  const second = await hosts.start("other", { networks: [back, front], env });
   const expected = {
     lb: `alive ${await lb.address(back)}:7946`,
-    one: `alive ${await one.address(back)}:7946`,
-    other: `alive ${await other.address(back)}:7946`,
+    one: `alive ${await first.address(back)}:7946`,
+    other: `alive ${await second.address(back)}:7946`,
   };
   await timeUntil("all are there", async () => Object.keys(await lb.members()).length === 3);
   expect(await lb.members()).toEqual(expected);
-  expect(await one.logs()).not.toContain("WARN");
+  expect(await first.logs()).not.toContain("WARN");
 });
 
 test("warns about NAT with the observed address, and not after the advertise address is fixed", async () => {
@@ -197,10 +197,10 @@ test("warns about NAT with the observed address, and not after the advertise add
   const lbIp = await lb.address(outside);
   const routerIp = await router.address(outside);
   const gateway = await router.address(inside);
-  await router.change(`iptables -t nat -A POSTROUTING -d ${lbIp} -j MASQUERADE`);
+  await router.configureNetwork(`iptables -t nat -A POSTROUTING -d ${lbIp} -j MASQUERADE`);
   const env = { GOSSIPD_RETRY_JOIN: lbIp };
   const web = await hosts.start("web", { networks: [inside], env });
-  await web.change(`ip route replace default via ${gateway}`);
+  await web.configureNetwork(`ip route replace default via ${gateway}`);
   await timeUntil("it warns", async () => (await web.logs()).includes("(NAT)"), {
     timeout: 60_000,
   });
@@ -209,20 +209,20 @@ test("warns about NAT with the observed address, and not after the advertise add
 
   // Follow the warning's advice: forward the port and advertise the router's address.
   for (const protocol of ["tcp", "udp"]) {
-    await router.change(
+    await router.configureNetwork(
       `iptables -t nat -A PREROUTING -d ${routerIp} -p ${protocol} --dport 7946 -j DNAT --to ${webIp}`,
     );
   }
   await docker("rm", "-f", web.name);
-  const again = await hosts.start("web", {
+  const restarted = await hosts.start("web", {
     networks: [inside],
     env: { ...env, GOSSIPD_ADVERTISE: routerIp },
   });
-  await again.change(`ip route replace default via ${gateway}`);
+  await restarted.configureNetwork(`ip route replace default via ${gateway}`);
   await timeUntil("it is there", async () => (await lb.members()).web === `alive ${routerIp}:7946`);
   // Wait longer than the first agent took to log its warning.
   await new Promise((resolve) => setTimeout(resolve, 6_000));
-  expect(await again.logs()).not.toContain("(NAT)");
+  expect(await restarted.logs()).not.toContain("(NAT)");
   expect((await lb.members()).web).toBe(`alive ${routerIp}:7946`);
 });
 
@@ -230,18 +230,18 @@ describe("one-way UDP filtering", () => {
   test.for([
     ["in", "INPUT", "datagrams of another member do not arrive here"],
     ["out", "OUTPUT", "datagrams of this agent do not reach another member"],
-  ] as const)("warns once when UDP cannot get %s", async ([, chain, words]) => {
+  ] as const)("warns once when UDP cannot get %s", async ([, chain, warning]) => {
     const network = await hosts.network("udp");
     const lb = await hosts.start("lb", { networks: [network] });
     const web = await hosts.start("web", {
       networks: [network],
       env: { GOSSIPD_RETRY_JOIN: "lb" },
     });
-    const end = chain === "INPUT" ? "-s" : "-d";
+    const peerFlag = chain === "INPUT" ? "-s" : "-d";
     const lbIp = await lb.address(network);
-    await web.change(`iptables -A ${chain} ${end} ${lbIp} -p udp -j DROP`);
-    await timeUntil("it warns", async () => (await web.logs()).includes(words));
-    const warnings = (await web.logs()).split("\n").filter((line) => line.includes(words));
+    await web.configureNetwork(`iptables -A ${chain} ${peerFlag} ${lbIp} -p udp -j DROP`);
+    await timeUntil("it warns", async () => (await web.logs()).includes(warning));
+    const warnings = (await web.logs()).split("\n").filter((line) => line.includes(warning));
     expect(warnings).toHaveLength(1);
   });
 });
@@ -263,15 +263,15 @@ test("picks the right network and detects blocked UDP with a Serf peer", async (
   await timeUntil("it is there", async () => Object.keys(await web.members()).length === 2);
   expect(await web.members()).toEqual(both);
   expect(await lb.exec("serf", "members")).toMatch(new RegExp(`web +${webIp}:7946 +alive`));
-  expect((await web.tries("gossipd", "health")).said).toBe("web is healthy: 2 members alive");
-  await web.change(`iptables -A INPUT -s ${lbIp} -p udp -j DROP`);
-  const words = "datagrams of another member do not arrive here";
-  await timeUntil("it warns", async () => (await web.logs()).includes(words));
+  expect((await web.tryExec("gossipd", "health")).output).toBe("web is healthy: 2 members alive");
+  await web.configureNetwork(`iptables -A INPUT -s ${lbIp} -p udp -j DROP`);
+  const warning = "datagrams of another member do not arrive here";
+  await timeUntil("it warns", async () => (await web.logs()).includes(warning));
 });
 
 test("pods from the Kubernetes manifest join, become ready and leave", async () => {
   const network = await hosts.network("pods");
-  const { command, env } = manifestContainer();
+  const { command, env } = readManifestContainer();
   // The stand-in for the application starts to listen when the test creates a file.
   const server = "require('http').createServer((_, answer) => answer.end()).listen(8080)";
   const application = [
@@ -296,18 +296,18 @@ test("pods from the Kubernetes manifest join, become ready and leave", async () 
   );
   const [first, second] = pods as [Host, Host, Host];
   await timeUntil("it waits for the application", async () =>
-    (await first.tries("gossipd", "health", "-ready")).said.includes("state is starting"),
+    (await first.tryExec("gossipd", "health", "-ready")).output.includes("state is starting"),
   );
   await Promise.all(pods.map((pod) => pod.exec("sh", "-c", ": >/dev/shm/listen")));
   await timeUntil("all are ready", async () => {
-    const checks = pods.map((pod) => pod.tries("gossipd", "health", "-ready"));
-    return (await Promise.all(checks)).every(({ isWell }) => isWell);
+    const checks = pods.map((pod) => pod.tryExec("gossipd", "health", "-ready"));
+    return (await Promise.all(checks)).every(({ ok }) => ok);
   });
   expect(Object.keys(await first.members())).toEqual(names);
   await first.exec("gossipd", "maint", "web-b");
-  const maintained = await second.tries("gossipd", "health", "-ready");
-  expect(maintained.said).toContain("web-b is not ready: its state is maint");
-  expect((await second.tries("gossipd", "health")).isWell).toBe(true);
+  const maintained = await second.tryExec("gossipd", "health", "-ready");
+  expect(maintained.output).toContain("web-b is not ready: its state is maint");
+  expect((await second.tryExec("gossipd", "health")).ok).toBe(true);
   await expectGracefulStop(second);
   await timeUntil("it has left", async () =>
     ((await first.members())["web-b"] ?? "").startsWith("left"),
@@ -321,7 +321,7 @@ async function expectGracefulStop({ name }: Host): Promise<void> {
 }
 
 /** Returns the command and the literal environment variables of the manifest's pod template. */
-function manifestContainer(): { command: readonly string[]; env: Record<string, string> } {
+function readManifestContainer(): { command: readonly string[]; env: Record<string, string> } {
   const text = readFileSync(
     new URL("../../docker/kubernetes/gossipd.yaml", import.meta.url),
     "utf8",

@@ -10,37 +10,39 @@ const template = "/handlers/server.template";
 testLab(lab, "lab, s6 and scripts");
 
 /** Returns the contents of the nodes directory and the HAProxy config that the scripts wrote. */
-async function written(): Promise<{ readonly nodes: string[]; readonly file: string }> {
+async function readGeneratedFiles(): Promise<{ readonly nodes: string[]; readonly file: string }> {
   const nodes = (await lab.project.exec("ha", "ls -A /nodes")).split("\n").sort();
   return { nodes, file: await lab.project.exec("ha", "cat /etc/haproxy/haproxy.cfg") };
 }
 
 /** Returns the output of the recent handler runs. */
-async function told(): Promise<string> {
+async function readHandlerLog(): Promise<string> {
   return await lab.project.exec("ha", "gossipd handlers log -output");
 }
 
-let strangers: string[] = [];
+let hostileContainers: string[] = [];
 
 afterEach(async () => {
-  for (const stranger of strangers) await docker("kill", stranger);
-  strangers = [];
+  for (const container of hostileContainers) await docker("kill", container);
+  hostileContainers = [];
 });
 
 test("the nodes directory and the HAProxy config list exactly the running containers", async () => {
-  const { nodes, file } = await written();
-  expect(nodes).toEqual(await lab.living());
+  const { nodes, file } = await readGeneratedFiles();
+  expect(nodes).toEqual(await lab.runningContainers());
   expect([...file.matchAll(/^ {4}server (\S+) /gm)].map(([, name]) => name)).toEqual(nodes);
 });
 
 test("skips members whose names contain a path, a space or a newline", async () => {
-  const before = await written();
+  const before = await readGeneratedFiles();
   const [web = ""] = await lab.project.containers("web");
   const image = await docker("inspect", "-f", "{{.Image}}", web);
   for (const name of ["../etc/haproxy/x", "two words", "x\n    server y 10.0.0.1:1"]) {
     const agent = ["gossipd", "agent", "-node", name, "-tag", "role=web", "-retry-join", "ha"];
     const network = await lab.network();
-    strangers.push(await docker("run", "-d", "--rm", "--network", network, image, ...agent));
+    hostileContainers.push(
+      await docker("run", "-d", "--rm", "--network", network, image, ...agent),
+    );
   }
   await timeUntil(
     "all three are members",
@@ -51,14 +53,15 @@ test("skips members whose names contain a path, a space or a newline", async () 
   );
   await timeUntil(
     "the script has left them out",
-    async () => (await told()).includes("left out, name, address or port is not valid: two?words"),
+    async () =>
+      (await readHandlerLog()).includes("left out, name, address or port is not valid: two?words"),
     { interval: 500 },
   );
-  expect(await written()).toEqual(before);
+  expect(await readGeneratedFiles()).toEqual(before);
 });
 
 test("keeps the current config while the template is invalid and recovers once it is fixed", async () => {
-  const before = await written();
+  const before = await readGeneratedFiles();
   const ha = await lab.project.container("ha");
   const asRoot = (command: string) => docker("exec", "-u", "0", ha, "sh", "-c", command);
   await asRoot(`cp ${template} /tmp/good && echo '    serve {name}' >> ${template}`);
@@ -66,13 +69,13 @@ test("keeps the current config while the template is invalid and recovers once i
     await lab.scale(3);
     await timeUntil(
       "the script has tried it",
-      async () => (await told()).includes("the proxy refuses the new lines"),
+      async () => (await readHandlerLog()).includes("the proxy refuses the new lines"),
       { interval: 200 },
     );
-    expect((await written()).file).toBe(before.file);
+    expect((await readGeneratedFiles()).file).toBe(before.file);
     expect((await fetch(`http://${lab.target.host}:${lab.target.port}/`)).status).toBe(200);
   } finally {
     await asRoot(`cp /tmp/good ${template}`);
   }
-  await lab.untilPageIsTrue();
+  await lab.waitForStatsPage();
 });

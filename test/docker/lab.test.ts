@@ -10,24 +10,24 @@ testLab(lab, "lab");
 
 test("web servers resolve the counters by DNS while counters are scaled and killed", async () => {
   /** Returns the counter that the web server reached, or its error. */
-  const counter = async (): Promise<string> => {
-    const answer = await fetch(`http://${lab.target.host}:${lab.target.port}/?count`);
-    const said = (await answer.json()) as { counter: { host?: string; error?: string } };
-    return said.counter.host ?? `${said.counter.error}`;
+  const fetchCounter = async (): Promise<string> => {
+    const response = await fetch(`http://${lab.target.host}:${lab.target.port}/?count`);
+    const body = (await response.json()) as { counter: { host?: string; error?: string } };
+    return body.counter.host ?? `${body.counter.error}`;
   };
-  const untilAskedAre = async (counters: readonly string[]): Promise<void> => {
+  const waitForCounters = async (counters: readonly string[]): Promise<void> => {
     const seen = new Set<string>();
     await timeUntil("all counters are asked", async () => {
-      seen.add(await counter());
+      seen.add(await fetchCounter());
       return counters.every((id) => seen.has(id));
     });
     expect([...seen].sort(), "nobody else, and no fault").toEqual([...counters].sort());
   };
-  await timeUntil("the first is found", async () => /^[0-9a-f]{12}$/.test(await counter()));
-  await untilAskedAre(await lab.project.containers("counter"));
+  await timeUntil("the first is found", async () => /^[0-9a-f]{12}$/.test(await fetchCounter()));
+  await waitForCounters(await lab.project.containers("counter"));
   await lab.project.compose("up", "-d", "--no-recreate", "--scale", "counter=4");
-  const [victim = "", ...others] = await lab.project.containers("counter");
-  await untilAskedAre([victim, ...others]);
+  const [victim = "", ...survivors] = await lab.project.containers("counter");
+  await waitForCounters([victim, ...survivors]);
   await docker("kill", victim);
-  await untilAskedAre(others);
+  await waitForCounters(survivors);
 });

@@ -2,11 +2,11 @@ import { connect } from "node:net";
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
 import { timeUntil } from "../../src/kit/waiting.js";
 import { Database, databaseNodes } from "./roles/database.js";
-import { type UploadReport, Uploads } from "./roles/uploads.js";
-import { note } from "./support/figures.js";
-import { Project } from "./support/project.js";
+import { UploadGenerator, type UploadReport } from "./roles/uploads.js";
+import { recordFaultResult } from "./support/figures.js";
+import { ComposeProject } from "./support/project.js";
 
-const project = new Project({ stack: "roles" });
+const project = new ComposeProject({ stack: "roles" });
 const database = new Database(project);
 
 /** Uploads per second during a fault. */
@@ -14,7 +14,7 @@ const rate = 20;
 
 beforeAll(async () => {
   await project.up();
-  await settled();
+  await waitForRoles();
 });
 
 afterAll(async () => {
@@ -26,17 +26,17 @@ afterEach(async ({ task }) => {
 });
 
 test("routes port 5000 to the primary and port 5001 to the replica", async () => {
-  const { primary, replica } = await settled();
-  expect(await database.behind(5000, replica)).toBe(`${primary} primary`);
-  expect(await database.behind(5001, replica)).toBe(`${replica} replica`);
+  const { primary, replica } = await waitForRoles();
+  expect(await database.identifyBackend(5000, replica)).toBe(`${primary} primary`);
+  expect(await database.identifyBackend(5001, replica)).toBe(`${replica} replica`);
   // PostgreSQL replies to an SSLRequest with a single byte, before authentication.
-  expect(await firstByte(5000)).toBe("N");
-  expect(await firstByte(5001)).toBe("N");
+  expect(await sendSslRequest(5000)).toBe("N");
+  expect(await sendSslRequest(5001)).toBe("N");
 });
 
 test("acknowledged uploads are immediately readable from the replica", async () => {
-  const { replica } = await settled();
-  const uploads = await beginUploads();
+  const { replica } = await waitForRoles();
+  const uploads = await startUploads();
   await timeUntil("twenty uploads", () => uploads.acknowledged().size >= 20);
   await uploads.stop();
   for (const [id, sha256] of uploads.acknowledged()) {
@@ -48,90 +48,90 @@ test("acknowledged uploads are immediately readable from the replica", async () 
 });
 
 test("a planned switchover loses no upload", async () => {
-  const { primary, replica } = await settled();
-  const uploads = await beginUploads();
-  const began = performance.now();
+  const { primary, replica } = await waitForRoles();
+  const uploads = await startUploads();
+  const startedAt = performance.now();
   await database.switchOver(primary, replica);
-  const took = await writtenBy(replica, began, uploads);
-  expect(await settled()).toEqual({ primary: replica, replica: primary });
+  const took = await waitForWrite(replica, startedAt, uploads);
+  expect(await waitForRoles()).toEqual({ primary: replica, replica: primary });
   const report = await uploads.stop();
-  await keepsAll(uploads);
+  await expectNoDataLoss(uploads);
   expect(report.lost).toEqual([]);
-  await tell("a planned switchover", "writes wait for the new primary", took, report);
+  await recordResult("a planned switchover", "writes wait for the new primary", took, report);
 });
 
 test("fails over from a killed primary without losing uploads, and it rejoins as a replica", async () => {
-  const { primary, replica } = await settled();
-  const uploads = await beginUploads();
-  const began = performance.now();
+  const { primary, replica } = await waitForRoles();
+  const uploads = await startUploads();
+  const startedAt = performance.now();
   const restore = await disable("kill", primary);
-  const took = await writtenBy(replica, began, uploads);
-  expect(await database.behind(5000, replica)).toBe(`${replica} primary`);
+  const took = await waitForWrite(replica, startedAt, uploads);
+  expect(await database.identifyBackend(5000, replica)).toBe(`${replica} primary`);
   await restore();
-  expect(await settled()).toEqual({ primary: replica, replica: primary });
+  expect(await waitForRoles()).toEqual({ primary: replica, replica: primary });
   const report = await uploads.stop();
-  await keepsAll(uploads);
+  await expectNoDataLoss(uploads);
   expect(report.lost).toEqual([]);
-  await tell("the primary is killed", "the replica is promoted", took, report);
+  await recordResult("the primary is killed", "the replica is promoted", took, report);
 });
 
 test("sends no writes to a paused primary after it resumes", async () => {
-  const { primary, replica } = await settled();
-  const uploads = await beginUploads();
-  const began = performance.now();
+  const { primary, replica } = await waitForRoles();
+  const uploads = await startUploads();
+  const startedAt = performance.now();
   const restore = await disable("pause", primary);
-  const took = await writtenBy(replica, began, uploads);
+  const took = await waitForWrite(replica, startedAt, uploads);
   await restore();
-  expect(await settled()).toEqual({ primary: replica, replica: primary });
+  expect(await waitForRoles()).toEqual({ primary: replica, replica: primary });
   const report = await uploads.stop();
-  await keepsAll(uploads);
+  await expectNoDataLoss(uploads);
   expect(report.lost).toEqual([]);
-  await tell("the primary hangs", "the replica is promoted", took, report);
+  await recordResult("the primary hangs", "the replica is promoted", took, report);
 });
 
 test("keeps accepting writes and routes reads to the primary when the replica is killed", async () => {
-  const { primary, replica } = await settled();
-  const uploads = await beginUploads();
-  const began = performance.now();
+  const { primary, replica } = await waitForRoles();
+  const uploads = await startUploads();
+  const startedAt = performance.now();
   const restore = await disable("kill", replica);
-  const killed = performance.now();
-  const took = killed - began + (await writtenBy(primary, killed, uploads));
-  const reads = () => database.behind(5001, primary).catch(String);
+  const killedAt = performance.now();
+  const took = killedAt - startedAt + (await waitForWrite(primary, killedAt, uploads));
+  const reads = () => database.identifyBackend(5001, primary).catch(String);
   await timeUntil("port 5001 leads to the primary", async () => {
     return (await reads()) === `${primary} primary`;
   });
   await restore();
-  expect(await settled()).toEqual({ primary, replica });
+  expect(await waitForRoles()).toEqual({ primary, replica });
   const report = await uploads.stop();
-  await keepsAll(uploads);
+  await expectNoDataLoss(uploads);
   expect(report.lost).toEqual([]);
-  await tell("the replica is killed", "writes go on without it", took, report);
+  await recordResult("the replica is killed", "writes go on without it", took, report);
 });
 
 test("keeps the roles unchanged when one of three etcd nodes is killed", async () => {
-  const before = await settled();
-  const uploads = await beginUploads();
+  const before = await waitForRoles();
+  const uploads = await startUploads();
   const restore = await disable("kill", "etcd1");
   await timeUntil("uploads for ten seconds", () => uploads.acknowledged().size >= 10 * rate);
   const report = await uploads.stop();
   await restore();
-  expect(await settled()).toEqual(before);
+  expect(await waitForRoles()).toEqual(before);
   expect(report.lost).toEqual([]);
-  await tell("one of three etcd is killed", "nothing", undefined, report);
+  await recordResult("one of three etcd is killed", "nothing", undefined, report);
 });
 
 test("docker stop of the primary loses no upload", async () => {
-  const { primary, replica } = await settled();
-  const uploads = await beginUploads();
-  const began = performance.now();
+  const { primary, replica } = await waitForRoles();
+  const uploads = await startUploads();
+  const startedAt = performance.now();
   const restore = await disable("stop", primary);
-  const took = await writtenBy(replica, began, uploads);
+  const took = await waitForWrite(replica, startedAt, uploads);
   await restore();
-  expect(await settled()).toEqual({ primary: replica, replica: primary });
+  expect(await waitForRoles()).toEqual({ primary: replica, replica: primary });
   const report = await uploads.stop();
-  await keepsAll(uploads);
+  await expectNoDataLoss(uploads);
   expect(report.lost).toEqual([]);
-  await tell("docker stop of the primary", "it hands over, then stops", took, report);
+  await recordResult("docker stop of the primary", "it hands over, then stops", took, report);
 });
 
 interface Roles {
@@ -143,7 +143,7 @@ interface Roles {
  * Waits until there is a primary with a synchronous replica, and the gossip tags agree with
  * Patroni.
  */
-async function settled(): Promise<Roles> {
+async function waitForRoles(): Promise<Roles> {
   let roles: Roles | undefined;
   let seen: unknown;
   await timeUntil(
@@ -158,8 +158,8 @@ async function settled(): Promise<Roles> {
         const cluster = await database.cluster(replica);
         seen = { tags: seen, cluster };
         roles = { primary, replica };
-        const wanted = [`${primary} leader running`, `${replica} sync_standby running`];
-        return cluster.join() === wanted.sort().join();
+        const expected = [`${primary} leader running`, `${replica} sync_standby running`];
+        return cluster.join() === expected.sort().join();
       } catch (error) {
         seen = String(error);
         return false;
@@ -173,13 +173,13 @@ async function settled(): Promise<Roles> {
 
 /** Takes a service down and returns a function that brings it back. A test that fails calls it too. */
 async function disable(
-  how: "kill" | "pause" | "stop",
+  action: "kill" | "pause" | "stop",
   service: string,
 ): Promise<() => Promise<void>> {
-  await database.order(how, service);
+  await database.control(action, service);
   let restored: Promise<void> | undefined;
   const restore = (): Promise<void> => {
-    restored ??= database.order(how === "pause" ? "unpause" : "start", service);
+    restored ??= database.control(action === "pause" ? "unpause" : "start", service);
     return restored;
   };
   onTestFinished(restore);
@@ -187,9 +187,9 @@ async function disable(
 }
 
 /** Starts uploading and waits until the first few uploads have been acknowledged. */
-async function beginUploads(): Promise<Uploads> {
+async function startUploads(): Promise<UploadGenerator> {
   const host = await project.address(await project.container("balancer"));
-  const uploads = Uploads.start({ host, port: 3000 }, rate);
+  const uploads = UploadGenerator.start({ host, port: 3000 }, rate);
   onTestFinished(async () => void (await uploads.stop()));
   await timeUntil("an upload is accepted", () => uploads.acknowledged().size > 3);
   return uploads;
@@ -199,37 +199,41 @@ async function beginUploads(): Promise<Uploads> {
  * Waits until `node` has stored an upload sent at or after `since`. Resolves with the time from
  * `since` to the acknowledgement.
  */
-async function writtenBy(node: string, since: number, uploads: Uploads): Promise<number> {
+async function waitForWrite(
+  node: string,
+  since: number,
+  uploads: UploadGenerator,
+): Promise<number> {
   const address = await database.address(node);
   await timeUntil(
     `${node} takes an upload`,
-    () => uploads.firstSince(since, address) !== undefined,
+    () => uploads.firstAckAt(since, address) !== undefined,
   );
-  return (uploads.firstSince(since, address) ?? Number.NaN) - since;
+  return (uploads.firstAckAt(since, address) ?? Number.NaN) - since;
 }
 
 /** Asserts that every acknowledged upload exists on both nodes. */
-async function keepsAll(uploads: Uploads): Promise<void> {
+async function expectNoDataLoss(uploads: UploadGenerator): Promise<void> {
   const acknowledged = uploads.acknowledged();
   for (const node of databaseNodes) {
-    const kept = await database.images(node);
-    const missing = [...acknowledged].filter(([id, sha256]) => kept.get(id) !== sha256);
+    const stored = await database.images(node);
+    const missing = [...acknowledged].filter(([id, sha256]) => stored.get(id) !== sha256);
     expect({ node, missing: missing.map(([id]) => id) }).toEqual({ node, missing: [] });
   }
 }
 
-async function tell(
+async function recordResult(
   breaks: string,
   happens: string,
   took: number | undefined,
   { sent, lost, slowest }: UploadReport,
 ): Promise<void> {
   process.stdout.write(`${breaks}: ${JSON.stringify({ took, sent, lost, slowest })}\n`);
-  note({ stack: "roles", breaks, happens, took, lost: lost.length, of: sent });
+  recordFaultResult({ stack: "roles", breaks, happens, took, lost: lost.length, of: sent });
 }
 
 /** Sends an SSLRequest to a published port and returns the first byte of the reply. */
-function firstByte(port: number): Promise<string> {
+function sendSslRequest(port: number): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect(port, "127.0.0.1");
     socket.once("data", (data) => {

@@ -3,30 +3,30 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { timeUntil } from "../../src/kit/waiting.js";
-import { Load } from "../traffic/support/load-client.js";
-import { Box, type BoxOptions } from "./run/box.js";
+import { LoadGenerator } from "../traffic/support/load-client.js";
+import { type ContainerOptions, TestContainer } from "./run/box.js";
 import { docker, gossipdImage } from "./support/engine.js";
-import { note } from "./support/figures.js";
+import { recordFaultResult } from "./support/figures.js";
 import { expectRecovered } from "./support/losses.js";
 
-const folder = fileURLToPath(new URL("run/", import.meta.url));
+const directory = fileURLToPath(new URL("run/", import.meta.url));
 const network = "gossipd-test-run";
 const kinds = ["balancer", "web", "s6"];
 const image = (kind: string): string => `gossipd-test-run-${kind}`;
 
-const boxes: Box[] = [];
+const containers: TestContainer[] = [];
 
-async function start(options: BoxOptions): Promise<Box> {
-  const box = await Box.start({ network, ...options });
-  boxes.push(box);
-  return box;
+async function start(options: ContainerOptions): Promise<TestContainer> {
+  const container = await TestContainer.start({ network, ...options });
+  containers.push(container);
+  return container;
 }
 
 beforeAll(async () => {
   for (const kind of kinds) {
     await docker(
-      ...["build", "--quiet", "-t", image(kind), "-f", `${folder}Dockerfile.${kind}`],
-      ...["--build-arg", `GOSSIPD_IMAGE=${gossipdImage}`, folder],
+      ...["build", "--quiet", "-t", image(kind), "-f", `${directory}Dockerfile.${kind}`],
+      ...["--build-arg", `GOSSIPD_IMAGE=${gossipdImage}`, directory],
     );
   }
   await docker("network", "rm", network).catch(() => {});
@@ -35,9 +35,9 @@ beforeAll(async () => {
 
 afterEach(async ({ task }) => {
   const failed = task.result?.state === "fail";
-  for (const box of boxes.splice(0)) {
-    if (failed) process.stderr.write(`${box.name}:\n${await box.logs()}\n`);
-    await box.remove();
+  for (const container of containers.splice(0)) {
+    if (failed) process.stderr.write(`${container.name}:\n${await container.logs()}\n`);
+    await container.remove();
   }
 });
 
@@ -57,7 +57,7 @@ const createOrphans = [
 
 describe("gossipd run as PID 1", () => {
   test("plain Node.js as PID 1 leaves zombies (control case)", async () => {
-    const box = await start({
+    const container = await start({
       name: "control",
       image: image("web"),
       entrypoint: "node",
@@ -66,10 +66,10 @@ describe("gossipd run as PID 1", () => {
         `require("node:child_process").spawn("sh", ["-c", ${JSON.stringify(createOrphans)}])`,
       ],
     });
-    await timeUntil("there are zombies", async () => (await box.zombies()) > 20);
+    await timeUntil("there are zombies", async () => (await container.countZombies()) > 20);
   });
 
-  test.for<{ how: string; first: string } & Partial<BoxOptions>>([
+  test.for<{ how: string; first: string } & Partial<ContainerOptions>>([
     { how: "by the image's launcher", first: "tini", args: [] },
     {
       how: "as Node.js itself, beside the image's init",
@@ -86,32 +86,32 @@ describe("gossipd run as PID 1", () => {
     { how: "below Docker's own init", first: "docker-init", flags: ["--init"], args: [] },
   ])(
     "reaps orphans and forwards signals and the exit status when started $how",
-    async ({ how: _, ...box }) => {
-      const { args = [], first, ...options } = box;
-      const one = await start({
+    async ({ how: _, ...testCase }) => {
+      const { args = [], first, ...options } = testCase;
+      const started = await start({
         name: "first",
         image: image("web"),
         ...options,
         args: [...args, "sh", "-c", `trap 'exit 42' TERM; ${createOrphans}`],
       });
-      await one.untilLogged("up\n");
-      expect(await one.exec("cat /proc/1/comm")).toBe(`${first}\n`);
+      await started.waitForLog("up\n");
+      expect(await started.exec("cat /proc/1/comm")).toBe(`${first}\n`);
       const listUnreaped =
         "for pid in $(cat /tmp/orphans); do [ ! -e /proc/$pid ] || echo $pid; done";
-      expect(await one.exec("wc -l < /tmp/orphans")).toBe("30\n");
+      expect(await started.exec("wc -l < /tmp/orphans")).toBe("30\n");
       await timeUntil(
         "all orphans are reaped",
-        async () => (await one.exec(listUnreaped)) === "\n",
+        async () => (await started.exec(listUnreaped)) === "\n",
       );
-      expect((await one.stop()).status).toBe(42);
-      expect(await one.logs()).toContain("shutdown complete");
+      expect((await started.stop()).status).toBe(42);
+      expect(await started.logs()).toContain("shutdown complete");
     },
   );
 });
 
 test("exits on a SIGTERM received immediately after startup", async () => {
-  const box = await start({ name: "brief", image: image("web"), args: ["sleep", "100"] });
-  expect((await box.stop()).status).toBe(143);
+  const container = await start({ name: "brief", image: image("web"), args: ["sleep", "100"] });
+  expect((await container.stop()).status).toBe(143);
 });
 
 test.for([
@@ -130,9 +130,9 @@ test.for([
     child.stdout.setEncoding("utf8").on("data", (text: string) => {
       output += text;
     });
-    const type = async (keys: string, answer: string): Promise<void> => {
+    const type = async (keys: string, expectedOutput: string): Promise<void> => {
       child.stdin.write(keys);
-      await timeUntil(`${answer} is seen`, async () => output.includes(answer));
+      await timeUntil(`${expectedOutput} is seen`, async () => output.includes(expectedOutput));
     };
     await type("sh -c 'echo runs $((40 + 2)); exec sleep 100'\r", "runs 42");
     await type("\u0003", "^C");
@@ -146,54 +146,54 @@ describe("gossipd run behind HAProxy", () => {
   const join = ["-e", "GOSSIPD_RETRY_JOIN=gossipd-test-run-balancer"];
   const clients = { fresh: 5, kept: 5, post: 2 };
 
-  async function stage(count: number, flags: readonly string[] = []) {
+  async function startStack(count: number, flags: readonly string[] = []) {
     const balancer = await start({ name: "balancer", image: image("balancer") });
-    const webs: Box[] = [];
+    const webs: TestContainer[] = [];
     for (let index = 1; index <= count; index += 1) {
       webs.push(
         await start({ name: `web${index}`, image: image("web"), flags: [...join, ...flags] }),
       );
     }
-    for (const { name } of webs) await balancer.untilState(name, "ready");
+    for (const { name } of webs) await balancer.waitForState(name, "ready");
     const target = { host: await balancer.address(), port: 80 };
     const servers = new Set<string>();
     await timeUntil("all serve", async () => {
-      const answer = await fetch(`http://${target.host}/`, { headers: { connection: "close" } });
-      servers.add(answer.headers.get("x-served-by") ?? "nobody");
+      const response = await fetch(`http://${target.host}/`, { headers: { connection: "close" } });
+      servers.add(response.headers.get("x-served-by") ?? "nobody");
       return webs.every(({ name }) => servers.has(name));
     });
-    const load = Load.start({ target, rate: 100, clients });
+    const load = LoadGenerator.start({ target, rate: 100, clients });
     onTestFinished(async () => void (await load.stop()));
     for (const { name } of webs) {
-      await timeUntil(`${name} serves`, () => load.answered(name) > 20);
+      await timeUntil(`${name} serves`, () => load.responseCount(name) > 20);
     }
     return { balancer, webs, load, target };
   }
 
   test("loses no requests on docker stop and sends none to a container before it is ready", async () => {
-    const { balancer, webs, load } = await stage(2);
-    const [web1] = webs as [Box];
-    const before = load.answered();
+    const { balancer, webs, load } = await startStack(2);
+    const [web1] = webs as [TestContainer];
+    const before = load.responseCount();
     const { status, took } = await web1.stop();
     expect(status).toBe(0);
-    await load.more(100);
-    const stopped = load.answered() - before;
+    await load.waitForRequests(100);
+    const stopped = load.responseCount() - before;
     const since = performance.now();
     const late = await start({
       name: "web3",
       image: image("web"),
       flags: [...join, "-e", "START_FILE=/tmp/start"],
     });
-    await balancer.untilState("web3", "starting");
-    await load.more(300);
+    await balancer.waitForState("web3", "starting");
+    await load.waitForRequests(300);
     expect(load.servedBy(since)).toEqual(["web2"]);
     await late.exec("touch /tmp/start");
-    const ready = await timeUntil("web3 serves", () => load.answered("web3") > 20);
+    const ready = await timeUntil("web3 serves", () => load.responseCount("web3") > 20);
     const { lost, total } = await load.stop();
     expect(lost).toEqual([]);
     const state = await late.exec("gossipd members -name web3");
     expect(state).toContain("state=ready");
-    note({
+    recordFaultResult({
       stack: "run",
       breaks: "a web container is stopped (docker stop)",
       happens: "drained, acknowledged, stopped, left; exit status 0",
@@ -201,7 +201,7 @@ describe("gossipd run behind HAProxy", () => {
       lost: 0,
       of: stopped,
     });
-    note({
+    recordFaultResult({
       stack: "run",
       breaks: "a web container is added whose server is slow to listen",
       happens: "no request before it is ready; counted from when it listens",
@@ -212,25 +212,28 @@ describe("gossipd run behind HAProxy", () => {
   });
 
   test("takes a killed application out of the pool until it is ready again", async () => {
-    const { balancer, webs, load } = await stage(2, ["-e", "GOSSIPD_RESTART=on-failure"]);
-    const [web1] = webs as [Box];
+    const { balancer, webs, load } = await startStack(2, ["-e", "GOSSIPD_RESTART=on-failure"]);
+    const [web1] = webs as [TestContainer];
     const before = load.report().total;
     await web1.exec(
       'for at in /proc/[0-9]*; do [ "$(tr "\\0" " " 2>&1 < $at/cmdline)" != "node /srv/web.js " ] || kill -9 "$(basename "$at")"; done',
     );
-    const killed = performance.now();
-    await web1.untilLogged("is started again");
-    await timeUntil("web1 serves again", () => load.firstOn("web1", killed) !== undefined);
-    const back = (load.firstOn("web1", killed) ?? 0) - killed;
+    const killedAt = performance.now();
+    await web1.waitForLog("is started again");
+    await timeUntil(
+      "web1 serves again",
+      () => load.firstResponseAt("web1", killedAt) !== undefined,
+    );
+    const recoveryTime = (load.firstResponseAt("web1", killedAt) ?? 0) - killedAt;
     const { lost, total } = await expectRecovered(load);
     // Only requests in flight may be lost, and a client has one at a time.
     expect(lost.length).toBeLessThanOrEqual(clients.fresh + clients.kept + clients.post);
     expect(await balancer.statuses()).toMatchObject({ web1: "alive" });
-    note({
+    recordFaultResult({
       stack: "run",
       breaks: "the application of a web container is killed (SIGKILL)",
       happens: "out at once, started again, ready, back",
-      took: back,
+      took: recoveryTime,
       lost: lost.length,
       of: total - before,
     });
@@ -238,20 +241,20 @@ describe("gossipd run behind HAProxy", () => {
 
   test("docker stop kills an application that ignores SIGTERM and leaves even if no balancer responds", async () => {
     // This agent has a balancer tag but never responds to drain queries.
-    const mute = await start({
+    const silentBalancer = await start({
       name: "mute",
       image: gossipdImage,
       args: ["agent", "-node", "mute", "-tag", "balancer=mute"],
     });
     const flags = ["-e", "GOSSIPD_RETRY_JOIN=gossipd-test-run-mute", "-e", "GOSSIPD_CHECK_HTTP="];
     const args = ["sh", "-c", "trap '' TERM; echo up >&2; while :; do sleep 1; done"];
-    const deaf = await start({ name: "deaf", image: image("web"), flags, args });
-    await mute.untilState("deaf", "ready");
-    const { status, took } = await deaf.stop();
+    const stubborn = await start({ name: "deaf", image: image("web"), flags, args });
+    await silentBalancer.waitForState("deaf", "ready");
+    const { status, took } = await stubborn.stop();
     expect(status).toBe(137);
-    expect(await deaf.logs()).toContain("shutdown complete");
-    expect(await mute.statuses()).toEqual({ deaf: "left", mute: "alive" });
-    note({
+    expect(await stubborn.logs()).toContain("shutdown complete");
+    expect(await silentBalancer.statuses()).toEqual({ deaf: "left", mute: "alive" });
+    recordFaultResult({
       stack: "run",
       breaks: "docker stop, a balancer does not answer, the application does not heed SIGTERM",
       happens: "given up, killed, left",
@@ -262,13 +265,13 @@ describe("gossipd run behind HAProxy", () => {
   });
 
   test("drains and leaves gracefully under s6 as PID 1", async () => {
-    const { balancer, load } = await stage(1);
-    const box = await start({ name: "s6", image: image("s6"), flags: join });
-    await balancer.untilState("s6", "ready");
-    await timeUntil("it serves", () => load.answered("s6") > 20);
-    expect(await box.exec("cat /proc/1/comm")).toBe("s6-svscan\n");
-    expect((await box.stop()).status).not.toBe(137);
-    await load.more(50);
+    const { balancer, load } = await startStack(1);
+    const container = await start({ name: "s6", image: image("s6"), flags: join });
+    await balancer.waitForState("s6", "ready");
+    await timeUntil("it serves", () => load.responseCount("s6") > 20);
+    expect(await container.exec("cat /proc/1/comm")).toBe("s6-svscan\n");
+    expect((await container.stop()).status).not.toBe(137);
+    await load.waitForRequests(50);
     const { lost } = await load.stop();
     expect(lost).toEqual([]);
     expect(await balancer.statuses()).toEqual({ balancer: "alive", s6: "left", web1: "alive" });

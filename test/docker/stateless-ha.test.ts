@@ -1,11 +1,11 @@
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { eventually, timeUntil } from "../../src/kit/waiting.js";
-import { Load } from "../traffic/support/load-client.js";
+import { LoadGenerator } from "../traffic/support/load-client.js";
 import type { LoadReport } from "../traffic/support/load-record.js";
 import { docker } from "./support/engine.js";
-import { note } from "./support/figures.js";
+import { recordFaultResult } from "./support/figures.js";
 import { expectRecovered } from "./support/losses.js";
-import { Project } from "./support/project.js";
+import { ComposeProject } from "./support/project.js";
 
 const webs = ["nginx1", "nginx2", "nginx3"];
 const balancers = ["balancer1", "balancer2"];
@@ -17,14 +17,14 @@ describe.for([
   { by: "keepalived", file: "docker-compose.yml", network: "172.31.71", underWay: 5 },
   { by: "gossipd", file: "docker-compose.elected.yml", network: "172.31.72", underWay: 2 },
 ])("two balancers sharing a virtual IP managed by $by", ({ by, file, network, underWay }) => {
-  const project = new Project({ stack: "stateless-ha", file });
+  const project = new ComposeProject({ stack: "stateless-ha", file });
   const host = `${network}.100`;
   const stack = `stateless-ha, ${by}`;
 
   beforeAll(async () => {
     await project.up();
-    await timeUntil("all web servers are served", async () => (await servedNow()) === 3);
-    for (const balancer of balancers) await inStep(balancer);
+    await timeUntil("all web servers are served", async () => (await countServingWebs()) === 3);
+    for (const balancer of balancers) await waitUntilReady(balancer);
   });
 
   afterEach(async ({ task }) => {
@@ -36,31 +36,33 @@ describe.for([
   });
 
   /** Returns the number of distinct web servers that respond through the virtual IP. */
-  async function servedNow(): Promise<number> {
+  async function countServingWebs(): Promise<number> {
     const seen = new Set<string | null>();
-    for (let count = 0; count < 6; count += 1) seen.add((await ask())?.web ?? null);
+    for (let count = 0; count < 6; count += 1) seen.add((await probe())?.web ?? null);
     seen.delete(null);
     return seen.size;
   }
 
-  async function ask(): Promise<{ web: string | null; balancer: string | null } | undefined> {
+  async function probe(): Promise<{ web: string | null; balancer: string | null } | undefined> {
     try {
-      const answer = await fetch(`http://${host}:${port}/`, { signal: AbortSignal.timeout(1_000) });
-      await answer.text();
-      const { headers } = answer;
+      const response = await fetch(`http://${host}:${port}/`, {
+        signal: AbortSignal.timeout(1_000),
+      });
+      await response.text();
+      const { headers } = response;
       return { web: headers.get("x-served-by"), balancer: headers.get("x-balancer") };
     } catch {
       return undefined;
     }
   }
 
-  async function inStep(balancer: string): Promise<void> {
+  async function waitUntilReady(balancer: string): Promise<void> {
     await timeUntil(
       `${balancer} is in step and has three servers`,
       async () => {
-        const said = await project.exec(balancer, "gossipd lb status || :").catch(() => "");
-        const ready = said.match(/ready \(alive\) +ready/g) ?? [];
-        return said.includes("in step") && ready.length === 3;
+        const output = await project.exec(balancer, "gossipd lb status || :").catch(() => "");
+        const ready = output.match(/ready \(alive\) +ready/g) ?? [];
+        return output.includes("in step") && ready.length === 3;
       },
       { interval: 500 },
     );
@@ -82,30 +84,35 @@ describe.for([
   }
 
   /** Returns the balancer that holds the virtual IP, and the standby. */
-  async function holders(): Promise<{ holder: string; other: string }> {
+  async function findHolder(): Promise<{ holder: string; standby: string }> {
     let found: string[] = [];
     await timeUntil(
       "one balancer has the address",
       async () => {
         found = [];
         for (const balancer of balancers) {
-          const said = await project.exec(balancer, "ip -o addr show").catch(() => "");
-          if (said.includes(`inet ${host}/`)) found.push(balancer);
+          const output = await project.exec(balancer, "ip -o addr show").catch(() => "");
+          if (output.includes(`inet ${host}/`)) found.push(balancer);
         }
         return found.length === 1;
       },
       { interval: 200, last: () => found },
     );
     const [holder = ""] = found;
-    return { holder, other: balancers.find((one) => one !== holder) ?? "" };
+    return { holder, standby: balancers.find((name) => name !== holder) ?? "" };
   }
 
   /**
    * Sends requests until the load is stopped or the test ends. The default timeout is below the one
    * second after which a dropped SYN is retransmitted, so that a dropped SYN counts as a loss.
    */
-  function begin(patience = 500): Load {
-    const load = Load.start({ target: { host, port }, clients: { fresh: 5 }, rate: 100, patience });
+  function startLoad(requestTimeout = 500): LoadGenerator {
+    const load = LoadGenerator.start({
+      target: { host, port },
+      clients: { fresh: 5 },
+      rate: 100,
+      requestTimeout,
+    });
     onTestFinished(async () => void (await load.stop()));
     return load;
   }
@@ -118,45 +125,48 @@ describe.for([
   /**
    * Returns the time in ms from the first lost request to the first response after the last one.
    */
-  function outage(load: Load, { lost }: LoadReport): number {
+  function measureOutage(load: LoadGenerator, { lost }: LoadReport): number {
     const [first, last] = [lost[0], lost.at(-1)];
     if (first === undefined || last === undefined) return 0;
-    const answers = webs.flatMap((web) => load.firstOn(web, last.sent) ?? []);
-    return Math.min(...answers) - first.sent;
+    const responseTimes = webs.flatMap((web) => load.firstResponseAt(web, last.sentAt) ?? []);
+    return Math.min(...responseTimes) - first.sentAt;
   }
 
   /**
    * Applies `change` under load and keeps the load running until shortly after the stack has
    * settled.
    */
-  async function underLoad(change: () => Promise<unknown>, settles: () => Promise<unknown>) {
-    const load = begin();
-    await load.more(50);
+  async function changeUnderLoad(
+    change: () => Promise<unknown>,
+    waitForSettled: () => Promise<unknown>,
+  ) {
+    const load = startLoad();
+    await load.waitForRequests(50);
     await change();
-    await settles();
-    await load.more(150);
+    await waitForSettled();
+    await load.waitForRequests(150);
     const report = await load.stop();
-    return { report, outage: outage(load, report) };
+    return { report, outage: measureOutage(load, report) };
   }
 
   /** Injects a fault under load, and checks that nothing is lost once the stack has `recovered`. */
   async function failOver(inject: () => Promise<unknown>, recovered: () => Promise<unknown>) {
     // This load has the short timeout that is needed to measure the outage.
-    const { report, outage: took } = await underLoad(inject, recovered);
-    await expectRecovered(begin(5_000));
+    const { report, outage: took } = await changeUnderLoad(inject, recovered);
+    await expectRecovered(startLoad(5_000));
     return { report, took };
   }
 
-  function expectServed({ lost, losses }: LoadReport): void {
+  function expectOnlyInFlightLost({ lost, losses }: LoadReport): void {
     // keepalived notifies the old holder before it takes over, so a SYN sent in between must be
     // retransmitted.
-    const unconnected = lost.filter(({ how }) => how === "connect");
+    const unconnected = lost.filter(({ failure }) => failure === "connect");
     expect(unconnected.length).toBeLessThanOrEqual(by === "keepalived" ? 2 : 0);
     expect(lost.length, JSON.stringify(losses)).toBeLessThanOrEqual(underWay);
   }
 
-  async function otherServes(other: string): Promise<void> {
-    await timeUntil(`${other} serves`, async () => (await ask())?.balancer === other, {
+  async function waitUntilServing(standby: string): Promise<void> {
+    await timeUntil(`${standby} serves`, async () => (await probe())?.balancer === standby, {
       interval: 50,
     });
   }
@@ -168,8 +178,8 @@ describe.for([
     const container = await project.container("nginx1");
     const before = await project.address(container);
     const net = `${project.name}_front`;
-    const load = begin(5_000);
-    await load.more(50);
+    const load = startLoad(5_000);
+    await load.waitForRequests(50);
     await docker("stop", container);
     await docker("network", "disconnect", net, container);
     await docker(
@@ -185,12 +195,12 @@ describe.for([
     const stopped = performance.now();
     await docker("start", container);
     const started = performance.now();
-    await timeUntil("it serves again", () => load.firstOn("nginx1", stopped) !== undefined);
-    const took = (load.firstOn("nginx1", stopped) ?? Number.NaN) - started;
-    await load.more(100);
+    await timeUntil("it serves again", () => load.firstResponseAt("nginx1", stopped) !== undefined);
+    const took = (load.firstResponseAt("nginx1", stopped) ?? Number.NaN) - started;
+    await load.waitForRequests(100);
     const report = await load.stop();
     expect(await project.address(container)).not.toBe(before);
-    note({
+    recordFaultResult({
       stack,
       breaks: "a web server is restarted and gets another address",
       happens: "drained before, served again at the new address",
@@ -204,18 +214,18 @@ describe.for([
   // Connections do not move with the virtual IP. A client that has connected but not yet sent its
   // request at that moment is reset.
   test("a planned move of the virtual IP affects only requests in flight", async () => {
-    for (const balancer of balancers) await inStep(balancer);
+    for (const balancer of balancers) await waitUntilReady(balancer);
     undoAfterTest(() => project.exec("balancer1", "gossipd lb prefer none"));
     for (let round = 0; round < 2; round += 1) {
-      const { other } = await holders();
-      const order = `gossipd lb prefer ${other}`;
-      const { report } = await underLoad(
-        () => project.exec(other, order),
-        () => otherServes(other),
+      const { standby } = await findHolder();
+      const command = `gossipd lb prefer ${standby}`;
+      const { report } = await changeUnderLoad(
+        () => project.exec(standby, command),
+        () => waitUntilServing(standby),
       );
-      note({
+      recordFaultResult({
         stack,
-        breaks: `the address is moved: ${order}`,
+        breaks: `the address is moved: ${command}`,
         happens:
           by === "gossipd"
             ? "the other takes it before the first lets it go"
@@ -224,21 +234,21 @@ describe.for([
         lost: report.lost.length,
         of: report.total,
       });
-      expectServed(report);
-      expect((await holders()).holder).toBe(other);
+      expectOnlyInFlightLost(report);
+      expect((await findHolder()).holder).toBe(standby);
     }
   });
 
   test("fails over when the active balancer's container is killed", async () => {
-    for (const balancer of balancers) await inStep(balancer);
-    const { holder, other } = await holders();
+    for (const balancer of balancers) await waitUntilReady(balancer);
+    const { holder, standby } = await findHolder();
     const container = await project.container(holder);
     undoAfterTest(() => docker("start", container));
     const { report, took } = await failOver(
       () => docker("kill", container),
-      () => otherServes(other),
+      () => waitUntilServing(standby),
     );
-    note({
+    recordFaultResult({
       stack,
       breaks: "the balancer that has the address is killed",
       happens: "the other one serves",
@@ -248,18 +258,18 @@ describe.for([
     });
     // The restarted balancer becomes a standby and does not preempt.
     await docker("start", container);
-    await inStep(holder);
-    expect((await holders()).holder).toBe(other);
+    await waitUntilReady(holder);
+    expect((await findHolder()).holder).toBe(standby);
   });
 
   test("recovers when the active HAProxy is killed", async () => {
-    for (const balancer of balancers) await inStep(balancer);
-    const { holder } = await holders();
+    for (const balancer of balancers) await waitUntilReady(balancer);
+    const { holder } = await findHolder();
     const { report, took } = await failOver(
       () => project.exec(holder, "kill -9 $(pidof haproxy)"),
-      () => timeUntil("a proxy serves", async () => (await servedNow()) === 3),
+      () => timeUntil("a proxy serves", async () => (await countServingWebs()) === 3),
     );
-    note({
+    recordFaultResult({
       stack,
       breaks: "the HAProxy that has the address is killed",
       happens: "started again, or the other one takes over",
@@ -267,19 +277,19 @@ describe.for([
       lost: report.lost.length,
       of: report.total,
     });
-    await inStep(holder);
+    await waitUntilReady(holder);
   });
 
   test("fails over when the active HAProxy hangs", async () => {
-    for (const balancer of balancers) await inStep(balancer);
-    const { holder, other } = await holders();
+    for (const balancer of balancers) await waitUntilReady(balancer);
+    const { holder, standby } = await findHolder();
     undoAfterTest(() => project.exec(holder, "kill -CONT $(pidof haproxy) || :"));
     const { report, took } = await failOver(
       () => project.exec(holder, "kill -STOP $(pidof haproxy)"),
-      () => otherServes(other),
+      () => waitUntilServing(standby),
     );
     await project.exec(holder, "kill -CONT $(pidof haproxy)");
-    note({
+    recordFaultResult({
       stack,
       breaks: "the HAProxy that has the address hangs",
       happens: "the other one takes over",
@@ -287,26 +297,26 @@ describe.for([
       lost: report.lost.length,
       of: report.total,
     });
-    await inStep(holder);
+    await waitUntilReady(holder);
   });
 
   test("a graceful stop of the active balancer affects only requests in flight", async () => {
-    for (const balancer of balancers) await inStep(balancer);
-    const { holder, other } = await holders();
+    for (const balancer of balancers) await waitUntilReady(balancer);
+    const { holder, standby } = await findHolder();
     const container = await project.container(holder);
     undoAfterTest(() => docker("start", container));
-    const { report } = await underLoad(
+    const { report } = await changeUnderLoad(
       async () => {
         // keepalived does not report when it has released the address, so move the address first.
         if (by === "keepalived") {
-          await project.exec(other, `gossipd lb prefer ${other}`);
-          await timeUntil("it moved", async () => (await holders()).holder === other);
+          await project.exec(standby, `gossipd lb prefer ${standby}`);
+          await timeUntil("it moved", async () => (await findHolder()).holder === standby);
         }
         await docker("stop", container);
       },
-      () => otherServes(other),
+      () => waitUntilServing(standby),
     );
-    note({
+    recordFaultResult({
       stack,
       breaks: "the balancer that has the address is stopped",
       happens: by === "gossipd" ? "it gives the address away first" : "after the address was moved",
@@ -315,15 +325,15 @@ describe.for([
       of: report.total,
     });
     await docker("start", container);
-    expectServed(report);
-    await inStep(holder);
+    expectOnlyInFlightLost(report);
+    await waitUntilReady(holder);
     if (by === "gossipd") {
       // While the balancer warms up, it has no desired state, and the command exits with 1 because
       // the two differ.
       const status = await eventually("both balancers agree", () =>
         project.exec(holder, "gossipd lb status -all").catch(() => undefined),
       );
-      expect(status).toContain(`${host}/24: held by ${other}, ${holder} is ready`);
+      expect(status).toContain(`${host}/24: held by ${standby}, ${holder} is ready`);
     }
   });
 });

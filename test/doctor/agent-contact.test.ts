@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { asOperatorError } from "../../src/base/errors.js";
 import { checkAgent, connectToAgent } from "../../src/doctor/agent-contact.js";
 import type { DoctorOptions } from "../../src/doctor/examination.js";
-import { Bench } from "../rpc/bench.js";
+import { TestRpcServer } from "../rpc/bench.js";
 
 /** Refuses every connection of this test before any DNS lookup or network traffic. */
 function refuseConnections(): void {
@@ -31,7 +31,7 @@ test("reports a stopped agent at auth-1:7373 as not running, not as an auth fail
 test.for(["", "wrong"])(
   "suggests -rpc-auth when the agent rejects the token %j",
   async (authKey) => {
-    const { port } = await Bench.start({ authKey: "secret" });
+    const { port } = await TestRpcServer.start({ authKey: "secret" });
     const [finding] = await diagnose({ host: "127.0.0.1", port, authKey });
     expect(finding?.remedy.join()).toContain("-rpc-auth");
   },

@@ -8,15 +8,15 @@ import { PeerClient } from "../../src/doctor/peers.js";
 import type { AgentEvent } from "../../src/observe/deed.js";
 import type { Reachability } from "../../src/observe/reach.js";
 import { RpcClient } from "../../src/rpc/client.js";
-import { Bench } from "../rpc/bench.js";
+import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
-import { told, words } from "./files.js";
+import { formatProblems, summarizeFindings } from "./files.js";
 
-const well: Reachability = { address: "127.0.0.1:7946", tcp: "answers", udp: "answers" };
+const reachable: Reachability = { address: "127.0.0.1:7946", tcp: "answers", udp: "answers" };
 
-interface Scene {
+interface Scenario {
   /** web1's response to the reach query. Undefined means that it does not respond. */
-  readonly answer?: unknown;
+  readonly response?: unknown;
   readonly reach?: Reachability;
   readonly status?: MemberStatus;
   readonly encrypted?: boolean;
@@ -26,57 +26,63 @@ interface Scene {
   /** Name of the other member. Default: web1. */
   readonly name?: string;
   /** The agent's event history. */
-  readonly deeds?: readonly AgentEvent[];
+  readonly events?: readonly AgentEvent[];
   /** Names of additional failed members. */
-  readonly lost?: readonly string[];
+  readonly failedNames?: readonly string[];
   /** Number of concurrent probes that must be in flight before the agent responds to any. */
-  readonly together?: number;
+  readonly minConcurrentProbes?: number;
 }
 
 /** Checks a two-member cluster that is healthy except as `scenario` specifies. */
-async function examined(scene: Scene = {}) {
-  const bench = await Bench.start();
-  const { api } = bench;
+async function runCheck(scenario: Scenario = {}) {
+  const fakeAgent = await TestRpcServer.start();
+  const { api } = fakeAgent;
   const {
     alone = false,
-    deeds = [],
-    lost = [],
+    events = [],
+    failedNames = [],
     name = "web1",
-    reach = well,
+    reach = reachable,
     status = "alive",
-  } = scene;
-  const others = alone ? [] : [member(name, { status, ip: [127, 0, 0, 2] })];
-  api.known = [member("self"), ...others, ...lost.map((one) => member(one, { status: "failed" }))];
+  } = scenario;
+  const otherMembers = alone ? [] : [member(name, { status, ip: [127, 0, 0, 2] })];
+  api.memberList = [
+    member("self"),
+    ...otherMembers,
+    ...failedNames.map((failedName) => member(failedName, { status: "failed" })),
+  ];
   const waiting: (() => void)[] = [];
   api.ask = async (topic) => {
-    if (topic === "chronicle") return { entries: deeds.map((deed, at) => ({ seq: at, at, deed })) };
+    if (topic === "chronicle")
+      return { entries: events.map((deed, at) => ({ seq: at, at, deed })) };
     if (topic !== "reach") return {};
     await new Promise<void>((resolve) => {
       waiting.push(resolve);
-      if (waiting.length >= (scene.together ?? 1)) for (const go of waiting) go();
+      if (waiting.length >= (scenario.minConcurrentProbes ?? 1))
+        for (const release of waiting) release();
     });
     return { reach };
   };
-  const answer = "answer" in scene ? scene.answer : answerOf({});
+  const body = "response" in scenario ? scenario.response : createReachResponse({});
   const response = {
     kind: "response" as const,
     from: "web1",
     // Serialised lazily, because the timestamp is compared with the local clock.
     get payload() {
-      return Buffer.from(JSON.stringify(answer) ?? "");
+      return Buffer.from(JSON.stringify(body) ?? "");
     },
   };
   api.replies = [
     { kind: "ack", from: "web1" },
-    ...(answer === undefined ? [] : [response]),
+    ...(body === undefined ? [] : [response]),
     { kind: "done" },
   ];
-  api.report = { ...api.report, ...scene.keys };
+  api.report = { ...api.report, ...scenario.keys };
   const connect = (): Promise<RpcClient> =>
-    RpcClient.connect({ host: "127.0.0.1", port: bench.port, authKey: "" });
+    RpcClient.connect({ host: "127.0.0.1", port: fakeAgent.port, authKey: "" });
   const agent = await connect();
   try {
-    const { encrypted = false, seeds = [] } = scene;
+    const { encrypted = false, seeds = [] } = scenario;
     const members = await agent.members();
     const peers = new PeerClient(agent, "self", connect);
     return await checkCluster({ agent, self: "self", members, peers, encrypted, seeds });
@@ -85,40 +91,46 @@ async function examined(scene: Scene = {}) {
   }
 }
 
-const answerOf = (over: object): object => ({
+const createReachResponse = (overrides: object): object => ({
   get now() {
     return Date.now();
   },
   alive: 2,
-  reach: well,
+  reach: reachable,
   port: null,
-  ...over,
+  ...overrides,
 });
 
 test("puts -- before a member name that looks like a flag in remedies", async () => {
-  const gone: Reachability = { address: "127.0.0.2:7946", tcp: "refused", udp: "silent" };
-  const found = words(await examined({ name: "-prune", status: "failed", reach: gone }));
+  const refused: Reachability = { address: "127.0.0.2:7946", tcp: "refused", udp: "silent" };
+  const found = formatProblems(
+    await runCheck({ name: "-prune", status: "failed", reach: refused }),
+  );
   expect(found).toContain("gossipd force-leave -- -prune");
 });
 
 test("prefixes ./ to a file name that looks like a flag in remedies", () => {
   const findings = new FindingCollector("proxy-files", "file");
   expect(checkReadableFile("-no-such", findings, "handlers/haproxy.cfg")).toBe(false);
-  expect(words(findings.all)).toMatch(/install -D \/\S+\/handlers\/haproxy\.cfg \.\/-no-such/);
+  expect(formatProblems(findings.all)).toMatch(
+    /install -D \/\S+\/handlers\/haproxy\.cfg \.\/-no-such/,
+  );
 });
 
 test("reports no problems when all members respond", async () => {
-  expect(words(await examined())).toBe("");
-  expect(told(await examined())).toContain("ok: those of others agree with ours (asked of 1)");
+  expect(formatProblems(await runCheck())).toBe("");
+  expect(summarizeFindings(await runCheck())).toContain(
+    "ok: those of others agree with ours (asked of 1)",
+  );
 });
 
 test.for([
   { ms: 60_000, says: "ahead of" },
   { ms: -60_000, says: "behind" },
 ])("warns about a clock skew of $ms ms", async ({ ms, says }) => {
-  const found = words(
-    await examined({
-      answer: answerOf({
+  const found = formatProblems(
+    await runCheck({
+      response: createReachResponse({
         get now() {
           return Date.now() + ms;
         },
@@ -130,7 +142,7 @@ test.for([
 });
 
 test("warns when a peer sees a different number of alive members", async () => {
-  expect(words(await examined({ answer: answerOf({ alive: 5 }) }))).toContain(
+  expect(formatProblems(await runCheck({ response: createReachResponse({ alive: 5 }) }))).toContain(
     "sees 2 members that are alive, web1 sees 5",
   );
 });
@@ -142,41 +154,43 @@ test.for([
     { tcp: "silent", udp: "silent" },
     "nobody reaches self at 127.0.0.1:7946, the address that it advertises",
   ],
-] as const)("reports inbound connectivity problems for %j", async ([ways, says]) => {
-  expect(words(await examined({ answer: answerOf({ reach: { ...well, ...ways } }) }))).toContain(
-    says,
-  );
+] as const)("reports inbound connectivity problems for %j", async ([results, expected]) => {
+  expect(
+    formatProblems(
+      await runCheck({ response: createReachResponse({ reach: { ...reachable, ...results } }) }),
+    ),
+  ).toContain(expected);
 });
 
 test("ignores malformed reach responses", async () => {
-  for (const answer of [
+  for (const response of [
     7,
     {},
     { now: "x" },
     [],
-    answerOf({ reach: { address: 1 } }),
-    answerOf({ port: { listens: "x" } }),
+    createReachResponse({ reach: { address: 1 } }),
+    createReachResponse({ port: { listens: "x" } }),
   ]) {
-    const found = await examined({ answer });
-    expect(words(found)).toBe("");
+    const found = await runCheck({ response });
+    expect(formatProblems(found)).toBe("");
   }
 });
 
 test("distinguishes a split cluster, blocked UDP and a stopped agent for a failed member", async () => {
   const failed = { status: "failed" } as const;
-  expect(words(await examined(failed))).toContain("the cluster is in two parts");
-  const tcp = { ...well, udp: "silent" as const };
-  expect(words(await examined({ ...failed, reach: tcp }))).toContain(
+  expect(formatProblems(await runCheck(failed))).toContain("the cluster is in two parts");
+  const tcp = { ...reachable, udp: "silent" as const };
+  expect(formatProblems(await runCheck({ ...failed, reach: tcp }))).toContain(
     "answers over TCP, but not over UDP",
   );
-  const ended = { ...well, tcp: "refused" as const, udp: "refused" as const };
-  expect(words(await examined({ ...failed, reach: ended }))).toContain(
+  const ended = { ...reachable, tcp: "refused" as const, udp: "refused" as const };
+  expect(formatProblems(await runCheck({ ...failed, reach: ended }))).toContain(
     "its agent has ended without leaving",
   );
 });
 
 test("reports a changed address instead of a firewall when a failed member sends from elsewhere", async () => {
-  const reach: Reachability = { ...well, tcp: "silent", udp: "silent" };
+  const reach: Reachability = { ...reachable, tcp: "silent", udp: "silent" };
   const strayed = {
     kind: "strayed",
     node: "web1",
@@ -184,20 +198,22 @@ test("reports a changed address instead of a firewall when a failed member sends
     seen: "10.0.0.2:1",
   } as const;
   const back = { kind: "appeared", node: "web1", address: "10.0.0.1:1", incarnation: 3 } as const;
-  const found = words(await examined({ status: "failed", reach, deeds: [strayed] }));
+  const found = formatProblems(await runCheck({ status: "failed", reach, events: [strayed] }));
   expect(found).toContain("is taken for failed, since it is at 10.0.0.2:1");
   expect(found).not.toContain("firewall");
-  const later = words(await examined({ status: "failed", reach, deeds: [strayed, back] }));
+  const later = formatProblems(
+    await runCheck({ status: "failed", reach, events: [strayed, back] }),
+  );
   expect(later).toContain("firewall");
 });
 
 test("probes 64 failed members concurrently and lists the rest", async () => {
   const names = Array.from({ length: 70 }, (_, index) => `web${index}`);
-  const reach: Reachability = { ...well, tcp: "refused", udp: "refused" };
-  const found = await examined({ alone: true, lost: names, reach, together: 64 });
-  const looked = found.filter(({ found: what }) => what.includes("no agent listens there"));
-  expect(looked).toHaveLength(64);
-  expect(words(found)).toContain(
+  const reach: Reachability = { ...reachable, tcp: "refused", udp: "refused" };
+  const found = await runCheck({ alone: true, failedNames: names, reach, minConcurrentProbes: 64 });
+  const probed = found.filter(({ found: summary }) => summary.includes("no agent listens there"));
+  expect(probed).toHaveLength(64);
+  expect(formatProblems(found)).toContain(
     "6 more are taken for failed: web64, web65, web66, web67, web68, web69",
   );
 });
@@ -205,20 +221,20 @@ test("probes 64 failed members concurrently and lists the rest", async () => {
 test("counts partially installed keys without printing them", async () => {
   const key = "MDEyMzQ1Njc4OWFiY2RlRg==";
   const everywhere = { keys: new Map([[key, 2]]) };
-  expect(words(await examined({ encrypted: true, keys: everywhere }))).toBe("");
+  expect(formatProblems(await runCheck({ encrypted: true, keys: everywhere }))).toBe("");
   const partial = {
     keys: new Map([
       [key, 2],
       ["b", 1],
     ]),
   };
-  const found = await examined({ encrypted: true, keys: partial });
-  expect(words(found)).toContain("of 2 keys 1 is not on all 2 members");
+  const found = await runCheck({ encrypted: true, keys: partial });
+  expect(formatProblems(found)).toContain("of 2 keys 1 is not on all 2 members");
   expect(JSON.stringify(found)).not.toContain(key);
 });
 
 test("fails for a lone agent with seeds and only warns for one without", async () => {
-  expect(told(await examined({ alone: true }))).toContain("warn: the agent is alone");
-  const found = words(await examined({ alone: true, seeds: ["seed.internal"] }));
+  expect(summarizeFindings(await runCheck({ alone: true }))).toContain("warn: the agent is alone");
+  const found = formatProblems(await runCheck({ alone: true, seeds: ["seed.internal"] }));
   expect(found).toContain("is alone, though it is to join seed.internal");
 });

@@ -5,7 +5,7 @@ import { onTestFinished } from "vitest";
 import type { Finding } from "../../src/doctor/finding.js";
 
 /** A temporary directory that is removed when the test finishes. */
-export class Folder {
+export class TestDirectory {
   readonly path = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
 
   constructor() {
@@ -13,7 +13,7 @@ export class Folder {
   }
 
   /** Writes a file, creating its parent directories. The file is executable by default. */
-  file(name: string, text: string | Uint8Array, mode = 0o755): string {
+  writeFile(name: string, text: string | Uint8Array, mode = 0o755): string {
     const path = join(this.path, name);
     mkdirSync(dirname(path), { recursive: true });
     writeFileSync(path, text);
@@ -21,7 +21,7 @@ export class Folder {
     return path;
   }
 
-  folder(name: string): string {
+  mkdir(name: string): string {
     const path = join(this.path, name);
     mkdirSync(path, { recursive: true });
     return path;
@@ -29,14 +29,14 @@ export class Folder {
 }
 
 /** Returns `result: summary` for each finding. */
-export function told(findings: readonly Finding[]): readonly string[] {
+export function summarizeFindings(findings: readonly Finding[]): readonly string[] {
   return findings.map(({ found, result }) => `${result}: ${found}`);
 }
 
 /** Returns the full text of all warnings and failures, for substring assertions. */
-export function words(findings: readonly Finding[]): string {
-  const faults = findings.filter(({ result }) => result === "fail" || result === "warn");
-  return faults
+export function formatProblems(findings: readonly Finding[]): string {
+  const problems = findings.filter(({ result }) => result === "fail" || result === "warn");
+  return problems
     .map(({ about, cause, found, remedy }) => [about, found, cause, ...remedy].join("\n"))
     .join("\n\n");
 }

@@ -3,7 +3,7 @@ import { getProgramName, parseFirstCommand } from "../../src/base/shell-words.js
 import { checkHandler, checkHandlerRuns } from "../../src/doctor/handlers.js";
 import type { HandlerRun, HandlerState } from "../../src/observe/handler-run.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
-import { Folder, told, words } from "./files.js";
+import { formatProblems, summarizeFindings, TestDirectory } from "./files.js";
 
 test.for([
   ["/bin/x a b", ["/bin/x", "a", "b"], true],
@@ -30,68 +30,68 @@ test.for([
 
 const path = "/usr/local/bin:/usr/bin:/bin";
 
-async function examined(script: string, folder = "/", pathOf = path) {
-  return await checkHandler({ filters: ["*"], script }, { cwd: folder, path: pathOf });
+async function runCheck(script: string, cwd = "/", searchPath = path) {
+  return await checkHandler({ filters: ["*"], script }, { cwd, path: searchPath });
 }
 
 describe("checkHandler", () => {
   test("passes an executable script, a sh invocation and a shell builtin", async () => {
-    const script = new Folder().file(
+    const script = new TestDirectory().writeFile(
       "h.sh",
       '#!/bin/sh\nset -eu\nwhile read -r name; do echo "$name"; done\n',
     );
-    expect(told(await examined(script))).toEqual(["ok: can be run"]);
-    expect(told(await examined(`sh ${script} x`))).toEqual(["ok: can be run"]);
-    expect(told(await examined("cat >> /tmp/log"))).toEqual([
+    expect(summarizeFindings(await runCheck(script))).toEqual(["ok: can be run"]);
+    expect(summarizeFindings(await runCheck(`sh ${script} x`))).toEqual(["ok: can be run"]);
+    expect(summarizeFindings(await runCheck("cat >> /tmp/log"))).toEqual([
       "ok: begins with something that can be run",
     ]);
-    expect(told(await examined("echo x"))).toEqual(["ok: can be run"]);
+    expect(summarizeFindings(await runCheck("echo x"))).toEqual(["ok: can be run"]);
   });
 
   test.for(["haproxy.sh", "nginx.sh", "log.sh", "router.sh", "lb-drained.sh", "backends.sh"])(
     "passes the bundled handler %s",
     async (name) => {
-      const tools = new Folder();
-      tools.file("socat", "#!/bin/sh\n");
+      const tools = new TestDirectory();
+      tools.writeFile("socat", "#!/bin/sh\n");
       const path = `${process.env.PATH}:/usr/sbin:${tools.path}`;
-      const found = await examined(handlersDir + name, "/", path);
-      expect(told(found)).toEqual(["ok: can be run"]);
+      const found = await runCheck(handlersDir + name, "/", path);
+      expect(summarizeFindings(found)).toEqual(["ok: can be run"]);
     },
   );
 
   test("reports a missing script and suggests a similar file", async () => {
-    const folder = new Folder();
-    const there = folder.file("haproxy.sh", "#!/bin/sh\necho\n");
-    const found = await examined(there.replace("haproxy.sh", "haprxy.sh"));
-    expect(told(found)).toEqual(["fail: there is no such file"]);
-    expect(words(found)).toContain(`there is ${there}`);
-    const deeper = await examined(`${folder.path}/no/where/x.sh`);
-    expect(words(deeper)).toContain(`there is no folder ${folder.path}/no either`);
+    const dir = new TestDirectory();
+    const existing = dir.writeFile("haproxy.sh", "#!/bin/sh\necho\n");
+    const found = await runCheck(existing.replace("haproxy.sh", "haprxy.sh"));
+    expect(summarizeFindings(found)).toEqual(["fail: there is no such file"]);
+    expect(formatProblems(found)).toContain(`there is ${existing}`);
+    const deeper = await runCheck(`${dir.path}/no/where/x.sh`);
+    expect(formatProblems(deeper)).toContain(`there is no folder ${dir.path}/no either`);
   });
 
   test("suggests chmod +x for a script that is not executable", async () => {
-    const script = new Folder().file("h.sh", "#!/bin/sh\necho\n", 0o644);
-    const found = await examined(script);
-    expect(told(found)).toEqual(["fail: is not executable"]);
-    expect(words(found)).toContain(`chmod +x ${script}`);
-    expect(told(await examined(`sh ${script}`))).toEqual(["ok: can be run"]);
+    const script = new TestDirectory().writeFile("h.sh", "#!/bin/sh\necho\n", 0o644);
+    const found = await runCheck(script);
+    expect(summarizeFindings(found)).toEqual(["fail: is not executable"]);
+    expect(formatProblems(found)).toContain(`chmod +x ${script}`);
+    expect(summarizeFindings(await runCheck(`sh ${script}`))).toEqual(["ok: can be run"]);
   });
 
   test("reports CRLF line endings and a byte-order mark", async () => {
-    const folder = new Folder();
-    const crlf = await examined(folder.file("a.sh", "#!/bin/sh\r\necho\r\n"));
-    expect(words(crlf)).toMatch(/CRLF.*line 1[\s\S]*sed -i 's\/\\r\$\/\/'/);
-    const mark = await examined(folder.file("b.sh", "\ufeff#!/bin/sh\necho\n"));
-    expect(words(mark)).toContain("byte order mark");
+    const dir = new TestDirectory();
+    const crlf = await runCheck(dir.writeFile("a.sh", "#!/bin/sh\r\necho\r\n"));
+    expect(formatProblems(crlf)).toMatch(/CRLF.*line 1[\s\S]*sed -i 's\/\\r\$\/\/'/);
+    const bom = await runCheck(dir.writeFile("b.sh", "\ufeff#!/bin/sh\necho\n"));
+    expect(formatProblems(bom)).toContain("byte order mark");
   });
 
   test.for([
     ["#!/opt/nowhere/bash\necho\n", "/opt/nowhere/bash, which is not there", "#!/"],
     ["#!/usr/bin/env fishy\necho\n", "fishy in the PATH, which is not there", "install fishy"],
   ])("reports the missing interpreter of %j", async ([text, found, remedy]) => {
-    const script = new Folder().file("h.sh", text as string);
-    expect(words(await examined(script))).toContain(found);
-    expect(words(await examined(script))).toContain(remedy);
+    const script = new TestDirectory().writeFile("h.sh", text as string);
+    expect(formatProblems(await runCheck(script))).toContain(found);
+    expect(formatProblems(await runCheck(script))).toContain(remedy);
   });
 
   test.for([
@@ -101,38 +101,44 @@ describe("checkHandler", () => {
     ['#!/bin/sh\ncat <<< "$x"\n', 2],
     ["#!/bin/sh\n# [[ in a comment\nawk '[[ x'\ndeclare -A map\n", 4],
   ] as const)("reports the bashism in the /bin/sh script %j", async ([text, line]) => {
-    const found = await examined(new Folder().file("h.sh", text));
-    expect(words(found)).toMatch(new RegExp(`line ${line} is for bash`));
-    expect(words(found)).toMatch(/change line 1 of .* to: #!.*bash/);
-    const asked = await examined(new Folder().file("h.sh", text.replace("/bin/sh", "/bin/bash")));
-    expect(words(asked)).not.toContain("is for bash");
+    const found = await runCheck(new TestDirectory().writeFile("h.sh", text));
+    expect(formatProblems(found)).toMatch(new RegExp(`line ${line} is for bash`));
+    expect(formatProblems(found)).toMatch(/change line 1 of .* to: #!.*bash/);
+    const withBash = await runCheck(
+      new TestDirectory().writeFile("h.sh", text.replace("/bin/sh", "/bin/bash")),
+    );
+    expect(formatProblems(withBash)).not.toContain("is for bash");
   });
 
   test("reports a syntax error with the shell's message", async () => {
-    const found = await examined(new Folder().file("h.sh", "#!/bin/sh\nif true; then\necho\n"));
-    expect(words(found)).toMatch(/cannot read it: .*(unexpected|fi)/);
+    const found = await runCheck(
+      new TestDirectory().writeFile("h.sh", "#!/bin/sh\nif true; then\necho\n"),
+    );
+    expect(formatProblems(found)).toMatch(/cannot read it: .*(unexpected|fi)/);
   });
 
   test("reports a missing tool and a missing output directory", async () => {
-    const folder = new Folder();
-    const script = folder.file(
+    const dir = new TestDirectory();
+    const script = dir.writeFile(
       "h.sh",
-      `#!/bin/sh\necho reload | socat - /x\necho x > ${folder.path}/nodes/$1\n`,
+      `#!/bin/sh\necho reload | socat - /x\necho x > ${dir.path}/nodes/$1\n`,
     );
-    const found = words(await examined(script, "/", folder.folder("empty")));
+    const found = formatProblems(await runCheck(script, "/", dir.mkdir("empty")));
     expect(found).toContain("line 2 calls socat");
-    expect(found).toContain(`mkdir -p ${folder.path}/nodes`);
-    folder.folder("nodes");
-    folder.file("empty/socat", "#!/bin/sh\n");
-    expect(words(await examined(script, "/", `${folder.path}/empty`))).toBe("");
+    expect(found).toContain(`mkdir -p ${dir.path}/nodes`);
+    dir.mkdir("nodes");
+    dir.writeFile("empty/socat", "#!/bin/sh\n");
+    expect(formatProblems(await runCheck(script, "/", `${dir.path}/empty`))).toBe("");
   });
 
   test("resolves a relative path against the agent's working directory", async () => {
-    const folder = new Folder();
-    folder.file("h.sh", "#!/bin/sh\necho\n");
-    expect(told(await examined("./h.sh", folder.path))).toEqual(["ok: can be run"]);
-    expect(told(await examined("sh h.sh", "/"))[0]).toBe("fail: there is no such file");
-    expect(words(await examined("h.sh", folder.path))).toContain(`${folder.path}/h.sh`);
+    const dir = new TestDirectory();
+    dir.writeFile("h.sh", "#!/bin/sh\necho\n");
+    expect(summarizeFindings(await runCheck("./h.sh", dir.path))).toEqual(["ok: can be run"]);
+    expect(summarizeFindings(await runCheck("sh h.sh", "/"))[0]).toBe(
+      "fail: there is no such file",
+    );
+    expect(formatProblems(await runCheck("h.sh", dir.path))).toContain(`${dir.path}/h.sh`);
   });
 });
 
@@ -167,15 +173,17 @@ const state: HandlerState = {
   seen: null,
 };
 const now = Date.parse("2026-01-01T00:01:00.000Z");
-const failed = (fields: Partial<HandlerRun>): HandlerState => ({
+const withFailedRun = (fields: Partial<HandlerRun>): HandlerState => ({
   ...state,
   lastRun: { ...run, result: "failed", failure: "exit status 1", exitStatus: 1, ...fields },
 });
 
 describe("checkHandlerRuns", () => {
   test("passes a successful handler and skips one that has not run", () => {
-    expect(told(checkHandlerRuns(state, now))).toEqual(["ok: 1 runs, the last one ended well"]);
-    expect(told(checkHandlerRuns({ ...state, lastRun: null }, now))).toEqual([
+    expect(summarizeFindings(checkHandlerRuns(state, now))).toEqual([
+      "ok: 1 runs, the last one ended well",
+    ]);
+    expect(summarizeFindings(checkHandlerRuns({ ...state, lastRun: null }, now))).toEqual([
       "skipped: it has not been run yet",
     ]);
   });
@@ -200,16 +208,18 @@ describe("checkHandlerRuns", () => {
     [{ result: "timed out", tookMillis: 60_000 }, ["longer than handler_timeout"]],
     [{ result: "interrupted" }, ["under way when the agent ended"]],
   ] as const)("explains the failed run %j", ([fields, expected]) => {
-    const text = words(checkHandlerRuns(failed(fields), now));
+    const text = formatProblems(checkHandlerRuns(withFailedRun(fields), now));
     for (const part of expected) expect(text).toContain(part);
   });
 
   test("warns about hanging runs, slow runs and missed membership changes", () => {
     const hangs = { ...state, running: { ...run, result: "running" as const, tookMillis: null } };
-    expect(words(checkHandlerRuns(hangs, now))).toContain("has not ended for 1m");
+    expect(formatProblems(checkHandlerRuns(hangs, now))).toContain("has not ended for 1m");
     const slow = { ...state, times: { sumMillis: 9_000, buckets: [] } };
-    expect(words(checkHandlerRuns(slow, now))).toContain("9s on average");
+    expect(formatProblems(checkHandlerRuns(slow, now))).toContain("9s on average");
     const seen = { present: 1, gone: ["old"], unknown: ["web2"] };
-    expect(words(checkHandlerRuns({ ...state, seen }, now))).toContain("web2 joined, old is gone");
+    expect(formatProblems(checkHandlerRuns({ ...state, seen }, now))).toContain(
+      "web2 joined, old is gone",
+    );
   });
 });

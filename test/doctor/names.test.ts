@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { checkDnsResolution } from "../../src/doctor/names.js";
 import type { Resolution } from "../../src/observe/resolution.js";
-import { told, words } from "./files.js";
+import { formatProblems, summarizeFindings } from "./files.js";
 
 const name = "web1.node.my.cluster";
 const resolution: Resolution = {
@@ -14,15 +14,15 @@ const resolution: Resolution = {
 };
 
 test("passes when the system resolver returns the member's address", async () => {
-  const lookUp = async (): Promise<string[]> => ["10.0.0.1"];
-  expect(told(await checkDnsResolution(resolution, lookUp))).toEqual([
+  const lookup = async (): Promise<string[]> => ["10.0.0.1"];
+  expect(summarizeFindings(await checkDnsResolution(resolution, lookup))).toEqual([
     `ok: programs on this machine find ${name}`,
   ]);
 });
 
 test("suggests resolver configuration when the lookup fails", async () => {
-  const lookUp = () => Promise.reject(new Error("ENOTFOUND"));
-  const found = words(await checkDnsResolution(resolution, lookUp));
+  const lookup = () => Promise.reject(new Error("ENOTFOUND"));
+  const found = formatProblems(await checkDnsResolution(resolution, lookup));
   expect(found).toContain(`programs on this machine do not find ${name}`);
   expect(found).toContain("does not ask there for my.cluster");
   expect(found).toContain("DNS=127.0.0.1:8600, Domains=~my.cluster");
@@ -30,9 +30,9 @@ test("suggests resolver configuration when the lookup fails", async () => {
 });
 
 test("skips the check without a DNS server or a valid host name", async () => {
-  const lookUp = () => expect.fail("it was looked up");
+  const lookup = () => expect.fail("it was looked up");
   const places = [{ ...resolution.places[0], target: "0a000001.addr.my.cluster" }];
-  for (const one of [{ ...resolution, servers: [] }, { ...resolution, places }, undefined]) {
-    expect(await checkDnsResolution(one as Resolution, lookUp)).toEqual([]);
+  for (const input of [{ ...resolution, servers: [] }, { ...resolution, places }, undefined]) {
+    expect(await checkDnsResolution(input as Resolution, lookup)).toEqual([]);
   }
 });

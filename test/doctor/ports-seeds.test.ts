@@ -8,8 +8,8 @@ import { checkPortsAvailable } from "../../src/doctor/ports.js";
 import { checkSeeds, type SeedDeps } from "../../src/doctor/seeds.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { Keyring } from "../../src/wire/keyring.js";
-import { ipOf, startMember } from "../agent/loopback-member.js";
-import { told, words } from "./files.js";
+import { parseTestIp, startMember } from "../agent/loopback-member.js";
+import { formatProblems, summarizeFindings } from "./files.js";
 
 const host = freshIp();
 
@@ -24,7 +24,7 @@ async function listen(): Promise<number> {
 test("passes for free ports and releases them afterwards", async () => {
   const port = 7_946;
   for (const _ of [1, 2]) {
-    expect(told(await checkPortsAvailable("gossip", { host, port }))).toEqual([
+    expect(summarizeFindings(await checkPortsAvailable("gossip", { host, port }))).toEqual([
       "ok: TCP and UDP are free",
     ]);
   }
@@ -32,7 +32,7 @@ test("passes for free ports and releases them afterwards", async () => {
 
 test("names the process that holds a TCP port", async () => {
   const port = await listen();
-  const found = words(await checkPortsAvailable("gossip", { host, port }));
+  const found = formatProblems(await checkPortsAvailable("gossip", { host, port }));
   expect(found).toContain(`TCP port ${port} is taken by node`);
   expect(found).toContain(`process ${process.pid}`);
   expect(found).toContain(`-bind ${host}:${port + 1}`);
@@ -43,70 +43,80 @@ test("reports a port that is in use for UDP only", async () => {
   await once(socket, "listening");
   onTestFinished(() => void socket.close());
   const { port } = socket.address();
-  const found = words(await checkPortsAvailable("gossip", { host, port }));
+  const found = formatProblems(await checkPortsAvailable("gossip", { host, port }));
   expect(found).toContain(`UDP port ${port} is taken`);
   expect(found).not.toContain("TCP port");
 });
 
 test("lists the local addresses when the bind address is not local", async () => {
-  const found = words(await checkPortsAvailable("gossip", { host: "192.0.2.7", port: 7_946 }));
+  const found = formatProblems(
+    await checkPortsAvailable("gossip", { host: "192.0.2.7", port: 7_946 }),
+  );
   expect(found).toContain("192.0.2.7 is no address of this machine");
   expect(found).toContain("127.0.0.1");
 });
 
-const key = (fill: number): Keyring => new Keyring([new Uint8Array(16).fill(fill)]);
+const createKeyring = (fill: number): Keyring => new Keyring([new Uint8Array(16).fill(fill)]);
 
-function deps(keyring?: Keyring): SeedDeps {
+function createDeps(keyring?: Keyring): SeedDeps {
   return {
     encrypted: keyring !== undefined,
     resolveSeed: async (seed) => {
       if (seed === "nowhere") return "lookup nowhere: no such host";
       const [ip = "", port] = seed.split(":");
-      return [{ ip: ipOf(ip), port: Number(port) }];
+      return [{ ip: parseTestIp(ip), port: Number(port) }];
     },
-    probe: (address, plain) =>
-      probeReach({ address, keyring: plain ? undefined : keyring, timeout: 1_000 }),
+    probe: (address, plaintext) =>
+      probeReach({ address, keyring: plaintext ? undefined : keyring, timeout: 1_000 }),
   };
 }
 
 test("passes for a seed that responds over TCP and UDP", async () => {
   const seed = formatAddress((await startMember("a", "127.0.0.1")).address);
-  expect(told(await checkSeeds([seed], deps()))).toEqual([
+  expect(summarizeFindings(await checkSeeds([seed], createDeps()))).toEqual([
     `ok: an agent answers at ${seed}, over TCP and UDP`,
   ]);
 });
 
 test("reports an unresolvable seed, a closed port and a listener that is not an agent", async () => {
   const port = await listen();
-  expect(words(await checkSeeds(["nowhere"], deps()))).toContain("getent hosts nowhere");
-  const refused = words(await checkSeeds(["127.31.7.10:9"], deps()));
+  expect(formatProblems(await checkSeeds(["nowhere"], createDeps()))).toContain(
+    "getent hosts nowhere",
+  );
+  const refused = formatProblems(await checkSeeds(["127.31.7.10:9"], createDeps()));
   expect(refused).toContain("nothing listens at 127.31.7.10:9");
-  const other = words(await checkSeeds([`${host}:${port}`], deps()));
-  expect(other).toContain("or what listens there is no agent");
+  const nonAgent = formatProblems(await checkSeeds([`${host}:${port}`], createDeps()));
+  expect(nonAgent).toContain("or what listens there is no agent");
 });
 
 test("downgrades unreachable seeds to warnings when one seed responds", async () => {
   const seed = formatAddress((await startMember("a", "127.0.0.1")).address);
-  const found = await checkSeeds([seed, "nowhere"], deps());
+  const found = await checkSeeds([seed, "nowhere"], createDeps());
   expect(found.map(({ result }) => result).sort()).toEqual(["ok", "warn"]);
 });
 
 test("distinguishes mismatched keys from encryption on only one side", async () => {
-  const plain = formatAddress((await startMember("a", "127.0.0.1")).address);
-  const sealed = formatAddress((await startMember("b", "127.0.0.1", { keyring: key(1) })).address);
-  expect(words(await checkSeeds([sealed], deps(key(2))))).toContain("its keys are others");
-  expect(words(await checkSeeds([sealed], deps()))).toContain("it encrypts, and this one does not");
-  expect(words(await checkSeeds([plain], deps(key(2))))).toContain(
+  const plaintextSeed = formatAddress((await startMember("a", "127.0.0.1")).address);
+  const encryptedSeed = formatAddress(
+    (await startMember("b", "127.0.0.1", { keyring: createKeyring(1) })).address,
+  );
+  expect(formatProblems(await checkSeeds([encryptedSeed], createDeps(createKeyring(2))))).toContain(
+    "its keys are others",
+  );
+  expect(formatProblems(await checkSeeds([encryptedSeed], createDeps()))).toContain(
+    "it encrypts, and this one does not",
+  );
+  expect(formatProblems(await checkSeeds([plaintextSeed], createDeps(createKeyring(2))))).toContain(
     "does not encrypt, but this agent does",
   );
-  expect(words(await checkSeeds([sealed], deps(key(1))))).toBe("");
+  expect(formatProblems(await checkSeeds([encryptedSeed], createDeps(createKeyring(1))))).toBe("");
 });
 
 test("passes an IPv6 address to nc without brackets in the remedy", async () => {
   const found = await checkSeeds(["db"], {
     encrypted: false,
-    resolveSeed: async () => [{ ip: ipOf("2001:db8::1"), port: 7_946 }],
-    probe: async (to) => ({ address: formatAddress(to), tcp: "silent", udp: "silent" }),
+    resolveSeed: async () => [{ ip: parseTestIp("2001:db8::1"), port: 7_946 }],
+    probe: async (target) => ({ address: formatAddress(target), tcp: "silent", udp: "silent" }),
   });
-  expect(words(found)).toContain("nc -vz 2001:db8::1 7946");
+  expect(formatProblems(found)).toContain("nc -vz 2001:db8::1 7946");
 });

@@ -3,7 +3,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { ApplicationProblemCache } from "../../src/doctor/peers.js";
 import { checkProxy } from "../../src/doctor/proxy.js";
-import { Folder, told } from "./files.js";
+import { summarizeFindings, TestDirectory } from "./files.js";
 
 test("does not count untested servers as healthy in a large pool", async () => {
   const server = createServer((socket) => socket.on("error", () => {}).write("hello"));
@@ -11,9 +11,9 @@ test("does not count untested servers as healthy in a large pool", async () => {
   onTestFinished(() => void server.close());
   const line = `  server 127.0.0.1:${(server.address() as AddressInfo).port};\n`;
   const pools = [250, 10, 3].map((size) => `upstream of${size} {\n${line.repeat(size)}}\n`);
-  const folder = new Folder();
-  const file = folder.file("nginx.conf", pools.join(""));
-  const proxy = { kind: "nginx", binary: folder.file("nginx", "#!/bin/sh\n") } as const;
+  const dir = new TestDirectory();
+  const file = dir.writeFile("nginx.conf", pools.join(""));
+  const proxy = { kind: "nginx", binary: dir.writeFile("nginx", "#!/bin/sh\n") } as const;
   const findings = await checkProxy(
     { file, proxy, path: "", checkTimeout: 5_000, pools: [], reloadRemedy: "", emptyCause: "" },
     {
@@ -23,7 +23,7 @@ test("does not count untested servers as healthy in a large pool", async () => {
       reservedPorts: new Set(),
     },
   );
-  expect(told(findings.filter(({ check }) => check === "pool"))).toEqual([
+  expect(summarizeFindings(findings.filter(({ check }) => check === "pool"))).toEqual([
     "ok: 250 of 250 servers accept connections",
     "ok: 6 of 10 servers accept connections; 4 were not tried",
     "skipped: the file has too many servers to try all; 3 were not tried",

@@ -5,13 +5,13 @@ import { ApplicationProblemCache } from "../../src/doctor/peers.js";
 import { checkServers, type ServerDeps } from "../../src/doctor/servers.js";
 import { freshIp } from "../../src/kit/loopback.js";
 import { getPortState, parseListeningSockets } from "../../src/system/listeners.js";
-import { ipOf } from "../agent/loopback-member.js";
+import { parseTestIp } from "../agent/loopback-member.js";
 import { closedPort } from "../support/ports.js";
-import { told, words } from "./files.js";
+import { formatProblems, summarizeFindings } from "./files.js";
 
 const ip = freshIp();
 
-async function open(server: Server, host = ip, port = 0): Promise<number> {
+async function listen(server: Server, host = ip, port = 0): Promise<number> {
   server.listen(port, host);
   await once(server, "listening");
   onTestFinished(() => void server.close());
@@ -19,96 +19,100 @@ async function open(server: Server, host = ip, port = 0): Promise<number> {
   return typeof address === "object" && address !== null ? address.port : 0;
 }
 
-const nobody: ServerDeps = {
+const defaultDeps: ServerDeps = {
   applications: new ApplicationProblemCache(undefined),
   reservedPorts: new Set([7_946]),
   members: [],
   peers: undefined,
 };
 
-async function examined(host: string, port: number, deps: Partial<ServerDeps> = {}) {
+async function runCheck(host: string, port: number, deps: Partial<ServerDeps> = {}) {
   const server = { name: "web/one", location: "line 9 of x.cfg", host, port };
-  const [examined] = await checkServers([server], { ...nobody, ...deps });
-  return examined ?? [];
+  const [findings] = await checkServers([server], { ...defaultDeps, ...deps });
+  return findings ?? [];
 }
 
-const web1 = (over: object = {}): Partial<ServerDeps> => ({
+const withWeb1 = (overrides: object = {}): Partial<ServerDeps> => ({
   members: [
     {
       name: "web1",
-      address: { ip: ipOf(ip), port: 7_946 },
+      address: { ip: parseTestIp(ip), port: 7_946 },
       status: "alive",
       tags: new Map(),
-      ...over,
+      ...overrides,
     },
   ],
 });
 
 test("passes a server that accepts connections", async () => {
-  const port = await open(createServer());
-  expect(told(await examined(ip, port))).toEqual(["ok: accepts connections"]);
+  const port = await listen(createServer());
+  expect(summarizeFindings(await runCheck(ip, port))).toEqual(["ok: accepts connections"]);
 });
 
 test("warns about a server that closes connections immediately", async () => {
-  const port = await open(createServer((socket) => socket.end()));
-  expect(words(await examined(ip, port))).toContain("cuts them at once");
+  const port = await listen(createServer((socket) => socket.end()));
+  expect(formatProblems(await runCheck(ip, port))).toContain("cuts them at once");
 });
 
 test("reports a closed port as a service that is not running", async () => {
-  const found = words(await examined(ip, closedPort, web1()));
+  const found = formatProblems(await runCheck(ip, closedPort, withWeb1()));
   expect(found).toContain("connection refused: nothing listens");
   expect(found).toContain("start the service on web1");
   expect(found).toContain("on web1: gossipd doctor -service");
 });
 
 test("suggests another open port at the same address", async () => {
-  const [wrong, right] = [closedPort, await open(createServer())];
-  const file = words(await examined(ip, wrong));
-  expect(file).toContain(`the port may be wrong: ${right} (node`);
-  expect(file).toContain(`change line 9 of x.cfg: port ${right} in place of ${wrong}`);
-  const tag = words(await examined(ip, wrong, web1({ tags: new Map([["port", String(wrong)]]) })));
-  expect(tag).toContain(`on web1: gossipd tags -set port=${right}`);
-  const own = await examined(ip, wrong, { reservedPorts: new Set([right]) });
+  const [wrong, right] = [closedPort, await listen(createServer())];
+  const fromConfig = formatProblems(await runCheck(ip, wrong));
+  expect(fromConfig).toContain(`the port may be wrong: ${right} (node`);
+  expect(fromConfig).toContain(`change line 9 of x.cfg: port ${right} in place of ${wrong}`);
+  const fromTag = formatProblems(
+    await runCheck(ip, wrong, withWeb1({ tags: new Map([["port", String(wrong)]]) })),
+  );
+  expect(fromTag).toContain(`on web1: gossipd tags -set port=${right}`);
+  const withReservedPort = await runCheck(ip, wrong, { reservedPorts: new Set([right]) });
   // Another local program may listen on a wildcard address and be suggested, so check only this
   // port.
-  expect(words(own)).not.toContain(`${right} (node`);
+  expect(formatProblems(withReservedPort)).not.toContain(`${right} (node`);
 });
 
 test("reports a service that listens only on 127.0.0.1", async () => {
-  const port = await open(createServer(), "127.0.0.1");
-  expect(words(await examined(ip, port))).toContain(`listens on port ${port} of 127.0.0.1 alone`);
+  const port = await listen(createServer(), "127.0.0.1");
+  expect(formatProblems(await runCheck(ip, port))).toContain(
+    `listens on port ${port} of 127.0.0.1 alone`,
+  );
 });
 
 test("reports an unresolvable host name with its config line", async () => {
   // The label is too long for a DNS query, so the lookup fails locally.
   const name = `${"x".repeat(64)}.invalid`;
-  const found = words(await examined(name, 80));
+  const found = formatProblems(await runCheck(name, 80));
   expect(found).toContain(`the name ${name} is not known`);
   expect(found).toContain("in line 9 of x.cfg");
 });
 
 test("mentions that the server's member has failed", async () => {
-  const found = words(await examined(ip, closedPort, web1({ status: "failed" })));
+  const found = formatProblems(await runCheck(ip, closedPort, withWeb1({ status: "failed" })));
   expect(found).toContain("member web1 is failed: its agent does not run either");
 });
 
 test("reports a member's application problems once, instead of generic advice", async () => {
-  const fault = {
+  const problem = {
     about: "program /opt/x",
     found: "there is no such file",
     cause: null,
     remedy: ["cp /opt/y /opt/x"],
   };
   const applications = new ApplicationProblemCache({
-    queryApplicationProblems: async () => [fault],
+    queryApplicationProblems: async () => [problem],
   });
-  const deps = { ...web1(), applications };
-  const found = words(await examined(ip, closedPort, deps));
+  const deps = { ...withWeb1(), applications };
+  const found = formatProblems(await runCheck(ip, closedPort, deps));
   expect(found).toContain(
     "web1: program /opt/x\nthere is no such file\n\non web1: cp /opt/y /opt/x",
   );
   expect(found).not.toContain("doctor -service");
-  expect(words(await examined(ip, closedPort, deps))).not.toContain("/opt/x");
+  expect(formatProblems(await runCheck(ip, closedPort, deps))).not.toContain("/opt/x");
 });
 
 test("parses listening sockets from /proc/net/tcp", () => {
@@ -133,14 +137,14 @@ test("parses listening sockets from /proc/net/tcp", () => {
 });
 
 test("parses IPv6 and IPv4-mapped listening sockets", () => {
-  const line = (where: string) =>
-    `   0: ${where}:1F90 00000000000000000000000000000000:0000 0A 0:0 00:0 0 0 0 7 1\n`;
+  const line = (address: string) =>
+    `   0: ${address}:1F90 00000000000000000000000000000000:0000 0A 0:0 00:0 0 0 0 7 1\n`;
   const ips = [
     "00000000000000000000000000000000",
     "00000000000000000000000001000000",
     "0000000000000000FFFF00000100007F",
   ]
-    .flatMap((where) => parseListeningSockets(line(where)))
-    .map((one) => one.ip);
+    .flatMap((address) => parseListeningSockets(line(address)))
+    .map((socket) => socket.ip);
   expect(ips).toEqual(["::", "::1", "127.0.0.1"]);
 });

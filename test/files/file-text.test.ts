@@ -44,10 +44,10 @@ describe("decodeFileText", () => {
       says: /NUL/,
     },
   ])("rejects $saved with a remedy and without quoting the content", ({ bytes, says }) => {
-    const reading = () => decodeFileText(bytes);
-    expect(reading).toThrow(OperatorError);
-    expect(reading).toThrow(says);
-    expect(reading).not.toThrow(/rich|node/);
+    const decode = () => decodeFileText(bytes);
+    expect(decode).toThrow(OperatorError);
+    expect(decode).toThrow(says);
+    expect(decode).not.toThrow(/rich|node/);
   });
 
   test("returns text or throws OperatorError for arbitrary bytes", () => {
@@ -55,8 +55,8 @@ describe("decodeFileText", () => {
       fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
         try {
           decodeFileText(Buffer.from(bytes));
-        } catch (thrown) {
-          expect(thrown).toBeInstanceOf(OperatorError);
+        } catch (error) {
+          expect(error).toBeInstanceOf(OperatorError);
         }
       }),
     );
@@ -64,12 +64,12 @@ describe("decodeFileText", () => {
 });
 
 describe("decodeLossless and encodeFileText", () => {
-  const marks = fc.constantFrom([], [0xef, 0xbb, 0xbf], [0xff, 0xfe], [0xfe, 0xff]);
+  const boms = fc.constantFrom([], [0xef, 0xbb, 0xbf], [0xff, 0xfe], [0xfe, 0xff]);
 
   test("round-trips arbitrary bytes exactly", () => {
     fc.assert(
-      fc.property(marks, fc.uint8Array({ maxLength: 60 }), (mark, rest) => {
-        const bytes = Buffer.from([...mark, ...rest]);
+      fc.property(boms, fc.uint8Array({ maxLength: 60 }), (bom, rest) => {
+        const bytes = Buffer.from([...bom, ...rest]);
         expect(encodeFileText(decodeLossless(bytes))).toEqual(bytes);
       }),
     );
@@ -89,6 +89,6 @@ describe("decodeLossless and encodeFileText", () => {
 
 test("stripBom converts a file with a BOM to UTF-8 and leaves truncated UTF-8 unchanged", () => {
   expect(stripBom(Buffer.from("\ufeffleave\n", "utf16le"))).toEqual(Buffer.from("leave\n"));
-  const cutOff = Buffer.from([0xf0, 0x9f, 0x9a]);
-  expect(stripBom(cutOff)).toBe(cutOff);
+  const truncated = Buffer.from([0xf0, 0x9f, 0x9a]);
+  expect(stripBom(truncated)).toBe(truncated);
 });

@@ -13,18 +13,20 @@ test("planInPlaceWrites reserves space first and leaves the complete old or new 
       (old, text) => {
         let file = Buffer.from(old);
         const bytes = Buffer.from(text);
-        const [room, all] = planInPlaceWrites(bytes, file.length);
-        for (const one of [room, all]) {
-          if (one === undefined) throw new Error("two writes");
+        const [reserve, overwrite] = planInPlaceWrites(bytes, file.length);
+        for (const write of [reserve, overwrite]) {
+          if (write === undefined) throw new Error("two writes");
           file = Buffer.concat([
-            file.subarray(0, one.position),
-            one.bytes,
-            file.subarray(one.position + one.bytes.length),
+            file.subarray(0, write.position),
+            write.bytes,
+            file.subarray(write.position + write.bytes.length),
           ]);
           expect([old, text]).toContain(
-            file.toString().slice(0, one === room ? old.length : text.length),
+            file.toString().slice(0, write === reserve ? old.length : text.length),
           );
-          expect(file.toString().slice(one === room ? old.length : text.length)).toMatch(/^\n*$/);
+          expect(file.toString().slice(write === reserve ? old.length : text.length)).toMatch(
+            /^\n*$/,
+          );
           expect(file.length).toBe(Math.max(old.length, text.length));
         }
       },
@@ -35,11 +37,11 @@ test("planInPlaceWrites reserves space first and leaves the complete old or new 
 test.for(["", "short", "a text that is longer than the one that was there"])(
   "writeFileInPlace replaces the content with %j",
   (text) => {
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-"));
-    const path = join(folder, "file");
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-"));
+    const path = join(directory, "file");
     writeFileSync(path, "what was there before");
     writeFileInPlace(path, Buffer.from(text));
     expect(readFileSync(path, "utf8")).toBe(text);
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   },
 );

@@ -7,8 +7,8 @@ import { tempDir } from "../agent/temp-dir.js";
 
 test("readTextFile reads a file that spans several chunks", () => {
   const text = "é\n".repeat(100_000);
-  const folder = tempDir({ long: text });
-  expect(readTextFile(join(folder, "long"))).toBe(text);
+  const directory = tempDir({ long: text });
+  expect(readTextFile(join(directory, "long"))).toBe(text);
 });
 
 test("readTextFileIfExists returns undefined for a missing file but throws for a directory", () => {

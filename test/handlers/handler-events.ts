@@ -7,14 +7,14 @@ const versions = { min: 1, max: 5, current: 5 };
 /** Creates a member, by default alive at 10.0.0.1:7946. */
 export function member(
   name: string,
-  parts: {
+  overrides: {
     readonly ip?: readonly number[];
     readonly port?: number;
     readonly tags?: Readonly<Record<string, string>>;
     readonly status?: Member["status"];
   } = {},
 ): Member {
-  const { ip = [10, 0, 0, 1], port = 7946, tags = {}, status = "alive" } = parts;
+  const { ip = [10, 0, 0, 1], port = 7946, tags = {}, status = "alive" } = overrides;
   return {
     name,
     address: { ip: Uint8Array.from(ip), port },
@@ -49,11 +49,11 @@ export function query(
 }
 
 /** Creates a logger that records each line as `LEVEL message {fields}`. */
-export function keptLog(): Log & { readonly lines: string[] } {
+export function createRecordingLog(): Log & { readonly lines: string[] } {
   const lines: string[] = [];
   const line = (level: string) => (fields: LogFields, message: string) => {
-    const facts = Object.keys(fields).length === 0 ? "" : ` ${JSON.stringify(fields)}`;
-    lines.push(`${level} ${message}${facts}`);
+    const suffix = Object.keys(fields).length === 0 ? "" : ` ${JSON.stringify(fields)}`;
+    lines.push(`${level} ${message}${suffix}`);
   };
   return {
     lines,

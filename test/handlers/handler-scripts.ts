@@ -21,21 +21,21 @@ import { parseHandler } from "../../src/handlers/dispatch/handler-spec.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { schedule } from "../../src/system/timers.js";
 import { findProgram } from "../support/programs.js";
-import { keptLog, member } from "./handler-events.js";
+import { createRecordingLog, member } from "./handler-events.js";
 
 /**
  * Creates an `EventHub` that runs real scripts, with a temporary directory available to them as
  * `$DIR`. Timeouts, grace periods and backoff use virtual time, so scripts never race with them.
  */
-export function hubWith(handlers: readonly string[], options: Partial<EventHubOptions> = {}) {
+export function createTestHub(handlers: readonly string[], options: Partial<EventHubOptions> = {}) {
   const dir = mkdtempSync(join(tmpdir(), "gossipd-handlers-"));
-  const log = keptLog();
+  const log = createRecordingLog();
   const responses: string[] = [];
   const timers = new TimerQueue();
-  let passed = 0;
-  const pass = async (time: Millis): Promise<void> => {
-    passed += time;
-    timers.runDue(passed);
+  let elapsed = 0;
+  const advance = async (time: Millis): Promise<void> => {
+    elapsed += time;
+    timers.runDue(elapsed);
     await setImmediate();
   };
   const hub = new EventHub({
@@ -50,7 +50,7 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
       // Short delays are debounce timers, which run in real time.
       if (delay < 1_000) return schedule(delay, run);
       let isCancelled = false;
-      timers.at(passed + delay, () => {
+      timers.at(elapsed + delay, () => {
         if (!isCancelled) run();
       });
       return () => {
@@ -60,16 +60,16 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
     ...options,
   });
   hub.setHandlers(handlers.flatMap(parseHandler));
-  const earlier = hub.journal.runs().length;
+  const initialRunCount = hub.journal.runs().length;
   const results = (): string[] =>
     hub.journal
       .runs()
-      .slice(earlier)
+      .slice(initialRunCount)
       .flatMap(({ end }) => end?.result ?? []);
   const stop = async (): Promise<void> => {
     const stopped = hub.stop();
-    await pass(3_000);
-    await pass(1_000);
+    await advance(3_000);
+    await advance(1_000);
     await stopped;
   };
   onTestFinished(async () => {
@@ -81,18 +81,18 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
     log,
     dir,
     responses,
-    pass,
+    advance,
     /** Stops the hub and advances time past both grace periods. */
     stop,
     /** Returns the results of the finished runs. */
     results,
     /** Returns the content of a file in `$DIR`, or an empty string if it does not exist. */
-    written: (name: string): string => {
+    readOutput: (name: string): string => {
       const path = join(dir, name);
       return existsSync(path) ? readFileSync(path, "latin1") : "";
     },
     /** Waits until `count` runs have finished. */
-    runs: (count: number): Promise<unknown> =>
+    waitForRuns: (count: number): Promise<unknown> =>
       eventually(`${count} runs`, () => results().length >= count, {
         interval: 5,
         last: () => ({ results: results(), log: log.lines.slice(-5) }),
@@ -108,7 +108,8 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
     gate: (name: string): (() => Promise<unknown>) => {
       const path = join(dir, name);
       if (spawnSync(mkfifo, [path]).status !== 0) throw new Error(`mkfifo ${path}`);
-      return () => eventually(`a script waits at ${name}`, () => letPass(path), { interval: 5 });
+      return () =>
+        eventually(`a script waits at ${name}`, () => releaseReader(path), { interval: 5 });
     },
   };
 }
@@ -117,7 +118,7 @@ export function hubWith(handlers: readonly string[], options: Partial<EventHubOp
  * Unblocks a reader of the FIFO, or returns false if there is none. A blocking open could hang
  * forever.
  */
-function letPass(path: string): boolean {
+function releaseReader(path: string): boolean {
   try {
     const pipe = openSync(path, constants.O_WRONLY | constants.O_NONBLOCK);
     writeSync(pipe, "\n");
@@ -132,7 +133,7 @@ function letPass(path: string): boolean {
 const mkfifo = findProgram("mkfifo") ?? "mkfifo";
 
 /** Whether the process has exited. A zombie counts as exited. */
-export function isGone(pid: number): boolean {
+export function hasExited(pid: number): boolean {
   const stat = `/proc/${pid}/stat`;
   try {
     process.kill(pid, 0);

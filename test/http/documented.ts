@@ -1,6 +1,6 @@
 import { routes } from "../../src/http/app.js";
 import { buildOpenApiDocument } from "../../src/http/openapi.js";
-import { type Schema, schemaFaults } from "../support/json-schema.js";
+import { type Schema, validateSchema } from "../support/json-schema.js";
 
 export const openapi = buildOpenApiDocument(routes);
 
@@ -18,15 +18,15 @@ export const paths = openapi.paths as unknown as Readonly<
 const schemas = openapi.components.schemas as Readonly<Record<string, Schema>>;
 
 /** Validates `value` against the named schema and returns the errors. */
-export function schemaFaultsOf(name: string, value: unknown): string[] {
-  return schemaFaults(schemas[name] as Schema, value, schemas);
+export function validateAgainstSchema(name: string, value: unknown): string[] {
+  return validateSchema(schemas[name] as Schema, value, schemas);
 }
 
 /**
  * Validates a response against the OpenAPI document and returns the errors. `type` is the media
  * type without parameters.
  */
-export function documentedFaults(
+export function validateResponse(
   method: string,
   path: string,
   status: number,
@@ -37,5 +37,5 @@ export function documentedFaults(
   const schema = operation?.responses[String(status)]?.content[type]?.schema;
   if (schema === undefined) return [`${method} ${path} ${status} with ${type} is not documented`];
   if (type === "text/event-stream") return [];
-  return schemaFaults(schema, type === "application/json" ? JSON.parse(text) : text, schemas);
+  return validateSchema(schema, type === "application/json" ? JSON.parse(text) : text, schemas);
 }

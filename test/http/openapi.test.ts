@@ -3,8 +3,8 @@ import { routes } from "../../src/http/app.js";
 import type { AgentEvent } from "../../src/observe/deed.js";
 import { member } from "../rpc/scripted-api.js";
 import type { Schema } from "../support/json-schema.js";
-import { documentedFaults, openapi, paths, schemaFaultsOf } from "./documented.js";
-import { ScriptedHost, secret, serve } from "./scripted-host.js";
+import { openapi, paths, validateAgainstSchema, validateResponse } from "./documented.js";
+import { ScriptedHost, secret, startHttpFixture } from "./scripted-host.js";
 
 const json = { "content-type": "application/json" };
 const authorised = { ...json, authorization: "Bearer right" };
@@ -17,12 +17,12 @@ interface Call {
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string;
   /** The agent state that the call requires. */
-  readonly given?: "no balancer" | "not ready" | "no page" | "nothing is taken";
+  readonly precondition?: "no balancer" | "not ready" | "no page" | "nothing is taken";
 }
 
 const gets = Object.keys(paths).filter((path) => paths[path]?.get !== undefined);
 const posts = Object.keys(paths).filter((path) => paths[path]?.post !== undefined);
-const watched = ["/healthz", "/readyz"];
+const healthPaths = ["/healthz", "/readyz"];
 
 /** One call for each documented response of each operation. */
 const calls: readonly Call[] = [
@@ -39,15 +39,21 @@ const calls: readonly Call[] = [
     (path): Call => ({ method: "GET", path: `/v1/${path}?x=1`, status: 400 }),
   ),
   ...gets
-    .filter((path) => !watched.includes(path))
-    .map((path): Call => ({ method: "GET", path, status: 503, given: "nothing is taken" })),
-  { method: "GET", path: "/readyz", status: 503, given: "not ready" },
-  { method: "GET", path: "/v1/lb", status: 404, given: "no balancer" },
-  { method: "GET", path: "/", status: 404, given: "no page" },
+    .filter((path) => !healthPaths.includes(path))
+    .map((path): Call => ({ method: "GET", path, status: 503, precondition: "nothing is taken" })),
+  { method: "GET", path: "/readyz", status: 503, precondition: "not ready" },
+  { method: "GET", path: "/v1/lb", status: 404, precondition: "no balancer" },
+  { method: "GET", path: "/", status: 404, precondition: "no page" },
   { method: "POST", path: "/v1/event", status: 200, body: '{"name":"deploy"}' },
   { method: "POST", path: "/v1/query", status: 200, body: '{"name":"load"}' },
   { method: "POST", path: "/v1/lb", status: 200, body: '{"kind":"pause"}' },
-  { method: "POST", path: "/v1/lb", status: 404, body: '{"kind":"pause"}', given: "no balancer" },
+  {
+    method: "POST",
+    path: "/v1/lb",
+    status: 404,
+    body: '{"kind":"pause"}',
+    precondition: "no balancer",
+  },
   { method: "POST", path: "/v1/handlers/rerun", status: 200, body: "{}" },
   ...posts.flatMap((path): Call[] => [
     { method: "POST", path, status: 400, body: '{"kind":' },
@@ -55,40 +61,44 @@ const calls: readonly Call[] = [
     { method: "POST", path, status: 403, headers: { "sec-fetch-site": "cross-site" }, body: "{}" },
     { method: "POST", path, status: 413, body: large },
     { method: "POST", path, status: 415, headers: { authorization: "Bearer right" }, body: "{}" },
-    { method: "POST", path, status: 503, body: "{}", given: "nothing is taken" },
+    { method: "POST", path, status: 503, body: "{}", precondition: "nothing is taken" },
   ]),
 ];
 
-function hostFor(given: Call["given"]): ScriptedHost {
+function createHost(precondition: Call["precondition"]): ScriptedHost {
   const host = new ScriptedHost();
-  if (given === "no balancer") host.lb = undefined;
-  if (given === "not ready") host.ready = { joined: true, settled: false, leaving: false };
+  if (precondition === "no balancer") host.lb = undefined;
+  if (precondition === "not ready") host.ready = { joined: true, settled: false, leaving: false };
   host.api.replies = [
     { kind: "ack", from: "web2" },
     { kind: "response", from: "web2", payload: Uint8Array.of(0xff) },
     { kind: "response", from: "web1", payload: Buffer.from("1.5") },
     { kind: "done" },
   ];
-  host.note({ kind: "started", node: "web1", address: "10.0.0.1:7946" });
+  host.record({ kind: "started", node: "web1", address: "10.0.0.1:7946" });
   return host;
 }
 
 test.for(calls)("$method $path responds $status with the documented schema", async (call) => {
-  const { given, method, path, status, body } = call;
-  const limits = given === "nothing is taken" ? { unsentBytes: -1 } : {};
-  const { url } = await serve(limits, hostFor(given), given === "no page");
+  const { precondition, method, path, status, body } = call;
+  const limits = precondition === "nothing is taken" ? { unsentBytes: -1 } : {};
+  const { url } = await startHttpFixture(
+    limits,
+    createHost(precondition),
+    precondition === "no page",
+  );
   const headers = call.headers ?? (method === "POST" ? authorised : {});
-  const answer = await fetch(`${url}${path}`, { method, headers, ...(body ? { body } : {}) });
-  expect(answer.status).toBe(status);
-  const type = answer.headers.get("content-type")?.replace(/;.*/, "") ?? "";
-  if (type === "text/event-stream") await answer.body?.cancel();
-  const text = type === "text/event-stream" ? "" : await answer.text();
-  expect(documentedFaults(method, path, status, type, text)).toEqual([]);
+  const response = await fetch(`${url}${path}`, { method, headers, ...(body ? { body } : {}) });
+  expect(response.status).toBe(status);
+  const type = response.headers.get("content-type")?.replace(/;.*/, "") ?? "";
+  if (type === "text/event-stream") await response.body?.cancel();
+  const text = type === "text/event-stream" ? "" : await response.text();
+  expect(validateResponse(method, path, status, type, text)).toEqual([]);
   expect(text).not.toContain(secret);
 });
 
 test("the test calls cover every documented response", () => {
-  const asked = new Set(
+  const covered = new Set(
     calls.map(({ method, path, status }) => `${method} ${path.replace(/\?.*/, "")} ${status}`),
   );
   const documented = Object.entries(paths).flatMap(([path, operations]) =>
@@ -96,18 +106,18 @@ test("the test calls cover every documented response", () => {
       Object.keys(responses).map((status) => `${method.toUpperCase()} ${path} ${status}`),
     ),
   );
-  expect(documented.filter((one) => !asked.has(one))).toEqual([]);
+  expect(documented.filter((operation) => !covered.has(operation))).toEqual([]);
 });
 
 const routed = new Set([...routes.map(({ path }) => path), ...Object.keys(paths)]);
 
 test.for([...routed])("%s accepts exactly the documented methods", async (path) => {
-  const { url } = await serve();
+  const { url } = await startHttpFixture();
   const served: string[] = [];
   for (const method of ["DELETE", "GET", "OPTIONS", "PATCH", "POST", "PUT"]) {
-    const answer = await fetch(`${url}${path}`, { method });
-    await answer.body?.cancel();
-    if (answer.status !== 404 && answer.status !== 405) served.push(method.toLowerCase());
+    const response = await fetch(`${url}${path}`, { method });
+    await response.body?.cancel();
+    if (response.status !== 404 && response.status !== 405) served.push(method.toLowerCase());
   }
   expect(served).toEqual(Object.keys(paths[path] ?? {}).toSorted());
 });
@@ -138,9 +148,9 @@ test("documents every agent event kind", () => {
 });
 
 test("every stream event matches its documented schema", async () => {
-  const { host, url } = await serve();
+  const { host, url } = await startHttpFixture();
   const stop = new AbortController();
-  const answer = await fetch(`${url}/v1/events`, {
+  const response = await fetch(`${url}/v1/events`, {
     headers: { "last-event-id": "of another server" },
     signal: stop.signal,
   });
@@ -149,9 +159,9 @@ test("every stream event matches its documented schema", async () => {
   host.api.emit({ kind: "member", event: "member-join", members });
   host.api.emit({ kind: "user", ltime: 4, name: "deploy", payload, coalesce: true });
   host.api.emit({ kind: "query", id: 1, ltime: 5, name: "load", payload, expiresIn: 1_000 });
-  host.note({ kind: "suspected", node: "web2", by: "web1", incarnation: 1, unheard: false });
-  host.note({ kind: "leaving", node: "web1" });
-  const wanted: Readonly<Record<string, string>> = {
+  host.record({ kind: "suspected", node: "web2", by: "web1", incarnation: 1, unheard: false });
+  host.record({ kind: "leaving", node: "web1" });
+  const schemaNames: Readonly<Record<string, string>> = {
     reset: "Reset",
     member: "MemberEvent",
     user: "UserEvent",
@@ -161,16 +171,16 @@ test("every stream event matches its documented schema", async () => {
   };
   const seen: string[] = [];
   let text = "";
-  for await (const part of answer.body as unknown as AsyncIterable<Uint8Array>) {
-    text += Buffer.from(part).toString();
+  for await (const chunk of response.body as unknown as AsyncIterable<Uint8Array>) {
+    text += Buffer.from(chunk).toString();
     const events = [...text.matchAll(/event: (\w+)\ndata: (.*)\n\n/g)];
-    if (events.length < Object.keys(wanted).length) continue;
+    if (events.length < Object.keys(schemaNames).length) continue;
     for (const [, name = "", data = ""] of events) {
       seen.push(name);
-      expect(schemaFaultsOf(wanted[name] as string, JSON.parse(data))).toEqual([]);
+      expect(validateAgainstSchema(schemaNames[name] as string, JSON.parse(data))).toEqual([]);
     }
     break;
   }
   stop.abort();
-  expect(seen).toEqual(Object.keys(wanted));
+  expect(seen).toEqual(Object.keys(schemaNames));
 });

@@ -4,7 +4,7 @@ import { onTestFinished } from "vitest";
 import { eventually } from "../../src/kit/waiting.js";
 
 /** A raw TCP client for sending arbitrary bytes to the HTTP server. */
-export class RawClient {
+export class RawHttpClient {
   readonly socket: Socket;
   text = "";
   readonly closed: Promise<unknown>;
@@ -13,8 +13,8 @@ export class RawClient {
     this.socket = socket;
     this.closed = new Promise((resolve) => socket.once("close", resolve));
     socket.setEncoding("utf8");
-    socket.on("data", (part: string) => {
-      this.text += part;
+    socket.on("data", (chunk: string) => {
+      this.text += chunk;
     });
     socket.on("error", () => {});
     onTestFinished(() => {
@@ -23,11 +23,11 @@ export class RawClient {
   }
 
   /** Connects to `address`, given as `ip:port`. */
-  static async open(address: string): Promise<RawClient> {
+  static async open(address: string): Promise<RawHttpClient> {
     const [host, port] = address.split(":");
     const socket = connect(Number(port), host);
     await once(socket, "connect");
-    return new RawClient(socket);
+    return new RawHttpClient(socket);
   }
 
   send(text: string): void {
@@ -39,7 +39,7 @@ export class RawClient {
     return [...this.text.matchAll(/HTTP\/1\.1 (\d{3}) /g)].map(([, status]) => Number(status));
   }
 
-  untilAnswered(count = 1): Promise<unknown> {
+  waitForResponses(count = 1): Promise<unknown> {
     return eventually(`${count} answers have come`, () => this.statuses.length >= count, {
       interval: 5,
       last: () => this.text,
@@ -48,6 +48,6 @@ export class RawClient {
 }
 
 /** Formats a GET request without a body. */
-export function requestFor(path: string, headers = ""): string {
+export function formatGetRequest(path: string, headers = ""): string {
   return `GET ${path} HTTP/1.1\r\nHost: localhost\r\n${headers}\r\n`;
 }

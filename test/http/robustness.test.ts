@@ -2,15 +2,15 @@ import { expect, onTestFinished, test } from "vitest";
 import { OperatorError } from "../../src/base/errors.js";
 import { HttpServer } from "../../src/http/server.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { RawClient, requestFor } from "./raw-client.js";
-import { ScriptedHost, type Served, serve } from "./scripted-host.js";
+import { formatGetRequest, RawHttpClient } from "./raw-client.js";
+import { type HttpFixture, ScriptedHost, startHttpFixture } from "./scripted-host.js";
 
-function errorCodeIn(text: string): string {
+function parseErrorCode(text: string): string {
   const { error } = JSON.parse(text.slice(text.indexOf("\r\n\r\n"))) as { error: { code: string } };
   return error.code;
 }
 
-async function isWell({ url }: Served): Promise<void> {
+async function expectServerHealthy({ url }: HttpFixture): Promise<void> {
   expect((await fetch(`${url}/v1/members`)).status).toBe(200);
 }
 
@@ -18,24 +18,27 @@ test.for([
   { what: "garbage", sent: "\x16\x03\x01\x02garbage\r\n\r\n" },
   { what: "another protocol", sent: "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" },
   { what: "no host", sent: "GET /healthz HTTP/1.1\r\n\r\n" },
-  { what: "two lengths", sent: requestFor("/", "Content-Length: 1\r\nContent-Length: 2\r\n") },
+  {
+    what: "two lengths",
+    sent: formatGetRequest("/", "Content-Length: 1\r\nContent-Length: 2\r\n"),
+  },
   {
     what: "a smuggled request",
-    sent: requestFor("/", "Content-Length: 4\r\nTransfer-Encoding: chunked\r\n"),
+    sent: formatGetRequest("/", "Content-Length: 4\r\nTransfer-Encoding: chunked\r\n"),
   },
-  { what: "a header with a newline", sent: requestFor("/", "X: a\n b\x00\r\n") },
+  { what: "a header with a newline", sent: formatGetRequest("/", "X: a\n b\x00\r\n") },
   { what: "a host that is none", sent: "GET / HTTP/1.1\r\nHost: a b/c?\r\n\r\n" },
   { what: "a target that is none", sent: "GET http:// HTTP/1.1\r\nHost: localhost\r\n\r\n" },
 ])("rejects $what and keeps serving other clients", async ({ sent }) => {
-  const served = await serve();
-  const client = await RawClient.open(served.address);
+  const fixture = await startHttpFixture();
+  const client = await RawHttpClient.open(fixture.address);
   client.send(sent);
   await eventually("it is refused", () => client.socket.closed || client.statuses.length > 0, {
     interval: 5,
   });
   for (const status of client.statuses) expect([400, 403]).toContain(status);
-  await isWell(served);
-  expect(served.host.log.at("error")).toEqual([]);
+  await expectServerHealthy(fixture);
+  expect(fixture.host.log.messagesAt("error")).toEqual([]);
 });
 
 test.for([
@@ -45,106 +48,110 @@ test.for([
     sent: "GET http:// HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
   },
 ])("rejects an invalid $what with a JSON 400 error", async ({ sent }) => {
-  const served = await serve();
-  const client = await RawClient.open(served.address);
+  const fixture = await startHttpFixture();
+  const client = await RawHttpClient.open(fixture.address);
   client.send(sent);
   await client.closed;
   expect(client.statuses).toEqual([400]);
-  expect(errorCodeIn(client.text)).toBe("bad_request");
+  expect(parseErrorCode(client.text)).toBe("bad_request");
 });
 
 test("rejects oversized headers with a JSON 431 error", async () => {
-  const served = await serve();
-  const client = await RawClient.open(served.address);
-  client.send(requestFor("/healthz", `X: ${"x".repeat(20_000)}\r\n`));
+  const fixture = await startHttpFixture();
+  const client = await RawHttpClient.open(fixture.address);
+  client.send(formatGetRequest("/healthz", `X: ${"x".repeat(20_000)}\r\n`));
   await client.closed;
   expect(client.statuses).toEqual([431]);
-  expect(errorCodeIn(client.text)).toBe("headers_too_large");
-  await isWell(served);
+  expect(parseErrorCode(client.text)).toBe("headers_too_large");
+  await expectServerHealthy(fixture);
 });
 
 test("responds 408 to incomplete headers or an incomplete body", async () => {
-  const served = await serve({ headersTimeout: 200, requestTimeout: 400 });
+  const fixture = await startHttpFixture({ headersTimeout: 200, requestTimeout: 400 });
   const [halfHeader, halfBody] = [
-    await RawClient.open(served.address),
-    await RawClient.open(served.address),
+    await RawHttpClient.open(fixture.address),
+    await RawHttpClient.open(fixture.address),
   ];
   halfHeader.send("GET /healthz HTTP/1.1\r\nHost: loc");
   const headers =
     "Authorization: Bearer right\r\nContent-Type: application/json\r\nContent-Length: 90\r\n";
-  halfBody.send(requestFor("/v1/event", headers).replace("GET", "POST"));
+  halfBody.send(formatGetRequest("/v1/event", headers).replace("GET", "POST"));
   halfBody.send('{"name":');
   await Promise.all([halfHeader.closed, halfBody.closed]);
   expect([halfHeader.statuses, halfBody.statuses]).toEqual([[408], [408]]);
-  expect(served.host.api.calls).toEqual([]);
+  expect(fixture.host.api.calls).toEqual([]);
 });
 
 test("responds 413 to a chunked body that exceeds the limit", async () => {
-  const served = await serve();
-  const client = await RawClient.open(served.address);
+  const fixture = await startHttpFixture();
+  const client = await RawHttpClient.open(fixture.address);
   const headers =
     "Authorization: Bearer right\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n";
-  client.send(requestFor("/v1/event", headers).replace("GET", "POST"));
+  client.send(formatGetRequest("/v1/event", headers).replace("GET", "POST"));
   const chunk = `2000\r\n${"x".repeat(0x2000)}\r\n`;
   for (let count = 0; count < 12; count += 1) client.send(chunk);
-  await client.untilAnswered();
+  await client.waitForResponses();
   expect(client.statuses).toEqual([413]);
-  await isWell(served);
+  await expectServerHealthy(fixture);
 });
 
 test("responds to pipelined requests in order", async () => {
-  const served = await serve();
-  const client = await RawClient.open(served.address);
-  client.send(requestFor("/healthz") + requestFor("/nothing") + requestFor("/v1/self"));
-  await client.untilAnswered(3);
+  const fixture = await startHttpFixture();
+  const client = await RawHttpClient.open(fixture.address);
+  client.send(
+    formatGetRequest("/healthz") + formatGetRequest("/nothing") + formatGetRequest("/v1/self"),
+  );
+  await client.waitForResponses(3);
   expect(client.statuses).toEqual([200, 404, 200]);
 });
 
 test("yields to the event loop between queued requests", async () => {
-  const served = await serve();
-  let rounds = 0;
-  const turn = (): void => {
-    rounds += 1;
-    timer = setImmediate(turn);
+  const fixture = await startHttpFixture();
+  let iterations = 0;
+  const tick = (): void => {
+    iterations += 1;
+    timer = setImmediate(tick);
   };
-  let timer = setImmediate(turn);
+  let timer = setImmediate(tick);
   const clients = await Promise.all(
-    Array.from({ length: 10 }, () => RawClient.open(served.address)),
+    Array.from({ length: 10 }, () => RawHttpClient.open(fixture.address)),
   );
-  await isWell(served);
-  rounds = 0;
-  for (const client of clients) client.send(requestFor("/v1/members").repeat(10));
-  await Promise.all(clients.map((client) => client.untilAnswered(10)));
+  await expectServerHealthy(fixture);
+  iterations = 0;
+  for (const client of clients) client.send(formatGetRequest("/v1/members").repeat(10));
+  await Promise.all(clients.map((client) => client.waitForResponses(10)));
   clearImmediate(timer);
-  expect(rounds).toBeGreaterThanOrEqual(99);
+  expect(iterations).toBeGreaterThanOrEqual(99);
 });
 
 test("disconnects a client that exceeds the pipelining limit", async () => {
-  const served = await serve();
-  const client = await RawClient.open(served.address);
-  client.send(requestFor("/v1/members").repeat(5_000));
+  const fixture = await startHttpFixture();
+  const client = await RawHttpClient.open(fixture.address);
+  client.send(formatGetRequest("/v1/members").repeat(5_000));
   await client.closed;
-  expect(served.server.stats.connections).toBe(0);
-  await isWell(served);
+  expect(fixture.server.stats.connections).toBe(0);
+  await expectServerHealthy(fixture);
 });
 
 test("cancels a query and releases the connection when the client disconnects", async () => {
-  const served = await serve();
-  const client = await RawClient.open(served.address);
+  const fixture = await startHttpFixture();
+  const client = await RawHttpClient.open(fixture.address);
   const body = '{"name":"load","timeoutMillis":60000}';
   const headers = `Authorization: Bearer right\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\n`;
-  client.send(requestFor("/v1/query", headers).replace("GET", "POST") + body);
-  const { api } = served.host;
-  await eventually("the query is asked", () => api.asked.length === 1, { interval: 5 });
+  client.send(formatGetRequest("/v1/query", headers).replace("GET", "POST") + body);
+  const { api } = fixture.host;
+  await eventually("the query is asked", () => api.runningQueries.length === 1, { interval: 5 });
   client.socket.destroy();
-  await eventually("the query is over", () => api.asked.length === 0, { interval: 5 });
-  await eventually("it is forgotten", () => served.server.stats.connections === 0, { interval: 5 });
-  expect(served.host.log.at("error")).toEqual([]);
+  await eventually("the query is over", () => api.runningQueries.length === 0, { interval: 5 });
+  await eventually("it is forgotten", () => fixture.server.stats.connections === 0, {
+    interval: 5,
+  });
+  expect(fixture.host.log.messagesAt("error")).toEqual([]);
 });
 
 /** Makes the `/v1/chronicle` response larger than the socket buffers. */
-function makeLongAnswer({ host }: Served): void {
-  host.api.chronicle = Array.from({ length: 20_000 }, (_, seq) => ({
+function useLargeHistory({ host }: HttpFixture): void {
+  host.api.history = Array.from({ length: 20_000 }, (_, seq) => ({
     seq,
     at: 0,
     deed: { kind: "leaving", node: "x".repeat(400) },
@@ -152,28 +159,28 @@ function makeLongAnswer({ host }: Served): void {
 }
 
 test("disconnects a client that does not read its response", async () => {
-  const served = await serve({ idleTimeout: 200 });
-  makeLongAnswer(served);
-  const client = await RawClient.open(served.address);
-  client.send(requestFor("/v1/chronicle"));
+  const fixture = await startHttpFixture({ idleTimeout: 200 });
+  useLargeHistory(fixture);
+  const client = await RawHttpClient.open(fixture.address);
+  client.send(formatGetRequest("/v1/chronicle"));
   client.socket.pause();
-  await eventually("it is being answered", () => served.server.stats.connections === 1, {
+  await eventually("it is being answered", () => fixture.server.stats.connections === 1, {
     interval: 5,
   });
-  await eventually("it is cut off", () => served.server.stats.connections === 0, { interval: 5 });
+  await eventually("it is cut off", () => fixture.server.stats.connections === 0, { interval: 5 });
 });
 
 test("serves only health checks while unread responses exceed the limit", async () => {
-  const served = await serve({ unsentBytes: 10_000_000 });
-  makeLongAnswer(served);
-  const clients: RawClient[] = [];
+  const fixture = await startHttpFixture({ unsentBytes: 10_000_000 });
+  useLargeHistory(fixture);
+  const clients: RawHttpClient[] = [];
   for (let count = 0; count < 4; count += 1) {
-    const client = await RawClient.open(served.address);
-    client.send(requestFor("/v1/chronicle"));
+    const client = await RawHttpClient.open(fixture.address);
+    client.send(formatGetRequest("/v1/chronicle"));
     client.socket.pause();
     clients.push(client);
   }
-  const status = async (path: string): Promise<number> => (await fetch(served.url + path)).status;
+  const status = async (path: string): Promise<number> => (await fetch(fixture.url + path)).status;
   await eventually("further ones are refused", async () => (await status("/v1/members")) === 503);
   expect([await status("/healthz"), await status("/readyz")]).toEqual([200, 200]);
   for (const { socket } of clients) socket.destroy();
@@ -181,101 +188,107 @@ test("serves only health checks while unread responses exceed the limit", async 
 });
 
 test("does not count the response to a disconnected client as unsent", async () => {
-  const served = await serve({ unsentBytes: 10_000 });
-  const { api } = served.host;
-  api.answering = () => [{ kind: "response", from: "web1", payload: Buffer.alloc(20_000, "x") }];
-  const client = await RawClient.open(served.address);
+  const fixture = await startHttpFixture({ unsentBytes: 10_000 });
+  const { api } = fixture.host;
+  api.onQuery = () => [{ kind: "response", from: "web1", payload: Buffer.alloc(20_000, "x") }];
+  const client = await RawHttpClient.open(fixture.address);
   const body = '{"name":"load"}';
   const headers = `Host: localhost\r\nAuthorization: Bearer right\r\nContent-Type: application/json\r\nContent-Length: ${body.length}`;
   client.send(`POST /v1/query HTTP/1.1\r\n${headers}\r\n\r\n${body}`);
-  await eventually("the query runs", () => api.asked.length === 1, { interval: 5 });
+  await eventually("the query runs", () => api.runningQueries.length === 1, { interval: 5 });
   client.socket.destroy();
-  await eventually("the query is over", () => api.asked.length === 0, { interval: 5 });
-  await isWell(served);
+  await eventually("the query is over", () => api.runningQueries.length === 0, { interval: 5 });
+  await expectServerHealthy(fixture);
 });
 
 test("evicts an idle connection at the limit, and rejects the new one if none is idle", async () => {
-  const served = await serve({ connections: 3 });
-  const clients = await Promise.all([1, 2, 3].map(() => RawClient.open(served.address)));
-  const [idle, ...readers] = clients as [RawClient, RawClient, RawClient];
+  const fixture = await startHttpFixture({ connections: 3 });
+  const clients = await Promise.all([1, 2, 3].map(() => RawHttpClient.open(fixture.address)));
+  const [idle, ...readers] = clients as [RawHttpClient, RawHttpClient, RawHttpClient];
   for (const reader of readers) {
-    reader.send(requestFor("/v1/events"));
+    reader.send(formatGetRequest("/v1/events"));
     await eventually("it reads", () => reader.text.includes("retry: "), { interval: 5 });
   }
-  const third = await RawClient.open(served.address);
-  third.send(requestFor("/v1/events"));
+  const third = await RawHttpClient.open(fixture.address);
+  third.send(formatGetRequest("/v1/events"));
   await eventually("it reads", () => third.text.includes("retry: "), { interval: 5 });
   await idle.closed;
-  const further = await RawClient.open(served.address);
-  further.send(requestFor("/healthz"));
-  await further.closed;
-  expect(further.text).toBe("");
-  expect(served.host.log.at("warn")).toEqual(["too many http clients, idle ones are closed"]);
+  const rejected = await RawHttpClient.open(fixture.address);
+  rejected.send(formatGetRequest("/healthz"));
+  await rejected.closed;
+  expect(rejected.text).toBe("");
+  expect(fixture.host.log.messagesAt("warn")).toEqual([
+    "too many http clients, idle ones are closed",
+  ]);
 });
 
 test("evicts the least recently active idle connection", async () => {
-  const served = await serve({ connections: 2 });
-  const asking = await RawClient.open(served.address);
-  const silent = await RawClient.open(served.address);
-  asking.send(requestFor("/healthz"));
-  await eventually("it is answered", () => asking.statuses.length === 1, { interval: 5 });
-  await RawClient.open(served.address);
+  const fixture = await startHttpFixture({ connections: 2 });
+  const active = await RawHttpClient.open(fixture.address);
+  const silent = await RawHttpClient.open(fixture.address);
+  active.send(formatGetRequest("/healthz"));
+  await eventually("it is answered", () => active.statuses.length === 1, { interval: 5 });
+  await RawHttpClient.open(fixture.address);
   await silent.closed;
-  asking.send(requestFor("/healthz"));
-  await eventually("it is answered again", () => asking.statuses.length === 2, { interval: 5 });
+  active.send(formatGetRequest("/healthz"));
+  await eventually("it is answered again", () => active.statuses.length === 2, { interval: 5 });
 });
 
 test("logs an internal error and hides its message from the client", async () => {
-  const served = await serve();
-  served.host.api.fault = new Error("the secret of line 7");
-  const answer = await fetch(`${served.url}/v1/self`);
-  const text = await answer.text();
-  expect([answer.status, text.includes("secret")]).toEqual([500, false]);
-  expect(served.host.log.at("error")).toEqual(["http request failed"]);
+  const fixture = await startHttpFixture();
+  fixture.host.api.error = new Error("the secret of line 7");
+  const response = await fetch(`${fixture.url}/v1/self`);
+  const text = await response.text();
+  expect([response.status, text.includes("secret")]).toEqual([500, false]);
+  expect(fixture.host.log.messagesAt("error")).toEqual(["http request failed"]);
 });
 
 test("responds 500 if the request handler fails to load and retries on the next request", async () => {
   const host = new ScriptedHost();
-  let tries = 0;
+  let attempts = 0;
   const load = (): Promise<never> => {
-    tries += 1;
+    attempts += 1;
     return Promise.reject(new Error("Cannot find module app-ABC.js"));
   };
   const server = new HttpServer(host, 12, { load, limits: { closeTimeout: 50 } });
   onTestFinished(() => server.close());
   const address = await server.listen({ kind: "tcp", host: "127.0.0.1", port: 0 });
   for (const count of [1, 2]) {
-    const answer = await fetch(`http://${address}/healthz`);
-    expect([answer.status, tries, host.log.at("error").length]).toEqual([500, count, count]);
+    const response = await fetch(`http://${address}/healthz`);
+    expect([response.status, attempts, host.log.messagesAt("error").length]).toEqual([
+      500,
+      count,
+      count,
+    ]);
   }
 });
 
 test.for(["__proto__", "constructor", "toString", "hasOwnProperty"])(
   "rejects a parameter or field named %s as unknown",
   async (name) => {
-    const { url } = await serve();
-    const asked = await fetch(`${url}/v1/members?${name}=1`);
+    const { url } = await startHttpFixture();
+    const getResponse = await fetch(`${url}/v1/members?${name}=1`);
     const headers = { "content-type": "application/json", authorization: "Bearer right" };
     const body = `{"name":"x","${name}":1}`;
-    const sent = await fetch(`${url}/v1/event`, { method: "POST", headers, body });
-    expect([asked.status, sent.status]).toEqual([400, 400]);
+    const postResponse = await fetch(`${url}/v1/event`, { method: "POST", headers, body });
+    expect([getResponse.status, postResponse.status]).toEqual([400, 400]);
   },
 );
 
 test("returns an OperatorError to the client as a 400", async () => {
-  const served = await serve();
-  served.host.api.fault = new OperatorError("Failed to compile regex for name: missing )");
-  const answer = await fetch(`${served.url}/v1/members?name=(`);
-  expect([answer.status, await answer.json()]).toEqual([
+  const fixture = await startHttpFixture();
+  fixture.host.api.error = new OperatorError("Failed to compile regex for name: missing )");
+  const response = await fetch(`${fixture.url}/v1/members?name=(`);
+  expect([response.status, await response.json()]).toEqual([
     400,
     { error: { code: "bad_request", message: "Failed to compile regex for name: missing )" } },
   ]);
 });
 
 test("close completes although a client has an incomplete request", async () => {
-  const served = await serve({ closeTimeout: 30 });
-  const client = await RawClient.open(served.address);
+  const fixture = await startHttpFixture({ closeTimeout: 30 });
+  const client = await RawHttpClient.open(fixture.address);
   client.send("GET / HTTP/1.1\r\nHost: loc");
-  await served.server.close();
+  await fixture.server.close();
   await client.closed;
 });

@@ -14,7 +14,7 @@ import { tempDir } from "../agent/temp-dir.js";
 import { member, ScriptedApi } from "../rpc/scripted-api.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
-export const at = "2026-01-31T12:00:00.000Z";
+export const fixedTime = "2026-01-31T12:00:00.000Z";
 
 /** A secret that must never appear in a response. */
 export const secret = "s3cret";
@@ -28,7 +28,7 @@ const run: HandlerRun = {
   event: "member-join",
   nodes: ["web1"],
   count: 1,
-  startedAt: at,
+  startedAt: fixedTime,
   tookMillis: 12,
   attempt: 1,
   cause: "event",
@@ -45,7 +45,7 @@ const handler: Topics["handlers"]["answer"]["handlers"][number] = {
   retries: true,
   running: null,
   waiting: 1,
-  resting: { attempt: 2, until: at },
+  resting: { attempt: 2, until: fixedTime },
   counts: { runs: 3, failures: 1, timeouts: 0, retries: 1, givenUp: 0 },
   times: { sumMillis: 36.5, buckets: [0, 3] },
   lastRun: run,
@@ -57,21 +57,21 @@ const suspected: MemberInfo = {
   ...toBasicMemberInfo(member("web2", { ip: [10, 0, 0, 2], tags: { role: "web" } })),
   rttMillis: 1.25,
   lastRttMillis: 1.1,
-  lastAckedAt: at,
+  lastAckedAt: fixedTime,
   lostProbes: 2,
   suspectedBy: ["web1"],
-  suspectedSince: at,
+  suspectedSince: fixedTime,
 };
 
-const place = { ip: "10.0.0.1", port: 8_080, weight: 100, target: "web1.node.gossipd" };
+const target = { ip: "10.0.0.1", port: 8_080, weight: 100, target: "web1.node.gossipd" };
 
-const answers: { readonly [Name in TopicName]?: Topics[Name]["answer"] } = {
+const topicResponses: { readonly [Name in TopicName]?: Topics[Name]["answer"] } = {
   members: { members: [toBasicMemberInfo(member("web1", { ip: [10, 0, 0, 1] })), suspected] },
   self: {
     name: "web1",
     address: "10.0.0.1:7946",
     version: "0.1.0",
-    startedAt: at,
+    startedAt: fixedTime,
     joined: true,
     settled: false,
     encrypted: true,
@@ -90,10 +90,10 @@ const answers: { readonly [Name in TopicName]?: Topics[Name]["answer"] } = {
   resolve: {
     name: "web.gossipd",
     result: "found",
-    places: [place],
+    places: [target],
     some: null,
     members: [
-      { name: "web1", place, reason: "" },
+      { name: "web1", place: target, reason: "" },
       { name: "web2", place: null, reason: "draining" },
     ],
     servers: ["127.0.0.1:8600"],
@@ -110,9 +110,9 @@ const answers: { readonly [Name in TopicName]?: Topics[Name]["answer"] } = {
   },
 };
 
-const balanced: LbStatus = {
-  at,
-  keeper: { pid: 7, renewedBy: at },
+const sampleLbStatus: LbStatus = {
+  at: fixedTime,
+  keeper: { pid: 7, renewedBy: fixedTime },
   self: "web1",
   joined: true,
   virtualIp: {
@@ -135,15 +135,15 @@ const balanced: LbStatus = {
       file: "/etc/haproxy/haproxy.cfg",
       dryRun: false,
       condition: "waiting",
-      since: at,
+      since: fixedTime,
       ok: true,
       reason: null,
       version: "0123456789ab",
       applied: "0123456789ab",
-      appliedAt: at,
+      appliedAt: fixedTime,
       written: null,
       last: {
-        at,
+        at: fixedTime,
         cause: "members changed",
         result: "confirmed",
         way: "runtime",
@@ -152,7 +152,7 @@ const balanced: LbStatus = {
         failedAt: null,
         lastError: null,
       },
-      next: { what: "reload: a server was added", waitsFor: "gap between reloads", at },
+      next: { what: "reload: a server was added", waitsFor: "gap between reloads", at: fixedTime },
       waits: ["web/s04: 3 requests under way"],
       pools: [
         {
@@ -166,7 +166,7 @@ const balanced: LbStatus = {
               desired: { admission: "ready", cause: "suspected" },
               inFile: true,
               served: { name: "s01", state: "ready", weight: 100, up: true, inUse: 0 },
-              since: at,
+              since: fixedTime,
             },
           ],
           free: 2,
@@ -176,7 +176,7 @@ const balanced: LbStatus = {
         { pool: "web", kind: "mass loss", nodes: ["web3"], reason: "one is left", until: null },
       ],
       refused: [{ pool: "web", node: "web4", reason: "no port" }],
-      damped: [{ node: "web5", penalty: 2.5, until: at }],
+      damped: [{ node: "web5", penalty: 2.5, until: fixedTime }],
       process: "4711",
       lingering: 0,
       counters: { ...createBalancerCounters(), passes: 1, changes: 1, runtimeSteps: 1 },
@@ -186,18 +186,18 @@ const balanced: LbStatus = {
 
 /** Serves canned topic responses, or rejects with `error` if it is set. */
 class TopicApi extends ScriptedApi {
-  chronicle: HistoryEntry[] = [];
-  fault: Error | undefined;
+  history: HistoryEntry[] = [];
+  error: Error | undefined;
   /** The last request body for each topic. */
-  readonly lastAsked = new Map<string, object>();
+  readonly lastRequests = new Map<string, object>();
 
   override ask(topic: string, body: object): Promise<unknown> {
-    this.lastAsked.set(topic, body);
-    if (this.fault !== undefined) return Promise.reject(this.fault);
-    if (topic === "chronicle") return Promise.resolve({ entries: this.chronicle });
-    const answer: unknown = answers[topic as TopicName];
-    if (answer === undefined) return Promise.reject(new OperatorError(`no topic ${topic}`));
-    return Promise.resolve(answer);
+    this.lastRequests.set(topic, body);
+    if (this.error !== undefined) return Promise.reject(this.error);
+    if (topic === "chronicle") return Promise.resolve({ entries: this.history });
+    const response: unknown = topicResponses[topic as TopicName];
+    if (response === undefined) return Promise.reject(new OperatorError(`no topic ${topic}`));
+    return Promise.resolve(response);
   }
 }
 
@@ -207,29 +207,29 @@ export class ScriptedHost implements HttpHost {
   readonly api = new TopicApi();
   allowedHosts: readonly string[] = [];
   token = "right";
-  lb: LbStatus | undefined = balanced;
+  lb: LbStatus | undefined = sampleLbStatus;
   ready = { joined: true, settled: true, leaving: false };
-  readonly #sinks = new Set<(entry: HistoryEntry) => void>();
+  readonly #listeners = new Set<(entry: HistoryEntry) => void>();
   #seq = 0;
 
   wallClock(): string {
-    return at;
+    return fixedTime;
   }
 
-  subscribeToHistory(sink: (entry: HistoryEntry) => void): () => void {
-    this.#sinks.add(sink);
-    return () => this.#sinks.delete(sink);
+  subscribeToHistory(listener: (entry: HistoryEntry) => void): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
   }
 
-  get followers(): number {
-    return this.#sinks.size;
+  get listenerCount(): number {
+    return this.#listeners.size;
   }
 
-  note(deed: AgentEvent): void {
+  record(event: AgentEvent): void {
     this.#seq += 1;
-    const entry = { seq: this.#seq, at: Date.parse(at), deed };
-    this.api.chronicle.push(entry);
-    for (const sink of this.#sinks) sink(entry);
+    const entry = { seq: this.#seq, at: Date.parse(fixedTime), deed: event };
+    this.api.history.push(entry);
+    for (const listener of this.#listeners) listener(entry);
   }
 
   describe(members: readonly Member[]): readonly MemberInfo[] {
@@ -244,8 +244,8 @@ export class ScriptedHost implements HttpHost {
     return this.lb;
   }
 
-  runLbCommand(order: string): string {
-    if (!order.includes("pause")) throw new OperatorError("kind must be one of those");
+  runLbCommand(command: string): string {
+    if (!command.includes("pause")) throw new OperatorError("kind must be one of those");
     return "paused";
   }
 
@@ -254,7 +254,7 @@ export class ScriptedHost implements HttpHost {
   }
 }
 
-export interface Served {
+export interface HttpFixture {
   readonly host: ScriptedHost;
   readonly server: HttpServer;
   /** The listen address, as `127.0.0.1:PORT`. */
@@ -263,14 +263,14 @@ export interface Served {
 }
 
 /** Starts an HTTP server for a scripted host. It closes when the test ends. */
-export async function serve(
+export async function startHttpFixture(
   limits: Partial<HttpLimits> = {},
   host: ScriptedHost = new ScriptedHost(),
   withoutPage = false,
-): Promise<Served> {
+): Promise<HttpFixture> {
   const html = "<!doctype html><style>b{}</style><script>1</script>";
-  const files = tempDir(withoutPage ? {} : { "page.html": html });
-  const page = new URL(`file://${files}/page.html`);
+  const directory = tempDir(withoutPage ? {} : { "page.html": html });
+  const page = new URL(`file://${directory}/page.html`);
   const server = new HttpServer(host, 1_200, { limits: { closeTimeout: 50, ...limits }, page });
   onTestFinished(() => server.close());
   const address = await server.listen({ kind: "tcp", host: "127.0.0.1", port: 0 });

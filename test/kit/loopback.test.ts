@@ -24,15 +24,15 @@ test("freshIp returns unique addresses beyond the first subnet", () => {
 
 test("a process whose preferred address block is taken claims another one", () => {
   const block = (ip: string): string | undefined => ip.split(".")[1];
-  const own = freshIp();
+  const parentIp = freshIp();
   // The preferred block follows from the process ID.
   const script = `
     Object.defineProperty(process, "pid", { value: ${process.pid} });
     const { freshIp } = await import("#kit/loopback.js");
     console.log(freshIp());`;
-  const other = execFileSync(process.execPath, ["--input-type=module", "-e", script], {
+  const childIp = execFileSync(process.execPath, ["--input-type=module", "-e", script], {
     encoding: "utf8",
   }).trim();
-  expect(isIPv4(other)).toBe(true);
-  expect(block(other)).not.toBe(block(own));
+  expect(isIPv4(childIp)).toBe(true);
+  expect(block(childIp)).not.toBe(block(parentIp));
 });

@@ -12,9 +12,9 @@ test("stop kills a child that ignores SIGTERM, together with its process group",
   const script = `trap "" TERM; ${grandchild} & wait; wait`;
   const child = new ManagedProcess("stubborn", ["/bin/sh", "-c", script], { detached: true });
   const [connection] = (await once(server, "connection")) as [Socket];
-  const over = once(connection.on("error", () => {}).resume(), "close");
+  const closed = once(connection.on("error", () => {}).resume(), "close");
   expect(await child.stop(100)).toBe("signal SIGKILL");
-  await over;
+  await closed;
   server.close();
 });
 

@@ -13,59 +13,59 @@ type State = "out" | "draining" | "serving" | "unknown";
 const line = (balancer: string, state: State, inUse = 0, node = "web1"): string =>
   JSON.stringify({ balancer, node, state, inUse });
 
-interface Script {
+interface Scenario {
   /** Returns each member's `balancer` tag at the given time. */
   readonly members: (now: Instant) => Readonly<Record<string, string>>;
   /** Returns a member's response, or undefined if it does not respond. */
-  readonly says: (member: string, now: Instant) => string | undefined;
+  readonly respond: (member: string, now: Instant) => string | undefined;
   readonly wanted?: DrainTarget;
 }
 
 /** Runs the scenario to completion in virtual time. Each response takes 50 ms. */
-async function ask({ members, says, wanted = "out" }: Script) {
+async function runScenario({ members, respond, wanted = "out" }: Scenario) {
   let now: Instant = 1_000;
-  const asked: Instant[] = [];
-  const news: string[] = [];
+  const queryTimes: Instant[] = [];
+  const updates: string[] = [];
   const present = () => Object.entries(members(now - 1_000));
-  const group: BalancerCluster = {
+  const cluster: BalancerCluster = {
     now: () => now,
     sleep: async (delay) => {
       now += delay;
     },
     balancers: () => present().map(([name, tag]) => ({ name, tags: new Map([["balancer", tag]]) })),
-    query: async ({ awaited, timeout }, take) => {
-      asked.push(now - 1_000);
-      const answers = present().map(([name]) => ({ name, text: says(name, now - 1_000) }));
-      const missing = answers.filter(
+    query: async ({ awaited, timeout }, onResponse) => {
+      queryTimes.push(now - 1_000);
+      const responses = present().map(([name]) => ({ name, text: respond(name, now - 1_000) }));
+      const missing = responses.filter(
         ({ name, text }) => text === undefined && awaited.includes(name),
       );
       now += missing.length === 0 ? 50 : timeout;
-      for (const { name, text } of answers) {
-        if (text !== undefined) take({ from: name, payload: Buffer.from(`${text}\n`) });
+      for (const { name, text } of responses) {
+        if (text !== undefined) onResponse({ from: name, payload: Buffer.from(`${text}\n`) });
       }
     },
   };
-  const answers = await waitForBalancerAcks("web1", wanted, 10_000, group, (state) =>
-    news.push(state.map(words).join(" ")),
+  const acks = await waitForBalancerAcks("web1", wanted, 10_000, cluster, (state) =>
+    updates.push(state.map(formatAck).join(" ")),
   );
-  return { took: now - 1_000, asked, news, answers: answers.map(words) };
+  return { took: now - 1_000, asked: queryTimes, news: updates, answers: acks.map(formatAck) };
 }
 
-const words = ({ balancer, done, inUse, member, state }: BalancerAck): string =>
+const formatAck = ({ balancer, done, inUse, member, state }: BalancerAck): string =>
   `${balancer}@${member}:${state}${inUse > 0 ? `(${inUse})` : ""}${done ? "!" : ""}`;
 
-const one = () => ({ lb1: "edge" });
+const singleBalancer = () => ({ lb1: "edge" });
 
 describe("waitForBalancerAcks: draining", () => {
   test("returns immediately when there are no balancers", async () => {
-    const result = await ask({ members: () => ({}), says: () => undefined });
+    const result = await runScenario({ members: () => ({}), respond: () => undefined });
     expect(result).toEqual({ took: 0, asked: [], news: [], answers: [] });
   });
 
   test("polls with backoff until the in-flight requests have finished", async () => {
-    const result = await ask({
-      members: one,
-      says: (_, now) => line("edge", now < 3_000 ? "draining" : "out", now < 3_000 ? 7 : 0),
+    const result = await runScenario({
+      members: singleBalancer,
+      respond: (_, now) => line("edge", now < 3_000 ? "draining" : "out", now < 3_000 ? 7 : 0),
     });
     expect(result.answers).toEqual(["edge@lb1:out!"]);
     expect(result.asked).toEqual([0, 200, 500, 950, 1_625, 2_625, 3_625]);
@@ -73,20 +73,20 @@ describe("waitForBalancerAcks: draining", () => {
   });
 
   test("stops at the timeout and reports the balancers that did not respond", async () => {
-    const result = await ask({
+    const result = await runScenario({
       members: () => ({ lb1: "edge", lb2: "edge" }),
-      says: (member) => (member === "lb1" ? line("edge", "serving", 2) : undefined),
+      respond: (member) => (member === "lb1" ? line("edge", "serving", 2) : undefined),
     });
     expect(result.took).toBe(10_000);
     expect(result.answers).toEqual(["edge@lb1:serving(2)", "edge@lb2:undefined"]);
   });
 
   test("waits for every balancer in the member's tag and ignores its other balancers", async () => {
-    const result = await ask({
+    const result = await runScenario({
       members: () => ({ lb1: "edge,inner" }),
-      says: (_, now) => {
-        const answers = [line("edge", "out"), line("tried out", "serving")];
-        return now < 1_000 ? answers.join("\n") : [...answers, line("inner", "out")].join("\n");
+      respond: (_, now) => {
+        const responses = [line("edge", "out"), line("tried out", "serving")];
+        return now < 1_000 ? responses.join("\n") : [...responses, line("inner", "out")].join("\n");
       },
     });
     expect(result.answers).toEqual(["edge@lb1:out!", "inner@lb1:out!"]);
@@ -94,29 +94,32 @@ describe("waitForBalancerAcks: draining", () => {
   });
 
   test("accepts responses whose balancer names are not in the tag", async () => {
-    const answer = (state: State) => `${line("haproxy", state)}\n${line("nginx", "out")}`;
-    const { answers } = await ask({
+    const response = (state: State) => `${line("haproxy", state)}\n${line("nginx", "out")}`;
+    const { answers } = await runScenario({
       members: () => ({ lb1: "yes" }),
-      says: (_, now) => answer(now < 1_000 ? "serving" : "out"),
+      respond: (_, now) => response(now < 1_000 ? "serving" : "out"),
     });
     expect(answers).toEqual(["haproxy@lb1:out!", "nginx@lb1:out!"]);
   });
 
   test("drops a balancer that leaves and waits for one that joins", async () => {
-    const result = await ask({
+    const result = await runScenario({
       members: (now) => (now < 1_000 ? { lb1: "edge" } : { lb2: "edge" }),
-      says: (member, now) => line("edge", member === "lb2" && now > 2_000 ? "out" : "serving"),
+      respond: (member, now) => line("edge", member === "lb2" && now > 2_000 ? "out" : "serving"),
     });
     expect(result.answers).toEqual(["edge@lb2:out!"]);
   });
 
   test("stops waiting for an unreachable proxy only after two seconds", async () => {
-    const { answers, took } = await ask({ members: one, says: () => line("edge", "unknown") });
+    const { answers, took } = await runScenario({
+      members: singleBalancer,
+      respond: () => line("edge", "unknown"),
+    });
     expect(answers).toEqual(["edge@lb1:unknown!"]);
     expect(took).toBeGreaterThanOrEqual(2_000);
-    const recovering = await ask({
-      members: one,
-      says: (_, now) => line("edge", now < 1_500 ? "unknown" : now < 4_000 ? "serving" : "out"),
+    const recovering = await runScenario({
+      members: singleBalancer,
+      respond: (_, now) => line("edge", now < 1_500 ? "unknown" : now < 4_000 ? "serving" : "out"),
     });
     expect(recovering.answers).toEqual(["edge@lb1:out!"]);
   });
@@ -128,14 +131,14 @@ describe("waitForBalancerAcks: draining", () => {
     ["a state that there is not", '{"balancer":"edge","node":"web1","state":"gone"}'],
     ["no object", "[]\nnull\n1"],
   ])("ignores an invalid response (%s)", async ([, text]) => {
-    const result = await ask({ members: one, says: () => text });
+    const result = await runScenario({ members: singleBalancer, respond: () => text });
     expect(result.answers).toEqual(["edge@lb1:undefined"]);
   });
 
   test("ignores responses from members that run no balancer", async () => {
-    const result = await ask({
+    const result = await runScenario({
       members: () => ({ lb1: "edge", db: "", "db,2": "," }),
-      says: (member) => (member === "lb1" ? line("edge", "serving") : line("edge", "out")),
+      respond: (member) => (member === "lb1" ? line("edge", "serving") : line("edge", "out")),
     });
     expect(result.answers).toEqual(["edge@lb1:serving"]);
   });
@@ -143,18 +146,18 @@ describe("waitForBalancerAcks: draining", () => {
 
 describe("waitForBalancerAcks: returning to rotation", () => {
   test("waits until the balancer reports the node as serving", async () => {
-    const { answers } = await ask({
-      members: one,
-      says: (_, now) => line("edge", now < 1_000 ? "out" : "serving"),
+    const { answers } = await runScenario({
+      members: singleBalancer,
+      respond: (_, now) => line("edge", now < 1_000 ? "out" : "serving"),
       wanted: "serving",
     });
     expect(answers).toEqual(["edge@lb1:serving!"]);
   });
 
   test("stops waiting after two seconds for a balancer that reports out while another serves the node", async () => {
-    const { answers, took } = await ask({
+    const { answers, took } = await runScenario({
       members: () => ({ lb1: "edge", lb2: "other" }),
-      says: (member) => (member === "lb1" ? line("edge", "serving") : line("other", "out")),
+      respond: (member) => (member === "lb1" ? line("edge", "serving") : line("other", "out")),
       wanted: "serving",
     });
     expect(answers).toEqual(["edge@lb1:serving!", "other@lb2:out!"]);
@@ -163,9 +166,9 @@ describe("waitForBalancerAcks: returning to rotation", () => {
   });
 
   test("does not complete when no balancer serves the node", async () => {
-    const { answers } = await ask({
-      members: one,
-      says: () => line("edge", "out"),
+    const { answers } = await runScenario({
+      members: singleBalancer,
+      respond: () => line("edge", "out"),
       wanted: "serving",
     });
     expect(answers).toEqual(["edge@lb1:out"]);

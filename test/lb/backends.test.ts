@@ -2,18 +2,18 @@ import { describe, expect, test } from "vitest";
 import type { PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember, MemberRejection } from "../../src/lb/model.js";
 import { buildRoster, PoolCandidates } from "../../src/lb/policy/backends.js";
-import { type MemberTraits, member, viewOf, webPool, webs } from "./support/policy.js";
+import { createView, type MemberOverrides, member, webMembers, webPool } from "./support/policy.js";
 
 function candidates(members: readonly LbMember[], pool: Partial<PoolConfig> = {}): PoolCandidates {
-  return new PoolCandidates({ ...webPool, ...pool }, buildRoster(viewOf(members)));
+  return new PoolCandidates({ ...webPool, ...pool }, buildRoster(createView(members)));
 }
 
 const nodes = (found: PoolCandidates): string[] =>
   [...found.byKey.values()].map(({ node }) => node);
-const told = (refused: readonly MemberRejection[]): string[] =>
+const formatRejections = (refused: readonly MemberRejection[]): string[] =>
   refused.map(({ node, reason }) => `${node}: ${reason}`);
 
-const hostile = [
+const maliciousValues = [
   'a"b',
   "a'b",
   "a`b",
@@ -51,7 +51,7 @@ describe("member validation", () => {
     ["port tag", (value) => member("web2", { tags: { port: value } })],
     ["weight tag", (value) => member("web2", { tags: { weight: value } })],
   ])("rejects only the member that has a malicious %s", ([_, build]) => {
-    for (const value of hostile) {
+    for (const value of maliciousValues) {
       const found = candidates([member("web1"), build(value), member("web3")]);
       expect(nodes(found)).toEqual(["web1", "web3"]);
       expect(found.refused).toHaveLength(1);
@@ -64,7 +64,7 @@ describe("member validation", () => {
   });
 
   test("strips malicious names and values from other tags", () => {
-    for (const value of hostile) {
+    for (const value of maliciousValues) {
       const found = candidates([member("web1", { tags: { note: value, [value]: "x" } })]);
       const [server] = found.byKey.values();
       const allowed = [/^[A-Za-z_][A-Za-z0-9_.-]*$/, /^[^\p{C}\p{Z}"'`#;\\{}$]*$/u] as const;
@@ -76,7 +76,7 @@ describe("member validation", () => {
     }
   });
 
-  test.for<[MemberTraits, string]>([
+  test.for<[MemberOverrides, string]>([
     [{ tags: { port: "0" } }, 'tag port: the port "0" must be a number from 1 to 65535'],
     [{ tags: { port: "080" } }, 'tag port: the port "080" must be a number from 1 to 65535'],
     [{ tags: { weight: "257" } }, 'tag weight: the weight "257" must be a number from 0 to 256'],
@@ -87,7 +87,9 @@ describe("member validation", () => {
       'tag port: the port "x" must be a number from 1 to 65535; tag weight: the weight "y" must be a number from 0 to 256',
     ],
   ])("rejects a member with %j and lists every error", ([traits, reason]) => {
-    expect(told(candidates([member("web1", traits)]).refused)).toEqual([`web1: ${reason}`]);
+    expect(formatRejections(candidates([member("web1", traits)]).refused)).toEqual([
+      `web1: ${reason}`,
+    ]);
     expect(candidates([member("web1", { ...traits, status: "failed" })]).refused).toEqual([]);
   });
 
@@ -95,13 +97,13 @@ describe("member validation", () => {
     const members = [member("web1"), member("web2", { tags: { port: "81" } })];
     const found = candidates(members, { port: undefined });
     expect(nodes(found)).toEqual(["web2"]);
-    expect(told(found.refused)).toEqual([
+    expect(formatRejections(found.refused)).toEqual([
       "web1: it has no tag port, and the pool has no port; give either",
     ]);
   });
 
   test("reports the first 100 rejections individually and summarises the rest", () => {
-    const found = candidates(webs(1_000, { tags: { port: "x" } }));
+    const found = candidates(webMembers(1_000, { tags: { port: "x" } }));
     expect(found.refused).toHaveLength(101);
     expect(found.refused.at(-1)?.reason).toBe(
       "900 more members are refused; the first 100 are told one by one",
@@ -115,7 +117,7 @@ describe("address conflicts", () => {
   test("gives a shared address to the first alive member by name", () => {
     const found = candidates([member("web3", same), member("web2", same), member("web4")]);
     expect(nodes(found)).toEqual(["web2", "web4"]);
-    expect(told(found.refused)).toEqual([
+    expect(formatRejections(found.refused)).toEqual([
       "web3: 10.0.0.1 port 80 is the server of web2 already; give each member an address or port of its own",
     ]);
   });
@@ -162,10 +164,10 @@ describe("address conflicts", () => {
 
 describe("PoolCandidates", () => {
   test("enforces max_servers without counting failed members", () => {
-    const members = [...webs(2, { status: "failed" }), ...webs(7).slice(2)];
+    const members = [...webMembers(2, { status: "failed" }), ...webMembers(7).slice(2)];
     const found = candidates(members, { maxServers: 3 });
     expect(nodes(found)).toEqual(["web1", "web2", "web3", "web4", "web5"]);
-    expect(told(found.refused)).toEqual([
+    expect(formatRejections(found.refused)).toEqual([
       "web6: the pool is full: max_servers is 3, the first by name are in it",
       "web7: the pool is full: max_servers is 3, the first by name are in it",
     ]);

@@ -12,33 +12,33 @@ import {
 } from "../../src/lb/config/config-file.js";
 import { parseSelector } from "../../src/lb/selector.js";
 
-const folder = mkdtempSync(join(tmpdir(), "gossipd-lb-config-"));
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
+const directory = mkdtempSync(join(tmpdir(), "gossipd-lb-config-"));
+afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 const decode = (value: unknown): LbConfig => decodeLbConfig(value, "lb.json", "/etc/gossipd");
 
 /** Builds a configuration with one balancer and one pool, with extra keys at each level. */
-function one(pool: object, balancer: object = {}, top: object = {}): object {
+function configWith(pool: object, balancer: object = {}, top: object = {}): object {
   const pools = [{ members: "role=web", ...pool }];
   return { balancers: [{ config: "/etc/haproxy/haproxy.cfg", pools, ...balancer }], ...top };
 }
 
 /** Returns the validation errors for `value`, without the file name prefix. */
-function faultsOf(value: unknown): string[] {
+function validationErrors(value: unknown): string[] {
   try {
     decode(value);
-  } catch (thrown) {
-    if (!(thrown instanceof OperatorError)) throw thrown;
-    return thrown.message.split("\n").map((line) => line.replace(/^lb\.json: /, ""));
+  } catch (error) {
+    if (!(error instanceof OperatorError)) throw error;
+    return error.message.split("\n").map((line) => line.replace(/^lb\.json: /, ""));
   }
   return [];
 }
 
 describe("virtual_ip", () => {
-  const address = (keys: object): object => one({}, {}, { virtual_ip: keys });
+  const withVirtualIp = (keys: object): object => configWith({}, {}, { virtual_ip: keys });
 
   test("applies defaults when only address and port are set", () => {
-    expect(decode(address({ address: "192.0.2.10/24", port: 80 })).virtualIp).toEqual({
+    expect(decode(withVirtualIp({ address: "192.0.2.10/24", port: 80 })).virtualIp).toEqual({
       address: "192.0.2.10/24",
       interface: undefined,
       port: 80,
@@ -50,7 +50,7 @@ describe("virtual_ip", () => {
   });
 
   test("rejects an address without a prefix length and a missing port", () => {
-    expect(faultsOf(address({ address: "192.0.2.10" }))).toEqual([
+    expect(validationErrors(withVirtualIp({ address: "192.0.2.10" }))).toEqual([
       expect.stringMatching(/^virtual_ip.address: "192.0.2.10" is no IPv4 address with its prefix/),
       expect.stringMatching(/^virtual_ip.port: is missing/),
     ]);
@@ -292,118 +292,136 @@ test("decodes a configuration that overrides the defaults of all three proxy kin
 });
 
 test.for<[object, string]>([
-  [one({ port: 99_999 }), "balancers[0].pools[0].port: 99999 is no port, 1 to 65535"],
+  [configWith({ port: 99_999 }), "balancers[0].pools[0].port: 99999 is no port, 1 to 65535"],
   [
-    one({ port: "80" }),
+    configWith({ port: "80" }),
     'balancers[0].pools[0].port: "80" is no port, 1 to 65535; write it without quotes',
   ],
-  [one({ port: 1.5 }), "balancers[0].pools[0].port: 1.5 is no port, 1 to 65535"],
-  [one({ weight: -1 }), "balancers[0].pools[0].weight: -1 is no weight, 0 to 256"],
+  [configWith({ port: 1.5 }), "balancers[0].pools[0].port: 1.5 is no port, 1 to 65535"],
+  [configWith({ weight: -1 }), "balancers[0].pools[0].weight: -1 is no weight, 0 to 256"],
   [
-    one({ members: "" }),
+    configWith({ members: "" }),
     'balancers[0].pools[0].members: is empty; a selector such as "role=web" would be right',
   ],
   [
-    one({ members: null }),
+    configWith({ members: null }),
     'balancers[0].pools[0].members: is missing; a selector such as "role=web" would be right',
   ],
   [
-    one({ members: ["role=web"] }),
+    configWith({ members: ["role=web"] }),
     'balancers[0].pools[0].members: a list is no string; a selector such as "role=web" would be right',
   ],
   [
-    one({ on_suspect: "dran" }),
+    configWith({ on_suspect: "dran" }),
     'balancers[0].pools[0].on_suspect: "dran" is none of "drain", "weight", "out", "none"',
   ],
   [
-    one({ max_suspects: 25 }),
+    configWith({ max_suspects: 25 }),
     "balancers[0].pools[0].max_suspects: 25 is no share of the pool, 0 to 1",
   ],
   [
-    one({ drain_limit: 10 }),
+    configWith({ drain_limit: 10 }),
     'balancers[0].pools[0].drain_limit: 10 has no unit; "10s" are seconds',
   ],
   [
-    one({ drain_limit: "ten" }),
+    configWith({ drain_limit: "ten" }),
     'balancers[0].pools[0].drain_limit: "ten" is no duration, "1.5s" is one',
   ],
   [
-    one({ drain_limit: "-1s" }),
+    configWith({ drain_limit: "-1s" }),
     'balancers[0].pools[0].drain_limit: "-1s" is out of range, 0s to 1h0m0s',
   ],
   [
-    one({ include_self: "yes" }),
+    configWith({ include_self: "yes" }),
     'balancers[0].pools[0].include_self: "yes" is neither true nor false',
   ],
   [
-    one({ server_options: "check\nbind :1" }),
+    configWith({ server_options: "check\nbind :1" }),
     'balancers[0].pools[0].server_options: "check\\nbind :1" has control characters or line ends in it',
   ],
   [
-    one({ server_options: "check # fast" }),
+    configWith({ server_options: "check # fast" }),
     'balancers[0].pools[0].server_options: "check # fast" has a # in it, which begins a comment',
   ],
   [
-    one({ name: "../etc" }),
+    configWith({ name: "../etc" }),
     'balancers[0].pools[0].name: "../etc" is no name of letters, digits and . _ -, at most 64',
   ],
   [
-    one({ members: "!role=web" }),
+    configWith({ members: "!role=web" }),
     'balancers[0].pools[0].name: is missing, and members "!role=web" gives none; a word would be right',
   ],
   [
-    one({ exclusive: { epoch: "x" } }),
+    configWith({ exclusive: { epoch: "x" } }),
     "balancers[0].pools[0].exclusive.epoch: there is no such key; known are epoch_tag, no_primary",
   ],
-  [one({ probe: true }), "balancers[0].pools[0].probe: true is no object"],
+  [configWith({ probe: true }), "balancers[0].pools[0].probe: true is no object"],
   [
-    one({ probe: { path: "health" } }),
+    configWith({ probe: { path: "health" } }),
     'balancers[0].pools[0].probe.path: "health" is no path of a URL, "/health" is one',
   ],
-  [one({ prot: 80 }), 'balancers[0].pools[0].prot: there is no such key, did you mean "port"?'],
-  [one({}, { confg: "x" }), 'balancers[0].confg: there is no such key, did you mean "config"?'],
   [
-    one({}, { generation: "http://x/" }),
+    configWith({ prot: 80 }),
+    'balancers[0].pools[0].prot: there is no such key, did you mean "port"?',
+  ],
+  [
+    configWith({}, { confg: "x" }),
+    'balancers[0].confg: there is no such key, did you mean "config"?',
+  ],
+  [
+    configWith({}, { generation: "http://x/" }),
     "balancers[0].generation: is for the kind nginx, this one is haproxy",
   ],
   [
-    one({}, { kind: "traefik" }),
+    configWith({}, { kind: "traefik" }),
     'balancers[0].kind: "traefik" is none of "haproxy", "nginx", "command"',
   ],
   [
-    one({}, { config: "/nowhere/lb.conf" }),
+    configWith({}, { config: "/nowhere/lb.conf" }),
     'balancers[0].kind: is missing, and "/nowhere/lb.conf" does not tell by name or content; one of "haproxy", "nginx", "command" would be right',
   ],
-  [one({}, { pools: [] }), "balancers[0].pools: has 0 items, 1 to 256 would be right"],
+  [configWith({}, { pools: [] }), "balancers[0].pools: has 0 items, 1 to 256 would be right"],
   [
-    one({}, { pools: undefined }),
+    configWith({}, { pools: undefined }),
     "balancers[0].pools: is missing; a list of 1 to 256: an object would be right",
   ],
   [
-    one({}, { config: "/etc/a", reload: "systemctl reload a" }),
+    configWith({}, { config: "/etc/a", reload: "systemctl reload a" }),
     'balancers[0].reload: "systemctl reload a" is no list; there is no shell, write ["program", "argument"]',
   ],
   [
-    one({}, { kind: "nginx", generation: "ftp://x" }),
+    configWith({}, { kind: "nginx", generation: "ftp://x" }),
     'balancers[0].generation: "ftp://x" is no URL that begins with http://',
   ],
-  [one({}, { governor: { quiet: "1s" } }), "balancers[0].governor.quiet: is longer than max_delay"],
   [
-    one({}, { governor: { retry: ["2s", "1s"] } }),
+    configWith({}, { governor: { quiet: "1s" } }),
+    "balancers[0].governor.quiet: is longer than max_delay",
+  ],
+  [
+    configWith({}, { governor: { retry: ["2s", "1s"] } }),
     "balancers[0].governor.retry: the first is longer than the second",
   ],
   [
-    one({}, { governor: { retry: ["2s"] } }),
+    configWith({}, { governor: { retry: ["2s"] } }),
     "balancers[0].governor.retry: has 1 items, 2 to 2 would be right",
   ],
-  [one({}, { damping: { reuse: 3 } }), "balancers[0].damping.reuse: 3 is not below suppress, 3"],
-  [one({}, { damping: { ceiling: 2 } }), "balancers[0].damping.suppress: 3 is above ceiling, 2"],
-  [one({}, {}, { settle_time: "20s" }), "settle_time: is longer than settle_limit"],
-  [one({}, {}, { ballancers: [] }), 'ballancers: there is no such key, did you mean "balancers"?'],
+  [
+    configWith({}, { damping: { reuse: 3 } }),
+    "balancers[0].damping.reuse: 3 is not below suppress, 3",
+  ],
+  [
+    configWith({}, { damping: { ceiling: 2 } }),
+    "balancers[0].damping.suppress: 3 is above ceiling, 2",
+  ],
+  [configWith({}, {}, { settle_time: "20s" }), "settle_time: is longer than settle_limit"],
+  [
+    configWith({}, {}, { ballancers: [] }),
+    'ballancers: there is no such key, did you mean "balancers"?',
+  ],
   [{}, "balancers: is missing; a list of one or more would be right"],
   [[], 'a list is no object, {"balancers": [...]} is one'],
-])("rejects %j with: %s", ([value, fault]) => {
-  expect(faultsOf(value)).toEqual([fault]);
+])("rejects %j with: %s", ([value, message]) => {
+  expect(validationErrors(value)).toEqual([message]);
 });
 
 test("reports all validation errors together", () => {
@@ -414,7 +432,7 @@ test("reports all validation errors together", () => {
       { kind: "nginx", pools: [{ members: "role=web", portt: 1 }] },
     ],
   };
-  expect(faultsOf(value).map((fault) => fault.split(":")[0])).toEqual([
+  expect(validationErrors(value).map((message) => message.split(":")[0])).toEqual([
     "interval",
     "balancers[0].pools[1].members",
     "balancers[0].pools[1].port",
@@ -426,23 +444,23 @@ test("reports all validation errors together", () => {
 
 test("reports the first 50 errors and counts the rest", () => {
   const pools = Array.from({ length: 200 }, () => ({ members: "role=web", port: 0 }));
-  const faults = faultsOf({ balancers: [{ config: "/haproxy.cfg", pools }] });
-  expect(faults.length).toBe(51);
-  expect(faults.at(-1)).toBe("and 150 faults more");
+  const errors = validationErrors({ balancers: [{ config: "/haproxy.cfg", pools }] });
+  expect(errors.length).toBe(51);
+  expect(errors.at(-1)).toBe("and 150 faults more");
 });
 
 test("rejects duplicate balancer names, config files and pool names", () => {
-  const [balancer] = decode(one({})).balancers;
+  const [balancer] = decode(configWith({})).balancers;
   expect(balancer).toBeDefined();
   const same = {
     config: "/etc/haproxy.cfg",
     pools: [{ members: "role=a" }, { members: "tier=a" }],
   };
-  expect(faultsOf({ balancers: [same] })).toEqual([
+  expect(validationErrors({ balancers: [same] })).toEqual([
     'balancers[0].pools[1].name: "a" is that of balancers[0].pools[0] as well',
   ]);
-  const alone = { ...same, pools: [{ members: "role=a" }] };
-  expect(faultsOf({ balancers: [alone, alone] })).toEqual([
+  const singlePool = { ...same, pools: [{ members: "role=a" }] };
+  expect(validationErrors({ balancers: [singlePool, singlePool] })).toEqual([
     'balancers[1].name: "haproxy" is that of balancers[0] as well',
     'balancers[1].config: "/etc/haproxy.cfg" is that of balancers[0] as well',
   ]);
@@ -463,31 +481,33 @@ describe("proxy kind detection", () => {
   });
 
   test("prefers the file's content over its name", () => {
-    const file = join(folder, "haproxy.conf");
+    const file = join(directory, "haproxy.conf");
     writeFileSync(file, "upstream web {\n}\n");
-    const [balancer] = decode(one({}, { config: file })).balancers;
+    const [balancer] = decode(configWith({}, { config: file })).balancers;
     expect(balancer?.proxy.kind).toBe("nginx");
   });
 });
 
 describe("readLbConfig", () => {
-  const least = { balancers: [{ config: "haproxy.cfg", pools: [{ members: "role=web" }] }] };
+  const minimal = { balancers: [{ config: "haproxy.cfg", pools: [{ members: "role=web" }] }] };
   const write = (text: string): string => {
-    const file = join(folder, "lb.json");
+    const file = join(directory, "lb.json");
     writeFileSync(file, text);
     return file;
   };
 
   test("resolves relative paths against the config file's directory", () => {
-    const { balancers } = readLbConfig(write(JSON.stringify(least)));
-    expect(balancers[0]?.file).toBe(join(folder, "haproxy.cfg"));
+    const { balancers } = readLbConfig(write(JSON.stringify(minimal)));
+    expect(balancers[0]?.file).toBe(join(directory, "haproxy.cfg"));
   });
 
   test("reads the load_balancer section of an agent config file", () => {
-    const file = write(JSON.stringify({ node_name: "lb1", load_balancer: least }));
-    expect(readLbConfig(file)).toEqual(readLbConfig(write(JSON.stringify(least))));
-    const wrong = write(JSON.stringify({ load_balancer: {} }));
-    expect(() => readLbConfig(wrong)).toThrow(`${wrong}: load_balancer: balancers: is missing`);
+    const file = write(JSON.stringify({ node_name: "lb1", load_balancer: minimal }));
+    expect(readLbConfig(file)).toEqual(readLbConfig(write(JSON.stringify(minimal))));
+    const invalidFile = write(JSON.stringify({ load_balancer: {} }));
+    expect(() => readLbConfig(invalidFile)).toThrow(
+      `${invalidFile}: load_balancer: balancers: is missing`,
+    );
   });
 
   test("reports the line and column of a JSON syntax error", () => {
@@ -498,7 +518,7 @@ describe("readLbConfig", () => {
   });
 
   test("reports a missing file", () => {
-    const missing = join(folder, "missing.json");
+    const missing = join(directory, "missing.json");
     expect(() => readLbConfig(missing)).toThrow(
       new OperatorError(
         `The load balancer's configuration ${missing} cannot be read: no such file or directory`,
@@ -543,9 +563,9 @@ describe("decodeLbConfig fuzzing", () => {
       fc.property(fc.oneof(fc.jsonValue(), keyed.value), (value) => {
         try {
           expect(decode(JSON.parse(JSON.stringify(value))).balancers.length).toBeGreaterThan(0);
-        } catch (thrown) {
-          if (!(thrown instanceof OperatorError)) throw thrown;
-          for (const line of thrown.message.split("\n")) {
+        } catch (error) {
+          if (!(error instanceof OperatorError)) throw error;
+          for (const line of error.message.split("\n")) {
             expect(line).toMatch(/^lb\.json: /);
             expect(line.length).toBeLessThan(600);
           }
@@ -559,8 +579,8 @@ describe("decodeLbConfig fuzzing", () => {
     const keys = ["members", "port", "probe", "exclusive", "on_suspect", "drain_limit", "name"];
     fc.assert(
       fc.property(fc.constantFrom(...keys), fc.jsonValue(), (key, value) => {
-        for (const fault of faultsOf(one({ [key]: value }))) {
-          expect(fault).toMatch(/^balancers\[0\]\.pools\[0\]\.\w+/);
+        for (const message of validationErrors(configWith({ [key]: value }))) {
+          expect(message).toMatch(/^balancers\[0\]\.pools\[0\]\.\w+/);
         }
       }),
     );

@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { decodeLbConfig } from "../../src/lb/config/config-file.js";
-import { configReference } from "./config-reference.js";
+import { renderConfigReference } from "./config-reference.js";
 
 const file = new URL("../../handlers/lb/README.md", import.meta.url);
 const begin = "<!-- keys: held true by a test, UPDATE_REFERENCE=1 writes them -->\n";
@@ -11,10 +11,10 @@ test("the README reference matches the key definitions", () => {
   const text = readFileSync(file, "utf8");
   const [before = "", rest = ""] = text.split(begin);
   const [keys, after = ""] = rest.split(end);
-  const wanted = `\n${configReference()}\n`;
+  const expected = `\n${renderConfigReference()}\n`;
   if (process.env.UPDATE_REFERENCE === "1") {
-    writeFileSync(file, `${before}${begin}${wanted}${end}${after}`);
-  } else expect(keys).toBe(wanted);
+    writeFileSync(file, `${before}${begin}${expected}${end}${after}`);
+  } else expect(keys).toBe(expected);
 });
 
 test("every JSON example in the README is a valid configuration", () => {

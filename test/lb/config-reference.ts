@@ -15,7 +15,7 @@ import {
 import { type ConfigKey, type ConfigSchema, keyName } from "../../src/lb/config/decode.js";
 
 /** Renders the reference of all config keys as Markdown, with one table per object. */
-export function configReference(): string {
+export function renderConfigReference(): string {
   return [
     table("The whole", "", topLevelKeys, ["`balancers`", "required", "The proxies, one or more."]),
     table(
@@ -46,35 +46,39 @@ export function configReference(): string {
 
 function table<T>(
   title: string,
-  about: string,
-  shape: ConfigSchema<T>,
+  description: string,
+  schema: ConfigSchema<T>,
   ...first: readonly string[][]
 ): string {
-  const rows = Object.entries<ConfigKey<unknown>>(shape).map(([field, key]) => {
+  const rows = Object.entries<ConfigKey<unknown>>(schema).map(([field, key]) => {
     const expects = key.decoder.expects === "an object" ? "" : `; ${key.decoder.expects}`;
-    return [`\`${keyName(field, key)}\``, shownDefault(key), `${key.description}${note(expects)}`];
+    return [
+      `\`${keyName(field, key)}\``,
+      formatDefault(key),
+      `${key.description}${formatValidValues(expects)}`,
+    ];
   });
   const all = [["key", "default", "meaning"], ["---", "---", "---"], ...first, ...rows];
   const lines = all.map(
     (row) => `| ${row.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`,
   );
-  const intro = about === "" ? "" : `${about}\n\n`;
+  const intro = description === "" ? "" : `${description}\n\n`;
   return `### ${title}\n\n${intro}${lines.join("\n")}\n`;
 }
 
 /** Formats the description of the valid values in parentheses. */
-function note(expects: string): string {
+function formatValidValues(expects: string): string {
   const text = expects.replace(/^; /, "");
   return text === "" ? "" : ` (${text})`;
 }
 
 /** Formats a key's default as it would be written in the config file. */
-function shownDefault({ fallback, decoder, whenOmitted }: ConfigKey<unknown>): string {
+function formatDefault({ fallback, decoder, whenOmitted }: ConfigKey<unknown>): string {
   if (fallback === undefined) return "required";
   if (whenOmitted !== undefined) return whenOmitted;
   const value = fallback() ?? false;
   if (isObject(value)) return "see below";
-  const written = (_key: string, one: unknown): unknown =>
-    typeof one === "number" && decoder.expects.includes("duration") ? formatDuration(one) : one;
-  return `\`${JSON.stringify(value, written)}\``;
+  const replacer = (_key: string, item: unknown): unknown =>
+    typeof item === "number" && decoder.expects.includes("duration") ? formatDuration(item) : item;
+  return `\`${JSON.stringify(value, replacer)}\``;
 }

@@ -17,25 +17,25 @@ import { OperatorError } from "../../src/base/errors.js";
 import { ConfigStore } from "../../src/lb/file/config-store.js";
 import type { Disk } from "../../src/lb/file/disk.js";
 import { tempDir } from "../agent/temp-dir.js";
-import { Crash, type Faults, FaultyDisk } from "./faulty-disk.js";
+import { type DiskFaultOptions, FaultyDisk, SimulatedCrash } from "./faulty-disk.js";
 
-interface Place {
+interface Fixture {
   readonly file: string;
-  readonly folder: string;
+  readonly directory: string;
   open(disk?: Disk): Promise<ConfigStore>;
   text(): string;
 }
 
-function place(text: string | undefined = "old\n", backups = 3): Place {
+function createFixture(text: string | undefined = "old\n", backups = 3): Fixture {
   const root = tempDir();
-  const [etc, folder] = [join(root, "etc"), join(root, "state")];
+  const [etc, directory] = [join(root, "etc"), join(root, "state")];
   mkdirSync(etc);
   const file = join(etc, "proxy.cfg");
   if (text !== undefined) writeFileSync(file, text);
   return {
     file,
-    folder,
-    open: (disk) => ConfigStore.open({ file, directory: folder, backups, ...(disk && { disk }) }),
+    directory,
+    open: (disk) => ConfigStore.open({ file, directory, backups, ...(disk && { disk }) }),
     text: () => readFileSync(file, "utf8"),
   };
 }
@@ -47,7 +47,7 @@ async function replace(store: ConfigStore, text: string): Promise<void> {
 }
 
 test("replaces the file atomically, preserves owner and mode, and leaves no temporary files", async () => {
-  const { file, open, text } = place();
+  const { file, open, text } = createFixture();
   chmodSync(file, 0o640);
   if (process.getuid?.() === 0) chownSync(file, 65_534, 65_534);
   const before = statSync(file);
@@ -66,7 +66,7 @@ test("replaces the file atomically, preserves owner and mode, and leaves no temp
 });
 
 test("preserves a byte order mark and excludes it from the text", async () => {
-  const { file, open } = place("\ufeffZürich\r\n");
+  const { file, open } = createFixture("\ufeffZürich\r\n");
   const store = await open();
   expect(await store.read()).toBe("Zürich\r\n");
   await replace(store, "Zürich\r\nnew\r\n");
@@ -84,17 +84,17 @@ test("creates a missing file with mode 0600", async () => {
 });
 
 test("replaces the target of a symlink and keeps the link", async () => {
-  const { file, folder } = place();
+  const { file, directory } = createFixture();
   const link = join(tempDir(), "link.cfg");
   symlinkSync(file, link);
-  const store = await ConfigStore.open({ file: link, directory: folder, backups: 3 });
+  const store = await ConfigStore.open({ file: link, directory, backups: 3 });
   await replace(store, "new\n");
   expect(lstatSync(link).isSymbolicLink()).toBe(true);
   expect(readFileSync(file, "utf8")).toBe("new\n");
 });
 
 test("removes a staged file on discard and on the next open", async () => {
-  const { file, open } = place();
+  const { file, open } = createFixture();
   const store = await open();
   await store.read();
   const staged = await store.stage("new\n");
@@ -107,7 +107,7 @@ test("removes a staged file on discard and on the next open", async () => {
 
 describe("ConfigStore.restore", () => {
   test("restores the last confirmed contents after a restart", async () => {
-    const { open, text } = place();
+    const { open, text } = createFixture();
     const store = await open();
     await replace(store, "good\n");
     await store.confirm();
@@ -120,7 +120,7 @@ describe("ConfigStore.restore", () => {
   });
 
   test("restores the original contents if none were confirmed", async () => {
-    const { open, text } = place();
+    const { open, text } = createFixture();
     const store = await open();
     expect(store.lastGood()).toBeUndefined();
     for (const text of ["bad 1\n", "bad 2\n", "bad 3\n", "bad 4\n", "bad 5\n"])
@@ -130,35 +130,35 @@ describe("ConfigStore.restore", () => {
   });
 
   test("backs up manual edits before restoring", async () => {
-    const { open, file, folder } = place();
+    const { open, file, directory } = createFixture();
     const store = await open();
     await replace(store, "good\n");
     await store.confirm();
     writeFileSync(file, "by hand\n");
     await store.restore();
-    const kept = readdirSync(join(folder, "backups")).map((name) =>
-      readFileSync(join(folder, "backups", name), "utf8"),
+    const backedUp = readdirSync(join(directory, "backups")).map((name) =>
+      readFileSync(join(directory, "backups", name), "utf8"),
     );
-    expect(kept).toContain("by hand\n");
+    expect(backedUp).toContain("by hand\n");
   });
 });
 
 test("keeps the configured number of backups plus the last good version", async () => {
-  const { open, folder } = place("0", 2);
+  const { open, directory } = createFixture("0", 2);
   const store = await open();
   await store.read();
   await store.confirm();
   for (const text of ["1", "2", "3", "4"]) await replace(store, text);
-  const backups = join(folder, "backups");
-  const kept = (): string[] =>
+  const backups = join(directory, "backups");
+  const backedUp = (): string[] =>
     readdirSync(backups).map((name) => readFileSync(join(backups, name), "utf8"));
-  expect(kept()).toEqual(["0", "2", "3"]);
+  expect(backedUp()).toEqual(["0", "2", "3"]);
   await store.confirm();
-  expect(kept()).toEqual(["3", "4"]);
+  expect(backedUp()).toEqual(["3", "4"]);
 });
 
 test("does not overwrite a file that changed between read and commit", async () => {
-  const { open, file, text } = place();
+  const { open, file, text } = createFixture();
   const store = await open();
   await store.read();
   await store.stage("new\n");
@@ -170,17 +170,17 @@ test("does not overwrite a file that changed between read and commit", async () 
 });
 
 test("preserves bytes that are not valid UTF-8", async () => {
-  const { open, file } = place();
-  const foreign = Buffer.from([0x23, 0xfc, 0xff, 0x0d, 0x0a]);
-  writeFileSync(file, foreign);
+  const { open, file } = createFixture();
+  const nonUtf8 = Buffer.from([0x23, 0xfc, 0xff, 0x0d, 0x0a]);
+  writeFileSync(file, nonUtf8);
   const store = await open();
   const text = (await store.read()) ?? "";
   await store.stage(`${text}server\n`);
   await store.commit();
-  expect(readFileSync(file)).toEqual(Buffer.concat([foreign, Buffer.from("server\n")]));
+  expect(readFileSync(file)).toEqual(Buffer.concat([nonUtf8, Buffer.from("server\n")]));
   await replace(store, "other\n");
   await store.restore();
-  expect(readFileSync(file)).toEqual(foreign);
+  expect(readFileSync(file)).toEqual(nonUtf8);
 });
 
 test("rejects a path that is not a regular file", async () => {
@@ -190,7 +190,7 @@ test("rejects a path that is not a regular file", async () => {
 });
 
 /** Replaces and confirms the file, as a reconciliation does. Returns the error, if any. */
-async function round(store: ConfigStore, text: string): Promise<unknown> {
+async function writeAndConfirm(store: ConfigStore, text: string): Promise<unknown> {
   try {
     await replace(store, text);
     await store.confirm();
@@ -201,12 +201,12 @@ async function round(store: ConfigStore, text: string): Promise<unknown> {
 }
 
 /** Counts the disk operations of a write without injected faults. */
-async function stepsOfRound(pinned: boolean): Promise<{ opening: number; all: number }> {
-  const { file, open } = place();
+async function countDiskSteps(pinned: boolean): Promise<{ opening: number; all: number }> {
+  const { file, open } = createFixture();
   const disk = new FaultyDisk({ at: 0, kind: "ENOSPC", ...(pinned && { pinned: file }) });
   const store = await open(disk);
   const opening = disk.steps;
-  expect(await round(store, "new and longer\n")).toBeUndefined();
+  expect(await writeAndConfirm(store, "new and longer\n")).toBeUndefined();
   return { opening, all: disk.steps };
 }
 
@@ -218,14 +218,14 @@ describe.for([
   test.for(pinned ? ["new and longer\n", "n\n"] : ["new\n"])(
     "leaves the old or the new contents after a crash at any step (%j)",
     async (next) => {
-      const { all } = await stepsOfRound(pinned);
+      const { all } = await countDiskSteps(pinned);
       for (let at = 1; at <= all; at += 1) {
-        const { file, open, text } = place();
-        const faults: Faults = { at, kind: "crash", ...(pinned && { pinned: file }) };
+        const { file, open, text } = createFixture();
+        const faults: DiskFaultOptions = { at, kind: "crash", ...(pinned && { pinned: file }) };
         const opened = await open(new FaultyDisk(faults)).catch((error: unknown) => error);
         if (opened instanceof ConfigStore) {
-          const error = await round(opened, next);
-          if (error !== undefined) expect(error, `step ${at}`).toBeInstanceOf(Crash);
+          const error = await writeAndConfirm(opened, next);
+          if (error !== undefined) expect(error, `step ${at}`).toBeInstanceOf(SimulatedCrash);
         }
         if (!pinned) expect(["old\n", next], `step ${at}`).toContain(text());
         const second = new FaultyDisk({ at: 0, kind: "ENOSPC", ...(pinned && { pinned: file }) });
@@ -233,7 +233,7 @@ describe.for([
         expect(["old\n", next], `step ${at}`).toContain(text());
         expect(readdirSync(join(file, "..")), `step ${at}`).toEqual(["proxy.cfg"]);
         expect(["old\n", next, undefined], `step ${at}`).toContain(store.lastGood());
-        expect(await round(store, "newest\n"), `step ${at}`).toBeUndefined();
+        expect(await writeAndConfirm(store, "newest\n"), `step ${at}`).toBeUndefined();
         expect(store.lastGood()).toBe("newest\n");
         expect(text()).toBe("newest\n");
       }
@@ -241,17 +241,17 @@ describe.for([
   );
 
   test("leaves the old or the new contents after an I/O error at any step", async () => {
-    const { opening, all } = await stepsOfRound(pinned);
+    const { opening, all } = await countDiskSteps(pinned);
     for (let at = opening + 1; at <= all; at += 1) {
-      const { file, open, text } = place();
+      const { file, open, text } = createFixture();
       const disk = new FaultyDisk({ at, kind: "ENOSPC", ...(pinned && { pinned: file }) });
       const store = await open(disk);
-      const error = await round(store, "new and longer\n");
+      const error = await writeAndConfirm(store, "new and longer\n");
       // Some failures are harmless, such as removing a missing file or syncing a directory.
       if (error !== undefined) expect(error, `step ${at}`).toBeInstanceOf(OperatorError);
       expect(["old\n", "new and longer\n"], `step ${at}`).toContain(text());
       if (error === undefined) expect(text(), `step ${at}`).toBe("new and longer\n");
-      expect(await round(store, "newest\n"), `step ${at}`).toBeUndefined();
+      expect(await writeAndConfirm(store, "newest\n"), `step ${at}`).toBeUndefined();
       expect(text()).toBe("newest\n");
       expect(readdirSync(join(file, "..")), `step ${at}`).toEqual(["proxy.cfg"]);
     }
@@ -261,23 +261,23 @@ describe.for([
 test("the file always holds a complete version after repeated crashes", {
   timeout: 90_000,
 }, async () => {
-  const life = fc.record({ at: fc.integer({ min: 1, max: 60 }), pinned: fc.boolean() });
+  const crashPoint = fc.record({ at: fc.integer({ min: 1, max: 60 }), pinned: fc.boolean() });
   await fc.assert(
-    fc.asyncProperty(fc.array(life, { minLength: 1, maxLength: 6 }), async (lives) => {
-      const { file, open, text } = place();
-      const meant = new Set(["old\n"]);
-      for (const [index, { at, pinned }] of lives.entries()) {
+    fc.asyncProperty(fc.array(crashPoint, { minLength: 1, maxLength: 6 }), async (crashPoints) => {
+      const { file, open, text } = createFixture();
+      const validContents = new Set(["old\n"]);
+      for (const [index, { at, pinned }] of crashPoints.entries()) {
         const disk = new FaultyDisk({ at, kind: "crash", ...(pinned && { pinned: file }) });
         const store = await open(disk).catch(() => undefined);
         if (store === undefined) continue;
         for (const part of ["a", "b".repeat(50), "c"]) {
-          meant.add(`${part}${index}\n`);
-          if ((await round(store, `${part}${index}\n`)) !== undefined) break;
+          validContents.add(`${part}${index}\n`);
+          if ((await writeAndConfirm(store, `${part}${index}\n`)) !== undefined) break;
         }
       }
       const store = await open();
-      expect(meant).toContain(await store.read());
-      expect(meant).toContain(text());
+      expect(validContents).toContain(await store.read());
+      expect(validContents).toContain(text());
     }),
     { seed: 1, numRuns: 40 },
   );

@@ -4,34 +4,35 @@ import type { BalancerConfig, PoolConfig } from "../../src/lb/config/config.js";
 import type { LbMember } from "../../src/lb/model.js";
 import type { PolicyDecision } from "../../src/lb/policy/decision.js";
 import {
-  Bench,
-  edge,
-  holdsOf,
-  type MemberTraits,
+  edgeConfig,
+  formatHolds,
+  type MemberOverrides,
   member,
+  PolicyHarness,
   primaryPool,
-  ready,
-  settle,
-  tcpProbe,
-  told,
+  readyNodes,
+  serverStates,
+  settleConfig,
+  tcpCheck,
 } from "./support/policy.js";
 import "../support/seed.js";
 
 function withPrimary(changes: Partial<PoolConfig> = {}): BalancerConfig {
-  return { ...edge, pools: [{ ...primaryPool, ...changes }] };
+  return { ...edgeConfig, pools: [{ ...primaryPool, ...changes }] };
 }
 
-const holding = withPrimary({ exclusive: { epochTag: "role_epoch", noPrimary: "hold" } });
+const holdConfig = withPrimary({ exclusive: { epochTag: "role_epoch", noPrimary: "hold" } });
 
 /** Creates a member that claims to be the primary, optionally with an epoch. */
-function primary(name: string, epoch?: string, traits: MemberTraits = {}): LbMember {
+function primary(name: string, epoch?: string, traits: MemberOverrides = {}): LbMember {
   const epochs: Record<string, string> = epoch === undefined ? {} : { role_epoch: epoch };
   return member(name, { ...traits, tags: { role: "primary", ...epochs, ...traits.tags } });
 }
 
 const replica = (name: string): LbMember => member(name, { tags: { role: "replica" } });
 
-const said = (decision: PolicyDecision): readonly string[] => told(decision, "primary");
+const primaryStates = (decision: PolicyDecision): readonly string[] =>
+  serverStates(decision, "primary");
 
 describe("ExclusivePool", () => {
   test.for<[string, readonly LbMember[], readonly string[], boolean]>([
@@ -61,33 +62,33 @@ describe("ExclusivePool", () => {
       false,
     ],
   ])("elects %s as primary", ([_, members, expected, held]) => {
-    const decision = new Bench(withPrimary(), members).decide();
-    expect(said(decision)).toEqual(expected);
-    expect(holdsOf(decision)).toEqual(held ? ["no single primary: db1 db2"] : []);
+    const decision = new PolicyHarness(withPrimary(), members).decide();
+    expect(primaryStates(decision)).toEqual(expected);
+    expect(formatHolds(decision)).toEqual(held ? ["no single primary: db1 db2"] : []);
   });
 
   test("marks the old primary out when a new primary becomes ready", () => {
-    const bench = new Bench(withPrimary(), [primary("db1", "1"), replica("db2")]);
-    bench.decide();
-    const decision = bench.see([replica("db1"), primary("db2", "2")]);
-    expect(said(decision)).toEqual(["db1 out rival", "db2 ready alive"]);
-    expect(said(bench.pass(10_000))).toEqual(["db2 ready alive"]);
+    const harness = new PolicyHarness(withPrimary(), [primary("db1", "1"), replica("db2")]);
+    harness.decide();
+    const decision = harness.setMembers([replica("db1"), primary("db2", "2")]);
+    expect(primaryStates(decision)).toEqual(["db1 out rival", "db2 ready alive"]);
+    expect(primaryStates(harness.advance(10_000))).toEqual(["db2 ready alive"]);
   });
 
   test("marks a draining primary out when a new primary becomes ready", () => {
-    const bench = new Bench(withPrimary(), [primary("db1", "1")]);
+    const harness = new PolicyHarness(withPrimary(), [primary("db1", "1")]);
     const draining = primary("db1", "1", { tags: { state: "draining" } });
-    expect(said(bench.see([draining]))).toEqual(["db1 drain draining"]);
-    expect(said(bench.see([draining, primary("db2", "2")]))).toEqual([
+    expect(primaryStates(harness.setMembers([draining]))).toEqual(["db1 drain draining"]);
+    expect(primaryStates(harness.setMembers([draining, primary("db2", "2")]))).toEqual([
       "db1 out rival",
       "db2 ready alive",
     ]);
   });
 
   test("keeps the current primary when two members claim the same epoch", () => {
-    const bench = new Bench(withPrimary(), [primary("db2", "4")]);
-    const decision = bench.see([primary("db1", "4"), primary("db2", "4")]);
-    expect(said(decision)).toEqual(["db1 out rival", "db2 ready alive"]);
+    const harness = new PolicyHarness(withPrimary(), [primary("db2", "4")]);
+    const decision = harness.setMembers([primary("db1", "4"), primary("db2", "4")]);
+    expect(primaryStates(decision)).toEqual(["db1 out rival", "db2 ready alive"]);
     expect(decision.desired.holds).toEqual([
       {
         pool: "primary",
@@ -98,13 +99,13 @@ describe("ExclusivePool", () => {
         until: undefined,
       },
     ]);
-    expect(holdsOf(bench.see([primary("db1", "5"), primary("db2", "4")]))).toEqual([]);
-    expect(ready(bench.decide(), "primary")).toEqual(["db1"]);
+    expect(formatHolds(harness.setMembers([primary("db1", "5"), primary("db2", "4")]))).toEqual([]);
+    expect(readyNodes(harness.decide(), "primary")).toEqual(["db1"]);
   });
 
   test("treats a primary that restarts at another address as a new server", () => {
-    const bench = new Bench(withPrimary(), [primary("db1", "1")]);
-    const decision = bench.see([primary("db1", "1", { ip: "10.9.9.9" })]);
+    const harness = new PolicyHarness(withPrimary(), [primary("db1", "1")]);
+    const decision = harness.setMembers([primary("db1", "1", { ip: "10.9.9.9" })]);
     expect(decision.desired.pools[0]?.servers).toMatchObject([
       { ip: "10.0.0.1", admission: "out", cause: "rival" },
       { ip: "10.9.9.9", admission: "ready", cause: "alive" },
@@ -112,13 +113,13 @@ describe("ExclusivePool", () => {
   });
 
   test("keeps the primary despite suspicion and flapping", () => {
-    const bench = new Bench(withPrimary(), [primary("db1")]);
-    expect(said(bench.see([primary("db1", undefined, { suspected: true })]))).toEqual([
-      "db1 ready alive",
-    ]);
+    const harness = new PolicyHarness(withPrimary(), [primary("db1")]);
+    expect(
+      primaryStates(harness.setMembers([primary("db1", undefined, { suspected: true })])),
+    ).toEqual(["db1 ready alive"]);
     for (let time = 0; time < 9; time += 1) {
-      bench.see([primary("db1", undefined, { status: "failed" })]);
-      expect(said(bench.see([primary("db1")]))).toEqual(["db1 ready alive"]);
+      harness.setMembers([primary("db1", undefined, { status: "failed" })]);
+      expect(primaryStates(harness.setMembers([primary("db1")]))).toEqual(["db1 ready alive"]);
     }
   });
 
@@ -140,76 +141,78 @@ describe("ExclusivePool", () => {
       ["db1 drain maintenance"],
     ],
   ])("applies no_primary when the last primary %s", ([_, members, held, refused]) => {
-    const keeper = new Bench(holding, [primary("db1", "1")]);
-    keeper.pass(60_000);
-    const decision = keeper.see(members);
-    expect(said(decision)).toEqual(held);
+    const holdHarness = new PolicyHarness(holdConfig, [primary("db1", "1")]);
+    holdHarness.advance(60_000);
+    const decision = holdHarness.setMembers(members);
+    expect(primaryStates(decision)).toEqual(held);
     const isHeld = held[0] === "db1 ready held";
-    expect(holdsOf(decision)).toEqual(isHeld ? ["no single primary: db1"] : []);
-    const refuser = new Bench(withPrimary(), [primary("db1", "1")]);
-    refuser.pass(60_000);
-    expect(said(refuser.see(members))).toEqual(refused);
+    expect(formatHolds(decision)).toEqual(isHeld ? ["no single primary: db1"] : []);
+    const refuseHarness = new PolicyHarness(withPrimary(), [primary("db1", "1")]);
+    refuseHarness.advance(60_000);
+    expect(primaryStates(refuseHarness.setMembers(members))).toEqual(refused);
   });
 
   test("releases a held primary for a new primary or on accept", () => {
-    const bench = new Bench(holding, [primary("db1", "1")]);
-    bench.see([replica("db1")]);
-    expect(said(bench.see([replica("db1"), primary("db2", "2")]))).toEqual([
+    const harness = new PolicyHarness(holdConfig, [primary("db1", "1")]);
+    harness.setMembers([replica("db1")]);
+    expect(primaryStates(harness.setMembers([replica("db1"), primary("db2", "2")]))).toEqual([
       "db1 out rival",
       "db2 ready alive",
     ]);
-    bench.see([replica("db1"), replica("db2")]);
-    expect(bench.order({ kind: "accept" })).toBe("primary: 1 let go (db2)");
-    expect(ready(bench.decide(), "primary")).toEqual([]);
-    expect(bench.order({ kind: "accept" })).toBe("nothing is held");
+    harness.setMembers([replica("db1"), replica("db2")]);
+    expect(harness.execute({ kind: "accept" })).toBe("primary: 1 let go (db2)");
+    expect(readyNodes(harness.decide(), "primary")).toEqual([]);
+    expect(harness.execute({ kind: "accept" })).toBe("nothing is held");
   });
 
   test("keeps a failed primary that passes health checks until another member claims the role", () => {
-    const bench = new Bench(withPrimary({ probe: tcpProbe }), [primary("db1", "1")]);
+    const harness = new PolicyHarness(withPrimary({ probe: tcpCheck }), [primary("db1", "1")]);
     const failed = primary("db1", "1", { status: "failed" });
-    expect(said(bench.see([failed]))).toEqual(["db1 drain failed"]);
-    bench.answers.set("10.0.0.1:5432", "yes");
-    expect(said(bench.decide())).toEqual(["db1 ready disputed"]);
-    expect(said(bench.see([failed, primary("db2", "2")]))).toEqual([
+    expect(primaryStates(harness.setMembers([failed]))).toEqual(["db1 drain failed"]);
+    harness.checkResults.set("10.0.0.1:5432", "yes");
+    expect(primaryStates(harness.decide())).toEqual(["db1 ready disputed"]);
+    expect(primaryStates(harness.setMembers([failed, primary("db2", "2")]))).toEqual([
       "db1 out failed",
       "db2 ready alive",
     ]);
-    bench.answers.set("10.0.0.2:5432", "no");
-    expect(said(bench.see([primary("db2", "2", { status: "failed" })]))).toContain(
-      "db2 out failed",
-    );
+    harness.checkResults.set("10.0.0.2:5432", "no");
+    expect(
+      primaryStates(harness.setMembers([primary("db2", "2", { status: "failed" })])),
+    ).toContain("db2 out failed");
   });
 
   test.for(["hold", "refuse"] as const)(
     "does not restore a failed primary after a failed health check, even if later checks pass (%s)",
     (noPrimary) => {
       const exclusive = { epochTag: "role_epoch", noPrimary };
-      const bench = new Bench(withPrimary({ exclusive, probe: tcpProbe }), [primary("db1")]);
+      const harness = new PolicyHarness(withPrimary({ exclusive, probe: tcpCheck }), [
+        primary("db1"),
+      ]);
       const suspected = primary("db1", undefined, { suspected: true });
       const failed = primary("db1", undefined, { status: "failed" });
-      const silences: readonly (readonly LbMember[])[] = [[suspected], [failed]];
-      for (const members of silences) {
-        bench.answers.set("10.0.0.1:5432", "no");
-        bench.see(members);
-        bench.answers.set("10.0.0.1:5432", "yes");
-        expect(said(bench.see([failed]))).toEqual(["db1 out failed"]);
-        expect(said(bench.see([primary("db1")]))).toEqual(["db1 ready alive"]);
+      const views: readonly (readonly LbMember[])[] = [[suspected], [failed]];
+      for (const members of views) {
+        harness.checkResults.set("10.0.0.1:5432", "no");
+        harness.setMembers(members);
+        harness.checkResults.set("10.0.0.1:5432", "yes");
+        expect(primaryStates(harness.setMembers([failed]))).toEqual(["db1 out failed"]);
+        expect(primaryStates(harness.setMembers([primary("db1")]))).toEqual(["db1 ready alive"]);
       }
     },
   );
 
   test("gives an operator override precedence over epochs", () => {
     const claims = [primary("db1", "1"), primary("db2", "2"), primary("db3", "3")];
-    const bench = new Bench(withPrimary(), claims);
-    bench.order({ kind: "override", node: "db1", admission: "ready" });
-    expect(said(bench.decide())).toEqual([
+    const harness = new PolicyHarness(withPrimary(), claims);
+    harness.execute({ kind: "override", node: "db1", admission: "ready" });
+    expect(primaryStates(harness.decide())).toEqual([
       "db1 ready overridden",
       "db2 out rival",
       "db3 out rival",
     ]);
-    bench.order({ kind: "override", node: "db1", admission: "none" });
-    bench.order({ kind: "override", node: "db3", admission: "out" });
-    expect(said(bench.decide())).toEqual([
+    harness.execute({ kind: "override", node: "db1", admission: "none" });
+    harness.execute({ kind: "override", node: "db3", admission: "out" });
+    expect(primaryStates(harness.decide())).toEqual([
       "db1 out rival",
       "db2 ready alive",
       "db3 out overridden",
@@ -217,29 +220,29 @@ describe("ExclusivePool", () => {
   });
 
   test("keeps the primary across an agent restart", () => {
-    const bench = new Bench(withPrimary(), [primary("db2", "4")]);
-    bench.decide();
-    bench.restart();
-    bench.see([primary("db1", "4"), primary("db2", "4")]);
-    expect(ready(bench.pass(settle.settleTime), "primary")).toEqual(["db2"]);
-    bench.restart();
-    bench.see([]);
-    expect(said(bench.pass(settle.settleTime))).toEqual(["db2 ready held"]);
-    expect(said(bench.pass(settle.settleLimit))).toEqual([]);
+    const harness = new PolicyHarness(withPrimary(), [primary("db2", "4")]);
+    harness.decide();
+    harness.restart();
+    harness.setMembers([primary("db1", "4"), primary("db2", "4")]);
+    expect(readyNodes(harness.advance(settleConfig.settleTime), "primary")).toEqual(["db2"]);
+    harness.restart();
+    harness.setMembers([]);
+    expect(primaryStates(harness.advance(settleConfig.settleTime))).toEqual(["db2 ready held"]);
+    expect(primaryStates(harness.advance(settleConfig.settleLimit))).toEqual([]);
   });
 
   test("holds a failed primary while the agent is isolated", () => {
-    const bench = new Bench(withPrimary(), [primary("db1", "1")]);
-    const alone = { health: { isolated: true, awareness: 0 } };
-    expect(said(bench.see([primary("db1", "1", { status: "failed" })], alone))).toEqual([
-      "db1 ready held",
-    ]);
+    const harness = new PolicyHarness(withPrimary(), [primary("db1", "1")]);
+    const isolatedView = { health: { isolated: true, awareness: 0 } };
+    expect(
+      primaryStates(harness.setMembers([primary("db1", "1", { status: "failed" })], isolatedView)),
+    ).toEqual(["db1 ready held"]);
   });
 
   test("rejects a member with an invalid role_epoch and keeps the current primary", () => {
-    const bench = new Bench(withPrimary(), [primary("db1", "1")]);
-    const decision = bench.see([primary("db1", "1"), primary("db2", "9e9")]);
-    expect(said(decision)).toEqual(["db1 ready alive"]);
+    const harness = new PolicyHarness(withPrimary(), [primary("db1", "1")]);
+    const decision = harness.setMembers([primary("db1", "1"), primary("db2", "9e9")]);
+    expect(primaryStates(decision)).toEqual(["db1 ready alive"]);
     expect(decision.desired.refused).toEqual([
       {
         pool: "primary",
@@ -250,10 +253,13 @@ describe("ExclusivePool", () => {
   });
 
   test("marks a primary that left as out when a new primary becomes ready", () => {
-    const bench = new Bench(withPrimary(), [primary("db1", "1")]);
-    bench.decide();
-    bench.see([primary("db1", "1", { status: "left" })]);
-    expect(said(bench.see([primary("db2", "2")]))).toEqual(["db1 out rival", "db2 ready alive"]);
+    const harness = new PolicyHarness(withPrimary(), [primary("db1", "1")]);
+    harness.decide();
+    harness.setMembers([primary("db1", "1", { status: "left" })]);
+    expect(primaryStates(harness.setMembers([primary("db2", "2")]))).toEqual([
+      "db1 out rival",
+      "db2 ready alive",
+    ]);
   });
 
   const anyStep = fc.record({
@@ -279,7 +285,7 @@ describe("ExclusivePool", () => {
       fc.assert(
         fc.property(fc.array(anyStep, { maxLength: 80 }), (steps) => {
           const members = new Map<string, LbMember>();
-          const bench = new Bench(config, []);
+          const harness = new PolicyHarness(config, []);
           let before: string | undefined;
           let isolated = false;
           for (const { kind, who, epoch } of steps) {
@@ -290,26 +296,26 @@ describe("ExclusivePool", () => {
             else if (kind === "drain") {
               members.set(name, primary(name, epoch, { tags: { state: "draining" } }));
             } else if (kind === "alone") isolated = !isolated;
-            else if (kind === "restart") bench.restart();
-            else if (kind === "pass") bench.now += who * 4_000;
+            else if (kind === "restart") harness.restart();
+            else if (kind === "pass") harness.now += who * 4_000;
             else if (known !== undefined) {
               const statuses = { fail: "failed", return: "alive", leave: "left" } as const;
               members.set(name, { ...known, status: statuses[kind] });
             }
-            const decision = bench.see([...members.values()], {
+            const decision = harness.setMembers([...members.values()], {
               health: { isolated, awareness: 0 },
             });
-            expect(JSON.stringify(bench.decide().desired)).toBe(JSON.stringify(decision.desired));
+            expect(JSON.stringify(harness.decide().desired)).toBe(JSON.stringify(decision.desired));
             if (decision.desired.frozen) continue;
-            const [now, ...others] = ready(decision, "primary");
-            expect(others).toEqual([]);
-            if (now !== undefined && before !== undefined && now !== before) {
-              expect(said(decision).find((line) => line.startsWith(`${before} `))).toContain(
-                " out ",
-              );
+            const [current, ...extra] = readyNodes(decision, "primary");
+            expect(extra).toEqual([]);
+            if (current !== undefined && before !== undefined && current !== before) {
+              expect(
+                primaryStates(decision).find((line) => line.startsWith(`${before} `)),
+              ).toContain(" out ");
             }
-            before = now ?? before;
-            if (kind === "pass" && now === undefined) before = undefined;
+            before = current ?? before;
+            if (kind === "pass" && current === undefined) before = undefined;
           }
         }),
         { numRuns: 300 },

@@ -2,9 +2,9 @@ import type { FileHandle } from "node:fs/promises";
 import { type Disk, realDisk } from "../../src/lb/file/disk.js";
 
 /** Simulates a process crash. No later disk operation has any effect. */
-export class Crash extends Error {}
+export class SimulatedCrash extends Error {}
 
-export interface Faults {
+export interface DiskFaultOptions {
   /** 1-based index of the operation that fails. */
   readonly at: number;
   /**
@@ -20,9 +20,9 @@ export interface Faults {
 export class FaultyDisk implements Disk {
   /** Number of operations so far. */
   steps = 0;
-  readonly #faults: Faults;
+  readonly #faults: DiskFaultOptions;
 
-  constructor(faults: Faults) {
+  constructor(faults: DiskFaultOptions) {
     this.#faults = faults;
   }
 
@@ -50,7 +50,7 @@ export class FaultyDisk implements Disk {
     const { at, kind } = this.#faults;
     if (this.steps === at) halfway?.();
     if (kind === "crash" ? this.steps >= at : this.steps === at) {
-      throw kind === "crash" ? new Crash() : systemError(kind);
+      throw kind === "crash" ? new SimulatedCrash() : systemError(kind);
     }
   }
 
@@ -75,7 +75,7 @@ export class FaultyDisk implements Disk {
           let half: unknown;
           try {
             step(() => {
-              half = halfOf(target, property, args);
+              half = writeHalf(target, property, args);
             });
           } catch (error) {
             await half;
@@ -89,7 +89,7 @@ export class FaultyDisk implements Disk {
 }
 
 /** Simulates a torn write by writing only half of the data. */
-function halfOf(file: FileHandle, property: string | symbol, args: unknown[]): unknown {
+function writeHalf(file: FileHandle, property: string | symbol, args: unknown[]): unknown {
   const [bytes, offset, length, position] = args;
   if (!(bytes instanceof Uint8Array)) return undefined;
   if (property === "writeFile") return file.write(bytes, 0, Math.floor(bytes.length / 2));

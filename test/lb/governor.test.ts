@@ -14,20 +14,20 @@ const config: ReloadThrottleConfig = {
   retry: [1_000, 30_000],
 };
 
-function governor(name = "edge"): ReloadThrottle {
+function createThrottle(name = "edge"): ReloadThrottle {
   return new ReloadThrottle(config, name);
 }
 
 describe("ReloadThrottle: debounce", () => {
   test("schedules nothing without changes", () => {
-    expect(governor().nextRunAt(100)).toBeUndefined();
+    expect(createThrottle().nextRunAt(100)).toBeUndefined();
   });
 
   test("runs the first change after a quiet period immediately, even if more follow", () => {
-    const one = governor();
-    one.recordChange(1_000);
-    one.recordChange(1_001);
-    expect(one.nextRunAt(1_001)).toBe(1_001);
+    const throttle = createThrottle();
+    throttle.recordChange(1_000);
+    throttle.recordChange(1_001);
+    expect(throttle.nextRunAt(1_001)).toBe(1_001);
   });
 
   test.for([
@@ -39,56 +39,56 @@ describe("ReloadThrottle: debounce", () => {
       due: 1_520,
     },
   ])("debounces after a reconciliation: $why", ({ changes, due }) => {
-    const one = governor();
-    one.recordChange(1_000);
-    one.onRunStart();
-    one.onRunEnd(1_010, true);
-    for (const at of changes) one.recordChange(at);
-    expect(one.nextRunAt(0)).toBe(due);
+    const throttle = createThrottle();
+    throttle.recordChange(1_000);
+    throttle.onRunStart();
+    throttle.onRunEnd(1_010, true);
+    for (const at of changes) throttle.recordChange(at);
+    expect(throttle.nextRunAt(0)).toBe(due);
   });
 
   test("schedules another reconciliation for a change made during one", () => {
-    const one = governor();
-    one.recordChange(1_000);
-    one.onRunStart();
-    one.recordChange(1_005);
-    one.onRunEnd(1_030, true);
-    expect(one.nextRunAt(1_030)).toBe(1_055);
+    const throttle = createThrottle();
+    throttle.recordChange(1_000);
+    throttle.onRunStart();
+    throttle.recordChange(1_005);
+    throttle.onRunEnd(1_030, true);
+    expect(throttle.nextRunAt(1_030)).toBe(1_055);
   });
 
   test("retries a failed reconciliation with capped exponential backoff", () => {
-    const one = governor();
-    const pauses = Array.from({ length: 7 }, () => {
-      one.onRunStart();
-      one.onRunEnd(0, false);
-      return one.nextRunAt(0);
+    const throttle = createThrottle();
+    const delays = Array.from({ length: 7 }, () => {
+      throttle.onRunStart();
+      throttle.onRunEnd(0, false);
+      return throttle.nextRunAt(0);
     });
-    expect(pauses).toEqual([1_000, 2_000, 4_000, 8_000, 16_000, 30_000, 30_000]);
-    one.onRunStart();
-    one.onRunEnd(0, true);
-    expect(one.nextRunAt(0)).toBeUndefined();
+    expect(delays).toEqual([1_000, 2_000, 4_000, 8_000, 16_000, 30_000, 30_000]);
+    throttle.onRunStart();
+    throttle.onRunEnd(0, true);
+    expect(throttle.nextRunAt(0)).toBeUndefined();
   });
 
   test("does not delay a new change by the failure backoff", () => {
-    const one = governor();
-    one.onRunStart();
-    one.onRunEnd(0, false);
-    one.recordChange(10);
-    expect(one.nextRunAt(10)).toBe(60);
+    const throttle = createThrottle();
+    throttle.onRunStart();
+    throttle.onRunEnd(0, false);
+    throttle.recordChange(10);
+    expect(throttle.nextRunAt(10)).toBe(60);
   });
 });
 
 describe("ReloadThrottle: reloads", () => {
   test("allows the first reload immediately", () => {
-    expect(governor().reloadDelay(0, 0)).toBeUndefined();
+    expect(createThrottle().reloadDelay(0, 0)).toBeUndefined();
   });
 
   test("delays the next reload by reloadGap plus up to 20% of jitter derived from the name", () => {
     const gaps = ["edge", "inner", "a", "b", "c"].map((name) => {
-      const one = governor(name);
-      one.onReloadStart(0);
-      one.onReloadEnd(true);
-      const delay = one.reloadDelay(10, 0);
+      const throttle = createThrottle(name);
+      throttle.onReloadStart(0);
+      throttle.onReloadEnd(true);
+      const delay = throttle.reloadDelay(10, 0);
       return delay === undefined ? 0 : delay.at;
     });
     expect(Math.min(...gaps)).toBeGreaterThanOrEqual(2_000);
@@ -97,40 +97,40 @@ describe("ReloadThrottle: reloads", () => {
   });
 
   test("doubles the reload gap after each failure, up to the maximum backoff", () => {
-    const one = governor();
+    const throttle = createThrottle();
     const gaps = Array.from({ length: 6 }, () => {
-      one.onReloadStart(0);
-      one.onReloadEnd(false);
-      const delay = one.reloadDelay(10, 0);
+      throttle.onReloadStart(0);
+      throttle.onReloadEnd(false);
+      const delay = throttle.reloadDelay(10, 0);
       return delay === undefined ? 0 : Math.floor(delay.at / 2_000);
     });
     expect(gaps).toEqual([2, 4, 8, 15, 15, 15]);
   });
 
   test("delays a reload for old workers, up to reloadPatience", () => {
-    const one = governor();
-    expect(one.reloadDelay(0, 2)).toBeUndefined();
-    const delay = one.reloadDelay(100, 3);
+    const throttle = createThrottle();
+    expect(throttle.reloadDelay(0, 2)).toBeUndefined();
+    const delay = throttle.reloadDelay(100, 3);
     expect(delay).toEqual({ at: 600, reason: "3 old workers still serve" });
-    expect(one.reloadDelay(30_000, 3)).toBeUndefined();
+    expect(throttle.reloadDelay(30_000, 3)).toBeUndefined();
   });
 
   test("skips the stagger and the old worker limit for an urgent reload, but not the gap", () => {
-    const one = governor();
-    one.stagger = 500;
-    expect(one.reloadDelay(100, 99, true)).toBeUndefined();
-    one.onReloadStart(100);
-    one.onReloadEnd(true);
-    expect(one.reloadDelay(200, 99, true)).toMatchObject({
+    const throttle = createThrottle();
+    throttle.stagger = 500;
+    expect(throttle.reloadDelay(100, 99, true)).toBeUndefined();
+    throttle.onReloadStart(100);
+    throttle.onReloadEnd(true);
+    expect(throttle.reloadDelay(200, 99, true)).toMatchObject({
       reason: "gap between reloads",
     });
   });
 
   test("delays a reload by the stagger", () => {
-    const one = governor();
-    one.stagger = 500;
-    expect(one.reloadDelay(100, 0)).toMatchObject({ at: 600 });
-    expect(one.reloadDelay(600, 0)).toBeUndefined();
+    const throttle = createThrottle();
+    throttle.stagger = 500;
+    expect(throttle.reloadDelay(100, 0)).toMatchObject({ at: 600 });
+    expect(throttle.reloadDelay(600, 0)).toBeUndefined();
   });
 });
 
@@ -138,7 +138,11 @@ describe("ReloadThrottle: reloads", () => {
  * Simulates a balancer in which every change needs a reload. Returns the start times of the
  * reloads.
  */
-function reloadsOf(one: ReloadThrottle, changes: readonly Instant[], took: number): Instant[] {
+function simulateReloads(
+  throttle: ReloadThrottle,
+  changes: readonly Instant[],
+  duration: number,
+): Instant[] {
   const reloads: Instant[] = [];
   const waiting = [...changes];
   let isDirty = false;
@@ -146,20 +150,20 @@ function reloadsOf(one: ReloadThrottle, changes: readonly Instant[], took: numbe
   for (let now = 0; now < 60_000; now += 1) {
     while ((waiting[0] ?? Number.POSITIVE_INFINITY) <= now) {
       waiting.shift();
-      one.recordChange(now);
+      throttle.recordChange(now);
       isDirty = true;
     }
-    const isDue = (one.nextRunAt(now) ?? Number.POSITIVE_INFINITY) <= now;
+    const isDue = (throttle.nextRunAt(now) ?? Number.POSITIVE_INFINITY) <= now;
     if (!isDue && !pending) continue;
-    if (isDue) one.onRunStart();
-    pending = isDirty && one.reloadDelay(now, 0) !== undefined;
+    if (isDue) throttle.onRunStart();
+    pending = isDirty && throttle.reloadDelay(now, 0) !== undefined;
     if (isDirty && !pending) {
-      one.onReloadStart(now);
-      one.onReloadEnd(true);
+      throttle.onReloadStart(now);
+      throttle.onReloadEnd(true);
       reloads.push(now);
       isDirty = false;
     }
-    if (isDue) one.onRunEnd(now + took, true);
+    if (isDue) throttle.onRunEnd(now + duration, true);
   }
   expect(isDirty).toBe(false);
   return reloads;
@@ -175,8 +179,8 @@ describe("ReloadThrottle: storms", () => {
     });
     fc.assert(
       fc.property(storms, fc.string(), (times, name) => {
-        const changes = times.toSorted((one, other) => one - other);
-        const reloads = reloadsOf(governor(name), changes, 0);
+        const changes = times.toSorted((a, b) => a - b);
+        const reloads = simulateReloads(createThrottle(name), changes, 0);
         expect(reloads.length).toBeLessThanOrEqual(3);
         for (const change of changes) {
           const applied = reloads.find((at) => at >= change);
@@ -189,7 +193,7 @@ describe("ReloadThrottle: storms", () => {
   });
 
   test("does not apply the storm limit to occasional changes", () => {
-    const reloads = reloadsOf(governor(), [0, 3_000, 6_000, 9_000], 0);
+    const reloads = simulateReloads(createThrottle(), [0, 3_000, 6_000, 9_000], 0);
     expect(reloads).toEqual([0, 3_000, 6_000, 9_000]);
   });
 });

@@ -36,8 +36,8 @@ test.for([
   },
   { title: "cut off", line: "-W -f", read: { configurations: [] } },
 ])("parses an HAProxy command line ($title)", ({ line, read }) => {
-  const nothing = { folder: undefined, masterSocket: undefined, pidFile: undefined };
-  expect(parseHaproxyArgs(line.split(" "))).toEqual({ ...nothing, ...read });
+  const defaults = { folder: undefined, masterSocket: undefined, pidFile: undefined };
+  expect(parseHaproxyArgs(line.split(" "))).toEqual({ ...defaults, ...read });
 });
 
 test("applies /etc/default/haproxy to Debian's command line", () => {

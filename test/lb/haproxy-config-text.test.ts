@@ -83,31 +83,34 @@ describe("ParsedConfig", () => {
     const text = "backend web\n    # gossipd begin web\n    # gossipd end web\n";
     const before = ["global\n    stats socket /run/one\ndefaults\n    http-reuse never\n"];
     const after = ["frontend users\n    bind :80\nbackend web\n    server a 10.0.0.1:80\n"];
-    const one = new ParsedConfig(text, { before, after });
-    expect(one.statsSocket).toBe("/run/one");
-    expect(one.binds).toEqual([]);
-    const [place] = one.locatePools(["web"], "web.cfg");
-    expect(place?.section.line).toBe(1);
-    expect(place && findSetting(place.section, "http-reuse")?.words).toEqual([
+    const parsed = new ParsedConfig(text, { before, after });
+    expect(parsed.statsSocket).toBe("/run/one");
+    expect(parsed.binds).toEqual([]);
+    const [location] = parsed.locatePools(["web"], "web.cfg");
+    expect(location?.section.line).toBe(1);
+    expect(location && findSetting(location.section, "http-reuse")?.words).toEqual([
       "http-reuse",
       "never",
     ]);
-    expect(listConfigServers(one).map(({ name }) => name)).toEqual(["a"]);
+    expect(listConfigServers(parsed).map(({ name }) => name)).toEqual(["a"]);
   });
 
   test("locates each pool in the section that contains its markers", () => {
-    const places = config.locatePools(["db", "web"], "haproxy.cfg");
-    expect(places.map(({ pool, section }) => [pool, section.keyword, section.name])).toEqual([
+    const locations = config.locatePools(["db", "web"], "haproxy.cfg");
+    expect(locations.map(({ pool, section }) => [pool, section.keyword, section.name])).toEqual([
       ["db", "listen", "db"],
       ["web", "backend", "web"],
     ]);
-    expect(places[1]?.lines.map(({ name, node }) => [name, node])).toEqual([
+    expect(locations[1]?.lines.map(({ name, node }) => [name, node])).toEqual([
       ["s01", "web1"],
       ["s02", undefined],
     ]);
-    expect([...(places[1]?.lineNumbers ?? [])].map((line) => sample.split("\n")[line - 1])).toEqual(
-      ["    server s01 10.0.0.1:80 weight 100 check # web1", "    server s02 127.0.0.1:1 disabled"],
-    );
+    expect(
+      [...(locations[1]?.lineNumbers ?? [])].map((line) => sample.split("\n")[line - 1]),
+    ).toEqual([
+      "    server s01 10.0.0.1:80 weight 100 check # web1",
+      "    server s02 127.0.0.1:1 disabled",
+    ]);
   });
 
   test("looks up a setting in the section, then in its defaults", () => {
@@ -173,9 +176,9 @@ test("locates a pool by backend name in a file without markers", () => {
   const config = new ParsedConfig("backend web\n  balance random\n  server a 10.0.0.1:80\r\n", {
     variables: {},
   });
-  const [place] = config.locatePools(["web"], "haproxy.cfg");
-  expect(place?.lines.map(({ name }) => name)).toEqual(["a"]);
-  expect([...(place?.lineNumbers ?? [])]).toEqual([3]);
+  const [location] = config.locatePools(["web"], "haproxy.cfg");
+  expect(location?.lines.map(({ name }) => name)).toEqual(["a"]);
+  expect([...(location?.lineNumbers ?? [])]).toEqual([3]);
 });
 
 test.for([
@@ -191,8 +194,8 @@ test.for([
     "backend other\n",
     'haproxy.cfg has neither markers of the pool web nor a backend of that name: add the lines "# gossipd begin web" and "# gossipd end web" around its servers',
   ],
-] as const)("reports a pool that is not in a backend: %j", ([text, words]) => {
+] as const)("reports a pool that is not in a backend: %j", ([text, message]) => {
   expect(() =>
     new ParsedConfig(text, { variables: {} }).locatePools(["web"], "haproxy.cfg"),
-  ).toThrow(new OperatorError(words));
+  ).toThrow(new OperatorError(message));
 });

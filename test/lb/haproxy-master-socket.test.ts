@@ -5,7 +5,7 @@ import { MasterSocket, parseShowProc } from "../../src/lb/haproxy/sockets.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 /** Output of `show proc` captured from HAProxy 2.6.12, with its original whitespace. */
-const answer = `#<PID>          <type>          <reloads>       <uptime>        <version>      
+const showProcOutput = `#<PID>          <type>          <reloads>       <uptime>        <version>      
 17336           master          5 [failed: 1]   0d00h18m21s     2.6.12-1+deb12u4
 # workers
 30132           worker          1               0d00h00m01s     2.6.12-1+deb12u4
@@ -16,7 +16,7 @@ const answer = `#<PID>          <type>          <reloads>       <uptime>        
 `;
 
 test("parses the workers and reload counts from show proc", () => {
-  expect(parseShowProc(answer)).toEqual({
+  expect(parseShowProc(showProcOutput)).toEqual({
     master: 17336,
     reloads: 5,
     failed: 1,
@@ -40,7 +40,7 @@ test.for(["", "Unknown command: 'show proc'", "# workers\n17 worker 0 0d00h00m01
   },
 );
 
-async function masterThat(serve: (socket: Socket) => void): Promise<string> {
+async function startFakeMaster(serve: (socket: Socket) => void): Promise<string> {
   const path = join(tempDir(), "master.sock");
   const server = createServer({ allowHalfOpen: true }, serve);
   await new Promise<void>((resolve) => server.listen(path, resolve));
@@ -49,12 +49,12 @@ async function masterThat(serve: (socket: Socket) => void): Promise<string> {
 }
 
 test("half-closes the connection so that the master responds", async () => {
-  const path = await masterThat((socket) => {
-    let asked = "";
-    socket.setEncoding("utf8").on("data", (part: string) => {
-      asked += part;
+  const path = await startFakeMaster((socket) => {
+    let received = "";
+    socket.setEncoding("utf8").on("data", (chunk: string) => {
+      received += chunk;
     });
-    socket.once("end", () => socket.end(asked === "show proc\n" ? answer : "what?"));
+    socket.once("end", () => socket.end(received === "show proc\n" ? showProcOutput : "what?"));
   });
   expect(await new MasterSocket(path, 5_000).state()).toMatchObject({ worker: 30132 });
 });
@@ -65,8 +65,12 @@ test("reports a missing, wrong or unresponsive master socket with a hint", async
   await expect(socket("/no/such.sock")).rejects.toThrow(
     "master socket /no/such.sock: not there: start HAProxy with -W -S and this path",
   );
-  const other = await masterThat((one) => one.end("Unknown command\n"));
-  await expect(socket(other)).rejects.toThrow(/is no answer of a master's to "show proc"/);
-  const silent = await masterThat((one) => void onTestFinished(() => void one.destroy()));
-  await expect(socket(silent, 50)).rejects.toThrow("no answer within 50 ms: is HAProxy stuck?");
+  const wrongSocket = await startFakeMaster((client) => client.end("Unknown command\n"));
+  await expect(socket(wrongSocket)).rejects.toThrow(/is no answer of a master's to "show proc"/);
+  const stuckSocket = await startFakeMaster(
+    (client) => void onTestFinished(() => void client.destroy()),
+  );
+  await expect(socket(stuckSocket, 50)).rejects.toThrow(
+    "no answer within 50 ms: is HAProxy stuck?",
+  );
 });

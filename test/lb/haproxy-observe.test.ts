@@ -11,14 +11,14 @@ const info =
   "Name: HAProxy\nVersion: 2.6.12\nPid: 17500\nUptime_sec: 3\nStart_time_sec: 1795294210";
 
 /** Header captured from HAProxy 2.6.12. */
-const stateHead =
+const stateHeader =
   "1\n# be_id be_name srv_id srv_name srv_addr srv_op_state srv_admin_state srv_uweight srv_iweight srv_time_since_last_change srv_check_status srv_check_result srv_check_health srv_check_state srv_agent_state bk_f_forced_id srv_f_forced_id srv_fqdn srv_port srvrecord srv_use_ssl srv_check_port srv_check_addr srv_agent_addr srv_agent_port";
 
-function stateOf(name: string, ip: string, operation: number, admin: number): string {
+function stateRow(name: string, ip: string, operation: number, admin: number): string {
   return `3 web 1 ${name} ${ip} ${operation} ${admin} 55 1 7 8 2 0 6 0 0 0 - 8080 - 0 0 - - 0`;
 }
 
-const statHead = "# pxname,svname,qcur,qmax,scur,smax,check_desc,srv_icur,used_conn_cur,";
+const statHeader = "# pxname,svname,qcur,qmax,scur,smax,check_desc,srv_icur,used_conn_cur,";
 
 const pool: RuntimePool = {
   ...{ pool: "users", backend: "web" },
@@ -29,9 +29,9 @@ const pool: RuntimePool = {
   ]),
 };
 
-function read(states: readonly string[], stats: readonly string[] = [], pools = [pool]) {
-  const answers = [info, [stateHead, ...states].join("\n"), [statHead, ...stats].join("\n")];
-  return parseObservation(pools, answers);
+function observe(states: readonly string[], stats: readonly string[] = [], pools = [pool]) {
+  const responses = [info, [stateHeader, ...states].join("\n"), [statHeader, ...stats].join("\n")];
+  return parseObservation(pools, responses);
 }
 
 test("queries process info once and each distinct backend once", () => {
@@ -44,7 +44,7 @@ test("queries process info once and each distinct backend once", () => {
 });
 
 test("identifies the process by PID and start time", () => {
-  expect(read([])).toMatchObject({ process: "17500@1795294210", error: undefined });
+  expect(observe([])).toMatchObject({ process: "17500@1795294210", error: undefined });
 });
 
 test.for([
@@ -60,15 +60,15 @@ test.for([
   [16, "drain"],
   [9, "maint"],
 ] as const)("maps srv_admin_state %i to %s", ([bits, state]) => {
-  expect(read([stateOf("s01", "10.0.0.1", 2, bits)]).servers[0]).toMatchObject({ state });
+  expect(observe([stateRow("s01", "10.0.0.1", 2, bits)]).servers[0]).toMatchObject({ state });
 });
 
 describe("parseObservation: servers", () => {
   test("takes the owner from the file only if the live address matches", () => {
-    const { servers } = read([
-      stateOf("s03", "10.0.0.3", 2, 4),
-      stateOf("s02", "2001:db8:0::2", 2, 0),
-      stateOf("s01", "10.0.0.1", 0, 0),
+    const { servers } = observe([
+      stateRow("s03", "10.0.0.3", 2, 4),
+      stateRow("s02", "2001:db8:0::2", 2, 0),
+      stateRow("s01", "10.0.0.1", 0, 0),
     ]);
     expect(servers.map(({ name, node, ip, up }) => [name, node, ip, up])).toEqual([
       ["s01", "web1", "10.0.0.1", false],
@@ -84,21 +84,21 @@ describe("parseObservation: servers", () => {
     ["kept connections alone", "web,s01,0,0,0,9,,4,0,", 0, 4],
     ["a description with commas", 'web,s01,0,0,3,9,"a,""b"",c",2,0,', 3, 2],
   ] as const)("derives the in-use and idle counts from a row with %s", ([, row, inUse, idle]) => {
-    const [server] = read([stateOf("s01", "10.0.0.1", 2, 0)], [row]).servers;
+    const [server] = observe([stateRow("s01", "10.0.0.1", 2, 0)], [row]).servers;
     expect(server).toMatchObject({ pool: "users", inUse, idle, weight: 55, unchangedFor: 7_000 });
   });
 
   test("omits unmanaged servers outside the markers", () => {
-    const foreign = new Set(["sorry"]);
-    const states = [stateOf("sorry", "10.0.0.9", 2, 0), stateOf("s01", "10.0.0.1", 2, 0)];
-    const { servers } = read(states, [], [{ ...pool, unmanaged: foreign }]);
+    const unmanaged = new Set(["sorry"]);
+    const states = [stateRow("sorry", "10.0.0.9", 2, 0), stateRow("s01", "10.0.0.1", 2, 0)];
+    const { servers } = observe(states, [], [{ ...pool, unmanaged }]);
     expect(servers.map(({ name }) => name)).toEqual(["s01"]);
   });
 
   test("assigns servers in a shared backend to their own pools", () => {
-    const other = { ...pool, pool: "api", lines: parseServerLines(["server a01 10.0.0.8:80"]) };
-    const states = [stateOf("a01", "10.0.0.8", 2, 0), stateOf("s01", "10.0.0.1", 2, 0)];
-    const { servers } = read(states, [], [pool, other]);
+    const apiPool = { ...pool, pool: "api", lines: parseServerLines(["server a01 10.0.0.8:80"]) };
+    const states = [stateRow("a01", "10.0.0.8", 2, 0), stateRow("s01", "10.0.0.1", 2, 0)];
+    const { servers } = observe(states, [], [pool, apiPool]);
     expect(servers.map((server) => [server.pool, server.name])).toEqual([
       ["api", "a01"],
       ["users", "s01"],
@@ -111,9 +111,9 @@ test("returns no servers for a backend that the running process lacks", () => {
 });
 
 test.for([
-  ["a process that is none of HAProxy's", ["hello", stateHead, statHead]],
-  ["a state of a later kind", [info, "2\n# a b", statHead]],
+  ["a process that is none of HAProxy's", ["hello", stateHeader, statHeader]],
+  ["a state of a later kind", [info, "2\n# a b", statHeader]],
   ["a refusal", [info, "Permission denied", "Permission denied"]],
-] as const)("throws OperatorError for %s", ([, answers]) => {
-  expect(() => parseObservation([pool], answers)).toThrow(OperatorError);
+] as const)("throws OperatorError for %s", ([, responses]) => {
+  expect(() => parseObservation([pool], responses)).toThrow(OperatorError);
 });

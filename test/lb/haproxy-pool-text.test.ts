@@ -6,11 +6,11 @@ import {
   type ServerLineMode,
 } from "../../src/lb/haproxy/pool-text.js";
 import { renderServerLine } from "../../src/lb/haproxy/server-lines.js";
-import { desired, noted, sampleBalancer } from "./support/samples.js";
+import { createMemoryStore, sampleBalancer, sampleDesiredState } from "./support/samples.js";
 
 const markers = (pool: string): string => `# gossipd begin ${pool}\n# gossipd end ${pool}\n`;
 
-function judge(text: string): void {
+function checkBackends(text: string): void {
   rejectSharedBackends(
     new ParsedConfig(text).locatePools(["web", "api"], "proxy.cfg"),
     "proxy.cfg",
@@ -18,37 +18,39 @@ function judge(text: string): void {
 }
 
 test("rejects two slot pools in one backend and suggests a fix", () => {
-  expect(() => judge(`backend all\n${markers("web")}${markers("api")}`)).toThrow(
+  expect(() => checkBackends(`backend all\n${markers("web")}${markers("api")}`)).toThrow(
     'proxy.cfg: the pools web and api stand in "backend all": give each a backend of its own, or set mode to "dynamic"',
   );
-  judge(`backend one\n${markers("web")}backend two\n${markers("api")}`);
+  checkBackends(`backend one\n${markers("web")}backend two\n${markers("api")}`);
 });
 
 /**
  * Returns the options and comment of the first server line that is rendered for a backend with
  * these lines.
  */
-function lineIn(
+function renderFirstLine(
   lines: readonly string[],
   kind: ServerLineMode,
   serverOptions?: string,
-  notes = noted(),
+  stateStore = createMemoryStore(),
 ): string {
   const text = ["backend web", ...lines].join("\n");
   const sample = sampleBalancer();
   const pools = sample.pools.map((pool) => ({ ...pool, serverOptions }));
-  const places = new ParsedConfig(text).locatePools(["web"], "proxy.cfg");
+  const locations = new ParsedConfig(text).locatePools(["web"], "proxy.cfg");
   const config = { ...sample, pools };
-  const question = {
+  const request = {
     config,
-    locations: places,
+    locations,
     kind,
     served: undefined,
     slots: 1,
     canShrink: false,
-    stateStore: notes,
+    stateStore,
   };
-  const all = desired({ web1: "ready" }).pools.flatMap((pool) => buildPoolLines(pool, question));
+  const all = sampleDesiredState({ web1: "ready" }).pools.flatMap((pool) =>
+    buildPoolLines(pool, request),
+  );
   const [line = ""] = all.map(renderServerLine);
   return line.replace(/^server \S+ \S+ weight \d+ ?/, "");
 }
@@ -86,27 +88,35 @@ test.for([
     given: "check",
     options: "check ",
   },
-])("infers server options: $title", ({ others = [], block = [], given, options }) => {
-  const lines = [...others, "# gossipd begin", ...block, "# gossipd end"];
-  expect(lineIn(lines, "slots", given)).toBe(`${options}# web1`);
-});
+])(
+  "infers server options: $title",
+  ({ others: unmanaged = [], block = [], given: configured, options }) => {
+    const lines = [...unmanaged, "# gossipd begin", ...block, "# gossipd end"];
+    expect(renderFirstLine(lines, "slots", configured)).toBe(`${options}# web1`);
+  },
+);
 
 test("reuses the options of previous servers after the block became empty", () => {
-  const notes = noted();
+  const stateStore = createMemoryStore();
   const block = (...lines: string[]) => ["# gossipd begin", ...lines, "# gossipd end"];
   const options = "ssl verify none check # web1";
   expect(
-    lineIn(block("server a 10.0.0.9:443 ssl verify none check"), "named", undefined, notes),
+    renderFirstLine(
+      block("server a 10.0.0.9:443 ssl verify none check"),
+      "named",
+      undefined,
+      stateStore,
+    ),
   ).toBe(options);
-  expect(lineIn(block(), "named", undefined, notes)).toBe(options);
+  expect(renderFirstLine(block(), "named", undefined, stateStore)).toBe(options);
 });
 
 test("adds a per-server cookie when the backend uses cookie persistence", () => {
   const lines = ["cookie SRV insert indirect nocache", "# gossipd begin", "# gossipd end"];
-  expect(lineIn(lines, "slots")).toBe("cookie s01 # web1");
-  expect(lineIn(lines, "named")).toMatch(/^cookie [0-9a-f]{12} # web1$/);
-  expect(lineIn(lines, "dynamic")).not.toContain("cookie");
-  expect(lineIn(lines, "slots", "cookie x")).toBe("cookie x # web1");
+  expect(renderFirstLine(lines, "slots")).toBe("cookie s01 # web1");
+  expect(renderFirstLine(lines, "named")).toMatch(/^cookie [0-9a-f]{12} # web1$/);
+  expect(renderFirstLine(lines, "dynamic")).not.toContain("cookie");
+  expect(renderFirstLine(lines, "slots", "cookie x")).toBe("cookie x # web1");
   const dynamic = ["cookie SRV insert dynamic", "# gossipd begin", "# gossipd end"];
-  expect(lineIn(dynamic, "slots")).toBe("# web1");
+  expect(renderFirstLine(dynamic, "slots")).toBe("# web1");
 });

@@ -64,13 +64,13 @@ describe("bind directives", () => {
   });
 
   test("treats new bind directives as effective if HAProxy already listens on them", () => {
-    const inForce = (next: ParsedConfig, ...ports: number[]): string[] =>
+    const effective = (next: ParsedConfig, ...ports: number[]): string[] =>
       effectiveBinds(withBinds(":80", ":81").binds, next.binds, new Set(ports)).map(formatBind);
     const next = withBinds(":80", ":82");
-    expect(inForce(next, 80, 82)).toEqual(["bind :80", "bind :82"]);
-    expect(inForce(next, 80, 81)).toEqual(["bind :80", "bind :81"]);
+    expect(effective(next, 80, 82)).toEqual(["bind :80", "bind :82"]);
+    expect(effective(next, 80, 81)).toEqual(["bind :80", "bind :81"]);
     // A change of options is not visible in the listening ports.
-    expect(inForce(withBinds(":80 ssl", ":81"), 80, 81)).toEqual(["bind :80", "bind :81"]);
+    expect(effective(withBinds(":80 ssl", ":81"), 80, 81)).toEqual(["bind :80", "bind :81"]);
     expect(effectiveBinds(next.binds, [], undefined)).toEqual(next.binds);
   });
 
@@ -99,21 +99,21 @@ describe("bind directives", () => {
 });
 
 describe("file descriptor estimate", () => {
-  const text = (maxconn: string, servers: number, more = ""): ParsedConfig =>
+  const createConfig = (maxconn: string, servers: number, extra = ""): ParsedConfig =>
     new ParsedConfig(
-      `global\n${maxconn}\n${more}\nbackend b\n${Array.from({ length: servers }, (_, index) => `  server s${index} 10.0.0.1:80 check\n`).join("")}`,
+      `global\n${maxconn}\n${extra}\nbackend b\n${Array.from({ length: servers }, (_, index) => `  server s${index} 10.0.0.1:80 check\n`).join("")}`,
       {},
     );
 
   test("adds the config difference to the running process's Ulimit-n", () => {
     const running = "Name: HAProxy\nUlimit-n: 441\nMaxsock: 441\nMaxconn: 200\n";
-    const live = text("maxconn 200", 3);
+    const live = createConfig("maxconn 200", 3);
     expect(estimateFileDescriptors(running, live, live)).toBe(441);
-    expect(estimateFileDescriptors(running, live, text("maxconn 300", 3))).toBe(641);
-    expect(estimateFileDescriptors(running, live, text("maxconn 200", 13))).toBe(451);
-    expect(estimateFileDescriptors(running, live, text("", 13))).toBeUndefined();
+    expect(estimateFileDescriptors(running, live, createConfig("maxconn 300", 3))).toBe(641);
+    expect(estimateFileDescriptors(running, live, createConfig("maxconn 200", 13))).toBe(451);
+    expect(estimateFileDescriptors(running, live, createConfig("", 13))).toBeUndefined();
     expect(
-      estimateFileDescriptors(running, live, text("maxconn 900", 3, "no strict-limits")),
+      estimateFileDescriptors(running, live, createConfig("maxconn 900", 3, "no strict-limits")),
     ).toBeUndefined();
   });
 
@@ -126,7 +126,7 @@ describe("file descriptor estimate", () => {
   });
 
   test("returns undefined if show info lacks the values", () => {
-    const live = text("maxconn 200", 3);
+    const live = createConfig("maxconn 200", 3);
     expect(estimateFileDescriptors("Permission denied", live, live)).toBeUndefined();
   });
 });

@@ -22,7 +22,7 @@ import {
 import { tempDir } from "../agent/temp-dir.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { HaproxyModel } from "./support/haproxy-model.js";
-import { desired, noted } from "./support/samples.js";
+import { createMemoryStore, sampleDesiredState } from "./support/samples.js";
 import "../support/seed.js";
 
 /** Parses a desired server such as `web1 10.0.0.1` or `web1 10.0.0.1 drain suspected 50`. */
@@ -37,7 +37,7 @@ function member(text: string): Server {
 }
 
 /** Parses a live server such as `s01 10.0.0.1 ready 3 1` (name, IP, state, in use, idle). */
-function running(text: string): LiveServer {
+function liveServer(text: string): LiveServer {
   const [name = "", ip = "", state = "ready", inUse = "0", idle = "0"] = text.split(" ");
   return {
     ...{ pool: "web", name, node: undefined, ip, port: ip === "127.0.0.1" ? 1 : 80, weight: 100 },
@@ -45,7 +45,7 @@ function running(text: string): LiveServer {
   };
 }
 
-interface Situation {
+interface Scenario {
   readonly members?: readonly string[];
   readonly lines?: readonly string[];
   readonly served?: readonly string[];
@@ -61,7 +61,7 @@ function plan({
   exclusive = false,
   drains,
   now = 0,
-}: Situation) {
+}: Scenario) {
   const pool: PlannedPool = {
     ...{
       pool: "web",
@@ -72,20 +72,20 @@ function plan({
     },
     desired: { name: "web", servers: members.map(member) },
   };
-  return planSlots(now, [pool], served.map(running), drains ?? new Map());
+  return planSlots(now, [pool], served.map(liveServer), drains ?? new Map());
 }
 
-function commands(situation: Situation): readonly string[] {
-  return plan(situation).steps.flatMap((step) => step.commands);
+function commands(scenario: Scenario): readonly string[] {
+  return plan(scenario).steps.flatMap((step) => step.commands);
 }
 
 const web1 = "server s01 10.0.0.1:80 weight 100 # web1";
 const web2 = "server s02 10.0.0.2:80 weight 100 # web2";
-const gone1 = "server s01 10.0.0.1:80 weight 100 disabled # web1";
-const free1 = "server s01 127.0.0.1:1 disabled";
+const disabledWeb1 = "server s01 10.0.0.1:80 weight 100 disabled # web1";
+const freeSlot1 = "server s01 127.0.0.1:1 disabled";
 
 describe("planSlots: server transitions", () => {
-  test.for<[string, Situation, readonly string[]]>([
+  test.for<[string, Scenario, readonly string[]]>([
     [
       "joins by an address while in maintenance, then by being ready",
       { members: ["web1 10.0.0.1"], lines: [web1], served: ["s01 127.0.0.1 maint"] },
@@ -118,32 +118,40 @@ describe("planSlots: server transitions", () => {
     ],
     [
       "leaves by a drain",
-      { lines: [gone1], served: ["s01 10.0.0.1 ready 3"] },
+      { lines: [disabledWeb1], served: ["s01 10.0.0.1 ready 3"] },
       ["set server be/s01 state drain"],
     ],
     [
       "that is drained goes to maintenance",
-      { lines: [gone1], served: ["s01 10.0.0.1 drain 0 1"] },
+      { lines: [disabledWeb1], served: ["s01 10.0.0.1 drain 0 1"] },
       ["set server be/s01 state maint"],
     ],
     [
       "that is drained and in maintenance rests",
-      { lines: [gone1], served: ["s01 10.0.0.1 maint"] },
+      { lines: [disabledWeb1], served: ["s01 10.0.0.1 maint"] },
       [],
     ],
     [
       "that has gone leaves a free slot",
-      { lines: [free1], served: ["s01 10.0.0.1 maint"] },
+      { lines: [freeSlot1], served: ["s01 10.0.0.1 maint"] },
       ["set server be/s01 addr 127.0.0.1 port 1"],
     ],
     [
       "that is to drain although it is in the pool drains",
-      { members: ["web1 10.0.0.1 drain draining"], lines: [gone1], served: ["s01 10.0.0.1"] },
+      {
+        members: ["web1 10.0.0.1 drain draining"],
+        lines: [disabledWeb1],
+        served: ["s01 10.0.0.1"],
+      },
       ["set server be/s01 state drain"],
     ],
     [
       "that is out gets nothing at once and its sessions end",
-      { members: ["web1 10.0.0.1 out failed"], lines: [gone1], served: ["s01 10.0.0.1 ready 2"] },
+      {
+        members: ["web1 10.0.0.1 out failed"],
+        lines: [disabledWeb1],
+        served: ["s01 10.0.0.1 ready 2"],
+      },
       ["set server be/s01 state maint", "shutdown sessions server be/s01"],
     ],
     [
@@ -165,14 +173,14 @@ describe("planSlots: server transitions", () => {
       { members: ["web2 10.0.0.2"], lines: [web2], served: ["sorry 10.0.0.1", "s02 10.0.0.2"] },
       [],
     ],
-  ])("plans the commands for a server (%s)", ([, situation, expected]) => {
-    expect(commands(situation)).toEqual(expected);
-    expect(plan(situation).waits).toEqual([]);
+  ])("plans the commands for a server (%s)", ([, scenario, expected]) => {
+    expect(commands(scenario)).toEqual(expected);
+    expect(plan(scenario).waits).toEqual([]);
   });
 });
 
 describe("planSlots: draining", () => {
-  const draining = { lines: [gone1], served: ["s01 10.0.0.1 drain 3"] };
+  const draining = { lines: [disabledWeb1], served: ["s01 10.0.0.1 drain 3"] };
 
   test("waits for in-flight requests and rechecks after 20 ms", () => {
     const { steps, waits, recheckAfter } = plan(draining);
@@ -203,7 +211,7 @@ describe("planSlots: draining", () => {
   });
 
   test("repeats shutdown sessions once per second while sessions remain", () => {
-    const out = { members: ["web1 10.0.0.1 out failed"], lines: [gone1] };
+    const out = { members: ["web1 10.0.0.1 out failed"], lines: [disabledWeb1] };
     const first = plan({ ...out, served: ["s01 10.0.0.1 ready 2"] });
     const stuck = { ...out, served: ["s01 10.0.0.1 maint 2"] };
     const second = plan({ ...stuck, drains: first.drains, now: 20 });
@@ -220,7 +228,7 @@ describe("planSlots: draining", () => {
 describe("planSlots: step order", () => {
   const swap = {
     members: ["web2 10.0.0.2"],
-    lines: [gone1, web2],
+    lines: [disabledWeb1, web2],
     served: ["s01 10.0.0.1 ready 1", "s02 127.0.0.1 maint"],
   };
 
@@ -257,7 +265,7 @@ describe("planSlots: step order", () => {
 
   test("drains a primary gracefully when it has no successor", () => {
     const members = ["web1 10.0.0.1 drain draining"];
-    expect(commands({ ...swap, members, exclusive: true, lines: [gone1] })).toEqual([
+    expect(commands({ ...swap, members, exclusive: true, lines: [disabledWeb1] })).toEqual([
       "set server be/s01 state drain",
     ]);
   });
@@ -265,7 +273,7 @@ describe("planSlots: step order", () => {
   test("marks the removal of a suspect server as urgent and puts it first", () => {
     const { steps } = plan({
       members: ["web1 10.0.0.1 drain suspected", "web2 10.0.0.2", "web3 10.0.0.3 ready alive 5"],
-      lines: [gone1, web2, "server s03 10.0.0.3:80 weight 5 # web3"],
+      lines: [disabledWeb1, web2, "server s03 10.0.0.3:80 weight 5 # web3"],
       served: ["s01 10.0.0.1 ready 1", "s02 10.0.0.2", "s03 10.0.0.3"],
     });
     expect(steps.map(({ description, urgent }) => `${urgent} ${description}`)).toEqual([
@@ -310,7 +318,7 @@ describe("planSlots: reloads", () => {
   test("does not drain the last server while its replacement has no live slot", () => {
     const { steps, reload } = plan({
       members: ["web2 10.0.0.2"],
-      lines: [gone1, web2],
+      lines: [disabledWeb1, web2],
       served: ["s01 10.0.0.1 ready 1"],
     });
     expect(steps).toEqual([]);
@@ -323,18 +331,18 @@ describe("planSlots: reloads", () => {
 });
 
 test("plans no changes for an unreachable proxy", async () => {
-  const trouble = "runtime socket /run/s: not there";
+  const error = "runtime socket /run/s: not there";
   const balancers = [{ config: "haproxy.cfg", pools: [{ members: "role=web", port: 80 }] }];
   const file = join(tempDir({ "lb.json": JSON.stringify({ balancers }) }), "lb.json");
-  const deps = { log: new RecordedLog(), now: () => 0, stateStore: noted() };
+  const deps = { log: new RecordedLog(), now: () => 0, stateStore: createMemoryStore() };
   const proxies = await Promise.all(
-    readLbConfig(file).balancers.map((one) => openProxy(one, deps)),
+    readLbConfig(file).balancers.map((config) => openProxy(config, deps)),
   );
   const plans = proxies.map((proxy) =>
-    proxy.plan(0, desired({ web1: "ready" }), "", failedObservation(trouble)),
+    proxy.plan(0, sampleDesiredState({ web1: "ready" }), "", failedObservation(error)),
   );
   expect(plans).toEqual([
-    { steps: [], reload: undefined, waits: [trouble], recheckAfter: undefined },
+    { steps: [], reload: undefined, waits: [error], recheckAfter: undefined },
   ]);
 });
 
@@ -342,7 +350,7 @@ test("plans no changes for an unreachable proxy", async () => {
  * A minimal reconciler that runs against the HAProxy model. It assigns slots, plans, applies the
  * steps and reloads if needed.
  */
-class Balancer {
+class ModelReconciler {
   lines: readonly ServerLine[];
   readonly model: HaproxyModel;
   readonly gaps: string[] = [];
@@ -359,7 +367,7 @@ class Balancer {
   }
 
   /** Runs one reconciliation. Returns true if nothing was left to do. */
-  round(servers: readonly Server[]): boolean {
+  reconcile(servers: readonly Server[]): boolean {
     const desired = { name: "web", servers };
     const before = this.model.observed("web", this.lines);
     const assigned = this.#dynamic
@@ -384,17 +392,19 @@ class Balancer {
       this.#drains,
     );
     this.#drains = drains;
-    const from = this.model.usable().length;
-    this.model.ready.length = 0;
+    const usableBefore = this.model.usable().length;
+    this.model.usableCounts.length = 0;
     this.model.run(steps.flatMap((step) => step.commands));
-    const to = this.model.usable().length;
-    const forced = steps.some((step) => step.commands.some((one) => one.startsWith("shutdown")));
+    const usableAfter = this.model.usable().length;
+    const forced = steps.some((step) =>
+      step.commands.some((command) => command.startsWith("shutdown")),
+    );
     const wanted = servers.some(({ admission, weight }) => admission === "ready" && weight > 0);
-    const some = from > 0 && (to > 0 || (wanted && !forced));
-    if (some && !this.#exclusive && this.model.ready.includes(0)) {
+    const mustStayAvailable = usableBefore > 0 && (usableAfter > 0 || (wanted && !forced));
+    if (mustStayAvailable && !this.#exclusive && this.model.usableCounts.includes(0)) {
       this.gaps.push(steps.map(({ description }) => description).join(", "));
     }
-    if (this.#exclusive && this.model.ready.some((count) => count > 1))
+    if (this.#exclusive && this.model.usableCounts.some((count) => count > 1))
       this.gaps.push("two at once");
     if (reload !== undefined) {
       this.model.load(assigned);
@@ -414,15 +424,15 @@ const anyMembers = fc.uniqueArray(
   { selector: ({ node, last }) => `${node} ${last}` },
 );
 
-type Happening =
+type ModelEvent =
   | { readonly kind: "members"; readonly servers: readonly Server[] }
   | { readonly kind: "begin" | "end"; readonly choice: number }
   | { readonly kind: "round"; readonly after: number };
 
-const happening: fc.Arbitrary<Happening> = fc.oneof(
+const anyEvent: fc.Arbitrary<ModelEvent> = fc.oneof(
   {
     weight: 1,
-    arbitrary: anyMembers.map((members): Happening => {
+    arbitrary: anyMembers.map((members): ModelEvent => {
       const servers = members.map(({ node, last, admission, weight }) =>
         member(`${node} 10.0.${node.charCodeAt(0)}.${last} ${admission} alive ${weight}`),
       );
@@ -443,21 +453,25 @@ const happening: fc.Arbitrary<Happening> = fc.oneof(
  * Replays `events`, then checks that the model converges. `onlyOne` keeps at most one server ready,
  * as the policy does for an exclusive pool.
  */
-function live(balancer: Balancer, happenings: readonly Happening[], onlyOne: boolean): void {
+function runUntilConverged(
+  balancer: ModelReconciler,
+  events: readonly ModelEvent[],
+  onlyOne: boolean,
+): void {
   let servers: readonly Server[] = [];
-  for (const one of happenings) {
-    if (one.kind === "members") servers = onlyOne ? withOneReady(one.servers) : one.servers;
-    else if (one.kind === "round") {
-      balancer.model.now += one.after;
-      balancer.round(servers);
-    } else balancer.model[one.kind](one.choice);
+  for (const event of events) {
+    if (event.kind === "members") servers = onlyOne ? withOneReady(event.servers) : event.servers;
+    else if (event.kind === "round") {
+      balancer.model.now += event.after;
+      balancer.reconcile(servers);
+    } else balancer.model[event.kind](event.choice);
   }
   // No more events occur and in-flight requests never finish, so the drain limit must end them.
-  let rounds = 0;
-  while (!balancer.round(servers)) {
+  let iterations = 0;
+  while (!balancer.reconcile(servers)) {
     balancer.model.now += 250;
-    rounds += 1;
-    expect(rounds).toBeLessThan(30);
+    iterations += 1;
+    expect(iterations).toBeLessThan(30);
   }
   const { model, lines } = balancer;
   const ready = model.observed("web", lines).filter(({ state }) => state === "ready");
@@ -482,10 +496,10 @@ function withOneReady(servers: readonly Server[]): readonly Server[] {
 
 test("converges under random changes without an outage or readdressing a live slot", () => {
   fc.assert(
-    fc.property(fc.array(happening, { maxLength: 60 }), (happenings) => {
-      const balancer = new Balancer();
-      live(balancer, happenings, false);
-      expect(balancer.model.mistakes).toEqual([]);
+    fc.property(fc.array(anyEvent, { maxLength: 60 }), (events) => {
+      const balancer = new ModelReconciler();
+      runUntilConverged(balancer, events, false);
+      expect(balancer.model.violations).toEqual([]);
       expect(balancer.gaps).toEqual([]);
     }),
     { numRuns: 300 },
@@ -494,10 +508,10 @@ test("converges under random changes without an outage or readdressing a live sl
 
 test("converges in an exclusive pool without ever having two ready servers", () => {
   fc.assert(
-    fc.property(fc.array(happening, { maxLength: 60 }), (happenings) => {
-      const balancer = new Balancer({ exclusive: true });
-      live(balancer, happenings, true);
-      expect(balancer.model.mistakes).toEqual([]);
+    fc.property(fc.array(anyEvent, { maxLength: 60 }), (events) => {
+      const balancer = new ModelReconciler({ exclusive: true });
+      runUntilConverged(balancer, events, true);
+      expect(balancer.model.violations).toEqual([]);
       expect(balancer.gaps).toEqual([]);
     }),
     { numRuns: 200 },
@@ -506,10 +520,10 @@ test("converges in an exclusive pool without ever having two ready servers", () 
 
 test("converges in dynamic mode without reloads or deleting a server that has connections", () => {
   fc.assert(
-    fc.property(fc.array(happening, { maxLength: 60 }), fc.boolean(), (happenings, exclusive) => {
-      const balancer = new Balancer({ exclusive, dynamic: true });
-      live(balancer, happenings, exclusive);
-      expect(balancer.model.mistakes).toEqual([]);
+    fc.property(fc.array(anyEvent, { maxLength: 60 }), fc.boolean(), (events, exclusive) => {
+      const balancer = new ModelReconciler({ exclusive, dynamic: true });
+      runUntilConverged(balancer, events, exclusive);
+      expect(balancer.model.violations).toEqual([]);
       expect(balancer.gaps).toEqual([]);
       expect(balancer.reloads).toBe(0);
       expect([...balancer.model.servers.keys()].sort()).toEqual(
@@ -523,14 +537,14 @@ test("converges in dynamic mode without reloads or deleting a server that has co
 describe("planSlots: dynamic servers", () => {
   const line = "server web1-00aa 10.0.0.1:80 id 7 weight 5 check fall 3 # web1";
 
-  function dynamicPlan(situation: Situation, defaults = "") {
-    const { members = [], lines = [], served = [] } = situation;
+  function dynamicPlan(scenario: Scenario, defaults = "") {
+    const { members = [], lines = [], served = [] } = scenario;
     const pool: PlannedPool = {
       ...{ pool: "web", backend: "be", lines: parseServerLines(lines), exclusive: false },
       ...{ drainLimit: 10_000, dynamic: { defaults } },
       desired: { name: "web", servers: members.map(member) },
     };
-    return planSlots(0, [pool], served.map(running), situation.drains ?? new Map());
+    return planSlots(0, [pool], served.map(liveServer), scenario.drains ?? new Map());
   }
 
   test("adds a server with its default options and enables checks before making it ready", () => {

@@ -6,20 +6,20 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { InvariantError, OperatorError } from "../../src/base/errors.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
 
-function freshPath(): string {
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-socket-"));
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
-  return join(folder, "stats.sock");
+function createSocketPath(): string {
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-socket-"));
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  return join(directory, "stats.sock");
 }
 
 /** Starts a server on a temporary UNIX socket that passes each client to `onClient`. */
-async function listening(speak: (client: Socket) => void): Promise<string> {
-  const path = freshPath();
+async function startServer(onClient: (client: Socket) => void): Promise<string> {
+  const path = createSocketPath();
   const clients = new Set<Socket>();
   const server: Server = createServer((client) => {
     clients.add(client);
     client.on("error", () => {});
-    speak(client);
+    onClient(client);
   });
   await new Promise<void>((resolve) => server.listen(path, resolve));
   onTestFinished(() => {
@@ -30,21 +30,21 @@ async function listening(speak: (client: Socket) => void): Promise<string> {
 }
 
 /** Emulates HAProxy's interactive mode, in which a newline and the prompt follow each response. */
-function answering(answers: Readonly<Record<string, string>>): (client: Socket) => void {
+function respondWith(responses: Readonly<Record<string, string>>): (client: Socket) => void {
   return (client) => {
     let rest = "";
-    client.setEncoding("utf8").on("data", (part: string) => {
-      const lines = (rest + part).split("\n");
+    client.setEncoding("utf8").on("data", (chunk: string) => {
+      const lines = (rest + chunk).split("\n");
       rest = lines.pop() ?? "";
-      for (const line of lines) client.write(`${answers[line] ?? ""}\n> `);
+      for (const line of lines) client.write(`${responses[line] ?? ""}\n> `);
     });
   };
 }
 
 describe("RuntimeSocket: responses", () => {
   test("returns one response per command, whether it is empty or lacks a trailing newline", async () => {
-    const path = await listening(
-      answering({ "show info": "Name: HAProxy\nPid: 7\n", "del server a/b": "Server deleted." }),
+    const path = await startServer(
+      respondWith({ "show info": "Name: HAProxy\nPid: 7\n", "del server a/b": "Server deleted." }),
     );
     const commands = ["set server a/b state ready", "show info", "del server a/b", "show info", ""];
     expect(await new RuntimeSocket(path, 5_000).send(commands.slice(0, 4))).toEqual([
@@ -53,10 +53,10 @@ describe("RuntimeSocket: responses", () => {
   });
 
   test("reassembles responses that arrive one character at a time", async () => {
-    const path = await listening((client) => {
+    const path = await startServer((client) => {
       const text = "\n> one\ntwo\n\n> \n> ";
-      for (const [index, sign] of [...text].entries()) {
-        setTimeout(() => client.write(sign), 2 * index);
+      for (const [index, character] of [...text].entries()) {
+        setTimeout(() => client.write(character), 2 * index);
       }
     });
     expect(await new RuntimeSocket(path, 5_000).send(["a", "b"])).toEqual(["one\ntwo", ""]);
@@ -68,9 +68,9 @@ describe("RuntimeSocket: responses", () => {
 
   test("opens a new connection for each batch", async () => {
     let connections = 0;
-    const path = await listening((client) => {
+    const path = await startServer((client) => {
       connections += 1;
-      answering({})(client);
+      respondWith({})(client);
     });
     const socket = new RuntimeSocket(path, 5_000);
     await socket.send(["a"]);
@@ -80,12 +80,12 @@ describe("RuntimeSocket: responses", () => {
 });
 
 describe("RuntimeSocket: errors", () => {
-  const ask = (path: string, timeout = 5_000): Promise<readonly string[]> =>
+  const sendBatch = (path: string, timeout = 5_000): Promise<readonly string[]> =>
     new RuntimeSocket(path, timeout).send(["show info", "show stat"]);
 
   test("reports a missing socket with its path and a hint", async () => {
-    const path = freshPath();
-    await expect(ask(path)).rejects.toThrow(
+    const path = createSocketPath();
+    await expect(sendBatch(path)).rejects.toThrow(
       new OperatorError(
         `runtime socket ${path}: not there: start HAProxy, or give the path of its "stats socket" line`,
       ),
@@ -93,7 +93,7 @@ describe("RuntimeSocket: errors", () => {
   });
 
   test("distinguishes a stale socket file from a missing one", async () => {
-    const path = await listening(() => {});
+    const path = await startServer(() => {});
     const server = createServer();
     // Leave a socket file without a listener, as a killed process does.
     rmSync(path);
@@ -101,36 +101,38 @@ describe("RuntimeSocket: errors", () => {
     const { linkSync } = await import("node:fs");
     linkSync(path, `${path}.left`);
     await new Promise((resolve) => server.close(resolve));
-    await expect(ask(`${path}.left`)).rejects.toThrow("nobody listens there: has HAProxy stopped?");
+    await expect(sendBatch(`${path}.left`)).rejects.toThrow(
+      "nobody listens there: has HAProxy stopped?",
+    );
   });
 
   test("times out when the socket never responds", async () => {
-    const path = await listening(() => {});
-    await expect(ask(path, 50)).rejects.toThrow(
+    const path = await startServer(() => {});
+    await expect(sendBatch(path, 50)).rejects.toThrow(
       `runtime socket ${path}: only 0 of 2 answers within 50 ms: is HAProxy stuck?`,
     );
   });
 
   test("times out when the socket stalls in the middle of a response", async () => {
-    const path = await listening((client) => client.write("\n> Pid: 7\n\n> half an ans"));
-    await expect(ask(path, 50)).rejects.toThrow("only 1 of 2 answers within 50 ms");
+    const path = await startServer((client) => client.write("\n> Pid: 7\n\n> half an ans"));
+    await expect(sendBatch(path, 50)).rejects.toThrow("only 1 of 2 answers within 50 ms");
   });
 
   test("rejects when the socket closes before all responses have arrived", async () => {
-    const path = await listening((client) => client.end("\n> Pid: 7\n\n> "));
-    await expect(ask(path)).rejects.toThrow(
+    const path = await startServer((client) => client.end("\n> Pid: 7\n\n> "));
+    await expect(sendBatch(path)).rejects.toThrow(
       "closed after 1 of 2 answers: did HAProxy stop or reload?",
     );
   });
 
   test("rejects when there are more responses than commands", async () => {
-    const path = await listening((client) => client.write("\n> a\n> b\n> c\n> d"));
-    await expect(ask(path)).rejects.toThrow(OperatorError);
+    const path = await startServer((client) => client.write("\n> a\n> b\n> c\n> d"));
+    await expect(sendBatch(path)).rejects.toThrow(OperatorError);
   });
 
   test("rejects without hanging when the peer is not HAProxy", async () => {
-    const path = await listening((client) => client.end("HTTP/1.1 400 Bad Request\r\n\r\n"));
-    await expect(ask(path)).rejects.toThrow("closed after 0 of 2 answers");
+    const path = await startServer((client) => client.end("HTTP/1.1 400 Bad Request\r\n\r\n"));
+    await expect(sendBatch(path)).rejects.toThrow("closed after 0 of 2 answers");
   });
 });
 
@@ -144,9 +146,9 @@ test.for([
   "",
 ])("throws before connecting for the unsafe command %j", async (command) => {
   let connected = false;
-  const path = await listening((client) => {
+  const path = await startServer((client) => {
     connected = true;
-    answering({})(client);
+    respondWith({})(client);
   });
   await expect(new RuntimeSocket(path, 1_000).send(["show info", command])).rejects.toThrow(
     InvariantError,

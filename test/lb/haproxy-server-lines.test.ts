@@ -86,8 +86,8 @@ test("parseServerLine never throws on arbitrary input", () => {
 });
 
 test("the slot shape ignores address, weight, state and owner, but not options", () => {
-  const other = { ...web1, ip: "10.0.0.2", port: 81, weight: 3, disabled: true, node: "web2" };
-  expect(computeSlotShape(other)).toBe(computeSlotShape(web1));
+  const changed = { ...web1, ip: "10.0.0.2", port: 81, weight: 3, disabled: true, node: "web2" };
+  expect(computeSlotShape(changed)).toBe(computeSlotShape(web1));
   expect(computeSlotShape({ ...web1, options: "check" })).not.toBe(computeSlotShape(web1));
 });
 
@@ -97,14 +97,14 @@ describe("buildNamedLines", () => {
   };
 
   test("names a server after its node and gives each address its own name and ID", () => {
-    const [one, other] = buildNamedLines(
+    const [first, second] = buildNamedLines(
       [server("web1", "10.0.0.1"), server("web1", "10.0.0.2")],
       "",
       true,
     );
-    expect(one?.name).toMatch(/^web1-[0-9a-f]{4}$/);
-    expect(other?.name).not.toBe(one?.name);
-    expect(other?.id).not.toBe(one?.id);
+    expect(first?.name).toMatch(/^web1-[0-9a-f]{4}$/);
+    expect(second?.name).not.toBe(first?.name);
+    expect(second?.id).not.toBe(first?.id);
   });
 
   test("derives the same names and IDs on every balancer", () => {

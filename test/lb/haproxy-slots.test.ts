@@ -17,7 +17,7 @@ function member(text: string): Server {
 }
 
 /** Parses a live server such as `s01 10.0.0.1 ready 3` (name, IP, state, in use). */
-function running(text: string): LiveServer {
+function liveServer(text: string): LiveServer {
   const [name = "", ip = "", state = "ready", inUse = "0"] = text.split(" ");
   const port = ip === "127.0.0.1" ? 1 : 80;
   const rest = { pool: "web", node: undefined, weight: 100, up: true, unchangedFor: 90_000 };
@@ -28,81 +28,84 @@ function assign(
   members: readonly string[],
   lines: readonly string[],
   served: readonly string[] | undefined,
-  more: Partial<SlotRequest> = {},
+  overrides: Partial<SlotRequest> = {},
 ): readonly ServerLine[] {
   return assignSlots({
     pool: { name: "web", servers: members.map(member) },
     lines: parseServerLines(lines),
-    served: served?.map(running),
+    served: served?.map(liveServer),
     slots: 2,
     options: "",
     canShrink: false,
     cooldown: 0,
-    ...more,
+    ...overrides,
   });
 }
 
-const texts = (lines: readonly ServerLine[]): readonly string[] => lines.map(renderServerLine);
+const renderLines = (lines: readonly ServerLine[]): readonly string[] =>
+  lines.map(renderServerLine);
 
-const free = (name: string): string => `server ${name} 127.0.0.1:1 disabled`;
+const freeSlot = (name: string): string => `server ${name} 127.0.0.1:1 disabled`;
 
 describe("assignSlots", () => {
   test("creates the initial slots with spares", () => {
-    expect(texts(assign([], [], undefined))).toEqual(["s01", "s02", "s03", "s04"].map(free));
-    expect(texts(assign(["web1 10.0.0.1"], [], undefined, { slots: 3 }))).toEqual([
+    expect(renderLines(assign([], [], undefined))).toEqual(
+      ["s01", "s02", "s03", "s04"].map(freeSlot),
+    );
+    expect(renderLines(assign(["web1 10.0.0.1"], [], undefined, { slots: 3 }))).toEqual([
       "server s01 10.0.0.1:80 weight 100 # web1",
-      ...["s02", "s03", "s04", "s05"].map(free),
+      ...["s02", "s03", "s04", "s05"].map(freeSlot),
     ]);
   });
 
   test("gives a returning member its previous slot in a sticky backend, even at a new address", () => {
     const sticky = { options: "check", sticky: true };
     const before = ["web1 10.0.0.1", "web2 10.0.0.2"];
-    const first = texts(assign(before, [], undefined, sticky));
+    const first = renderLines(assign(before, [], undefined, sticky));
     expect(first.slice(0, 2)).toEqual([
       "server s01 10.0.0.1:80 weight 100 check cookie s01 # web1",
       "server s02 10.0.0.2:80 weight 100 check cookie s02 # web2",
     ]);
     const idle = ["s01 10.0.0.1 maint", "s02 10.0.0.2 maint", "s03 127.0.0.1 maint"];
-    const alone = texts(assign([], first, idle, sticky));
-    expect(alone[1]).toBe("server s02 127.0.0.1:1 check cookie s02 disabled # (web2)");
-    const again = ["web0 10.0.0.7", "web2 10.0.0.9"];
+    const emptied = renderLines(assign([], first, idle, sticky));
+    expect(emptied[1]).toBe("server s02 127.0.0.1:1 check cookie s02 disabled # (web2)");
+    const returning = ["web0 10.0.0.7", "web2 10.0.0.9"];
     const freed = ["s01 127.0.0.1 maint", "s02 127.0.0.1 maint", "s03 127.0.0.1 maint"];
-    const nodes = assign(again, alone, freed, sticky).map(({ node }) => node);
+    const nodes = assign(returning, emptied, freed, sticky).map(({ node }) => node);
     expect(nodes.slice(0, 2)).toEqual([undefined, "web2"]);
     expect(nodes).toContain("web0");
   });
 
   test("keeps a server's slot when a member that sorts before it joins", () => {
-    const lines = ["server s01 10.0.0.2:80 weight 100 # web2", free("s02"), free("s03")];
+    const lines = ["server s01 10.0.0.2:80 weight 100 # web2", freeSlot("s02"), freeSlot("s03")];
     const served = ["s01 10.0.0.2", "s02 127.0.0.1 maint", "s03 127.0.0.1 maint"];
-    expect(texts(assign(["web1 10.0.0.1", "web2 10.0.0.2"], lines, served))).toEqual([
+    expect(renderLines(assign(["web1 10.0.0.1", "web2 10.0.0.2"], lines, served))).toEqual([
       "server s01 10.0.0.2:80 weight 100 # web2",
       "server s02 10.0.0.1:80 weight 100 # web1",
-      free("s03"),
+      freeSlot("s03"),
     ]);
   });
 
   test("disables the slots of servers that are draining or out", () => {
-    const lines = ["server s01 10.0.0.1:80 weight 100 # web1", free("s02")];
+    const lines = ["server s01 10.0.0.1:80 weight 100 # web1", freeSlot("s02")];
     for (const admission of ["drain", "out"]) {
-      expect(texts(assign([`web1 10.0.0.1 ${admission}`], lines, ["s01 10.0.0.1"]))[0]).toBe(
+      expect(renderLines(assign([`web1 10.0.0.1 ${admission}`], lines, ["s01 10.0.0.1"]))[0]).toBe(
         "server s01 10.0.0.1:80 weight 100 disabled # web1",
       );
     }
   });
 
   test("assigns a new slot when a member's address changes", () => {
-    const lines = ["server s01 10.0.0.1:80 weight 100 # web1", free("s02")];
+    const lines = ["server s01 10.0.0.1:80 weight 100 # web1", freeSlot("s02")];
     const served = ["s01 10.0.0.1 ready 3", "s02 127.0.0.1 maint"];
-    expect(texts(assign(["web1 10.0.0.9"], lines, served))).toEqual([
+    expect(renderLines(assign(["web1 10.0.0.9"], lines, served))).toEqual([
       "server s01 10.0.0.1:80 weight 100 disabled # web1",
       "server s02 10.0.0.9:80 weight 100 # web1",
     ]);
   });
 
   test.for([
-    ["it is in maintenance with nothing under way", "s01 10.0.0.1 maint 0", free("s01")],
+    ["it is in maintenance with nothing under way", "s01 10.0.0.1 maint 0", freeSlot("s01")],
     [
       "not while it drains",
       "s01 10.0.0.1 drain 0",
@@ -115,43 +118,46 @@ describe("assignSlots", () => {
     ],
   ])("frees the slot of a removed server only when idle (%s)", ([, state = "", line]) => {
     const lines = ["server s01 10.0.0.1:80 weight 100 disabled # web1"];
-    expect(texts(assign([], lines, [state]))[0]).toBe(line);
+    expect(renderLines(assign([], lines, [state]))[0]).toBe(line);
   });
 
   test("returns its slot to a member that comes back while draining", () => {
-    const lines = ["server s01 10.0.0.1:80 weight 100 disabled # web1", free("s02")];
-    expect(texts(assign(["web1 10.0.0.1"], lines, ["s01 10.0.0.1 drain 2"]))[0]).toBe(
+    const lines = ["server s01 10.0.0.1:80 weight 100 disabled # web1", freeSlot("s02")];
+    expect(renderLines(assign(["web1 10.0.0.1"], lines, ["s01 10.0.0.1 drain 2"]))[0]).toBe(
       "server s01 10.0.0.1:80 weight 100 # web1",
     );
   });
 
   test("reuses the slot that has been unused longest", () => {
-    const lines = [free("s01"), free("s02"), free("s03")];
+    const lines = [freeSlot("s01"), freeSlot("s02"), freeSlot("s03")];
     const served = ["s01", "s02", "s03"].map((name, index) => ({
-      ...running(`${name} 127.0.0.1 maint`),
+      ...liveServer(`${name} 127.0.0.1 maint`),
       unchangedFor: [1_000, 90_000, 5_000][index] ?? 0,
     }));
-    const question = {
+    const request = {
       pool: { name: "web", servers: [member("web1 10.0.0.1")] },
       ...{ lines: parseServerLines(lines), served, slots: 2, options: "", canShrink: false },
     };
-    const [, second] = assignSlots({ ...question, cooldown: 0 });
+    const [, second] = assignSlots({ ...request, cooldown: 0 });
     expect(second?.node).toBe("web1");
     // With a two-minute cooldown no slot is available, so new slots are added.
-    const more = assignSlots({ ...question, cooldown: 120_000 });
-    expect(more.find(({ node }) => node === "web1")?.name).toBe("s04");
+    const grown = assignSlots({ ...request, cooldown: 120_000 });
+    expect(grown.find(({ node }) => node === "web1")?.name).toBe("s04");
   });
 
   test.for([
     [4, 8],
     [8, 12],
     [20, 30],
-  ])("grows %i slots to %i when they run out", ([has = 0, then]) => {
-    const members = Array.from({ length: has + 1 }, (_, index) => `w${index} 10.0.1.${index}`);
-    const lines = Array.from({ length: has }, (_, index) =>
-      free(`s${String(index + 1).padStart(2, "0")}`),
+  ])("grows %i slots to %i when they run out", ([slotCount = 0, expected]) => {
+    const members = Array.from(
+      { length: slotCount + 1 },
+      (_, index) => `w${index} 10.0.1.${index}`,
     );
-    expect(assign(members, lines, undefined)).toHaveLength(then ?? 0);
+    const lines = Array.from({ length: slotCount }, (_, index) =>
+      freeSlot(`s${String(index + 1).padStart(2, "0")}`),
+    );
+    expect(assign(members, lines, undefined)).toHaveLength(expected ?? 0);
   });
 
   test("removes slots only when a reload is pending, and never slots in use", () => {
@@ -163,7 +169,7 @@ describe("assignSlots", () => {
   });
 
   test("reuses the slots of removed servers before adding slots when HAProxy is unreachable", () => {
-    const lines = ["server s01 10.0.0.1:80 weight 100 disabled # web1", free("s02")];
+    const lines = ["server s01 10.0.0.1:80 weight 100 disabled # web1", freeSlot("s02")];
     const assigned = assign(["web2 10.0.0.2", "web3 10.0.0.3"], lines, undefined);
     expect(assigned.map(({ node }) => node)).toEqual(["web3", "web2"]);
   });
@@ -178,7 +184,7 @@ describe("assignSlots", () => {
       "balance roundrobin",
     ];
     const served = ["s01 10.0.0.1", "s02 10.0.0.2 ready 1", "s03 10.0.0.1"];
-    expect(texts(assign(["web1 10.0.0.1", "web2 10.0.0.2"], lines, served))).toEqual([
+    expect(renderLines(assign(["web1 10.0.0.1", "web2 10.0.0.2"], lines, served))).toEqual([
       "server s01 10.0.0.1:80 weight 100 # web1",
       // This line was missing from the file and is recovered from the running process.
       "server s02 10.0.0.2:80 weight 100 # web2",
@@ -229,49 +235,53 @@ test("gives every server exactly one stable slot and never reassigns a busy one 
     { maxLength: 8 },
   );
   fc.assert(
-    fc.property(pools, fc.array(fc.nat(3), { minLength: 40, maxLength: 40 }), (rounds, uses) => {
-      let lines: readonly ServerLine[] = [];
-      let use = 0;
-      for (const round of rounds) {
-        const servers = round.map(({ node, last, admission }) =>
-          member(`${node} 10.0.${node.charCodeAt(0)}.${last} ${admission}`),
-        );
-        // Give the existing slots a random number of in-flight requests.
-        const served = lines.map(({ name, ip, port, disabled }): LiveServer => {
-          const inUse = uses[use++ % uses.length] ?? 0;
-          const state = disabled ? "maint" : "ready";
-          return { ...running(`${name} ${ip}`), port, state, inUse };
-        });
-        const before = new Map(lines.map((line) => [line.name, line]));
-        const busy = new Set(
-          served
-            .filter(({ state, inUse }) => state !== "maint" || inUse > 0)
-            .map(({ name }) => name),
-        );
-        const pool = { name: "web", servers };
-        lines = assignSlots({
-          ...{ pool, lines, served, slots: 2, options: "", canShrink: false, cooldown: 0 },
-        });
-        const owned = lines.filter(({ node, disabled }) => node !== undefined && !disabled);
-        expect(findNodesWithoutSlot(pool, lines)).toEqual([]);
-        expect(new Set(owned.map(serverKey)).size).toBe(owned.length);
-        expect(owned.map(serverKey).sort()).toEqual(
-          servers
-            .filter(({ admission }) => admission === "ready")
-            .map(serverKey)
-            .sort(),
-        );
-        const wanted = new Set(servers.map(serverKey));
-        for (const line of lines) {
-          const was = before.get(line.name);
-          if (was?.node !== undefined && wanted.has(serverKey(was))) {
-            expect(serverKey(line)).toBe(serverKey(was));
-          }
-          if (was !== undefined && busy.has(line.name)) {
-            expect([line.ip, line.port]).toEqual([was.ip, was.port]);
+    fc.property(
+      pools,
+      fc.array(fc.nat(3), { minLength: 40, maxLength: 40 }),
+      (generations, uses) => {
+        let lines: readonly ServerLine[] = [];
+        let use = 0;
+        for (const generation of generations) {
+          const servers = generation.map(({ node, last, admission }) =>
+            member(`${node} 10.0.${node.charCodeAt(0)}.${last} ${admission}`),
+          );
+          // Give the existing slots a random number of in-flight requests.
+          const served = lines.map(({ name, ip, port, disabled }): LiveServer => {
+            const inUse = uses[use++ % uses.length] ?? 0;
+            const state = disabled ? "maint" : "ready";
+            return { ...liveServer(`${name} ${ip}`), port, state, inUse };
+          });
+          const before = new Map(lines.map((line) => [line.name, line]));
+          const busy = new Set(
+            served
+              .filter(({ state, inUse }) => state !== "maint" || inUse > 0)
+              .map(({ name }) => name),
+          );
+          const pool = { name: "web", servers };
+          lines = assignSlots({
+            ...{ pool, lines, served, slots: 2, options: "", canShrink: false, cooldown: 0 },
+          });
+          const owned = lines.filter(({ node, disabled }) => node !== undefined && !disabled);
+          expect(findNodesWithoutSlot(pool, lines)).toEqual([]);
+          expect(new Set(owned.map(serverKey)).size).toBe(owned.length);
+          expect(owned.map(serverKey).sort()).toEqual(
+            servers
+              .filter(({ admission }) => admission === "ready")
+              .map(serverKey)
+              .sort(),
+          );
+          const wanted = new Set(servers.map(serverKey));
+          for (const line of lines) {
+            const previous = before.get(line.name);
+            if (previous?.node !== undefined && wanted.has(serverKey(previous))) {
+              expect(serverKey(line)).toBe(serverKey(previous));
+            }
+            if (previous !== undefined && busy.has(line.name)) {
+              expect([line.ip, line.port]).toEqual([previous.ip, previous.port]);
+            }
           }
         }
-      }
-    }),
+      },
+    ),
   );
 });

@@ -7,8 +7,8 @@ import { findHaproxyLaunch } from "../../src/lb/haproxy/start.js";
 import { tempDir } from "../agent/temp-dir.js";
 
 /** Spawns an idle process that looks like HAProxy started with `args`. */
-async function haproxy(folder: string, ...args: readonly string[]): Promise<number> {
-  const child = spawn(join(folder, "haproxy"), [join(folder, "wait"), ...args], {
+async function spawnFakeHaproxy(directory: string, ...args: readonly string[]): Promise<number> {
+  const child = spawn(join(directory, "haproxy"), [join(directory, "wait"), ...args], {
     stdio: ["pipe", "pipe", "inherit"],
   });
   onTestFinished(() => void child.stdin.end());
@@ -17,14 +17,14 @@ async function haproxy(folder: string, ...args: readonly string[]): Promise<numb
 }
 
 test("finds the HAProxy that serves a file and ignores a haproxy -c process", async () => {
-  const folder = tempDir();
-  symlinkSync("/bin/sh", join(folder, "haproxy"));
-  writeFileSync(join(folder, "wait"), "echo ready; read end\n");
-  const file = join(folder, "some.cfg");
+  const directory = tempDir();
+  symlinkSync("/bin/sh", join(directory, "haproxy"));
+  writeFileSync(join(directory, "wait"), "echo ready; read end\n");
+  const file = join(directory, "some.cfg");
   writeFileSync(file, "");
-  await haproxy(folder, "-c", "-f", file);
+  await spawnFakeHaproxy(directory, "-c", "-f", file);
   expect((await findHaproxyLaunch(file)).process).toBeUndefined();
-  const pid = await haproxy(folder, "-W", "-S", "/run/some.sock,mode,600", "-f", file);
+  const pid = await spawnFakeHaproxy(directory, "-W", "-S", "/run/some.sock,mode,600", "-f", file);
   expect(await findHaproxyLaunch(file)).toMatchObject({
     process: { pid },
     masterSocket: "/run/some.sock",

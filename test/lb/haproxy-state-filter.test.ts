@@ -18,15 +18,15 @@ interface State {
   readonly fqdn?: string;
 }
 
-function rowOf({ name = "s01", addr = "10.0.0.1", port = 80, op = 2, ...more }: State): string {
-  const { admin = 0, weights = "100 100", fqdn = "-" } = more;
+function formatRow({ name = "s01", addr = "10.0.0.1", port = 80, op = 2, ...rest }: State): string {
+  const { admin = 0, weights = "100 100", fqdn = "-" } = rest;
   return `3 web 1 ${name} ${addr} ${op} ${admin} ${weights} 10 6 3 4 6 0 0 0 ${fqdn} ${port} - 0 0 - - 0`;
 }
 
-function filtered(line: string, admission: AdminState | undefined, ...states: State[]) {
+function filterRows(line: string, admission: AdminState | undefined, ...states: State[]) {
   const config = new ParsedConfig(`backend web\n  ${line}\n`, { variables: {} });
   const targets = listConfigServers(config).map((server) => ({ ...server, admission }));
-  const text = filterServerStates(["1", header, ...states.map(rowOf), ""].join("\n"), targets);
+  const text = filterServerStates(["1", header, ...states.map(formatRow), ""].join("\n"), targets);
   return text?.split("\n").slice(2, -1);
 }
 
@@ -55,8 +55,8 @@ describe("filterServerStates: managed servers", () => {
     ["what is out does not come back by an old line", disabled, "out", { admin: 4 }, undefined],
     ["the weight is that of the file", ready, "ready", { weights: "10 20" }, {}],
   ])("filters the state of a managed server (%s)", ([_, line, admission, before, after]) => {
-    expect(filtered(line, admission, before)).toEqual(
-      after === undefined ? undefined : [rowOf(after)],
+    expect(filterRows(line, admission, before)).toEqual(
+      after === undefined ? undefined : [formatRow(after)],
     );
   });
 });
@@ -64,28 +64,28 @@ describe("filterServerStates: managed servers", () => {
 describe("filterServerStates: unmanaged servers", () => {
   test("preserves runtime changes made by an operator", () => {
     for (const state of [{ admin: 1, op: 0 }, { admin: 8 }, { weights: "10 100" }]) {
-      expect(filtered(unchecked, undefined, state)).toEqual([rowOf(state)]);
+      expect(filterRows(unchecked, undefined, state)).toEqual([formatRow(state)]);
     }
   });
 
   test("drops a row whose address differs from the config", () => {
-    expect(filtered(ready, undefined, { addr: "10.0.0.2" })).toBeUndefined();
+    expect(filterRows(ready, undefined, { addr: "10.0.0.2" })).toBeUndefined();
   });
 
   test("matches a server with a host name by its FQDN", () => {
     const line = "server s01 web.example:80 check";
-    expect(filtered(line, undefined, { fqdn: "web.example" })).toHaveLength(1);
-    expect(filtered(line, undefined, { fqdn: "old.example" })).toBeUndefined();
+    expect(filterRows(line, undefined, { fqdn: "web.example" })).toHaveLength(1);
+    expect(filterRows(line, undefined, { fqdn: "old.example" })).toBeUndefined();
   });
 });
 
 test("drops servers that are not in the new config and returns undefined if none remain", () => {
-  expect(filtered(ready, "ready", { name: "gone" })).toBeUndefined();
-  expect(filtered(ready, "ready", { name: "gone" }, {})).toEqual([rowOf({})]);
+  expect(filterRows(ready, "ready", { name: "gone" })).toBeUndefined();
+  expect(filterRows(ready, "ready", { name: "gone" }, {})).toEqual([formatRow({})]);
 });
 
 test("returns undefined for output that is not a version 1 state dump", () => {
   expect(filterServerStates("", [])).toBeUndefined();
   expect(filterServerStates("Permission denied", [])).toBeUndefined();
-  expect(filterServerStates(`2\n${header}\n${rowOf({})}\n`, [])).toBeUndefined();
+  expect(filterServerStates(`2\n${header}\n${formatRow({})}\n`, [])).toBeUndefined();
 });

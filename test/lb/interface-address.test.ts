@@ -24,6 +24,6 @@ test.for([
   { address: "192.0.2.2/24", step: "add", says: "192.0.2.2 could not be added" },
   { address: "192.0.2.1/24", step: "remove", says: "192.0.2.1 could not be removed" },
 ] as const)('rejects with "$says" when ip has no effect', async ({ address, step, says }) => {
-  const moving = new InterfaceAddress({ address } as VirtualIpConfig, new RecordedLog());
-  await expect(moving[step]()).rejects.toThrow(`${says}: it had no effect`);
+  const interfaceAddress = new InterfaceAddress({ address } as VirtualIpConfig, new RecordedLog());
+  await expect(interfaceAddress[step]()).rejects.toThrow(`${says}: it had no effect`);
 });

@@ -44,24 +44,25 @@ describe("runHealthCheck", () => {
     { proxyHeader: 2, header: "\r\n\r\n\0\r\nQUIT\n \0\0\0" },
   ] as const)(
     "sends a PROXY protocol v$proxyHeader header without a client address",
-    async (one) => {
-      const web = createHttp((_, answer) => answer.end());
-      const behind = createTcp((socket) => {
+    async (testCase) => {
+      const web = createHttp((_, response) => response.end());
+      const listener = createTcp((socket) => {
         socket.once("readable", () => {
-          if (socket.read(one.header.length)?.toString("latin1") !== one.header) socket.destroy();
+          if (socket.read(testCase.header.length)?.toString("latin1") !== testCase.header)
+            socket.destroy();
           else web.emit("connection", socket);
         });
       });
       await new Promise<void>((resolve) => {
-        behind.listen(0, "127.0.0.1", resolve);
+        listener.listen(0, "127.0.0.1", resolve);
       });
-      onTestFinished(() => void behind.close());
-      const { port } = behind.address() as { port: number };
-      const question = { ip: "127.0.0.1", port, probe: { path: "/", timeout: 2_000, tries: 1 } };
+      onTestFinished(() => void listener.close());
+      const { port } = listener.address() as { port: number };
+      const target = { ip: "127.0.0.1", port, probe: { path: "/", timeout: 2_000, tries: 1 } };
       expect(
-        await runHealthCheck(question, { ...plainTransport, proxyHeader: one.proxyHeader }),
+        await runHealthCheck(target, { ...plainTransport, proxyHeader: testCase.proxyHeader }),
       ).toBeDefined();
-      expect(await runHealthCheck(question)).toBeUndefined();
+      expect(await runHealthCheck(target)).toBeUndefined();
     },
   );
 });

@@ -45,24 +45,26 @@ test("uses the line ending of the begin marker for new lines", () => {
 });
 
 describe("unnamed markers", () => {
-  const plain =
+  const unnamedMarkers =
     "# gossipd begin\n# gossipd end\n# gossipd begin generation\n# gossipd end generation\n";
   test("assigns unnamed markers to the only pool, never to an optional block", () => {
-    expect(findBlocks(plain, ["web"]).map(({ name }) => name)).toEqual(["web"]);
+    expect(findBlocks(unnamedMarkers, ["web"]).map(({ name }) => name)).toEqual(["web"]);
     const blocks = new Map([
       ["web", ["a"]],
       ["generation", ["b"]],
     ]);
-    expect(replaceBlocks(plain, blocks, { optional: ["generation"] })).toBe(
+    expect(replaceBlocks(unnamedMarkers, blocks, { optional: ["generation"] })).toBe(
       "# gossipd begin\na\n# gossipd end\n# gossipd begin generation\nb\n# gossipd end generation\n",
     );
-    const withoutPart = "# gossipd begin\n# gossipd end\n";
-    expect(replaceBlocks(withoutPart, blocks, { optional: ["generation"] })).toBe(
+    const withoutOptionalBlock = "# gossipd begin\n# gossipd end\n";
+    expect(replaceBlocks(withoutOptionalBlock, blocks, { optional: ["generation"] })).toBe(
       "# gossipd begin\na\n# gossipd end\n",
     );
   });
   test("rejects unnamed markers when there are two pools", () => {
-    expect(() => findBlocks(plain, ["web", "api"])).toThrow("no place for the servers of web, api");
+    expect(() => findBlocks(unnamedMarkers, ["web", "api"])).toThrow(
+      "no place for the servers of web, api",
+    );
   });
 });
 
@@ -113,7 +115,7 @@ test.for(["a\nb", "a\r", "  # gossipd end web", "# gossipd begin"])(
 
 test("replaceBlocks preserves unmanaged bytes and is idempotent", () => {
   const end = fc.constantFrom("\n", "\r\n");
-  const foreign = fc
+  const unmanaged = fc
     .array(fc.tuple(fc.string({ unit: anyCharacter, maxLength: 20 }), end), { maxLength: 4 })
     .map((lines) =>
       lines.map(([text, lineEnd]) => `${text.replace(/\n/g, "")}${lineEnd}`).join(""),
@@ -124,25 +126,25 @@ test("replaceBlocks preserves unmanaged bytes and is idempotent", () => {
   fc.assert(
     fc.property(
       fc.record({
-        before: foreign,
-        between: foreign,
-        after: foreign,
+        before: unmanaged,
+        between: unmanaged,
+        after: unmanaged,
         last: fc.constantFrom("", "}"),
       }),
       fc.record({ indent, end, old: lines, web: lines, api: lines }),
       ({ before, between, after, last }, { indent: space, end: lineEnd, old, web, api }) => {
         const block = (name: string, content: readonly string[]): string =>
           [`# gossipd begin ${name}`, ...content, `# gossipd end ${name}`]
-            .map((one) => (one === "" ? lineEnd : `${space}${one}${lineEnd}`))
+            .map((blockLine) => (blockLine === "" ? lineEnd : `${space}${blockLine}${lineEnd}`))
             .join("");
-        const whole = (one: readonly string[], other: readonly string[]): string =>
-          `${before}${block("web", one)}${between}${block("api", other)}${after}${last}`;
+        const buildFile = (webLines: readonly string[], apiLines: readonly string[]): string =>
+          `${before}${block("web", webLines)}${between}${block("api", apiLines)}${after}${last}`;
         const blocks = new Map([
           ["api", api],
           ["web", web],
         ]);
-        const once = replaceBlocks(whole(old, []), blocks);
-        expect(once).toBe(whole(web, api));
+        const once = replaceBlocks(buildFile(old, []), blocks);
+        expect(once).toBe(buildFile(web, api));
         expect(replaceBlocks(once, blocks)).toBe(once);
       },
     ),
@@ -152,8 +154,8 @@ test("replaceBlocks preserves unmanaged bytes and is idempotent", () => {
 
 test("copyBlocks copies blocks from another text and keeps the unmanaged lines", () => {
   const text = "mine\n  # gossipd begin web\n  server b\n  # gossipd end web\nnew\n";
-  const other = "old\n# gossipd begin web\nserver a\n\n  # why\n# gossipd end web\n";
-  expect(copyBlocks(text, other, ["web"])).toBe(
+  const source = "old\n# gossipd begin web\nserver a\n\n  # why\n# gossipd end web\n";
+  expect(copyBlocks(text, source, ["web"])).toBe(
     "mine\n  # gossipd begin web\n  server a\n\n    # why\n  # gossipd end web\nnew\n",
   );
   expect(copyBlocks(text, text, ["web"])).toBe(text);

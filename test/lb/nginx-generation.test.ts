@@ -7,35 +7,45 @@ import { confirmGeneration } from "../../src/lb/nginx/reload.js";
 const [older, newer] = ["0123456789ab", "ba9876543210"];
 
 /** Starts an HTTP server that returns `responses` in order and then repeats the last one. */
-async function location(answers: readonly string[]): Promise<{ url: string; asked(): number }> {
-  let asked = 0;
+async function startGenerationServer(
+  responses: readonly string[],
+): Promise<{ url: string; requestCount(): number }> {
+  let requests = 0;
   const server = createServer((_, response) => {
     response.setHeader("connection", "close");
-    response.end(answers[Math.min(asked, answers.length - 1)]);
-    asked += 1;
+    response.end(responses[Math.min(requests, responses.length - 1)]);
+    requests += 1;
   });
   server.listen(0, "127.0.0.1");
   await once(server, "listening");
   onTestFinished(() => void server.close());
   const { port } = server.address() as AddressInfo;
-  return { url: `http://127.0.0.1:${port}/generation`, asked: () => asked };
+  return { url: `http://127.0.0.1:${port}/generation`, requestCount: () => requests };
 }
 
 const text = `return 200 "${newer}\\n";`;
 
 test("confirms a generation after five consecutive matching responses", async () => {
-  const { url, asked } = await location([older, newer, newer, newer, newer, older, `${newer}\n`]);
+  const { url, requestCount } = await startGenerationServer([
+    older,
+    newer,
+    newer,
+    newer,
+    newer,
+    older,
+    `${newer}\n`,
+  ]);
   await confirmGeneration(url, text, 20_000);
-  expect(asked()).toBe(6 + 5);
+  expect(requestCount()).toBe(6 + 5);
 });
 
 test.for([
   [older, `answers "${older}", which is not the generation of the file`],
   ["", 'answers "", which is not the generation of the file'],
   ["x".repeat(100_000), 'answers "xxxx'],
-])("rejects a response that is not the file's generation: %s", async ([answer, words]) => {
-  const { url } = await location([answer as string]);
-  await expect(confirmGeneration(url, text, 50)).rejects.toThrow(`${url} ${words}`);
+])("rejects a response that is not the file's generation: %s", async ([body, message]) => {
+  const { url } = await startGenerationServer([body as string]);
+  await expect(confirmGeneration(url, text, 50)).rejects.toThrow(`${url} ${message}`);
 });
 
 test("reports the connection error when nothing listens", async () => {

@@ -6,15 +6,15 @@ import {
   renderUpstreamLines,
 } from "../../src/lb/nginx/lines.js";
 
-function server(node: string, more: Partial<Server> = {}): Server {
-  const usual = {
+function server(node: string, overrides: Partial<Server> = {}): Server {
+  const defaults = {
     ip: "10.0.0.1",
     port: 80,
     weight: 1,
     admission: "ready",
     cause: "alive",
   } as const;
-  return { node, tags: new Map(), ...usual, ...more };
+  return { node, tags: new Map(), ...defaults, ...overrides };
 }
 
 const pool = (...servers: Server[]) => ({ name: "web", servers });
@@ -34,13 +34,13 @@ test("renders a server line with weight, options and owner", () => {
 });
 
 test("omits servers without traffic and renders a placeholder for an empty pool", () => {
-  const nobody = pool(
+  const inactivePool = pool(
     server("web1", { admission: "drain" }),
     server("web2", { admission: "out" }),
     server("web3", { weight: 0 }),
   );
-  expect(renderUpstreamLines(nobody, "")).toEqual(["server 127.0.0.1:1 down;"]);
-  expect(parseUpstreamServers("web", renderUpstreamLines(nobody, ""))).toEqual([]);
+  expect(renderUpstreamLines(inactivePool, "")).toEqual(["server 127.0.0.1:1 down;"]);
+  expect(parseUpstreamServers("web", renderUpstreamLines(inactivePool, ""))).toEqual([]);
 });
 
 test("parses rendered lines back into the same servers", () => {
@@ -69,19 +69,19 @@ test.for([
   ["server 10.0.0.1:80 weight=x;", undefined],
   ["# server 10.0.0.1:80;", undefined],
   ["keepalive 32;", undefined],
-] as const)("parses or skips the upstream line %s", ([line, read]) => {
+] as const)("parses or skips the upstream line %s", ([line, expected]) => {
   const [found] = parseUpstreamServers("web", [line]);
-  if (read === undefined) expect(found).toBeUndefined();
-  else expect(found).toMatchObject(read);
+  if (expected === undefined) expect(found).toBeUndefined();
+  else expect(found).toMatchObject(expected);
 });
 
 test("the generation depends only on the lines, not on the pool order", () => {
-  const one = new Map([
+  const lines = new Map([
     ["web", ["a"]],
     ["api", ["b"]],
   ]);
-  const same = new Map([...one].reverse());
-  expect(computeGeneration(one)).toMatch(/^[0-9a-f]{12}$/);
-  expect(computeGeneration(same)).toBe(computeGeneration(one));
-  expect(computeGeneration(new Map([["web", ["a", "b"]]]))).not.toBe(computeGeneration(one));
+  const reordered = new Map([...lines].reverse());
+  expect(computeGeneration(lines)).toMatch(/^[0-9a-f]{12}$/);
+  expect(computeGeneration(reordered)).toBe(computeGeneration(lines));
+  expect(computeGeneration(new Map([["web", ["a", "b"]]]))).not.toBe(computeGeneration(lines));
 });

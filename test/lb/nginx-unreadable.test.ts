@@ -10,23 +10,26 @@ const binary = "true";
 const timeout = 20_000;
 
 /** Creates a config that includes a symlink loop, which is unreadable even for root. */
-function files() {
-  const folder = tempDir({ "nginx.conf": "include loop;\ninclude pool.conf;\n", "pool.conf": "" });
-  const loop = join(folder, "loop");
+function createConfigFiles() {
+  const directory = tempDir({
+    "nginx.conf": "include loop;\ninclude pool.conf;\n",
+    "pool.conf": "",
+  });
+  const loop = join(directory, "loop");
   symlinkSync(loop, loop);
-  return { loop, mainFile: join(folder, "nginx.conf"), file: join(folder, "pool.conf") };
+  return { loop, mainFile: join(directory, "nginx.conf"), file: join(directory, "pool.conf") };
 }
 
 test("throws OperatorError for an unreadable main file", async () => {
-  const { file, loop } = files();
-  const start = { process: undefined, program: undefined, mainFile: undefined };
-  const found = findInstallation({ binary, mainFile: loop }, file, "", start, timeout);
+  const { file, loop } = createConfigFiles();
+  const launch = { process: undefined, program: undefined, mainFile: undefined };
+  const found = findInstallation({ binary, mainFile: loop }, file, "", launch, timeout);
   await expect(found).rejects.toThrow(OperatorError);
   await expect(found).rejects.toThrow(`cannot read ${loop}: too many levels of symbolic links`);
 });
 
 test("throws OperatorError for an unreadable included file", async () => {
-  const { file, loop, mainFile } = files();
+  const { file, loop, mainFile } = createConfigFiles();
   const checked = validateNginxConfig({ binary, file, staged: file, mainFile, timeout });
   await expect(checked).rejects.toThrow(OperatorError);
   await expect(checked).rejects.toThrow(

@@ -3,14 +3,14 @@ import type { BalancerConfig } from "../../src/lb/config/config.js";
 import type { LbMember } from "../../src/lb/model.js";
 import { parseSelector } from "../../src/lb/selector.js";
 import {
-  Bench,
-  edge,
+  edgeConfig,
   member,
-  ready,
-  serversOf,
-  tcpProbe,
+  PolicyHarness,
+  poolServers,
+  readyNodes,
+  tcpCheck,
+  webMembers,
   webPool,
-  webs,
 } from "./support/policy.js";
 
 /** A member that counts reads of its properties. */
@@ -47,7 +47,7 @@ class CountedMember implements LbMember {
   }
 
   /** Returns a copy with the status toggled between alive and failed. */
-  turned(): CountedMember {
+  toggled(): CountedMember {
     return new CountedMember(this.#member, this.#status === "alive" ? "failed" : "alive");
   }
 }
@@ -57,74 +57,77 @@ describe("Policy at scale", () => {
     ...webPool,
     name: zone,
     select: parseSelector(zone === "e" ? "role=web" : `role=web,zone in (${zone}|x)`),
-    probe: tcpProbe,
+    probe: tcpCheck,
   }));
-  const many: BalancerConfig = { ...edge, pools };
+  const fivePools: BalancerConfig = { ...edgeConfig, pools };
   const zones = ["a", "b", "c", "d", "x"];
 
   /**
    * Returns the average property reads per member and decision, over 30 decisions that each change
    * one member.
    */
-  function looks(count: number): number {
-    const members = webs(count).map((one, index) => {
+  function readsPerMember(count: number): number {
+    const members = webMembers(count).map((base, index) => {
       const tags = { zone: zones[index % zones.length] ?? "a", weight: String(1 + (index % 256)) };
-      return new CountedMember(member(one.name, { tags, suspected: index % 97 === 0 }));
+      return new CountedMember(member(base.name, { tags, suspected: index % 97 === 0 }));
     });
-    const bench = new Bench(many, members);
-    const rounds = 30;
+    const harness = new PolicyHarness(fivePools, members);
+    const iterations = 30;
     CountedMember.reads = 0;
-    for (let round = 0; round < rounds; round += 1) {
-      const index = (round * 37) % count;
-      members[index] = (members[index] as CountedMember).turned();
-      bench.see([...members]);
+    for (let iteration = 0; iteration < iterations; iteration += 1) {
+      const index = (iteration * 37) % count;
+      members[index] = (members[index] as CountedMember).toggled();
+      harness.setMembers([...members]);
     }
     const { reads } = CountedMember;
-    expect(serversOf(bench.decide(), "e")).toHaveLength(count);
-    return reads / rounds / count;
+    expect(poolServers(harness.decide(), "e")).toHaveLength(count);
+    return reads / iterations / count;
   }
 
   test("keeps the per-member cost with 1,000 members below twice that with 100", () => {
-    const [few, lots] = [looks(100), looks(1_000)];
-    expect(few).toBeGreaterThan(5);
+    const [small, large] = [readsPerMember(100), readsPerMember(1_000)];
+    expect(small).toBeGreaterThan(5);
     // Sorting adds a logarithmic factor for ten times as many members.
-    expect(lots).toBeLessThan(2 * few);
+    expect(large).toBeLessThan(2 * small);
   });
 
   test("keeps its state bounded under member churn", () => {
-    const bench = new Bench(edge, webs(4));
-    for (let round = 0; round < 300; round += 1) {
-      const names = Array.from({ length: 50 }, (_, index) => `guest${round * 50 + index}`);
-      const guests = names.map((name, index) =>
-        member(name, { ip: `10.7.${round % 250}.${index + 1}` }),
+    const harness = new PolicyHarness(edgeConfig, webMembers(4));
+    for (let iteration = 0; iteration < 300; iteration += 1) {
+      const names = Array.from({ length: 50 }, (_, index) => `guest${iteration * 50 + index}`);
+      const transients = names.map((name, index) =>
+        member(name, { ip: `10.7.${iteration % 250}.${index + 1}` }),
       );
-      bench.see([...webs(4), ...guests]);
-      bench.see([...webs(4), ...guests.map((one): LbMember => ({ ...one, status: "failed" }))]);
-      bench.see(webs(4));
-      bench.now += 1_000;
+      harness.setMembers([...webMembers(4), ...transients]);
+      harness.setMembers([
+        ...webMembers(4),
+        ...transients.map((transient): LbMember => ({ ...transient, status: "failed" })),
+      ]);
+      harness.setMembers(webMembers(4));
+      harness.now += 1_000;
     }
-    const { damped } = bench.decide();
+    const { damped } = harness.decide();
     expect(damped.length).toBeLessThanOrEqual(4_096);
-    expect(serversOf(bench.decide()).length).toBeLessThanOrEqual(2_000);
-    bench.pass(3_600_000);
-    expect(JSON.stringify(bench.policy.serialize()).length).toBeLessThan(2_000);
-    expect(bench.decide().damped).toEqual([]);
+    expect(poolServers(harness.decide()).length).toBeLessThanOrEqual(2_000);
+    harness.advance(3_600_000);
+    expect(JSON.stringify(harness.policy.serialize()).length).toBeLessThan(2_000);
+    expect(harness.decide().damped).toEqual([]);
   });
 });
 
 describe("flap damping at scale", () => {
   test("suppresses 10 of 30 members that flap every second and leaves the others ready", () => {
-    const members = webs(30);
+    const members = webMembers(30);
     const flapping = new Set(members.slice(0, 10).map(({ name }) => name));
-    const bench = new Bench(edge, members);
+    const harness = new PolicyHarness(edgeConfig, members);
     let changes = 0;
-    let version = bench.decide().desired.version;
+    let version = harness.decide().desired.version;
     for (let second = 0; second < 60; second += 1) {
       for (const status of ["failed", "alive"] as const) {
-        const decision = bench.see(
-          members.map((one) => (flapping.has(one.name) ? { ...one, status } : one)),
+        const decision = harness.setMembers(
+          members.map((current) => (flapping.has(current.name) ? { ...current, status } : current)),
         );
-        const served = ready(decision);
+        const served = readyNodes(decision);
         expect(members.filter(({ name }) => !flapping.has(name) && !served.includes(name))).toEqual(
           [],
         );
@@ -134,16 +137,16 @@ describe("flap damping at scale", () => {
           if (back.length > 0) changes += 1;
         }
         version = decision.desired.version;
-        bench.now += 500;
+        harness.now += 500;
       }
     }
     expect(changes).toBe(0);
-    const decision = bench.decide();
+    const decision = harness.decide();
     expect(decision.damped.filter(({ until }) => until !== undefined)).toHaveLength(10);
     expect(decision.desired.holds).toMatchObject([{ kind: "damped" }]);
     const last = Math.max(...decision.damped.map(({ until }) => until ?? 0));
-    expect(last - bench.now).toBeLessThanOrEqual(60_000);
-    bench.pass(60_000);
-    expect(ready(bench.decide())).toHaveLength(30);
+    expect(last - harness.now).toBeLessThanOrEqual(60_000);
+    harness.advance(60_000);
+    expect(readyNodes(harness.decide())).toHaveLength(30);
   });
 });

@@ -9,14 +9,14 @@ import { VirtualHost } from "./support/virtual-host.js";
 
 const probe = { path: undefined, timeout: 200, tries: 3 };
 
-function question(port: number, path?: string): HealthCheckTarget {
+function localTarget(port: number, path?: string): HealthCheckTarget {
   return { ip: "127.0.0.1", port, probe: { ...probe, path } };
 }
 
 /** Creates a health checker that runs on virtual time. */
-function proberOf(
+function createChecker(
   host: VirtualHost,
-  ask: (question: HealthCheckTarget) => Promise<boolean>,
+  check: (candidate: HealthCheckTarget) => Promise<boolean>,
   onChange = () => {},
 ): HealthChecker {
   return new HealthChecker({
@@ -24,141 +24,147 @@ function proberOf(
     timers: { at: (when, run) => host.after(when - host.now(), () => run(host.now())) },
     execute: (task, done) => {
       if (task.do === "probe")
-        void ask(...task.args).then((value) => done({ value: value ? "" : undefined }));
+        void check(...task.args).then((value) => done({ value: value ? "" : undefined }));
     },
     onChange,
   });
 }
 
 /** Creates a health checker and records the checks that it runs. */
-function bench() {
+function setUp() {
   const host = new VirtualHost();
-  const asked: string[] = [];
-  const answering = new Set<string>();
+  const checkedIps: string[] = [];
+  const healthyIps = new Set<string>();
   let changes = 0;
-  const prober = proberOf(
+  const checker = createChecker(
     host,
     async ({ ip }) => {
-      asked.push(ip);
-      return answering.has(ip);
+      checkedIps.push(ip);
+      return healthyIps.has(ip);
     },
     () => {
       changes += 1;
     },
   );
-  return { host, asked, answering, prober, changes: () => changes };
+  return {
+    host,
+    asked: checkedIps,
+    answering: healthyIps,
+    prober: checker,
+    changes: () => changes,
+  };
 }
 
-const one: HealthCheckTarget = { ip: "10.0.0.1", port: 80, probe };
+const target: HealthCheckTarget = { ip: "10.0.0.1", port: 80, probe };
 
 describe("HealthChecker", () => {
   test("reports unknown until the first result, then calls onChange", async () => {
-    const { host, answering, prober, changes } = bench();
-    answering.add("10.0.0.1");
-    expect(prober.result(one)).toBe("unknown");
-    prober.setTargets([one]);
-    expect(prober.hasPendingChecks).toBe(true);
+    const { host, answering: healthyIps, prober: checker, changes } = setUp();
+    healthyIps.add("10.0.0.1");
+    expect(checker.result(target)).toBe("unknown");
+    checker.setTargets([target]);
+    expect(checker.hasPendingChecks).toBe(true);
     await host.advance(1);
-    expect(prober.result(one)).toBe("yes");
-    expect(prober.hasPendingChecks).toBe(false);
+    expect(checker.result(target)).toBe("yes");
+    expect(checker.hasPendingChecks).toBe(false);
     expect(changes()).toBe(1);
   });
 
   test("rechecks an unhealthy service with backoff until it is no longer watched", async () => {
-    const { host, asked, answering, prober, changes } = bench();
-    prober.setTargets([one]);
+    const { host, asked: checkedIps, answering: healthyIps, prober: checker, changes } = setUp();
+    checker.setTargets([target]);
     await host.advance(1_000);
-    expect(asked).toHaveLength(3);
-    answering.add("10.0.0.1");
+    expect(checkedIps).toHaveLength(3);
+    healthyIps.add("10.0.0.1");
     await host.advance(1_000);
-    expect(prober.result(one)).toBe("yes");
+    expect(checker.result(target)).toBe("yes");
     expect(changes()).toBe(2);
-    prober.setTargets([]);
-    const { length } = asked;
+    checker.setTargets([]);
+    const { length } = checkedIps;
     await host.advance(60_000);
-    expect(asked).toHaveLength(length);
+    expect(checkedIps).toHaveLength(length);
   });
 
   test("does not reuse a stale result when a target is watched again", async () => {
-    const { host, answering, prober } = bench();
-    answering.add("10.0.0.1");
-    prober.setTargets([one]);
+    const { host, answering: healthyIps, prober: checker } = setUp();
+    healthyIps.add("10.0.0.1");
+    checker.setTargets([target]);
     await host.advance(1);
-    prober.setTargets([]);
+    checker.setTargets([]);
     await host.advance(600);
-    answering.clear();
+    healthyIps.clear();
     // A decision reads the results before it sets the targets.
-    expect(prober.result(one)).toBe("unknown");
-    prober.setTargets([one]);
-    expect(prober.result(one)).toBe("unknown");
+    expect(checker.result(target)).toBe("unknown");
+    checker.setTargets([target]);
+    expect(checker.result(target)).toBe("unknown");
     await host.advance(1);
-    expect(prober.result(one)).toBe("no");
+    expect(checker.result(target)).toBe("no");
   });
 
   test("reuses a fresh result that arrived while the target was unwatched", async () => {
     const host = new VirtualHost();
-    let answers = true;
-    const prober = proberOf(host, () => host.sleep(10).then(() => answers));
-    prober.setTargets([one]);
+    let isHealthy = true;
+    const checker = createChecker(host, () => host.sleep(10).then(() => isHealthy));
+    checker.setTargets([target]);
     await host.advance(2_015);
-    answers = false;
-    prober.setTargets([]);
+    isHealthy = false;
+    checker.setTargets([]);
     await host.advance(10);
-    prober.setTargets([one]);
-    expect(prober.result(one)).toBe("no");
+    checker.setTargets([target]);
+    expect(checker.result(target)).toBe("no");
   });
 
   test("runs at most 50 checks concurrently and completes all of them", async () => {
     const host = new VirtualHost();
     let running = 0;
-    let most = 0;
+    let peak = 0;
     const slow = async (): Promise<boolean> => {
       running += 1;
-      most = Math.max(most, running);
+      peak = Math.max(peak, running);
       await host.sleep(10);
       running -= 1;
       return true;
     };
-    const prober = proberOf(host, slow);
-    prober.setTargets(Array.from({ length: 200 }, (_, index) => ({ ...one, port: index + 1 })));
+    const checker = createChecker(host, slow);
+    checker.setTargets(Array.from({ length: 200 }, (_, index) => ({ ...target, port: index + 1 })));
     await host.advance(100);
-    expect(most).toBe(50);
-    expect(prober.hasPendingChecks).toBe(false);
+    expect(peak).toBe(50);
+    expect(checker.hasPendingChecks).toBe(false);
   });
 });
 
 test("queued checks of unwatched targets do not delay other checks", async () => {
   const host = new VirtualHost();
   const probeSlowly = () => host.sleep(10).then(() => true);
-  const prober = proberOf(host, probeSlowly);
-  const questions = Array.from({ length: 200 }, (_, index) => ({ ...one, port: index + 1 }));
-  prober.setTargets(questions);
-  const wanted = questions.slice(-20);
-  prober.setTargets(wanted);
+  const checker = createChecker(host, probeSlowly);
+  const targets = Array.from({ length: 200 }, (_, index) => ({ ...target, port: index + 1 }));
+  checker.setTargets(targets);
+  const wanted = targets.slice(-20);
+  checker.setTargets(wanted);
   await host.advance(100);
-  expect(wanted.map((question) => prober.result(question))).toEqual(wanted.map(() => "yes"));
+  expect(wanted.map((candidate) => checker.result(candidate))).toEqual(wanted.map(() => "yes"));
 });
 
 test("tracks different paths on the same service separately", async () => {
   const host = new VirtualHost();
-  const probePath = async (question: HealthCheckTarget) => question.probe.path === "/well";
-  const prober = proberOf(host, probePath);
-  const [well, ill] = [
-    { ...one, probe: { ...probe, path: "/well" } },
-    { ...one, probe: { ...probe, path: "/ill" } },
+  const probePath = async (candidate: HealthCheckTarget) => candidate.probe.path === "/well";
+  const checker = createChecker(host, probePath);
+  const [healthy, unhealthy] = [
+    { ...target, probe: { ...probe, path: "/well" } },
+    { ...target, probe: { ...probe, path: "/ill" } },
   ];
-  prober.setTargets([well, ill]);
+  checker.setTargets([healthy, unhealthy]);
   await host.advance(10);
-  expect([prober.result(well), prober.result(ill)]).toEqual(["yes", "no"]);
+  expect([checker.result(healthy), checker.result(unhealthy)]).toEqual(["yes", "no"]);
 });
 
 describe("runHealthCheck", () => {
   /** These tests use real sockets and timers, so the timeout must allow for a loaded machine. */
-  function realQuestion(port: number, path?: string): HealthCheckTarget {
-    return { ...question(port), probe: { ...probe, path, timeout: 60_000 } };
+  function realTarget(port: number, path?: string): HealthCheckTarget {
+    return { ...localTarget(port), probe: { ...probe, path, timeout: 60_000 } };
   }
 
-  async function service(status: number): Promise<number> {
+  async function startService(status: number): Promise<number> {
     const server = createServer((_, response) => {
       response.statusCode = status;
       response.end();
@@ -178,14 +184,14 @@ describe("runHealthCheck", () => {
     { path: "/", status: 404, answers: true },
     { path: "/health", status: 503, answers: false },
   ])("path $path with status $status is healthy: $answers", async ({ path, status, answers }) => {
-    expect((await runHealthCheck(realQuestion(await service(status), path))) !== undefined).toBe(
+    expect((await runHealthCheck(realTarget(await startService(status), path))) !== undefined).toBe(
       answers,
     );
   });
 
   test("returns the HTTP status as the fingerprint, and an empty one for TCP checks", async () => {
-    expect(await runHealthCheck(realQuestion(await service(404), "/"))).toBe("404");
-    expect(await runHealthCheck(realQuestion(await service(404)))).toBe("");
+    expect(await runHealthCheck(realTarget(await startService(404), "/"))).toBe("404");
+    expect(await runHealthCheck(realTarget(await startService(404)))).toBe("");
   });
 
   test("passes for a service that responds in another protocol", async () => {
@@ -196,11 +202,11 @@ describe("runHealthCheck", () => {
       server.close();
     });
     const { port } = server.address() as AddressInfo;
-    expect(await runHealthCheck(realQuestion(port, "/"))).toBeDefined();
+    expect(await runHealthCheck(realTarget(port, "/"))).toBeDefined();
   });
 
   test("fails when nothing listens on the port", async () => {
-    expect(await runHealthCheck(realQuestion(1))).toBeUndefined();
-    expect(await runHealthCheck(realQuestion(1, "/"))).toBeUndefined();
+    expect(await runHealthCheck(realTarget(1))).toBeUndefined();
+    expect(await runHealthCheck(realTarget(1, "/"))).toBeUndefined();
   });
 });

@@ -13,7 +13,7 @@ import type { BalancerStatus } from "../../src/lb/report/status.js";
 const bytes = (text: string): Buffer => Buffer.from(text);
 
 /** Creates the status of a balancer that is in sync. */
-function statusOf(name: string, more: Partial<BalancerStatus> = {}): BalancerStatus {
+function createStatus(name: string, overrides: Partial<BalancerStatus> = {}): BalancerStatus {
   return {
     name,
     version: "0123456789ab",
@@ -21,29 +21,29 @@ function statusOf(name: string, more: Partial<BalancerStatus> = {}): BalancerSta
     ok: true,
     holds: [],
     reason: null,
-    ...more,
+    ...overrides,
   } as BalancerStatus;
 }
 
 /** A fake load balancer that records the commands it receives. */
-class Balancers {
-  readonly orders: LbCommand[] = [];
-  readonly answers: DrainResponse[] = [];
-  readonly names: readonly BalancerStatus[];
+class FakeLoadBalancer {
+  readonly commands: LbCommand[] = [];
+  readonly drainResponses: DrainResponse[] = [];
+  readonly statuses: readonly BalancerStatus[];
 
   constructor(...statuses: readonly BalancerStatus[]) {
-    this.names = statuses;
+    this.statuses = statuses;
   }
 
   drainStatus(node: string): readonly DrainResponse[] {
-    return this.answers.map((answer) => ({ ...answer, node }));
+    return this.drainResponses.map((response) => ({ ...response, node }));
   }
 
-  execute(order: LbCommand): string {
-    if (order.kind === "forgive" && order.node === "nobody")
+  execute(command: LbCommand): string {
+    if (command.kind === "forgive" && command.node === "nobody")
       throw new OperatorError("nobody is not damped");
-    this.orders.push(order);
-    return `done: ${order.kind}`;
+    this.commands.push(command);
+    return `done: ${command.kind}`;
   }
 
   status() {
@@ -53,49 +53,49 @@ class Balancers {
       self: "lb1",
       joined: true,
       virtualIp: null,
-      balancers: this.names,
+      balancers: this.statuses,
     };
   }
 
-  ask(name: string, payload: string | Buffer): string | undefined {
+  query(name: string, payload: string | Buffer): string | undefined {
     return handleLbQuery(this, name, Buffer.from(payload), 1_000);
   }
 }
 
 test("responds to lb-drained with one line per balancer", () => {
-  const balancers = new Balancers();
-  balancers.answers.push(
+  const balancers = new FakeLoadBalancer();
+  balancers.drainResponses.push(
     { balancer: "edge", node: "", state: "out", inUse: 0 },
     { balancer: "api", node: "", state: "serving", inUse: 3 },
   );
-  expect(balancers.ask("lb-drained", "web1\n")).toBe(
+  expect(balancers.query("lb-drained", "web1\n")).toBe(
     '{"balancer":"api","node":"web1","state":"serving","inUse":3}\n' +
       '{"balancer":"edge","node":"web1","state":"out","inUse":0}\n',
   );
 });
 
 test("keeps the balancers that are still draining when the response is too long", () => {
-  const balancers = new Balancers();
+  const balancers = new FakeLoadBalancer();
   for (let count = 0; count < 30; count += 1) {
     const state = count === 29 ? "draining" : "out";
-    balancers.answers.push({ balancer: `balancer-${count}`, node: "", state, inUse: 0 });
+    balancers.drainResponses.push({ balancer: `balancer-${count}`, node: "", state, inUse: 0 });
   }
-  const answer = balancers.ask("lb-drained", "web1") ?? "";
-  expect(Buffer.byteLength(answer)).toBeLessThanOrEqual(1_000);
-  expect(parseDrainResponses(bytes(answer))[0]).toMatchObject({ balancer: "balancer-29" });
+  const response = balancers.query("lb-drained", "web1") ?? "";
+  expect(Buffer.byteLength(response)).toBeLessThanOrEqual(1_000);
+  expect(parseDrainResponses(bytes(response))[0]).toMatchObject({ balancer: "balancer-29" });
 });
 
 test("does not respond without balancers or to an unknown query", () => {
-  expect(new Balancers().ask("lb-drained", "web1")).toBeUndefined();
-  expect(new Balancers().ask("lb-status", "")).toBeUndefined();
-  expect(new Balancers(statusOf("edge")).ask("uptime", "")).toBeUndefined();
+  expect(new FakeLoadBalancer().query("lb-drained", "web1")).toBeUndefined();
+  expect(new FakeLoadBalancer().query("lb-status", "")).toBeUndefined();
+  expect(new FakeLoadBalancer(createStatus("edge")).query("uptime", "")).toBeUndefined();
 });
 
 test("round-trips lb-status and truncates long reasons", () => {
-  const failed = statusOf("edge", { ok: false, applied: null, reason: "x".repeat(5_000) });
-  const answer = new Balancers(statusOf("api"), failed).ask("lb-status", "") ?? "";
-  expect(Buffer.byteLength(answer)).toBeLessThanOrEqual(1_000);
-  const [first, second] = parseStatusResponses(bytes(answer));
+  const failed = createStatus("edge", { ok: false, applied: null, reason: "x".repeat(5_000) });
+  const response = new FakeLoadBalancer(createStatus("api"), failed).query("lb-status", "") ?? "";
+  expect(Buffer.byteLength(response)).toBeLessThanOrEqual(1_000);
+  const [first, second] = parseStatusResponses(bytes(response));
   expect(first).toMatchObject({ balancer: "edge", ok: false, applied: null });
   expect(second).toEqual({
     balancer: "api",
@@ -122,8 +122,8 @@ describe("lb-order", () => {
       '{"kind":"override","node":"web1","admission":"none","for":"1m"}',
       { kind: "override", node: "web1", admission: "none", until: 61_000 },
     ],
-  ])("parses %s", ([text, order]) => {
-    expect(parseLbCommand(text, 1_000)).toEqual(order);
+  ])("parses %s", ([text, command]) => {
+    expect(parseLbCommand(text, 1_000)).toEqual(command);
   });
 
   test.for([
@@ -148,30 +148,30 @@ describe("lb-order", () => {
   });
 
   test("executes a command only on the named balancer and returns the result", () => {
-    const balancers = new Balancers(statusOf("edge"));
-    expect(balancers.ask("lb-order", '{"kind":"pause"}')).toBe("done: pause");
-    expect(balancers.ask("lb-order", '{"kind":"pause","balancer":"other"}')).toBeUndefined();
-    expect(balancers.ask("lb-order", '{"kind":"forgive","node":"nobody"}')).toBe(
+    const balancers = new FakeLoadBalancer(createStatus("edge"));
+    expect(balancers.query("lb-order", '{"kind":"pause"}')).toBe("done: pause");
+    expect(balancers.query("lb-order", '{"kind":"pause","balancer":"other"}')).toBeUndefined();
+    expect(balancers.query("lb-order", '{"kind":"forgive","node":"nobody"}')).toBe(
       "error: nobody is not damped",
     );
-    expect(balancers.orders).toEqual([{ kind: "pause" }]);
+    expect(balancers.commands).toEqual([{ kind: "pause" }]);
   });
 });
 
 test("handles arbitrary payloads without throwing or exceeding the response limit", () => {
-  const balancers = new Balancers(statusOf("edge"));
+  const balancers = new FakeLoadBalancer(createStatus("edge"));
   const keys = fc.constantFrom("kind", "node", "pool", "admission", "for", "balancer", "__proto__");
-  const near = fc.dictionary(
+  const nearlyValid = fc.dictionary(
     keys,
     fc.oneof(fc.constantFrom("accept", "override", "out", "5s"), fc.jsonValue()),
   );
   const payload = fc.oneof(
     fc.uint8Array({ maxLength: 200 }).map((raw) => Buffer.from(raw)),
-    near.map((value) => bytes(JSON.stringify(value))),
+    nearlyValid.map((value) => bytes(JSON.stringify(value))),
   );
   fc.assert(
     fc.property(fc.constantFrom("lb-drained", "lb-status", "lb-order"), payload, (name, raw) => {
-      expect(Buffer.byteLength(balancers.ask(name, raw) ?? "")).toBeLessThanOrEqual(1_000);
+      expect(Buffer.byteLength(balancers.query(name, raw) ?? "")).toBeLessThanOrEqual(1_000);
       parseDrainResponses(raw);
       parseStatusResponses(raw);
     }),

@@ -1,17 +1,17 @@
 import { expect, test } from "vitest";
 import { RejectionLogLimiter } from "../../src/lb/machine/balancer-report.js";
 
-function refusal(node: string, reason = "the port is none") {
+function rejection(node: string, reason = "the port is none") {
   return { pool: "web", node, reason };
 }
 
 test("logs an unchanged rejection only once", () => {
   const log = new RejectionLogLimiter();
-  expect(log.selectToLog(0, [refusal("a")])).toEqual([refusal("a")]);
+  expect(log.selectToLog(0, [rejection("a")])).toEqual([rejection("a")]);
   for (let now = 1; now < 1_000_000; now += 30_000) {
-    expect(log.selectToLog(now, [refusal("a")])).toEqual([]);
+    expect(log.selectToLog(now, [rejection("a")])).toEqual([]);
   }
-  expect(log.selectToLog(1_000_000, [refusal("a"), refusal("b")])).toEqual([refusal("b")]);
+  expect(log.selectToLog(1_000_000, [rejection("a"), rejection("b")])).toEqual([rejection("b")]);
 });
 
 test("logs a member whose rejection keeps changing once per minute", () => {
@@ -19,7 +19,7 @@ test("logs a member whose rejection keeps changing once per minute", () => {
   let lines = 0;
   for (let now = 0; now < 600_000; now += 100) {
     // The member is valid in every other decision.
-    const refused = now % 200 === 0 ? [refusal("a", `the port ${now}`)] : [];
+    const refused = now % 200 === 0 ? [rejection("a", `the port ${now}`)] : [];
     lines += log.selectToLog(now, refused).length;
   }
   expect(lines).toBe(10);
@@ -29,8 +29,14 @@ test("logs at most 100 members per minute and resumes afterwards", () => {
   const log = new RejectionLogLimiter();
   let lines = 0;
   for (let now = 0; now < 60_000; now += 100) {
-    lines += log.selectToLog(now, [refusal("a"), refusal(`n${now}`), refusal(`m${now}`)]).length;
+    lines += log.selectToLog(now, [
+      rejection("a"),
+      rejection(`n${now}`),
+      rejection(`m${now}`),
+    ]).length;
   }
   expect(lines).toBe(100);
-  expect(log.selectToLog(120_000, [refusal("a"), refusal("late")])).toEqual([refusal("late")]);
+  expect(log.selectToLog(120_000, [rejection("a"), rejection("late")])).toEqual([
+    rejection("late"),
+  ]);
 });

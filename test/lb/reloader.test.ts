@@ -19,6 +19,6 @@ test.for<[string, AdminState, Partial<LiveServer>, boolean]>([
   ["is ready", "ready", {}, false],
   ["is out, and another is served", "out", { port: 81 }, false],
   ["is out, and served in another pool", "out", { pool: "api" }, false],
-])("routesToDeadServer for a server that %s", ([, admission, traits, is]) => {
-  expect(routesToDeadServer(desired(admission), observed(traits))).toBe(is);
+])("routesToDeadServer for a server that %s", ([, admission, traits, expected]) => {
+  expect(routesToDeadServer(desired(admission), observed(traits))).toBe(expected);
 });

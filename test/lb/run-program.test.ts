@@ -4,14 +4,14 @@ import { expect, test } from "vitest";
 import { eventually } from "../../src/kit/waiting.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { tempDir } from "../agent/temp-dir.js";
-import { isGone } from "../handlers/handler-scripts.js";
+import { hasExited } from "../handlers/handler-scripts.js";
 
-const patience = { timeout: 20_000 };
+const options = { timeout: 20_000 };
 const sh = (script: string, ...args: string[]): string[] => ["sh", "-c", script, "sh", ...args];
 
 test("passes arguments to the program without shell expansion", async () => {
-  const hostile = ["$(id)", "a b", "`id`", ";", "\n", "*", ""];
-  const result = await runProgram(["printf", "<%s>", ...hostile], patience);
+  const specialArgs = ["$(id)", "a b", "`id`", ";", "\n", "*", ""];
+  const result = await runProgram(["printf", "<%s>", ...specialArgs], options);
   expect(result).toEqual({
     code: 0,
     signal: undefined,
@@ -23,7 +23,7 @@ test("passes arguments to the program without shell expansion", async () => {
 
 test("returns the exit code and error output, and provides an empty stdin", async () => {
   const argv = sh("cat; echo '[emerg] no such thing' >&2; echo more; exit 3");
-  const result = await runProgram(argv, patience);
+  const result = await runProgram(argv, options);
   expect(result.code).toBe(3);
   expect(result.failure).toBe("sh ended with status 3: [emerg] no such thing");
 });
@@ -31,7 +31,7 @@ test("returns the exit code and error output, and provides an empty stdin", asyn
 test("uses the given environment and working directory", async () => {
   const cwd = tempDir();
   const env = { PATH: process.env.PATH, ONLY: "this" };
-  const result = await runProgram(sh('echo "$ONLY$HOME"; pwd'), { ...patience, cwd, env });
+  const result = await runProgram(sh('echo "$ONLY$HOME"; pwd'), { ...options, cwd, env });
   expect(result.output).toBe(`this\n${cwd}\n`);
 });
 
@@ -39,10 +39,10 @@ test.for([
   [["/no/such/program"], true, "there is no program /no/such/program"],
   [["/etc/passwd"], false, "passwd could not be started: permission denied"],
   [["printf", "a\0b"], false, "printf could not be started"],
-] as const)("reports a spawn failure for %j", async ([argv, missing, words]) => {
-  const result = await runProgram(argv, patience);
+] as const)("reports a spawn failure for %j", async ([argv, missing, message]) => {
+  const result = await runProgram(argv, options);
   expect(result).toMatchObject({ code: undefined, missing });
-  expect(result.failure).toContain(words);
+  expect(result.failure).toContain(message);
 });
 
 test("kills the whole process group on timeout", async () => {
@@ -53,12 +53,12 @@ test("kills the whole process group on timeout", async () => {
   expect(result).toMatchObject({ timedOut: true, signal: "SIGKILL", output: "begun\n" });
   expect(result.failure).toBe("sh did not end within 1500 ms and was killed: begun");
   const child = readFileSync(pidFile, "utf8").trim();
-  await eventually("the child is gone", () => isGone(Number(child)));
+  await eventually("the child is gone", () => hasExited(Number(child)));
 });
 
 test("neither kills nor waits for a background process after a normal exit", async () => {
   const pidFile = join(tempDir(), "pid");
-  const result = await runProgram(sh('sleep 60 & echo $! >"$1"; echo done', pidFile), patience);
+  const result = await runProgram(sh('sleep 60 & echo $! >"$1"; echo done', pidFile), options);
   expect(result).toMatchObject({ code: 0, timedOut: false, output: "done\n" });
   const child = Number(readFileSync(pidFile, "utf8"));
   expect(process.kill(child, 0)).toBe(true);
@@ -67,7 +67,7 @@ test("neither kills nor waits for a background process after a normal exit", asy
 
 test("keeps the head and the tail of long output", async () => {
   const script = "echo first; head -c 1000000 /dev/zero | tr '\\0' x; echo; echo last";
-  const { output } = await runProgram(sh(script), patience);
+  const { output } = await runProgram(sh(script), options);
   expect(output).toMatch(/^first\nx{8186}\n\[\d+ bytes left out\]\nx+\nlast\n$/);
   expect(output.length).toBeLessThan(16 * 1024 + 40);
 });

@@ -56,10 +56,10 @@ test("persists stored values across runs", async () => {
   const path = tempDir();
   const first = await open(path);
   (await first.openStore("policy")).write("penalties", { web1: 2 });
-  const notes = await first.openStore("edge");
-  notes.write("slots", { s01: "web1" });
-  notes.write("slots", { s01: "web2" });
-  expect(notes.read("slots")).toEqual({ s01: "web2" });
+  const store = await first.openStore("edge");
+  store.write("slots", { s01: "web1" });
+  store.write("slots", { s01: "web2" });
+  expect(store.read("slots")).toEqual({ s01: "web2" });
   await first.close();
   const second = await open(path);
   expect((await second.openStore("policy")).read("penalties")).toEqual({ web1: 2 });
@@ -74,11 +74,11 @@ test("keeps separate state for the same balancer name with a different file", as
   old.stateStore.write("a", 1);
   await first.close();
   const second = await open(path);
-  const other = await second.openBalancerState("edge", "/etc/new.cfg");
-  expect(other.stateStore.read("a")).toBeUndefined();
-  expect(other.directory).not.toBe(old.directory);
-  const again = await second.openBalancerState("edge", "/etc/old.cfg");
-  expect([again.stateStore.read("a"), again.directory]).toEqual([1, old.directory]);
+  const newFile = await second.openBalancerState("edge", "/etc/new.cfg");
+  expect(newFile.stateStore.read("a")).toBeUndefined();
+  expect(newFile.directory).not.toBe(old.directory);
+  const reopened = await second.openBalancerState("edge", "/etc/old.cfg");
+  expect([reopened.stateStore.read("a"), reopened.directory]).toEqual([1, old.directory]);
 });
 
 test.for(["", "{", "null", "7", '{"format":2,"value":{"a":1}}'])(
@@ -92,7 +92,7 @@ test.for(["", "{", "null", "7", '{"format":2,"value":{"a":1}}'])(
 
 test("reports the path and reason when the directory cannot be created", async () => {
   const path = join(tempDir({ file: "" }), "file", "state");
-  const error = (await open(path).catch((thrown: unknown) => thrown)) as OperatorError;
+  const error = (await open(path).catch((cause: unknown) => cause)) as OperatorError;
   expect(error.message).toBe(
     `cannot use the folder ${path} (state_dir): not a directory; name another one in the configuration`,
   );
@@ -105,10 +105,10 @@ test("only logs a warning when the state cannot be written", async () => {
   // Block the state file with a non-empty directory, which cannot be replaced.
   mkdirSync(join(path, "edge.json"));
   writeFileSync(join(path, "edge.json", "x"), "");
-  const notes = await dir.openStore("edge");
-  notes.write("a", 1);
+  const store = await dir.openStore("edge");
+  store.write("a", 1);
   await dir.close();
-  expect(notes.read("a")).toBe(1);
+  expect(store.read("a")).toBe(1);
   expect(JSON.stringify(log)).toContain("notes are not kept");
 });
 

@@ -7,9 +7,9 @@ import { renderTemplate } from "../../src/lb/file/template.js";
 import type { DesiredState, Server } from "../../src/lb/model.js";
 import { tempDir } from "../agent/temp-dir.js";
 
-function server(node: string, ip: string, more: Partial<Server> = {}): Server {
-  const usual = { port: 80, weight: 100, admission: "ready", cause: "alive" } as const;
-  return { node, ip, tags: new Map(), ...usual, ...more };
+function server(node: string, ip: string, overrides: Partial<Server> = {}): Server {
+  const defaults = { port: 80, weight: 100, admission: "ready", cause: "alive" } as const;
+  return { node, ip, tags: new Map(), ...defaults, ...overrides };
 }
 
 const servers = [
@@ -36,14 +36,20 @@ const lines = new Map([
   ["api", []],
 ]);
 
-async function render(text: string, more: Readonly<Record<string, string>> = {}): Promise<string> {
-  const template = join(tempDir({ "t.liquid": text, ...more }), "t.liquid");
+async function render(
+  text: string,
+  extraFiles: Readonly<Record<string, string>> = {},
+): Promise<string> {
+  const template = join(tempDir({ "t.liquid": text, ...extraFiles }), "t.liquid");
   return renderTemplate({ template, desired: desired(), lines });
 }
 
 /** Returns the render error without the temporary directory, which differs on each run. */
-async function faultOf(text: string, more: Readonly<Record<string, string>> = {}): Promise<string> {
-  const error = await render(text, more).catch((thrown: unknown) => thrown);
+async function renderError(
+  text: string,
+  extraFiles: Readonly<Record<string, string>> = {},
+): Promise<string> {
+  const error = await render(text, extraFiles).catch((cause: unknown) => cause);
   expect(error).toBeInstanceOf(OperatorError);
   return (error as OperatorError).message.replace(/\/\S*\/gossipd-test-[^/]+\//, "");
 }
@@ -78,7 +84,7 @@ test("the servers tag outputs a managed block with the tag's indentation", async
   server s02 [2001:db8::2]:80
   # gossipd end web
 `);
-  expect(await faultOf('{% servers "shop" %}')).toBe(
+  expect(await renderError('{% servers "shop" %}')).toBe(
     "t.liquid, line 1: there is no pool shop: web, api",
   );
 });
@@ -86,10 +92,10 @@ test("the servers tag outputs a managed block with the tag's indentation", async
 test("loads partials only from the template's directory", async () => {
   expect(await render('{% render "head.cfg" %}\n', { "head.cfg": "global" })).toBe("global\n");
   for (const path of ["../secret", "/etc/hostname", "link"]) {
-    const folder = tempDir({ secret: "secret" });
-    const inside = join(folder, "templates");
+    const directory = tempDir({ secret: "secret" });
+    const inside = join(directory, "templates");
     mkdirSync(inside);
-    symlinkSync(join(folder, "secret"), join(inside, "link"));
+    symlinkSync(join(directory, "secret"), join(inside, "link"));
     const template = join(inside, "t.liquid");
     writeFileSync(template, `{% render "${path}" %}`);
     const rendered = renderTemplate({ template, desired: desired(), lines });
@@ -117,12 +123,12 @@ describe("template errors", () => {
     // Inherited JavaScript properties must not be accessible.
     ["{{ version.constructor }}", "t.liquid, line 1: undefined variable: version.constructor"],
     ["{{ pools.__proto__ }}", "t.liquid, line 1: undefined variable: pools.__proto__"],
-  ])("reports the line and cause for %j", async ([text, fault]) => {
-    expect(await faultOf(text as string)).toContain(fault);
+  ])("reports the line and cause for %j", async ([text, message]) => {
+    expect(await renderError(text as string)).toContain(message);
   });
 
   test("reports the file and line of an error in a partial", async () => {
-    expect(await faultOf('a\n{% render "p" %}', { p: "\n\n{{ x }}" })).toMatch(
+    expect(await renderError('a\n{% render "p" %}', { p: "\n\n{{ x }}" })).toMatch(
       /^t\.liquid \(in p\), line 3: undefined variable: x/,
     );
   });
@@ -158,8 +164,8 @@ describe("output validation", () => {
     ["a\rb\n", "a control character"],
     ["", "an empty file"],
     ["\n \n", "an empty file"],
-  ])("rejects the output %j with: %s", async ([text, fault]) => {
-    expect(await faultOf(text as string)).toContain(fault);
+  ])("rejects the output %j with: %s", async ([text, message]) => {
+    expect(await renderError(text as string)).toContain(message);
   });
 
   test.for([
@@ -179,13 +185,13 @@ describe("output validation", () => {
 });
 
 test("rejects a world-writable or missing template", async () => {
-  const folder = tempDir({ "t.liquid": "x" });
-  const template = join(folder, "t.liquid");
+  const directory = tempDir({ "t.liquid": "x" });
+  const template = join(directory, "t.liquid");
   chmodSync(template, 0o666);
   const rendered = renderTemplate({ template, desired: desired(), lines });
   await expect(rendered).rejects.toThrow(`everybody may write to the template ${template}`);
-  const gone = renderTemplate({ template: `${template}2`, desired: desired(), lines });
-  await expect(gone).rejects.toThrow(`there is no template ${template}2`);
+  const missing = renderTemplate({ template: `${template}2`, desired: desired(), lines });
+  await expect(missing).rejects.toThrow(`there is no template ${template}2`);
 });
 
 test.for([
@@ -193,13 +199,16 @@ test.for([
   { text: "{{ version }}".repeat(10_001), fault: /has more than 10000 tags and outputs$/ },
   { text: "{% if true %}".repeat(9_000), fault: /line 1: it is nested too deeply, or in itself$/ },
   { text: "{% render 't.liquid' %}", fault: /nested too deeply|render limit exceeded/ },
-])("rejects an oversized or deeply nested template with $fault", async ({ text, fault }) => {
-  expect(await faultOf(text)).toMatch(fault);
-});
+])(
+  "rejects an oversized or deeply nested template with $fault",
+  async ({ text, fault: message }) => {
+    expect(await renderError(text)).toMatch(message);
+  },
+);
 
 test("aborts a runaway loop at the render limits", async () => {
   expect(
-    await faultOf(
+    await renderError(
       "{% for a in (1..100000000) %}{% for b in (1..100000000) %}x{% endfor %}{% endfor %}",
     ),
   ).toMatch(/line 1: (memory alloc|template render) limit exceeded/);

@@ -41,14 +41,14 @@ test("ranks a draining node below normal nodes and above unfit ones", () => {
 });
 
 test("writes only changed values and retries after a failure", () => {
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-track-"));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-track-"));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
   const log = new RecordedLog();
-  const path = join(folder, "run", "address");
+  const path = join(directory, "run", "address");
   const file = new TrackFile(path, log);
   for (let count = 0; count < 3; count += 1) file.set(0);
   expect(log.lines.map(({ message }) => message)).toEqual(["track file cannot be written"]);
-  mkdirSync(join(folder, "run"));
+  mkdirSync(join(directory, "run"));
   for (const value of [0, 0, -254]) file.set(value);
   expect(readFileSync(path, "utf8")).toBe("-254\n");
   expect(log.lines.filter(({ message }) => message === "track file written")).toHaveLength(2);

@@ -11,8 +11,8 @@ test.for<[cause: AdminStateCause, reason: string | undefined]>([
   ["overridden", undefined],
 ])("gives a member with cause %s the waiting reason: %s", ([cause, reason]) => {
   const server = serverStatus("web2", { desired: { admission: "drain", cause } });
-  const told = findUnservedMembers([{ name: "web", servers: [server], free: 0 }]);
-  expect(told.map((one) => one.reason)).toEqual(reason === undefined ? [] : [reason]);
+  const unserved = findUnservedMembers([{ name: "web", servers: [server], free: 0 }]);
+  expect(unserved.map((member) => member.reason)).toEqual(reason === undefined ? [] : [reason]);
 });
 
 test("lists a ready member that fails the proxy's own health checks", () => {

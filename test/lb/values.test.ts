@@ -18,7 +18,7 @@ describe("validateNodeName", () => {
       expect(validateNodeName(name)).toEqual({ error: undefined, value: name });
     },
   );
-  const hostile = [
+  const invalidNames = [
     "",
     "..",
     ".hidden",
@@ -39,7 +39,7 @@ describe("validateNodeName", () => {
     "web1\n",
     "a".repeat(10_000),
   ];
-  test.for(hostile)("rejects %j with a short one-line error", (name) => {
+  test.for(invalidNames)("rejects %j with a short one-line error", (name) => {
     const { error } = validateNodeName(name);
     expect(error).toMatch(/^the name ".*" must be 1 to 128/);
     expect(error?.length).toBeLessThan(200);
@@ -49,9 +49,9 @@ describe("validateNodeName", () => {
 
 test.for(["undefined", "web.NaN", "undefined-1"])(
   "rejects %s as a node name and as a tag value",
-  (word) => {
-    expect(validateNodeName(word).error).toMatch(/stands for no value$/);
-    expect(validateTagValue(word).error).toMatch(/stands for no value$/);
+  (value) => {
+    expect(validateNodeName(value).error).toMatch(/stands for no value$/);
+    expect(validateTagValue(value).error).toMatch(/stands for no value$/);
   },
 );
 
@@ -96,8 +96,8 @@ test.for([
   ["8e1", undefined],
   ["", undefined],
 ])("parses the port %j as %s", ([text, value]) => {
-  const read = validatePort(text as string);
-  expect(read.error === undefined ? read.value : undefined).toBe(value);
+  const result = validatePort(text as string);
+  expect(result.error === undefined ? result.value : undefined).toBe(value);
 });
 
 test.for([
@@ -107,8 +107,8 @@ test.for([
   ["-1", undefined],
   ["1.5", undefined],
 ])("parses the weight %j as %s", ([text, value]) => {
-  const read = validateWeight(text as string);
-  expect(read.error === undefined ? read.value : undefined).toBe(value);
+  const result = validateWeight(text as string);
+  expect(result.error === undefined ? result.value : undefined).toBe(value);
 });
 
 test("accepts only single printable tokens as template tag values", () => {

@@ -14,9 +14,9 @@ import {
 } from "../../src/lib/index.js";
 import { Lifecycle } from "../../src/lib/life.js";
 import { tempDir } from "../agent/temp-dir.js";
-import { embed, gossipOf } from "./embedding.js";
+import { getGossipAddress, startEmbeddedAgent } from "./embedding.js";
 
-async function udpSocket(ip: string): Promise<Socket> {
+async function bindUdpSocket(ip: string): Promise<Socket> {
   const socket = createSocket("udp4");
   onTestFinished(() => void socket.close());
   socket.bind(0, ip);
@@ -25,26 +25,30 @@ async function udpSocket(ip: string): Promise<Socket> {
 }
 
 test("lists the local member and peers with name, address, tags and status", async () => {
-  const one = await embed({ name: "one", tags: { role: "lb" } });
-  expect(one.members()).toEqual([one.self]);
-  const two = await embed({ name: "two", tags: { role: "web" }, join: [gossipOf(one)] });
-  const { address, port } = two.self;
-  const seen = { name: "two", address, port, tags: { role: "web" }, status: "alive" };
-  expect(two.members()).toEqual([one.self, seen]);
-  await eventually("one knows two", () => one.members().length === 2);
-  expect(one.members({ tags: { role: "w.b" } })).toEqual([seen]);
-  expect(one.members({ name: "nobody" })).toEqual([]);
+  const first = await startEmbeddedAgent({ name: "one", tags: { role: "lb" } });
+  expect(first.members()).toEqual([first.self]);
+  const second = await startEmbeddedAgent({
+    name: "two",
+    tags: { role: "web" },
+    join: [getGossipAddress(first)],
+  });
+  const { address, port } = second.self;
+  const expected = { name: "two", address, port, tags: { role: "web" }, status: "alive" };
+  expect(second.members()).toEqual([first.self, expected]);
+  await eventually("one knows two", () => first.members().length === 2);
+  expect(first.members({ tags: { role: "w.b" } })).toEqual([expected]);
+  expect(first.members({ name: "nobody" })).toEqual([]);
 });
 
 test("exposes tags without inherited properties", async () => {
-  const { self } = await embed({ tags: { ["__proto__"]: "x" } });
+  const { self } = await startEmbeddedAgent({ tags: { ["__proto__"]: "x" } });
   expect(self.tags.constructor).toBeUndefined();
   expect(Object.entries(self.tags)).toEqual([["__proto__", "x"]]);
 });
 
 test("marks a member as left after leave() and removes it after forceLeave with prune", async () => {
-  const watcher = await embed();
-  const leaver = await embed({ name: "l", join: [gossipOf(watcher)] });
+  const watcher = await startEmbeddedAgent();
+  const leaver = await startEmbeddedAgent({ name: "l", join: [getGossipAddress(watcher)] });
   await leaver.leave();
   expect(await leaver.closed).toBe("left the cluster");
   await eventually(
@@ -56,18 +60,18 @@ test("marks a member as left after leave() and removes it after forceLeave with 
 });
 
 test("rejects operations after stop() and ignores repeated stop() and leave() calls", async () => {
-  const agent = await embed();
+  const agent = await startEmbeddedAgent();
   const pending = agent.setTags({ a: "b" });
   pending.catch(() => {});
   await Promise.all([agent.stop(), agent.stop()]);
-  const refusals = await Promise.allSettled([
+  const results = await Promise.allSettled([
     agent.join(["127.0.0.1"]),
     agent.setTags({}),
     agent.userEvent("x"),
     agent.forceLeave("x"),
   ]);
-  for (const refusal of refusals) {
-    expect(refusal).toMatchObject({
+  for (const result of results) {
+    expect(result).toMatchObject({
       reason: new OperatorError("the agent has ended: stopped", {
         code: "GOSSIPD_ERR_AGENT_STOPPED",
       }),
@@ -79,33 +83,33 @@ test("rejects operations after stop() and ignores repeated stop() and leave() ca
 });
 
 test("rejects a pending leave() when the agent is stopped", async () => {
-  const [one, two] = [await embed(), await embed()];
-  await one.join([gossipOf(two)]);
-  const waiting = one.leave();
+  const [first, second] = [await startEmbeddedAgent(), await startEmbeddedAgent()];
+  await first.join([getGossipAddress(second)]);
+  const waiting = first.leave();
   waiting.catch(() => {});
-  await one.stop();
+  await first.stop();
   await expect(waiting).rejects.toThrow(
     new OperatorError("the agent has ended: stopped", { code: "GOSSIPD_ERR_AGENT_STOPPED" }),
   );
 });
 
 test("leaves the cluster at the end of an await using block", async () => {
-  let kept: Agent;
+  let disposed: Agent;
   {
-    await using agent = await embed();
-    kept = agent;
+    await using agent = await startEmbeddedAgent();
+    disposed = agent;
   }
-  expect(await kept.closed).toBe("left the cluster");
+  expect(await disposed.closed).toBe("left the cluster");
 });
 
 test("releases its ports after stop()", async () => {
   const bind = freshIp();
-  await (await embed({ bind })).stop();
-  await embed({ bind });
+  await (await startEmbeddedAgent({ bind })).stop();
+  await startEmbeddedAgent({ bind });
 });
 
 test("setTags deletes tags, then sets tags, and keeps the rest", async () => {
-  const agent = await embed({ tags: { a: "1", b: "2", c: "3" } });
+  const agent = await startEmbeddedAgent({ tags: { a: "1", b: "2", c: "3" } });
   await agent.setTags({ b: "4", d: "5" }, ["a", "b"]);
   expect(agent.self.tags).toEqual({ b: "4", c: "3", d: "5" });
   await expect(agent.setTags({ long: "x".repeat(600) })).rejects.toThrow(
@@ -116,63 +120,71 @@ test("setTags deletes tags, then sets tags, and keeps the rest", async () => {
 });
 
 test("stats() returns the agent's name and member count", async () => {
-  const agent = await embed({ name: "me" });
+  const agent = await startEmbeddedAgent({ name: "me" });
   expect(agent.stats()).toMatchObject({ agent: { name: "me" }, serf: { members: "1" } });
 });
 
 test("reports a failed join in one line from both start() and join()", async () => {
-  const [free, other] = [freshIp(), freshIp()];
+  const [firstIp, secondIp] = [freshIp(), freshIp()];
   const line = /Failed to join 127\.[\d.]+: .*refused; Failed to join 127\.[\d.]+: .*refused$/;
-  const join = [free, other];
+  const join = [firstIp, secondIp];
   await expect(Agent.start({ bind: freshIp(), join })).rejects.toThrow(line);
-  const agent = await embed();
+  const agent = await startEmbeddedAgent();
   await expect(agent.join(join)).rejects.toThrow(line);
 });
 
 test("rejoins the cluster from a snapshot after a restart", async () => {
   const snapshotPath = join(tempDir({}), "snapshot");
-  const other = await embed();
-  const before = await embed({ name: "a", snapshotPath, join: [gossipOf(other)] });
+  const peer = await startEmbeddedAgent();
+  const before = await startEmbeddedAgent({
+    name: "a",
+    snapshotPath,
+    join: [getGossipAddress(peer)],
+  });
   await before.stop();
-  const after = await embed({ name: "a", snapshotPath });
+  const after = await startEmbeddedAgent({ name: "a", snapshotPath });
   await eventually("it is back", () => after.members().length === 2);
 });
 
 test("sends metrics to statsdAddr", async () => {
-  const server = await udpSocket(freshIp());
+  const server = await bindUdpSocket(freshIp());
   const { address, port } = server.address();
   const packet = once(server, "message");
-  await embed({ statsdAddr: `${address}:${port}` });
+  await startEmbeddedAgent({ statsdAddr: `${address}:${port}` });
   const [text] = (await packet) as [Buffer];
   expect(text.toString()).toMatch(/^[\w.-]*:[\d.]+\|\w/);
 });
 
 test("stops with a reason after retryMaxAttempts is exhausted", async () => {
-  const agent = await embed({ retryJoin: [freshIp()], retryInterval: 1_000, retryMaxAttempts: 1 });
+  const agent = await startEmbeddedAgent({
+    retryJoin: [freshIp()],
+    retryInterval: 1_000,
+    retryMaxAttempts: 1,
+  });
   expect(await agent.closed).toBe("none of the members to join could be reached");
   expect(() => agent.members()).not.toThrow();
   await expect(agent.setTags({})).rejects.toThrow(/^the agent has ended: none of/);
 });
 
 test("serves RPC only if rpcAddr is set, and enforces rpcAuth", async () => {
-  const lone = await embed();
-  expect(lone.rpcAddress).toBeUndefined();
-  const served = await embed({ rpcAddr: `${freshIp()}:0`, rpcAuth: "secret" });
-  const address = served.rpcAddress;
-  const stranger = await RpcClient.connect({ address });
-  await expect(stranger.members()).rejects.toThrow(
+  const withoutRpc = await startEmbeddedAgent();
+  expect(withoutRpc.rpcAddress).toBeUndefined();
+  const withRpc = await startEmbeddedAgent({ rpcAddr: `${freshIp()}:0`, rpcAuth: "secret" });
+  const address = withRpc.rpcAddress;
+  const unauthenticated = await RpcClient.connect({ address });
+  await expect(unauthenticated.members()).rejects.toThrow(
     new OperatorError("Authentication required", { code: "GOSSIPD_ERR_AUTH_REQUIRED" }),
   );
   const client = await RpcClient.connect({ address, authKey: "secret" });
-  expect(await client.members()).toEqual(served.members());
+  expect(await client.members()).toEqual(withRpc.members());
   await client.leave();
-  expect(await served.closed).toBe("left the cluster as an RPC client asked");
+  expect(await withRpc.closed).toBe("left the cluster as an RPC client asked");
   await client.closed;
 });
 
 test("passes log lines at or above logLevel to the log callback", async () => {
   const lines: string[] = [];
-  const agent = await embed({ log: (line) => lines.push(line), retryInterval: 1 });
+  const agent = await startEmbeddedAgent({ log: (line) => lines.push(line), retryInterval: 1 });
   expect(lines).toContainEqual(expect.stringMatching(/^\d{4}\/.* \[INFO\] agent: Gossipd agent/));
   expect(lines).toContainEqual(expect.stringContaining("[WARN] agent: Warning: 'RetryInterval'"));
   expect(lines.filter((line) => /\n|DEBUG/.test(line))).toEqual([]);
@@ -225,7 +237,7 @@ test.for<{ options: object; message: string }>([
 });
 
 test("names the bind address in the error when it is in use", async () => {
-  const socket = await udpSocket(freshIp());
+  const socket = await bindUdpSocket(freshIp());
   const bind = `${socket.address().address}:${socket.address().port}`;
   await expect(Agent.start({ bind })).rejects.toThrow(bind);
 });
@@ -233,39 +245,41 @@ test("names the bind address in the error when it is in use", async () => {
 test("releases its ports after a failed start", async () => {
   const bind = freshIp();
   await expect(Agent.start({ bind, join: [freshIp()] })).rejects.toThrow(OperatorError);
-  await embed({ bind });
+  await startEmbeddedAgent({ bind });
 });
 
 test("closes the statsd socket after a failed start", async () => {
-  const sockets = (): number =>
+  const countUdpSockets = (): number =>
     process.getActiveResourcesInfo().filter((name) => name === "UDPWrap").length;
-  await eventually("those of other tests are gone", () => sockets() === 0, { interval: 10 });
+  await eventually("those of other tests are gone", () => countUdpSockets() === 0, {
+    interval: 10,
+  });
   const start = Agent.start({
     bind: freshIp(),
     tags: { a: "x".repeat(600) },
     statsdAddr: "127.0.0.1:9",
   });
   await expect(start).rejects.toThrow("Encoded length of tags exceeds limit of 512 bytes");
-  await eventually("no socket is left", () => sockets() === 0, { interval: 10 });
+  await eventually("no socket is left", () => countUdpSockets() === 0, { interval: 10 });
 });
 
 test("aborts startup and releases its ports when closed while starting", async () => {
   const bind = freshIp();
-  const life = new Lifecycle();
-  life.throwIfClosed = (): void => {
+  const lifecycle = new Lifecycle();
+  lifecycle.throwIfClosed = (): void => {
     throw new OperatorError("the agent has ended: told to", { code: "GOSSIPD_ERR_AGENT_STOPPED" });
   };
-  const started = startEmbedded({ bind }, life, () => {});
+  const started = startEmbedded({ bind }, lifecycle, () => {});
   await expect(started).rejects.toThrow(
     new OperatorError("the agent has ended: told to", { code: "GOSSIPD_ERR_AGENT_STOPPED" }),
   );
-  await embed({ bind });
+  await startEmbeddedAgent({ bind });
 });
 
 test("delivers events from startup to listeners added after start() resolves", async () => {
-  const first = await embed();
+  const first = await startEmbeddedAgent();
   await first.userEvent("deploy", "v1", { coalesce: false });
-  const agent = await embed({ join: [gossipOf(first)], replayOnJoin: true });
+  const agent = await startEmbeddedAgent({ join: [getGossipAddress(first)], replayOnJoin: true });
   const events: ClusterEvent[] = [];
   agent.on("user", (event) => events.push(event));
   await eventually("the event is told", () => events.length > 0);

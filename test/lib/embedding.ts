@@ -5,7 +5,7 @@ import "../../src/lib/embedded.js";
 import { Agent, type AgentOptions } from "../../src/lib/index.js";
 
 /** Starts an embedded agent on a unique loopback address and stops it when the test finishes. */
-export async function embed(options: AgentOptions = {}): Promise<Agent> {
+export async function startEmbeddedAgent(options: AgentOptions = {}): Promise<Agent> {
   const ip = freshIp();
   const agent = await Agent.start({ name: ip, bind: ip, profile: "local", ...options });
   onTestFinished(() => agent.stop());
@@ -13,6 +13,6 @@ export async function embed(options: AgentOptions = {}): Promise<Agent> {
 }
 
 /** Returns the address at which other agents can join this one. */
-export function gossipOf({ self }: Agent): string {
+export function getGossipAddress({ self }: Agent): string {
   return `${self.address}:${self.port}`;
 }

@@ -10,9 +10,9 @@ import {
   type UserEvent,
 } from "../../src/lib/index.js";
 import { ListenerRegistry } from "../../src/lib/listeners.js";
-import { embed, gossipOf } from "./embedding.js";
+import { getGossipAddress, startEmbeddedAgent } from "./embedding.js";
 
-const user = (name: string): UserEvent => ({
+const createUserEvent = (name: string): UserEvent => ({
   type: "user",
   name,
   payload: new Uint8Array(),
@@ -21,84 +21,85 @@ const user = (name: string): UserEvent => ({
 });
 
 /** Returns a registry that is no longer buffering events. */
-function open(): ListenerRegistry {
+function createFlushedRegistry(): ListenerRegistry {
   const listeners = new ListenerRegistry();
   listeners.flush();
   return listeners;
 }
 
 /** Collects the GossipdWarning process warnings emitted during the current test. */
-function caughtWarnings(): readonly Error[] {
+function captureWarnings(): readonly Error[] {
   const caught: Error[] = [];
-  const note = (warning: Error): void => {
+  const onWarning = (warning: Error): void => {
     if (warning.name === "GossipdWarning") caught.push(warning);
   };
-  process.on("warning", note);
-  onTestFinished(() => void process.off("warning", note));
+  process.on("warning", onWarning);
+  onTestFinished(() => void process.off("warning", onWarning));
   return caught;
 }
 
-test.for<{ name: EventName; heard: readonly string[] }>([
-  { name: "*", heard: ["member-join", "user:a", "user:a,b", "query:a"] },
-  { name: "member-join", heard: ["member-join"] },
-  { name: "member-leave", heard: [] },
-  { name: "user", heard: ["user:a", "user:a,b"] },
-  { name: "user:a", heard: ["user:a"] },
-  { name: "user:a,b", heard: ["user:a,b"] },
-  { name: "query:a", heard: ["query:a"] },
-])("delivers $expected to a listener for $name", ({ name, heard }) => {
-  const listeners = open();
-  const told: string[] = [];
+test.for<{ name: EventName; expected: readonly string[] }>([
+  { name: "*", expected: ["member-join", "user:a", "user:a,b", "query:a"] },
+  { name: "member-join", expected: ["member-join"] },
+  { name: "member-leave", expected: [] },
+  { name: "user", expected: ["user:a", "user:a,b"] },
+  { name: "user:a", expected: ["user:a"] },
+  { name: "user:a,b", expected: ["user:a,b"] },
+  { name: "query:a", expected: ["query:a"] },
+])("delivers $expected to a listener for $name", ({ name, expected }) => {
+  const listeners = createFlushedRegistry();
+  const received: string[] = [];
   listeners.add(name, (event: ClusterEvent) => {
-    told.push("name" in event ? `${event.type}:${event.name}` : event.type);
+    received.push("name" in event ? `${event.type}:${event.name}` : event.type);
   });
   const join: MemberEvent = { type: "member-join", members: [] };
-  const query: QueryEvent = { ...user("a"), type: "query", respond: async () => {} };
-  for (const event of [join, user("a"), user("a,b"), query]) listeners.emit(event);
-  expect(told).toEqual(heard);
+  const query: QueryEvent = { ...createUserEvent("a"), type: "query", respond: async () => {} };
+  for (const event of [join, createUserEvent("a"), createUserEvent("a,b"), query])
+    listeners.emit(event);
+  expect(received).toEqual(expected);
 });
 
 test("skips listeners that are added or removed while an event is being dispatched", () => {
-  const listeners = open();
-  const told: string[] = [];
+  const listeners = createFlushedRegistry();
+  const received: string[] = [];
   let removeOther = (): void => {};
   const remove = listeners.add("*", () => {
-    told.push("one");
+    received.push("one");
     removeOther();
-    listeners.add("*", () => told.push("three"));
+    listeners.add("*", () => received.push("three"));
     remove();
   });
-  removeOther = listeners.add("*", () => told.push("two"));
-  listeners.emit(user("a"));
-  expect(told).toEqual(["one"]);
-  listeners.emit(user("b"));
-  expect(told).toEqual(["one", "three"]);
+  removeOther = listeners.add("*", () => received.push("two"));
+  listeners.emit(createUserEvent("a"));
+  expect(received).toEqual(["one"]);
+  listeners.emit(createUserEvent("b"));
+  expect(received).toEqual(["one", "three"]);
 });
 
 test("drops the oldest event when more than 1,024 are buffered before flush", () => {
   const listeners = new ListenerRegistry();
-  const told: string[] = [];
-  listeners.add("user", ({ name }) => told.push(name));
-  for (let count = 0; count <= 1_024; count += 1) listeners.emit(user(String(count)));
-  expect(told).toEqual([]);
+  const received: string[] = [];
+  listeners.add("user", ({ name }) => received.push(name));
+  for (let count = 0; count <= 1_024; count += 1) listeners.emit(createUserEvent(String(count)));
+  expect(received).toEqual([]);
   listeners.flush();
-  expect(told).toHaveLength(1_024);
-  expect(told[0]).toBe("1");
+  expect(received).toHaveLength(1_024);
+  expect(received[0]).toBe("1");
 });
 
 test("emits a process warning for a failing listener and still calls the others", async () => {
-  const warnings = caughtWarnings();
-  const listeners = open();
-  const told: string[] = [];
+  const warnings = captureWarnings();
+  const listeners = createFlushedRegistry();
+  const received: string[] = [];
   listeners.add("user:a", () => {
     throw new Error("at once");
   });
   listeners.add("user", async () => {
     throw new Error("later");
   });
-  listeners.add("*", () => told.push("heard"));
-  listeners.emit(user("a"));
-  expect(told).toEqual(["heard"]);
+  listeners.add("*", () => received.push("heard"));
+  listeners.emit(createUserEvent("a"));
+  expect(received).toEqual(["heard"]);
   await eventually("both are warned of", () => warnings.length === 2);
   expect(warnings.map(({ message }) => message).sort()).toEqual([
     "a listener of user failed: later",
@@ -110,7 +111,7 @@ test("emits a process warning for a failing listener and still calls the others"
 test.for(["member-jion", "user:", "", "member-join,member-leave"])(
   "on() rejects the invalid event name %j",
   async (name) => {
-    const agent = await embed();
+    const agent = await startEmbeddedAgent();
     expect(() => agent.on(name as EventName, () => {})).toThrow(
       new OperatorError(`there is no event ${JSON.stringify(name)} to listen to`, {
         code: "GOSSIPD_ERR_INVALID_ARGUMENT",
@@ -120,38 +121,38 @@ test.for(["member-jion", "user:", "", "member-join,member-leave"])(
 );
 
 /** Returns an array that collects every future event of `agent`. */
-function heardBy(agent: Agent): ClusterEvent[] {
+function recordEvents(agent: Agent): ClusterEvent[] {
   const events: ClusterEvent[] = [];
   agent.on("*", (event) => events.push(event));
   return events;
 }
 
 test("emits member-join, user and member-failed events as they occur", async () => {
-  const one = await embed({ name: "one" });
-  const heard = heardBy(one);
-  one.on("member-join", () => {
+  const first = await startEmbeddedAgent({ name: "one" });
+  const events = recordEvents(first);
+  first.on("member-join", () => {
     throw new Error("a listener's fault");
   });
-  const warnings = caughtWarnings();
-  const two = await embed({ name: "two", join: [gossipOf(one)] });
-  const joined = (event: ClusterEvent): boolean =>
+  const warnings = captureWarnings();
+  const second = await startEmbeddedAgent({ name: "two", join: [getGossipAddress(first)] });
+  const isJoinOfSecond = (event: ClusterEvent): boolean =>
     event.type === "member-join" && event.members.some(({ name }) => name === "two");
-  await eventually("one is told of two", () => heard.some(joined), { last: () => heard });
+  await eventually("one is told of two", () => events.some(isJoinOfSecond), { last: () => events });
   expect(warnings.length).toBeGreaterThan(0);
-  await two.userEvent("deploy", Uint8Array.of(1, 2), { coalesce: false });
-  await eventually("one is told of deploy", () => heard.some(({ type }) => type === "user"));
-  expect(heard.find(({ type }) => type === "user")).toMatchObject({
+  await second.userEvent("deploy", Uint8Array.of(1, 2), { coalesce: false });
+  await eventually("one is told of deploy", () => events.some(({ type }) => type === "user"));
+  expect(events.find(({ type }) => type === "user")).toMatchObject({
     name: "deploy",
     payload: Uint8Array.of(1, 2),
     coalesce: false,
   });
-  await two.stop();
-  expect(await two.closed).toBe("stopped");
-  await eventually("two has failed", () => heard.some(({ type }) => type === "member-failed"));
+  await second.stop();
+  expect(await second.closed).toBe("stopped");
+  await eventually("two has failed", () => events.some(({ type }) => type === "member-failed"));
 });
 
 test("rejects a user event that exceeds the size limit", async () => {
-  const agent = await embed();
+  const agent = await startEmbeddedAgent();
   await expect(agent.userEvent("x", "y".repeat(600))).rejects.toThrow(
     new OperatorError("user event exceeds configured limit of 512 bytes before encoding", {
       code: "GOSSIPD_ERR_TOO_LARGE",

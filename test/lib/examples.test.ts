@@ -2,10 +2,10 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
-import { blocksOf } from "../support/pages.js";
-import { embed } from "./embedding.js";
+import { readCodeBlocks } from "../support/pages.js";
+import { startEmbeddedAgent } from "./embedding.js";
 
-const [members = "", client = ""] = blocksOf("docs/library.md", "js");
+const [membersExample = "", clientExample = ""] = readCodeBlocks("docs/library.md", "js");
 
 const root = new URL("../../", import.meta.url);
 
@@ -13,12 +13,12 @@ const root = new URL("../../", import.meta.url);
  * Runs `program` from the package root, where the package name resolves to this package, and waits
  * for it to exit.
  */
-async function run(program: string): Promise<{ code: number | null; lines: string[] }> {
+async function runExample(program: string): Promise<{ code: number | null; lines: string[] }> {
   const node = spawn(process.execPath, ["--input-type=module"], { cwd: root });
   let output = "";
   for (const stream of [node.stdout, node.stderr]) {
-    stream.on("data", (part) => {
-      output += part;
+    stream.on("data", (chunk) => {
+      output += chunk;
     });
   }
   node.stdin.end(program);
@@ -27,14 +27,20 @@ async function run(program: string): Promise<{ code: number | null; lines: strin
 }
 
 test("the two-member example in docs/library.md joins, sends an event and a query, and leaves", async () => {
-  expect(await run(members)).toEqual({
+  expect(await runExample(membersExample)).toEqual({
     code: 0,
     lines: ["lb is at 127.0.0.1", "load of web1: 0.7", "web1 deploys v2", "web1 is at 127.0.0.1"],
   });
 });
 
 test("the client example in docs/library.md lists an agent's members", async () => {
-  const { rpcAddress, self } = await embed({ rpcAddr: `${freshIp()}:0`, tags: { role: "web" } });
-  const program = client.replace("127.0.0.1:7373", rpcAddress as string);
-  expect(await run(program)).toEqual({ code: 0, lines: [`${self.name} ${self.address} web`] });
+  const { rpcAddress, self } = await startEmbeddedAgent({
+    rpcAddr: `${freshIp()}:0`,
+    tags: { role: "web" },
+  });
+  const program = clientExample.replace("127.0.0.1:7373", rpcAddress as string);
+  expect(await runExample(program)).toEqual({
+    code: 0,
+    lines: [`${self.name} ${self.address} web`],
+  });
 });

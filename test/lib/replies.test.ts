@@ -4,21 +4,21 @@ import { iterateReplies } from "../../src/lib/translation.js";
 import type { RpcQueryReply } from "../../src/rpc/api.js";
 
 /** A fake query whose replies and completion the test controls. */
-class ScriptedQuery {
-  asked = 0;
-  stopped = 0;
-  answer: (answer: RpcQueryReply) => void = () => {};
+class FakeQuery {
+  startCount = 0;
+  stopCount = 0;
+  emit: (emit: RpcQueryReply) => void = () => {};
   end: () => void = () => {};
   fail: (error: Error) => void = () => {};
   readonly replies = iterateReplies(async (sink) => {
-    this.asked += 1;
-    this.answer = sink;
+    this.startCount += 1;
+    this.emit = sink;
     const done = new Promise<void>((resolve, reject) => {
       this.end = resolve;
       this.fail = reject;
     });
     const stop = async (): Promise<void> => {
-      this.stopped += 1;
+      this.stopCount += 1;
     };
     return { stop, done };
   });
@@ -29,40 +29,40 @@ const response: RpcQueryReply = { kind: "response", from: "a", payload: Uint8Arr
 const reply: QueryReply = { type: "response", from: "a", payload: Uint8Array.of(1) };
 
 test("does not send the query until the first reply is requested", async () => {
-  const query = new ScriptedQuery();
-  expect(query.asked).toBe(0);
+  const query = new FakeQuery();
+  expect(query.startCount).toBe(0);
   const first = query.replies.next();
-  expect(query.asked).toBe(1);
-  query.answer(ack);
+  expect(query.startCount).toBe(1);
+  query.emit(ack);
   expect(await first).toEqual({ done: false, value: { type: "ack", from: "a" } });
 });
 
 test("yields buffered replies after the query ends and does not call stop", async () => {
-  const query = new ScriptedQuery();
+  const query = new FakeQuery();
   const first = query.replies.next();
-  for (const answer of [ack, response]) query.answer(answer);
+  for (const answer of [ack, response]) query.emit(answer);
   query.end();
   await first;
   expect(await query.replies.next()).toEqual({ done: false, value: reply });
   expect(await query.replies.next()).toEqual({ done: true, value: undefined });
-  expect(query.stopped).toBe(0);
+  expect(query.stopCount).toBe(0);
 });
 
 test("stops the query when the caller ends iteration early", async () => {
-  const query = new ScriptedQuery();
+  const query = new FakeQuery();
   const first = query.replies.next();
-  query.answer(response);
+  query.emit(response);
   expect(await first).toEqual({ done: false, value: reply });
   await query.replies.return();
-  expect(query.stopped).toBe(1);
+  expect(query.stopCount).toBe(1);
 });
 
 test("yields buffered replies and then rejects when the connection closes", async () => {
-  const query = new ScriptedQuery();
+  const query = new FakeQuery();
   const first = query.replies.next();
-  query.answer(response);
+  query.emit(response);
   query.fail(new OperatorError("connection closed"));
   expect(await first).toEqual({ done: false, value: reply });
   await expect(query.replies.next()).rejects.toThrow(new OperatorError("connection closed"));
-  expect(query.stopped).toBe(0);
+  expect(query.stopCount).toBe(0);
 });

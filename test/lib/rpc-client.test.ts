@@ -8,9 +8,9 @@ import {
   RpcClient,
   type UserEvent,
 } from "../../src/lib/index.js";
-import { Bench } from "../rpc/bench.js";
+import { TestRpcServer } from "../rpc/bench.js";
 import { member } from "../rpc/scripted-api.js";
-import { embed, gossipOf } from "./embedding.js";
+import { getGossipAddress, startEmbeddedAgent } from "./embedding.js";
 
 async function connect(port: number, authKey?: string): Promise<RpcClient> {
   const client = await RpcClient.connect({ address: `127.0.0.1:${port}`, authKey });
@@ -19,12 +19,12 @@ async function connect(port: number, authKey?: string): Promise<RpcClient> {
 }
 
 test("returns members in the same shape as the embedded agent", async () => {
-  const bench = await Bench.start({ authKey: "secret" });
-  bench.api.known = [
+  const fakeAgent = await TestRpcServer.start({ authKey: "secret" });
+  fakeAgent.api.memberList = [
     member("a", { tags: { role: "web" } }),
     member("b", { ip: [0xfd, ...Array<number>(14).fill(0), 1], status: "odd" as never }),
   ];
-  const client = await connect(bench.port, "secret");
+  const client = await connect(fakeAgent.port, "secret");
   const [a, b] = (await client.members()) as [Member, Member];
   expect(a).toMatchObject({ name: "a", address: "127.0.0.1", tags: { role: "web" } });
   expect(b).toMatchObject({ address: "fd00::1", status: "none", tags: {} });
@@ -32,33 +32,33 @@ test("returns members in the same shape as the embedded agent", async () => {
 });
 
 test("respond() rejects a payload of the wrong type", async () => {
-  const bench = await Bench.start();
-  const client = await connect(bench.port);
-  const told: QueryEvent[] = [];
-  await client.on("query", (event) => told.push(event));
+  const fakeAgent = await TestRpcServer.start();
+  const client = await connect(fakeAgent.port);
+  const received: QueryEvent[] = [];
+  await client.on("query", (event) => received.push(event));
   const payload = Uint8Array.of();
-  bench.api.emit({ kind: "query", id: 1, ltime: 1, name: "load", payload, expiresIn: 60_000 });
-  await eventually("the query is told", () => told.length > 0);
-  await expect(told[0]?.respond(7 as never)).rejects.toThrow(/^"payload" must be a string or/);
+  fakeAgent.api.emit({ kind: "query", id: 1, ltime: 1, name: "load", payload, expiresIn: 60_000 });
+  await eventually("the query is told", () => received.length > 0);
+  await expect(received[0]?.respond(7 as never)).rejects.toThrow(/^"payload" must be a string or/);
 });
 
 test("forwards join, tags, events, force-leave and monitor to the agent", async () => {
-  const agent = await embed({ rpcAddr: `${freshIp()}:0`, tags: { old: "1" } });
-  const other = await embed();
+  const agent = await startEmbeddedAgent({ rpcAddr: `${freshIp()}:0`, tags: { old: "1" } });
+  const peer = await startEmbeddedAgent();
   const client = await RpcClient.connect({ address: agent.rpcAddress });
-  expect(await client.join([gossipOf(other)])).toBe(1);
+  expect(await client.join([getGossipAddress(peer)])).toBe(1);
   await client.setTags({ role: "web" }, ["old"]);
   expect(agent.self.tags).toEqual({ role: "web" });
-  const told: string[] = [];
-  const stop = await client.on("user:deploy", (event: UserEvent) => told.push(event.name));
+  const received: string[] = [];
+  const stop = await client.on("user:deploy", (event: UserEvent) => received.push(event.name));
   await client.userEvent("other", "v1", { coalesce: false });
   await client.userEvent("deploy", "v1", { coalesce: false });
-  await eventually("deploy is told", () => told.length > 0);
+  await eventually("deploy is told", () => received.length > 0);
   await stop();
   await stop();
   await client.userEvent("deploy", "v2", { coalesce: false });
   await client.stats();
-  expect(told).toEqual(["deploy"]);
+  expect(received).toEqual(["deploy"]);
   await client.forceLeave("nobody", { prune: true });
   await expect(client.join([freshIp()])).rejects.toThrow(/^Failed to join .*refused$/);
   const lines: string[] = [];
@@ -72,38 +72,41 @@ test("forwards join, tags, events, force-leave and monitor to the agent", async 
 });
 
 test("subscribes to an event name that contains a comma", async () => {
-  const agent = await embed({ rpcAddr: `${freshIp()}:0` });
+  const agent = await startEmbeddedAgent({ rpcAddr: `${freshIp()}:0` });
   const client = await RpcClient.connect({ address: agent.rpcAddress });
   onTestFinished(() => client.close());
-  const told: string[] = [];
-  await client.on("user:a,b", ({ name }) => told.push(name));
+  const received: string[] = [];
+  await client.on("user:a,b", ({ name }) => received.push(name));
   for (const name of ["a", "b", "a,b"]) await agent.userEvent(name, "", { coalesce: false });
-  await eventually("one is told", () => told.length > 0);
-  expect(told).toEqual(["a,b"]);
+  await eventually("one is told", () => received.length > 0);
+  expect(received).toEqual(["a,b"]);
 });
 
-test.for<{ to: object; message: string }>([
-  { to: { address: "here" }, message: '"address" must be host:port or [v6]:port, not "here"' },
+test.for<{ options: object; message: string }>([
+  { options: { address: "here" }, message: '"address" must be host:port or [v6]:port, not "here"' },
   {
-    to: { address: "a:70000" },
+    options: { address: "a:70000" },
     message: '"address" must be host:port or [v6]:port, not "a:70000"',
   },
-  { to: { address: "::1:80" }, message: '"address" must be host:port or [v6]:port, not "::1:80"' },
-  { to: { authKey: 5 }, message: '"authKey" must be a string' },
   {
-    to: { address: "127.0.0.1:1" },
+    options: { address: "::1:80" },
+    message: '"address" must be host:port or [v6]:port, not "::1:80"',
+  },
+  { options: { authKey: 5 }, message: '"authKey" must be a string' },
+  {
+    options: { address: "127.0.0.1:1" },
     message: "dial tcp 127.0.0.1:1: connect: connection refused",
     code: "GOSSIPD_ERR_CONNECTION_REFUSED" as const,
   },
-])("connect() rejects $options with a one-line error", async ({ to, message, code }) => {
-  await expect(RpcClient.connect(to)).rejects.toThrow(
+])("connect() rejects $options with a one-line error", async ({ options, message, code }) => {
+  await expect(RpcClient.connect(options)).rejects.toThrow(
     new OperatorError(message, { code: code ?? "GOSSIPD_ERR_INVALID_ARGUMENT" }),
   );
 });
 
 test("rejects an unknown event name or log level", async () => {
-  const bench = await Bench.start();
-  const client = await connect(bench.port);
+  const fakeAgent = await TestRpcServer.start();
+  const client = await connect(fakeAgent.port);
   await expect(client.on("member-jion" as "*", () => {})).rejects.toThrow(
     new OperatorError('there is no event "member-jion" to listen to', {
       code: "GOSSIPD_ERR_INVALID_ARGUMENT",

@@ -14,7 +14,7 @@ import {
 } from "../../src/lib/index.js";
 
 /** Settings that apply only to a standalone process, not to an embedded agent. */
-type OfProcesses =
+type StandaloneOnlySettings =
   | "role"
   | "msgpackTimeFormat"
   | "configPaths"
@@ -35,16 +35,16 @@ type OfProcesses =
   | "stopTimeout";
 
 /** Settings that have a different name in the library. */
-interface Renamed {
+interface OptionAliases {
   readonly nodeName: "name";
   readonly startJoin: "join";
 }
 
 type OptionNames = {
-  [Field in Exclude<keyof Settings, OfProcesses>]: Field extends keyof Renamed
-    ? Renamed[Field]
+  [Field in Exclude<keyof Settings, StandaloneOnlySettings>]: Field extends keyof OptionAliases
+    ? OptionAliases[Field]
     : Field;
-}[Exclude<keyof Settings, OfProcesses>];
+}[Exclude<keyof Settings, StandaloneOnlySettings>];
 
 test("AgentOptions covers every setting that applies to an embedded agent", () => {
   expectTypeOf<Exclude<keyof AgentOptions, "log">>().toEqualTypeOf<OptionNames>();

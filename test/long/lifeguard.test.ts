@@ -18,40 +18,40 @@ const swim: LifeguardConfiguration = {
 const lifeguard = { ...swim, parts: { probe: true, suspicion: true, buddy: true } };
 
 /** Each test takes a few seconds, and much longer on a busy machine. */
-const patience = { timeout: 120_000 };
+const testOptions = { timeout: 120_000 };
 
 const longBlocks: IntervalCell = { concurrent: 6, duration: 16_384, interval: 16 };
 
 describe("repeatedly blocked members", () => {
   test(
     "Lifeguard cuts SWIM's false positives under repeated blocking twentyfold (SEED=1)",
-    patience,
+    testOptions,
     () => {
-      const [without, withIt] = [swim, lifeguard].map(
+      const [baseline, improved] = [swim, lifeguard].map(
         (configuration) => runInterval(configuration, "hang", longBlocks, 1, size).fp,
       );
-      expect(without).toBeGreaterThan(20);
-      expect(withIt).toBeLessThan((without ?? 0) / 20);
+      expect(baseline).toBeGreaterThan(20);
+      expect(improved).toBeLessThan((baseline ?? 0) / 20);
     },
   );
 
   test(
     "isolation detection cuts false positives tenfold with few extra messages (SEED=1)",
-    patience,
+    testOptions,
     () => {
       const cell: IntervalCell = { concurrent: 8, duration: 32_768, interval: 64 };
-      const [without, withIt] = [false, true].map((isolation) =>
+      const [baseline, improved] = [false, true].map((isolation) =>
         runInterval({ ...lifeguard, isolation }, "block", cell, 1, size),
       );
-      expect(without?.fp).toBeGreaterThan(50);
-      expect(withIt?.fp).toBeLessThan((without?.fp ?? 0) / 10);
-      expect(withIt?.messages).toBeLessThan(1.1 * (without?.messages ?? 0));
+      expect(baseline?.fp).toBeGreaterThan(50);
+      expect(improved?.fp).toBeLessThan((baseline?.fp ?? 0) / 10);
+      expect(improved?.messages).toBeLessThan(1.1 * (baseline?.messages ?? 0));
     },
   );
 
   test(
     "rapidly flapping members cause no false positives with Lifeguard (SEED=1)",
-    patience,
+    testOptions,
     () => {
       const flapStorm: IntervalCell = { concurrent: 8, duration: 2_048, interval: 1 };
       expect(runInterval(lifeguard, "block", flapStorm, 1, size)).toMatchObject({ fp: 0 });
@@ -65,13 +65,13 @@ test("repeatedly paused members cause no false positives, even without Lifeguard
 
 test("isolation detection does not delay the detection of unresponsive members (SEED=1)", () => {
   const cell = { concurrent: 3, duration: 40_000 };
-  const [without, withIt] = [false, true].map((isolation) =>
+  const [baseline, improved] = [false, true].map((isolation) =>
     runThreshold({ ...lifeguard, isolation }, "block", cell, 1, size),
   );
-  expect(without).toHaveLength(3);
-  for (const [place, detection] of (without ?? []).entries()) {
+  expect(baseline).toHaveLength(3);
+  for (const [index, detection] of (baseline ?? []).entries()) {
     expect(detection?.first).toBeGreaterThan(5_000);
     expect(detection?.full).toBeLessThan(30_000);
-    expect(withIt?.[place]?.full).toBeLessThan(1.1 * (detection?.full ?? 0));
+    expect(improved?.[index]?.full).toBeLessThan(1.1 * (detection?.full ?? 0));
   }
 });

@@ -5,43 +5,43 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import manifest from "../../package.json" with { type: "json" };
-import { blocksOf } from "../support/pages.js";
+import { readCodeBlocks } from "../support/pages.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
-const folder = mkdtempSync(join(tmpdir(), "gossipd-consumer-"));
+const tempRoot = mkdtempSync(join(tmpdir(), "gossipd-consumer-"));
 /** Two installations of the package: one without its dependencies and one with them. */
-const [alone, installed] = [join(folder, "alone"), join(folder, "installed")] as const;
+const [withoutDeps, withDeps] = [join(tempRoot, "alone"), join(tempRoot, "installed")] as const;
 let files: readonly string[];
 
-function run(where: string, program: string, ...args: string[]): SpawnSyncReturns<string> {
-  return spawnSync(program, args, { cwd: where, encoding: "utf8", timeout: 60_000 });
+function run(directory: string, program: string, ...args: string[]): SpawnSyncReturns<string> {
+  return spawnSync(program, args, { cwd: directory, encoding: "utf8", timeout: 60_000 });
 }
 
 beforeAll(() => {
   const pack = ["pack", root, "--json", "--ignore-scripts", "--loglevel=error"];
-  const [packed] = JSON.parse(run(folder, "npm", ...pack).stdout) as [
+  const [packed] = JSON.parse(run(tempRoot, "npm", ...pack).stdout) as [
     { filename: string; files: { path: string }[] },
   ];
   files = packed.files.map(({ path }) => path);
-  for (const where of [alone, installed]) {
-    const target = join(where, "node_modules/gossipd");
+  for (const directory of [withoutDeps, withDeps]) {
+    const target = join(directory, "node_modules/gossipd");
     mkdirSync(target, { recursive: true });
-    run(folder, "tar", "-xzf", packed.filename, "-C", target, "--strip-components=1");
-    writeFileSync(join(where, "package.json"), '{"type":"module"}');
+    run(tempRoot, "tar", "-xzf", packed.filename, "-C", target, "--strip-components=1");
+    writeFileSync(join(directory, "package.json"), '{"type":"module"}');
   }
   for (const name of [...Object.keys(manifest.dependencies), "@types"]) {
-    const link = join(installed, "node_modules", name);
+    const link = join(withDeps, "node_modules", name);
     mkdirSync(dirname(link), { recursive: true });
     symlinkSync(join(root, "node_modules", name), link);
   }
 }, 60_000);
 
-afterAll(() => rmSync(folder, { recursive: true }));
+afterAll(() => rmSync(tempRoot, { recursive: true }));
 
 test("the package contains only bundles, type declarations, handlers, docs and licences", () => {
-  const wanted =
+  const allowedPaths =
     /^(?:LICENSE|README\.md|package\.json|bin\/(?:gossipd\.js|package\.json)|handlers\/(?:lb\/)?[\w-]+\.(?:sh|cfg|conf|json|md)|docs\/[\w-]+\.md|bench\/results\.md|src\/page\/screenshots\/[\w-]+\.png|docker\/.+|dist\/bundle\/THIRD-PARTY\.txt|dist\/bundle\/(?:cli|lib)\/[\w.-]+\.c?js(?:\.map)?|dist\/bundle\/simulate\/worker\.js(?:\.map)?|dist\/bundle\/simulate-page\/page\.(?:css|js)|dist\/bundle\/page\/page\.html|dist\/bundle\/gossipd\.1|dist\/bundle\/(?:lib|base|observe)\/[\w-]+\.d\.c?ts)$/;
-  expect(files.filter((path) => !wanted.test(path))).toEqual([]);
+  expect(files.filter((path) => !allowedPaths.test(path))).toEqual([]);
   expect(files).toEqual(
     expect.arrayContaining([
       "LICENSE",
@@ -56,8 +56,8 @@ test("the package contains only bundles, type declarations, handlers, docs and l
  * Compiles `programs` in a new directory with the strictest options, and expects no diagnostics.
  */
 function compile(programs: Readonly<Record<string, string>>, options: object): string {
-  const where = mkdtempSync(join(installed, "programs-"));
-  for (const [name, text] of Object.entries(programs)) writeFileSync(join(where, name), text);
+  const directory = mkdtempSync(join(withDeps, "programs-"));
+  for (const [name, text] of Object.entries(programs)) writeFileSync(join(directory, name), text);
   const compilerOptions = {
     target: "es2022",
     lib: ["es2022"],
@@ -68,16 +68,16 @@ function compile(programs: Readonly<Record<string, string>>, options: object): s
     skipLibCheck: false,
     ...options,
   };
-  writeFileSync(join(where, "tsconfig.json"), JSON.stringify({ compilerOptions }));
+  writeFileSync(join(directory, "tsconfig.json"), JSON.stringify({ compilerOptions }));
   const compiler = join(root, "node_modules/typescript/bin/tsc");
-  expect(run(where, process.execPath, compiler)).toMatchObject({ stdout: "", status: 0 });
-  return where;
+  expect(run(directory, process.execPath, compiler)).toMatchObject({ stdout: "", status: 0 });
+  return directory;
 }
 
 test("a strict TypeScript program compiles against the package without @types/node and runs", () => {
   const text = readFileSync(join(root, "test/lib/consumer/program.ts"), "utf8");
-  const where = compile({ "program.ts": text }, { types: [] });
-  const { stdout, stderr, status } = run(where, process.execPath, "program.js");
+  const directory = compile({ "program.ts": text }, { types: [] });
+  const { stdout, stderr, status } = run(directory, process.execPath, "program.js");
   expect({ stdout, stderr, status }).toEqual({ stdout: "", stderr: "", status: 0 });
 });
 
@@ -86,7 +86,7 @@ test.for([
   { module: "node16" },
   { module: "esnext", moduleResolution: "bundler" },
 ])("the examples in docs/library.md compile in strict mode with %j", (options) => {
-  const programs = blocksOf("docs/library.md", "js").map((text, index) => [
+  const programs = readCodeBlocks("docs/library.md", "js").map((text, index) => [
     `example${index}.ts`,
     text,
   ]);
@@ -102,8 +102,8 @@ test.for(["nodenext", "node16"])(
     const options: AgentOptions = { name: "a" };
     export const start = (): Promise<gossipd.Agent> => Agent.start(options);
     console.log(gossipd.Agent === Agent);`;
-    const where = compile({ "program.cts": text }, { types: ["node"], module });
-    expect(run(where, process.execPath, "program.cjs").stdout).toBe("true\n");
+    const directory = compile({ "program.cts": text }, { types: ["node"], module });
+    expect(run(directory, process.execPath, "program.cjs").stdout).toBe("true\n");
   },
 );
 
@@ -117,24 +117,30 @@ test("importing the package has no side effects and needs no dependencies", () =
       console.log(typeof Agent.start, typeof RpcClient.connect, others, unchanged, open);
     });
   `;
-  const { stdout, stderr } = run(alone, process.execPath, "--input-type=module", "-e", program);
+  const { stdout, stderr } = run(
+    withoutDeps,
+    process.execPath,
+    "--input-type=module",
+    "-e",
+    program,
+  );
   expect(stdout + stderr).toBe("function function {} true []\n");
 });
 
 test("the CLI runs from the installed package", () => {
-  const program = join(installed, "node_modules/gossipd", manifest.bin.gossipd);
-  expect(run(installed, process.execPath, program, "version").stdout).toContain(manifest.version);
-  expect(run(installed, process.execPath, program, "agent", "-profile=moon").stdout).toContain(
+  const program = join(withDeps, "node_modules/gossipd", manifest.bin.gossipd);
+  expect(run(withDeps, process.execPath, program, "version").stdout).toContain(manifest.version);
+  expect(run(withDeps, process.execPath, program, "agent", "-profile=moon").stdout).toContain(
     "Unknown profile: moon",
   );
 });
 
 test("the man page lists every command and flag and escapes roff markup", () => {
-  const target = join(installed, "node_modules/gossipd");
+  const target = join(withDeps, "node_modules/gossipd");
   const program = join(target, manifest.bin.gossipd);
   const page = readFileSync(join(target, manifest.man[0] as string), "utf8").replaceAll("\\-", "-");
   const help = (...args: string[]): string =>
-    run(installed, process.execPath, program, ...args).stdout;
+    run(withDeps, process.execPath, program, ...args).stdout;
   const commands = Array.from(
     help("-h").matchAll(/^ {4}(\S+)/gm),
     ([, name]) => `.SS gossipd ${name} `,

@@ -5,18 +5,18 @@ import { memberlistWays } from "../../bench/storm/storm.js";
 describe.for(["event", "tags", "leave"] as const)(
   "dissemination of a %s update in an idle nine-node cluster",
   (kind) => {
-    const group = { kind, members: 9, rumours: 100, seed: 1 };
+    const cluster = { kind, members: 9, rumours: 100, seed: 1 };
 
     test("reaches every member", () => {
-      expect(runRumours(group)).toMatchObject({ missed: 0 });
+      expect(runRumours(cluster)).toMatchObject({ missed: 0 });
     });
 
     test("occasionally misses a member with memberlist's random gossip targets", () => {
-      expect(runRumours({ ...group, config: memberlistWays }).missed).toBeGreaterThan(0);
+      expect(runRumours({ ...cluster, config: memberlistWays }).missed).toBeGreaterThan(0);
     });
 
     test("reaches every member when half of the nodes use memberlist's gossip", () => {
-      expect(runRumours({ ...group, others: memberlistWays })).toMatchObject({ missed: 0 });
+      expect(runRumours({ ...cluster, others: memberlistWays })).toMatchObject({ missed: 0 });
     });
   },
 );

@@ -9,13 +9,13 @@ const members = 50;
  * The first two seeds with which memberlist's gossip misses a member, which happens for about one
  * seed in five.
  */
-const unlucky: number[] = [];
+const unluckySeeds: number[] = [];
 
 beforeAll(() => {
-  for (let seed = 1; seed <= 60 && unlucky.length < 2; seed += 1) {
-    if (runStorm({ members, seed, config: byChance }).missed.length > 0) unlucky.push(seed);
+  for (let seed = 1; seed <= 60 && unluckySeeds.length < 2; seed += 1) {
+    if (runStorm({ members, seed, config: byChance }).missed.length > 0) unluckySeeds.push(seed);
   }
-  expect(unlucky).toHaveLength(2);
+  expect(unluckySeeds).toHaveLength(2);
 }, 240_000);
 
 describe("join storm", () => {
@@ -30,28 +30,30 @@ describe("join storm", () => {
   );
 
   test("converges quickly on seeds where memberlist's gossip misses a member", () => {
-    for (const seed of unlucky) {
+    for (const seed of unluckySeeds) {
       const thoroughness = { ...noGossipExtensions, joinStormSync: true };
-      const [theirs, surge, ours] = [byChance, { gossipExtensions: thoroughness }, {}].map(
-        (config) => runStorm({ members, seed, config }).convergedAfter,
-      );
-      expect(theirs).toBeGreaterThan(5_000);
-      expect(surge).toBeLessThan(10_000);
-      expect(ours).toBeLessThan(2_000);
+      const [memberlist, withStormSync, gossipd] = [
+        byChance,
+        { gossipExtensions: thoroughness },
+        {},
+      ].map((config) => runStorm({ members, seed, config }).convergedAfter);
+      expect(memberlist).toBeGreaterThan(5_000);
+      expect(withStormSync).toBeLessThan(10_000);
+      expect(gossipd).toBeLessThan(2_000);
     }
   });
 
   test("converges within ten seconds when half of the nodes use memberlist's gossip", () => {
-    for (const seed of unlucky) {
+    for (const seed of unluckySeeds) {
       const mixed = runStorm({ members, seed, others: byChance });
       expect(mixed.convergedAfter).toBeLessThan(10_000);
     }
   });
 
   test("sends no more UDP bytes than memberlist and less than five times its TCP bytes", () => {
-    const ours = runStorm({ members, seed: 1 });
+    const gossipd = runStorm({ members, seed: 1 });
     const memberlist = runStorm({ members, seed: 1, config: byChance });
-    expect(ours.packetBytes).toBeLessThanOrEqual(memberlist.packetBytes);
-    expect(ours.streamBytes).toBeLessThan(5 * memberlist.streamBytes);
+    expect(gossipd.packetBytes).toBeLessThanOrEqual(memberlist.packetBytes);
+    expect(gossipd.streamBytes).toBeLessThan(5 * memberlist.streamBytes);
   });
 });

@@ -11,48 +11,53 @@ import {
 } from "../../src/observe/view/view-exchange.js";
 import { anyCharacter } from "../support/seed.js";
 
-function entry(name: string, parts: Partial<ViewEntry> = {}): ViewEntry {
+function entry(name: string, overrides: Partial<ViewEntry> = {}): ViewEntry {
   return {
     name,
     address: "10.0.0.1:7946",
     status: "alive",
     tags: new Map([["role", "web"]]),
-    ...parts,
+    ...overrides,
   };
 }
 
-const three = [entry("a"), entry("b"), entry("c", { status: "failed" })];
+const threeMembers = [entry("a"), entry("b"), entry("c", { status: "failed" })];
 
 test("digest is independent of member and tag order", () => {
   const tags = (...pairs: [string, string][]) => [entry("a", { tags: new Map(pairs) })];
-  const one = new ViewDigest(tags(["x", "1"], ["y", "2"]));
-  expect(one.digest).toBe(new ViewDigest(tags(["y", "2"], ["x", "1"])).digest);
-  expect(new ViewDigest(three).digest).toBe(new ViewDigest(three.toReversed()).digest);
+  const view = new ViewDigest(tags(["x", "1"], ["y", "2"]));
+  expect(view.digest).toBe(new ViewDigest(tags(["y", "2"], ["x", "1"])).digest);
+  expect(new ViewDigest(threeMembers).digest).toBe(
+    new ViewDigest(threeMembers.toReversed()).digest,
+  );
 });
 
 test.for([
-  ["a name", [entry("A"), ...three.slice(1)]],
-  ["an address", [entry("a", { address: "10.0.0.1:7947" }), ...three.slice(1)]],
-  ["a status", [entry("a", { status: "leaving" }), ...three.slice(1)]],
-  ["a tag", [entry("a", { tags: new Map([["role", "db"]]) }), ...three.slice(1)]],
-  ["a missing tag", [entry("a", { tags: new Map() }), ...three.slice(1)]],
-  ["where a key ends", [entry("a", { tags: new Map([["rolew", "eb"]]) }), ...three.slice(1)]],
-  ["a missing member", three.slice(1)],
-] as const)("digest changes with a difference in %s", ([_, others]) => {
-  expect(new ViewDigest(others).digest).not.toBe(new ViewDigest(three).digest);
-  expect(new ViewDigest(others).present).not.toBe(new ViewDigest(three).present);
+  ["a name", [entry("A"), ...threeMembers.slice(1)]],
+  ["an address", [entry("a", { address: "10.0.0.1:7947" }), ...threeMembers.slice(1)]],
+  ["a status", [entry("a", { status: "leaving" }), ...threeMembers.slice(1)]],
+  ["a tag", [entry("a", { tags: new Map([["role", "db"]]) }), ...threeMembers.slice(1)]],
+  ["a missing tag", [entry("a", { tags: new Map() }), ...threeMembers.slice(1)]],
+  [
+    "where a key ends",
+    [entry("a", { tags: new Map([["rolew", "eb"]]) }), ...threeMembers.slice(1)],
+  ],
+  ["a missing member", threeMembers.slice(1)],
+] as const)("digest changes with a difference in %s", ([_, changed]) => {
+  expect(new ViewDigest(changed).digest).not.toBe(new ViewDigest(threeMembers).digest);
+  expect(new ViewDigest(changed).present).not.toBe(new ViewDigest(threeMembers).present);
 });
 
 test("a failed member affects the full digest but not the present digest", () => {
-  const without = new ViewDigest(three.slice(0, 2));
-  expect(without.digest).not.toBe(new ViewDigest(three).digest);
-  expect(without.present).toBe(new ViewDigest(three).present);
+  const without = new ViewDigest(threeMembers.slice(0, 2));
+  expect(without.digest).not.toBe(new ViewDigest(threeMembers).digest);
+  expect(without.present).toBe(new ViewDigest(threeMembers).present);
 });
 
 test("digest is the same however invalid UTF-8 was replaced", () => {
-  const one = new ViewDigest([entry("x\udcff\udcfe", { tags: new Map([["k", "\udc80"]]) })]);
-  const other = new ViewDigest([entry("x\ufffd", { tags: new Map([["k", "\ufffd\ufffd"]]) })]);
-  expect(one.digest).toBe(other.digest);
+  const fromGossip = new ViewDigest([entry("x\udcff\udcfe", { tags: new Map([["k", "\udc80"]]) })]);
+  const fromRpc = new ViewDigest([entry("x\ufffd", { tags: new Map([["k", "\ufffd\ufffd"]]) })]);
+  expect(fromGossip.digest).toBe(fromRpc.digest);
 });
 
 test("digest of a fixed view is stable across releases", () => {
@@ -67,10 +72,11 @@ test("digest of a fixed view is stable across releases", () => {
 });
 
 test("ignores a digest response with a newer version", () => {
-  const answer =
-    handleViewRequest(encodeViewRequest({ ask: "digest" }), new ViewDigest(three), 900) ?? "";
-  expect(parseDigestResponse(answer)).toBeDefined();
-  expect(parseDigestResponse(answer.replace("{", '{"v":2,'))).toBeUndefined();
+  const response =
+    handleViewRequest(encodeViewRequest({ ask: "digest" }), new ViewDigest(threeMembers), 900) ??
+    "";
+  expect(parseDigestResponse(response)).toBeDefined();
+  expect(parseDigestResponse(response.replace("{", '{"v":2,'))).toBeUndefined();
 });
 
 const entries = fc.uniqueArray(
@@ -89,30 +95,36 @@ const entries = fc.uniqueArray(
 );
 
 /** Pages through the given buckets of a view, as the CLI does. */
-function listOf(view: ViewDigest, buckets: readonly number[], room: number) {
+function fetchAllPages(view: ViewDigest, buckets: readonly number[], maxBytes: number) {
   const listed = [];
   let after: string | undefined;
   for (let page = 0; page < 200; page += 1) {
-    const text = handleViewRequest(encodeViewRequest({ ask: "list", buckets, after }), view, room);
-    const answer = parseListResponse(text ?? "");
-    if (answer === undefined) throw new Error(`no answer: ${text}`);
-    listed.push(...answer.entries);
-    if (!answer.more) return listed;
-    after = answer.entries.at(-1)?.name;
+    const text = handleViewRequest(
+      encodeViewRequest({ ask: "list", buckets, after }),
+      view,
+      maxBytes,
+    );
+    const response = parseListResponse(text ?? "");
+    if (response === undefined) throw new Error(`no answer: ${text}`);
+    listed.push(...response.entries);
+    if (!response.more) return listed;
+    after = response.entries.at(-1)?.name;
   }
   throw new Error("it never ends");
 }
 
 describe("view query", () => {
-  const all = Array.from({ length: bucketCount }, (_, index) => index);
+  const allBuckets = Array.from({ length: bucketCount }, (_, index) => index);
 
   test("pagination returns every member exactly once", () => {
     fc.assert(
       fc.property(entries, (members) => {
         const view = new ViewDigest(members);
-        const listed = listOf(view, all, 850);
-        expect(listed.map(({ name }) => name)).toEqual(view.entriesIn(all).map(({ name }) => name));
-        expect(diffViews(view.entriesIn(all), listed)).toEqual([]);
+        const listed = fetchAllPages(view, allBuckets, 850);
+        expect(listed.map(({ name }) => name)).toEqual(
+          view.entriesIn(allBuckets).map(({ name }) => name),
+        );
+        expect(diffViews(view.entriesIn(allBuckets), listed)).toEqual([]);
       }),
       { numRuns: 50 },
     );
@@ -121,10 +133,10 @@ describe("view query", () => {
   test("a page stays within the size limit unless a single entry exceeds it", () => {
     fc.assert(
       fc.property(entries, fc.string({ maxLength: 5 }), (members, after) => {
-        const question = encodeViewRequest({ ask: "list", buckets: all, after });
-        const text = handleViewRequest(question, new ViewDigest(members), 850) ?? "";
-        const alone = parseListResponse(text)?.entries.length === 1;
-        expect(Buffer.byteLength(text) <= 850 || alone).toBe(true);
+        const request = encodeViewRequest({ ask: "list", buckets: allBuckets, after });
+        const text = handleViewRequest(request, new ViewDigest(members), 850) ?? "";
+        const isSingleEntry = parseListResponse(text)?.entries.length === 1;
+        expect(Buffer.byteLength(text) <= 850 || isSingleEntry).toBe(true);
       }),
       { numRuns: 50 },
     );
@@ -133,20 +145,22 @@ describe("view query", () => {
   test("one changed tag among 1,000 members changes exactly one bucket", () => {
     const many = Array.from({ length: 1_000 }, (_, index) => entry(`web-${index}`));
     const view = new ViewDigest(many);
-    const other = new ViewDigest([...many.slice(1), entry("web-0", { tags: new Map() })]);
+    const changedView = new ViewDigest([...many.slice(1), entry("web-0", { tags: new Map() })]);
     const buckets = parseBucketsResponse(
-      handleViewRequest(encodeViewRequest({ ask: "buckets" }), other, 850) ?? "",
+      handleViewRequest(encodeViewRequest({ ask: "buckets" }), changedView, 850) ?? "",
     );
-    expect(buckets).toEqual(other.buckets);
-    const differing = all.filter((index) => other.buckets[index] !== view.buckets[index]);
+    expect(buckets).toEqual(changedView.buckets);
+    const differing = allBuckets.filter(
+      (index) => changedView.buckets[index] !== view.buckets[index],
+    );
     expect(differing).toHaveLength(1);
-    expect(diffViews(view.entriesIn(differing), listOf(other, differing, 850))).toEqual([
-      { member: "web-0", what: "tags", here: "role=web", there: "", remembered: false },
-    ]);
+    expect(
+      diffViews(view.entriesIn(differing), fetchAllPages(changedView, differing, 850)),
+    ).toEqual([{ member: "web-0", what: "tags", here: "role=web", there: "", remembered: false }]);
   });
 
   test("malformed requests and responses never throw", () => {
-    const view = new ViewDigest(three);
+    const view = new ViewDigest(threeMembers);
     const junk = fc.oneof(
       fc.string(),
       fc.json(),
@@ -174,7 +188,8 @@ describe("view query", () => {
 });
 
 describe("diffViews", () => {
-  const listed = (one: ViewEntry) => listOf(new ViewDigest([one]), [...Array(64).keys()], 850);
+  const listed = (member: ViewEntry) =>
+    fetchAllPages(new ViewDigest([member]), [...Array(64).keys()], 850);
 
   test.for<[ViewEntry, ViewEntry, object]>([
     [
@@ -202,8 +217,8 @@ describe("diffViews", () => {
       }),
       { what: "tags", here: "role=web", there: "role=db" },
     ],
-  ])("reports a status, address or tag difference (case %#)", ([here, there, difference]) => {
-    expect(diffViews([here], listed(there))).toEqual([
+  ])("reports a status, address or tag difference (case %#)", ([local, remote, difference]) => {
+    expect(diffViews([local], listed(remote))).toEqual([
       { member: "a", remembered: false, ...difference },
     ]);
   });

@@ -2,227 +2,231 @@ import { describe, expect, test } from "vitest";
 import { formatTimelineRow } from "../../src/observe/why/timeline.js";
 import { seeds } from "../support/seeds.js";
 import type { ClusterNode } from "../support/serf-cluster.js";
-import { plainWords, Witnesses } from "./witnesses.js";
+import { plainFormatter, ReportingCluster } from "./witnesses.js";
 
-const others = ["a", "b", "c", "d"];
-const all = [...others, "web"];
+const peers = ["a", "b", "c", "d"];
+const allNames = [...peers, "web"];
 
 describe.for(seeds(3))("incident diagnosis in a simulated cluster (SEED=%i)", (seed) => {
-  function group(): Witnesses {
-    return new Witnesses(seed, ...all);
+  function createCluster(): ReportingCluster {
+    return new ReportingCluster(seed, ...allNames);
   }
 
   test("diagnoses a member without problems as joined", () => {
-    const witnesses = group();
-    witnesses.cluster.run(60_000);
-    expect(witnesses.why("web")).toMatchObject({ cause: "joined", confidence: "certain" });
+    const sim = createCluster();
+    sim.cluster.run(60_000);
+    expect(sim.diagnose("web")).toMatchObject({ cause: "joined", confidence: "certain" });
   });
 
   test("diagnoses a graceful leave", () => {
-    const witnesses = group();
-    witnesses.leave("web");
-    witnesses.cluster.run(20_000);
-    expect(witnesses.why("web", others)).toMatchObject({ cause: "left", confidence: "certain" });
+    const sim = createCluster();
+    sim.leave("web");
+    sim.cluster.run(20_000);
+    expect(sim.diagnose("web", peers)).toMatchObject({ cause: "left", confidence: "certain" });
   });
 
   test("diagnoses a killed process from refused connections", () => {
-    const witnesses = group();
-    witnesses.cluster.kill(witnesses.node("web"));
-    witnesses.cluster.run(20_000);
-    expect(witnesses.why("web", others)?.cause).toBe("process-gone");
+    const sim = createCluster();
+    sim.cluster.kill(sim.node("web"));
+    sim.cluster.run(20_000);
+    expect(sim.diagnose("web", peers)?.cause).toBe("process-gone");
   });
 
   test("diagnoses a kill followed by a restart at the same address", () => {
-    const witnesses = group();
-    witnesses.cluster.kill(witnesses.node("web"));
-    witnesses.cluster.run(20_000);
-    witnesses.start("web");
-    witnesses.cluster.run(20_000);
-    const why = witnesses.why("web");
-    expect(why).toMatchObject({ cause: "restarted", confidence: "certain" });
-    expect(why?.summary).toContain("stopped or killed");
+    const sim = createCluster();
+    sim.cluster.kill(sim.node("web"));
+    sim.cluster.run(20_000);
+    sim.start("web");
+    sim.cluster.run(20_000);
+    const diagnosis = sim.diagnose("web");
+    expect(diagnosis).toMatchObject({ cause: "restarted", confidence: "certain" });
+    expect(diagnosis?.summary).toContain("stopped or killed");
   });
 
   test("diagnoses a restart that no member noticed as a failure", () => {
-    const witnesses = group();
-    witnesses.cluster.kill(witnesses.node("web"));
-    witnesses.start("web");
-    witnesses.cluster.run(20_000);
-    expect(witnesses.why("web")?.cause).toBe("restarted");
+    const sim = createCluster();
+    sim.cluster.kill(sim.node("web"));
+    sim.start("web");
+    sim.cluster.run(20_000);
+    expect(sim.diagnose("web")?.cause).toBe("restarted");
   });
 
   test("diagnoses a graceful leave followed by a restart", () => {
-    const witnesses = group();
-    witnesses.leave("web");
-    witnesses.cluster.run(5_000);
-    witnesses.cluster.crash(witnesses.node("web"));
-    witnesses.start("web");
-    witnesses.cluster.run(20_000);
-    const why = witnesses.why("web");
-    expect(why?.cause).toBe("restarted");
-    expect(why?.summary).toContain("left on purpose");
+    const sim = createCluster();
+    sim.leave("web");
+    sim.cluster.run(5_000);
+    sim.cluster.crash(sim.node("web"));
+    sim.start("web");
+    sim.cluster.run(20_000);
+    const diagnosis = sim.diagnose("web");
+    expect(diagnosis?.cause).toBe("restarted");
+    expect(diagnosis?.summary).toContain("left on purpose");
   });
 
   test("diagnoses a restart at a different address", () => {
-    const witnesses = group();
-    witnesses.cluster.kill(witnesses.node("web"));
-    witnesses.cluster.run(500);
-    witnesses.start("web", 99);
-    witnesses.cluster.run(60_000);
-    const why = witnesses.why("web");
-    expect(why).toMatchObject({ cause: "moved", confidence: "certain" });
-    expect(why?.summary).toContain("10.0.0.99:7946 instead of 10.0.0.5:7946");
+    const sim = createCluster();
+    sim.cluster.kill(sim.node("web"));
+    sim.cluster.run(500);
+    sim.start("web", 99);
+    sim.cluster.run(60_000);
+    const diagnosis = sim.diagnose("web");
+    expect(diagnosis).toMatchObject({ cause: "moved", confidence: "certain" });
+    expect(diagnosis?.summary).toContain("10.0.0.99:7946 instead of 10.0.0.5:7946");
   });
 
   test("diagnoses a name conflict when a second agent uses the name", () => {
-    const witnesses = group();
-    witnesses.start("web", 99);
-    witnesses.cluster.run(20_000);
-    const why = witnesses.why("web", others);
-    expect(why).toMatchObject({ cause: "contested", confidence: "certain" });
-    expect(why?.summary).toContain("at 10.0.0.5:7946 and at 10.0.0.99:7946");
+    const sim = createCluster();
+    sim.start("web", 99);
+    sim.cluster.run(20_000);
+    const diagnosis = sim.diagnose("web", peers);
+    expect(diagnosis).toMatchObject({ cause: "contested", confidence: "certain" });
+    expect(diagnosis?.summary).toContain("at 10.0.0.5:7946 and at 10.0.0.99:7946");
   });
 
   test("diagnoses a paused process as likely from peers and as certain from its own report", () => {
-    const witnesses = group();
-    const web = witnesses.node("web");
-    witnesses.cluster.pause(web);
-    witnesses.cluster.run(20_000);
-    expect(witnesses.why("web", others)).toMatchObject({ cause: "paused", confidence: "likely" });
-    witnesses.cluster.resume(web);
-    witnesses.note("web", { kind: "stalled", node: "web", how: "paused", took: 20_000 });
-    witnesses.cluster.run(20_000);
-    expect(witnesses.why("web")).toMatchObject({ cause: "paused", confidence: "certain" });
+    const sim = createCluster();
+    const web = sim.node("web");
+    sim.cluster.pause(web);
+    sim.cluster.run(20_000);
+    expect(sim.diagnose("web", peers)).toMatchObject({ cause: "paused", confidence: "likely" });
+    sim.cluster.resume(web);
+    sim.record("web", { kind: "stalled", node: "web", how: "paused", took: 20_000 });
+    sim.cluster.run(20_000);
+    expect(sim.diagnose("web")).toMatchObject({ cause: "paused", confidence: "certain" });
   });
 
   test("diagnoses overload when the process was busy for most of the outage", () => {
-    const witnesses = group();
-    const web = witnesses.node("web");
-    witnesses.cluster.pause(web);
-    witnesses.cluster.run(15_000);
-    witnesses.cluster.resume(web);
-    witnesses.note("web", { kind: "stalled", node: "web", how: "busy", took: 15_000 });
-    witnesses.cluster.run(20_000);
-    expect(witnesses.why("web")).toMatchObject({ cause: "overloaded", confidence: "certain" });
+    const sim = createCluster();
+    const web = sim.node("web");
+    sim.cluster.pause(web);
+    sim.cluster.run(15_000);
+    sim.cluster.resume(web);
+    sim.record("web", { kind: "stalled", node: "web", how: "busy", took: 15_000 });
+    sim.cluster.run(20_000);
+    expect(sim.diagnose("web")).toMatchObject({ cause: "overloaded", confidence: "certain" });
   });
 
   test("diagnoses an unreachable host as host-gone, and as isolated once it reports back", () => {
-    const witnesses = group();
-    const web = witnesses.node("web");
-    witnesses.cluster.silence(web);
-    witnesses.cluster.run(40_000);
-    expect(witnesses.why("web", others)).toMatchObject({ cause: "host-gone" });
-    witnesses.note("web", { kind: "stalled", node: "web", how: "paused", took: 1_200 });
-    witnesses.cluster.heal(web);
-    witnesses.cluster.run(60_000);
+    const sim = createCluster();
+    const web = sim.node("web");
+    sim.cluster.isolate(web);
+    sim.cluster.run(40_000);
+    expect(sim.diagnose("web", peers)).toMatchObject({ cause: "host-gone" });
+    sim.record("web", { kind: "stalled", node: "web", how: "paused", took: 1_200 });
+    sim.cluster.heal(web);
+    sim.cluster.run(60_000);
     // A stall that is much shorter than the outage does not explain it.
-    expect(witnesses.why("web")).toMatchObject({ cause: "cut-off" });
+    expect(sim.diagnose("web")).toMatchObject({ cause: "cut-off" });
   });
 
   test("diagnoses blocked UDP when only TCP pings succeed", () => {
-    const witnesses = group();
-    const web = witnesses.node("web");
-    witnesses.cluster.udp = (from, to) => from !== web && to !== web;
-    witnesses.cluster.run(40_000);
-    expect(witnesses.why("web", others)).toMatchObject({ cause: "udp-blocked", members: [] });
+    const sim = createCluster();
+    const web = sim.node("web");
+    sim.cluster.udp = (from, to) => from !== web && to !== web;
+    sim.cluster.run(40_000);
+    expect(sim.diagnose("web", peers)).toMatchObject({ cause: "udp-blocked", members: [] });
   });
 
   test("blames the prober when its own UDP is blocked", () => {
-    const witnesses = group();
-    const a = witnesses.node("a");
-    witnesses.cluster.udp = (from, to) => from !== a && to !== a;
-    witnesses.cluster.run(40_000);
-    expect(witnesses.why("web")).toMatchObject({ cause: "accuser", members: ["a"] });
+    const sim = createCluster();
+    const a = sim.node("a");
+    sim.cluster.udp = (from, to) => from !== a && to !== a;
+    sim.cluster.run(40_000);
+    expect(sim.diagnose("web")).toMatchObject({ cause: "accuser", members: ["a"] });
   });
 
-  const losers: [string, (from: string, to: string) => boolean][] = [
+  const lossDirections: [string, (from: string, to: string) => boolean][] = [
     ["both ways", (from, to) => [from, to].includes("a") && [from, to].includes("web")],
     ["on the way there", (from, to) => from === "a" && to === "web"],
     ["on the way back", (from, to) => from === "web" && to === "a"],
   ];
 
-  test.for(losers)(
+  test.for(lossDirections)(
     "diagnoses a faulty path when packets between two members are lost %s",
     ([, isLost]) => {
-      const witnesses = group();
-      witnesses.cluster.udp = namesPass((from, to) => !isLost(from, to));
-      witnesses.cluster.run(60_000);
-      expect(witnesses.why("web")).toMatchObject({ cause: "path", members: ["a"] });
-      expect(witnesses.why("b")?.cause).toBe("joined");
+      const sim = createCluster();
+      sim.cluster.udp = filterByName((from, to) => !isLost(from, to));
+      sim.cluster.run(60_000);
+      expect(sim.diagnose("web")).toMatchObject({ cause: "path", members: ["a"] });
+      expect(sim.diagnose("b")?.cause).toBe("joined");
     },
   );
 
   test("diagnoses one-way loss when packets to a member are dropped", () => {
-    const witnesses = group();
-    witnesses.cluster.link = namesPass((_, to) => to !== "web");
-    witnesses.cluster.run(30_000);
-    expect(witnesses.why("web", others)?.cause).toBe("one-way");
-    witnesses.cluster.link = () => true;
-    witnesses.cluster.run(60_000);
-    const why = witnesses.why("web");
-    expect(why?.cause).toBe("one-way");
-    expect(why?.summary).toContain("packets to it do not");
+    const sim = createCluster();
+    sim.cluster.link = filterByName((_, to) => to !== "web");
+    sim.cluster.run(30_000);
+    expect(sim.diagnose("web", peers)?.cause).toBe("one-way");
+    sim.cluster.link = () => true;
+    sim.cluster.run(60_000);
+    const diagnosis = sim.diagnose("web");
+    expect(diagnosis?.cause).toBe("one-way");
+    expect(diagnosis?.summary).toContain("packets to it do not");
   });
 
   test("diagnoses one-way loss when packets from a member are dropped", () => {
-    const witnesses = group();
-    witnesses.cluster.link = namesPass((from) => from !== "web");
-    witnesses.cluster.run(30_000);
-    expect(witnesses.why("web", others)?.cause).toBe("host-gone");
-    witnesses.cluster.link = () => true;
-    witnesses.cluster.run(60_000);
-    const why = witnesses.why("web");
-    expect(why?.cause).toBe("one-way");
-    expect(why?.summary).toContain("packets from it did not");
+    const sim = createCluster();
+    sim.cluster.link = filterByName((from) => from !== "web");
+    sim.cluster.run(30_000);
+    expect(sim.diagnose("web", peers)?.cause).toBe("host-gone");
+    sim.cluster.link = () => true;
+    sim.cluster.run(60_000);
+    const diagnosis = sim.diagnose("web");
+    expect(diagnosis?.cause).toBe("one-way");
+    expect(diagnosis?.summary).toContain("packets from it did not");
   });
 
   test("diagnoses a partition from both sides and after it heals", () => {
-    const witnesses = group();
-    const { cluster } = witnesses;
-    const nodes = (...names: string[]): ClusterNode[] => names.map((name) => witnesses.node(name));
-    cluster.cut(nodes("a", "b", "c"), nodes("d", "web"));
+    const sim = createCluster();
+    const { cluster } = sim;
+    const nodes = (...names: string[]): ClusterNode[] => names.map((name) => sim.node(name));
+    cluster.partition(nodes("a", "b", "c"), nodes("d", "web"));
     cluster.run(40_000);
-    const here = witnesses.why("web", ["a", "b", "c"]);
-    expect(here).toMatchObject({ cause: "partition", confidence: "likely", members: ["d"] });
-    expect(witnesses.why("a", ["d", "web"])?.cause).toBe("partition");
-    cluster.mend();
+    const fromMajority = sim.diagnose("web", ["a", "b", "c"]);
+    expect(fromMajority).toMatchObject({
+      cause: "partition",
+      confidence: "likely",
+      members: ["d"],
+    });
+    expect(sim.diagnose("a", ["d", "web"])?.cause).toBe("partition");
+    cluster.healPartition();
     cluster.run(60_000);
-    expect(witnesses.why("web")).toMatchObject({ cause: "partition", confidence: "certain" });
+    expect(sim.diagnose("web")).toMatchObject({ cause: "partition", confidence: "certain" });
   });
 
   test("blames the suspecting member when it was paused itself", () => {
-    const witnesses = group();
-    witnesses.pause("a", 12_000);
-    witnesses.cluster.run(2_000);
+    const sim = createCluster();
+    sim.pause("a", 12_000);
+    sim.cluster.run(2_000);
     for (const name of ["b", "c", "d", "web"]) {
-      const why = witnesses.why(name);
-      if (why?.cause === "joined") continue;
-      expect(why).toMatchObject({ cause: "accuser", members: ["a"] });
+      const diagnosis = sim.diagnose(name);
+      if (diagnosis?.cause === "joined") continue;
+      expect(diagnosis).toMatchObject({ cause: "accuser", members: ["a"] });
     }
-    expect(witnesses.why("a")).toMatchObject({ cause: "paused" });
+    expect(sim.diagnose("a")).toMatchObject({ cause: "paused" });
   });
 
   test("blames the suspecting member when it was isolated itself", () => {
-    const witnesses = group();
-    const a = witnesses.node("a");
-    witnesses.cluster.silence(a);
-    witnesses.cluster.run(12_000);
-    witnesses.cluster.heal(a);
-    witnesses.cluster.run(30_000);
-    expect(witnesses.why("web")).toMatchObject({ cause: "accuser", members: ["a"] });
+    const sim = createCluster();
+    const a = sim.node("a");
+    sim.cluster.isolate(a);
+    sim.cluster.run(12_000);
+    sim.cluster.heal(a);
+    sim.cluster.run(30_000);
+    expect(sim.diagnose("web")).toMatchObject({ cause: "accuser", members: ["a"] });
   });
 });
 
 describe("timeline", () => {
   test("merges reports of one event into one row, in order, with its reporters", () => {
-    const witnesses = new Witnesses(1, ...all);
-    witnesses.cluster.kill(witnesses.node("web"));
-    witnesses.cluster.run(20_000);
-    const told = { kind: "told", event: "member-failed", nodes: ["web"], count: 1 } as const;
-    for (const name of others) witnesses.note(name, told);
-    const { rows } = witnesses.explain("web", others);
+    const sim = new ReportingCluster(1, ...allNames);
+    sim.cluster.kill(sim.node("web"));
+    sim.cluster.run(20_000);
+    const dispatched = { kind: "told", event: "member-failed", nodes: ["web"], count: 1 } as const;
+    for (const name of peers) sim.record(name, dispatched);
+    const { rows } = sim.explain("web", peers);
     const lines = rows.map(
-      (row) => `${row.who.toSorted().join()}: ${formatTimelineRow(row, plainWords)}`,
+      (row) => `${row.who.toSorted().join()}: ${formatTimelineRow(row, plainFormatter)}`,
     );
     const accused = lines.findIndex((line) => / suspects web$/.test(line));
     const gone = lines.findIndex((line) => line.includes("web failed"));
@@ -235,16 +239,16 @@ describe("timeline", () => {
   });
 
   test("omits a reporter's stall that is unrelated to any incident", () => {
-    const witnesses = new Witnesses(1, ...all);
-    witnesses.cluster.run(200_000);
-    witnesses.note("a", { kind: "stalled", node: "a", how: "busy", took: 900 });
-    const { rows } = witnesses.explain("web", all);
+    const sim = new ReportingCluster(1, ...allNames);
+    sim.cluster.run(200_000);
+    sim.record("a", { kind: "stalled", node: "a", how: "busy", took: 900 });
+    const { rows } = sim.explain("web", allNames);
     expect(rows.filter(({ deed }) => deed.kind === "stalled")).toEqual([]);
   });
 });
 
-function namesPass(
-  passes: (from: string, to: string) => boolean,
+function filterByName(
+  allows: (from: string, to: string) => boolean,
 ): (from: ClusterNode, to: ClusterNode) => boolean {
-  return (from, to) => passes(from.serf.local.name, to.serf.local.name);
+  return (from, to) => allows(from.serf.local.name, to.serf.local.name);
 }

@@ -19,13 +19,13 @@ import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 const dictionary = encodeText(whyDictionary);
 
 /** A formatter with a constant time, so that messages can be compared. */
-export const plainWords = new PhraseFormatter({ name: (name) => name, clock: () => "then" });
+export const plainFormatter = new PhraseFormatter({ name: (name) => name, clock: () => "then" });
 
 /** A simulated cluster in which each member keeps an event history with a skewed clock. */
-export class Witnesses {
+export class ReportingCluster {
   readonly cluster: SerfCluster;
   readonly nodes = new Map<string, ClusterNode>();
-  readonly #chronicles = new Map<string, EventHistory>();
+  readonly #histories = new Map<string, EventHistory>();
   readonly #clocks = new Map<string, () => number>();
   #started = 0;
 
@@ -36,21 +36,21 @@ export class Witnesses {
   }
 
   /** Starts or restarts a member. `host` is the last octet of its address. */
-  start(name: string, host = this.#hostOf(name)): ClusterNode {
+  start(name: string, host = this.#getHostNumber(name)): ClusterNode {
     this.#started += 1;
-    const fault = this.#started * 86_400_000;
-    const clock = (): number => this.cluster.now + fault;
-    const chronicle = new EventHistory(clock);
+    const clockSkew = this.#started * 86_400_000;
+    const clock = (): number => this.cluster.now + clockSkew;
+    const history = new EventHistory(clock);
     const [first] = this.nodes.values();
     const node = this.cluster.add(name, {
       host,
       isolation: true,
-      observe: (observation) => chronicle.observe(observation),
+      observe: (observation) => history.observe(observation),
     });
     this.nodes.set(name, node);
-    this.#chronicles.set(name, chronicle);
+    this.#histories.set(name, history);
     this.#clocks.set(name, clock);
-    chronicle.record({ kind: "started", node: name, address: formatAddress(node.address) });
+    history.record({ kind: "started", node: name, address: formatAddress(node.address) });
     if (first !== undefined && first !== node) this.cluster.join(node, first);
     return node;
   }
@@ -62,8 +62,8 @@ export class Witnesses {
   }
 
   /** Records an agent event that does not come from the failure detector. */
-  note(name: string, deed: AgentEvent): void {
-    this.#chronicles.get(name)?.record(deed);
+  record(name: string, event: AgentEvent): void {
+    this.#histories.get(name)?.record(event);
   }
 
   /** Pauses a member as SIGSTOP would, and records the stall on resume as a real agent does. */
@@ -71,49 +71,54 @@ export class Witnesses {
     const node = this.node(name);
     this.cluster.pause(node);
     this.cluster.run(took);
-    this.note(name, { kind: "stalled", node: name, how: "paused", took });
+    this.record(name, { kind: "stalled", node: name, how: "paused", took });
     this.cluster.resume(node);
   }
 
   leave(name: string): void {
     const node = this.node(name);
-    this.note(name, { kind: "leaving", node: name });
+    this.record(name, { kind: "leaving", node: name });
     node.serf.leave(this.cluster.now, () => {});
-    this.cluster.settle(node);
+    this.cluster.flush(node);
   }
 
   /** Collects the reports about `node` from `reporters`, page by page through the wire format. */
-  accountsOf(node: string, witnesses: Iterable<string>): MemberReport[] {
-    return [...witnesses].map((name) => {
-      const chronicle = this.#chronicles.get(name) ?? new EventHistory(() => 0);
+  collectReports(node: string, reporters: Iterable<string>): MemberReport[] {
+    return [...reporters].map((name) => {
+      const history = this.#histories.get(name) ?? new EventHistory(() => 0);
       const wallClock = this.#clocks.get(name) ?? (() => 0);
-      const parts = { history: chronicle, wallClock, self: name, responseLimit: 1_024 };
+      const deps = { history, wallClock, self: name, responseLimit: 1_024 };
       const items: ReportItem[] = [];
       let reach = 0;
       for (let page = 0; ; page += 1) {
-        const question = encodeText(JSON.stringify({ node, within: 3_600_000, page }));
-        const bytes = handleWhyQuery(parts, question, "asker") ?? new Uint8Array(0);
-        const answer = parseWhyResponse(decompressJson(bytes, dictionary), node, this.cluster.now);
-        if (answer === undefined) throw new Error(`${name} gave no answer`);
-        if (page === 0) reach = this.cluster.now - answer.reach;
-        items.push(...answer.items);
-        if (!answer.more || page > 7) return buildMemberReport(name, items, reach, !answer.more);
+        const request = encodeText(JSON.stringify({ node, within: 3_600_000, page }));
+        const bytes = handleWhyQuery(deps, request, "asker") ?? new Uint8Array(0);
+        const response = parseWhyResponse(
+          decompressJson(bytes, dictionary),
+          node,
+          this.cluster.now,
+        );
+        if (response === undefined) throw new Error(`${name} gave no answer`);
+        if (page === 0) reach = this.cluster.now - response.reach;
+        items.push(...response.items);
+        if (!response.more || page > 7)
+          return buildMemberReport(name, items, reach, !response.more);
       }
     });
   }
 
-  explain(node: string, witnesses: Iterable<string>): Explanation {
-    return explainMember(node, this.accountsOf(node, witnesses), plainWords);
+  explain(node: string, reporters: Iterable<string>): Explanation {
+    return explainMember(node, this.collectReports(node, reporters), plainFormatter);
   }
 
   /**
    * Returns the diagnosis of the latest incident of `node`, based on the reports of `reporters`.
    */
-  why(node: string, witnesses: Iterable<string> = this.nodes.keys()): Diagnosis | undefined {
-    return this.explain(node, witnesses).incidents[0]?.verdict;
+  diagnose(node: string, reporters: Iterable<string> = this.nodes.keys()): Diagnosis | undefined {
+    return this.explain(node, reporters).incidents[0]?.verdict;
   }
 
-  #hostOf(name: string): number {
+  #getHostNumber(name: string): number {
     return this.nodes.get(name)?.address.ip[3] ?? this.nodes.size + 1;
   }
 }

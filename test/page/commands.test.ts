@@ -18,8 +18,8 @@ test.for<[Partial<typeof agent>, string, string | undefined]>([
   [{ rpc: "" }, "web-1", undefined],
   [{}, "-all", undefined],
   [{}, "a\nb", undefined],
-])("with agent %o, the why command for %j is %s", ([traits, member, command]) => {
-  expect(suggestWhyCommand({ ...agent, ...traits }, member)?.command).toBe(command);
+])("with agent %o, the why command for %j is %s", ([overrides, member, command]) => {
+  expect(suggestWhyCommand({ ...agent, ...overrides }, member)?.command).toBe(command);
 });
 
 test.for<[Partial<typeof agent>, string]>([
@@ -29,8 +29,8 @@ test.for<[Partial<typeof agent>, string]>([
     { address: "127.0.0.1:7946" },
     "gossipd agent -node=second -bind=127.0.0.1:7947 -rpc-addr=127.0.0.1:7374 -join=127.0.0.1:7946",
   ],
-])("with agent %o, the join command is %s", ([traits, command]) => {
-  expect(suggestJoinCommand({ ...agent, ...traits }).command).toBe(command);
+])("with agent %o, the join command is %s", ([overrides, command]) => {
+  expect(suggestJoinCommand({ ...agent, ...overrides }).command).toBe(command);
 });
 
 test("adds hints for the RPC token and the encryption key", () => {

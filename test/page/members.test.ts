@@ -25,8 +25,8 @@ test.for<[Partial<MemberInfo>, DisplayStatus]>([
   [{ status: "leaving" }, "leaving"],
   [{ status: "failed", suspectedBy: ["a"] }, "failed"],
   [{ status: "none" }, "alive"],
-])("a member with %o is displayed as %s", ([traits, standing]) => {
-  expect(getDisplayStatus(memberInfo("n", traits))).toBe(standing);
+])("a member with %o is displayed as %s", ([overrides, status]) => {
+  expect(getDisplayStatus(memberInfo("n", overrides))).toBe(status);
 });
 
 describe("member search", () => {
@@ -40,8 +40,8 @@ describe("member search", () => {
     ["", ["failed", "suspected"], ["db-1", "db-2"]],
     ["2", ["suspected"], ["db-2"]],
     ["nobody", [], []],
-  ])("text %j with statuses %j matches %j", ([text, standings, names]) => {
-    const found = members.filter(createSearchFilter({ text, statuses: standings }));
+  ])("text %j with statuses %j matches %j", ([text, statuses, names]) => {
+    const found = members.filter(createSearchFilter({ text, statuses }));
     expect(found.map(({ name }) => name)).toEqual(names);
   });
 

@@ -36,8 +36,8 @@ test.for<[Partial<ServerStatus>, SyncStatus]>([
   [{ desired: drain }, "differs"],
   [{ desired: null }, "differs"],
   [{ desired: null, served: { ...ready, state: "maint" } }, "same"],
-])("a server with %o has sync status %s", ([traits, match]) => {
-  expect(getSyncStatus({ ...server, ...traits }, true)).toBe(match);
+])("a server with %o has sync status %s", ([overrides, match]) => {
+  expect(getSyncStatus({ ...server, ...overrides }, true)).toBe(match);
 });
 
 test("reports unknown status and no drift when the proxy is unreachable", () => {
@@ -50,8 +50,8 @@ test("reports unknown status and no drift when the proxy is unreachable", () => 
 test("EventStreamReader parses the same events regardless of chunk boundaries", () => {
   const text =
     "retry: 1000\nid: 1-0\n\n: beat\n\nevent: member\nid: 1-1\ndata: {\r\ndata: }\r\n\r\ndata:x\n\nevent: deed\n\n";
-  const whole = new EventStreamReader().read(text);
-  expect(whole).toEqual([
+  const expected = new EventStreamReader().read(text);
+  expect(expected).toEqual([
     { name: "member", data: "{\n}" },
     { name: "message", data: "x" },
   ]);
@@ -65,7 +65,7 @@ test("EventStreamReader parses the same events regardless of chunk boundaries", 
         rest = rest.slice(size);
       }
       events.push(...reader.read(rest));
-      expect(events).toEqual(whole);
+      expect(events).toEqual(expected);
     }),
   );
 });
@@ -95,18 +95,18 @@ test("formats ages and name lists, truncates long names and replaces control cha
 });
 
 test("the activity chart picks a range that covers the history and buckets every entry", () => {
-  const at = (age: number, seq: number): HistoryEntry => ({
+  const entryAt = (age: number, seq: number): HistoryEntry => ({
     seq,
     at: 10_000_000 - age,
     deed: { kind: "leaving", node: "n" },
   });
-  const happenings = [at(20 * 60_000, 1), at(10_000, 2), at(0, 3)];
-  const span = chooseTimeRange(happenings, 10_000_000);
-  expect(span).toBe(3_600_000);
-  const slots = bucketByTime(happenings, 10_000_000, span, 60);
+  const history = [entryAt(20 * 60_000, 1), entryAt(10_000, 2), entryAt(0, 3)];
+  const range = chooseTimeRange(history, 10_000_000);
+  expect(range).toBe(3_600_000);
+  const slots = bucketByTime(history, 10_000_000, range, 60);
   expect(slots.length).toBe(60);
   expect(slots.reduce((sum, { total }) => sum + total, 0)).toBe(3);
-  const newest = bucketByTime(happenings, 9_990_000, 60_000, 60);
+  const newest = bucketByTime(history, 9_990_000, 60_000, 60);
   expect(newest.map(({ total }) => total).filter((total) => total > 0)).toEqual([2]);
   expect(newest.at(-1)?.total).toBe(2);
 });

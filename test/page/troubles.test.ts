@@ -24,29 +24,25 @@ const lost = {
 } as const;
 const ran = { kind: "handler", run: 1, event: "state", nodes: [], count: 0, took: 1 } as const;
 
-function said(
+function headlines(
   members: readonly MemberInfo[],
   past: readonly (readonly [secondsAgo: number, deed: AgentEvent])[] = [],
   state: Partial<PageState> = {},
 ): readonly string[] {
-  const happenings = past.map(([ago, deed], seq) => ({ seq, at: now - ago * 1_000, deed }));
-  const findings = buildHeadlines(
-    { ...initialPageState, self, history: happenings, ...state },
-    members,
-    now,
-  );
-  return findings.map(({ parts, tone }) => `${tone}: ${toPlainText(parts)}`);
+  const history = past.map(([ago, deed], seq) => ({ seq, at: now - ago * 1_000, deed }));
+  const lines = buildHeadlines({ ...initialPageState, self, history, ...state }, members, now);
+  return lines.map(({ parts, tone }) => `${tone}: ${toPlainText(parts)}`);
 }
 
-function balanced(parts: Partial<BalancerStatus>): Partial<PageState> {
-  const balancers = [balancerStatus(parts)];
+function withBalancer(overrides: Partial<BalancerStatus>): Partial<PageState> {
+  const balancers = [balancerStatus(overrides)];
   const [at, keeper, virtualIp] = ["2026-01-01T00:00:00.000Z", null, null];
   return { lb: { at, keeper, self: "a", joined: true, virtualIp, balancers } };
 }
 
 test("reports a failure with its member, age and cause", () => {
   const refused: AgentEvent = { ...gone, node: "b", why: "refused" };
-  expect(said([a, failed(b)], [[40, refused]])).toEqual([
+  expect(headlines([a, failed(b)], [[40, refused]])).toEqual([
     "bad: b failed 40 s ago: its host refuses connections",
   ]);
   const silent: AgentEvent = { ...lost, node: "b", tcp: "silent" };
@@ -55,10 +51,10 @@ test("reports a failure with its member, age and cause", () => {
     [9, silent],
     [5, timeout],
   ] as const;
-  expect(said([a, failed(b)], past)).toEqual([
+  expect(headlines([a, failed(b)], past)).toEqual([
     "bad: b failed 5 s ago: its process takes connections and does not answer",
   ]);
-  expect(said([a, failed(b)])).toEqual(["bad: b failed"]);
+  expect(headlines([a, failed(b)])).toEqual(["bad: b failed"]);
 });
 
 test("lists the most recent of several failures first", () => {
@@ -66,7 +62,7 @@ test("lists the most recent of several failures first", () => {
     [90, { ...gone, node: "c", why: "refused" }],
     [70, { ...gone, node: "b", why: "refused" }],
   ] as const;
-  expect(said([a, failed(c), failed(b)], past)).toEqual([
+  expect(headlines([a, failed(c), failed(b)], past)).toEqual([
     "bad: b and c failed, the last one 1 min ago",
   ]);
 });
@@ -74,14 +70,14 @@ test("lists the most recent of several failures first", () => {
 test("orders failures before suspicions and shows the all-clear only without problems", () => {
   const suspected = { ...c, suspectedBy: ["a", "b"] };
   const leaving: MemberInfo = { ...a, status: "leaving" };
-  expect(said([leaving, failed(b), suspected])).toEqual([
+  expect(headlines([leaving, failed(b), suspected])).toEqual([
     "bad: b failed",
     "warn: c does not answer, say a and b",
     "good: a is leaving",
   ]);
-  expect(said([a, b, { ...c, status: "left" }])).toEqual(["good: All 2 members are alive"]);
-  expect(said([a])).toEqual(["good: This agent is alone"]);
-  expect(said([a, b], [], { self: { ...self, isolated: true } })[0]).toBe(
+  expect(headlines([a, b, { ...c, status: "left" }])).toEqual(["good: All 2 members are alive"]);
+  expect(headlines([a])).toEqual(["good: This agent is alone"]);
+  expect(headlines([a, b], [], { self: { ...self, isolated: true } })[0]).toBe(
     "bad: This agent hears no other member: it may be cut off",
   );
 });
@@ -95,32 +91,31 @@ test.for<[Partial<BalancerStatus>, string]>([
   [pool({ served: null }), "warn: Balancer edge sends no requests to b yet"],
   [pool({ weight: 9 }), "warn: Balancer edge gives b another share than wanted"],
   [pool({}), "good: All 2 members are alive"],
-])("reports the balancer state (case %#, %s)", ([parts, words]) => {
-  expect(said([a, b], [], balanced(parts))).toEqual([words]);
+])("reports the balancer state (case %#, %s)", ([overrides, expected]) => {
+  expect(headlines([a, b], [], withBalancer(overrides))).toEqual([expected]);
 });
 
-function pool(parts: Parameters<typeof serverStatus>[1]): Partial<BalancerStatus> {
-  return { pools: [{ name: "web", servers: [serverStatus("b", parts)], free: 0 }] };
+function pool(overrides: Parameters<typeof serverStatus>[1]): Partial<BalancerStatus> {
+  return { pools: [{ name: "web", servers: [serverStatus("b", overrides)], free: 0 }] };
 }
 
 test("reports a failed handler until it succeeds or an hour has passed", () => {
   const bad: AgentEvent = { ...ran, script: "lb.sh", failure: "exit status 2" };
   const good: AgentEvent = { ...ran, script: "lb.sh" };
-  expect(said([a, b], [[9, bad]])).toEqual(["warn: Handler lb.sh failed 9 s ago: exit status 2"]);
-  const well = ["good: All 2 members are alive"];
+  expect(headlines([a, b], [[9, bad]])).toEqual([
+    "warn: Handler lb.sh failed 9 s ago: exit status 2",
+  ]);
+  const allClear = ["good: All 2 members are alive"];
   const past = [
     [9, bad],
     [5, good],
   ] as const;
-  expect(said([a, b], past)).toEqual(well);
-  expect(said([a, b], [[4_000, bad]])).toEqual(well);
+  expect(headlines([a, b], past)).toEqual(allClear);
+  expect(headlines([a, b], [[4_000, bad]])).toEqual(allClear);
 });
 
 test("omits relative times when now is not given", () => {
-  const happenings = [{ seq: 1, at: 1, deed: { ...gone, node: "b", why: "refused" } as const }];
-  const [first] = buildHeadlines({ ...initialPageState, self, history: happenings }, [
-    a,
-    failed(b),
-  ]);
+  const history = [{ seq: 1, at: 1, deed: { ...gone, node: "b", why: "refused" } as const }];
+  const [first] = buildHeadlines({ ...initialPageState, self, history }, [a, failed(b)]);
   expect(toPlainText(first?.parts ?? [])).toBe("b failed: its host refuses connections");
 });

@@ -43,7 +43,7 @@ const applied = {
   count: 40,
 } as const;
 
-const told: readonly (readonly [AgentEvent, string])[] = [
+const cases: readonly (readonly [AgentEvent, string])[] = [
   [
     { kind: "contested", node: "web", held: "10.0.0.1:7946", claimed: "10.0.0.2:7946" },
     "Two agents have the name web: 10.0.0.1:7946 and 10.0.0.2:7946 both answer by it; each needs a name of its own",
@@ -130,9 +130,9 @@ const told: readonly (readonly [AgentEvent, string])[] = [
   ],
 ];
 
-test.for(told)("case %# describes the event %o", ([deed, words]) => {
-  const { summary, cause } = describeAgentEvent(deed, "edge");
-  expect([toPlainText(summary), toPlainText(cause)].filter(Boolean).join(": ")).toBe(words);
+test.for(cases)("case %# describes the event %o", ([event, expected]) => {
+  const { summary, cause } = describeAgentEvent(event, "edge");
+  expect([toPlainText(summary), toPlainText(cause)].filter(Boolean).join(": ")).toBe(expected);
 });
 
 test("describes an unknown event by its kind", () => {

@@ -13,7 +13,7 @@ const secondKey = "ZmVkY2JhOTg3NjU0MzIxMA==";
 const name = "node one";
 
 /** An agent's on-disk state, which Serf and gossipd share. */
-class Files {
+class AgentFiles {
   readonly #directory = mkdtempSync(join(tmpdir(), "gossipd-swap-"));
 
   constructor(rejoin: boolean) {
@@ -56,10 +56,15 @@ describe.skipIf(missingPrograms("serf").length > 0)(
 
     beforeAll(async () => {
       const encrypted = [`-encrypt=${firstKey}`];
-      const one = await Agent.start({ kind: "serf", name: "p1", ip: ip(1), args: encrypted });
-      const joining = [...encrypted, `-join=${one.gossip}`];
-      const two = await Agent.start({ kind: "gossipd", name: "p2", ip: ip(2), args: joining });
-      peers = [one, two];
+      const serfPeer = await Agent.start({ kind: "serf", name: "p1", ip: ip(1), args: encrypted });
+      const joining = [...encrypted, `-join=${serfPeer.gossip}`];
+      const gossipdPeer = await Agent.start({
+        kind: "gossipd",
+        name: "p2",
+        ip: ip(2),
+        args: joining,
+      });
+      peers = [serfPeer, gossipdPeer];
     });
 
     afterAll(async () => {
@@ -73,12 +78,12 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       return agent;
     }
 
-    async function fire(event: string): Promise<void> {
+    async function sendEvent(event: string): Promise<void> {
       const { code } = await (peers[0] as Agent).cli(["event", "-coalesce=false", event]);
       expect(code).toBe(0);
     }
 
-    async function untilReceived(agent: Agent, event: string): Promise<void> {
+    async function waitForEvent(agent: Agent, event: string): Promise<void> {
       const line = `Received event: user-event: ${event}\n`;
       await eventually(`${agent.kind} receives ${event}`, () => agent.output.includes(line), {
         last: () => agent.output,
@@ -89,7 +94,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
      * Waits until the agent and its peers see each other as alive, with the agent's current address
      * and tags.
      */
-    async function untilTogether(agent: Agent, tags: Record<string, string>): Promise<void> {
+    async function waitForConvergence(agent: Agent, tags: Record<string, string>): Promise<void> {
       const expected = { name, addr: agent.gossip, tags, status: "alive" };
       for (const peer of [...peers, agent]) {
         let seen: unknown;
@@ -98,12 +103,12 @@ describe.skipIf(missingPrograms("serf").length > 0)(
           async () => {
             const members = await peer.members();
             seen = members;
-            const me = members.find((member) => member.name === name);
+            const entry = members.find((member) => member.name === name);
             const rest = members.filter((member) => member.name !== name);
             return (
               rest.length === 2 &&
               rest.every(({ status }) => status === "alive") &&
-              JSON.stringify(me, ["name", "addr", "tags", "status", ...Object.keys(tags)]) ===
+              JSON.stringify(entry, ["name", "addr", "tags", "status", ...Object.keys(tags)]) ===
                 JSON.stringify(expected, ["name", "addr", "tags", "status", ...Object.keys(tags)])
             );
           },
@@ -113,21 +118,25 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     }
 
     /** Joins the agent to the cluster and makes it persist a tag and an event clock. */
-    async function settle(agent: Agent, files: Files, run: string): Promise<void> {
+    async function joinAndPersistState(
+      agent: Agent,
+      files: AgentFiles,
+      label: string,
+    ): Promise<void> {
       const joined = await agent.cli(["join", (peers[0] as Agent).gossip]);
       expect(joined.code).toBe(0);
-      const tagged = await agent.cli(["tags", "-set", `colour=${run}`]);
+      const tagged = await agent.cli(["tags", "-set", `colour=${label}`]);
       expect(tagged.stdout).toBe("Successfully updated agent tags\n");
-      await untilTogether(agent, { colour: run });
-      await fire(`${run}-old`);
-      await untilReceived(agent, `${run}-old`);
+      await waitForConvergence(agent, { colour: label });
+      await sendEvent(`${label}-old`);
+      await waitForEvent(agent, `${label}-old`);
       // Serf flushes its snapshot only when it appends a line at least 500 ms after the last flush, so
       // events are sent until one of them triggers a flush.
       let count = 0;
       await eventually("the last event is in the snapshot", async () => {
         count += 1;
-        await fire(`${run}-${count}-last`);
-        await untilReceived(agent, `${run}-${count}-last`);
+        await sendEvent(`${label}-${count}-last`);
+        await waitForEvent(agent, `${label}-${count}-last`);
         const { stdout } = await agent.cli(["info"]);
         const next = Number(/event_time = (\d+)/.exec(stdout)?.[1]);
         return await pollUntil(
@@ -137,32 +146,35 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       });
     }
 
-    async function change(operation: "-install" | "-use" | "-remove", key: string): Promise<void> {
+    async function runKeyCommand(
+      operation: "-install" | "-use" | "-remove",
+      key: string,
+    ): Promise<void> {
       const { code, stdout } = await (peers[0] as Agent).cli(["keys", `${operation}=${key}`]);
       expect({ code, stdout }).toMatchObject({ code: 0 });
     }
 
     test.for(swaps)("$to resumes from the files of a killed $from", async ({ from, to }) => {
-      const run = `kill-${from}`;
-      const files = new Files(false);
+      const label = `kill-${from}`;
+      const files = new AgentFiles(false);
       const host = ++lastHost;
       const before = await start(from, host, files.flags);
-      await settle(before, files, run);
-      await change("-install", secondKey);
-      await change("-use", secondKey);
+      await joinAndPersistState(before, files, label);
+      await runKeyCommand("-install", secondKey);
+      await runKeyCommand("-use", secondKey);
       await eventually("the keyring is written", () => files.read("keyring").includes(secondKey));
       before.signal("SIGKILL");
       await before.exited;
 
       const after = await start(to, host, files.flags);
-      await untilTogether(after, { colour: run });
-      await fire(`${run}-new`);
-      await untilReceived(after, `${run}-new`);
+      await waitForConvergence(after, { colour: label });
+      await sendEvent(`${label}-new`);
+      await waitForEvent(after, `${label}-new`);
       expect(after.output).not.toMatch(/user-event: .*-(old|last)\n/);
       expect(after.output).toContain("Attempting re-join to previously known node: p");
       // Rotate back to the first key, using the keyring that the other implementation wrote.
-      await change("-use", firstKey);
-      await change("-remove", secondKey);
+      await runKeyCommand("-use", firstKey);
+      await runKeyCommand("-remove", secondKey);
       await after.cli(["leave"]);
       await after.exited;
       expect(JSON.parse(files.read("keyring"))).toEqual([firstKey]);
@@ -171,19 +183,19 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     test.for(swaps)(
       "$to rejoins after $from left when rejoin_after_leave is set",
       async ({ from, to }) => {
-        const run = `leave-${from}`;
-        const files = new Files(true);
+        const label = `leave-${from}`;
+        const files = new AgentFiles(true);
         const host = ++lastHost;
         const before = await start(from, host, files.flags);
-        await settle(before, files, run);
+        await joinAndPersistState(before, files, label);
         await before.cli(["leave"]);
         await before.exited;
         expect(files.read("snapshot")).toMatch(/^leave$/m);
 
         const after = await start(to, host, files.flags);
-        await untilTogether(after, { colour: run });
-        await fire(`${run}-new`);
-        await untilReceived(after, `${run}-new`);
+        await waitForConvergence(after, { colour: label });
+        await sendEvent(`${label}-new`);
+        await waitForEvent(after, `${label}-new`);
         expect(after.output).not.toMatch(/user-event: .*-(old|last)\n/);
         await after.cli(["leave"]);
         await after.exited;
@@ -193,10 +205,10 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     test.for(swaps)(
       "$to does not rejoin after $from left when rejoin_after_leave is not set",
       async ({ from, to }) => {
-        const files = new Files(false);
+        const files = new AgentFiles(false);
         const host = ++lastHost;
         const before = await start(from, host, files.flags);
-        await settle(before, files, `away-${from}`);
+        await joinAndPersistState(before, files, `away-${from}`);
         await before.cli(["leave"]);
         await before.exited;
 
@@ -211,16 +223,16 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     test.for(swaps)(
       "$from and $to read each other's snapshot across repeated swaps",
       async (row) => {
-        const files = new Files(false);
+        const files = new AgentFiles(false);
         const host = ++lastHost;
         const first = await start(row.from, host, files.flags);
-        await settle(first, files, `turns-${row.from}`);
+        await joinAndPersistState(first, files, `turns-${row.from}`);
         let previous = first;
         for (const kind of [row.to, row.from, row.to]) {
           previous.signal("SIGKILL");
           await previous.exited;
           previous = await start(kind, host, files.flags);
-          await untilTogether(previous, { colour: `turns-${row.from}` });
+          await waitForConvergence(previous, { colour: `turns-${row.from}` });
           expect(previous.output).not.toContain("Unrecognized snapshot line");
           expect(previous.output).not.toMatch(/user-event: turns/);
         }

@@ -13,88 +13,88 @@ import { missingPrograms } from "../support/programs.js";
 // For a longer run or another seed: CHURN_MINUTES=10 CHURN_SEED=7 npm run test:peers -- churn
 const minutes = Number(process.env.CHURN_MINUTES ?? 1);
 const seed = Number(process.env.CHURN_SEED ?? 1);
-const size = 5;
+const agentsPerKind = 5;
 
 /** Maximum number of nodes that are down at once. */
-const mostAway = 3;
+const maxDown = 3;
 
 /** An agent is not stopped for this long after it starts a broadcast. */
-const speakingTime = 3_000;
+const propagationTime = 3_000;
 
 /** Long enough for failure detection and for push/pull to repair what gossip missed. */
 const settleTimeout = 180_000;
 
-const folder = mkdtempSync(join(tmpdir(), "gossipd-churn-"));
+const directory = mkdtempSync(join(tmpdir(), "gossipd-churn-"));
 const nodes: ChurnNode[] = [];
 const ledger = new EventLedger();
 const random = new SeededRandom(seed);
 
 afterAll(async () => {
   for (const { processes } of nodes) for (const agent of processes) await agent.end();
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
 });
 
 const pick = <T>(items: readonly T[]): T => items[randomIntBelow(random, items.length)] as T;
-const present = (): ChurnNode[] => nodes.filter(({ up }) => up);
+const runningNodes = (): ChurnNode[] => nodes.filter(({ up }) => up);
 const history: string[] = [];
-const note = (text: string): void => {
+const logAction = (text: string): void => {
   history.push(`${(performance.now() / 1_000).toFixed(1)} s: ${text}`);
 };
 
 /** Stopped nodes and the times at which they restart. */
-const away: { readonly node: ChurnNode; readonly at: number }[] = [];
+const pendingRestarts: { readonly node: ChurnNode; readonly at: number }[] = [];
 
-async function sendAway(node: ChurnNode): Promise<void> {
+async function stopNode(node: ChurnNode): Promise<void> {
   const leaves = random.next() < 0.4;
   // Serf exits if it restarts at a new address before its old one is known to be dead or left.
   const moves = random.next() < 0.6 && (node.kind === "gossipd" || leaves);
   const delay = 200 + random.next() * 12_000;
-  note(
+  logAction(
     `${node.name} ${leaves ? "leaves" : "is killed"}, returns${moves ? " elsewhere" : ""} in ${Math.round(delay)} ms`,
   );
   if (leaves) await node.leave();
   else await node.kill();
   if (moves) node.move();
-  away.push({ node, at: performance.now() + delay });
+  pendingRestarts.push({ node, at: performance.now() + delay });
 }
 
-async function bringBack(all: boolean): Promise<void> {
-  const due = away.filter(({ at }) => all || at <= performance.now());
+async function restartNodes(all: boolean): Promise<void> {
+  const due = pendingRestarts.filter(({ at }) => all || at <= performance.now());
   for (const entry of due) {
-    away.splice(away.indexOf(entry), 1);
-    note(`${entry.node.name} returns at ${entry.node.ip}`);
-    await entry.node.start(pick(present()));
+    pendingRestarts.splice(pendingRestarts.indexOf(entry), 1);
+    logAction(`${entry.node.name} returns at ${entry.node.ip}`);
+    await entry.node.start(pick(runningNodes()));
   }
 }
 
-async function say(node: ChurnNode): Promise<void> {
+async function sendEvent(node: ChurnNode): Promise<void> {
   const event = `event-${ledger.count + 1}`;
-  note(`${node.name} says ${event}`);
-  ledger.say(event);
+  logAction(`${node.name} says ${event}`);
+  ledger.recordSent(event);
   expect(await node.cli("event", "-coalesce=false", event, "x")).toMatchObject({ code: 0 });
-  node.busyUntil = performance.now() + speakingTime;
+  node.busyUntil = performance.now() + propagationTime;
 }
 
-async function tag(node: ChurnNode): Promise<void> {
+async function updateTag(node: ChurnNode): Promise<void> {
   const value = String(randomIntBelow(random, 1_000_000));
-  note(`${node.name} tags itself n=${value}`);
+  logAction(`${node.name} tags itself n=${value}`);
   node.tags.n = value;
   expect(await node.cli("tags", "-set", `n=${value}`)).toMatchObject({ code: 0 });
-  node.busyUntil = performance.now() + speakingTime;
+  node.busyUntil = performance.now() + propagationTime;
 }
 
-async function ask(node: ChurnNode): Promise<void> {
-  note(`${node.name} asks who is there`);
+async function sendQuery(node: ChurnNode): Promise<void> {
+  logAction(`${node.name} asks who is there`);
   const { code, stdout } = await node.cli("query", "-format=json", "-timeout=2s", "who");
   expect(code, stdout).toBe(0);
   const { Responses: responses } = JSON.parse(stdout) as { Responses: Record<string, string> };
-  for (const [name, answer] of Object.entries(responses)) expect(answer).toBe(`${name}\n`);
+  for (const [name, response] of Object.entries(responses)) expect(response).toBe(`${name}\n`);
 }
 
 /** Returns the member list of each running node. */
-async function views(): Promise<Map<string, string[]>> {
+async function readMemberLists(): Promise<Map<string, string[]>> {
   const seen = new Map<string, string[]>();
-  for (const node of present()) {
+  for (const node of runningNodes()) {
     const members = await node.agent.members();
     seen.set(
       node.name,
@@ -106,16 +106,18 @@ async function views(): Promise<Map<string, string[]>> {
   return seen;
 }
 
-async function agree(what: string): Promise<void> {
-  const expected = nodes.map(({ shown }) => shown).sort();
+async function waitForAgreement(description: string): Promise<void> {
+  const expected = nodes.map(({ expectedEntry }) => expectedEntry).sort();
   let disagreeing: unknown;
   await eventually(
-    what,
+    description,
     async () => {
-      const differing = [...(await views())].flatMap(([viewer, seen]) => {
-        const strange = seen.filter((one) => !expected.includes(one));
-        const missing = expected.filter((one) => !seen.includes(one));
-        return strange.length + missing.length > 0 ? [{ viewer, strange, missing }] : [];
+      const differing = [...(await readMemberLists())].flatMap(([viewer, seen]) => {
+        const unexpected = seen.filter((entry) => !expected.includes(entry));
+        const missing = expected.filter((entry) => !seen.includes(entry));
+        return unexpected.length + missing.length > 0
+          ? [{ viewer, strange: unexpected, missing }]
+          : [];
       });
       disagreeing = differing;
       return differing.length === 0;
@@ -135,16 +137,16 @@ let key = randomBytes(32).toString("base64");
  * true of Serf.
  */
 async function rotateKeys(): Promise<void> {
-  await bringBack(true);
-  await agree("all are back before keys change");
+  await restartNodes(true);
+  await waitForAgreement("all are back before keys change");
   const next = randomBytes(32).toString("base64");
   for (const [flag, value] of [
     ["-install", next],
     ["-use", next],
     ["-remove", key],
   ] as const) {
-    const node = pick(present());
-    note(`${node.name} does keys ${flag}`);
+    const node = pick(runningNodes());
+    logAction(`${node.name} does keys ${flag}`);
     let last: unknown;
     await eventually(
       `keys ${flag} succeeds everywhere`,
@@ -160,48 +162,49 @@ async function rotateKeys(): Promise<void> {
 }
 
 test.skipIf(missingPrograms("serf").length > 0)(
-  `${size} Serf and ${size} gossipd agents converge after ${minutes} min of churn (CHURN_SEED=${seed})`,
+  `${agentsPerKind} Serf and ${agentsPerKind} gossipd agents converge after ${minutes} min of churn (CHURN_SEED=${seed})`,
   async () => {
     const ip = freshNet();
-    for (let index = 0; index < 2 * size; index += 1) {
+    for (let index = 0; index < 2 * agentsPerKind; index += 1) {
       const kind = index % 2 === 0 ? "serf" : "gossipd";
       const name = `${kind === "serf" ? "s" : "g"}${Math.floor(index / 2) + 1}`;
-      const addresses = [1, 2, 3].map((place) => ip(place * 50 + index));
-      const node = new ChurnNode({ name, kind, addresses, folder, key, ledger });
+      const addresses = [1, 2, 3].map((slot) => ip(slot * 50 + index));
+      const node = new ChurnNode({ name, kind, addresses, directory, key, ledger });
       nodes.push(node);
-      await node.start(present()[0]);
+      await node.start(runningNodes()[0]);
     }
-    await agree("all know each other before the churn");
+    await waitForAgreement("all know each other before the churn");
 
     const end = performance.now() + minutes * 60_000;
     const rotations = Math.max(1, Math.floor(minutes / 3));
     let nextRotation = performance.now() + (minutes * 60_000) / (rotations + 1);
     while (performance.now() < end) {
-      await bringBack(false);
+      await restartNodes(false);
       if (performance.now() > nextRotation) {
         await rotateKeys();
         nextRotation += (minutes * 60_000) / (rotations + 1);
       }
-      const node = pick(present());
-      const chance = random.next();
-      if (chance < 0.35) await say(node);
-      else if (chance < 0.5) await tag(node);
-      else if (chance < 0.6) await ask(node);
-      else if (away.length < mostAway && node.busyUntil < performance.now()) await sendAway(node);
+      const node = pick(runningNodes());
+      const roll = random.next();
+      if (roll < 0.35) await sendEvent(node);
+      else if (roll < 0.5) await updateTag(node);
+      else if (roll < 0.6) await sendQuery(node);
+      else if (pendingRestarts.length < maxDown && node.busyUntil < performance.now())
+        await stopNode(node);
       await pause(200 + random.next() * 2_000);
     }
-    await bringBack(true);
+    await restartNodes(true);
 
-    await agree("all agree in the end");
+    await waitForAgreement("all agree in the end");
     await eventually("every event came where it was due", () => ledger.missing().length === 0, {
       timeout: 90_000,
       interval: 1_000,
       last: () => ({ missing: ledger.missing(), history: history.slice(-60) }),
     });
-    expect(ledger.wrong()).toEqual([]);
-    expect(ledger.due).toBeGreaterThan(0);
+    expect(ledger.unexpected()).toEqual([]);
+    expect(ledger.expectedCount).toBeGreaterThan(0);
     process.stdout.write(
-      `churn: ${history.length} actions, ${ledger.count} events, ${ledger.due} deliveries due, all once\n`,
+      `churn: ${history.length} actions, ${ledger.count} events, ${ledger.expectedCount} deliveries due, all once\n`,
     );
   },
   minutes * 60_000 + 3 * settleTimeout + 300_000,

@@ -20,7 +20,7 @@ const secondKey = "ZmVkY2JhOTg3NjU0MzIxMA==";
  */
 const queryTimeoutNanos = 2_000_000_000;
 
-type Ask = (command: string, body?: object) => Promise<unknown>;
+type SendRequest = (command: string, body?: object) => Promise<unknown>;
 
 /** The result of each command, as the client library reported it. */
 type Outcomes = Record<string, unknown>;
@@ -56,21 +56,21 @@ const requests: readonly (readonly [command: string, body?: object])[] = [
 ];
 
 /** Restores the original key, so that the next library finds the agent in the same state. */
-const undo: typeof requests = [
+const restoreKeyRequests: typeof requests = [
   ["install-key", { Key: firstKey }],
   ["use-key", { Key: firstKey }],
   ["remove-key", { Key: secondKey }],
 ];
 
 /** Masks addresses and counters, which differ between the two agents. */
-function comparable(value: unknown): unknown {
+function normalize(value: unknown): unknown {
   if (value instanceof Error) return `error: ${value.message}`;
   if (Buffer.isBuffer(value)) return value.length === 4 ? "IPv4" : value.toString();
-  if (Array.isArray(value)) return value.map(comparable);
+  if (Array.isArray(value)) return value.map(normalize);
   if (typeof value !== "object" || value === null) return value;
   const entries = Object.entries(value).map(([name, item]) => {
-    const counted = name === "Seq" || name === "LTime" || name === "ID";
-    return [name, counted ? typeof item : comparable(item)];
+    const isCounter = name === "Seq" || name === "LTime" || name === "ID";
+    return [name, isCounter ? typeof item : normalize(item)];
   });
   return Object.fromEntries(entries);
 }
@@ -79,81 +79,82 @@ function comparable(value: unknown): unknown {
  * Returns only the keys of each section, because the values depend on the implementation and on
  * timing.
  */
-function sectionsOf(stats: unknown): unknown {
+function statsKeys(stats: unknown): unknown {
   if (typeof stats !== "object" || stats === null) return stats;
   return Object.fromEntries(
     Object.entries(stats).map(([section, values]) => [section, Object.keys(values).sort()]),
   );
 }
 
-async function askAll(ask: Ask, self: string, list: typeof requests): Promise<Outcomes> {
+async function sendAll(send: SendRequest, self: string, list: typeof requests): Promise<Outcomes> {
   const outcomes: Outcomes = {};
   for (const [index, [command, body]] of list.entries()) {
     const filled = command === "join" ? { ...body, Existing: [self] } : body;
-    let answer: unknown;
+    let response: unknown;
     try {
-      answer = await ask(command, filled);
-    } catch (thrown) {
-      answer = thrown;
+      response = await send(command, filled);
+    } catch (error) {
+      response = error;
     }
-    outcomes[`${index} ${command}`] = command === "stats" ? sectionsOf(answer) : comparable(answer);
+    outcomes[`${index} ${command}`] =
+      command === "stats" ? statsKeys(response) : normalize(response);
   }
   return outcomes;
 }
 
-const withAnswer = /^(join|members.*|.*-keys?|stats|get-coordinate)$/;
+const hasResponseBody = /^(join|members.*|.*-keys?|stats|get-coordinate)$/;
 
-async function nodeSerf(agent: Agent): Promise<Outcomes> {
+async function runNodeSerf(agent: Agent): Promise<Outcomes> {
   const serf = await new Promise<NodeSerf>((resolve, reject) => {
-    const made = connect({ port: 7373, host: agent.ip }, (error) =>
-      error ? reject(error) : resolve(made),
+    const client = connect({ port: 7373, host: agent.ip }, (error) =>
+      error ? reject(error) : resolve(client),
     );
   });
-  const ask: Ask = (command, body) =>
+  const send: SendRequest = (command, body) =>
     new Promise((resolve, reject) => {
-      const done: Done = (error, answer) => (error ? reject(error) : resolve(answer));
-      if (body === undefined) serf.send(command, withAnswer.test(command), done);
-      else serf.send(command, withAnswer.test(command), body, done);
+      const done: Done = (error, response) => (error ? reject(error) : resolve(response));
+      if (body === undefined) serf.send(command, hasResponseBody.test(command), done);
+      else serf.send(command, hasResponseBody.test(command), body, done);
     });
-  const listening = (begin: (done: (error: Error | null) => void) => NodeSerfStream) =>
+  const openStream = (open: (done: (error: Error | null) => void) => NodeSerfStream) =>
     new Promise<{ stream: NodeSerfStream; seen: unknown[] }>((resolve, reject) => {
       const seen: unknown[] = [];
-      const stream = begin((error) => (error ? reject(error) : resolve({ stream, seen })));
+      const stream = open((error) => (error ? reject(error) : resolve({ stream, seen })));
       stream.on("error", reject);
       stream.on("data", (record: unknown) => seen.push(record));
     });
-  const stopped = (stream: NodeSerfStream): Promise<void> =>
+  const stopStream = (stream: NodeSerfStream): Promise<void> =>
     new Promise((resolve, reject) => {
       stream.stop((error) => (error ? reject(error) : resolve()));
     });
   try {
-    const outcomes = await askAll(ask, agent.gossip, requests);
-    outcomes.coordinate = comparable(await ask("get-coordinate", { Node: "main" }));
-    outcomes.nobody = comparable(await ask("get-coordinate", { Node: "nobody" }));
-    const events = await listening((done) => serf.stream({ Type: "user:deploy" }, done));
-    await ask("event", { Name: "deploy", Payload: "v2", Coalesce: false });
+    const outcomes = await sendAll(send, agent.gossip, requests);
+    outcomes.coordinate = normalize(await send("get-coordinate", { Node: "main" }));
+    outcomes.nobody = normalize(await send("get-coordinate", { Node: "nobody" }));
+    const events = await openStream((done) => serf.stream({ Type: "user:deploy" }, done));
+    await send("event", { Name: "deploy", Payload: "v2", Coalesce: false });
     await eventually("the event", () => events.seen.length > 0);
-    await stopped(events.stream);
-    await ask("event", { Name: "deploy", Payload: "v3", Coalesce: false });
-    const asked = await listening((done) => serf.stream({ Type: "query:load" }, done));
-    const question = { Name: "load", Payload: "now", RequestAck: true, Timeout: queryTimeoutNanos };
-    const answers = await listening((done) => serf.query(question, done));
-    const { ID } = (await eventually("the question", () => asked.seen[0])) as { ID: number };
-    await ask("respond", { ID, Payload: "answer" });
+    await stopStream(events.stream);
+    await send("event", { Name: "deploy", Payload: "v3", Coalesce: false });
+    const queries = await openStream((done) => serf.stream({ Type: "query:load" }, done));
+    const query = { Name: "load", Payload: "now", RequestAck: true, Timeout: queryTimeoutNanos };
+    const replies = await openStream((done) => serf.query(query, done));
+    const { ID } = (await eventually("the question", () => queries.seen[0])) as { ID: number };
+    await send("respond", { ID, Payload: "answer" });
     await eventually("the end of the query", () =>
-      answers.seen.some((record) => (record as { Type: string }).Type === "done"),
+      replies.seen.some((record) => (record as { Type: string }).Type === "done"),
     );
     const monitor = serf.monitor({ LogLevel: "DEBUG" });
     const lines: unknown[] = [];
     monitor.on("data", (line: unknown) => lines.push(line));
     await eventually("a log line", () => lines.length > 0);
-    await stopped(monitor);
-    outcomes.undone = await askAll(ask, agent.gossip, undo);
-    outcomes.events = comparable(events.seen);
-    outcomes.asked = comparable(asked.seen);
+    await stopStream(monitor);
+    outcomes.undone = await sendAll(send, agent.gossip, restoreKeyRequests);
+    outcomes.events = normalize(events.seen);
+    outcomes.asked = normalize(queries.seen);
     // When a query ends, Serf sometimes streams records without a sender from its closed channels.
-    const records = answers.seen as { Type: string; From: string }[];
-    outcomes.answers = comparable(
+    const records = replies.seen as { Type: string; From: string }[];
+    outcomes.answers = normalize(
       records.filter(({ Type, From }) => Type === "done" || From !== ""),
     );
     outcomes.logKeys = Object.keys(lines[0] as object);
@@ -163,7 +164,7 @@ async function nodeSerf(agent: Agent): Promise<Outcomes> {
   }
 }
 
-async function serfRpc(agent: Agent): Promise<Outcomes> {
+async function runSerfRpc(agent: Agent): Promise<Outcomes> {
   // serf-rpc keeps its connection in module state, so reload the module for each agent.
   const require = createRequire(import.meta.url);
   for (const path of Object.keys(require.cache)) {
@@ -182,40 +183,40 @@ async function serfRpc(agent: Agent): Promise<Outcomes> {
     seen.push(...values);
     return emit.call(serf.events, seq, ...values);
   };
-  const ask: Ask = (command, body) =>
+  const send: SendRequest = (command, body) =>
     new Promise((resolve, reject) => {
-      const done = (error: boolean | Error | null, answer?: unknown): void =>
-        error ? reject(new Error(JSON.stringify(answer))) : resolve(answer);
+      const done = (error: boolean | Error | null, response?: unknown): void =>
+        error ? reject(new Error(JSON.stringify(response))) : resolve(response);
       const send = serf[command] as (...args: unknown[]) => void;
       if (body === undefined) send(done);
       else send(body, done);
     });
-  const find = (what: string, found: (record: Record<string, unknown>) => boolean) =>
-    eventually(what, () => seen.find((value) => found(value as Record<string, unknown>)));
+  const find = (description: string, matches: (record: Record<string, unknown>) => boolean) =>
+    eventually(description, () => seen.find((value) => matches(value as Record<string, unknown>)));
   // The library's errors include the Seq, which is the same for both agents.
-  const outcomes = await askAll(ask, agent.gossip, requests);
-  await ask("stream", { Type: "user:deploy,query:load" });
-  await ask("event", { Name: "deploy", Payload: "v2", Coalesce: false });
-  outcomes.event = comparable(await find("the event", ({ Event }) => Event === "user"));
-  await ask("query", { Name: "load", Payload: "now", Timeout: queryTimeoutNanos });
-  const question = await find("the question", ({ Event }) => Event === "query");
-  outcomes.question = comparable(question);
-  await ask("respond", { ID: (question as { ID: number }).ID, Payload: "answer" });
-  outcomes.done = comparable(await find("the end of the query", ({ Type }) => Type === "done"));
-  await ask("monitor", { LogLevel: "DEBUG" });
+  const outcomes = await sendAll(send, agent.gossip, requests);
+  await send("stream", { Type: "user:deploy,query:load" });
+  await send("event", { Name: "deploy", Payload: "v2", Coalesce: false });
+  outcomes.event = normalize(await find("the event", ({ Event }) => Event === "user"));
+  await send("query", { Name: "load", Payload: "now", Timeout: queryTimeoutNanos });
+  const query = await find("the question", ({ Event }) => Event === "query");
+  outcomes.question = normalize(query);
+  await send("respond", { ID: (query as { ID: number }).ID, Payload: "answer" });
+  outcomes.done = normalize(await find("the end of the query", ({ Type }) => Type === "done"));
+  await send("monitor", { LogLevel: "DEBUG" });
   const line = await find("a log line", ({ Log }) => typeof Log === "string");
   outcomes.logKeys = Object.keys(line as object);
-  outcomes.left = comparable(await ask("leave"));
+  outcomes.left = normalize(await send("leave"));
   return outcomes;
 }
 
 describe.skipIf(missingPrograms("serf").length > 0)("third-party RPC client libraries", () => {
   const ip = freshNet();
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-libraries-"));
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-libraries-"));
   const agents = new Map<AgentKind, Agent>();
 
   beforeAll(async () => {
-    const config = join(folder, "auth.json");
+    const config = join(directory, "auth.json");
     writeFileSync(config, JSON.stringify({ rpc_auth: "secret" }));
     const args = [`-encrypt=${firstKey}`, `-config-file=${config}`, "-tag=role=web"];
     for (const [index, kind] of kinds.entries()) {
@@ -225,19 +226,19 @@ describe.skipIf(missingPrograms("serf").length > 0)("third-party RPC client libr
 
   afterAll(async () => {
     for (const agent of agents.values()) await agent.end();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
-  async function both(library: (agent: Agent) => Promise<Outcomes>): Promise<Outcomes[]> {
+  async function runAgainstBoth(library: (agent: Agent) => Promise<Outcomes>): Promise<Outcomes[]> {
     const outcomes: Outcomes[] = [];
     for (const kind of kinds) outcomes.push(await library(agents.get(kind) as Agent));
     return outcomes;
   }
 
   test("node-serf gets the same responses from gossipd as from Serf", async () => {
-    const [serf, ours] = await both(nodeSerf);
-    expect(ours).toEqual(serf);
-    expect(ours).toMatchObject({
+    const [serf, gossipd] = await runAgainstBoth(runNodeSerf);
+    expect(gossipd).toEqual(serf);
+    expect(gossipd).toMatchObject({
       "0 members": "error: Authentication required",
       "1 auth": "error: Invalid authentication token",
       "3 members": { Members: [{ Name: "main", Status: "alive", Tags: { role: "web" } }] },
@@ -246,9 +247,9 @@ describe.skipIf(missingPrograms("serf").length > 0)("third-party RPC client libr
   });
 
   test("serf-rpc gets the same responses from gossipd as from Serf, including leave", async () => {
-    const [serf, ours] = await both(serfRpc);
-    expect(ours).toEqual(serf);
-    expect(ours).toMatchObject({
+    const [serf, gossipd] = await runAgainstBoth(runSerfRpc);
+    expect(gossipd).toEqual(serf);
+    expect(gossipd).toMatchObject({
       "3 members": { Members: [{ Name: "main", Status: "alive" }] },
       done: { Type: "done" },
     });

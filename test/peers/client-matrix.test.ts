@@ -5,8 +5,13 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { AgentKind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { Agent, allShow, runCli } from "../support/agents.js";
-import { type Cell, Cells, comparable, longQueryTimeout } from "../support/cells.js";
+import { Agent, runCli, waitForMemberStatuses } from "../support/agents.js";
+import {
+  ClientMatrix,
+  longQueryTimeout,
+  type MatrixResult,
+  normalizeCliOutput,
+} from "../support/cells.js";
 import { missingPrograms } from "../support/programs.js";
 
 const kinds: readonly AgentKind[] = ["serf", "gossipd"];
@@ -43,9 +48,9 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     const ip = freshNet();
     const agents = new Map<AgentKind, Agent>();
     const started: Agent[] = [];
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-matrix-"));
-    const holdFile = join(folder, "hold");
-    let cells: Cells;
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-matrix-"));
+    const holdFile = join(directory, "hold");
+    let matrix: ClientMatrix;
     let host = 1;
 
     async function start(
@@ -64,43 +69,45 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       return agent;
     }
 
-    const agentOf = (kind: AgentKind): Agent => agents.get(kind) as Agent;
+    const getAgent = (kind: AgentKind): Agent => agents.get(kind) as Agent;
 
     /** Waits until both agents report the expected status for each named member. */
-    const bothShow = (expected: Readonly<Record<string, string>>): Promise<void> =>
-      allShow(agents.values(), expected);
+    const waitForStatuses = (expected: Readonly<Record<string, string>>): Promise<void> =>
+      waitForMemberStatuses(agents.values(), expected);
 
-    async function sameInAllCells(
+    async function expectSameOutput(
       args: readonly string[],
-      ask: (args: readonly string[]) => ReturnType<Cells["atOnce"]> = (all) => cells.atOnce(all),
+      run: (args: readonly string[]) => ReturnType<ClientMatrix["runConcurrently"]> = (
+        commandArgs,
+      ) => matrix.runConcurrently(commandArgs),
     ): Promise<object> {
-      return expectSame(await ask(args));
+      return expectSame(await run(args));
     }
 
-    function expectSame([reference, ...others]: readonly Cell[]): object {
-      const expected = comparable(reference?.result as never);
-      for (const { client, agent, result } of others) {
-        const found = { client, agent, ...comparable(result) };
-        expect(found).toEqual({ client, agent, ...expected });
+    function expectSame([reference, ...rest]: readonly MatrixResult[]): object {
+      const expected = normalizeCliOutput(reference?.result as never);
+      for (const { client, agent, result } of rest) {
+        const actual = { client, agent, ...normalizeCliOutput(result) };
+        expect(actual).toEqual({ client, agent, ...expected });
       }
       return expected;
     }
 
     beforeAll(async () => {
       const handlers = queryHandlers.map((handler) => `-event-handler=query:${handler}`);
-      const [stock, ours] = await Promise.all([
+      const [serfAgent, gossipdAgent] = await Promise.all([
         start("serf", "stock", ["-tag=role=web", ...handlers]),
         start("gossipd", "ours", ["-tag=role=db", ...handlers]),
       ]);
-      agents.set("serf", stock).set("gossipd", ours);
-      cells = new Cells(agents);
-      expect((await ours.cli(["join", stock.gossip])).code).toBe(0);
-      await bothShow({ stock: "alive", ours: "alive" });
+      agents.set("serf", serfAgent).set("gossipd", gossipdAgent);
+      matrix = new ClientMatrix(agents);
+      expect((await gossipdAgent.cli(["join", serfAgent.gossip])).code).toBe(0);
+      await waitForStatuses({ stock: "alive", ours: "alive" });
     });
 
     afterAll(async () => {
       for (const agent of started) await agent.end();
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(directory, { recursive: true, force: true });
     });
 
     test.concurrent.each([
@@ -110,7 +117,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       [["event"]],
       [["event", "a", "b", "c"]],
     ])("%s prints the same output for every client and agent", async (args) => {
-      await sameInAllCells(args);
+      await expectSameOutput(args);
     });
 
     test.concurrent.each([
@@ -121,14 +128,14 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     ] as const)(
       "%s with a %i-byte payload prints the same output for every client and agent",
       async (command, length) => {
-        await sameInAllCells([command, "deploy", "x".repeat(length)]);
+        await expectSameOutput([command, "deploy", "x".repeat(length)]);
       },
     );
 
     test("an event sent by each client to each agent reaches both agents", async () => {
       for (const { client, kind } of pairs) {
         const name = `from-${client}-to-${kind}`;
-        await agentOf(kind).cli(["event", "-coalesce=false", name], client);
+        await getAgent(kind).cli(["event", "-coalesce=false", name], client);
         for (const agent of agents.values()) {
           await eventually(`${name} at ${agent.name}`, () =>
             agent.output.includes(`Received event: user-event: ${name}`),
@@ -148,7 +155,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       [["query"]],
       [["query", "a", "b", "c"]],
     ])("%s prints the same output for every client and agent", async (args) => {
-      await sameInAllCells(args);
+      await expectSameOutput(args);
     });
 
     describe("queries that run until their timeout", () => {
@@ -167,22 +174,24 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         ["query", longQueryTimeout, "-format=json", "-no-ack", "nobody-answers"],
         ["query", longQueryTimeout, "_serf_ping"],
       ];
-      const results = new Map<readonly string[], Cell[]>();
+      const results = new Map<readonly string[], MatrixResult[]>();
 
       beforeAll(async () => {
-        await Promise.all(commands.map(async (args) => results.set(args, await cells.query(args))));
+        await Promise.all(
+          commands.map(async (args) => results.set(args, await matrix.query(args))),
+        );
       });
 
       test.for(commands.map((args) => [args] as const))(
         "%j prints the same output for every client and agent",
         ([args]) => {
-          expectSame(results.get(args) as Cell[]);
+          expectSame(results.get(args) as MatrixResult[]);
         },
       );
     });
 
     test("a query without -timeout waits for the default timeout and collects both responses", async () => {
-      const { lines } = expectSame(await cells.query(["query", "load"])) as { lines: string[] };
+      const { lines } = expectSame(await matrix.query(["query", "load"])) as { lines: string[] };
       expect(lines).toContain("Total Responses: 2");
     });
 
@@ -196,17 +205,17 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         { name: "twice", answer: "first\n" },
         { name: "late", answer: undefined },
       ];
-      const results = new Map<string, Cell[]>();
+      const results = new Map<string, MatrixResult[]>();
 
-      async function ask({ name }: { name: string }): Promise<void> {
-        results.set(name, await cells.query(["query", longQueryTimeout, "-format=json", name]));
+      async function runQuery({ name }: { name: string }): Promise<void> {
+        results.set(name, await matrix.query(["query", longQueryTimeout, "-format=json", name]));
       }
 
       beforeAll(async () => {
         writeFileSync(holdFile, "");
         try {
-          await Promise.all(cases.slice(0, -1).map(ask));
-          await ask({ name: "late" });
+          await Promise.all(cases.slice(0, -1).map(runQuery));
+          await runQuery({ name: "late" });
         } finally {
           rmSync(holdFile);
         }
@@ -216,7 +225,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         "Serf and gossipd respond identically to the $name query",
         ({ name, answer }) => {
           const Responses = answer === undefined ? {} : { stock: answer, ours: answer };
-          expect(expectSame(results.get(name) as Cell[])).toEqual({
+          expect(expectSame(results.get(name) as MatrixResult[])).toEqual({
             code: 0,
             json: { Acks: ["ours", "stock"], Responses },
           });
@@ -227,7 +236,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     test.concurrent.each([[["reachability"]], [["reachability", "-verbose"]]])(
       "%s contacts all live nodes for every client and agent",
       async (args) => {
-        const outcome = expectSame(await cells.query(args));
+        const outcome = expectSame(await matrix.query(args));
         expect(outcome).toMatchObject({ code: 0, last: "Successfully contacted all live nodes" });
       },
     );
@@ -241,39 +250,62 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       [["rtt"]],
     ])("%s prints the same output for every client and agent", async (args) => {
       await eventually("coordinates are known", async () => {
-        const asked = await cells.atOnce(["rtt", "stock", "ours"]);
-        return asked.every(({ result }) => result.code === 0);
+        const results = await matrix.runConcurrently(["rtt", "stock", "ours"]);
+        return results.every(({ result }) => result.code === 0);
       });
-      await sameInAllCells(args);
+      await expectSameOutput(args);
     });
 
     test("rtt with one name estimates the RTT to the local agent", async () => {
-      for (const { client, agent, result } of await cells.atOnce(["rtt", "stock"])) {
+      for (const { client, agent, result } of await matrix.runConcurrently(["rtt", "stock"])) {
         expect({ client, agent, code: result.code }).toEqual({ client, agent, code: 0 });
         expect(result.stdout).toMatch(
-          new RegExp(`^Estimated stock <-> ${agentOf(agent).name} rtt: \\d+\\.\\d{3} ms\n$`),
+          new RegExp(`^Estimated stock <-> ${getAgent(agent).name} rtt: \\d+\\.\\d{3} ms\n$`),
         );
       }
     });
 
     test("keys lists, installs, uses and removes keys with the same output and errors", async () => {
-      const inTurn = (args: readonly string[]) => sameInAllCells(args, (all) => cells.inTurn(all));
+      const expectSameSequentially = (args: readonly string[]) =>
+        expectSameOutput(args, (commandArgs) => matrix.runSequentially(commandArgs));
       const listed = (key: string): object => ({
         lines: expect.arrayContaining([`${key}  [2/2]`]),
       });
-      expect(await inTurn(["keys", "-list"])).toMatchObject({ code: 0, ...listed(oldKey) });
-      expect(await inTurn(["keys", "-install", newKey])).toMatchObject({ code: 0 });
-      expect(await inTurn(["keys", "-list"])).toMatchObject({ code: 0, ...listed(newKey) });
-      expect(await inTurn(["keys", `-use=${newKey}`])).toMatchObject({ code: 0 });
-      expect(await inTurn(["keys", `-remove=${newKey}`])).toMatchObject({ code: 1 });
-      expect(await inTurn(["keys", `-remove=${oldKey}`])).toMatchObject({ code: 0 });
-      expect(await inTurn(["keys", `-use=${unknownKey}`])).toMatchObject({ code: 1 });
-      expect(await inTurn(["keys", "-install=c2hvcnQ="])).toMatchObject({ code: 1 });
-      expect(await inTurn(["keys", "-install=???"])).toMatchObject({ code: 1 });
-      expect(await inTurn(["keys", "-list", `-use=${newKey}`])).toMatchObject({ code: 1 });
-      expect(await inTurn(["keys", "-install="])).toMatchObject({ code: 1, usage: true });
-      expect(await inTurn(["keys"])).toMatchObject({ code: 1, usage: true });
-      expect(await inTurn(["keys", "-list"])).toMatchObject({ code: 0, ...listed(newKey) });
+      expect(await expectSameSequentially(["keys", "-list"])).toMatchObject({
+        code: 0,
+        ...listed(oldKey),
+      });
+      expect(await expectSameSequentially(["keys", "-install", newKey])).toMatchObject({ code: 0 });
+      expect(await expectSameSequentially(["keys", "-list"])).toMatchObject({
+        code: 0,
+        ...listed(newKey),
+      });
+      expect(await expectSameSequentially(["keys", `-use=${newKey}`])).toMatchObject({ code: 0 });
+      expect(await expectSameSequentially(["keys", `-remove=${newKey}`])).toMatchObject({
+        code: 1,
+      });
+      expect(await expectSameSequentially(["keys", `-remove=${oldKey}`])).toMatchObject({
+        code: 0,
+      });
+      expect(await expectSameSequentially(["keys", `-use=${unknownKey}`])).toMatchObject({
+        code: 1,
+      });
+      expect(await expectSameSequentially(["keys", "-install=c2hvcnQ="])).toMatchObject({
+        code: 1,
+      });
+      expect(await expectSameSequentially(["keys", "-install=???"])).toMatchObject({ code: 1 });
+      expect(await expectSameSequentially(["keys", "-list", `-use=${newKey}`])).toMatchObject({
+        code: 1,
+      });
+      expect(await expectSameSequentially(["keys", "-install="])).toMatchObject({
+        code: 1,
+        usage: true,
+      });
+      expect(await expectSameSequentially(["keys"])).toMatchObject({ code: 1, usage: true });
+      expect(await expectSameSequentially(["keys", "-list"])).toMatchObject({
+        code: 0,
+        ...listed(newKey),
+      });
     });
 
     test("keygen prints a 32-byte key and version prints the protocol range", async () => {
@@ -298,15 +330,15 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       const victims = new Map<string, Agent>();
 
       beforeAll(async () => {
-        const seed = `-join=${agentOf("serf").gossip}`;
+        const seed = `-join=${getAgent("serf").gossip}`;
         const key = `-encrypt=${newKey}`;
         for (const { client, kind } of pairs) {
-          const cell = `${client}-${kind}`;
-          leavers.set(cell, await start(kind, `leaver-${cell}`, [key, seed]));
-          victims.set(cell, await start("serf", `victim-${cell}`, [key, seed]));
+          const pair = `${client}-${kind}`;
+          leavers.set(pair, await start(kind, `leaver-${pair}`, [key, seed]));
+          victims.set(pair, await start("serf", `victim-${pair}`, [key, seed]));
         }
         const names = [...leavers.values(), ...victims.values()].map(({ name }) => name);
-        await bothShow(Object.fromEntries(names.map((name) => [name, "alive"])));
+        await waitForStatuses(Object.fromEntries(names.map((name) => [name, "alive"])));
         for (const agent of victims.values()) agent.signal("SIGKILL");
       });
 
@@ -317,7 +349,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
           const left = await agent.cli(["leave"], client);
           expect(left).toEqual({ code: 0, stdout: "Graceful leave complete\n", stderr: "" });
           expect(await agent.exited).toBe(0);
-          await bothShow({ [agent.name]: "left" });
+          await waitForStatuses({ [agent.name]: "left" });
         },
       );
 
@@ -325,12 +357,12 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         "the $client client force-leaves and prunes a failed member through a $kind agent",
         async ({ client, kind }) => {
           const { name } = victims.get(`${client}-${kind}`) as Agent;
-          await bothShow({ [name]: "failed" });
+          await waitForStatuses({ [name]: "failed" });
           const silent = { code: 0, stdout: "", stderr: "" };
-          expect(await agentOf(kind).cli(["force-leave", name], client)).toEqual(silent);
-          await bothShow({ [name]: "left" });
-          expect(await agentOf(kind).cli(["force-leave", "-prune", name], client)).toEqual(silent);
-          expect(await agentOf(kind).statuses()).not.toHaveProperty(name);
+          expect(await getAgent(kind).cli(["force-leave", name], client)).toEqual(silent);
+          await waitForStatuses({ [name]: "left" });
+          expect(await getAgent(kind).cli(["force-leave", "-prune", name], client)).toEqual(silent);
+          expect(await getAgent(kind).statuses()).not.toHaveProperty(name);
         },
       );
     });

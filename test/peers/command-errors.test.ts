@@ -23,20 +23,20 @@ const clientCommands: readonly [command: string, ...args: string[]][] = [
   ["tags", "-set", "a=b"],
 ];
 
-const withFlags = [...clientCommands.map(([command]) => command), "agent"];
+const commandsWithFlags = [...clientCommands.map(([command]) => command), "agent"];
 
 /** Unlike gossipd's, Serf's `keygen` and `version` ignore flags, and its `version` has no help. */
-const withHelp = [...withFlags, "keygen"];
+const commandsWithHelp = [...commandsWithFlags, "keygen"];
 
 /**
  * Reduces a result to its exit code and the first line of each stream. gossipd words its usage
  * texts differently, so only the command that a usage text describes is compared.
  */
-function outcomeOf({ code, stdout, stderr }: CliResult): object {
-  return { code, stdout: opening(stdout), stderr: opening(stderr) };
+function summarizeResult({ code, stdout, stderr }: CliResult): object {
+  return { code, stdout: firstLine(stdout), stderr: firstLine(stderr) };
 }
 
-function opening(text: string): string {
+function firstLine(text: string): string {
   const [first = ""] = text.split("\n", 1);
   // Serf's agent prefixes its usage with `==>`, as it does errors.
   const usage = /^(?:==> )?Usage: (?:serf|gossipd) ?(\S+)/i.exec(first);
@@ -45,11 +45,11 @@ function opening(text: string): string {
 
 describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility with Serf", () => {
   const ip = freshNet();
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-errors-"));
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-errors-"));
   const agents: Agent[] = [];
 
   beforeAll(async () => {
-    const config = join(folder, "auth.json");
+    const config = join(directory, "auth.json");
     writeFileSync(config, JSON.stringify({ rpc_auth: "secret" }));
     const args = [`-config-file=${config}`];
     agents.push(
@@ -62,52 +62,55 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility wit
 
   afterAll(async () => {
     for (const agent of agents) await agent.end();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   /** Runs both CLIs with the same arguments and returns gossipd's result first. */
-  async function both(
+  async function runBoth(
     args: readonly string[],
     env: Record<string, string> = {},
   ): Promise<[ours: object, serf: object]> {
     const kinds: readonly AgentKind[] = ["gossipd", "serf"];
-    const [ours, serf] = await Promise.all(
-      kinds.map(async (kind) => outcomeOf(await runCli(kind, args, { env }))),
+    const [gossipd, serf] = await Promise.all(
+      kinds.map(async (kind) => summarizeResult(await runCli(kind, args, { env }))),
     );
-    return [ours as object, serf as object];
+    return [gossipd as object, serf as object];
   }
 
   test.concurrent.each([[], ["-nonsense"]])(
     "%j without a command uses the same stream and exit code as Serf",
     async (...args) => {
-      const [ours, serf] = await both(args);
-      expect(ours).toEqual(serf);
+      const [gossipd, serf] = await runBoth(args);
+      expect(gossipd).toEqual(serf);
     },
   );
 
   test.concurrent.each(["nonsense", "Members"])(
     "rejects the unknown command %s with Serf's exit code",
     async (name) => {
-      const [ours, serf] = await both([name]);
-      expect(ours).toEqual({ ...serf, stderr: `There is no command ${name}.` });
+      const [gossipd, serf] = await runBoth([name]);
+      expect(gossipd).toEqual({ ...serf, stderr: `There is no command ${name}.` });
     },
   );
 
-  test.concurrent.each(["", ...withHelp])(
+  test.concurrent.each(["", ...commandsWithHelp])(
     "prints the help of '%s' to stdout, whereas Serf uses stderr",
     async (command) => {
       for (const args of [["-h"], ["--help"], ...(command === "" ? [] : [["x", "-help"]])]) {
-        const [ours, serf] = await both([command, ...args].filter(Boolean));
+        const [gossipd, serf] = await runBoth([command, ...args].filter(Boolean));
         expect(serf).toMatchObject({ code: 0, stdout: "" });
         const { stderr: text } = serf as { stderr: string };
-        expect({ args, ours }).toEqual({ args, ours: { code: 0, stdout: text, stderr: "" } });
+        expect({ args, ours: gossipd }).toEqual({
+          args,
+          ours: { code: 0, stdout: text, stderr: "" },
+        });
       }
     },
   );
 
-  test.concurrent.each(withFlags)("%s rejects an unknown flag", async (command) => {
-    const [ours, serf] = await both([command, "-bogus"]);
-    expect(ours).toEqual(serf);
+  test.concurrent.each(commandsWithFlags)("%s rejects an unknown flag", async (command) => {
+    const [gossipd, serf] = await runBoth([command, "-bogus"]);
+    expect(gossipd).toEqual(serf);
   });
 
   test.concurrent.each([
@@ -125,21 +128,21 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility wit
     [["query", "-no-ack=maybe", "x"]],
     [["reachability", "-verbose=maybe"]],
   ])("rejects the invalid flag value in %j", async (args) => {
-    const [ours, serf] = await both(args);
-    expect(ours).toEqual(serf);
-    expect(ours).toMatchObject({ code: 1, stdout: `usage of ${args[0]}` });
+    const [gossipd, serf] = await runBoth(args);
+    expect(gossipd).toEqual(serf);
+    expect(gossipd).toMatchObject({ code: 1, stdout: `usage of ${args[0]}` });
   });
 
   test.concurrent.each(clientCommands)(
     "%s reports the address of an unreachable agent",
     async (...args) => {
       const [command = "", ...rest] = args;
-      const nowhere = `${ip(3)}:7373`;
-      const [ours, serf] = await both([command, `-rpc-addr=${nowhere}`, ...rest]);
+      const unusedAddress = `${ip(3)}:7373`;
+      const [gossipd, serf] = await runBoth([command, `-rpc-addr=${unusedAddress}`, ...rest]);
       expect(serf).toMatchObject({ code: 1, stderr: "" });
-      expect(ours).toEqual({ ...serf, stderr: expect.stringMatching(/^No agent runs at /) });
-      const [byEnvironment, serfs] = await both(args, { SERF_RPC_ADDR: ip(3) });
-      expect(byEnvironment).toEqual(serfs);
+      expect(gossipd).toEqual({ ...serf, stderr: expect.stringMatching(/^No agent runs at /) });
+      const [byEnvironment, serfByEnvironment] = await runBoth(args, { SERF_RPC_ADDR: ip(3) });
+      expect(byEnvironment).toEqual(serfByEnvironment);
     },
   );
 
@@ -149,13 +152,18 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility wit
       const [command = "", ...rest] = args;
       for (const agent of agents) {
         for (const token of [[], ["-rpc-auth=wrong"]]) {
-          const [ours, serf] = await both([command, `-rpc-addr=${agent.rpc}`, ...token, ...rest]);
-          expect({ agent: agent.name, token, ours }).toEqual({
+          const [gossipd, serf] = await runBoth([
+            command,
+            `-rpc-addr=${agent.rpc}`,
+            ...token,
+            ...rest,
+          ]);
+          expect({ agent: agent.name, token, ours: gossipd }).toEqual({
             agent: agent.name,
             token,
             ours: serf,
           });
-          expect(ours).toMatchObject({ code: 1 });
+          expect(gossipd).toMatchObject({ code: 1 });
         }
       }
     },
@@ -164,9 +172,9 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI error compatibility wit
   test("reads the auth token from SERF_RPC_AUTH", async () => {
     for (const { rpc } of agents) {
       const env = { SERF_RPC_ADDR: rpc, SERF_RPC_AUTH: "secret" };
-      const [ours, serf] = await both(["members", "-name=nobody"], env);
-      expect(ours).toEqual(serf);
-      expect(ours).toMatchObject({ code: 0 });
+      const [gossipd, serf] = await runBoth(["members", "-name=nobody"], env);
+      expect(gossipd).toEqual(serf);
+      expect(gossipd).toMatchObject({ code: 0 });
     }
   });
 });

@@ -4,7 +4,7 @@ import { type AgentKind, gossipdBin } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { Agent, type CliResult } from "../support/agents.js";
-import { Cells, longQueryTimeout } from "../support/cells.js";
+import { ClientMatrix, longQueryTimeout } from "../support/cells.js";
 import { Observer } from "../support/observer.js";
 import { missingPrograms } from "../support/programs.js";
 
@@ -14,8 +14,8 @@ const kinds: readonly AgentKind[] = ["serf", "gossipd"];
  * Sorts the output and masks durations. Serf prints members and tags in random order, whereas
  * gossipd's order is fixed.
  */
-function unordered(text: string): string[] {
-  if (text.startsWith('{\n  "Acks"')) return [queryJson(text)];
+function normalizeOutput(text: string): string[] {
+  if (text.startsWith('{\n  "Acks"')) return [normalizeQueryJson(text)];
   return text
     .replace(/rtt: \d+\.\d{3} ms/, "rtt: some time")
     .replace(/\d+\.\d\d sec/g, "some time")
@@ -30,7 +30,7 @@ function unordered(text: string): string[] {
     .sort();
 }
 
-function queryJson(text: string): string {
+function normalizeQueryJson(text: string): string {
   const { Acks, Responses } = JSON.parse(text) as { Acks: string[] | null; Responses: object };
   return JSON.stringify({
     Acks: Acks?.sort() ?? Acks,
@@ -41,7 +41,7 @@ function queryJson(text: string): string {
 describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility with Serf", () => {
   const ip = freshNet();
   const agents = new Map<AgentKind, Agent>();
-  const cells = new Cells(agents);
+  const matrix = new ClientMatrix(agents);
   const started: Agent[] = [];
 
   const start = async (
@@ -80,13 +80,13 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
   type Agents = ReadonlyMap<AgentKind, Agent>;
 
   /** Runs a command for each client/agent combination, one at a time. */
-  async function all(
+  async function runSequentially(
     args: readonly string[],
-    asked: Agents = agents,
+    targets: Agents = agents,
   ): Promise<Map<string, CliResult>> {
     const results = new Map<string, CliResult>();
     for (const client of kinds) {
-      for (const [kind, agent] of asked) {
+      for (const [kind, agent] of targets) {
         results.set(`${client} asks ${kind}`, await agent.cli(args, client));
       }
     }
@@ -94,7 +94,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
   }
 
   /** Like {@link runSequentially}, but concurrent. For slow commands that have no side effects. */
-  async function allAtOnce(args: readonly string[]): Promise<Map<string, CliResult>> {
+  async function runConcurrently(args: readonly string[]): Promise<Map<string, CliResult>> {
     const pairs = kinds.flatMap((client) => [...agents].map((pair) => [client, ...pair] as const));
     const results = pairs.map(async ([client, kind, agent]) => {
       return [`${client} asks ${kind}`, await agent.cli(args, client)] as const;
@@ -103,18 +103,18 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
   }
 
   /** Like {@link runConcurrently}, for commands that send a query. Calls may overlap. */
-  async function allQuery(args: readonly string[]): Promise<Map<string, CliResult>> {
-    const results = await cells.query(args);
+  async function runQuery(args: readonly string[]): Promise<Map<string, CliResult>> {
+    const results = await matrix.query(args);
     return new Map(results.map(({ client, agent, result }) => [`${client} asks ${agent}`, result]));
   }
 
-  function expectAllAlike(results: ReadonlyMap<string, CliResult>): CliResult {
+  function expectSameOutput(results: ReadonlyMap<string, CliResult>): CliResult {
     const reference = results.get("serf asks serf") as CliResult;
-    for (const [who, { code, stdout, stderr }] of results) {
-      expect({ who, code, lines: unordered(stdout), stderr }).toEqual({
-        who,
+    for (const [pair, { code, stdout, stderr }] of results) {
+      expect({ who: pair, code, lines: normalizeOutput(stdout), stderr }).toEqual({
+        who: pair,
         code: reference.code,
-        lines: unordered(reference.stdout),
+        lines: normalizeOutput(reference.stdout),
         stderr: reference.stderr,
       });
     }
@@ -144,7 +144,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     [["join", "-replay", ip(1), ip(2)]],
     [["join", `${ip(250)}:7946`]],
   ])("%j prints the same output for every client and agent", async (args) => {
-    expectAllAlike(await all(args));
+    expectSameOutput(await runSequentially(args));
   });
 
   const long = "x".repeat(1_100);
@@ -168,7 +168,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     [["rtt", "nobody"]],
     [["rtt", "stock", "nobody"]],
   ])("%j prints the same output for every client and agent", async (args) => {
-    expectAllAlike(await allAtOnce(args));
+    expectSameOutput(await runConcurrently(args));
   });
 
   describe("queries that run until their timeout", () => {
@@ -187,35 +187,37 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     const results = new Map<readonly string[], Map<string, CliResult>>();
 
     beforeAll(async () => {
-      await Promise.all(commands.map(async (args) => results.set(args, await allQuery(args))));
+      await Promise.all(commands.map(async (args) => results.set(args, await runQuery(args))));
     });
 
     test.for(commands.map((args) => [args] as const))(
       "%j prints the same output for every client and agent",
       ([args]) => {
-        expectAllAlike(results.get(args) as Map<string, CliResult>);
+        expectSameOutput(results.get(args) as Map<string, CliResult>);
       },
     );
   });
 
   test("a negative query timeout selects the default timeout", async () => {
-    expectAllAlike(await allQuery(["query", "-timeout=-1s", "-format=json", "load"]));
+    expectSameOutput(await runQuery(["query", "-timeout=-1s", "-format=json", "load"]));
   });
 
   test("rtt prints the same estimate format for every client and agent", async () => {
     await eventually("coordinates are known", async () => {
-      const results = await allAtOnce(["rtt", "stock", "ours"]);
+      const results = await runConcurrently(["rtt", "stock", "ours"]);
       return [...results.values()].every(({ code }) => code === 0);
     });
-    expectAllAlike(await allAtOnce(["rtt", "ours", "stock"]));
-    for (const [who, { stdout }] of await allAtOnce(["rtt", "ours"])) {
-      const own = who.endsWith("serf") ? "stock" : "ours";
-      expect(stdout).toMatch(new RegExp(`^Estimated ours <-> ${own} rtt: \\d+\\.\\d{3} ms\n$`));
+    expectSameOutput(await runConcurrently(["rtt", "ours", "stock"]));
+    for (const [pair, { stdout }] of await runConcurrently(["rtt", "ours"])) {
+      const localName = pair.endsWith("serf") ? "stock" : "ours";
+      expect(stdout).toMatch(
+        new RegExp(`^Estimated ours <-> ${localName} rtt: \\d+\\.\\d{3} ms\n$`),
+      );
     }
   });
 
   test("reachability -verbose contacts all nodes for every client and agent", async () => {
-    const { code } = expectAllAlike(await allQuery(["reachability", "-verbose"]));
+    const { code } = expectSameOutput(await runQuery(["reachability", "-verbose"]));
     expect(code).toBe(0);
   });
 
@@ -239,7 +241,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     async (client) => {
       for (const agent of agents.values()) {
         const args = ["query", `-rpc-addr=${agent.rpc}`, "-timeout=1h", "load"];
-        const { text, child, exited } = follow(client, args);
+        const { text, child, exited } = spawnClient(client, args);
         await eventually("a response", () => text().includes("Response"), { last: text });
         child.kill("SIGINT");
         expect(await exited).toBe(1);
@@ -266,7 +268,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     [["reachability", "-x"]],
   ])("%j fails the same way for every client and agent", async (args) => {
     const outcomes = new Set<string>();
-    for (const { code, stdout, stderr } of (await all(args)).values()) {
+    for (const { code, stdout, stderr } of (await runSequentially(args)).values()) {
       const [first] = stdout.split("\n");
       // gossipd words its usage texts differently, but the output stream and exit code must match
       // Serf's.
@@ -278,35 +280,35 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
 
   test("info has the same sections and keys as Serf", async () => {
     const shapes = [];
-    for (const [who, { code, stdout }] of await all(["info", "-format=json"])) {
+    for (const [pair, { code, stdout }] of await runSequentially(["info", "-format=json"])) {
       const info = JSON.parse(stdout) as Record<string, Record<string, string>>;
       const keys = Object.entries(info)
         .filter(([section]) => section !== "tags")
         .map(([section, values]) => `${section}: ${Object.keys(values).sort().join(" ")}`);
-      shapes.push({ who, code, keys: keys.sort() });
+      shapes.push({ who: pair, code, keys: keys.sort() });
     }
     const [first] = shapes;
     for (const shape of shapes) expect(shape).toEqual({ ...first, who: shape.who });
   });
 
   test("info prints sections and indented keys", async () => {
-    for (const [who, { stdout }] of await all(["info"])) {
+    for (const [pair, { stdout }] of await runSequentially(["info"])) {
       const lines = stdout.trimEnd().split("\n");
-      expect({ who, head: lines[0] }).toEqual({ who, head: "agent:" });
+      expect({ who: pair, head: lines[0] }).toEqual({ who: pair, head: "agent:" });
       expect(lines.every((line) => /^(\S+:|\t\S.* = .*)$/.test(line))).toBe(true);
     }
   });
 
   test.each(kinds)("the %s client reports the address of an unreachable agent", async (client) => {
     const [stock] = agents.values();
-    const nowhere = `${ip(251)}:7373`;
+    const unusedAddress = `${ip(251)}:7373`;
     const { code, stdout } = await (stock as Agent).cli(
-      ["members", `-rpc-addr=${nowhere}`],
+      ["members", `-rpc-addr=${unusedAddress}`],
       client,
     );
     expect(code).toBe(1);
     expect(stdout).toBe(
-      `Error connecting to Serf agent: dial tcp ${nowhere}: connect: connection refused\n`,
+      `Error connecting to Serf agent: dial tcp ${unusedAddress}: connect: connection refused\n`,
     );
   });
 
@@ -315,8 +317,8 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
     async (client, kind) => {
       const agent = agents.get(kind) as Agent;
       const args = ["monitor", `-rpc-addr=${agent.rpc}`, "-log-level=debug"];
-      const { text, child, exited } = follow(client, args);
-      await untilSubscribed(text);
+      const { text, child, exited } = spawnClient(client, args);
+      await waitForSubscription(text);
       await agent.cli(["tags", "-set", `seen=${client}`]);
       await eventually("the event is shown", () => /Event Info:\n\t/.test(text()), { last: text });
       await eventually("its kind is shown", () => text().includes('"member-update"'), {
@@ -330,28 +332,32 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
 
   test.each(kinds)("both monitors print the events of a %s agent identically", async (kind) => {
     const agent = agents.get(kind) as Agent;
-    const monitors = kinds.map((client) => follow(client, ["monitor", `-rpc-addr=${agent.rpc}`]));
-    for (const { text } of monitors) await untilSubscribed(text);
-    const odd = 'ü"\\ \u0001\u200b\u{1f600}';
-    await agent.cli(["event", "-coalesce=false", odd, "a\nbé"]);
+    const monitors = kinds.map((client) =>
+      spawnClient(client, ["monitor", `-rpc-addr=${agent.rpc}`]),
+    );
+    for (const { text } of monitors) await waitForSubscription(text);
+    const specialChars = 'ü"\\ \u0001\u200b\u{1f600}';
+    await agent.cli(["event", "-coalesce=false", specialChars, "a\nbé"]);
     await agent.cli(["event", "-coalesce=false", "empty"]);
-    await agent.cli(["query", "-timeout=200ms", odd, "payload"]);
+    await agent.cli(["query", "-timeout=200ms", specialChars, "payload"]);
     // The value identifies this test's update. That of an earlier test may reach only one monitor.
     const marker = `${kind}-${"v".repeat(200)}`;
-    await agent.cli(["tags", "-set", `seen=${odd}`, "-set", `long=${marker}`]);
+    await agent.cli(["tags", "-set", `seen=${specialChars}`, "-set", `long=${marker}`]);
     const isUpdate = (info: string): boolean => info.includes('"member-update"');
     const isOwnUpdate = (info: string): boolean => isUpdate(info) && info.includes(marker);
-    const shown: string[][] = [];
+    const printedEvents: string[][] = [];
     for (const { text, child, exited } of monitors) {
-      await eventually("the update is shown", () => eventInfos(text()).some(isOwnUpdate), {
+      await eventually("the update is shown", () => parseEventInfos(text()).some(isOwnUpdate), {
         last: text,
       });
       child.kill("SIGINT");
       expect(await exited).toBe(0);
-      shown.push(eventInfos(text()).filter((info) => !isUpdate(info) || isOwnUpdate(info)));
+      printedEvents.push(
+        parseEventInfos(text()).filter((info) => !isUpdate(info) || isOwnUpdate(info)),
+      );
     }
-    expect(shown[0]).toHaveLength(4);
-    expect(shown[1]).toEqual(shown[0]);
+    expect(printedEvents[0]).toHaveLength(4);
+    expect(printedEvents[1]).toEqual(printedEvents[0]);
     await agent.cli(["tags", "-delete=seen", "-delete=long"]);
   });
 
@@ -374,7 +380,7 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
       [["-install=YWJj"], 1],
       [["-install=YWJ"], 1],
     ] as const) {
-      const reference = expectAllAlike(await all(["keys", ...args], encrypted));
+      const reference = expectSameOutput(await runSequentially(["keys", ...args], encrypted));
       expect({ args, code: reference.code }).toEqual({ args, code });
     }
   });
@@ -392,10 +398,10 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
       }
       return true;
     });
-    for (const [who, { code, stdout }] of await allQuery(["reachability"])) {
+    for (const [pair, { code, stdout }] of await runQuery(["reachability"])) {
       // The advice that follows is worded differently in gossipd.
-      expect({ who, code, lines: stdout.split("\n").slice(0, 4) }).toEqual({
-        who,
+      expect({ who: pair, code, lines: stdout.split("\n").slice(0, 4) }).toEqual({
+        who: pair,
         code: 1,
         lines: [
           "Total members: 3, live members: 3",
@@ -425,28 +431,28 @@ describe.skipIf(missingPrograms("serf").length > 0)("CLI output compatibility wi
 });
 
 /** Both monitors subscribe to events before they ask for the log, so a log line proves the subscription. */
-async function untilSubscribed(text: () => string): Promise<void> {
+async function waitForSubscription(text: () => string): Promise<void> {
   await eventually("the backlog is shown", () => /^\d{4}\/.* \[INFO\] /m.test(text()), {
     last: text,
   });
 }
 
 /** The events in a monitor's output, each with its fields sorted. */
-function eventInfos(text: string): string[] {
+function parseEventInfos(text: string): string[] {
   return [...text.matchAll(/^Event Info:\n((?:\t.*\n)+)/gm)].map(([, lines = ""]) =>
     lines.split("\n").sort().join("\n"),
   );
 }
 
 /** Spawns a long-running client command and captures its stdout. */
-function follow(client: AgentKind, args: readonly string[]) {
+function spawnClient(client: AgentKind, args: readonly string[]) {
   const child =
     client === "serf" ? spawn("serf", args) : spawn(process.execPath, [gossipdBin, ...args]);
   onTestFinished(() => void child.kill("SIGKILL"));
-  let shown = "";
-  child.stdout.setEncoding("utf8").on("data", (part: string) => {
-    shown += part;
+  let output = "";
+  child.stdout.setEncoding("utf8").on("data", (chunk: string) => {
+    output += chunk;
   });
   const exited = new Promise<number | null>((resolve) => child.on("close", resolve));
-  return { child, exited, text: () => shown };
+  return { child, exited, text: () => output };
 }

@@ -17,41 +17,42 @@ type Shell = "bash" | "zsh" | "fish";
 
 describe.for<Shell>(["bash", "zsh", "fish"])("%s completion", (shell) => {
   const missing = missingPrograms(shell).length > 0;
-  let folder = "";
+  let directory = "";
   const environment: Record<string, string> = {};
 
   beforeAll(async () => {
     if (missing) return;
-    folder = mkdtempSync(join(tmpdir(), "gossipd-test-"));
+    directory = mkdtempSync(join(tmpdir(), "gossipd-test-"));
     const { stdout } = await runCli("gossipd", ["completion", shell]);
-    writeFileSync(join(folder, "script"), stdout);
-    mkdirSync(join(folder, "bin"));
-    mkdirSync(join(folder, "files"));
-    for (const name of ["one.json", "two.json"]) writeFileSync(join(folder, "files", name), "{}");
-    const program = join(folder, "bin/gossipd");
+    writeFileSync(join(directory, "script"), stdout);
+    mkdirSync(join(directory, "bin"));
+    mkdirSync(join(directory, "files"));
+    for (const name of ["one.json", "two.json"])
+      writeFileSync(join(directory, "files", name), "{}");
+    const program = join(directory, "bin/gossipd");
     writeFileSync(program, `#!/bin/sh\nexec "${process.execPath}" "${gossipdBin}" "$@"\n`);
     chmodSync(program, 0o755);
     // The scripts give the agent two seconds, which a loaded machine can spend on starting Node.js.
-    writeFileSync(join(folder, "bin/timeout"), '#!/bin/sh\nshift\nexec "$@"\n', { mode: 0o755 });
-    const path = `${join(folder, "bin")}:${process.env.PATH}`;
+    writeFileSync(join(directory, "bin/timeout"), '#!/bin/sh\nshift\nexec "$@"\n', { mode: 0o755 });
+    const path = `${join(directory, "bin")}:${process.env.PATH}`;
     // No agent listens at SERF_RPC_ADDR, so completions that query one must fail silently.
-    Object.assign(environment, process.env, { HOME: folder, PATH: path, TERM: "xterm" });
+    Object.assign(environment, process.env, { HOME: directory, PATH: path, TERM: "xterm" });
     environment.SERF_RPC_ADDR = `${freshIp()}:7373`;
   });
 
   afterAll(() => {
-    if (folder !== "") rmSync(folder, { recursive: true });
+    if (directory !== "") rmSync(directory, { recursive: true });
   });
 
   /**
    * Returns the sorted completions at the end of `line`. `FILES` stands for a fixture directory.
    */
-  async function offered(line: string, env: Record<string, string> = {}): Promise<string[]> {
-    const files = join(folder, "files");
+  async function complete(line: string, env: Record<string, string> = {}): Promise<string[]> {
+    const files = join(directory, "files");
     const typed = line.replace("FILES", files);
-    const [program, ...args] = invocation(shell, typed);
+    const [program, ...args] = completionCommand(shell, typed);
     const { stdout, stderr } = await run(program as string, args, {
-      cwd: folder,
+      cwd: directory,
       env: { ...environment, ...env },
       timeout: 60_000,
     });
@@ -64,19 +65,19 @@ describe.for<Shell>(["bash", "zsh", "fish"])("%s completion", (shell) => {
       .sort();
   }
 
-  function invocation(kind: Shell, line: string): string[] {
-    const script = join(folder, "script");
+  function completionCommand(kind: Shell, line: string): string[] {
+    const script = join(directory, "script");
     switch (kind) {
       case "bash":
         return ["bash", "--norc", join(support, "complete.bash"), script, line];
       case "zsh":
-        return ["zsh", "-f", join(support, "complete.zsh"), script, line, join(folder, "setup")];
+        return ["zsh", "-f", join(support, "complete.zsh"), script, line, join(directory, "setup")];
       case "fish":
         return ["fish", "-N", "-c", 'source $argv[1]; complete -C "$argv[2]"', script, line];
     }
   }
 
-  test.skipIf(missing).for<[line: string, offers: readonly string[]]>([
+  test.skipIf(missing).for<[line: string, expected: readonly string[]]>([
     ["gossipd mem", ["members"]],
     ["gossipd k", ["keygen", "keys"]],
     ["gossipd members -f", ["-format"]],
@@ -99,19 +100,19 @@ describe.for<Shell>(["bash", "zsh", "fish"])("%s completion", (shell) => {
     ["gossipd tags -set ", []],
     ["gossipd force-leave ", []],
     ["gossipd nonsense ", []],
-  ])("completes '%s'", async ([line, offers]) => {
-    expect(await offered(line)).toEqual(offers);
+  ])("completes '%s'", async ([line, expected]) => {
+    expect(await complete(line)).toEqual(expected);
   });
 
   test.skipIf(missing)("completes member names from the agent", async () => {
     const ip = freshNet();
     const agent = await Agent.start({ kind: "gossipd", name: "web-1", ip: ip(1) });
-    const other = await Agent.start({ kind: "gossipd", name: "db 1", ip: ip(2) });
+    const peer = await Agent.start({ kind: "gossipd", name: "db 1", ip: ip(2) });
     try {
       await agent.cli(["join", ip(2)]);
       await eventually("both are members", async () => (await agent.members()).length === 2);
       // Names that would need quoting are omitted.
-      expect(await offered("gossipd force-leave ", { SERF_RPC_ADDR: agent.rpc })).toEqual([
+      expect(await complete("gossipd force-leave ", { SERF_RPC_ADDR: agent.rpc })).toEqual([
         "web-1",
       ]);
       for (const line of [
@@ -119,10 +120,10 @@ describe.for<Shell>(["bash", "zsh", "fish"])("%s completion", (shell) => {
         "gossipd rtt w",
         "gossipd query -node=",
       ]) {
-        expect(await offered(line, { SERF_RPC_ADDR: agent.rpc })).toEqual(["web-1"]);
+        expect(await complete(line, { SERF_RPC_ADDR: agent.rpc })).toEqual(["web-1"]);
       }
     } finally {
-      await Promise.all([agent.end(), other.end()]);
+      await Promise.all([agent.end(), peer.end()]);
     }
   });
 });

@@ -18,15 +18,15 @@ const programs = [
   "java",
   "systemd-resolved",
 ];
-const skipped = missingPrograms(...programs).length > 0 || missingNamespaces() !== undefined;
+const shouldSkip = missingPrograms(...programs).length > 0 || missingNamespaces() !== undefined;
 
-const both = "10.77.0.11 10.77.0.12";
+const webAddresses = "10.77.0.11 10.77.0.12";
 
 /**
  * A script that resolves a name through the given server, or through the system resolver if the
  * server is empty.
  */
-const lookUp = `
+const lookupScript = `
 const { lookup, Resolver } = require("node:dns").promises;
 const [server, name, timeout = 30000] = process.argv.slice(1);
 const resolver = new Resolver({ timeout: Number(timeout), tries: 1 });
@@ -36,7 +36,7 @@ const found = server === "" ? lookup(name, { all: true }).then((all) => all.map(
 found.then((all) => console.log(all.sort().join(" ")), (error) => console.log(error.code));`;
 
 /** A web server script that responds with the local address of the connection. */
-const webServer = `require("node:http").createServer((request, response) =>
+const webServerScript = `require("node:http").createServer((request, response) =>
   response.end(request.socket.localAddress)).listen(8080, "0.0.0.0")`;
 
 const muslProgram = `
@@ -71,43 +71,45 @@ const javaProgram = `class Names {
  * Starts systemd-resolved with a private /run. It runs as `nobody`, because as root it would look
  * up a user that only its package creates.
  */
-const resolved = `mount -t tmpfs none /run
+const resolvedScript = `mount -t tmpfs none /run
 install -d -o nobody /run/systemd/resolve /run/systemd/resolved.conf.d
 printf '%s\\n' '[Resolve]' DNS=127.0.0.1:8600 'Domains=~gossipd' DNSSEC=no \\
   FallbackDNS= LLMNR=no MulticastDNS=no >/run/systemd/resolved.conf.d/gossipd.conf
 rights=+net_bind_service,+net_raw,+setpcap
 SYSTEMD_LOG_LEVEL=warning exec setpriv --reuid nobody --inh-caps $rights --ambient-caps $rights systemd-resolved`;
 
-describe.skipIf(skipped)("DNS clients and resolvers from docs/dns.md", () => {
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-dns-"));
+describe.skipIf(shouldSkip)("DNS clients and resolvers from docs/dns.md", () => {
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-dns-"));
   const agents: Agent[] = [];
-  const others: ChildProcess[] = [];
+  const children: ChildProcess[] = [];
   let network: Network;
   let host: Host;
   let etc: string;
 
-  const file = (name: string, text: string): string => {
-    writeFileSync(join(folder, name), text);
-    return join(folder, name);
+  const writeFixture = (name: string, text: string): string => {
+    writeFileSync(join(directory, name), text);
+    return join(directory, name);
   };
 
   /**
    * Runs a program in the members' network namespace and returns the words of its output, sorted.
    */
-  const said = (...argv: readonly string[]): string => {
+  const runSorted = (...argv: readonly string[]): string => {
     const [first = "", ...rest] = [...host.within, ...argv];
-    const text = execFileSync(first, rest, { encoding: "utf8", cwd: folder });
+    const text = execFileSync(first, rest, { encoding: "utf8", cwd: directory });
     return text.split(/\s+/).filter(Boolean).sort().join(" ");
   };
 
-  const found = (server: string, name = "web.gossipd"): string =>
-    said(process.execPath, "-e", lookUp, server, name);
+  const resolveAddresses = (server: string, name = "web.gossipd"): string =>
+    runSorted(process.execPath, "-e", lookupScript, server, name);
 
   /** Starts a process that runs until the suite ends. */
-  const run = (...argv: readonly string[]): void => {
+  const startDaemon = (...argv: readonly string[]): void => {
     const [first = "", ...rest] = [...host.within, ...argv];
     const env = { ...process.env, PATH: `${process.env.PATH}:/usr/sbin:/sbin` };
-    others.push(spawn(first, rest, { cwd: folder, env, stdio: ["ignore", "ignore", "inherit"] }));
+    children.push(
+      spawn(first, rest, { cwd: directory, env, stdio: ["ignore", "ignore", "inherit"] }),
+    );
   };
 
   const start = async (name: string, ip: string, ...args: string[]): Promise<Agent> => {
@@ -124,50 +126,57 @@ describe.skipIf(skipped)("DNS clients and resolvers from docs/dns.md", () => {
     etc = join("/etc/netns", name);
     mkdirSync(etc, { recursive: true });
     writeFileSync(join(etc, "resolv.conf"), "nameserver 127.0.0.1\n");
-    for (const ip of both.split(" ")) {
+    for (const ip of webAddresses.split(" ")) {
       execFileSync("ip", ["-n", name, "addr", "add", `${ip}/24`, "dev", "eth0"]);
     }
     const dns = ["127.0.0.1:53", "127.0.0.1:8600"].map((address) => `-dns-addr=${address}`);
     await start("here", "10.77.0.1", "-dns-addr=10.77.0.1:8600", ...dns);
     const member = ["-tag=role=web", "-tag=port=8080", "-join=10.77.0.1"];
-    await Promise.all(both.split(" ").map((ip, index) => start(`web${index + 1}`, ip, ...member)));
-    run(process.execPath, "-e", webServer);
-    await eventually("both members are in DNS", () => found("127.0.0.1:8600") === both);
+    await Promise.all(
+      webAddresses.split(" ").map((ip, index) => start(`web${index + 1}`, ip, ...member)),
+    );
+    startDaemon(process.execPath, "-e", webServerScript);
+    await eventually(
+      "both members are in DNS",
+      () => resolveAddresses("127.0.0.1:8600") === webAddresses,
+    );
   });
 
   afterAll(async () => {
-    for (const other of others) other.kill();
+    for (const child of children) child.kill();
     await Promise.all(agents.map((agent) => agent.end()));
     network?.remove();
-    for (const path of [folder, etc]) rmSync(path, { recursive: true, force: true });
+    for (const path of [directory, etc]) rmSync(path, { recursive: true, force: true });
   });
 
   test("glibc resolves members with the agent as the only nameserver", () => {
-    expect(said("getent", "ahostsv4", "web.gossipd")).toContain("10.77.0.11");
-    expect(found("")).toBe(both);
+    expect(runSorted("getent", "ahostsv4", "web.gossipd")).toContain("10.77.0.11");
+    expect(resolveAddresses("")).toBe(webAddresses);
   });
 
   test("musl resolves members", () => {
-    const source = file("names.c", muslProgram);
-    execFileSync("musl-gcc", ["-static", "-o", join(folder, "names"), source]);
-    expect(said("./names", "web.gossipd")).toBe(both);
+    const source = writeFixture("names.c", muslProgram);
+    execFileSync("musl-gcc", ["-static", "-o", join(directory, "names"), source]);
+    expect(runSorted("./names", "web.gossipd")).toBe(webAddresses);
   });
 
   test("Go's resolver, which validates SRV records, resolves members and ports", () => {
-    const source = file("names.go", goProgram);
+    const source = writeFixture("names.go", goProgram);
     const env = { ...process.env, CGO_ENABLED: "0", GO111MODULE: "off" };
-    execFileSync("go", ["build", "-o", join(folder, "go-names"), source], { env });
-    expect(said("./go-names", "web")).toBe("10.77.0.11 10.77.0.12 8080 8080");
+    execFileSync("go", ["build", "-o", join(directory, "go-names"), source], { env });
+    expect(runSorted("./go-names", "web")).toBe("10.77.0.11 10.77.0.12 8080 8080");
   });
 
   test("Java resolves members", () => {
-    expect(said("java", file("Names.java", javaProgram), "web.gossipd")).toBe(both);
+    expect(runSorted("java", writeFixture("Names.java", javaProgram), "web.gossipd")).toBe(
+      webAddresses,
+    );
   });
 
   test("dnsmasq, unbound and systemd-resolved forward queries and see changes immediately", async () => {
     const rebind = ["--stop-dns-rebind", "--rebind-domain-ok=/gossipd/"];
     const forward = ["--no-resolv", "--server=/gossipd/127.0.0.1#8600"];
-    run(
+    startDaemon(
       "dnsmasq",
       "--keep-in-foreground",
       "--conf-file=/dev/null",
@@ -176,7 +185,7 @@ describe.skipIf(skipped)("DNS clients and resolvers from docs/dns.md", () => {
       ...forward,
     );
     const config = `server:
-  directory: "${folder}"
+  directory: "${directory}"
   chroot: ""
   username: ""
   pidfile: ""
@@ -194,39 +203,44 @@ stub-zone:
 remote-control:
   control-enable: no
 `;
-    run("unbound", "-d", "-c", file("unbound.conf", config));
-    run("unshare", "--mount", "sh", "-ec", resolved);
+    startDaemon("unbound", "-d", "-c", writeFixture("unbound.conf", config));
+    startDaemon("unshare", "--mount", "sh", "-ec", resolvedScript);
     const servers = ["127.0.0.1:5301", "127.0.0.1:5302", "127.0.0.53:53"];
     for (const server of servers) {
-      await eventually(`${server} answers`, () => found(server) === both, {
-        last: () => found(server),
+      await eventually(`${server} answers`, () => resolveAddresses(server) === webAddresses, {
+        last: () => resolveAddresses(server),
       });
-      expect(found(server, "web2.node.gossipd")).toBe("10.77.0.12");
+      expect(resolveAddresses(server, "web2.node.gossipd")).toBe("10.77.0.12");
     }
     await agents[0]?.cli(["maint", "web2"]);
     try {
-      await eventually("the agent knows", () => found("127.0.0.1:8600") === "10.77.0.11");
-      expect(servers.map((server) => found(server))).toEqual(servers.map(() => "10.77.0.11"));
+      await eventually(
+        "the agent knows",
+        () => resolveAddresses("127.0.0.1:8600") === "10.77.0.11",
+      );
+      expect(servers.map((server) => resolveAddresses(server))).toEqual(
+        servers.map(() => "10.77.0.11"),
+      );
     } finally {
       await agents[0]?.cli(["ready", "web2"]);
     }
   });
 
   test("nginx proxies to members through its resolver", async () => {
-    const config = `daemon off; master_process off; pid ${folder}/nginx.pid; error_log stderr;
+    const config = `daemon off; master_process off; pid ${directory}/nginx.pid; error_log stderr;
 events {}
 http {
   access_log off;
-  client_body_temp_path ${folder}; proxy_temp_path ${folder}; fastcgi_temp_path ${folder};
-  uwsgi_temp_path ${folder}; scgi_temp_path ${folder};
+  client_body_temp_path ${directory}; proxy_temp_path ${directory}; fastcgi_temp_path ${directory};
+  uwsgi_temp_path ${directory}; scgi_temp_path ${directory};
   server {
     listen 127.0.0.1:8081;
     resolver 127.0.0.1:8600;
     location / { set $up web.gossipd; proxy_pass http://$up:8080; }
   }
 }`;
-    run("nginx", "-c", file("nginx.conf", config));
-    expect(await serversBehind(8_081)).toBe(both);
+    startDaemon("nginx", "-c", writeFixture("nginx.conf", config));
+    expect(await collectUpstreams(8_081)).toBe(webAddresses);
   });
 
   test("Caddy proxies to members using the ports from SRV records", async () => {
@@ -247,20 +261,20 @@ http://127.0.0.1:8082 {
     }
   }
 }`;
-    file("Caddyfile", config);
-    run("env", `HOME=${folder}`, "caddy", "run");
-    expect(await serversBehind(8_082)).toBe(both);
+    writeFixture("Caddyfile", config);
+    startDaemon("env", `HOME=${directory}`, "caddy", "run");
+    expect(await collectUpstreams(8_082)).toBe(webAddresses);
   });
 
   /**
    * Sends requests to the proxy on `port` until two different upstreams have responded, and returns
    * their addresses.
    */
-  async function serversBehind(port: number): Promise<string> {
-    const ask = `fetch("http://127.0.0.1:${port}/").then((answer) => answer.text()).then(console.log, () => {})`;
+  async function collectUpstreams(port: number): Promise<string> {
+    const fetchScript = `fetch("http://127.0.0.1:${port}/").then((answer) => answer.text()).then(console.log, () => {})`;
     const seen = new Set<string>();
     await eventually("both answer", () => {
-      seen.add(said(process.execPath, "-e", ask)).delete("");
+      seen.add(runSorted(process.execPath, "-e", fetchScript)).delete("");
       return seen.size > 1;
     });
     return [...seen].sort().join(" ");
@@ -281,20 +295,20 @@ http://127.0.0.1:8082 {
   test("ignores queries from a network outside GOSSIPD_DNS_ALLOW", async () => {
     const allowed = ["-bind=10.77.0.1:7951", "-dns-addr=10.77.0.1:8601", "-tag=role=odd"];
     const within = [...host.within, "env", "GOSSIPD_DNS_ALLOW=192.0.2.0/24"];
-    const closed = {
+    const restricted = {
       kind: "gossipd",
       name: "closed",
       ip: "127.0.0.8",
       within,
       args: allowed,
     } as const;
-    agents.push(await Agent.start(closed));
-    const [first = "", ...rest] = [...network.host(1).within, process.execPath, "-e", lookUp];
-    const ask = (server: string, timeout: number): string =>
+    agents.push(await Agent.start(restricted));
+    const [first = "", ...rest] = [...network.host(1).within, process.execPath, "-e", lookupScript];
+    const resolveFromPeer = (server: string, timeout: number): string =>
       execFileSync(first, [...rest, server, "here.node.gossipd", `${timeout}`], {
         encoding: "utf8",
       }).trim();
-    expect(ask("10.77.0.1:8600", 30_000)).toBe("10.77.0.1");
-    expect(ask("10.77.0.1:8601", 1_000)).toBe("ETIMEOUT");
+    expect(resolveFromPeer("10.77.0.1:8600", 30_000)).toBe("10.77.0.1");
+    expect(resolveFromPeer("10.77.0.1:8601", 1_000)).toBe("ETIMEOUT");
   });
 });

@@ -5,20 +5,20 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { gossipdBin } from "../../src/kit/agent-program.js";
 import { ManagedProcess } from "../../src/kit/program.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { Agent, allShow } from "../support/agents.js";
+import { Agent, waitForMemberStatuses } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
-import { type Host, type Loss, Network } from "../traffic/support/network.js";
+import { type DropRule, type Host, Network } from "../traffic/support/network.js";
 import { WebProcess } from "../traffic/support/web-process.js";
-import { type Diagnosed, faultsOf, wordsOf } from "./doctor-cases.js";
+import { type DoctorResult, formatFindings, listFailures } from "./doctor-cases.js";
 
 const missing = missingPrograms("ip");
-const skips = missing.length > 0 || process.getuid?.() !== 0;
+const shouldSkip = missing.length > 0 || process.getuid?.() !== 0;
 
 /** Three hosts in network namespaces. Doctor runs on the first. */
-describe.skipIf(skips)("doctor network checks", () => {
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
+describe.skipIf(shouldSkip)("doctor network checks", () => {
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
   const agents: Agent[] = [];
-  const mending: (() => void)[] = [];
+  const cleanups: (() => void)[] = [];
   const webs: WebProcess[] = [];
   let network: Network;
   let hosts: readonly [Host, Host, Host];
@@ -27,18 +27,18 @@ describe.skipIf(skips)("doctor network checks", () => {
     network = new Network(3, { connected: true });
     hosts = [network.host(0), network.host(1), network.host(2)];
     // No agent reconnects to a failed member by itself, so a partition lasts until the test heals it.
-    const config = join(folder, "agent.json");
+    const config = join(directory, "agent.json");
     writeFileSync(config, JSON.stringify({ reconnect_interval: "24h" }));
     for (const [index, { ip, within }] of hosts.entries()) {
       const join = index === 0 ? [] : [`-join=${hosts[0].ip}`];
       const args = ["-profile=local", `-config-file=${config}`, "-tag=port=8080", ...join];
       agents.push(await Agent.start({ kind: "gossipd", name: `m${index}`, ip, within, args }));
     }
-    await allShow(agents.slice(0, 1), { m1: "alive", m2: "alive" });
+    await waitForMemberStatuses(agents.slice(0, 1), { m1: "alive", m2: "alive" });
   });
 
   afterEach(async () => {
-    for (const mend of mending.splice(0)) mend();
+    for (const cleanup of cleanups.splice(0)) cleanup();
     for (const web of webs.splice(0)) await web.child.kill();
     await eventually("every agent sees all members alive", async () => {
       const views = await Promise.all(agents.map((agent) => agent.statuses()));
@@ -51,22 +51,22 @@ describe.skipIf(skips)("doctor network checks", () => {
   afterAll(async () => {
     for (const agent of agents) await agent.end();
     network?.remove();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   /** Drops the matching packets until the test ends. */
-  function lose(...losses: readonly Loss[]): void {
-    mending.push(network.lose(...losses));
+  function dropPackets(...rules: readonly DropRule[]): void {
+    cleanups.push(network.drop(...rules));
   }
 
-  async function diagnose(...flags: readonly string[]): Promise<Diagnosed> {
-    const [{ ip: own, within }] = hosts;
-    const words = ["doctor", `-rpc-addr=${own}:7373`, "-format=json", ...flags] as const;
-    const child = new ManagedProcess("doctor", [process.execPath, gossipdBin, ...words], {
+  async function runDoctorOnHost(...flags: readonly string[]): Promise<DoctorResult> {
+    const [{ ip: localIp, within }] = hosts;
+    const doctorArgs = ["doctor", `-rpc-addr=${localIp}:7373`, "-format=json", ...flags] as const;
+    const child = new ManagedProcess("doctor", [process.execPath, gossipdBin, ...doctorArgs], {
       within,
     });
     const code = (await child.exited) ?? Number.NaN;
-    return { code, ...(JSON.parse(child.combinedOutput) as Omit<Diagnosed, "code">) };
+    return { code, ...(JSON.parse(child.combinedOutput) as Omit<DoctorResult, "code">) };
   }
 
   /**
@@ -74,14 +74,17 @@ describe.skipIf(skips)("doctor network checks", () => {
    * gives each probe 900 ms, and reports a different finding if a starved agent responds later than
    * that.
    */
-  async function untilReported(finding: string, ...flags: readonly string[]): Promise<Diagnosed> {
+  async function waitForFinding(
+    finding: string,
+    ...flags: readonly string[]
+  ): Promise<DoctorResult> {
     let last = "";
     return await eventually(
       `doctor reports "${finding}"`,
       async () => {
-        const diagnosed = await diagnose(...flags);
-        last = wordsOf(diagnosed);
-        return last.includes(finding) && diagnosed;
+        const result = await runDoctorOnHost(...flags);
+        last = formatFindings(result);
+        return last.includes(finding) && result;
       },
       { last: () => last },
     );
@@ -91,8 +94,8 @@ describe.skipIf(skips)("doctor network checks", () => {
    * Writes an HAProxy config with one server on the second host and returns the flag that selects
    * it.
    */
-  function proxyWith(port: number): string {
-    const file = join(folder, "haproxy.cfg");
+  function writeProxyConfig(port: number): string {
+    const file = join(directory, "haproxy.cfg");
     writeFileSync(
       file,
       `defaults\n  mode tcp\n  timeout connect 1s\n  timeout client 1s\n  timeout server 1s\nbackend web\n  server one ${hosts[1].ip}:${port}\n`,
@@ -103,73 +106,76 @@ describe.skipIf(skips)("doctor network checks", () => {
   test("reports no problems on a healthy network", async () => {
     const reached = `${hosts[0].ip}:7946 is reached over TCP and UDP (asked of 2)`;
     await eventually("both peers confirm the address and nothing is wrong", async () => {
-      const { code, findings } = await diagnose();
+      const { code, findings } = await runDoctorOnHost();
       return code === 0 && findings.some(({ found }) => found === reached);
     });
   });
 
   test("names a peer that is reachable over TCP but not UDP", async () => {
     for (const from of [hosts[0], hosts[2]]) {
-      lose({ from, to: hosts[1], protocol: "udp", port: 7_946 });
+      dropPackets({ from, to: hosts[1], protocol: "udp", port: 7_946 });
     }
-    const said = await untilReported(`m1 at ${hosts[1].ip}:7946: UDP does not get through`);
-    expect(said.code).toBe(1);
+    const result = await waitForFinding(`m1 at ${hosts[1].ip}:7946: UDP does not get through`);
+    expect(result.code).toBe(1);
   });
 
   test("reports that inbound UDP to the local host is blocked", async () => {
     for (const from of [hosts[1], hosts[2]]) {
-      lose({ from, to: hosts[0], protocol: "udp", port: 7_946 });
+      dropPackets({ from, to: hosts[0], protocol: "udp", port: 7_946 });
     }
-    const said = await untilReported(
+    const result = await waitForFinding(
       "none of m1, m2 is heard, though they answer when they are asked directly",
     );
-    expect(wordsOf(said)).toContain("UDP packets to the gossip port of this machine do not arrive");
+    expect(formatFindings(result)).toContain(
+      "UDP packets to the gossip port of this machine do not arrive",
+    );
   });
 
   test("names a single peer whose UDP packets do not arrive", async () => {
-    lose({ from: hosts[2], to: hosts[0], protocol: "udp", port: 7_946 });
-    await untilReported("no confirmation from m2");
+    dropPackets({ from: hosts[2], to: hosts[0], protocol: "udp", port: 7_946 });
+    await waitForFinding("no confirmation from m2");
   });
 
   test("distinguishes a remote service that is stopped, on another port, bound to loopback or firewalled", async () => {
-    const none = wordsOf(await diagnose(proxyWith(8080)));
-    expect(none).toContain(`server web/one at ${hosts[1].ip}:8080\nconnection refused`);
-    expect(none).toContain("start the service on m1");
+    const notRunning = formatFindings(await runDoctorOnHost(writeProxyConfig(8080)));
+    expect(notRunning).toContain(`server web/one at ${hosts[1].ip}:8080\nconnection refused`);
+    expect(notRunning).toContain("start the service on m1");
     const { ip: address, within } = hosts[1];
     webs.push(await WebProcess.start({ name: "m1", ip: address, port: 8081, within }));
-    const wrong = wordsOf(await diagnose(proxyWith(8080)));
-    expect(wrong).toContain("the port may be wrong: 8081 is open on m1, and 8080 is not");
-    expect(wrong).toContain("on m1: gossipd tags -set port=8081");
+    const wrongPort = formatFindings(await runDoctorOnHost(writeProxyConfig(8080)));
+    expect(wrongPort).toContain("the port may be wrong: 8081 is open on m1, and 8080 is not");
+    expect(wrongPort).toContain("on m1: gossipd tags -set port=8081");
     webs.push(await WebProcess.start({ name: "m1", ip: "127.0.0.1", port: 8082, within }));
-    const narrow = wordsOf(await diagnose(proxyWith(8082)));
-    expect(narrow).toContain("on m1 the service listens on port 8082 of 127.0.0.1 alone");
-    lose({ from: hosts[0], to: hosts[1], protocol: "tcp", port: 8081 });
-    const lost = await diagnose(proxyWith(8081));
-    expect(wordsOf(lost)).toContain("does not answer: packets to it get lost");
-    expect(wordsOf(lost)).toContain("let TCP port 8081 through on m1");
-    expect(faultsOf(lost).at(-1)).toMatch(/^pool: .*HAProxy answers 503/);
+    const loopbackOnly = formatFindings(await runDoctorOnHost(writeProxyConfig(8082)));
+    expect(loopbackOnly).toContain("on m1 the service listens on port 8082 of 127.0.0.1 alone");
+    dropPackets({ from: hosts[0], to: hosts[1], protocol: "tcp", port: 8081 });
+    const firewalled = await runDoctorOnHost(writeProxyConfig(8081));
+    expect(formatFindings(firewalled)).toContain("does not answer: packets to it get lost");
+    expect(formatFindings(firewalled)).toContain("let TCP port 8081 through on m1");
+    expect(listFailures(firewalled).at(-1)).toMatch(/^pool: .*HAProxy answers 503/);
   });
 
   test("reports a partition when a failed member still responds", async () => {
     // m2 answers probes, but cannot send to a gossip port, so its refutation reaches nobody.
-    for (const protocol of ["udp", "tcp"] as const) lose({ from: hosts[2], protocol, port: 7_946 });
+    for (const protocol of ["udp", "tcp"] as const)
+      dropPackets({ from: hosts[2], protocol, port: 7_946 });
     const endIsolation = network.isolate(hosts[2], 7_946);
     try {
-      await allShow(agents.slice(0, 2), { m2: "failed" });
+      await waitForMemberStatuses(agents.slice(0, 2), { m2: "failed" });
     } finally {
       endIsolation();
     }
-    const said = await untilReported("is taken for failed, but an agent answers there");
-    expect(wordsOf(said)).toContain(
+    const result = await waitForFinding("is taken for failed, but an agent answers there");
+    expect(formatFindings(result)).toContain(
       `gossipd join -rpc-addr=${hosts[0].ip}:7373 ${hosts[2].ip}:7946`,
     );
   });
 
   test("reports a failed member whose host accepts connections but does not respond", async () => {
     agents[2]?.freeze();
-    mending.push(() => agents[2]?.thaw());
-    await allShow(agents.slice(0, 1), { m2: "failed" });
-    const stopped = wordsOf(await diagnose());
+    cleanups.push(() => agents[2]?.thaw());
+    await waitForMemberStatuses(agents.slice(0, 1), { m2: "failed" });
+    const stopped = formatFindings(await runDoctorOnHost());
     expect(stopped).toMatch(/member m2 at \S+\nis taken for failed, and does not answer \(mute\)/);
   });
 });

@@ -17,10 +17,16 @@ import { freshNet } from "../../src/kit/loopback.js";
 import { ManagedProcess } from "../../src/kit/program.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
-import { Agent, allShow } from "../support/agents.js";
+import { Agent, waitForMemberStatuses } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 import { defaultsSection, globalSection, Haproxy } from "../traffic/support/haproxy.js";
-import { diagnose, diagnosis, faultsOf, path, wordsOf } from "./doctor-cases.js";
+import {
+  formatFindings,
+  listFailures,
+  pathWithSbin,
+  runDoctor,
+  runDoctorText,
+} from "./doctor-cases.js";
 
 const missing = missingPrograms("haproxy", "serf", "socat");
 
@@ -28,7 +34,7 @@ const missing = missingPrograms("haproxy", "serf", "socat");
  * A TCP service that needs an executable, a config file and a data directory, so that tests can
  * break each one.
  */
-const program = `#!${process.execPath}
+const serviceScript = `#!${process.execPath}
 const { readFileSync, statSync } = require("node:fs");
 const [config, data, host, port] = process.argv.slice(2);
 readFileSync(config.slice("--config=".length));
@@ -40,7 +46,7 @@ describe.skipIf(missing.length > 0)(
   "doctor with TCP services behind a handler-managed HAProxy",
   () => {
     const ip = freshNet();
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-doctor-"));
     const agents: Agent[] = [];
     let services: ManagedProcess[] = [];
     let haproxy: Haproxy;
@@ -53,32 +59,32 @@ describe.skipIf(missing.length > 0)(
     beforeAll(async () => {
       haproxy = await Haproxy.start({
         ip: ip(1),
-        text: (place) => `${globalSection(place)}
+        renderConfig: (layout) => `${globalSection(layout)}
 ${defaultsSection.replace("mode http", "mode tcp").replace(/ *(timeout http-|retry-on|option idle).*\n/g, "")}
 frontend users
-    bind ${place.ip}:${place.port}
+    bind ${layout.ip}:${layout.port}
     default_backend cache
 backend cache
     # gossipd begin
     # gossipd end
 `,
       });
-      const command = join(folder, "gossipd");
+      const command = join(directory, "gossipd");
       writeFileSync(command, `#!/bin/sh\nexec '${process.execPath}' '${gossipdBin}' "$@"\n`, {
         mode: 0o755,
       });
       lb = await start("lb", 1, [`-event-handler=*=${handlersDir}haproxy.sh`], {
         GOSSIPD: command,
         BACKEND_ROLE: "cache",
-        HAPROXY_CFG: haproxy.place.config,
-        HAPROXY_MASTER_SOCKET: haproxy.place.masterSocket,
+        HAPROXY_CFG: haproxy.layout.config,
+        HAPROXY_MASTER_SOCKET: haproxy.layout.masterSocket,
         HAPROXY_SERVER_OPTIONS: "check inter 200ms",
-        PATH: path,
+        PATH: pathWithSbin,
       });
       for (const { host, name, port } of webs) {
         await start(name, host, ["-tag=role=cache", `-tag=port=${port}`, `-join=${lb.gossip}`]);
       }
-      await allShow([lb], { cache1: "alive", cache2: "alive" });
+      await waitForMemberStatuses([lb], { cache1: "alive", cache2: "alive" });
       await eventually("both are in HAProxy", async () => (await haproxy.servers()).length === 2);
     });
 
@@ -89,8 +95,8 @@ backend cache
 
     afterAll(async () => {
       for (const agent of agents) await agent.end();
-      await haproxy?.end();
-      rmSync(folder, { recursive: true, force: true });
+      await haproxy?.stop();
+      rmSync(directory, { recursive: true, force: true });
     });
 
     async function start(
@@ -106,20 +112,24 @@ backend cache
 
     /** Installs the service's files in a fresh directory. */
     function install(name: string): string {
-      const place = join(folder, name);
-      rmSync(place, { recursive: true, force: true });
-      for (const part of ["bin", "config", "data"])
-        mkdirSync(join(place, part), { recursive: true });
-      writeFileSync(join(place, "bin/server.cjs"), program, { mode: 0o755 });
-      writeFileSync(join(place, "config/cache.yaml"), "");
-      return place;
+      const installDirectory = join(directory, name);
+      rmSync(installDirectory, { recursive: true, force: true });
+      for (const subdirectory of ["bin", "config", "data"])
+        mkdirSync(join(installDirectory, subdirectory), { recursive: true });
+      writeFileSync(join(installDirectory, "bin/server.cjs"), serviceScript, { mode: 0o755 });
+      writeFileSync(join(installDirectory, "config/cache.yaml"), "");
+      return installDirectory;
     }
 
-    function commandOf(place: string, host: string, port: number): readonly [string, ...string[]] {
+    function serviceCommand(
+      directory: string,
+      host: string,
+      port: number,
+    ): readonly [string, ...string[]] {
       return [
-        join(place, "bin/server.cjs"),
-        `--config=${place}/config/cache.yaml`,
-        `--data-dir=${place}/data`,
+        join(directory, "bin/server.cjs"),
+        `--config=${directory}/config/cache.yaml`,
+        `--data-dir=${directory}/data`,
         `--host=${host}`,
         `--port=${port}`,
       ];
@@ -129,19 +139,22 @@ backend cache
      * Installs the services, breaks each with `corrupt` and tries to start it. Returns the
      * `-service` flags for doctor.
      */
-    async function begin(spoil: (place: string) => void, shift = 0): Promise<readonly string[]> {
+    async function startServices(
+      corrupt: (directory: string) => void,
+      portOffset = 0,
+    ): Promise<readonly string[]> {
       const flags: string[] = [];
       for (const { host, name, port } of webs) {
-        const place = install(name);
-        spoil(place);
-        const command = commandOf(place, ip(host), port + shift);
+        const directory = install(name);
+        corrupt(directory);
+        const command = serviceCommand(directory, ip(host), port + portOffset);
         const service = new ManagedProcess(name, command);
         services.push(service);
         await Promise.race([
           service.ended,
           eventually(`${name} listens`, () => service.combinedOutput.includes("listens")),
         ]);
-        flags.push(`-service=${commandOf(place, ip(host), port).join(" ")}`);
+        flags.push(`-service=${serviceCommand(directory, ip(host), port).join(" ")}`);
       }
       return flags;
     }
@@ -151,57 +164,60 @@ backend cache
       onTestFinished(() => renameSync(`${file}.kept`, file));
     }
 
-    const asked = (): readonly string[] => [`-rpc-addr=${lb.rpc}`];
+    const rpcFlags = (): readonly string[] => [`-rpc-addr=${lb.rpc}`];
 
     test("reports no failures when all services are healthy", async () => {
-      const flags = await begin(() => {});
+      const flags = await startServices(() => {});
       await eventually("HAProxy takes them for up", async () =>
         (await haproxy.servers()).every(({ up }) => up),
       );
-      const said = await diagnose([...asked(), ...flags]);
-      expect(faultsOf(said)).toEqual([]);
-      expect({ code: said.code, verdict: said.verdict }).toEqual({ code: 0, verdict: "well" });
+      const result = await runDoctor([...rpcFlags(), ...flags]);
+      expect(listFailures(result)).toEqual([]);
+      expect({ code: result.code, verdict: result.verdict }).toEqual({ code: 0, verdict: "well" });
     });
 
     test.for([
       {
         name: "whose program is missing",
-        spoil: (place: string) => renameSync(`${place}/bin/server.cjs`, `${place}/bin/other`),
+        spoil: (directory: string) =>
+          renameSync(`${directory}/bin/server.cjs`, `${directory}/bin/other`),
         first: /^service: program .*bin\/server\.cjs: there is no such file$/,
         remedy: "bin/server.cjs",
       },
       {
         name: "whose program is not executable",
-        spoil: (place: string) => chmodSync(`${place}/bin/server.cjs`, 0o644),
+        spoil: (directory: string) => chmodSync(`${directory}/bin/server.cjs`, 0o644),
         first: /^service: program .*: is not executable$|^service: service .*: is not executable$/,
         remedy: "chmod +x",
       },
       {
         name: "whose configuration is missing",
-        spoil: (place: string) =>
-          renameSync(`${place}/config/cache.yaml`, `${place}/config/node1.yaml`),
+        spoil: (directory: string) =>
+          renameSync(`${directory}/config/cache.yaml`, `${directory}/config/node1.yaml`),
         first: /^service: --config .*cache\.yaml: there is no such file$/,
         remedy: "config/node1.yaml",
       },
       {
         name: "whose folder is missing",
-        spoil: (place: string) => rmSync(`${place}/data`, { recursive: true }),
+        spoil: (directory: string) => rmSync(`${directory}/data`, { recursive: true }),
         first: /^service: --data-dir .*data: there is no such folder$/,
         remedy: "mkdir -p",
       },
     ])("reports services $name before the resulting 503", async ({ first, remedy, spoil }) => {
-      const flags = await begin(spoil);
-      const said = await diagnose([...asked(), ...flags]);
-      expect(said.code).toBe(1);
-      expect(faultsOf(said)[0]).toMatch(first);
-      expect(said.findings[0]?.remedy.join("\n")).toContain(remedy);
-      expect(faultsOf(said).at(-1)).toMatch(/^pool: backend cache of .*: HAProxy answers 503/);
+      const flags = await startServices(spoil);
+      const result = await runDoctor([...rpcFlags(), ...flags]);
+      expect(result.code).toBe(1);
+      expect(listFailures(result)[0]).toMatch(first);
+      expect(result.findings[0]?.remedy.join("\n")).toContain(remedy);
+      expect(listFailures(result).at(-1)).toMatch(
+        /^pool: backend cache of .*: HAProxy answers 503/,
+      );
     });
 
     test("suggests a nearby open port when a service does not listen on its tagged port", async () => {
-      await begin(() => {}, 1);
-      const said = await diagnose(asked());
-      const [first, second] = said.findings;
+      await startServices(() => {}, 1);
+      const result = await runDoctor(rpcFlags());
+      const [first, second] = result.findings;
       const { host, port } = webs[0] ?? { host: 0, port: 0 };
       expect(first?.about).toBe(`server cache/cache1 at ${ip(host)}:${port}`);
       expect(first?.cause).toContain(`the port may be wrong: ${port + 1} (`);
@@ -212,7 +228,7 @@ backend cache
     });
 
     test("starts the report with the 503 and its remedies when all services are down", async () => {
-      const text = await diagnosis(asked());
+      const text = await runDoctorText(rpcFlags());
       expect(text).toMatch(
         /^backend cache of \S+: HAProxy answers 503, since none of its 2 servers accepts connections\n/,
       );
@@ -227,60 +243,64 @@ backend cache
       onTestFinished(() => void service.close());
       await once(service, "listening");
       const { port } = service.address() as AddressInfo;
-      const config = join(folder, "loopback.cfg");
+      const config = join(directory, "loopback.cfg");
       writeFileSync(
         config,
         `${defaultsSection}backend cache\n    server cache1 ${ip(11)}:${port}\n`,
       );
-      expect(wordsOf(await diagnose([...asked(), `-proxy-config=${config}`]))).toContain(
+      expect(formatFindings(await runDoctor([...rpcFlags(), `-proxy-config=${config}`]))).toContain(
         `listens on port ${port} of 127.0.0.1 alone`,
       );
     });
 
     test("reports differences between the config file and the running HAProxy", async () => {
-      const { config } = haproxy.place;
+      const { config } = haproxy.layout;
       restoreAfterTest(config);
-      const text = `${globalSection(haproxy.place)}${defaultsSection}
+      const text = `${globalSection(haproxy.layout)}${defaultsSection}
 frontend users
-    bind ${haproxy.place.ip}:${haproxy.place.port}
+    bind ${haproxy.layout.ip}:${haproxy.layout.port}
     default_backend cache
 backend cache
-    server other ${ip(1)}:${haproxy.place.port}
+    server other ${ip(1)}:${haproxy.layout.port}
 `;
       writeFileSync(config, text);
-      const said = await diagnose(asked());
-      expect(faultsOf(said).join("\n")).toMatch(
+      const result = await runDoctor(rpcFlags());
+      expect(listFailures(result).join("\n")).toMatch(
         /reload: .*cache\/other is in the file alone; cache\/cache1 is in the process alone/,
       );
-      expect(wordsOf(said)).toContain("alive with role=cache, but not in the file: cache1, cache2");
-      expect(wordsOf(said)).toContain(`gossipd handlers log -rpc-addr=${lb.rpc}`);
-      expect(wordsOf(said)).toContain(`echo reload | socat - ${haproxy.place.masterSocket}`);
+      expect(formatFindings(result)).toContain(
+        "alive with role=cache, but not in the file: cache1, cache2",
+      );
+      expect(formatFindings(result)).toContain(`gossipd handlers log -rpc-addr=${lb.rpc}`);
+      expect(formatFindings(result)).toContain(
+        `echo reload | socat - ${haproxy.layout.masterSocket}`,
+      );
     });
 
     test("quotes HAProxy's error for an invalid config and reports a missing one", async () => {
-      const { config } = haproxy.place;
+      const { config } = haproxy.layout;
       restoreAfterTest(config);
       writeFileSync(config, "global\ndefaults\nfrontend x\n    bindd *:80\n");
-      const refused = await diagnose(asked());
+      const refused = await runDoctor(rpcFlags());
       rmSync(config);
-      const gone = await diagnose(asked());
-      expect(faultsOf(refused)[0]).toMatch(
+      const gone = await runDoctor(rpcFlags());
+      expect(listFailures(refused)[0]).toMatch(
         /^proxy-config: .*HAProxy refuses .*unknown keyword 'bindd'/,
       );
-      expect(wordsOf(refused)).toContain(`change line 4 of ${config}: bindd *:80`);
-      expect(faultsOf(gone)[0]).toBe(`proxy-config: ${config}: there is no such file`);
+      expect(formatFindings(refused)).toContain(`change line 4 of ${config}: bindd *:80`);
+      expect(listFailures(gone)[0]).toBe(`proxy-config: ${config}: there is no such file`);
     });
 
     test("reports an agent without a handler and an agent whose handler fails", async () => {
       const none = await start("none", 20, [`-join=${lb.gossip}`]);
-      const proxy = `-proxy-config=${haproxy.place.config}`;
-      expect(wordsOf(await diagnose([`-rpc-addr=${none.rpc}`, proxy]))).toContain(
+      const proxy = `-proxy-config=${haproxy.layout.config}`;
+      expect(formatFindings(await runDoctor([`-rpc-addr=${none.rpc}`, proxy]))).toContain(
         "nobody writes servers into it",
       );
-      const script = join(folder, "broken.sh");
+      const script = join(directory, "broken.sh");
       writeFileSync(
         script,
-        `#!/bin/sh\ncfg=${haproxy.place.config}\nexec /opt/nowhere/template-tool > $cfg\n`,
+        `#!/bin/sh\ncfg=${haproxy.layout.config}\nexec /opt/nowhere/template-tool > $cfg\n`,
         { mode: 0o755 },
       );
       const broken = await start("broken", 21, [
@@ -288,8 +308,8 @@ backend cache
         `-join=${lb.gossip}`,
       ]);
       await eventually("its journal has a run that failed", async () => {
-        const said = await diagnose([`-rpc-addr=${broken.rpc}`, proxy]);
-        return wordsOf(said).includes("a program or file that it names was not found");
+        const result = await runDoctor([`-rpc-addr=${broken.rpc}`, proxy]);
+        return formatFindings(result).includes("a program or file that it names was not found");
       });
       await Promise.all([none, broken].map((agent) => agent.cli(["leave"])));
     });
@@ -299,37 +319,37 @@ backend cache
         kind: "serf",
         name: "serf",
         ip: ip(23),
-        args: [`-event-handler=*=${folder}/none.sh`, `-join=${lb.gossip}`],
+        args: [`-event-handler=*=${directory}/none.sh`, `-join=${lb.gossip}`],
       });
       agents.push(agent);
-      await allShow([agent], { cache1: "alive", cache2: "alive" });
-      const said = await diagnose([
+      await waitForMemberStatuses([agent], { cache1: "alive", cache2: "alive" });
+      const result = await runDoctor([
         `-rpc-addr=${agent.rpc}`,
-        `-proxy-config=${haproxy.place.config}`,
+        `-proxy-config=${haproxy.layout.config}`,
       ]);
-      expect(faultsOf(said)).toContain(
-        `handler: handler *=${folder}/none.sh: there is no such file`,
+      expect(listFailures(result)).toContain(
+        `handler: handler *=${directory}/none.sh: there is no such file`,
       );
-      expect(said.findings.map(({ found }) => found)).toContain(
+      expect(result.findings.map(({ found }) => found)).toContain(
         "it runs, as member serf (one of Serf's, or an older gossipd)",
       );
-      expect(said.findings.map(({ found }) => found)).toContain(
+      expect(result.findings.map(({ found }) => found)).toContain(
         `${agent.gossip} is reached over TCP and UDP (asked of 3)`,
       );
       await agent.end();
     });
 
     test("reports an agent that is not running and one that requires an auth token", async () => {
-      const token = join(folder, "token.json");
+      const token = join(directory, "token.json");
       writeFileSync(token, '{"rpc_auth": "secret"}');
-      const gone = await diagnose([`-rpc-addr=${ip(99)}:7373`]);
-      expect(faultsOf(gone)[0]).toMatch(/^agent: .*it is not running: /);
+      const gone = await runDoctor([`-rpc-addr=${ip(99)}:7373`]);
+      expect(listFailures(gone)[0]).toMatch(/^agent: .*it is not running: /);
       const guarded = await start("guarded", 22, [`-config-file=${token}`]);
-      const refused = await diagnose([`-rpc-addr=${guarded.rpc}`]);
-      expect(faultsOf(refused)[0]).toMatch(/^agent: .*it refuses us/);
-      const well = await diagnose([`-rpc-addr=${guarded.rpc}`, "-rpc-auth=secret"]);
-      expect(faultsOf(well)).toEqual([]);
-      expect(JSON.stringify(well)).not.toContain("secret");
+      const refused = await runDoctor([`-rpc-addr=${guarded.rpc}`]);
+      expect(listFailures(refused)[0]).toMatch(/^agent: .*it refuses us/);
+      const authorized = await runDoctor([`-rpc-addr=${guarded.rpc}`, "-rpc-auth=secret"]);
+      expect(listFailures(authorized)).toEqual([]);
+      expect(JSON.stringify(authorized)).not.toContain("secret");
     });
   },
 );

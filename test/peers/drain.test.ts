@@ -8,9 +8,9 @@ import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
 import { handlersDir } from "../bundled-handlers/sandbox.js";
 import { Agent, type CliResult, runCli } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
-import { Haproxy, inService } from "../traffic/support/haproxy.js";
-import { Load } from "../traffic/support/load-client.js";
-import { reportLine } from "../traffic/support/load-record.js";
+import { Haproxy, isInService } from "../traffic/support/haproxy.js";
+import { LoadGenerator } from "../traffic/support/load-client.js";
+import { formatLoadReport } from "../traffic/support/load-record.js";
 import { WebProcess } from "../traffic/support/web-process.js";
 
 const missing = missingPrograms("serf", "haproxy", "socat");
@@ -21,36 +21,39 @@ const missing = missingPrograms("serf", "haproxy", "socat");
  */
 describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => {
   const ip = freshNet();
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-drain-"));
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-drain-"));
   const agents: Agent[] = [];
   const webs: WebProcess[] = [];
-  let hosts = 2;
+  let hostCount = 2;
   let proxies: readonly [Haproxy, Haproxy];
   let builtIn: Agent;
-  let byShell: Agent;
+  let shellManaged: Agent;
 
   beforeAll(async () => {
-    const [one, other] = [await Haproxy.start({ ip: ip(1) }), await Haproxy.start({ ip: ip(2) })];
-    proxies = [one, other];
+    const [builtInProxy, shellProxy] = [
+      await Haproxy.start({ ip: ip(1) }),
+      await Haproxy.start({ ip: ip(2) }),
+    ];
+    proxies = [builtInProxy, shellProxy];
     const pool = { name: "web", members: "role=web", server_options: "check" };
     const edge = {
       name: "edge",
       kind: "haproxy",
-      config: one.place.config,
-      master_socket: one.place.masterSocket,
+      config: builtInProxy.layout.config,
+      master_socket: builtInProxy.layout.masterSocket,
       pools: [pool],
     };
-    const lb = { state_dir: join(folder, "lb"), settle_time: "200ms", balancers: [edge] };
-    const config = join(folder, "agent.json");
+    const lb = { state_dir: join(directory, "lb"), settle_time: "200ms", balancers: [edge] };
+    const config = join(directory, "agent.json");
     writeFileSync(config, JSON.stringify({ load_balancer: lb }));
     const path = { PATH: `${process.env.PATH}:/usr/sbin:/sbin` };
     builtIn = await start("gossipd", "lb1", 1, [`-config-file=${config}`], path);
-    const command = join(folder, "gossipd");
+    const command = join(directory, "gossipd");
     writeFileSync(command, `#!/bin/sh\nexec '${process.execPath}' '${gossipdBin}' "$@"\n`, {
       mode: 0o755,
     });
     const events = "member-join,member-leave,member-failed,member-update,member-reap";
-    byShell = await start(
+    shellManaged = await start(
       "serf",
       "lb2",
       2,
@@ -64,12 +67,12 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
         ...path,
         GOSSIPD: command,
         SERF_RPC_ADDR: `${ip(2)}:7373`,
-        HAPROXY_CFG: other.place.config,
+        HAPROXY_CFG: shellProxy.layout.config,
         HAPROXY_BEGIN: "# gossipd begin web",
         HAPROXY_END: "# gossipd end web",
         HAPROXY_SERVER_OPTIONS: "check",
-        HAPROXY_SOCKET: other.place.statsSocket,
-        HAPROXY_MASTER_SOCKET: other.place.masterSocket,
+        HAPROXY_SOCKET: shellProxy.layout.statsSocket,
+        HAPROXY_MASTER_SOCKET: shellProxy.layout.masterSocket,
       },
     );
   });
@@ -81,8 +84,8 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
 
   afterAll(async () => {
     for (const agent of agents) await agent.end();
-    for (const proxy of proxies) await proxy.end();
-    rmSync(folder, { recursive: true, force: true });
+    for (const proxy of proxies) await proxy.stop();
+    rmSync(directory, { recursive: true, force: true });
   });
 
   async function start(
@@ -99,44 +102,51 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
 
   /** Starts a web server and its agent, and waits until both proxies serve it. */
   async function startNode(kind: Agent["kind"], name: string, args: readonly string[] = []) {
-    hosts += 1;
-    const web = await WebProcess.start({ name, ip: ip(hosts) });
+    hostCount += 1;
+    const web = await WebProcess.start({ name, ip: ip(hostCount) });
     webs.push(web);
     const tags = ["-tag=role=web", `-tag=port=${web.port}`];
-    const agent = await start(kind, name, hosts, [...tags, `-join=${builtIn.gossip}`, ...args]);
-    for (const proxy of proxies) await served(proxy, web, true);
+    const agent = await start(kind, name, hostCount, [...tags, `-join=${builtIn.gossip}`, ...args]);
+    for (const proxy of proxies) await waitForServed(proxy, web, true);
     return { agent, web };
   }
 
-  async function served(proxy: Haproxy, { ip: address, port }: WebProcess, is: boolean) {
-    await eventually(`${address} is ${is ? "" : "not "}served at ${proxy.place.ip}`, async () => {
-      const servers = await proxy.servers();
-      const own = servers.filter((server) => server.ip === address && server.port === port);
-      return own.some((server) => inService(server) && server.up) === is;
-    });
+  async function waitForServed(
+    proxy: Haproxy,
+    { ip: address, port }: WebProcess,
+    isServed: boolean,
+  ) {
+    await eventually(
+      `${address} is ${isServed ? "" : "not "}served at ${proxy.layout.ip}`,
+      async () => {
+        const servers = await proxy.servers();
+        const matching = servers.filter((server) => server.ip === address && server.port === port);
+        return matching.some((server) => isInService(server) && server.up) === isServed;
+      },
+    );
   }
 
   /** Sends requests to both proxies, and resolves when `server` has answered through each of them. */
-  async function startLoad(server: string): Promise<readonly Load[]> {
+  async function startLoad(server: string): Promise<readonly LoadGenerator[]> {
     const clients = { fresh: 2, kept: 4, post: 2, slow: 2 };
     const loads = proxies.map(({ target }) =>
-      Load.start({ target, clients, rate: 200, patience: defaultWaitTimeout }),
+      LoadGenerator.start({ target, clients, rate: 200, requestTimeout: defaultWaitTimeout }),
     );
     onTestFinished(async () => {
       await Promise.all(loads.map((load) => load.stop()));
     });
     await eventually(`${server} answers through both proxies`, () =>
-      loads.every((load) => load.answered(server) > 0),
+      loads.every((load) => load.responseCount(server) > 0),
     );
     return loads;
   }
 
   /** Lets each proxy handle 100 more requests, then checks that none was lost since the start. */
-  async function expectNoLoss(loads: readonly Load[]): Promise<void> {
-    for (const load of loads) await load.more(100);
+  async function expectNoLoss(loads: readonly LoadGenerator[]): Promise<void> {
+    for (const load of loads) await load.waitForRequests(100);
     for (const load of loads) {
       const report = await load.stop();
-      process.stdout.write(`${reportLine(report)}\n`);
+      process.stdout.write(`${formatLoadReport(report)}\n`);
       expect(report.losses).toEqual({});
     }
   }
@@ -151,18 +161,18 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
     await startNode("gossipd", "web1");
     const { agent, web } = await startNode("gossipd", "web2", ["-drain-timeout=2m"]);
     const loads = await startLoad("web2");
-    const begun = performance.now();
+    const startedAt = performance.now();
     agent.signal("SIGTERM");
     expect(await agent.exited).toBe(0);
     await web.child.stop();
-    const took = performance.now() - begun;
-    process.stdout.write(`left ${took.toFixed(0)} ms after the signal\n`);
+    const elapsed = performance.now() - startedAt;
+    process.stdout.write(`left ${elapsed.toFixed(0)} ms after the signal\n`);
     await expectNoLoss(loads);
-    const told = /load balancer sends no requests here balancer=(\w+) member=(\w+) state=out/g;
-    expect([...agent.output.matchAll(told)].map(([, ...names]) => names.join()).sort()).toEqual([
-      "edge,lb1",
-      "haproxy,lb2",
-    ]);
+    const drainedPattern =
+      /load balancer sends no requests here balancer=(\w+) member=(\w+) state=out/g;
+    expect(
+      [...agent.output.matchAll(drainedPattern)].map(([, ...names]) => names.join()).sort(),
+    ).toEqual(["edge,lb1", "haproxy,lb2"]);
   });
 
   test("the drain and ready commands remove and restore a server without lost requests", async () => {
@@ -178,12 +188,12 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
     });
     await web.child.stop();
     await expectNoLoss(loads);
-    const again = await WebProcess.start({ name: "web4", ip: web.ip, port: web.port });
-    webs.push(again);
+    const restarted = await WebProcess.start({ name: "web4", ip: web.ip, port: web.port });
+    webs.push(restarted);
     const ready = await changeState("ready", "web4");
     expect(ready.stdout).toContain("web4 gets requests\n");
     expect(ready.code).toBe(0);
-    for (const proxy of proxies) await served(proxy, again, true);
+    for (const proxy of proxies) await waitForServed(proxy, restarted, true);
   });
 
   test("a Serf agent drains itself with a tag and the lb-drained query", async () => {
@@ -199,7 +209,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
     // Serf's client always waits for the whole timeout, and drops later answers. The timeout grows
     // with each poll so that the shell handler can meet it on a machine of any speed.
     let queryTimeout = 0;
-    const said = async (): Promise<string[]> => {
+    const queryDrainStates = async (): Promise<string[]> => {
       queryTimeout += 1_000;
       const flags = [`-rpc-addr=${agent.rpc}`, "-no-ack", "-format=json", "-tag=balancer=."];
       const args = ["query", ...flags, `-timeout=${queryTimeout}ms`, "lb-drained", "web6"];
@@ -213,7 +223,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
     await eventually(
       "both let it go",
       async () => {
-        last = await said();
+        last = await queryDrainStates();
         return last.join() === "lb1 out,lb2 out";
       },
       { last: () => last },
@@ -225,7 +235,7 @@ describe.skipIf(missing.length > 0)("drain acknowledgement by balancers", () => 
 
   test("stops waiting for a balancer once its member is declared failed", async () => {
     const { agent } = await startNode("gossipd", "web7", ["-drain-timeout=2m"]);
-    byShell.signal("SIGKILL");
+    shellManaged.signal("SIGKILL");
     agent.signal("SIGTERM");
     expect(await agent.exited).toBe(0);
     expect(agent.output).toMatch(/balancer=edge member=lb1 state=out/);

@@ -27,7 +27,7 @@ interface Outcome {
 }
 
 /** Calls for which gossipd deliberately differs from Serf. */
-const better: Readonly<Record<string, Outcome>> = {
+const intentionalDifferences: Readonly<Record<string, Outcome>> = {
   // Serf closes the connection without an error, whereas gossipd reports the invalid pattern.
   "MembersFiltered by what is no pattern": {
     call: "MembersFiltered by what is no pattern",
@@ -43,7 +43,7 @@ const better: Readonly<Record<string, Outcome>> = {
   },
 };
 
-function missing(): boolean {
+function isToolchainMissing(): boolean {
   if (missingPrograms("serf", "go").length > 0) return true;
   if (existsSync(clientPackage)) return false;
   if (process.env.CI === "true") throw new Error(`not installed: ${clientPackage}`);
@@ -51,16 +51,16 @@ function missing(): boolean {
   return true;
 }
 
-describe.skipIf(missing())("Serf's Go client package", () => {
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-go-"));
-  const program = join(folder, "go-client");
+describe.skipIf(isToolchainMissing())("Serf's Go client package", () => {
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-go-"));
+  const program = join(directory, "go-client");
   const agents: Agent[] = [];
   const outcomes = new Map<AgentKind, Outcome[]>();
 
   /** Runs the client against two agents of one kind and normalises the addresses in its output. */
-  async function ask(kind: AgentKind): Promise<number | null> {
+  async function runClient(kind: AgentKind): Promise<number | null> {
     const ip = freshNet();
-    const config = join(folder, `${kind}.json`);
+    const config = join(directory, `${kind}.json`);
     writeFileSync(config, JSON.stringify({ rpc_auth: "secret" }));
     const encrypt = `-encrypt=${firstKey}`;
     const [main, peer] = await Promise.all([
@@ -83,8 +83,8 @@ describe.skipIf(missing())("Serf's Go client package", () => {
       `-second=${secondKey}`,
       `-contradicted=${kind === "serf" ? "leaving" : "alive"}`,
     ]);
-    const alike = stdout.replaceAll(ip(0).slice(0, -1), "127.0.0.");
-    const lines = alike.trimEnd().split("\n");
+    const normalized = stdout.replaceAll(ip(0).slice(0, -1), "127.0.0.");
+    const lines = normalized.trimEnd().split("\n");
     outcomes.set(
       kind,
       lines.map((line) => JSON.parse(line) as Outcome),
@@ -100,21 +100,21 @@ describe.skipIf(missing())("Serf's Go client package", () => {
         GO111MODULE: "off",
         GOPATH: goPath,
         GOFLAGS: "",
-        GOCACHE: join(folder, "cache"),
+        GOCACHE: join(directory, "cache"),
       },
     });
-    const exits = await Promise.all([ask("serf"), ask("gossipd")]);
+    const exits = await Promise.all([runClient("serf"), runClient("gossipd")]);
     expect(exits).toEqual([0, 0]);
   }, 600_000);
 
   afterAll(async () => {
     for (const agent of agents) await agent.end();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   test("every call has the same outcome with gossipd as with Serf", () => {
     const expected = (outcomes.get("serf") as Outcome[]).map(
-      (outcome) => better[outcome.call] ?? outcome,
+      (outcome) => intentionalDifferences[outcome.call] ?? outcome,
     );
     expect(outcomes.get("gossipd")).toEqual(expected);
   });

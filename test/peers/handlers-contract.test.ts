@@ -14,7 +14,7 @@ import { missingPrograms } from "../support/programs.js";
  * A handler that records its input. It appends stdin to `SELF.EVENT.in` and overwrites
  * `SELF.EVENT.env` with its environment.
  */
-const record = [
+const recordingScript = [
   'cd "$DIR" || exit; f=$SERF_SELF_NAME.$SERF_EVENT',
   'if [ "$SERF_QUERY_NAME" = barrier ]; then exec echo reached; fi',
   "env | grep ^SERF_ | grep -v -e ^SERF_SELF_NAME= -e ^SERF_MEMBER_PORTS= -e ^SERF_RPC_ADDR= | sort >$f.env",
@@ -40,7 +40,7 @@ async function openQuery(agent: Agent, name: string): Promise<Replies> {
   const client = await RpcClient.connect({ host: agent.ip, port: rpcPort, authKey: "" });
   onTestFinished(() => client.close());
   const replies: Replies = { acks: [], responses: {} };
-  const question = {
+  const params = {
     name,
     payload: Buffer.from("payload"),
     filterNodes: [],
@@ -49,7 +49,7 @@ async function openQuery(agent: Agent, name: string): Promise<Replies> {
     relayFactor: 0,
     timeout: 3_600_000,
   };
-  const { done } = await client.query(question, (reply) => {
+  const { done } = await client.query(params, (reply) => {
     if (reply.kind === "ack") replies.acks.push(reply.from);
     else replies.responses[reply.from] = Buffer.from(reply.payload).toString();
   });
@@ -64,8 +64,8 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     const ip = freshNet();
     const dir = mkdtempSync(join(tmpdir(), "gossipd-contract-"));
     const agents: Agent[] = [];
-    let s: Agent;
-    let g: Agent;
+    let serfAgent: Agent;
+    let gossipdAgent: Agent;
 
     const start = async (
       kind: "serf" | "gossipd",
@@ -89,7 +89,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
      * Returns the stdin that the handler of `self` has received, with tags sorted because Serf
      * orders them randomly.
      */
-    const told = (self: string, event: string): string => {
+    const readStdin = (self: string, event: string): string => {
       const path = join(dir, `${self}.${event}.in`);
       if (!existsSync(path)) return "";
       const lines = readFileSync(path, "latin1").split("\n");
@@ -103,47 +103,51 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         .join("\n");
     };
 
-    const aboutW = (self: string, event: string): string[] =>
-      told(self, event)
+    const memberLines = (self: string, event: string): string[] =>
+      readStdin(self, event)
         .split("\n")
         .filter((line) => line.startsWith("w\\t 1\t"));
 
     /**
      * Waits until both handlers have received `event`, then compares their stdin and environment.
      */
-    async function bothTold(event: string, lines: readonly string[]): Promise<void> {
+    async function expectBothReceive(event: string, lines: readonly string[]): Promise<void> {
       for (const self of ["s", "g"]) {
         await eventually(
           `${self} is told ${event}`,
-          () => aboutW(self, event).length >= lines.length,
+          () => memberLines(self, event).length >= lines.length,
           {
-            last: () => told(self, event),
+            last: () => readStdin(self, event),
           },
         );
-        expect(aboutW(self, event)).toEqual(lines);
+        expect(memberLines(self, event)).toEqual(lines);
       }
-      sameEnvironment(event);
+      expectSameEnvironment(event);
     }
 
-    function sameEnvironment(event: string): void {
-      const [ofSerf, ofOurs] = ["s", "g"].map((self) =>
+    function expectSameEnvironment(event: string): void {
+      const [serfEnv, gossipdEnv] = ["s", "g"].map((self) =>
         readFileSync(join(dir, `${self}.${event}.env`), "latin1").split("\n"),
       );
-      expect(ofOurs).toEqual(ofSerf);
-      expect(ofSerf).toContain(`SERF_EVENT=${event}`);
-      expect(ofSerf).toContain("SERF_TAG_WE_IRD_TAG=v 1");
-      expect(ofSerf).toContain("SERF_TAG_1X=one");
+      expect(gossipdEnv).toEqual(serfEnv);
+      expect(serfEnv).toContain(`SERF_EVENT=${event}`);
+      expect(serfEnv).toContain("SERF_TAG_WE_IRD_TAG=v 1");
+      expect(serfEnv).toContain("SERF_TAG_1X=one");
     }
 
     beforeAll(async () => {
-      s = await start("serf", "s", [...tags, `-event-handler=*=${record}`]);
-      g = await start("gossipd", "g", [...tags, `-event-handler=*=${record}`, `-join=${s.gossip}`]);
-      for (const [self, other] of [
+      serfAgent = await start("serf", "s", [...tags, `-event-handler=*=${recordingScript}`]);
+      gossipdAgent = await start("gossipd", "g", [
+        ...tags,
+        `-event-handler=*=${recordingScript}`,
+        `-join=${serfAgent.gossip}`,
+      ]);
+      for (const [self, peer] of [
         ["s", "g"],
         ["g", "s"],
       ]) {
-        await eventually(`${self} is told of ${other}`, () =>
-          told(self as string, "member-join").includes(`${other}\t`),
+        await eventually(`${self} is told of ${peer}`, () =>
+          readStdin(self as string, "member-join").includes(`${peer}\t`),
         );
       }
     });
@@ -155,33 +159,38 @@ describe.skipIf(missingPrograms("serf").length > 0)(
 
     test("passes the same input for member join, update, failed, leave and reap events", async () => {
       const hostile = ["-tag=role=web\n", "-tag=k=a,b=c|$(id)\t\\"];
-      const w = await start("serf", "w\t 1", [...hostile, `-join=${g.gossip}`]);
-      const line = (tags: string) => `w\\t 1\t${w.ip}\tweb\\n\t${tags}`;
+      const member = await start("serf", "w\t 1", [...hostile, `-join=${gossipdAgent.gossip}`]);
+      const line = (tags: string) => `w\\t 1\t${member.ip}\tweb\\n\t${tags}`;
       const before = line("b=c|$(id)\\t\\,k=a,role=web\\n");
-      await bothTold("member-join", [before]);
-      await w.cli(["tags", "-set=k=new"]);
+      await expectBothReceive("member-join", [before]);
+      await member.cli(["tags", "-set=k=new"]);
       const after = line("k=new,role=web\\n");
-      await bothTold("member-update", [after]);
-      w.signal("SIGKILL");
-      await bothTold("member-failed", [after]);
-      expect(await s.cli(["force-leave", w.name])).toMatchObject({ code: 0 });
-      await bothTold("member-leave", [after]);
-      expect(await s.cli(["force-leave", "-prune", w.name])).toMatchObject({ code: 0 });
-      await bothTold("member-reap", [after]);
+      await expectBothReceive("member-update", [after]);
+      member.signal("SIGKILL");
+      await expectBothReceive("member-failed", [after]);
+      expect(await serfAgent.cli(["force-leave", member.name])).toMatchObject({ code: 0 });
+      await expectBothReceive("member-leave", [after]);
+      expect(await serfAgent.cli(["force-leave", "-prune", member.name])).toMatchObject({
+        code: 0,
+      });
+      await expectBothReceive("member-reap", [after]);
     });
 
     test.for([
       { payload: "v1.2", stdin: "v1.2\n" },
       { payload: "two\nlines\n", stdin: "two\nlines\n" },
     ])("passes the user event payload $stdin on stdin", async ({ payload, stdin }) => {
-      const before = ["s", "g"].map((self) => told(self, "user"));
-      await s.cli(["event", "-coalesce=false", "deploy", payload]);
+      const before = ["s", "g"].map((self) => readStdin(self, "user"));
+      await serfAgent.cli(["event", "-coalesce=false", "deploy", payload]);
       for (const [index, self] of ["s", "g"].entries()) {
         const expected = `${before[index]}${stdin}`;
-        await eventually(`${self} is told`, () => told(self, "user").length >= expected.length);
-        expect(told(self, "user")).toBe(expected);
+        await eventually(
+          `${self} is told`,
+          () => readStdin(self, "user").length >= expected.length,
+        );
+        expect(readStdin(self, "user")).toBe(expected);
       }
-      sameEnvironment("user");
+      expectSameEnvironment("user");
     });
 
     test.for([
@@ -193,7 +202,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       { name: "other", answer: undefined },
     ])("sends the same acks and responses for the $name query", async ({ name, answer }) => {
       const expected = answer === undefined ? {} : { g: answer, s: answer };
-      const { acks, responses } = await openQuery(s, name);
+      const { acks, responses } = await openQuery(serfAgent, name);
       await eventually(
         "both agents reply",
         () => acks.length >= 2 && Object.keys(responses).length >= Object.keys(expected).length,
@@ -201,7 +210,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       );
       // An agent runs the script for one query at a time. Once it has answered a later query, it
       // has sent everything that it is going to send for this one.
-      const barrier = await openQuery(s, "barrier");
+      const barrier = await openQuery(serfAgent, "barrier");
       await eventually(
         "both scripts have finished",
         () => Object.keys(barrier.responses).length === 2,
@@ -211,11 +220,11 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       );
       expect(acks.toSorted()).toEqual(["g", "s"]);
       expect(responses).toEqual(expected);
-      sameEnvironment("query");
+      expectSameEnvironment("query");
     });
 
     test("logs handler runs in Serf's format", () => {
-      for (const agent of [s, g]) {
+      for (const agent of [serfAgent, gossipdAgent]) {
         const { output } = agent;
         expect(output).toMatch(/\[INFO\] {1,2}agent: Received event: member-join\n/);
         expect(output).toMatch(/\[INFO\] {1,2}agent: Received event: user-event: deploy\n/);
@@ -230,22 +239,26 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       const web = await start("serf", "web1", [
         "-tag=role=web",
         "-tag=port=8001",
-        `-join=${g.gossip}`,
+        `-join=${gossipdAgent.gossip}`,
       ]);
-      await start("gossipd", "$(web2)", ["-tag=role=web", "-tag=port=8002", `-join=${g.gossip}`]);
-      for (const agent of [s, g]) {
+      await start("gossipd", "$(web2)", [
+        "-tag=role=web",
+        "-tag=port=8002",
+        `-join=${gossipdAgent.gossip}`,
+      ]);
+      for (const agent of [serfAgent, gossipdAgent]) {
         await eventually("both are there", async () => {
-          const { web1: one, "$(web2)": two } = await agent.statuses();
-          return one === "alive" && two === "alive";
+          const { web1: web1Status, "$(web2)": web2Status } = await agent.statuses();
+          return web1Status === "alive" && web2Status === "alive";
         });
       }
-      const box = new Sandbox();
+      const sandbox = new Sandbox();
       const gossipd = `exec "${process.execPath}" "${join(handlersDir, "../bin/gossipd.js")}" "$@"`;
       for (const program of [gossipd, 'exec serf "$@"']) {
-        box.script("bin/gossipd", program);
-        for (const agent of [s, g]) {
-          const ran = await box.run("backends.sh", { SERF_RPC_ADDR: agent.rpc });
-          expect(ran).toEqual({
+        sandbox.writeScript("bin/gossipd", program);
+        for (const agent of [serfAgent, gossipdAgent]) {
+          const result = await sandbox.run("backends.sh", { SERF_RPC_ADDR: agent.rpc });
+          expect(result).toEqual({
             status: 0,
             stdout: `web1 ${web.ip} 8001\n`,
             stderr: "backends.sh: left out, name, address or port is not valid: ??web2?\n",

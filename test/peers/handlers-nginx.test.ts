@@ -3,22 +3,31 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { freshIp } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { botheredMembers, hostileMembers, otherMembers } from "../bundled-handlers/hostile.js";
-import { handlersDir, type ListedMember, type Ran, Sandbox } from "../bundled-handlers/sandbox.js";
+import {
+  hostileMembers,
+  membersWithHostileTags,
+  unrelatedMembers,
+} from "../bundled-handlers/hostile.js";
+import {
+  handlersDir,
+  type ListedMember,
+  Sandbox,
+  type ScriptResult,
+} from "../bundled-handlers/sandbox.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 import {
-  done,
   expectLossless,
-  get,
-  servedBy,
-  start,
+  httpGet,
+  silentSuccess,
+  startInSandbox,
+  startWebMember,
   type Target,
   Traffic,
-  webNode,
+  waitUntilServedBy,
 } from "./handlers-traffic.js";
 
 /** A sandbox that runs nginx with the sample config and nginx.sh. */
-class RealNginx extends Sandbox {
+class NginxSandbox extends Sandbox {
   readonly target: Target = { host: freshIp(), port: 8080 };
 
   configure(): void {
@@ -41,13 +50,16 @@ class RealNginx extends Sandbox {
 
   async start(): Promise<void> {
     const nginx = findProgram("nginx") ?? "nginx";
-    start(this, nginx, ["-c", this.path("nginx.conf"), "-g", "daemon off;"]);
-    await eventually("nginx answers", async () => (await get(this.target)).status !== 0);
+    startInSandbox(this, nginx, ["-c", this.path("nginx.conf"), "-g", "daemon off;"]);
+    await eventually("nginx answers", async () => (await httpGet(this.target)).status !== 0);
     await eventually("the process id is written", () => this.read("nginx.pid") !== "");
   }
 
-  update(members: readonly ListedMember[], environment: Record<string, string> = {}): Promise<Ran> {
-    this.members(members);
+  update(
+    members: readonly ListedMember[],
+    environment: Record<string, string> = {},
+  ): Promise<ScriptResult> {
+    this.setMembers(members);
     return this.run("nginx.sh", {
       NGINX_CFG: this.path("nginx.conf"),
       NGINX_PID_FILE: this.path("nginx.pid"),
@@ -56,116 +68,124 @@ class RealNginx extends Sandbox {
     });
   }
 
-  said(): string {
+  readLog(): string {
     return this.read("error.log");
   }
 
   reloads(): number {
-    return this.said().split("signal 1 (SIGHUP) received").length - 1;
+    return this.readLog().split("signal 1 (SIGHUP) received").length - 1;
   }
 }
 
-async function realNginx(): Promise<RealNginx> {
-  const box = new RealNginx();
-  box.configure();
-  await box.start();
-  return box;
+async function startNginxSandbox(): Promise<NginxSandbox> {
+  const sandbox = new NginxSandbox();
+  sandbox.configure();
+  await sandbox.start();
+  return sandbox;
 }
 
 const missing = missingPrograms("nginx", "pgrep");
 
 describe.skipIf(missing.length > 0)("nginx.sh with a real nginx", () => {
   test("adds and removes servers under load without lost requests", async () => {
-    const box = await realNginx();
-    await servedBy(box.target, ["502"]);
+    const sandbox = await startNginxSandbox();
+    await waitUntilServedBy(sandbox.target, ["502"]);
     // On reload, nginx 1.22 closes keep-alive connections just as clients reuse them, so use only
     // fresh connections.
-    await expectLossless(box, { kept: 0, fresh: 8 });
+    await expectLossless(sandbox, { kept: 0, fresh: 8 });
   });
 
   test("does not reload when nothing has changed", async () => {
-    const box = await realNginx();
-    const a = await webNode("web-a");
-    expect(await box.update([a])).toEqual(done);
-    await eventually("the reload is in the log", () => box.reloads() === 1);
-    expect(await box.update([a])).toEqual(done);
-    expect(box.reloads()).toBe(1);
+    const sandbox = await startNginxSandbox();
+    const a = await startWebMember("web-a");
+    expect(await sandbox.update([a])).toEqual(silentSuccess);
+    await eventually("the reload is in the log", () => sandbox.reloads() === 1);
+    expect(await sandbox.update([a])).toEqual(silentSuccess);
+    expect(sandbox.reloads()).toBe(1);
   });
 
   test("leaves the config unchanged when nginx -t rejects the new one", async () => {
-    const box = await realNginx();
-    const [a, b] = [await webNode("web-a"), await webNode("web-b")];
-    await box.update([a]);
-    const before = { text: box.read("nginx.conf"), file: statSync(box.path("nginx.conf")).ino };
-    const { status, stderr } = await box.update([a, b], { NGINX_SERVER_OPTIONS: "nonsense" });
+    const sandbox = await startNginxSandbox();
+    const [a, b] = [await startWebMember("web-a"), await startWebMember("web-b")];
+    await sandbox.update([a]);
+    const before = {
+      text: sandbox.read("nginx.conf"),
+      file: statSync(sandbox.path("nginx.conf")).ino,
+    };
+    const { status, stderr } = await sandbox.update([a, b], { NGINX_SERVER_OPTIONS: "nonsense" });
     expect(status).toBe(1);
     expect(stderr).toContain('invalid parameter "nonsense"');
     expect(stderr).toContain("the proxy refuses the new lines, kept");
-    expect({ text: box.read("nginx.conf"), file: statSync(box.path("nginx.conf")).ino }).toEqual(
-      before,
-    );
-    await servedBy(box.target, ["web-a"]);
-    expect(box.files("nginx.conf")).toEqual(["nginx.conf"]);
+    expect({
+      text: sandbox.read("nginx.conf"),
+      file: statSync(sandbox.path("nginx.conf")).ino,
+    }).toEqual(before);
+    await waitUntilServedBy(sandbox.target, ["web-a"]);
+    expect(sandbox.files("nginx.conf")).toEqual(["nginx.conf"]);
   });
 
   test("rolls back a failed reload without losing requests", async () => {
-    const box = await realNginx();
-    const [a, b] = [await webNode("web-a"), await webNode("web-b")];
-    await box.update([a]);
-    await servedBy(box.target, ["web-a"]);
-    const before = box.read("nginx.conf");
-    const traffic = new Traffic(box.target, { kept: 0, fresh: 4 });
-    await traffic.more(50);
+    const sandbox = await startNginxSandbox();
+    const [a, b] = [await startWebMember("web-a"), await startWebMember("web-b")];
+    await sandbox.update([a]);
+    await waitUntilServedBy(sandbox.target, ["web-a"]);
+    const before = sandbox.read("nginx.conf");
+    const traffic = new Traffic(sandbox.target, { kept: 0, fresh: 4 });
+    await traffic.waitForResponses(50);
     const unchecked = { NGINX_CHECK: "true", NGINX_SERVER_OPTIONS: "nonsense" };
-    const { status, stderr } = await box.update([a, b], unchecked);
+    const { status, stderr } = await sandbox.update([a, b], unchecked);
     expect({ status, stderr }).toEqual({
       status: 1,
       stderr: expect.stringContaining("did not load"),
     });
-    expect(box.read("nginx.conf")).toBe(before);
-    await traffic.more(50);
+    expect(sandbox.read("nginx.conf")).toBe(before);
+    await traffic.waitForResponses(50);
     await traffic.stop();
     expect(traffic.lost).toEqual([]);
-    expect([...traffic.by]).toEqual(["web-a"]);
-    expect(await box.update([a, b])).toEqual(done);
-    await servedBy(box.target, ["web-a", "web-b"]);
+    expect([...traffic.servers]).toEqual(["web-a"]);
+    expect(await sandbox.update([a, b])).toEqual(silentSuccess);
+    await waitUntilServedBy(sandbox.target, ["web-a", "web-b"]);
   });
 
   test("writes a valid config despite hostile member names and tags", async () => {
-    const box = await realNginx();
-    const ran = await box.update([...hostileMembers, ...otherMembers, ...botheredMembers]);
-    expect(ran).toMatchObject({ status: 0, stdout: "" });
+    const sandbox = await startNginxSandbox();
+    const result = await sandbox.update([
+      ...hostileMembers,
+      ...unrelatedMembers,
+      ...membersWithHostileTags,
+    ]);
+    expect(result).toMatchObject({ status: 0, stdout: "" });
     const options = "max_fails=1 fail_timeout=2s";
-    expect(box.read("nginx.conf").match(/^ {8}server .*$/gm)).toEqual(
-      botheredMembers.map(
+    expect(sandbox.read("nginx.conf").match(/^ {8}server .*$/gm)).toEqual(
+      membersWithHostileTags.map(
         ({ name, ip, tags }) => `        server ${ip}:${tags?.port} ${options}; # ${name}`,
       ),
     );
-    expect(box.files("canary")).toEqual([]);
+    expect(sandbox.files("canary")).toEqual([]);
   });
 
   test("empties the pool when all members have left but keeps it when all have failed", async () => {
-    const box = await realNginx();
-    const a = await webNode("web-a");
-    await box.update([a]);
-    await servedBy(box.target, ["web-a"]);
-    expect(await box.update([{ ...a, status: "failed" }])).toEqual(done);
-    await servedBy(box.target, ["web-a"]);
-    expect(await box.update([{ ...a, status: "left" }])).toEqual(done);
-    await servedBy(box.target, ["502"]);
-    expect(await box.update([a])).toEqual(done);
-    await servedBy(box.target, ["web-a"]);
+    const sandbox = await startNginxSandbox();
+    const a = await startWebMember("web-a");
+    await sandbox.update([a]);
+    await waitUntilServedBy(sandbox.target, ["web-a"]);
+    expect(await sandbox.update([{ ...a, status: "failed" }])).toEqual(silentSuccess);
+    await waitUntilServedBy(sandbox.target, ["web-a"]);
+    expect(await sandbox.update([{ ...a, status: "left" }])).toEqual(silentSuccess);
+    await waitUntilServedBy(sandbox.target, ["502"]);
+    expect(await sandbox.update([a])).toEqual(silentSuccess);
+    await waitUntilServedBy(sandbox.target, ["web-a"]);
   });
 
   test("writes the config while the proxy is down so that it is used at startup", async () => {
-    const box = new RealNginx();
-    box.configure();
-    const a = await webNode("web-a");
-    const { status, stderr } = await box.update([a]);
+    const sandbox = new NginxSandbox();
+    sandbox.configure();
+    const a = await startWebMember("web-a");
+    const { status, stderr } = await sandbox.update([a]);
     expect(status).toBe(1);
     expect(stderr).toContain("no proxy runs that could load it");
-    await box.start();
-    await servedBy(box.target, ["web-a"]);
-    expect(await box.update([a])).toEqual(done);
+    await sandbox.start();
+    await waitUntilServedBy(sandbox.target, ["web-a"]);
+    expect(await sandbox.update([a])).toEqual(silentSuccess);
   });
 });

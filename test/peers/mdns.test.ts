@@ -5,15 +5,15 @@ import { Agent, type AgentOptions } from "../support/agents.js";
 import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { type Host, Network } from "../traffic/support/network.js";
 
-const skipped = missingPrograms("serf").length > 0 || missingNamespaces() !== undefined;
+const shouldSkip = missingPrograms("serf").length > 0 || missingNamespaces() !== undefined;
 
-describe.skipIf(skipped)("mDNS discovery", () => {
+describe.skipIf(shouldSkip)("mDNS discovery", () => {
   let network: Network;
   const agents: Agent[] = [];
 
   beforeAll(async () => {
     network = new Network(2, { net: "10.77.0" });
-    await network.settled();
+    await network.waitForIpv6();
   });
 
   afterEach(async () => {
@@ -26,15 +26,15 @@ describe.skipIf(skipped)("mDNS discovery", () => {
     kind: AgentKind,
     name: string,
     host: Host,
-    more: Partial<AgentOptions> = {},
+    overrides: Partial<AgentOptions> = {},
   ): Promise<Agent> {
-    const args = ["-discover=my.cluster", ...(more.args ?? [])];
-    const agent = await Agent.start({ kind, name, ...host, ...more, args });
+    const args = ["-discover=my.cluster", ...(overrides.args ?? [])];
+    const agent = await Agent.start({ kind, name, ...host, ...overrides, args });
     agents.push(agent);
     return agent;
   }
 
-  const sees = (agent: Agent, { name, ip }: Agent): Promise<boolean> =>
+  const waitForJoin = (agent: Agent, { name, ip }: Agent): Promise<boolean> =>
     eventually(`${agent.name} sees ${name}`, () => agent.output.includes(`Join: ${name} ${ip}\n`), {
       last: () => agent.output,
     });
@@ -44,25 +44,25 @@ describe.skipIf(skipped)("mDNS discovery", () => {
     ["gossipd", "serf"],
     ["gossipd", "gossipd"],
   ])("a running %s agent is discovered by a %s agent that starts later", async (first, second) => {
-    const [here, there] = [network.host(0), network.host(1)];
-    const one = await start(first, "one.of-two", here);
-    const other = await start(second, "other", there);
-    await sees(other, one);
-    await sees(one, other);
-    expect(other.output).toMatch(/ {15}mDNS cluster: my\.cluster\n/);
+    const [hostA, hostB] = [network.host(0), network.host(1)];
+    const firstAgent = await start(first, "one.of-two", hostA);
+    const otherAgent = await start(second, "other", hostB);
+    await waitForJoin(otherAgent, firstAgent);
+    await waitForJoin(firstAgent, otherAgent);
+    expect(otherAgent.output).toMatch(/ {15}mDNS cluster: my\.cluster\n/);
   });
 
   test.each(["-mdns-disable-ipv4", "-mdns-disable-ipv6", "-mdns-iface=eth0", "-iface=eth0"])(
     "discovers and is discovered with %s",
     async (flag) => {
-      const [here, there] = [network.host(0), network.host(1)];
-      const ours = await start("gossipd", "ours", here, { args: [flag] });
-      const stock = await start("serf", "stock", there);
-      await sees(ours, stock);
+      const [hostA, hostB] = [network.host(0), network.host(1)];
+      const gossipdAgent = await start("gossipd", "ours", hostA, { args: [flag] });
+      const serfAgent = await start("serf", "stock", hostB);
+      await waitForJoin(gossipdAgent, serfAgent);
       const later = await start(
         "gossipd",
         "later",
-        { ...there, ip: "127.0.0.9" },
+        { ...hostB, ip: "127.0.0.9" },
         {
           args: [flag, "-bind=10.77.0.2:7947"],
         },
@@ -74,20 +74,22 @@ describe.skipIf(skipped)("mDNS discovery", () => {
   );
 
   test("does not join a member with a different cluster name", async () => {
-    const [here, there] = [network.host(0), network.host(1)];
-    const other = await start("serf", "other", here, { args: ["-discover=elsewhere"] });
-    const ours = await start("gossipd", "ours", there);
-    const stock = await start(
+    const [hostA, hostB] = [network.host(0), network.host(1)];
+    const otherAgent = await start("serf", "other", hostA, { args: ["-discover=elsewhere"] });
+    const gossipdAgent = await start("gossipd", "ours", hostB);
+    const serfAgent = await start(
       "serf",
       "stock",
-      { ...here, ip: "127.0.0.9" },
+      { ...hostA, ip: "127.0.0.9" },
       {
         args: ["-bind=10.77.0.1:7947"],
       },
     );
-    await eventually("those of one cluster meet", () => ours.output.includes("Join: stock "));
-    await eventually("those of one cluster meet", () => stock.output.includes("Join: ours "));
-    expect(ours.output).not.toContain("Join: other ");
-    expect(other.output).not.toContain("Join: ours ");
+    await eventually("those of one cluster meet", () =>
+      gossipdAgent.output.includes("Join: stock "),
+    );
+    await eventually("those of one cluster meet", () => serfAgent.output.includes("Join: ours "));
+    expect(gossipdAgent.output).not.toContain("Join: other ");
+    expect(otherAgent.output).not.toContain("Join: ours ");
   });
 });

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { freshNet } from "../../src/kit/loopback.js";
-import { Agent, allShow } from "../support/agents.js";
+import { Agent, waitForMemberStatuses } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
 describe.skipIf(missingPrograms("serf").length > 0)(
@@ -8,7 +8,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
   () => {
     const ip = freshNet();
     const agents: Agent[] = [];
-    const named = (name: string): Agent => agents.find((agent) => agent.name === name) as Agent;
+    const getAgent = (name: string): Agent => agents.find((agent) => agent.name === name) as Agent;
 
     beforeAll(async () => {
       for (const [kind, name] of [
@@ -20,7 +20,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         const args = [...join, `-tag=kind=${kind}`, "-tag=note=é 'x'"];
         agents.push(await Agent.start({ kind, name, ip: ip(agents.length + 1), args }));
       }
-      await allShow(agents, { g1: "alive", g2: "alive", s1: "alive" });
+      await waitForMemberStatuses(agents, { g1: "alive", g2: "alive", s1: "alive" });
     });
 
     afterAll(async () => {
@@ -30,17 +30,17 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     test.for([
       ["g1", "2 of 3 answered and agree\nsame here:  g1, g2\nno answer:  s1 ("],
       ["s1", "3 of 3 answered and agree\nsame here:  g1, g2, s1\n"],
-    ] as const)("members -agree compares member lists through %s", async ([name, words]) => {
-      const waited = await named(name).cli(["wait", "-agree", "-members=3"], "gossipd");
+    ] as const)("members -agree compares member lists through %s", async ([name, expected]) => {
+      const waited = await getAgent(name).cli(["wait", "-agree", "-members=3"], "gossipd");
       expect(waited.code).toBe(0);
-      const { code, stdout } = await named(name).cli(["members", "-agree"], "gossipd");
-      expect(stdout).toContain(words);
+      const { code, stdout } = await getAgent(name).cli(["members", "-agree"], "gossipd");
+      expect(stdout).toContain(expected);
       expect(code).toBe(0);
     });
 
     test("wait -settled uses the member list of a Serf agent", async () => {
       const flags = ["-settled", "-tag=kind=gossipd", "-members=2", "-exactly"];
-      expect(await named("s1").cli(["wait", ...flags], "gossipd")).toEqual({
+      expect(await getAgent("s1").cli(["wait", ...flags], "gossipd")).toEqual({
         code: 0,
         stdout: "2 of 2 members alive with tag kind=gossipd, settled\n",
         stderr: "",
@@ -48,27 +48,31 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     });
 
     test("top shows basic data for a Serf agent and details for a gossipd agent", async () => {
-      const serf = (await named("s1").cli(["top"], "gossipd")).stdout;
+      const serf = (await getAgent("s1").cli(["top"], "gossipd")).stdout;
       expect(serf).toMatch(
         /^s1 {2}not encrypted {2}an agent of Serf tells no more\n3 members: 3 alive/,
       );
       expect(serf).toMatch(/\ng1 {4}127\S+ {2}alive +[\d.]+ms +- +- +kind=gossipd,note=é 'x'\n/);
-      const ours = (await named("g1").cli(["top"], "gossipd")).stdout;
-      expect(ours).toMatch(/^g1 {2}127\S+ {2}gossipd \S+ {2}up /);
+      const gossipd = (await getAgent("g1").cli(["top"], "gossipd")).stdout;
+      expect(gossipd).toMatch(/^g1 {2}127\S+ {2}gossipd \S+ {2}up /);
       // Serf sends its tags in random order.
-      expect(ours).toMatch(
+      expect(gossipd).toMatch(
         /\ns1 {4}127\S+ {2}alive +(-|[\d.]+ms) +(-|[\d.]+ms) +\d+ +(\S.*,)?kind=serf/,
       );
     });
 
     test("members renders every output format from a Serf agent's data", async () => {
-      const first = async (...flags: string[]) =>
-        (await named("s1").cli(["members", "-name=g1", ...flags], "gossipd")).stdout;
-      const { ip: address } = named("g1");
-      expect(await first("-format=hosts")).toBe(`${address}\tg1\n`);
-      expect(await first("-format=csv")).toContain(`\r\ng1,${address},7946,alive,5,"{""kind""`);
-      expect(await first("-format=env")).toContain("GOSSIPD_MEMBER_1_TAG_NOTE='é '\\''x'\\'''\n");
-      expect(await first("-template={{ members[0].tags.note | json }}")).toBe("\"é 'x'\"\n");
+      const formatMember = async (...flags: string[]) =>
+        (await getAgent("s1").cli(["members", "-name=g1", ...flags], "gossipd")).stdout;
+      const { ip: address } = getAgent("g1");
+      expect(await formatMember("-format=hosts")).toBe(`${address}\tg1\n`);
+      expect(await formatMember("-format=csv")).toContain(
+        `\r\ng1,${address},7946,alive,5,"{""kind""`,
+      );
+      expect(await formatMember("-format=env")).toContain(
+        "GOSSIPD_MEMBER_1_TAG_NOTE='é '\\''x'\\'''\n",
+      );
+      expect(await formatMember("-template={{ members[0].tags.note | json }}")).toBe("\"é 'x'\"\n");
     });
   },
 );

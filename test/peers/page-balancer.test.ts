@@ -5,22 +5,25 @@ import { expect, test } from "vitest";
 import { freshNet } from "../../src/kit/loopback.js";
 import { Agent, runCli } from "../support/agents.js";
 import { startBrowser } from "../support/browser.js";
-import { followed, openPage } from "../support/opened-page.js";
+import { getPageViolations, openPage } from "../support/opened-page.js";
 import { Haproxy } from "../traffic/support/haproxy.js";
 
 test("the page shows HAProxy's live state next to the desired state during and after drift", async () => {
   const ip = freshNet();
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-page-"));
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-page-"));
   const haproxy = await Haproxy.start({ ip: ip(1) });
-  const file = join(folder, "lb.json");
+  const file = join(directory, "lb.json");
   const pool = { name: "web", members: "role=web", port: 8080 };
   const balancer = {
     name: "front",
-    config: haproxy.place.config,
-    master_socket: haproxy.place.masterSocket,
+    config: haproxy.layout.config,
+    master_socket: haproxy.layout.masterSocket,
     pools: [pool],
   };
-  writeFileSync(file, JSON.stringify({ state_dir: join(folder, "state"), balancers: [balancer] }));
+  writeFileSync(
+    file,
+    JSON.stringify({ state_dir: join(directory, "state"), balancers: [balancer] }),
+  );
   const agents: Agent[] = [];
   const browser = await startBrowser();
   const start = async (name: string, host: number, ...args: readonly string[]) => {
@@ -29,8 +32,8 @@ test("the page shows HAProxy's live state next to the desired state during and a
       await Agent.start({ kind: "gossipd", name, ip: ip(host), args: [...common, ...args] }),
     );
   };
-  const order = async (what: string) => {
-    const { code, stderr } = await runCli("gossipd", ["lb", what, `-rpc-addr=${ip(1)}:7373`]);
+  const runLbCommand = async (subcommand: string) => {
+    const { code, stderr } = await runCli("gossipd", ["lb", subcommand, `-rpc-addr=${ip(1)}:7373`]);
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
   };
   try {
@@ -38,33 +41,33 @@ test("the page shows HAProxy's live state next to the desired state during and a
     await Promise.all([start("web-1", 2, "-tag=role=web"), start("web-2", 3, "-tag=role=web")]);
     const page = await openPage(browser, `http://${ip(1)}:8081/`);
     const card = page.locator('[data-balancer="front"]');
-    const becomes = (match: string, server: string) =>
+    const waitForMatch = (match: string, server: string) =>
       card
         .locator(`[data-server="${server}"][data-match="${match}"]`)
         .waitFor({ state: "attached" });
-    await becomes("same", "web-1");
-    await becomes("same", "web-2");
+    await waitForMatch("same", "web-1");
+    await waitForMatch("same", "web-2");
 
     // A paused balancer leaves its proxy unchanged, regardless of membership changes.
-    await order("pause");
+    await runLbCommand("pause");
     agents.find(({ name }) => name === "web-2")?.signal("SIGKILL");
-    await becomes("differs", "web-2");
+    await waitForMatch("differs", "web-2");
     expect(await card.locator('[data-server="web-2"]').innerText()).toMatch(
       /out failed[\s\S]*≠[\s\S]*ready/,
     );
     await page.getByText("Balancer front still sends requests to web-2 (failed)").waitFor();
 
-    await order("resume");
-    await becomes("same", "web-2");
+    await runLbCommand("resume");
+    await waitForMatch("same", "web-2");
     await page
       .locator(".timeline li", { hasText: /Balancer front (changed|reloaded)/ })
       .first()
       .waitFor();
-    expect(followed(page)).toEqual({ foreign: [], errors: [] });
+    expect(getPageViolations(page)).toEqual({ externalRequests: [], errors: [] });
   } finally {
     await browser.close();
     await Promise.all(agents.map((agent) => agent.end()));
-    await haproxy.end();
-    rmSync(folder, { recursive: true, force: true });
+    await haproxy.stop();
+    rmSync(directory, { recursive: true, force: true });
   }
 });

@@ -7,7 +7,7 @@ import { freshNet } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
 import { Agent } from "../support/agents.js";
 import { startBrowser } from "../support/browser.js";
-import { followed, openPage } from "../support/opened-page.js";
+import { getPageViolations, openPage } from "../support/opened-page.js";
 
 const ip = freshNet();
 const url = `http://${ip(1)}:8080/`;
@@ -42,14 +42,14 @@ function startWith(
   });
 }
 
-function watched(): Promise<Agent> {
+function startHttpAgent(): Promise<Agent> {
   return start("n1", 1, `-http-addr=${ip(1)}:8080`, "-tag=role=edge");
 }
 
-const standing = (page: Page, name: string, is: string) =>
-  page.waitForSelector(`.board [data-member="${name}"][data-standing="${is}"]`);
+const waitForStatus = (page: Page, name: string, status: string) =>
+  page.waitForSelector(`.board [data-member="${name}"][data-standing="${status}"]`);
 
-async function told(page: Page, text: RegExp): Promise<void> {
+async function waitForTimeline(page: Page, text: RegExp): Promise<void> {
   let lines: readonly string[] = [];
   const read = async () => {
     lines = await page.locator(".timeline li").allTextContents();
@@ -59,20 +59,20 @@ async function told(page: Page, text: RegExp): Promise<void> {
 }
 
 test("the page shows joins, tag changes, failures with their cause and leaves in real time", async () => {
-  await watched();
+  await startHttpAgent();
   const page = await openPage(browser, url);
   await page.locator("h2.finding", { hasText: "This agent is alone" }).waitFor();
 
   const [web, db] = await Promise.all([start("web", 2, "-tag=role=web"), start("db", 3)]);
-  await standing(page, "web", "alive");
-  await standing(page, "db", "alive");
+  await waitForStatus(page, "web", "alive");
+  await waitForStatus(page, "db", "alive");
   await page.locator("h2.finding", { hasText: "All 3 members are alive" }).waitFor();
-  await told(page, /web joined/);
+  await waitForTimeline(page, /web joined/);
 
   // Member events are coalesced, so wait for the join to be dispatched. An earlier tag change would
   // be merged into it.
   await page.getByLabel("every step").check();
-  await told(page, /Told handlers: .*web.* joined/);
+  await waitForTimeline(page, /Told handlers: .*web.* joined/);
 
   await page.click('.board [data-member="web"]');
   const details = page.locator('[data-details="web"]');
@@ -80,26 +80,26 @@ test("the page shows joins, tag changes, failures with their cause and leaves in
   await web.cli(["tags", "-set", "role=api", "-set", "zone=b"]);
   await details.locator(".tag", { hasText: "role" }).filter({ hasText: "api" }).waitFor();
   await details.getByText("role: web → api, zone=b added").waitFor();
-  await told(page, /web changed/);
+  await waitForTimeline(page, /web changed/);
   await page.keyboard.press("Escape");
 
   db.signal("SIGKILL");
-  await standing(page, "db", "failed");
+  await waitForStatus(page, "db", "failed");
   await page.locator("h2.finding", { hasText: /^db failed/ }).waitFor();
-  await told(page, /(n1|web) suspects db/);
-  await told(page, /db failed.*(refuses connections|nobody refuted|told by web)/);
+  await waitForTimeline(page, /(n1|web) suspects db/);
+  await waitForTimeline(page, /db failed.*(refuses connections|nobody refuted|told by web)/);
 
   await web.cli(["leave"]);
-  await standing(page, "web", "left");
-  await told(page, /web left.*on purpose/);
-  expect(followed(page)).toEqual({ foreign: [], errors: [] });
+  await waitForStatus(page, "web", "left");
+  await waitForTimeline(page, /web left.*on purpose/);
+  expect(getPageViolations(page)).toEqual({ externalRequests: [], errors: [] });
 });
 
 test("the page reports a lost connection and recovers when the agent restarts", async () => {
-  const first = await watched();
+  const first = await startHttpAgent();
   const page = await openPage(browser, url);
   await start("web", 2);
-  await standing(page, "web", "alive");
+  await waitForStatus(page, "web", "alive");
 
   await first.end();
   await page.waitForSelector('[data-connection="lost"]');
@@ -107,13 +107,13 @@ test("the page reports a lost connection and recovers when the agent restarts", 
   // The last known state stays visible.
   expect(await page.locator(".board [data-member]").count()).toBe(2);
 
-  await watched();
+  await startHttpAgent();
   const back = await start("db", 3, `-join=${ip(2)}`);
   await back.cli(["join", ip(1)]);
   await page.waitForSelector('[data-connection="live"]');
-  await standing(page, "db", "alive");
-  await told(page, /This agent started/);
-  expect(followed(page).foreign).toEqual([]);
+  await waitForStatus(page, "db", "alive");
+  await waitForTimeline(page, /This agent started/);
+  expect(getPageViolations(page).externalRequests).toEqual([]);
 });
 
 test("the commands shown on the page work when pasted into a shell", async () => {
@@ -126,7 +126,7 @@ test("the commands shown on the page work when pasted into a shell", async () =>
   const page = await openPage(browser, url);
   const second = paste(await page.textContent(".join code"));
   try {
-    await standing(page, "second", "alive");
+    await waitForStatus(page, "second", "alive");
     await page.click('.board [data-member="second"]');
     const why = paste(await page.textContent(".details .command code"));
     expect(await text(why.stdout)).toMatch(/^second is alive/);

@@ -2,8 +2,8 @@ import type { Browser, Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
 import { startBrowser } from "../support/browser.js";
-import { followed, openPage } from "../support/opened-page.js";
-import { fiveMembers, manyMembers, troubledAgent } from "../support/page-scenes.js";
+import { getPageViolations, openPage } from "../support/opened-page.js";
+import { createDegradedAgent, fiveMembers, manyMembers } from "../support/page-scenes.js";
 import { memberInfo, ScriptedAgent } from "../support/scripted-agent.js";
 
 let browser: Browser;
@@ -28,11 +28,11 @@ async function open(
   return openPage(browser, scripted.url, options);
 }
 
-const cell = (name: string) => `.board [data-member="${name}"]`;
+const memberSelector = (name: string) => `.board [data-member="${name}"]`;
 
 test("lists findings by member at the top and removes them when they are resolved", async () => {
-  const page = await open(troubledAgent());
-  await page.waitForSelector(`${cell("web-3")}[data-standing="suspected"]`);
+  const page = await open(createDegradedAgent());
+  await page.waitForSelector(`${memberSelector("web-3")}[data-standing="suspected"]`);
   const findings = () => page.locator(".finding").allTextContents();
   await expect
     .poll(findings, { timeout: defaultWaitTimeout })
@@ -46,14 +46,20 @@ test("lists findings by member at the top and removes them when they are resolve
   await eventually("the title says so", async () => (await page.title()) === title);
 
   agent?.setSilently(memberInfo("web-3"));
-  agent?.note({ kind: "cleared", node: "web-3", why: "refuted", incarnation: 2, after: 4_000 });
-  await page.waitForSelector(`${cell("web-3")}[data-standing="alive"]`);
+  agent?.recordEvent({
+    kind: "cleared",
+    node: "web-3",
+    why: "refuted",
+    incarnation: 2,
+    after: 4_000,
+  });
+  await page.waitForSelector(`${memberSelector("web-3")}[data-standing="alive"]`);
   expect((await findings()).join()).not.toContain("does not answer");
-  expect(followed(page)).toEqual({ foreign: [], errors: [] });
+  expect(getPageViolations(page)).toEqual({ externalRequests: [], errors: [] });
 });
 
 test("lists servers that differ from the desired state first, above the fold", async () => {
-  const page = await open(troubledAgent(), { viewport: { width: 1280, height: 800 } });
+  const page = await open(createDegradedAgent(), { viewport: { width: 1280, height: 800 } });
   const balancer = page.locator('[data-balancer="edge"]');
   const servers = balancer.locator("[data-server]");
   const first = servers.first();
@@ -76,7 +82,7 @@ test("shows a copyable join command when the agent has no peers", async () => {
 
 test("renders and searches 1,000 members and virtualises the list", async () => {
   const page = await open(new ScriptedAgent(manyMembers(1_000)));
-  await page.waitForSelector(cell("web-1"));
+  await page.waitForSelector(memberSelector("web-1"));
   expect(await page.locator(".board [data-member]").count()).toBe(1_000);
 
   await page.keyboard.press("/");
@@ -96,9 +102,9 @@ test("renders and searches 1,000 members and virtualises the list", async () => 
 test("with 1,000 members, a change or a scroll step redraws only the members that it affects", async ({
   annotate,
 }) => {
-  const few = await costs(50);
-  const many = await costs(1_000);
-  const text = (cost: Costs) => `change ${cost.change} ms, step ${cost.step} ms`;
+  const few = await measureRendering(50);
+  const many = await measureRendering(1_000);
+  const text = (cost: RenderingCosts) => `change ${cost.change} ms, step ${cost.step} ms`;
   await annotate(`processor time of the page: 50 members: ${text(few)}; 1,000: ${text(many)}`);
   for (const { redrawn, rowsAdded } of [few, many]) {
     expect(redrawn).toBe(rounds);
@@ -108,7 +114,7 @@ test("with 1,000 members, a change or a scroll step redraws only the members tha
   expect(many.rowsAdded).toBeGreaterThan(0);
 });
 
-interface Costs {
+interface RenderingCosts {
   /** CPU time of the page's thread for one change and one scroll step, in ms. Only reported. */
   readonly change: number;
   readonly step: number;
@@ -120,36 +126,36 @@ interface Costs {
 
 const rounds = 30;
 
-async function costs(count: number): Promise<Costs> {
+async function measureRendering(count: number): Promise<RenderingCosts> {
   const members = manyMembers(count);
   const page = await open(new ScriptedAgent(members));
-  await page.waitForSelector(cell("web-1"));
-  const meter = await page.context().newCDPSession(page);
-  await meter.send("Performance.enable", { timeDomain: "threadTicks" });
-  const spent = async () => {
-    const { metrics } = await meter.send("Performance.getMetrics");
+  await page.waitForSelector(memberSelector("web-1"));
+  const cdp = await page.context().newCDPSession(page);
+  await cdp.send("Performance.enable", { timeDomain: "threadTicks" });
+  const readCpuTime = async () => {
+    const { metrics } = await cdp.send("Performance.getMetrics");
     return (metrics.find(({ name }) => name === "TaskDuration")?.value ?? 0) * 1_000;
   };
   await page.evaluate(recordMutations(".board"));
-  const begin = await spent();
+  const start = await readCpuTime();
   for (const member of members.slice(0, rounds)) {
     agent?.set("member-leave", { ...member, status: "left" });
-    await page.waitForSelector(`${cell(member.name)}[data-standing="left"]`);
+    await page.waitForSelector(`${memberSelector(member.name)}[data-standing="left"]`);
   }
-  const changed = await spent();
+  const changed = await readCpuTime();
   const redrawn = await page.evaluate<number>("new Set([...mutated, ...added]).size");
   await page.getByRole("button", { name: "List" }).click();
   await page.waitForSelector(".rows [data-member]");
   await page.evaluate(recordMutations(".rows"));
-  const listed = await spent();
+  const listed = await readCpuTime();
   await page.evaluate(scrollAStepPerFrame);
-  const scrolled = await spent();
+  const scrolled = await readCpuTime();
   const rowsAdded = await page.evaluate<number>("added.length");
   await page.context().close();
   await agent?.stop();
   agent = undefined;
-  const each = (from: number, to: number) => Math.round(((to - from) / rounds) * 10) / 10;
-  return { change: each(begin, changed), step: each(listed, scrolled), redrawn, rowsAdded };
+  const perRound = (from: number, to: number) => Math.round(((to - from) / rounds) * 10) / 10;
+  return { change: perRound(start, changed), step: perRound(listed, scrolled), redrawn, rowsAdded };
 }
 
 /** A script that lists, in `mutated` and `added`, the members whose elements change below `selector`. */
@@ -186,7 +192,7 @@ const scrollAStepPerFrame = `new Promise((resolve) => {
 test("batches 500 simultaneous changes into a few renders", async () => {
   const members = manyMembers(1_000);
   const page = await open(new ScriptedAgent(members));
-  await page.waitForSelector(cell("web-1"));
+  await page.waitForSelector(memberSelector("web-1"));
   await page.evaluate(`
     window.drawn = 0;
     new MutationObserver(() => { window.drawn += 1; }).observe(document.querySelector(".board"), {
@@ -203,20 +209,20 @@ test("batches 500 simultaneous changes into a few renders", async () => {
 });
 
 test("supports keyboard navigation for all controls", async () => {
-  const page = await open(troubledAgent());
-  await page.waitForSelector(cell("web-1"));
+  const page = await open(createDegradedAgent());
+  await page.waitForSelector(memberSelector("web-1"));
   await page.locator(".board").focus();
   await page.keyboard.press("Home");
-  const chosen = (name: string) => page.waitForSelector(`.details[data-details="${name}"]`);
-  await chosen("edge-1");
+  const waitForDetails = (name: string) => page.waitForSelector(`.details[data-details="${name}"]`);
+  await waitForDetails("edge-1");
   await page.keyboard.press("ArrowRight");
-  await chosen("db-1");
+  await waitForDetails("db-1");
   await page.keyboard.press("ArrowDown");
-  await chosen("web-1");
+  await waitForDetails("web-1");
   await page.keyboard.press("End");
-  await chosen("web-3");
+  await waitForDetails("web-3");
   expect(await page.getAttribute(".board", "aria-activedescendant")).toBe(
-    await page.getAttribute(cell("web-3"), "id"),
+    await page.getAttribute(memberSelector("web-3"), "id"),
   );
   await page.keyboard.press("Escape");
   await page.locator(".details").waitFor({ state: "detached" });
@@ -236,22 +242,22 @@ test("supports keyboard navigation for all controls", async () => {
   const reached = new Set<string>();
   for (let press = 0; press < 60; press += 1) {
     await page.keyboard.press("Tab");
-    reached.add(await page.evaluate<string>(focusedThing));
+    reached.add(await page.evaluate<string>(describeFocusScript));
   }
-  for (const thing of ["Groups", "List", "every step", "Members", "failed", "Balancer edge"]) {
+  for (const label of ["Groups", "List", "every step", "Members", "failed", "Balancer edge"]) {
     expect(
-      [...reached].some((one) => one.includes(thing)),
-      thing,
+      [...reached].some((entry) => entry.includes(label)),
+      label,
     ).toBe(true);
   }
-  expect([...reached].filter((one) => one.endsWith("unseen"))).toEqual([]);
+  expect([...reached].filter((entry) => entry.endsWith("unseen"))).toEqual([]);
 });
 
 /**
  * A script that returns the focused element's name, followed by "unseen" if it has no focus
  * indicator.
  */
-const focusedThing = `(() => {
+const describeFocusScript = `(() => {
   const element = document.activeElement;
   const name = element.getAttribute("aria-label") ?? element.labels?.[0]?.textContent ?? element.textContent;
   const seen = element === document.body || element.matches(".board") ||
@@ -261,37 +267,37 @@ const focusedThing = `(() => {
 
 test("follows the system colour scheme until the user overrides it", async () => {
   const page = await open(new ScriptedAgent(fiveMembers()), { colorScheme: "dark" });
-  const paper = () => page.evaluate<string>("getComputedStyle(document.body).color");
-  const dark = await paper();
+  const readTextColor = () => page.evaluate<string>("getComputedStyle(document.body).color");
+  const dark = await readTextColor();
   await page.getByRole("button", { name: /Light or dark/ }).click();
-  await expect.poll(paper).not.toBe(dark);
-  const light = await paper();
+  await expect.poll(readTextColor).not.toBe(dark);
+  const light = await readTextColor();
   await page.reload();
   await page.waitForSelector('[data-connection="live"]');
-  await expect.poll(paper).toBe(light);
+  await expect.poll(readTextColor).toBe(light);
   await page.emulateMedia({ colorScheme: "light" });
-  expect(await paper()).toBe(light);
+  expect(await readTextColor()).toBe(light);
 });
 
 test("renders hostile names, tags and reasons as plain text", async () => {
   const script = '<img src=x onerror="window.hit=1"><script>window.hit=1</script>';
-  const turned = "evil\u202egnp.exe\u0000\u001b[31m";
+  const controlChars = "evil\u202egnp.exe\u0000\u001b[31m";
   const scripted = new ScriptedAgent([
-    memberInfo(script, { tags: { [script]: script, "\u2028": turned } }),
-    memberInfo(turned),
+    memberInfo(script, { tags: { [script]: script, "\u2028": controlChars } }),
+    memberInfo(controlChars),
     memberInfo("__proto__", { tags: { constructor: "1" } }),
     memberInfo("x".repeat(128)),
   ]);
-  scripted.note({
+  scripted.recordEvent({
     kind: "gone",
     node: script,
     state: "failed",
-    by: turned,
+    by: controlChars,
     why: "told",
     incarnation: 1,
     confirmations: 0,
   });
-  scripted.note({
+  scripted.recordEvent({
     kind: "handler",
     run: 1,
     script,
@@ -301,11 +307,11 @@ test("renders hostile names, tags and reasons as plain text", async () => {
     took: 1,
     failure: script,
   });
-  scripted.note({ kind: "of the future" } as never);
+  scripted.recordEvent({ kind: "of the future" } as never);
   const page = await open(scripted);
   await page.waitForSelector(".board [data-member]");
   expect(await page.locator(".board [data-member]").count()).toBe(4);
-  for (const name of [script, turned, "__proto__"]) {
+  for (const name of [script, controlChars, "__proto__"]) {
     await page.evaluate(`
       [...document.querySelectorAll(".board [data-member]")]
         .find((element) => element.dataset.member === ${JSON.stringify(name)})
@@ -320,49 +326,51 @@ test("renders hostile names, tags and reasons as plain text", async () => {
   await page.waitForSelector(".rows [data-member]");
   const text = await page.innerText("body");
   expect(text).toContain("<img src=x onerror=");
-  for (const sign of ["\u202e", "\u0000", "\u001b"]) expect(text).not.toContain(sign);
+  for (const character of ["\u202e", "\u0000", "\u001b"]) expect(text).not.toContain(character);
   expect(await page.locator("main img, main script").count()).toBe(0);
   expect(await page.evaluate("window.hit")).toBeUndefined();
-  expect(followed(page)).toEqual({ foreign: [], errors: [] });
+  expect(getPageViolations(page)).toEqual({ externalRequests: [], errors: [] });
 });
 
 test("reloads its state after an agent restart and corrects for clock skew", async () => {
-  const scripted = troubledAgent();
+  const scripted = createDegradedAgent();
   const page = await open(scripted);
-  await page.waitForSelector(cell("web-1"));
+  await page.waitForSelector(memberSelector("web-1"));
   await scripted.stop();
   await page.waitForSelector('[data-connection="lost"]');
-  scripted.forget();
+  scripted.resetHistory();
   scripted.setSilently(memberInfo("new-1"), { ...scripted.member("web-1"), status: "left" });
-  scripted.clockAhead = 3 * 3_600_000;
-  scripted.note({ kind: "started", node: "edge-1", address: "10.0.0.1:7946" });
+  scripted.clockSkew = 3 * 3_600_000;
+  scripted.recordEvent({ kind: "started", node: "edge-1", address: "10.0.0.1:7946" });
   await scripted.start();
-  await page.waitForSelector(cell("new-1"));
-  await page.waitForSelector(`${cell("web-1")}[data-standing="left"]`);
+  await page.waitForSelector(memberSelector("new-1"));
+  await page.waitForSelector(`${memberSelector("web-1")}[data-standing="left"]`);
   expect(await page.locator(".timeline li[data-kind]").count()).toBe(1);
   expect(await page.locator(".timeline time").getAttribute("title")).toMatch(
     /^\d+ \w+ \d{4}, (now|\d+ s ago)$/,
   );
-  scripted.note({ kind: "leaving", node: "edge-1" });
+  scripted.recordEvent({ kind: "leaving", node: "edge-1" });
   await page.locator(".timeline li", { hasText: "began to leave" }).waitFor();
 });
 
 test("fetches only new history entries after a reconnect", async () => {
-  const scripted = troubledAgent();
+  const scripted = createDegradedAgent();
   const page = await open(scripted);
-  await page.waitForSelector(cell("web-1"));
-  const asked: string[] = [];
-  page.on("request", (request) => asked.push(request.url()));
+  await page.waitForSelector(memberSelector("web-1"));
+  const requestedUrls: string[] = [];
+  page.on("request", (request) => requestedUrls.push(request.url()));
   const items = page.locator(".timeline li[data-kind]");
   const before = await items.count();
   await scripted.stop();
   await page.waitForSelector('[data-connection="lost"]');
-  scripted.note({ kind: "leaving", node: "edge-1" });
+  scripted.recordEvent({ kind: "leaving", node: "edge-1" });
   await scripted.start();
   await page.locator(".timeline li", { hasText: "began to leave" }).waitFor();
   expect(await items.count()).toBe(before + 1);
-  const ofRecord = asked.filter((url) => url.includes("/v1/chronicle"));
-  expect(ofRecord.map((url) => Number(new URL(url).searchParams.get("after")) > 0)).toEqual([true]);
+  const historyRequests = requestedUrls.filter((url) => url.includes("/v1/chronicle"));
+  expect(historyRequests.map((url) => Number(new URL(url).searchParams.get("after")) > 0)).toEqual([
+    true,
+  ]);
 });
 
 test("closes the event stream in a hidden tab and reopens it when the tab is visible", async () => {
@@ -373,12 +381,12 @@ test("closes the event stream in a hidden tab and reopens it when the tab is vis
   await page.clock.install();
   await page.goto(scripted.url);
   await page.waitForSelector('[data-connection="live"]');
-  const turn = (state: "hidden" | "visible") =>
+  const setVisibility = (state: "hidden" | "visible") =>
     page.evaluate(`
       Object.defineProperty(document, "hidden", { configurable: true, value: ${state === "hidden"} });
       document.dispatchEvent(new Event("visibilitychange"));
     `);
-  await turn("hidden");
+  await setVisibility("hidden");
   await page.clock.fastForward(30_000);
   expect(scripted.streams).toBe(1);
   await page.clock.fastForward(40_000);
@@ -386,14 +394,14 @@ test("closes the event stream in a hidden tab and reopens it when the tab is vis
   await page.clock.fastForward(600_000);
   expect(await page.getAttribute("[data-connection]", "data-connection")).toBe("lost");
   expect(scripted.streams).toBe(0);
-  await turn("visible");
+  await setVisibility("visible");
   await page.waitForSelector('[data-connection="live"]');
   expect(scripted.streams).toBe(1);
 });
 
 test("shows the agent's error when the event stream is rejected", async () => {
   const scripted = new ScriptedAgent(fiveMembers());
-  scripted.refusal = "there are 1000 event streams already";
+  scripted.streamError = "there are 1000 event streams already";
   agent = scripted;
   await scripted.start();
   const page = await (await browser.newContext()).newPage();
@@ -406,7 +414,7 @@ test("shows the agent's error when the event stream is rejected", async () => {
 test.for(["light", "dark"] as const)(
   "has no clipped or low-contrast text in a narrow %s window",
   async (colorScheme) => {
-    const page = await open(troubledAgent(), {
+    const page = await open(createDegradedAgent(), {
       colorScheme,
       viewport: { width: 320, height: 700 },
     });
@@ -414,13 +422,13 @@ test.for(["light", "dark"] as const)(
     await page.waitForSelector(`.rows [data-member="web-1"]`);
     await page.locator('[data-balancer="edge"]').waitFor();
     expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(320);
-    expect(await page.evaluate(cutTexts)).toEqual([]);
-    expect(await page.evaluate(paleTexts)).toEqual([]);
+    expect(await page.evaluate(findClippedText)).toEqual([]);
+    expect(await page.evaluate(findLowContrastText)).toEqual([]);
     await page.getByRole("button", { name: "Groups" }).click();
-    await page.waitForSelector(cell("web-1"));
-    expect(await page.evaluate(cutTexts)).toEqual([]);
+    await page.waitForSelector(memberSelector("web-1"));
+    expect(await page.evaluate(findClippedText)).toEqual([]);
     expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(320);
-    expect(await page.evaluate(paleTexts)).toEqual([]);
+    expect(await page.evaluate(findLowContrastText)).toEqual([]);
   },
 );
 
@@ -428,22 +436,22 @@ test.for([12, 60, 200])(
   "does not clip any name among %i members at common widths",
   async (count) => {
     const page = await open(new ScriptedAgent(manyMembers(count)));
-    await page.waitForSelector(cell("web-1"));
+    await page.waitForSelector(memberSelector("web-1"));
     for (const width of [1_280, 1_440, 1_920]) {
       await page.setViewportSize({ width, height: 800 });
-      await expect.poll(() => page.evaluate(cutTexts)).toEqual([]);
+      await expect.poll(() => page.evaluate(findClippedText)).toEqual([]);
     }
   },
 );
 
-const cutTexts = `[...document.querySelectorAll("main *")]
+const findClippedText = `[...document.querySelectorAll("main *")]
   .filter((element) => element.checkVisibility() && !element.matches(".hidden, input, select"))
   .filter((element) => getComputedStyle(element).overflowX === "hidden")
   .filter((element) => element.scrollWidth > element.clientWidth)
   .map((element) => element.textContent)`;
 
 /** A script that returns the text whose contrast ratio is below 4.5:1 (WCAG 2.1, 1.4.3). */
-const paleTexts = `(() => {
+const findLowContrastText = `(() => {
   const part = (value) => {
     const share = value / 255;
     return share <= 0.04045 ? share / 12.92 : ((share + 0.055) / 1.055) ** 2.4;

@@ -6,38 +6,43 @@ import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { freshNet } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { Agent, allShow } from "../support/agents.js";
+import { Agent, waitForMemberStatuses } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 import { Prometheus } from "../support/prometheus.js";
 
 const ip = freshNet();
 const missing = missingPrograms("prometheus", "promtool");
-const folder = fileURLToPath(new URL("../../docker/monitoring/", import.meta.url));
+const monitoringDirectory = fileURLToPath(new URL("../../docker/monitoring/", import.meta.url));
 
-function http(host: number): string {
+function httpAddress(host: number): string {
   return `${ip(host)}:7380`;
 }
 
-function promtool(args: readonly string[], input = ""): { status: number | null; words: string } {
+function promtool(args: readonly string[], input = ""): { status: number | null; output: string } {
   const { status, stderr, stdout } = spawnSync("promtool", args, {
-    cwd: folder,
+    cwd: monitoringDirectory,
     input,
     encoding: "utf8",
   });
-  return { status, words: stdout + stderr };
+  return { status, output: stdout + stderr };
 }
 
 /** Alerts that may legitimately fire when several suites share few CPUs. */
-const ofBusyMachine = /^Gossipd(EventLoopSlow|Stalled|Unhealthy|WronglySuspected) /;
+const loadDependentAlerts = /^Gossipd(EventLoopSlow|Stalled|Unhealthy|WronglySuspected) /;
 
 /** Returns the shipped alert rules with every `for` duration shortened to 1 s. */
-function impatientRules(): string {
-  return readFileSync(join(folder, "alerts.yml"), "utf8").replace(/\bfor: \w+/g, "for: 1s");
+function readFastRules(): string {
+  return readFileSync(join(monitoringDirectory, "alerts.yml"), "utf8").replace(
+    /\bfor: \w+/g,
+    "for: 1s",
+  );
 }
 
 /** Returns every query in the dashboard, with the variables set to match all agents. */
 function dashboardExpressions(): readonly string[] {
-  const { panels } = JSON.parse(readFileSync(join(folder, "dashboard.json"), "utf8")) as {
+  const { panels } = JSON.parse(
+    readFileSync(join(monitoringDirectory, "dashboard.json"), "utf8"),
+  ) as {
     readonly panels: readonly { readonly targets?: readonly { readonly expr: string }[] }[];
   };
   return panels
@@ -46,12 +51,12 @@ function dashboardExpressions(): readonly string[] {
 }
 
 describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})`, () => {
-  const work = mkdtempSync(join(tmpdir(), "gossipd-prometheus-test-"));
+  const workDirectory = mkdtempSync(join(tmpdir(), "gossipd-prometheus-test-"));
   const agents: Agent[] = [];
   let prometheus: Prometheus;
 
   beforeAll(async () => {
-    const proxy = join(work, "proxy.cfg");
+    const proxy = join(workDirectory, "proxy.cfg");
     writeFileSync(proxy, "# gossipd begin\n# gossipd end\n");
     const balancer = {
       name: "edge",
@@ -61,43 +66,50 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
       line: "server %n %h",
       pools: [{ members: "role=web", port: 80, include_self: true }],
     };
-    const config = join(work, "agent.json");
-    const section = { state_dir: join(work, "state"), balancers: [balancer] };
+    const config = join(workDirectory, "agent.json");
+    const section = { state_dir: join(workDirectory, "state"), balancers: [balancer] };
     writeFileSync(config, JSON.stringify({ load_balancer: section }));
-    const own: Readonly<Record<string, readonly string[]>> = {
+    const extraArgs: Readonly<Record<string, readonly string[]>> = {
       a: [`-config-file=${config}`, "-event-handler=member-join=false", "-tag=role=web"],
       b: [`-join=${ip(1)}`],
       c: [`-join=${ip(1)}`],
     };
     for (const [index, name] of ["a", "b", "c"].entries()) {
-      const args = ["-profile=local", `-http-addr=${http(index + 1)}`, ...(own[name] ?? [])];
+      const args = [
+        "-profile=local",
+        `-http-addr=${httpAddress(index + 1)}`,
+        ...(extraArgs[name] ?? []),
+      ];
       agents.push(await Agent.start({ kind: "gossipd", name, ip: ip(index + 1), args }));
     }
-    await allShow(agents, { a: "alive", b: "alive", c: "alive" });
+    await waitForMemberStatuses(agents, { a: "alive", b: "alive", c: "alive" });
     prometheus = await Prometheus.start({
       address: `${ip(9)}:9090`,
-      targets: [http(1), http(2), http(3)],
-      rules: impatientRules(),
+      targets: [httpAddress(1), httpAddress(2), httpAddress(3)],
+      rules: readFastRules(),
     });
   });
 
   afterAll(async () => {
-    await prometheus?.end();
+    await prometheus?.stop();
     await Promise.all(agents.map((agent) => agent.end()));
-    rmSync(work, { recursive: true, force: true });
+    rmSync(workDirectory, { recursive: true, force: true });
   });
 
   test("promtool accepts the shipped rules, rule tests and config", () => {
     expect(promtool(["check", "rules", "--lint=all", "alerts.yml"])).toMatchObject({ status: 0 });
     const tested = promtool(["test", "rules", "alerts.test.yml"]);
-    expect(tested, tested.words).toMatchObject({ status: 0 });
+    expect(tested, tested.output).toMatchObject({ status: 0 });
     expect(promtool(["check", "config", "prometheus.yml"])).toMatchObject({ status: 0 });
   });
 
   test("promtool accepts the output of /metrics", async () => {
-    const answer = await fetch(`http://${http(1)}/metrics`);
-    expect(answer.headers.get("content-type")).toMatch(/^text\/plain; version=0\.0\.4/);
-    expect(promtool(["check", "metrics"], await answer.text())).toEqual({ status: 0, words: "" });
+    const response = await fetch(`http://${httpAddress(1)}/metrics`);
+    expect(response.headers.get("content-type")).toMatch(/^text\/plain; version=0\.0\.4/);
+    expect(promtool(["check", "metrics"], await response.text())).toEqual({
+      status: 0,
+      output: "",
+    });
   });
 
   test("Prometheus scrapes all agents and each reports three alive members", async () => {
@@ -119,31 +131,31 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
   });
 
   test("every dashboard query returns data", async () => {
-    const unanswered = async (): Promise<readonly string[]> => {
+    const findEmptyQueries = async (): Promise<readonly string[]> => {
       const empty: string[] = [];
       for (const expression of dashboardExpressions()) {
         if ((await prometheus.query(expression)).length === 0) empty.push(expression);
       }
       return empty;
     };
-    let left: readonly string[] = [];
+    let remaining: readonly string[] = [];
     await eventually(
       "all is answered",
       async () => {
-        left = await unanswered();
-        return left.length === 0;
+        remaining = await findEmptyQueries();
+        return remaining.length === 0;
       },
-      { interval: 500, last: () => left },
+      { interval: 500, last: () => remaining },
     );
   });
 
   test("only the alert for the failing handler fires", async () => {
-    const failing = [`GossipdHandlerFailing ${http(1)}`];
+    const failing = [`GossipdHandlerFailing ${httpAddress(1)}`];
     let seen: readonly string[] = [];
     await eventually(
       failing.join(),
       async () => {
-        seen = (await prometheus.firing()).filter((alert) => !ofBusyMachine.test(alert));
+        seen = (await prometheus.firing()).filter((alert) => !loadDependentAlerts.test(alert));
         return seen.join() === failing.join();
       },
       { interval: 250, last: () => seen },
@@ -153,12 +165,12 @@ describe.skipIf(missing.length > 0)(`Prometheus (missing: ${missing.join(", ")})
       "the failure is counted",
       async () => (await prometheus.query("gossipd_handler_failures_total > 0"))[0],
     );
-    expect(failure.metric).toMatchObject({ instance: http(1), script: "false" });
+    expect(failure.metric).toMatchObject({ instance: httpAddress(1), script: "false" });
   });
 
   test("alerts fire when a member's process is killed", async () => {
     agents[1]?.signal("SIGKILL");
-    const expected = ["GossipdMemberFailed", `GossipdDown ${http(2)}`];
+    const expected = ["GossipdMemberFailed", `GossipdDown ${httpAddress(2)}`];
     let seen: readonly string[] = [];
     await eventually(
       expected.join(" and "),

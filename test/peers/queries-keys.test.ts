@@ -13,7 +13,7 @@ const [oldKey, newKey, thirdKey] = [1, 2, 3].map((fill) =>
   Buffer.alloc(32, fill).toString("base64"),
 );
 
-interface Answers {
+interface QueryResult {
   readonly Acks: readonly string[] | null;
   readonly Responses: Readonly<Record<string, string>>;
 }
@@ -21,7 +21,7 @@ interface Answers {
 /** A cluster in which each member has its own keyring file in a shared directory. */
 class Cluster {
   readonly agents: Agent[] = [];
-  readonly folder = mkdtempSync(join(tmpdir(), "gossipd-keys-"));
+  readonly directory = mkdtempSync(join(tmpdir(), "gossipd-keys-"));
   readonly #ip = freshNet();
 
   async start(kind: AgentKind, name: string, args: readonly string[] = []): Promise<Agent> {
@@ -49,7 +49,7 @@ class Cluster {
   }
 
   keyringFile(name: string): string {
-    return join(this.folder, `${name}.json`);
+    return join(this.directory, `${name}.json`);
   }
 
   /** Contents of each keyring file, by member name. */
@@ -59,7 +59,7 @@ class Cluster {
     );
   }
 
-  async allAlive(): Promise<void> {
+  async waitUntilAllAlive(): Promise<void> {
     const names = this.agents.map(({ name }) => name).toSorted();
     const expected = Object.fromEntries(names.map((name) => [name, "alive"]));
     for (const agent of this.agents) {
@@ -75,38 +75,42 @@ class Cluster {
     }
   }
 
-  async end(): Promise<void> {
+  async stop(): Promise<void> {
     await Promise.all(this.agents.map((agent) => agent.end()));
-    rmSync(this.folder, { recursive: true, force: true });
+    rmSync(this.directory, { recursive: true, force: true });
   }
 }
 
 /** Runs a query through `agent`, always with Serf's CLI. */
-async function ask(agent: Agent, ...args: string[]): Promise<Answers> {
+async function runQuery(agent: Agent, ...args: string[]): Promise<QueryResult> {
   const { code, stdout } = await agent.cli(["query", "-format=json", ...args], "serf");
   expect([code, stdout]).toEqual([0, expect.stringContaining("Responses")]);
-  return JSON.parse(stdout) as Answers;
+  return JSON.parse(stdout) as QueryResult;
 }
 
 /**
  * Repeats a query until all of `names` have responded. In such a small cluster, a broadcast has so
  * few retransmits that it occasionally misses a member, with Serf too.
  */
-async function askAll(agent: Agent, names: readonly string[], ...args: string[]): Promise<Answers> {
-  let answers: Answers = { Acks: null, Responses: {} };
+async function queryUntilAllRespond(
+  agent: Agent,
+  names: readonly string[],
+  ...args: string[]
+): Promise<QueryResult> {
+  let result: QueryResult = { Acks: null, Responses: {} };
   await eventually(
     `${names.join(" ")} answer ${agent.name}`,
     async () => {
-      answers = await ask(agent, ...args);
-      return Object.keys(answers.Responses).length >= names.length;
+      result = await runQuery(agent, ...args);
+      return Object.keys(result.Responses).length >= names.length;
     },
-    { interval: 50, last: () => answers },
+    { interval: 50, last: () => result },
   );
-  return answers;
+  return result;
 }
 
 /** Repeats a key operation until it succeeds on all members, because its broadcast may miss one. */
-async function keys(agent: Agent, ...args: string[]): Promise<CliResult> {
+async function runKeyOperation(agent: Agent, ...args: string[]): Promise<CliResult> {
   let result: CliResult = { code: null, stdout: "", stderr: "" };
   await eventually(
     `keys ${args.join(" ")} by ${agent.name}`,
@@ -119,20 +123,20 @@ async function keys(agent: Agent, ...args: string[]): Promise<CliResult> {
   return result;
 }
 
-const mixtures: { mixture: string; kinds: AgentKind[] }[] = [
+const compositions: { mixture: string; kinds: AgentKind[] }[] = [
   { mixture: "two Serf agents and one of ours", kinds: ["gossipd", "serf", "serf"] },
   { mixture: "one Serf agent and two of ours", kinds: ["serf", "gossipd", "gossipd"] },
 ];
 
-describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
+describe.skipIf(missingPrograms("serf").length > 0).each(compositions)(
   "queries and keys in an encrypted cluster of $mixture",
   ({ kinds }) => {
     let cluster: Cluster;
     const names = kinds.map((kind, index) => `${kind}-${index}`);
-    const load = Object.fromEntries(names.map((name) => [name, `${name} has now\n`]));
+    const expectedResponses = Object.fromEntries(names.map((name) => [name, `${name} has now\n`]));
 
     /** Returns one agent of each implementation. */
-    const askers = (): Agent[] =>
+    const oneOfEachKind = (): Agent[] =>
       (["gossipd", "serf"] as const).map(
         (kind) => cluster.agents.find((agent) => agent.kind === kind) as Agent,
       );
@@ -142,43 +146,71 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
       for (const [index, kind] of kinds.entries()) {
         await cluster.startWithKeys(kind, names[index] as string, [oldKey]);
       }
-      await cluster.allAlive();
+      await cluster.waitUntilAllAlive();
     });
 
-    afterAll(() => cluster.end());
+    afterAll(() => cluster.stop());
 
     test("all members ack and respond to a query from either implementation", async () => {
-      for (const agent of askers()) {
-        const { Acks, Responses } = await askAll(agent, names, "load", "now");
+      for (const agent of oneOfEachKind()) {
+        const { Acks, Responses } = await queryUntilAllRespond(agent, names, "load", "now");
         expect(Acks?.toSorted()).toEqual(names.toSorted());
-        expect(Responses).toEqual(load);
+        expect(Responses).toEqual(expectedResponses);
       }
     });
 
     test("both implementations honour -node, -tag and -no-ack", async () => {
-      for (const agent of askers()) {
-        const other = names[2] as string;
-        const byName = await askAll(agent, [other], `-node=${other}`, "load", "now");
-        expect(byName).toEqual({ Acks: [other], Responses: { [other]: load[other] } });
-        const ours = names.filter((name) => name.startsWith("gossipd"));
-        const byTag = await askAll(agent, ours, "-tag=kind=^goss", "-no-ack", "load", "now");
+      for (const agent of oneOfEachKind()) {
+        const target = names[2] as string;
+        const byName = await queryUntilAllRespond(
+          agent,
+          [target],
+          `-node=${target}`,
+          "load",
+          "now",
+        );
+        expect(byName).toEqual({
+          Acks: [target],
+          Responses: { [target]: expectedResponses[target] },
+        });
+        const gossipdNames = names.filter((name) => name.startsWith("gossipd"));
+        const byTag = await queryUntilAllRespond(
+          agent,
+          gossipdNames,
+          "-tag=kind=^goss",
+          "-no-ack",
+          "load",
+          "now",
+        );
         expect(byTag.Acks).toBeNull();
-        expect(Object.keys(byTag.Responses).toSorted()).toEqual(ours);
-        const nobody = await ask(agent, "-tag=kind=^neither$", "-timeout=500ms", "load", "now");
-        expect(nobody).toEqual({ Acks: null, Responses: {} });
+        expect(Object.keys(byTag.Responses).toSorted()).toEqual(gossipdNames);
+        const noMatch = await runQuery(
+          agent,
+          "-tag=kind=^neither$",
+          "-timeout=500ms",
+          "load",
+          "now",
+        );
+        expect(noMatch).toEqual({ Acks: null, Responses: {} });
       }
     });
 
     test("deduplicates relayed acks and responses", async () => {
-      for (const agent of askers()) {
-        const { Acks, Responses } = await askAll(agent, names, "-relay-factor=2", "load", "now");
+      for (const agent of oneOfEachKind()) {
+        const { Acks, Responses } = await queryUntilAllRespond(
+          agent,
+          names,
+          "-relay-factor=2",
+          "load",
+          "now",
+        );
         expect(Acks?.toSorted()).toEqual(names.toSorted());
-        expect(Responses).toEqual(load);
+        expect(Responses).toEqual(expectedResponses);
       }
     });
 
     test("_serf_ping reaches all members and other _serf_ queries are rejected", async () => {
-      for (const agent of askers()) {
+      for (const agent of oneOfEachKind()) {
         await eventually(`all ack a ping of ${agent.name}`, async () => {
           const { code, stdout } = await agent.cli(["reachability"], "serf");
           return code === 0 && stdout.includes("Successfully contacted all live nodes");
@@ -196,30 +228,32 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
         { from: oldKey, to: newKey },
         { from: newKey, to: thirdKey },
       ];
-      for (const [index, agent] of askers().entries()) {
+      for (const [index, agent] of oneOfEachKind().entries()) {
         const { from, to } = rotations[index] as (typeof rotations)[number];
-        const allHold = (...held: (string | undefined)[]): void => {
+        const expectKeyrings = (...held: (string | undefined)[]): void => {
           const file = JSON.stringify(held, undefined, 2);
           expect(cluster.files).toEqual(Object.fromEntries(names.map((name) => [name, file])));
         };
-        await keys(agent, `-install=${to}`);
-        allHold(from, to);
-        await keys(agent, `-use=${to}`);
-        allHold(to, from);
-        await keys(agent, `-remove=${from}`);
-        allHold(to);
-        const { stdout } = await keys(agent, "-list");
+        await runKeyOperation(agent, `-install=${to}`);
+        expectKeyrings(from, to);
+        await runKeyOperation(agent, `-use=${to}`);
+        expectKeyrings(to, from);
+        await runKeyOperation(agent, `-remove=${from}`);
+        expectKeyrings(to);
+        const { stdout } = await runKeyOperation(agent, "-list");
         expect(stdout).toContain(`${to}  [3/3]`);
         expect(stdout).not.toContain(from);
-        expect(await askAll(agent, names, "load", "now")).toMatchObject({ Responses: load });
-        await cluster.allAlive();
+        expect(await queryUntilAllRespond(agent, names, "load", "now")).toMatchObject({
+          Responses: expectedResponses,
+        });
+        await cluster.waitUntilAllAlive();
       }
       for (const name of names)
         expect(statSync(cluster.keyringFile(name)).mode & 0o777).toBe(0o640);
     });
 
     test("all members reject invalid key operations with the same message", async () => {
-      for (const agent of askers()) {
+      for (const agent of oneOfEachKind()) {
         for (const { option, words, failed } of [
           {
             option: `-use=${oldKey}`,
@@ -250,7 +284,7 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
       agent.signal("SIGINT");
       await agent.exited;
       cluster.agents.splice(cluster.agents.indexOf(agent), 1);
-      const again = await Agent.start({
+      const restarted = await Agent.start({
         kind: "gossipd",
         name: agent.name,
         ip: agent.ip,
@@ -259,8 +293,8 @@ describe.skipIf(missingPrograms("serf").length > 0).each(mixtures)(
           `-join=${(cluster.agents[0] as Agent).gossip}`,
         ],
       });
-      cluster.agents.push(again);
-      await cluster.allAlive();
+      cluster.agents.push(restarted);
+      await cluster.waitUntilAllAlive();
     });
   },
 );
@@ -269,22 +303,22 @@ describe.skipIf(missingPrograms("serf").length > 0)(
   "key operations with one Serf and one gossipd agent",
   () => {
     const clusters: Cluster[] = [];
-    const pairOf = async (
-      begin: (cluster: Cluster, kind: AgentKind) => Promise<Agent>,
+    const startPair = async (
+      startAgent: (cluster: Cluster, kind: AgentKind) => Promise<Agent>,
     ): Promise<Agent[]> => {
       const cluster = new Cluster();
       clusters.push(cluster);
-      for (const kind of ["serf", "gossipd"] as const) await begin(cluster, kind);
-      await cluster.allAlive();
+      for (const kind of ["serf", "gossipd"] as const) await startAgent(cluster, kind);
+      await cluster.waitUntilAllAlive();
       return cluster.agents;
     };
 
     afterAll(async () => {
-      await Promise.all(clusters.map((cluster) => cluster.end()));
+      await Promise.all(clusters.map((cluster) => cluster.stop()));
     });
 
     test("both reject key operations with the same message when encryption is disabled", async () => {
-      const agents = await pairOf((cluster, kind) => cluster.start(kind, kind));
+      const agents = await startPair((cluster, kind) => cluster.start(kind, kind));
       for (const agent of agents) {
         for (const { option, words } of [
           {
@@ -303,12 +337,12 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     });
 
     test("both truncate a list of 50 keys to the same length", async () => {
-      const ring = Array.from({ length: 50 }, (_, fill) =>
+      const keyring = Array.from({ length: 50 }, (_, fill) =>
         Buffer.alloc(16, fill).toString("base64"),
       );
       // The names have equal length, because the name counts towards the response size limit.
-      const agents = await pairOf((cluster, kind) =>
-        cluster.startWithKeys(kind, kind === "serf" ? "stock-1" : "gossipd", ring),
+      const agents = await startPair((cluster, kind) =>
+        cluster.startWithKeys(kind, kind === "serf" ? "stock-1" : "gossipd", keyring),
       );
       for (const agent of agents) {
         const client = await RpcClient.connect({ host: agent.ip, port: 7_373, authKey: "" });
@@ -317,9 +351,9 @@ describe.skipIf(missingPrograms("serf").length > 0)(
           ({ messages } = await client.keys("list"));
           return messages.size === 2;
         });
-        const [one, other] = [...messages.values()];
-        expect(one).toMatch(/^truncated key list response, showing first \d\d of 50 keys$/);
-        expect(one).toBe(other);
+        const [first, second] = [...messages.values()];
+        expect(first).toMatch(/^truncated key list response, showing first \d\d of 50 keys$/);
+        expect(first).toBe(second);
         client.close();
       }
     });

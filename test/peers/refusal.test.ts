@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { AgentKind } from "../../src/kit/agent-program.js";
 import { freshNet } from "../../src/kit/loopback.js";
 import { eventually } from "../../src/kit/waiting.js";
-import { Agent, allShow } from "../support/agents.js";
+import { Agent, waitForMemberStatuses } from "../support/agents.js";
 import { missingPrograms } from "../support/programs.js";
 
 describe.skipIf(missingPrograms("serf").length > 0)(
@@ -20,8 +20,8 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       agents.set(name, await Agent.start({ kind, name, ip: ip(host++), args }));
     }
 
-    const show = (expected: Record<string, string>): Promise<void> =>
-      allShow(agents.values(), expected);
+    const waitForStatuses = (expected: Record<string, string>): Promise<void> =>
+      waitForMemberStatuses(agents.values(), expected);
 
     async function kill(name: string): Promise<void> {
       const agent = agents.get(name) as Agent;
@@ -30,7 +30,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
     }
 
     /** Returns the agents that declared `name` failed because its host refused connections. */
-    const declarers = (name: string): string[] =>
+    const agentsThatDetectedRefusal = (name: string): string[] =>
       [...agents.values()]
         .filter(({ output }) => output.includes(`Marking ${name} as failed, connection refused`))
         .map((agent) => agent.name);
@@ -42,7 +42,14 @@ describe.skipIf(missingPrograms("serf").length > 0)(
         await start(name.startsWith("s") ? "serf" : "gossipd", name, join);
       }
       await start("gossipd", "g4", [...join, "-disable-refusal-detection"]);
-      await show({ g1: "alive", g2: "alive", g3: "alive", g4: "alive", s1: "alive", s3: "alive" });
+      await waitForStatuses({
+        g1: "alive",
+        g2: "alive",
+        g3: "alive",
+        g4: "alive",
+        s1: "alive",
+        s3: "alive",
+      });
     });
 
     afterAll(async () => {
@@ -53,14 +60,15 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       "gossipd declares killed %s failed on connection refusal and Serf accepts it",
       async (name) => {
         await kill(name);
-        await show({ [name]: "failed" });
+        await waitForStatuses({ [name]: "failed" });
         for (const agent of agents.values()) {
           await eventually(`${agent.name} logs the failure`, () =>
             agent.output.includes(`EventMemberFailed: ${name}`),
           );
         }
-        expect(declarers(name).length).toBeGreaterThan(0);
-        for (const declarer of declarers(name)) expect(["g1", "g2", "g3"]).toContain(declarer);
+        expect(agentsThatDetectedRefusal(name).length).toBeGreaterThan(0);
+        for (const detector of agentsThatDetectedRefusal(name))
+          expect(["g1", "g2", "g3"]).toContain(detector);
       },
     );
 
@@ -76,8 +84,8 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       } finally {
         stopped.signal("SIGCONT");
       }
-      await show({ g2: "alive" });
-      expect(declarers("g2")).toEqual([]);
+      await waitForStatuses({ g2: "alive" });
+      expect(agentsThatDetectedRefusal("g2")).toEqual([]);
     });
   },
 );

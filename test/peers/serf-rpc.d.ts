@@ -3,7 +3,7 @@ declare module "serf-rpc" {
   import type { EventEmitter } from "node:events";
 
   /** `error` is a boolean. The error message is in the response header. */
-  type Done = (error: boolean | Error | null, answer?: unknown) => void;
+  type Done = (error: boolean | Error | null, response?: unknown) => void;
 
   /** All instances share one module-level connection. */
   class SerfRpc {

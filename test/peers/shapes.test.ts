@@ -5,41 +5,45 @@ import { eventually } from "../../src/kit/waiting.js";
 import { compress } from "../../src/wire/lzw.js";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import { Agent } from "../support/agents.js";
-import { Observer, type Seen } from "../support/observer.js";
+import { type CapturedFrame, Observer } from "../support/observer.js";
 import { missingPrograms } from "../support/programs.js";
 
-const none = { sourceIp: new Uint8Array(0), sourcePort: 0, sourceNode: "" };
+const noSource = { sourceIp: new Uint8Array(0), sourcePort: 0, sourceNode: "" };
 
 /**
  * Runs a fixed sequence of protocol interactions against one agent and returns every frame that it
  * sent.
  */
-async function watch(kind: AgentKind): Promise<Seen[]> {
+async function captureFrames(kind: AgentKind): Promise<CapturedFrame[]> {
   const ip = freshNet();
   const observer = new Observer("observer", ip(2));
   await observer.open();
   const agent = await Agent.start({ kind, name: "subject", ip: ip(1), args: ["-tag=role=web"] });
-  const bytesOf = (address: string): Uint8Array => Buffer.from(address.split(".").map(Number));
-  const seen = (what: string, transport: "udp" | "tcp" = "udp"): Promise<boolean> =>
-    eventually(`${kind} sends ${what}`, () => observer.of(what, transport).length > 0, {
-      last: () => observer.seen.map(({ kinds }) => kinds.join("+")),
-    });
+  const parseIpv4 = (address: string): Uint8Array => Buffer.from(address.split(".").map(Number));
+  const waitForFrame = (messageKind: string, transport: "udp" | "tcp" = "udp"): Promise<boolean> =>
+    eventually(
+      `${kind} sends ${messageKind}`,
+      () => observer.framesContaining(messageKind, transport).length > 0,
+      {
+        last: () => observer.frames.map(({ kinds }) => kinds.join("+")),
+      },
+    );
   try {
     await observer.join(agent.ip);
-    await seen("alive");
-    await seen("ping");
-    observer.send(agent.ip, { kind: "ping", seq: 7, node: "subject", ...none });
-    await seen("ack");
+    await waitForFrame("alive");
+    await waitForFrame("ping");
+    observer.send(agent.ip, { kind: "ping", seq: 7, node: "subject", ...noSource });
+    await waitForFrame("ack");
     observer.send(agent.ip, {
       kind: "indirect-ping",
       seq: 8,
       node: "nobody",
-      targetIp: bytesOf(ip(9)),
+      targetIp: parseIpv4(ip(9)),
       targetPort: 7946,
       nack: true,
-      ...none,
+      ...noSource,
     });
-    await seen("nack");
+    await waitForFrame("nack");
     const event = encodeSerfMessage({
       kind: "user-event",
       ltime: 5,
@@ -48,12 +52,12 @@ async function watch(kind: AgentKind): Promise<Seen[]> {
       coalesce: true,
     });
     observer.send(agent.ip, { kind: "user", payload: event });
-    await seen("user.user-event");
+    await waitForFrame("user.user-event");
     const query = encodeSerfMessage({
       kind: "query",
       ltime: 5,
       id: 77,
-      ip: bytesOf(observer.ip),
+      ip: parseIpv4(observer.ip),
       port: 7946,
       sourceNode: "observer",
       filters: undefined,
@@ -64,29 +68,32 @@ async function watch(kind: AgentKind): Promise<Seen[]> {
       payload: undefined,
     });
     observer.send(agent.ip, { kind: "user", payload: query });
-    await seen("user.query");
-    await seen("user.query-response");
+    await waitForFrame("user.query");
+    await waitForFrame("user.query-response");
     const intent = encodeSerfMessage({ kind: "leave", ltime: 50, node: "subject", prune: false });
     observer.send(agent.ip, { kind: "user", payload: intent });
-    await seen("user.join");
-    const aliveBefore = observer.of("alive").length;
+    await waitForFrame("user.join");
+    const aliveBefore = observer.framesContaining("alive").length;
     observer.send(agent.ip, { kind: "suspect", node: "subject", incarnation: 9, from: "observer" });
-    await eventually(`${kind} refutes`, () => observer.of("alive").length > aliveBefore);
-    observer.answersPings = false;
-    await seen("suspect");
-    await seen("ping", "tcp");
-    observer.answersPings = true;
+    await eventually(
+      `${kind} refutes`,
+      () => observer.framesContaining("alive").length > aliveBefore,
+    );
+    observer.acksPings = false;
+    await waitForFrame("suspect");
+    await waitForFrame("ping", "tcp");
+    observer.acksPings = true;
     // The observer refutes the suspicion, or it could be declared dead before the leave is sent to it.
     observer.send(agent.ip, { ...observer.alive, incarnation: 2 });
-    const acksBefore = observer.of("ack").length;
-    observer.send(agent.ip, { kind: "ping", seq: 9, node: "subject", ...none });
+    const acksBefore = observer.framesContaining("ack").length;
+    observer.send(agent.ip, { kind: "ping", seq: 9, node: "subject", ...noSource });
     await eventually(
       `${kind} has read the refutation`,
-      () => observer.of("ack").length > acksBefore,
+      () => observer.framesContaining("ack").length > acksBefore,
     );
     await agent.cli(["leave"]);
-    await seen("user.leave");
-    return observer.seen;
+    await waitForFrame("user.leave");
+    return observer.frames;
   } finally {
     await agent.end();
     observer.close();
@@ -94,38 +101,38 @@ async function watch(kind: AgentKind): Promise<Seen[]> {
 }
 
 describe.skipIf(missingPrograms("serf").length > 0)("wire format compatibility", () => {
-  let serf: Seen[] = [];
-  let ours: Seen[] = [];
+  let serf: CapturedFrame[] = [];
+  let gossipd: CapturedFrame[] = [];
 
   beforeAll(async () => {
-    [serf, ours] = await Promise.all([watch("serf"), watch("gossipd")]);
+    [serf, gossipd] = await Promise.all([captureFrames("serf"), captureFrames("gossipd")]);
   });
 
   afterAll(() => {
     serf = [];
-    ours = [];
+    gossipd = [];
   });
 
-  const shapesOf = (frames: Seen[], transport: string): string[] =>
+  const uniqueShapes = (frames: CapturedFrame[], transport: string): string[] =>
     [
       ...new Set(
-        frames.filter((seen) => seen.transport === transport).flatMap(({ shapes }) => shapes),
+        frames.filter((frame) => frame.transport === transport).flatMap(({ shapes }) => shapes),
       ),
     ].sort();
 
   test("UDP messages have the same msgpack structure as Serf's", () => {
-    expect(shapesOf(ours, "udp")).toEqual(shapesOf(serf, "udp"));
+    expect(uniqueShapes(gossipd, "udp")).toEqual(uniqueShapes(serf, "udp"));
   });
 
   test("TCP messages have the same msgpack structure as Serf's", () => {
-    expect(shapesOf(ours, "tcp")).toEqual(shapesOf(serf, "tcp"));
+    expect(uniqueShapes(gossipd, "tcp")).toEqual(uniqueShapes(serf, "tcp"));
   });
 
   describe.each([
     ["Serf", () => serf],
-    ["gossipd", () => ours],
+    ["gossipd", () => gossipd],
   ] as const)("%s", (_, frames) => {
-    const packets = (): Seen[] => frames().filter(({ transport }) => transport === "udp");
+    const packets = (): CapturedFrame[] => frames().filter(({ transport }) => transport === "udp");
 
     test("sends pings, acks, nacks and query responses without a checksum", () => {
       const bare = /^(ping|ack|nack|indirect-ping|user\.query-response)$/;

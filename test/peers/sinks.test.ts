@@ -16,7 +16,7 @@ const kinds: readonly AgentKind[] = ["serf", "gossipd"];
 const ip = freshNet();
 
 /** Metrics that Serf emits and gossipd does not. */
-const onlySerfs = new Set([
+const serfOnlyMetrics = new Set([
   // Duration of one gossip round. The core cannot measure it, because it has no clock.
   "memberlist.gossip|ms",
   // Go runtime statistics. The Node.js equivalents are reported as alloc_bytes and sys_bytes.
@@ -26,13 +26,14 @@ const onlySerfs = new Set([
 ]);
 
 /** Metrics from Serf versions newer than the one under test. */
-const newer =
+const newerSerfMetrics =
   /^memberlist\.(health\.score|node\.instances\.\w+|queue\.broadcasts|size\.(local|remote))\|/;
 
 /**
  * Metrics that appear at unpredictable times, such as after a GC or a randomly staggered push/pull.
  */
-const byChance = /^(runtime\.gc_pause_ns|memberlist\.pushPullNode|memberlist\.degraded\.\w+)\|/;
+const sporadicMetrics =
+  /^(runtime\.gc_pause_ns|memberlist\.pushPullNode|memberlist\.degraded\.\w+)\|/;
 
 /** A statsd (UDP) and statsite (TCP) server that records what it receives. */
 class MetricServer {
@@ -46,8 +47,8 @@ class MetricServer {
     this.#udp.on("message", (packet) => this.packets.push(String(packet)));
     this.#tcp = createServer((client) => {
       client.on("error", () => {});
-      client.on("data", (part) => {
-        this.stream += String(part);
+      client.on("data", (chunk) => {
+        this.stream += String(chunk);
       });
     }).listen(0, "127.0.0.1");
   }
@@ -103,10 +104,10 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
       ];
       agents.set(kind, await Agent.start({ kind, name: kind, ip: ip(index + 1), args }));
     }
-    for (const [one, other] of [kinds, kinds.toReversed()] as [AgentKind, AgentKind][]) {
-      await agent(one).cli(["join", agent(other).gossip]);
-      await agent(one).cli(["event", `event of:${one}`, "payload"]);
-      await agent(one).cli(["query", "-timeout=5s", "question"]);
+    for (const [kind, peerKind] of [kinds, kinds.toReversed()] as [AgentKind, AgentKind][]) {
+      await agent(kind).cli(["join", agent(peerKind).gossip]);
+      await agent(kind).cli(["event", `event of:${kind}`, "payload"]);
+      await agent(kind).cli(["query", "-timeout=5s", "question"]);
     }
     // Queue depths are sampled every 30 s.
     for (const kind of kinds) {
@@ -119,15 +120,17 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
   });
 
   afterAll(async () => {
-    for (const one of agents.values()) await one.end();
-    for (const one of servers.values()) one.close();
+    for (const running of agents.values()) await running.end();
+    for (const metricServer of servers.values()) metricServer.close();
     rmSync(directory, { recursive: true, force: true });
   });
 
   test("emits the same metric names as Serf", () => {
     const compared = (kind: AgentKind): string[] =>
       server(kind).names.filter((name) => {
-        return !onlySerfs.has(name) && !newer.test(name) && !byChance.test(name);
+        return (
+          !serfOnlyMetrics.has(name) && !newerSerfMetrics.test(name) && !sporadicMetrics.test(name)
+        );
       });
     expect(compared("gossipd")).toEqual(compared("serf"));
     expect(compared("gossipd")).toContain("serf.events.event_of_serf|c");
@@ -137,8 +140,8 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
     "%s sends well-formed statsd lines in packets of at most 1,400 bytes",
     (kind) => {
       const { lines, packets } = server(kind);
-      const form = /^serf-agent\.[^\s:]+:-?\d+\.\d{6}\|(c|g|ms)$/;
-      expect(lines.filter((line) => !form.test(line))).toEqual([]);
+      const format = /^serf-agent\.[^\s:]+:-?\d+\.\d{6}\|(c|g|ms)$/;
+      expect(lines.filter((line) => !format.test(line))).toEqual([]);
       expect(lines.filter((line) => /\|g$/.test(line) && !line.includes(hostname()))).toEqual([]);
       for (const packet of packets) {
         expect(packet.endsWith("\n")).toBe(true);
@@ -148,9 +151,11 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
   );
 
   test.each(kinds)("%s sends the same lines to statsite", async (kind) => {
-    const one = server(kind);
-    const line = one.lines.findLast((text) => text.includes("serf.queue.Query:")) as string;
-    await eventually("it is there as well", () => one.stream.includes(`${line}\n`));
+    const metricServer = server(kind);
+    const line = metricServer.lines.findLast((text) =>
+      text.includes("serf.queue.Query:"),
+    ) as string;
+    await eventually("it is there as well", () => metricServer.stream.includes(`${line}\n`));
   });
 
   test.each(kinds)("%s dumps its metrics in the go-metrics format on SIGUSR1", async (kind) => {
@@ -168,12 +173,12 @@ describe.skipIf(missingPrograms("serf").length > 0)("metrics sink compatibility 
     const number = String.raw`-?\d+\.\d{3}`;
     const spread = `( Min: ${number} Mean: ${number} Max: ${number} Stddev: ${number})?`;
     const updated = String.raw`LastUpdated: ${time}(\.\d+)? ${zone} m=\+\d+\.\d{9}`;
-    const form = new RegExp(
+    const format = new RegExp(
       String.raw`^\[${time.slice(0, -2)}0 ${zone}\](\[G\] '[^']+': ${number}|` +
         String.raw`\[[CS]\] '[^']+': Count: \d+${spread} Sum: ${number} ${updated})$`,
     );
     const lines = last().trimEnd().split("\n");
-    expect(lines.filter((line) => !form.test(line))).toEqual([]);
+    expect(lines.filter((line) => !format.test(line))).toEqual([]);
   });
 });
 
@@ -187,8 +192,8 @@ describe.skipIf(noSyslog || missingNamespaces() !== undefined)(
     const agents: Agent[] = [];
 
     afterAll(async () => {
-      for (const one of agents) await one.end();
-      for (const one of daemons) one.kill();
+      for (const agent of agents) await agent.end();
+      for (const daemon of daemons) daemon.kill();
       rmSync(directory, { recursive: true, force: true });
     });
 
@@ -196,15 +201,15 @@ describe.skipIf(noSyslog || missingNamespaces() !== undefined)(
      * Starts a syslog daemon and an agent that sees it at the standard socket path. Returns the
      * normalised messages.
      */
-    async function logOf(kind: AgentKind, host: number): Promise<string[]> {
+    async function captureSyslog(kind: AgentKind, host: number): Promise<string[]> {
       const run = join(directory, kind);
       const socket = join(run, "syslog");
       mkdirSync(run);
       const daemon = spawn("socat", ["-u", `UNIX-RECV:${socket}`, "STDOUT"]);
       daemons.push(daemon);
       let text = "";
-      daemon.stdout.on("data", (part) => {
-        text += String(part);
+      daemon.stdout.on("data", (chunk) => {
+        text += String(chunk);
       });
       await eventually("the daemon listens", () => existsSync(socket));
       const mounts = `mount --bind ${run} /run; if [ -S /dev/log ]; then mount --bind ${socket} /dev/log; fi`;
@@ -244,8 +249,8 @@ describe.skipIf(noSyslog || missingNamespaces() !== undefined)(
     }
 
     test("logs the same syslog messages as Serf", async () => {
-      const stock = await logOf("serf", 11);
-      expect(stock).toEqual([
+      const serfLines = await captureSyslog("serf", 11);
+      expect(serfLines).toEqual([
         "<133>TIME serf[PID]: agent: Serf agent starting",
         "<133>TIME serf[PID]: serf: EventMemberJoin: member IP",
         "<133>TIME serf[PID]: agent: Received event: member-join",
@@ -253,7 +258,7 @@ describe.skipIf(noSyslog || missingNamespaces() !== undefined)(
         "<133>TIME serf[PID]: agent: requesting graceful leave from Serf",
         "<133>TIME serf[PID]: serf: EventMemberLeave: member IP",
       ]);
-      expect(await logOf("gossipd", 12)).toEqual(stock);
+      expect(await captureSyslog("gossipd", 12)).toEqual(serfLines);
     });
   },
 );

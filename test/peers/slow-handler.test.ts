@@ -22,18 +22,18 @@ const { connect } = createRequire(import.meta.url)("node-serf") as {
 const eventCount = 5_000;
 
 /** Blocks until the test removes the file `hold`, so that the whole flood arrives during one run. */
-const script = (folder: string): string => `#!/bin/sh
+const script = (directory: string): string => `#!/bin/sh
 {
   echo "run $SERF_EVENT"
   cat
   echo end
-} >> ${folder}/$SERF_EVENT.log
-while [ -e ${folder}/hold ]; do sleep 0.1; done
+} >> ${directory}/$SERF_EVENT.log
+while [ -e ${directory}/hold ]; do sleep 0.1; done
 `;
 
 describe.skipIf(missingPrograms("serf").length > 0)("a blocked event handler", () => {
   const ip = freshNet();
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-slow-"));
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-slow-"));
   const started: Agent[] = [];
   let slow: Agent;
   let peer: Agent;
@@ -45,9 +45,9 @@ describe.skipIf(missingPrograms("serf").length > 0)("a blocked event handler", (
   };
 
   beforeAll(async () => {
-    const path = join(folder, "slow.sh");
-    writeFileSync(path, script(folder), { mode: 0o755 });
-    writeFileSync(join(folder, "hold"), "");
+    const path = join(directory, "slow.sh");
+    writeFileSync(path, script(directory), { mode: 0o755 });
+    writeFileSync(join(directory, "hold"), "");
     slow = await start({
       kind: "gossipd",
       name: "slow",
@@ -64,12 +64,12 @@ describe.skipIf(missingPrograms("serf").length > 0)("a blocked event handler", (
 
   afterAll(async () => {
     for (const agent of started) await agent.end();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   /** Returns the members passed to the last handler run for `event`, by name. */
   function lastRun(event: string): Map<string, string> {
-    const runs = readFileSync(join(folder, `${event}.log`), "utf8").split(`run ${event}\n`);
+    const runs = readFileSync(join(directory, `${event}.log`), "utf8").split(`run ${event}\n`);
     const lines = (runs.at(-1) ?? "").split("\n").filter((line) => line.includes("\t"));
     return new Map(lines.map((line) => [line.split("\t")[0] as string, line]));
   }
@@ -116,8 +116,10 @@ describe.skipIf(missingPrograms("serf").length > 0)("a blocked event handler", (
     expect(await late.statuses()).toMatchObject({ slow: "alive", peer: "alive" });
 
     // All of the above happened while the first run was still blocked.
-    expect(readFileSync(join(folder, "member-join.log"), "utf8").match(/^run /gm)).toHaveLength(1);
-    rmSync(join(folder, "hold"));
+    expect(readFileSync(join(directory, "member-join.log"), "utf8").match(/^run /gm)).toHaveLength(
+      1,
+    );
+    rmSync(join(directory, "hold"));
 
     await eventually("the last run for updates saw the final tags", () => {
       try {

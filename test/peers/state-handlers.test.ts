@@ -11,8 +11,8 @@ describe.skipIf(missingPrograms("serf").length > 0)(
   "state handler in a cluster with Serf agents",
   () => {
     const ip = freshNet();
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-state-"));
-    const config = join(folder, "agent.json");
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-state-"));
+    const config = join(directory, "agent.json");
     const started: Agent[] = [];
     let balancer: Agent;
     const web = new Map<string, Agent>();
@@ -21,7 +21,7 @@ describe.skipIf(missingPrograms("serf").length > 0)(
      * A handler that atomically writes its input to a file, and fails while the file `broken` exists.
      */
     const script = (file: string): string =>
-      `cd ${folder} && echo run >>${file}.runs && [ ! -e broken ] && cat >${file}.new && mv ${file}.new ${file}`;
+      `cd ${directory} && echo run >>${file}.runs && [ ! -e broken ] && cat >${file}.new && mv ${file}.new ${file}`;
 
     const start = async (options: Parameters<typeof Agent.start>[0]): Promise<Agent> => {
       const agent = await Agent.start(options);
@@ -34,17 +34,17 @@ describe.skipIf(missingPrograms("serf").length > 0)(
       web.set(name, await start({ kind, name, ip: ip(host), args }));
     };
 
-    const stateOf = (file: string): string[] => {
-      const path = join(folder, file);
+    const readLines = (file: string): string[] => {
+      const path = join(directory, file);
       if (!existsSync(path)) return ["no file"];
       return readFileSync(path, "utf8").split("\n").filter(Boolean);
     };
 
-    const shows = async (file: string, ...lines: string[]): Promise<void> => {
+    const waitForLines = async (file: string, ...lines: string[]): Promise<void> => {
       await eventually(
         `${file} has ${lines.length} lines`,
-        () => JSON.stringify(stateOf(file)) === JSON.stringify(lines),
-        { interval: 20, last: () => stateOf(file) },
+        () => JSON.stringify(readLines(file)) === JSON.stringify(lines),
+        { interval: 20, last: () => readLines(file) },
       );
     };
 
@@ -66,69 +66,69 @@ describe.skipIf(missingPrograms("serf").length > 0)(
 
     afterAll(async () => {
       for (const agent of started) await agent.end();
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(directory, { recursive: true, force: true });
     });
 
     test("runs at startup with an empty list", async () => {
-      await shows("web");
+      await waitForLines("web");
     });
 
     test("receives matching members of both implementations and no others", async () => {
       await startWeb("serf", "web1", 2);
       await startWeb("gossipd", "web2", 3);
       await start({ kind: "serf", name: "db1", ip: ip(4), args: [`-join=${balancer.gossip}`] });
-      await shows("web", line("web1", 2), line("web2", 3));
+      await waitForLines("web", line("web1", 2), line("web2", 3));
     });
 
     test("receives a Serf agent that joins later", async () => {
-      const begun = performance.now();
+      const startedAt = performance.now();
       await startWeb("serf", "web3", 5);
-      const joined = performance.now();
-      await shows("web", line("web1", 2), line("web2", 3), line("web3", 5));
-      const took = performance.now() - joined;
+      const joinedAt = performance.now();
+      await waitForLines("web", line("web1", 2), line("web2", 3), line("web3", 5));
+      const elapsed = performance.now() - joinedAt;
       process.stdout.write(
-        `a Serf agent took ${(joined - begun).toFixed(0)} ms to start, its join ${took.toFixed(0)} ms to the file\n`,
+        `a Serf agent took ${(joinedAt - startedAt).toFixed(0)} ms to start, its join ${elapsed.toFixed(0)} ms to the file\n`,
       );
     });
 
     test("receives tag changes from a Serf agent", async () => {
       await web.get("web1")?.cli(["tags", "-set", "state=draining"]);
       const draining = line("web1", 2, "port=80,role=web,state=draining");
-      await shows("web", draining, line("web2", 3), line("web3", 5));
+      await waitForLines("web", draining, line("web2", 3), line("web3", 5));
       await web.get("web1")?.cli(["tags", "-delete", "role"]);
-      await shows("web", line("web2", 3), line("web3", 5));
+      await waitForLines("web", line("web2", 3), line("web3", 5));
       await web.get("web1")?.cli(["tags", "-delete", "state", "-set", "role=web"]);
-      await shows("web", line("web1", 2), line("web2", 3), line("web3", 5));
+      await waitForLines("web", line("web1", 2), line("web2", 3), line("web3", 5));
     });
 
     test("drops members that leave or fail", async () => {
       await web.get("web2")?.cli(["leave"]);
-      await shows("web", line("web1", 2), line("web3", 5));
+      await waitForLines("web", line("web1", 2), line("web3", 5));
       web.get("web3")?.signal("SIGKILL");
-      await shows("web", line("web1", 2));
+      await waitForLines("web", line("web1", 2));
     });
 
     test("retries after a failure until it has applied the latest state", async () => {
-      writeFileSync(join(folder, "broken"), "");
-      const runs = stateOf("web.runs").length;
+      writeFileSync(join(directory, "broken"), "");
+      const runs = readLines("web.runs").length;
       await web.get("web1")?.cli(["tags", "-set", "port=81"]);
-      await eventually("it was run twice in vain", () => stateOf("web.runs").length >= runs + 2);
-      await shows("web", line("web1", 2));
-      rmSync(join(folder, "broken"));
-      await shows("web", line("web1", 2, "port=81,role=web"));
+      await eventually("it was run twice in vain", () => readLines("web.runs").length >= runs + 2);
+      await waitForLines("web", line("web1", 2));
+      rmSync(join(directory, "broken"));
+      await waitForLines("web", line("web1", 2, "port=81,role=web"));
     });
 
     test("a reload runs a newly added handler immediately and does not rerun an unchanged one", async () => {
-      const runs = stateOf("web.runs").length;
+      const runs = readLines("web.runs").length;
       const handlers = [`state:role=web=${script("web")}`, `state+json=${script("all")}`];
       writeFileSync(config, JSON.stringify({ event_handlers: handlers }));
       balancer.signal("SIGHUP");
       const all = await eventually("the second one was run", () => {
-        const text = stateOf("all").join("");
+        const text = readLines("all").join("");
         return text.startsWith("{") ? (JSON.parse(text) as { members: { name: string }[] }) : false;
       });
       expect(all.members.map(({ name }) => name)).toEqual(["db1", "lb1", "web1"]);
-      expect(stateOf("web.runs")).toHaveLength(runs);
+      expect(readLines("web.runs")).toHaveLength(runs);
     });
   },
 );

@@ -15,7 +15,7 @@ interface Cause {
   readonly end: string | null;
 }
 
-interface Why {
+interface WhyReport {
   readonly status: string | null;
   readonly causes: readonly Cause[];
   readonly answered: readonly { readonly name: string }[];
@@ -36,7 +36,7 @@ function lastEvents(output: string): Map<string, string> {
 }
 
 /** A cluster with one network namespace per agent. By default, commands go to the first agent. */
-class Stage {
+class NamespaceCluster {
   readonly network: Network;
   readonly agents = new Map<string, Agent>();
   #first = "";
@@ -50,9 +50,9 @@ class Stage {
     this.#first = names[0] ?? "";
     await Promise.all(names.map((name, index) => this.start(name, index)));
     const all = Object.fromEntries(names.map((name) => [name, "Join"] as const));
-    for (const agent of this.agents.values()) await this.shows(all, agent);
+    for (const agent of this.agents.values()) await this.waitForEvents(all, agent);
     // Inject faults only into a settled cluster, however quickly it formed.
-    expect(await this.asked.cli(["wait", "-settled"], "gossipd")).toMatchObject({ code: 0 });
+    expect(await this.defaultAgent.cli(["wait", "-settled"], "gossipd")).toMatchObject({ code: 0 });
   }
 
   async start(name: string, index: number): Promise<Agent> {
@@ -72,7 +72,7 @@ class Stage {
   }
 
   /** The agent that commands are sent to by default. */
-  get asked(): Agent {
+  get defaultAgent(): Agent {
     return this.agent(this.#first);
   }
 
@@ -80,7 +80,10 @@ class Stage {
    * Waits until the last event that `agent` logged for each member matches `expected`. Reads the
    * log, because polling over RPC would take CPU time from the agents.
    */
-  async shows(expected: Readonly<Record<string, Event>>, agent = this.asked): Promise<void> {
+  async waitForEvents(
+    expected: Readonly<Record<string, Event>>,
+    agent = this.defaultAgent,
+  ): Promise<void> {
     let seen = new Map<string, string>();
     await eventually(
       `${agent.name} tells of ${JSON.stringify(expected)}`,
@@ -92,9 +95,9 @@ class Stage {
     );
   }
 
-  async why(node: string, through = this.asked): Promise<Why & { readonly cause: Cause }> {
-    const { stdout } = await through.cli(["why", "-format=json", node], "gossipd");
-    const why = JSON.parse(stdout) as Why;
+  async why(node: string, via = this.defaultAgent): Promise<WhyReport & { readonly cause: Cause }> {
+    const { stdout } = await via.cli(["why", "-format=json", node], "gossipd");
+    const why = JSON.parse(stdout) as WhyReport;
     const cause = why.causes[0] ?? {
       cause: "none",
       confidence: "",
@@ -110,26 +113,26 @@ class Stage {
    * Waits until `gossipd why` reports the `expected` cause for `node`. On timeout, fails with the
    * last report.
    */
-  async blames(
+  async waitForCause(
     node: string,
     expected: Partial<Cause>,
-    through = this.asked,
-  ): Promise<Why & { readonly cause: Cause }> {
-    let last: (Why & { readonly cause: Cause }) | undefined;
+    via = this.defaultAgent,
+  ): Promise<WhyReport & { readonly cause: Cause }> {
+    let last: (WhyReport & { readonly cause: Cause }) | undefined;
     return await eventually(
       `the cause is ${JSON.stringify(expected)}`,
       async () => {
-        last = await this.why(node, through);
+        last = await this.why(node, via);
         const { cause } = last;
         const entries = Object.entries(expected) as [keyof Cause, unknown][];
-        const agrees = entries.every(([key, value]) => isDeepStrictEqual(cause[key], value));
-        return agrees ? last : undefined;
+        const matches = entries.every(([key, value]) => isDeepStrictEqual(cause[key], value));
+        return matches ? last : undefined;
       },
       { interval: 2_000, last: () => last },
     );
   }
 
-  async end(): Promise<void> {
+  async stop(): Promise<void> {
     try {
       await Promise.all([...this.agents.values()].map((agent) => agent.end()));
     } finally {
@@ -138,146 +141,146 @@ class Stage {
   }
 }
 
-type Open = (names: readonly string[], spare?: number) => Promise<Stage>;
+type OpenCluster = (names: readonly string[], spare?: number) => Promise<NamespaceCluster>;
 
-const test = plain.extend<{ open: Open }>({
+const test = plain.extend<{ open: OpenCluster }>({
   /** Starts a cluster that is stopped when the test finishes. */
   // biome-ignore lint/correctness/noEmptyPattern: the form that vitest asks for
   open: async ({}, use) => {
-    const stages: Stage[] = [];
+    const clusters: NamespaceCluster[] = [];
     await use(async (names, spare = 0) => {
-      const stage = new Stage(names.length + spare);
-      stages.push(stage);
-      await stage.open(names);
-      return stage;
+      const cluster = new NamespaceCluster(names.length + spare);
+      clusters.push(cluster);
+      await cluster.open(names);
+      return cluster;
     });
-    for (const stage of stages) await stage.end();
+    for (const cluster of clusters) await cluster.stop();
   },
 });
 
-const unable = missingPrograms("serf").length > 0 || missingNamespaces() !== undefined;
+const shouldSkip = missingPrograms("serf").length > 0 || missingNamespaces() !== undefined;
 
-describe.skipIf(unable).concurrent("gossipd why", () => {
+describe.skipIf(shouldSkip).concurrent("gossipd why", () => {
   test("distinguishes a member that left from one that was killed, and reports both restarts", async ({
     open,
   }) => {
-    const stage = await open(["a", "b", "c", "left", "killed"]);
-    stage.agent("left").signal("SIGINT");
-    await stage.shows({ left: "Leave" });
+    const cluster = await open(["a", "b", "c", "left", "killed"]);
+    cluster.agent("left").signal("SIGINT");
+    await cluster.waitForEvents({ left: "Leave" });
     // Wait for it to exit, or it might be the one that detects the other failure and take the
     // evidence with it.
-    await stage.agent("left").exited;
-    stage.agent("killed").signal("SIGKILL");
-    await stage.shows({ killed: "Failed" });
-    await stage.blames("left", { cause: "left", confidence: "certain", end: null });
-    await stage.blames("killed", { cause: "process-gone", end: null });
-    await Promise.all([stage.start("left", 3), stage.start("killed", 4)]);
-    await stage.shows({ left: "Join", killed: "Join" });
-    await stage.blames("left", { cause: "restarted" });
-    const { cause } = await stage.blames("killed", { cause: "restarted" });
+    await cluster.agent("left").exited;
+    cluster.agent("killed").signal("SIGKILL");
+    await cluster.waitForEvents({ killed: "Failed" });
+    await cluster.waitForCause("left", { cause: "left", confidence: "certain", end: null });
+    await cluster.waitForCause("killed", { cause: "process-gone", end: null });
+    await Promise.all([cluster.start("left", 3), cluster.start("killed", 4)]);
+    await cluster.waitForEvents({ left: "Join", killed: "Join" });
+    await cluster.waitForCause("left", { cause: "restarted" });
+    const { cause } = await cluster.waitForCause("killed", { cause: "restarted" });
     expect(cause.summary).toContain("stopped or killed");
   });
 
   test("reports a suspended process as likely paused, and as certain after it resumes", async ({
     open,
   }) => {
-    const stage = await open(["a", "b", "c", "web"]);
-    stage.agent("web").signal("SIGSTOP");
-    await stage.shows({ web: "Failed" });
-    await stage.blames("web", { cause: "paused", confidence: "likely", end: null });
-    stage.agent("web").signal("SIGCONT");
-    await stage.shows({ web: "Join" });
-    await stage.blames("web", { cause: "paused", confidence: "certain" });
+    const cluster = await open(["a", "b", "c", "web"]);
+    cluster.agent("web").signal("SIGSTOP");
+    await cluster.waitForEvents({ web: "Failed" });
+    await cluster.waitForCause("web", { cause: "paused", confidence: "likely", end: null });
+    cluster.agent("web").signal("SIGCONT");
+    await cluster.waitForEvents({ web: "Join" });
+    await cluster.waitForCause("web", { cause: "paused", confidence: "certain" });
   });
 
   test("reports a member that restarted at a new address as moved", async ({ open }) => {
-    const stage = await open(["a", "b", "c", "web"], 1);
-    stage.agent("web").signal("SIGKILL");
-    await stage.start("web", 4);
-    await stage.blames("web", { cause: "moved" });
+    const cluster = await open(["a", "b", "c", "web"], 1);
+    cluster.agent("web").signal("SIGKILL");
+    await cluster.start("web", 4);
+    await cluster.waitForCause("web", { cause: "moved" });
   });
 
   test("reports host-gone while a link is down and cut-off after it returns", async ({ open }) => {
-    const stage = await open(["a", "b", "c", "web"]);
-    const host = stage.network.host(3);
-    stage.network.plug(host, false);
-    await stage.shows({ web: "Failed" });
-    await stage.blames("web", { cause: "host-gone", end: null });
-    stage.network.plug(host, true);
-    await stage.shows({ web: "Join" });
-    await stage.blames("web", { cause: "cut-off" });
+    const cluster = await open(["a", "b", "c", "web"]);
+    const host = cluster.network.host(3);
+    cluster.network.setLink(host, false);
+    await cluster.waitForEvents({ web: "Failed" });
+    await cluster.waitForCause("web", { cause: "host-gone", end: null });
+    cluster.network.setLink(host, true);
+    await cluster.waitForEvents({ web: "Join" });
+    await cluster.waitForCause("web", { cause: "cut-off" });
   });
 
   test("reports udp-blocked for a member that is reachable only over TCP", async ({ open }) => {
-    const stage = await open(["a", "b", "c", "web"]);
-    const web = stage.network.host(3);
-    const others = stage.network.hosts.filter((host) => host !== web);
-    stage.network.lose(
+    const cluster = await open(["a", "b", "c", "web"]);
+    const web = cluster.network.host(3);
+    const peers = cluster.network.hosts.filter((host) => host !== web);
+    cluster.network.drop(
       { from: web, protocol: "udp" },
-      ...others.map((from) => ({ from, to: web, protocol: "udp" as const })),
+      ...peers.map((from) => ({ from, to: web, protocol: "udp" as const })),
     );
-    const why = await stage.blames("web", { cause: "udp-blocked", members: [] });
+    const why = await cluster.waitForCause("web", { cause: "udp-blocked", members: [] });
     expect(why).toMatchObject({ status: "alive", silent: ["web"] });
   });
 
   test("reports a broken path between two members", async ({ open }) => {
-    const stage = await open(["a", "b", "c", "web"]);
-    stage.network.lose({ from: stage.network.host(0), to: stage.network.host(3) });
-    const why = await stage.blames("web", { cause: "path", members: ["a"] });
+    const cluster = await open(["a", "b", "c", "web"]);
+    cluster.network.drop({ from: cluster.network.host(0), to: cluster.network.host(3) });
+    const why = await cluster.waitForCause("web", { cause: "path", members: ["a"] });
     expect(why.status).toBe("alive");
   });
 
   test("reports a one-way fault when a member's inbound packets are dropped", async ({ open }) => {
-    const stage = await open(["a", "b", "c", "web"]);
-    const { hosts } = stage.network;
-    const web = stage.network.host(3);
-    const others = hosts.filter((host) => host !== web);
-    const mend = stage.network.lose(...others.map((from) => ({ from, to: web })));
-    await stage.shows({ web: "Failed" });
-    await stage.blames("web", { cause: "one-way" });
+    const cluster = await open(["a", "b", "c", "web"]);
+    const { hosts } = cluster.network;
+    const web = cluster.network.host(3);
+    const peers = hosts.filter((host) => host !== web);
+    const heal = cluster.network.drop(...peers.map((from) => ({ from, to: web })));
+    await cluster.waitForEvents({ web: "Failed" });
+    await cluster.waitForCause("web", { cause: "one-way" });
     // Wait until the member has declared its peers failed. A packet from just before the fault ends
     // could otherwise have arrived just after.
-    await stage.shows({ a: "Failed", b: "Failed", c: "Failed" }, stage.agent("web"));
-    mend();
-    await stage.shows({ web: "Join" });
-    const { cause } = await stage.blames("web", { cause: "one-way" });
+    await cluster.waitForEvents({ a: "Failed", b: "Failed", c: "Failed" }, cluster.agent("web"));
+    heal();
+    await cluster.waitForEvents({ web: "Join" });
+    const { cause } = await cluster.waitForCause("web", { cause: "one-way" });
     expect(cause.summary).toContain("packets to it do not");
   });
 
   test("reports a one-way fault when a member's outbound packets are dropped", async ({ open }) => {
-    const stage = await open(["a", "b", "c", "web"]);
-    const mend = stage.network.lose({ from: stage.network.host(3) });
-    await stage.shows({ web: "Failed" });
-    mend();
-    await stage.shows({ web: "Join" });
-    const { cause } = await stage.blames("web", { cause: "one-way" });
+    const cluster = await open(["a", "b", "c", "web"]);
+    const heal = cluster.network.drop({ from: cluster.network.host(3) });
+    await cluster.waitForEvents({ web: "Failed" });
+    heal();
+    await cluster.waitForEvents({ web: "Join" });
+    const { cause } = await cluster.waitForCause("web", { cause: "one-way" });
     expect(cause.summary).toContain("packets from it did not");
   });
 
   test("reports a partition from both sides and after it heals", async ({ open }) => {
-    const stage = await open(["a", "b", "c", "d", "e"]);
-    const { hosts } = stage.network;
-    const here = hosts.slice(0, 3);
-    const there = hosts.slice(3);
-    const mend = stage.network.lose(
-      ...here.flatMap((from) => there.map((to) => ({ from, to }))),
-      ...there.flatMap((from) => here.map((to) => ({ from, to }))),
+    const cluster = await open(["a", "b", "c", "d", "e"]);
+    const { hosts } = cluster.network;
+    const majority = hosts.slice(0, 3);
+    const minority = hosts.slice(3);
+    const heal = cluster.network.drop(
+      ...majority.flatMap((from) => minority.map((to) => ({ from, to }))),
+      ...minority.flatMap((from) => majority.map((to) => ({ from, to }))),
     );
-    await stage.shows({ d: "Failed", e: "Failed" });
-    await stage.blames("d", { cause: "partition", members: ["e"] });
-    await stage.blames("a", { cause: "partition" }, stage.agent("d"));
-    mend();
-    await stage.shows({ d: "Join", e: "Join" });
-    await stage.blames("e", { cause: "partition", confidence: "certain" });
+    await cluster.waitForEvents({ d: "Failed", e: "Failed" });
+    await cluster.waitForCause("d", { cause: "partition", members: ["e"] });
+    await cluster.waitForCause("a", { cause: "partition" }, cluster.agent("d"));
+    heal();
+    await cluster.waitForEvents({ d: "Join", e: "Join" });
+    await cluster.waitForCause("e", { cause: "partition", confidence: "certain" });
   });
 
   test("explains a killed Serf member when queried through another Serf agent", async ({
     open,
   }) => {
-    const stage = await open(["s1", "a", "b", "s2"]);
-    stage.agent("s2").signal("SIGKILL");
-    await stage.shows({ s2: "Failed" });
-    const why = await stage.blames("s2", { cause: "process-gone" });
+    const cluster = await open(["s1", "a", "b", "s2"]);
+    cluster.agent("s2").signal("SIGKILL");
+    await cluster.waitForEvents({ s2: "Failed" });
+    const why = await cluster.waitForCause("s2", { cause: "process-gone" });
     expect(why.recordless).toEqual(["s1"]);
     expect(why.answered.map(({ name }) => name)).toEqual(["a", "b"]);
   });

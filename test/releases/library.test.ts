@@ -11,12 +11,12 @@ const releases = join(root, "test/fixtures/releases");
 test.for(readdirSync(releases))(
   "the library's types are backward compatible with release %s",
   (release) => {
-    const folder = tempDir();
-    mkdirSync(join(folder, "node_modules"));
-    symlinkSync(root, join(folder, "node_modules/gossipd"));
-    mkdirSync(join(folder, "then"));
-    spawnSync("tar", ["-xzf", join(releases, release, "types.tgz"), "-C", join(folder, "then")]);
-    const index = readFileSync(join(folder, "then/lib/index.d.ts"), "utf8");
+    const directory = tempDir();
+    mkdirSync(join(directory, "node_modules"));
+    symlinkSync(root, join(directory, "node_modules/gossipd"));
+    mkdirSync(join(directory, "then"));
+    spawnSync("tar", ["-xzf", join(releases, release, "types.tgz"), "-C", join(directory, "then")]);
+    const index = readFileSync(join(directory, "then/lib/index.d.ts"), "utf8");
     const names = Array.from(index.matchAll(/^export .*\{(.*)\}/gm), ([, list = ""]) =>
       list.replaceAll("type ", "").replace(/,\s*$/, ""),
     );
@@ -36,7 +36,7 @@ test.for(readdirSync(releases))(
         Takes<now.RpcAddress, then.RpcAddress>,
       ] = [true, true, true, true];
     `;
-    writeFileSync(join(folder, "program.ts"), program);
+    writeFileSync(join(directory, "program.ts"), program);
     const compilerOptions = {
       target: "es2022",
       lib: ["es2022"],
@@ -46,9 +46,12 @@ test.for(readdirSync(releases))(
       exactOptionalPropertyTypes: true,
       noEmit: true,
     };
-    writeFileSync(join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions }));
+    writeFileSync(join(directory, "tsconfig.json"), JSON.stringify({ compilerOptions }));
     const compiler = join(root, "node_modules/typescript/bin/tsc");
-    const { stdout } = spawnSync(process.execPath, [compiler], { cwd: folder, encoding: "utf8" });
+    const { stdout } = spawnSync(process.execPath, [compiler], {
+      cwd: directory,
+      encoding: "utf8",
+    });
     expect(stdout).toBe("");
   },
 );

@@ -13,59 +13,67 @@ const releases = fileURLToPath(new URL("../fixtures/releases/", import.meta.url)
 agentTest.for(readdirSync(releases))(
   "an agent starts from all the state files of release %s",
   async (release, { directory, start }) => {
-    const stored = (name: string): string => join(directory, name);
-    const found = (name: string): string =>
+    const storedPath = (name: string): string => join(directory, name);
+    const readFixture = (name: string): string =>
       readFileSync(join(releases, release, "stored", name), "utf8");
     cpSync(join(releases, release, "stored"), directory, { recursive: true });
-    const { balancers } = JSON.parse(found("lb.json"));
-    const lb = { state_dir: stored("lb"), settle_time: "0s", balancers };
-    writeFileSync(stored("lb.json"), JSON.stringify(lb));
-    const ask = async (args: string, env = {}) =>
+    const { balancers } = JSON.parse(readFixture("lb.json"));
+    const lb = { state_dir: storedPath("lb"), settle_time: "0s", balancers };
+    writeFileSync(storedPath("lb.json"), JSON.stringify(lb));
+    const runJson = async (args: string, env = {}) =>
       JSON.parse((await runCli("gossipd", [...args.split(" "), "-format=json"], { env })).stdout);
-    const before = await ask(`lb status -lb=${stored("lb.json")}`);
-    expect(before).toEqual({ ...JSON.parse(found("lb/status.json")), stale: expect.anything() });
+    const before = await runJson(`lb status -lb=${storedPath("lb.json")}`);
+    expect(before).toEqual({
+      ...JSON.parse(readFixture("lb/status.json")),
+      stale: expect.anything(),
+    });
 
     // Keep only the command balancer, because the other balancers' proxies are not running.
-    const list = balancers.find((one: object) => "reload" in one);
-    const own = { ...lb, balancers: [{ ...list, config: stored("servers") }] };
-    writeFileSync(stored("lb.json"), JSON.stringify(own));
+    const commandBalancer = balancers.find((balancer: object) => "reload" in balancer);
+    const lbConfig = { ...lb, balancers: [{ ...commandBalancer, config: storedPath("servers") }] };
+    writeFileSync(storedPath("lb.json"), JSON.stringify(lbConfig));
     // A balancer ignores state that was saved for another config file, and this test has moved the
     // file.
     const notes = "lb/notes-command.json";
-    writeFileSync(stored(notes), found(notes).replaceAll(list.config, stored("servers")));
-    const keyring = `-keyring-file=${stored("keyring")}`;
+    writeFileSync(
+      storedPath(notes),
+      readFixture(notes).replaceAll(commandBalancer.config, storedPath("servers")),
+    );
+    const keyring = `-keyring-file=${storedPath("keyring")}`;
     const agent = await start([
       keyring,
-      `-snapshot=${stored("snapshot")}`,
-      `-tags-file=${stored("tags")}`,
-      `-handler-journal=${stored("journal")}`,
-      `-lb=${stored("lb.json")}`,
+      `-snapshot=${storedPath("snapshot")}`,
+      `-tags-file=${storedPath("tags")}`,
+      `-handler-journal=${storedPath("journal")}`,
+      `-lb=${storedPath("lb.json")}`,
     ]);
     const env = { SERF_RPC_ADDR: agent.rpc };
 
-    const { runs } = await ask("handlers log", env);
-    const begun = Array.from(found("journal").matchAll(/"run":(\d+)/g), ([, id]) => Number(id));
-    expect(runs.map(({ id }: { id: number }) => id)).toEqual(begun);
+    const { runs } = await runJson("handlers log", env);
+    const runIds = Array.from(readFixture("journal").matchAll(/"run":(\d+)/g), ([, id]) =>
+      Number(id),
+    );
+    expect(runs.map(({ id }: { id: number }) => id)).toEqual(runIds);
     expect(runs.at(-1)).toMatchObject({ event: "user:migrate", result: "interrupted" });
 
-    const { serf, tags } = await ask("info", env);
-    expect(tags).toMatchObject(JSON.parse(found("tags")));
+    const { serf, tags } = await runJson("info", env);
+    expect(tags).toMatchObject(JSON.parse(readFixture("tags")));
     const clock = (name: string): number =>
-      Number(found("snapshot").split(`\n${name}: `).at(-1)?.split("\n")[0]);
+      Number(readFixture("snapshot").split(`\n${name}: `).at(-1)?.split("\n")[0]);
     expect(Number(serf.query_time)).toBeGreaterThan(clock("query-clock"));
     expect(Number(serf.event_time)).toBeGreaterThan(clock("event-clock"));
     await eventually("it looks for the members that it knew", () =>
       ["lb", "web2", "web3"].every((name) => agent.output.includes(`known node: ${name}:`)),
     );
     const { stdout: keys } = await runCli("gossipd", ["keys", "-list"], { env });
-    for (const key of JSON.parse(found("keyring"))) expect(keys).toContain(key);
+    for (const key of JSON.parse(readFixture("keyring"))) expect(keys).toContain(key);
 
     await start([keyring, "-tag=role=web", `-join=${agent.gossip}`], { name: "web3" });
     let servers: readonly Pick<ServerStatus, "desired" | "node">[] = [];
     await eventually(
       "the operator's word on a member still counts",
       async () => {
-        servers = (await ask("lb status", env)).balancers[0].pools[0].servers;
+        servers = (await runJson("lb status", env)).balancers[0].pools[0].servers;
         return servers.some(
           ({ desired, node }) => node === "web3" && desired?.cause === "overridden",
         );

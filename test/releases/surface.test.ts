@@ -54,7 +54,9 @@ describe("derived JSON surface", () => {
   });
 
   test("includes every field that a running agent and its commands return", () => {
-    const underived = [...samples].flatMap(([name, one]) => findUnderivedFields(json, name, one));
+    const underived = [...samples].flatMap(([name, sample]) =>
+      findUnderivedFields(json, name, sample),
+    );
     expect(underived).toEqual([]);
   });
 

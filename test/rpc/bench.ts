@@ -2,13 +2,13 @@ import { onTestFinished } from "vitest";
 import type { Log } from "../../src/base/log.js";
 import type { RpcLimits } from "../../src/rpc/host.js";
 import { RpcServer } from "../../src/rpc/server.js";
-import { RawClient } from "./raw-client.js";
+import { RawRpcClient } from "./raw-client.js";
 import { ScriptedApi } from "./scripted-api.js";
 
 /**
  * An RPC server backed by a {@link ScriptedApi} on an ephemeral port. It closes when the test ends.
  */
-export class Bench {
+export class TestRpcServer {
   readonly api = new ScriptedApi();
   /** Log lines at info level and above, as `level message {fields}`. */
   readonly logged: string[] = [];
@@ -16,42 +16,42 @@ export class Bench {
   host = "127.0.0.1";
   port = 0;
   /** Number of times that the server has called `onLeft`. */
-  left = 0;
+  leaveCount = 0;
 
   /** A test that closes the server and reuses its port should pass its own `host`. */
   static async start(
     options: { authKey?: string; host?: string; limits?: Partial<RpcLimits> } = {},
-  ): Promise<Bench> {
-    const bench = new Bench(options);
-    bench.host = options.host ?? bench.host;
-    bench.port = await bench.server.listen(bench.host, 0);
-    onTestFinished(() => bench.server.close());
-    return bench;
+  ): Promise<TestRpcServer> {
+    const fixture = new TestRpcServer(options);
+    fixture.host = options.host ?? fixture.host;
+    fixture.port = await fixture.server.listen(fixture.host, 0);
+    onTestFinished(() => fixture.server.close());
+    return fixture;
   }
 
   constructor(options: { authKey?: string; limits?: Partial<RpcLimits> }) {
-    const note = (level: string) => (fields: object, message: string) => {
+    const capture = (level: string) => (fields: object, message: string) => {
       this.logged.push(`${level} ${message} ${JSON.stringify(fields)}`);
     };
     const log: Log = {
       trace: () => {},
       debug: () => {},
-      info: note("info"),
-      warn: note("warn"),
-      error: note("error"),
+      info: capture("info"),
+      warn: capture("warn"),
+      error: capture("error"),
     };
     this.server = new RpcServer(this.api, {
       authKey: options.authKey ?? "",
       log,
       limits: { flushTimeout: 200, ...options.limits },
       onLeft: () => {
-        this.left += 1;
+        this.leaveCount += 1;
       },
     });
   }
 
-  async client(options: { allowHalfOpen?: boolean } = {}): Promise<RawClient> {
-    const client = await RawClient.connect(this.port, options);
+  async client(options: { allowHalfOpen?: boolean } = {}): Promise<RawRpcClient> {
+    const client = await RawRpcClient.connect(this.port, options);
     onTestFinished(() => client.destroy());
     return client;
   }

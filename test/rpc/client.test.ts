@@ -7,12 +7,12 @@ import type { RpcEvent, RpcQueryParams, RpcQueryReply } from "../../src/rpc/api.
 import { RpcClient, UnknownTopicError } from "../../src/rpc/client.js";
 import type { RpcTimeouts } from "../../src/rpc/connection.js";
 import { packValues } from "../../src/rpc/framing.js";
-import { Bench } from "./bench.js";
+import { TestRpcServer } from "./bench.js";
 import { member } from "./scripted-api.js";
 
-const short: RpcTimeouts = { connect: 5_000, answer: 40, cluster: 40 };
+const shortTimeouts: RpcTimeouts = { connect: 5_000, answer: 40, cluster: 40 };
 
-const question: RpcQueryParams = {
+const queryParams: RpcQueryParams = {
   name: "load",
   payload: new Uint8Array(0),
   filterNodes: [],
@@ -34,15 +34,18 @@ async function connect(
 /**
  * Starts a server that optionally completes the handshake and then hands the socket to `script`.
  */
-async function fakeAgent(play: (socket: Socket) => void, greeting = true): Promise<number> {
+async function fakeAgent(
+  script: (socket: Socket) => void,
+  answersHandshake = true,
+): Promise<number> {
   const server = createServer((socket) => {
     socket.on("error", () => {});
     onTestFinished(() => void socket.destroy());
-    if (!greeting) play(socket);
+    if (!answersHandshake) script(socket);
     else {
       socket.once("data", () => {
         socket.write(packValues({ Error: "", Seq: 1 }));
-        socket.once("data", () => play(socket));
+        socket.once("data", () => script(socket));
       });
     }
   });
@@ -53,30 +56,30 @@ async function fakeAgent(play: (socket: Socket) => void, greeting = true): Promi
 }
 
 test("sends each command to the agent and returns its result", async () => {
-  const bench = await Bench.start({ authKey: "secret" });
-  bench.api.known = [
+  const fixture = await TestRpcServer.start({ authKey: "secret" });
+  fixture.api.memberList = [
     member("a", { tags: { role: "web", __proto__x: "1" } }),
     member("b", { ip: [0xfd, ...Array<number>(14).fill(0), 1], status: "failed" }),
   ];
-  bench.api.sections = new Map([["agent", new Map([["name", "a"]])]]);
-  bench.api.joined = { contacted: 2, error: "" };
-  const client = await connect(bench.port, { authKey: "secret" });
+  fixture.api.statsSections = new Map([["agent", new Map([["name", "a"]])]]);
+  fixture.api.joinResult = { contacted: 2, error: "" };
+  const client = await connect(fixture.port, { authKey: "secret" });
   const all = await client.members();
   expect(all).toEqual(
-    bench.api.known.map((one) => ({
-      ...one,
-      address: { ...one.address, ip: Buffer.from(one.address.ip) },
+    fixture.api.memberList.map((entry) => ({
+      ...entry,
+      address: { ...entry.address, ip: Buffer.from(entry.address.ip) },
     })),
   );
   const filter = { name: "a", status: "alive", tags: new Map([["role", "w.*"]]) };
   expect(await client.members(filter)).toEqual([all[0]]);
   expect(await client.join(["x", "y"], true)).toBe(2);
-  expect(await client.stats()).toEqual(bench.api.sections);
+  expect(await client.stats()).toEqual(fixture.api.statsSections);
   await client.setTags(new Map([["k", "v"]]), ["d"]);
   await client.forceLeave("b", true);
   await client.userEvent("deploy", Buffer.from("p"), true);
   await client.leave();
-  expect(bench.api.calls).toEqual([
+  expect(fixture.api.calls).toEqual([
     'membersFiltered a alive [["role","w.*"]]',
     "join x y true",
     'setTags [["k","v"]] ["d"]',
@@ -87,18 +90,18 @@ test("sends each command to the agent and returns its result", async () => {
 });
 
 test("multiplexes streams, the monitor and query responses on one connection", async () => {
-  const bench = await Bench.start();
-  bench.api.backlog = ["old"];
-  const client = await connect(bench.port);
+  const fixture = await TestRpcServer.start();
+  fixture.api.backlog = ["old"];
+  const client = await connect(fixture.port);
   const events: RpcEvent[] = [];
   const lines: string[] = [];
   const seq = await client.stream("*", (event) => events.push(event));
   await client.monitor("info", (line) => lines.push(line));
-  bench.api.log("new");
-  bench.api.emit({ kind: "member", event: "member-failed", members: [member("a")] });
+  fixture.api.log("new");
+  fixture.api.emit({ kind: "member", event: "member-failed", members: [member("a")] });
   const payload = Buffer.from("p");
-  bench.api.emit({ kind: "user", ltime: 2 ** 35, name: "u", payload, coalesce: false });
-  bench.api.emit({ kind: "query", id: 9, ltime: 3, name: "q", payload, expiresIn: 60_000 });
+  fixture.api.emit({ kind: "user", ltime: 2 ** 35, name: "u", payload, coalesce: false });
+  fixture.api.emit({ kind: "query", id: 9, ltime: 3, name: "q", payload, expiresIn: 60_000 });
   await eventually("the records to come", () => events.length === 3 && lines.length === 2);
   expect(lines).toEqual(["old", "new"]);
   expect(events).toMatchObject([
@@ -107,19 +110,19 @@ test("multiplexes streams, the monitor and query responses on one connection", a
     { kind: "query", id: 1, ltime: 3, name: "q", payload },
   ]);
   await client.respond(1, Buffer.from("r"));
-  expect(bench.api.calls).toEqual(["respond 9 72"]);
+  expect(fixture.api.calls).toEqual(["respond 9 72"]);
   await client.stop(seq);
-  bench.api.emit({ kind: "member", event: "member-join", members: [] });
+  fixture.api.emit({ kind: "member", event: "member-join", members: [] });
   await client.members();
   expect(events).toHaveLength(3);
 });
 
 describe("RpcClient.query", () => {
   test("delivers acks and responses and resolves done at the end", async () => {
-    const bench = await Bench.start();
-    const client = await connect(bench.port);
-    const answers: RpcQueryReply[] = [];
-    const full: RpcQueryParams = {
+    const fixture = await TestRpcServer.start();
+    const client = await connect(fixture.port);
+    const replies: RpcQueryReply[] = [];
+    const params: RpcQueryParams = {
       name: "load",
       payload: Buffer.from("p"),
       filterNodes: ["a"],
@@ -128,66 +131,66 @@ describe("RpcClient.query", () => {
       relayFactor: 3,
       timeout: 8_000_000.5,
     };
-    const { done } = await client.query(full, (answer) => answers.push(answer));
-    const [asked] = bench.api.asked;
-    expect(asked?.question).toEqual(full);
+    const { done } = await client.query(params, (reply) => replies.push(reply));
+    const [query] = fixture.api.runningQueries;
+    expect(query?.params).toEqual(params);
     const payload = Buffer.from("1");
-    asked?.sink({ kind: "ack", from: "a" });
-    asked?.sink({ kind: "response", from: "a", payload });
-    await eventually("the answers", () => answers.length === 2);
-    expect(answers).toEqual([
+    query?.listener({ kind: "ack", from: "a" });
+    query?.listener({ kind: "response", from: "a", payload });
+    await eventually("the answers", () => replies.length === 2);
+    expect(replies).toEqual([
       { kind: "ack", from: "a" },
       { kind: "response", from: "a", payload },
     ]);
-    asked?.sink({ kind: "done" });
+    query?.listener({ kind: "done" });
     await done;
     expect(await client.members()).toEqual([]);
   });
 
   test("delivers replies that arrive in the same packet as the confirmation", async () => {
-    const bench = await Bench.start();
-    bench.api.replies = [{ kind: "ack", from: "a" }, { kind: "done" }];
-    const client = await connect(bench.port);
-    const answers: RpcQueryReply[] = [];
-    await (await client.query(question, (answer) => answers.push(answer))).done;
-    expect(answers).toEqual([{ kind: "ack", from: "a" }]);
+    const fixture = await TestRpcServer.start();
+    fixture.api.replies = [{ kind: "ack", from: "a" }, { kind: "done" }];
+    const client = await connect(fixture.port);
+    const replies: RpcQueryReply[] = [];
+    await (await client.query(queryParams, (reply) => replies.push(reply))).done;
+    expect(replies).toEqual([{ kind: "ack", from: "a" }]);
   });
 
   test("stop ends the query on the agent", async () => {
-    const bench = await Bench.start();
-    const client = await connect(bench.port);
-    const { done, stop } = await client.query(question, () => {});
+    const fixture = await TestRpcServer.start();
+    const client = await connect(fixture.port);
+    const { done, stop } = await client.query(queryParams, () => {});
     await stop();
     await done;
-    expect(bench.api.asked).toEqual([]);
+    expect(fixture.api.runningQueries).toEqual([]);
   });
 
   test("rejects a query that the agent refuses and keeps the connection usable", async () => {
-    const bench = await Bench.start();
-    bench.api.failure = "query exceeds limit of 1024 bytes";
-    const client = await connect(bench.port);
-    await expect(client.query(question, () => {})).rejects.toThrow(/^query exceeds limit/);
+    const fixture = await TestRpcServer.start();
+    fixture.api.failure = "query exceeds limit of 1024 bytes";
+    const client = await connect(fixture.port);
+    await expect(client.query(queryParams, () => {})).rejects.toThrow(/^query exceeds limit/);
     expect(await client.members()).toEqual([]);
   });
 
   test.for([
-    { timeout: undefined, timeouts: { ...short, answer: 10_000 } },
-    { timeout: 1, timeouts: { ...short, cluster: 10_000 } },
+    { timeout: undefined, timeouts: { ...shortTimeouts, answer: 10_000 } },
+    { timeout: 1, timeouts: { ...shortTimeouts, cluster: 10_000 } },
   ])(
     "times out if the agent never ends a query with timeout $timeout",
     async ({ timeout, timeouts }) => {
       const port = await fakeAgent((socket) => socket.write(packValues({ Error: "", Seq: 2 })));
       const client = await connect(port, { timeouts });
-      const { done } = await client.query({ ...question, timeout }, () => {});
+      const { done } = await client.query({ ...queryParams, timeout }, () => {});
       await expect(done).rejects.toThrow("the agent did not say that the query is over");
     },
   );
 
   test("rejects done when the connection closes", async () => {
-    const bench = await Bench.start();
-    const client = await connect(bench.port);
-    const { done } = await client.query(question, () => {});
-    await bench.server.close();
+    const fixture = await TestRpcServer.start();
+    const client = await connect(fixture.port);
+    const { done } = await client.query(queryParams, () => {});
+    await fixture.server.close();
     await expect(done).rejects.toThrow(/^connection closed by the agent$/);
   });
 
@@ -201,10 +204,10 @@ describe("RpcClient.query", () => {
     const port = await fakeAgent((socket) => {
       socket.write(packValues(header, header, record, header, last));
     });
-    const taken: RpcQueryReply[] = [];
+    const replies: RpcQueryReply[] = [];
     const client = await connect(port);
-    await (await client.query(question, (answer) => taken.push(answer))).done;
-    expect(taken).toHaveLength(answers);
+    await (await client.query(queryParams, (reply) => replies.push(reply))).done;
+    expect(replies).toHaveLength(answers);
   });
 
   test("rejects done on a record of an unknown type", async () => {
@@ -213,15 +216,15 @@ describe("RpcClient.query", () => {
       socket.write(packValues(header, header, { Type: "nack", From: "a" }));
     });
     const client = await connect(port);
-    const { done } = await client.query(question, () => {});
+    const { done } = await client.query(queryParams, () => {});
     await expect(done).rejects.toThrow('no records of the type "nack"');
   });
 });
 
 test("returns the key report even if the operation failed", async () => {
-  const bench = await Bench.start();
-  const client = await connect(bench.port);
-  bench.api.report = {
+  const fixture = await TestRpcServer.start();
+  const client = await connect(fixture.port);
+  fixture.api.report = {
     messages: new Map([["a", "no"]]),
     keys: new Map([["k", 300]]),
     numNodes: 3,
@@ -229,28 +232,33 @@ test("returns the key report even if the operation failed", async () => {
     numErrors: 1,
     error: "1/3 nodes reported failure",
   };
-  expect(await client.keys("list")).toEqual(bench.api.report);
-  const change = { ...bench.api.report, keys: new Map() };
+  expect(await client.keys("list")).toEqual(fixture.api.report);
+  const change = { ...fixture.api.report, keys: new Map() };
   expect(await client.keys("install", "a")).toEqual(change);
   expect(await client.keys("use", "b")).toEqual(change);
-  bench.api.report = { ...bench.api.report, error: undefined };
+  fixture.api.report = { ...fixture.api.report, error: undefined };
   expect(await client.keys("remove", "c")).toEqual({ ...change, error: undefined });
-  expect(bench.api.calls).toEqual(["keys list ", "keys install a", "keys use b", "keys remove c"]);
+  expect(fixture.api.calls).toEqual([
+    "keys list ",
+    "keys install a",
+    "keys use b",
+    "keys remove c",
+  ]);
 });
 
 test("rejects a key operation whose response has no report", async () => {
-  const bench = await Bench.start({ authKey: "secret" });
-  const client = await connect(bench.port);
+  const fixture = await TestRpcServer.start({ authKey: "secret" });
+  const client = await connect(fixture.port);
   await expect(client.keys("list")).rejects.toThrow(/^Authentication required$/);
   await expect(client.keys("use", "a")).rejects.toThrow(/^Authentication required$/);
 });
 
 test("round-trips a coordinate without loss of precision", async () => {
-  const bench = await Bench.start();
-  const known = { adjustment: -1e-300, error: 1, height: 1e-5, vec: [0, 0.1 + 0.2, -3] };
-  bench.api.coordinates.set("a", known);
-  const client = await connect(bench.port);
-  expect(await client.coordinate("a")).toEqual(known);
+  const fixture = await TestRpcServer.start();
+  const coordinate = { adjustment: -1e-300, error: 1, height: 1e-5, vec: [0, 0.1 + 0.2, -3] };
+  fixture.api.coordinates.set("a", coordinate);
+  const client = await connect(fixture.port);
+  expect(await client.coordinate("a")).toEqual(coordinate);
   expect(await client.coordinate("b")).toBeUndefined();
 });
 
@@ -276,9 +284,9 @@ test.for([
 ])(
   "reports a failure of $failed with the same message as Serf's client",
   async ({ open, error }) => {
-    const bench = await Bench.start({ authKey: "secret" });
-    if (!open) await bench.server.close();
-    const attempt = connect(bench.port, { authKey: "wrong" });
+    const fixture = await TestRpcServer.start({ authKey: "secret" });
+    if (!open) await fixture.server.close();
+    const attempt = connect(fixture.port, { authKey: "wrong" });
     await expect(attempt).rejects.toThrow(OperatorError);
     await expect(attempt).rejects.toThrow(error);
   },
@@ -292,51 +300,51 @@ test("reports an unknown host with the same message as Serf's client", async () 
 });
 
 test("rejects with the agent's error message and keeps the connection open", async () => {
-  const bench = await Bench.start({ authKey: "secret" });
-  const client = await connect(bench.port);
+  const fixture = await TestRpcServer.start({ authKey: "secret" });
+  const client = await connect(fixture.port);
   await expect(client.members()).rejects.toThrow(/^Authentication required$/);
   await expect(client.join(["x"], false)).rejects.toThrow(/^Authentication required$/);
   await expect(client.stream("*", () => {})).rejects.toThrow(/^Authentication required$/);
-  const open = await Bench.start();
-  const other = await connect(open.port);
-  open.api.joined = { contacted: 0, error: "2 errors occurred:\n\t* x\n\t* y\n\n" };
-  await expect(other.join(["x", "y"], false)).rejects.toThrow("2 errors occurred:");
-  await expect(other.monitor("loud", () => {})).rejects.toThrow("Unknown log level: LOUD");
-  expect(await other.members()).toEqual([]);
+  const open = await TestRpcServer.start();
+  const otherClient = await connect(open.port);
+  open.api.joinResult = { contacted: 0, error: "2 errors occurred:\n\t* x\n\t* y\n\n" };
+  await expect(otherClient.join(["x", "y"], false)).rejects.toThrow("2 errors occurred:");
+  await expect(otherClient.monitor("loud", () => {})).rejects.toThrow("Unknown log level: LOUD");
+  expect(await otherClient.members()).toEqual([]);
 });
 
 test.for([
   { at: "the handshake", greeting: false },
   { at: "an answer", greeting: true },
-])("times out if the agent never sends $at", async ({ greeting }) => {
-  const port = await fakeAgent(() => {}, greeting);
-  const attempt = connect(port, { timeouts: short }).then((client) => client.members());
+])("times out if the agent never sends $at", async ({ greeting: answersHandshake }) => {
+  const port = await fakeAgent(() => {}, answersHandshake);
+  const attempt = connect(port, { timeouts: shortTimeouts }).then((client) => client.members());
   await expect(attempt).rejects.toThrow("no answer from the agent within 0.04 s");
 });
 
-test.for<{ command: string; ask: (client: RpcClient) => Promise<unknown>; patience: string }>([
-  { command: "members", ask: (client) => client.members(), patience: "0.5" },
-  { command: "join", ask: (client) => client.join(["a", "b"], false), patience: "0.18" },
-  { command: "leave", ask: (client) => client.leave(), patience: "0.06" },
-  { command: "force-leave", ask: (client) => client.forceLeave("a", true), patience: "0.06" },
-  { command: "tags", ask: (client) => client.setTags(new Map(), ["a"]), patience: "0.06" },
-  { command: "info", ask: (client) => client.stats(), patience: "0.5" },
-  { command: "query", ask: (client) => client.query(question, () => {}), patience: "0.5" },
-  { command: "install-key", ask: (client) => client.keys("install", "a"), patience: "0.06" },
-  { command: "list-keys", ask: (client) => client.keys("list"), patience: "0.06" },
-  { command: "get-coordinate", ask: (client) => client.coordinate("a"), patience: "0.5" },
-])("times out if the agent never responds to $command", async ({ ask, patience }) => {
+test.for<{ command: string; call: (client: RpcClient) => Promise<unknown>; timeout: string }>([
+  { command: "members", call: (client) => client.members(), timeout: "0.5" },
+  { command: "join", call: (client) => client.join(["a", "b"], false), timeout: "0.18" },
+  { command: "leave", call: (client) => client.leave(), timeout: "0.06" },
+  { command: "force-leave", call: (client) => client.forceLeave("a", true), timeout: "0.06" },
+  { command: "tags", call: (client) => client.setTags(new Map(), ["a"]), timeout: "0.06" },
+  { command: "info", call: (client) => client.stats(), timeout: "0.5" },
+  { command: "query", call: (client) => client.query(queryParams, () => {}), timeout: "0.5" },
+  { command: "install-key", call: (client) => client.keys("install", "a"), timeout: "0.06" },
+  { command: "list-keys", call: (client) => client.keys("list"), timeout: "0.06" },
+  { command: "get-coordinate", call: (client) => client.coordinate("a"), timeout: "0.5" },
+])("times out if the agent never responds to $command", async ({ call, timeout }) => {
   const port = await fakeAgent(() => {});
-  const client = await connect(port, { timeouts: { ...short, answer: 500, cluster: 60 } });
-  await expect(ask(client)).rejects.toThrow(`no answer from the agent within ${patience} s`);
+  const client = await connect(port, { timeouts: { ...shortTimeouts, answer: 500, cluster: 60 } });
+  await expect(call(client)).rejects.toThrow(`no answer from the agent within ${timeout} s`);
 });
 
 test("rejects ask for a Serf agent without sending the command", async () => {
-  const bench = await Bench.start();
-  bench.api.topics = undefined;
-  const client = await connect(bench.port);
+  const fixture = await TestRpcServer.start();
+  fixture.api.topics = undefined;
+  const client = await connect(fixture.port);
   await expect(client.ask("self", {})).rejects.toThrow(UnknownTopicError);
-  expect(bench.api.calls).toEqual([]);
+  expect(fixture.api.calls).toEqual([]);
   expect(await client.members()).toEqual([]);
 });
 
@@ -354,7 +362,7 @@ test("closes the connection if the agent stalls in the middle of a record", asyn
     socket.write(packValues({ Error: "", Seq: 2 }));
     socket.write(packValues({ Error: "", Seq: 2 }, { Log: "half" }).subarray(0, 20));
   });
-  const client = await connect(port, { timeouts: short });
+  const client = await connect(port, { timeouts: shortTimeouts });
   await client.monitor("info", () => {});
   expect(await client.closed).toBe("the agent stopped in the middle of an answer");
   await expect(client.members()).rejects.toThrow("the agent stopped in the middle of an answer");
@@ -396,8 +404,8 @@ test.for([
 test("rejects a pending request when the client is closed", async () => {
   const port = await fakeAgent(() => {});
   const client = await connect(port);
-  const answer = client.members();
+  const pending = client.members();
   client.close();
-  await expect(answer).rejects.toThrow("connection closed");
+  await expect(pending).rejects.toThrow("connection closed");
   expect(await client.closed).toBe("connection closed");
 });

@@ -36,14 +36,14 @@ test("round-trips values regardless of chunk boundaries", () => {
       (values, sizes) => {
         const bytes = packValues(...values);
         const reader = new ValueReader(1_000_000);
-        const seen: unknown[] = [];
-        for (let at = 0, cut = 0; at < bytes.length; cut += 1) {
-          const size = sizes[cut % sizes.length] as number;
-          reader.feed(bytes.subarray(at, at + size));
-          seen.push(...readAll(reader));
-          at += size;
+        const decoded: unknown[] = [];
+        for (let offset = 0, chunkIndex = 0; offset < bytes.length; chunkIndex += 1) {
+          const size = sizes[chunkIndex % sizes.length] as number;
+          reader.feed(bytes.subarray(offset, offset + size));
+          decoded.push(...readAll(reader));
+          offset += size;
         }
-        expect(seen).toEqual(values);
+        expect(decoded).toEqual(values);
         expect(reader.hasPartialValue).toBe(false);
       },
     ),
@@ -66,8 +66,8 @@ test("throws nothing but FramingError on arbitrary bytes", () => {
       reader.feed(bytes);
       try {
         readAll(reader);
-      } catch (thrown) {
-        expect(thrown).toBeInstanceOf(FramingError);
+      } catch (error) {
+        expect(error).toBeInstanceOf(FramingError);
       }
     }),
     { numRuns: 2_000 },
@@ -85,7 +85,7 @@ test.for([
   ["a record of msgpackr", "d47240", "type 0xd4 is not allowed"],
   ["a timestamp", "d6ff00000000", "type 0xd6 is not allowed"],
   ["the type that is none", "c1", "type 0xc1 is not allowed"],
-] as const)("rejects %s from its header alone", ([_what, hex, reason]) => {
+] as const)("rejects %s from its header alone", ([_label, hex, reason]) => {
   const reader = new ValueReader(1_000);
   reader.feed(Buffer.from(hex, "hex"));
   expect(() => reader.next()).toThrow(reason);

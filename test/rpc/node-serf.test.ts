@@ -2,57 +2,60 @@ import { once } from "node:events";
 import { connect, type Done, type NodeSerf } from "node-serf";
 import { expect, onTestFinished, test } from "vitest";
 import { eventually } from "../../src/kit/waiting.js";
-import { Bench } from "./bench.js";
+import { TestRpcServer } from "./bench.js";
 import { member } from "./scripted-api.js";
 
-async function client(port: number): Promise<NodeSerf> {
+async function connectClient(port: number): Promise<NodeSerf> {
   const serf = await new Promise<NodeSerf>((resolve, reject) => {
-    const made = connect({ port, host: "127.0.0.1" }, (error) =>
-      error ? reject(error) : resolve(made),
+    const connection = connect({ port, host: "127.0.0.1" }, (error) =>
+      error ? reject(error) : resolve(connection),
     );
   });
   onTestFinished(() => void serf.destroy());
   return serf;
 }
 
-async function ask(
+async function send(
   serf: NodeSerf,
   command: string,
   { hasBody = false, body }: { hasBody?: boolean; body?: object } = {},
 ): Promise<unknown> {
   return await new Promise((resolve, reject) => {
-    const done: Done = (error, answer) => (error ? reject(error) : resolve(answer));
+    const done: Done = (error, result) => (error ? reject(error) : resolve(result));
     if (body === undefined) serf.send(command, hasBody, done);
     else serf.send(command, hasBody, body, done);
   });
 }
 
 test("node-serf can list members, join, set tags, send events and leave", async () => {
-  const bench = await Bench.start();
-  bench.api.known = [member("a", { tags: { role: "web" } }), member("b", { status: "failed" })];
-  bench.api.sections = new Map([["agent", new Map([["name", "a"]])]]);
-  bench.api.joined = { contacted: 1, error: "" };
-  const serf = await client(bench.port);
-  expect(await ask(serf, "members", { hasBody: true })).toMatchObject({
+  const fixture = await TestRpcServer.start();
+  fixture.api.memberList = [
+    member("a", { tags: { role: "web" } }),
+    member("b", { status: "failed" }),
+  ];
+  fixture.api.statsSections = new Map([["agent", new Map([["name", "a"]])]]);
+  fixture.api.joinResult = { contacted: 1, error: "" };
+  const serf = await connectClient(fixture.port);
+  expect(await send(serf, "members", { hasBody: true })).toMatchObject({
     Members: [
       { Name: "a", Port: 7946, Status: "alive", Tags: { role: "web" } },
       { Name: "b", Status: "failed" },
     ],
   });
   const filter = { Tags: { role: "web" }, Status: "alive", Name: "a" };
-  expect(await ask(serf, "members-filtered", { hasBody: true, body: filter })).toMatchObject({
+  expect(await send(serf, "members-filtered", { hasBody: true, body: filter })).toMatchObject({
     Members: [{ Name: "a" }],
   });
   const join = { Existing: ["127.0.0.1:7947"], Replay: false };
-  expect(await ask(serf, "join", { hasBody: true, body: join })).toEqual({ Num: 1 });
-  expect(await ask(serf, "stats", { hasBody: true })).toEqual({ agent: { name: "a" } });
-  await ask(serf, "event", { body: { Name: "foo", Payload: "text", Coalesce: true } });
-  await ask(serf, "tags", { body: { Tags: { k: "v" } } });
-  await ask(serf, "force-leave", { body: { Node: "b" } });
+  expect(await send(serf, "join", { hasBody: true, body: join })).toEqual({ Num: 1 });
+  expect(await send(serf, "stats", { hasBody: true })).toEqual({ agent: { name: "a" } });
+  await send(serf, "event", { body: { Name: "foo", Payload: "text", Coalesce: true } });
+  await send(serf, "tags", { body: { Tags: { k: "v" } } });
+  await send(serf, "force-leave", { body: { Node: "b" } });
   serf.leave();
   await once(serf, "close");
-  expect(bench.left).toBe(1);
-  expect(bench.api.calls.slice(1)).toEqual([
+  expect(fixture.leaveCount).toBe(1);
+  expect(fixture.api.calls.slice(1)).toEqual([
     "join 127.0.0.1:7947 false",
     "userEvent foo 74657874 true",
     'setTags [["k","v"]] []',
@@ -62,13 +65,13 @@ test("node-serf can list members, join, set tags, send events and leave", async 
 });
 
 test("node-serf can stream events and logs and stop a stream", async () => {
-  const bench = await Bench.start();
-  bench.api.backlog = ["2020/01/01 00:00:00 [INFO] agent: hello"];
-  const serf = await client(bench.port);
+  const fixture = await TestRpcServer.start();
+  fixture.api.backlog = ["2020/01/01 00:00:00 [INFO] agent: hello"];
+  const serf = await connectClient(fixture.port);
   const seen: unknown[] = [];
   const stream = serf.stream({ Type: "user:foo" }, () => {
     const payload = Buffer.from("p");
-    bench.api.emit({ kind: "user", ltime: 4, name: "foo", payload, coalesce: false });
+    fixture.api.emit({ kind: "user", ltime: 4, name: "foo", payload, coalesce: false });
   });
   stream.on("data", (record: unknown) => seen.push(record));
   await eventually("the event", () => seen.length === 1);
@@ -79,5 +82,5 @@ test("node-serf can stream events and logs and stop a stream", async () => {
   await new Promise<void>((resolve, reject) => {
     stream.stop((error) => (error ? reject(error) : resolve()));
   });
-  await eventually("the stream to end", () => bench.api.subscriptions === 1);
+  await eventually("the stream to end", () => fixture.api.subscriptions === 1);
 });

@@ -6,13 +6,20 @@ import { packValues, ValueReader } from "../../src/rpc/framing.js";
  * A decoded value in a form that is easy to assert on: maps become objects and bytes become
  * `hex:...`.
  */
-export type Plain = null | boolean | number | bigint | string | Plain[] | { [key: string]: Plain };
+export type PlainValue =
+  | null
+  | boolean
+  | number
+  | bigint
+  | string
+  | PlainValue[]
+  | { [key: string]: PlainValue };
 
 /** A low-level RPC client that sends arbitrary values and returns the decoded responses. */
-export class RawClient {
+export class RawRpcClient {
   readonly #socket: Socket;
   readonly #reader = new ValueReader(64 * 1024 * 1024);
-  readonly #values: Plain[] = [];
+  readonly #values: PlainValue[] = [];
   #wake: () => void = () => {};
   #closed = false;
   readonly #chunks: Buffer[] = [];
@@ -20,10 +27,10 @@ export class RawClient {
   static async connect(
     port: number,
     options: { allowHalfOpen?: boolean; host?: string } = {},
-  ): Promise<RawClient> {
+  ): Promise<RawRpcClient> {
     const socket = connect({ host: "127.0.0.1", port, ...options });
     await once(socket, "connect");
-    return new RawClient(socket);
+    return new RawRpcClient(socket);
   }
 
   private constructor(socket: Socket) {
@@ -32,7 +39,7 @@ export class RawClient {
       this.#chunks.push(chunk);
       this.#reader.feed(chunk);
       for (let item = this.#reader.next(); item !== undefined; item = this.#reader.next()) {
-        this.#values.push(plain(item.value));
+        this.#values.push(toPlainValue(item.value));
       }
       this.#wake();
     });
@@ -63,13 +70,13 @@ export class RawClient {
   }
 
   /** Performs the handshake as request 1 and consumes the response. */
-  async greet(): Promise<this> {
-    await this.request("handshake", 1, { Version: 1 }).take(1);
+  async handshake(): Promise<this> {
+    await this.request("handshake", 1, { Version: 1 }).read(1);
     return this;
   }
 
   /** Returns the next `count` values. Rejects if the connection closes first. */
-  async take(count: number): Promise<Plain[]> {
+  async read(count: number): Promise<PlainValue[]> {
     while (this.#values.length < count) {
       if (this.#closed) throw new Error(`closed after ${JSON.stringify(this.#values)}`);
       await new Promise<void>((resolve) => {
@@ -80,7 +87,7 @@ export class RawClient {
   }
 
   /** Waits for the server to close the connection and returns the unread values. */
-  async rest(): Promise<Plain[]> {
+  async readUntilClose(): Promise<PlainValue[]> {
     while (!this.#closed) {
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
@@ -99,7 +106,7 @@ export class RawClient {
   }
 
   /** Half-closes the connection. */
-  finish(): void {
+  end(): void {
     this.#socket.end();
   }
 
@@ -109,12 +116,12 @@ export class RawClient {
 }
 
 /** Returns the header of a successful response. */
-export const ok = (Seq: number): Plain => ({ Error: "", Seq });
+export const ok = (Seq: number): PlainValue => ({ Error: "", Seq });
 
-function plain(value: unknown): Plain {
+function toPlainValue(value: unknown): PlainValue {
   if (value instanceof Map) {
-    return Object.fromEntries([...value].map(([key, item]) => [String(key), plain(item)]));
+    return Object.fromEntries([...value].map(([key, item]) => [String(key), toPlainValue(item)]));
   }
   if (value instanceof Uint8Array) return `hex:${Buffer.from(value).toString("hex")}`;
-  return Array.isArray(value) ? value.map(plain) : (value as Plain);
+  return Array.isArray(value) ? value.map(toPlainValue) : (value as PlainValue);
 }

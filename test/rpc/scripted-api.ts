@@ -15,9 +15,9 @@ import type {
 export class ScriptedApi implements RpcApi {
   /** The recorded calls, one string each. */
   readonly calls: string[] = [];
-  known: readonly Member[] = [];
-  sections: Stats = new Map();
-  joined = { contacted: 0, error: "" };
+  memberList: readonly Member[] = [];
+  statsSections: Stats = new Map();
+  joinResult = { contacted: 0, error: "" };
   /** If not empty, every command that can fail throws an error with this message. */
   failure = "";
   /** The buffered log lines that a new monitor receives. */
@@ -25,11 +25,12 @@ export class ScriptedApi implements RpcApi {
   readonly streams = new Map<string, Set<(record: StreamRecord) => void>>();
   readonly monitors = new Set<(line: string) => void>();
   /** The running queries and their listeners. */
-  readonly asked: { question: RpcQueryParams; sink: (record: QueryRecord) => void }[] = [];
+  readonly runningQueries: { params: RpcQueryParams; listener: (record: QueryRecord) => void }[] =
+    [];
   /** Records emitted immediately for every query. */
   replies: readonly QueryRecord[] = [];
   /** Computes the records for a query, overriding `replies`. */
-  answering: ((question: RpcQueryParams) => readonly QueryRecord[]) | undefined;
+  onQuery: ((params: RpcQueryParams) => readonly QueryRecord[]) | undefined;
   /** The response for each topic. Set to undefined to act as a Serf agent, which supports none. */
   topics: ReadonlyMap<string, unknown> | undefined = new Map();
   report: KeyReport = {
@@ -42,20 +43,25 @@ export class ScriptedApi implements RpcApi {
   };
   readonly coordinates = new Map<string, RpcCoordinate>();
   /** `leave` waits for this promise. */
-  left: Promise<void> = Promise.resolve();
+  leaveGate: Promise<void> = Promise.resolve();
 
   ask(topic: string, body: object): Promise<unknown> {
-    this.#note("ask", topic, JSON.stringify(body));
+    this.#recordCall("ask", topic, JSON.stringify(body));
     return Promise.resolve(this.topics?.get(topic) ?? { topic });
   }
 
   members(filter?: MemberFilter): readonly Member[] {
-    if (filter === undefined) return this.known;
-    this.#note("membersFiltered", filter.name, filter.status, JSON.stringify([...filter.tags]));
-    const name = matcher(filter.name);
-    const status = matcher(filter.status);
-    const tags = [...filter.tags].map(([key, pattern]) => [key, matcher(pattern)] as const);
-    return this.known.filter(
+    if (filter === undefined) return this.memberList;
+    this.#recordCall(
+      "membersFiltered",
+      filter.name,
+      filter.status,
+      JSON.stringify([...filter.tags]),
+    );
+    const name = compileMatcher(filter.name);
+    const status = compileMatcher(filter.status);
+    const tags = [...filter.tags].map(([key, pattern]) => [key, compileMatcher(pattern)] as const);
+    return this.memberList.filter(
       (member) =>
         name(member.name) &&
         status(member.status) &&
@@ -64,106 +70,107 @@ export class ScriptedApi implements RpcApi {
   }
 
   async join(existing: readonly string[], replay: boolean): Promise<number> {
-    this.#note("join", ...existing, String(replay));
-    if (this.joined.error !== "") throw new OperatorError(this.joined.error);
-    return this.joined.contacted;
+    this.#recordCall("join", ...existing, String(replay));
+    if (this.joinResult.error !== "") throw new OperatorError(this.joinResult.error);
+    return this.joinResult.contacted;
   }
 
   async leave(): Promise<void> {
-    this.#note("leave");
-    await this.left;
+    this.#recordCall("leave");
+    await this.leaveGate;
   }
 
   async forceLeave(node: string, prune: boolean): Promise<void> {
-    this.#note("forceLeave", node, String(prune));
+    this.#recordCall("forceLeave", node, String(prune));
   }
 
   async setTags(set: ReadonlyMap<string, string>, remove: readonly string[]): Promise<void> {
-    this.#note("setTags", JSON.stringify([...set]), JSON.stringify(remove));
+    this.#recordCall("setTags", JSON.stringify([...set]), JSON.stringify(remove));
   }
 
   userEvent(name: string, payload: Uint8Array, coalesce: boolean): void {
-    this.#note("userEvent", name, Buffer.from(payload).toString("hex"), String(coalesce));
+    this.#recordCall("userEvent", name, Buffer.from(payload).toString("hex"), String(coalesce));
   }
 
   stats(): Stats {
-    if (this.topics !== undefined) return this.sections;
-    return new Map([...this.sections, ["runtime", new Map([["version", "go1.19.6"]])]]);
+    if (this.topics !== undefined) return this.statsSections;
+    return new Map([...this.statsSections, ["runtime", new Map([["version", "go1.19.6"]])]]);
   }
 
-  subscribe(filter: string, sink: (record: StreamRecord) => void): () => void {
+  subscribe(filter: string, listener: (record: StreamRecord) => void): () => void {
     if (filter.includes("bogus")) throw new OperatorError("Invalid event filter");
-    const sinks = this.streams.get(filter) ?? new Set();
-    this.streams.set(filter, sinks.add(sink));
-    return () => sinks.delete(sink);
+    const listeners = this.streams.get(filter) ?? new Set();
+    this.streams.set(filter, listeners.add(listener));
+    return () => listeners.delete(listener);
   }
 
-  monitor(level: string, sink: (line: string) => void): () => void {
+  monitor(level: string, listener: (line: string) => void): () => void {
     if (!/^(trace|debug|info|warn|err)$/i.test(level)) {
       throw new OperatorError(`Unknown log level: ${level.toUpperCase()}`);
     }
-    this.monitors.add(sink);
-    for (const line of this.backlog) sink(line);
-    return () => this.monitors.delete(sink);
+    this.monitors.add(listener);
+    for (const line of this.backlog) listener(line);
+    return () => this.monitors.delete(listener);
   }
 
-  query(question: RpcQueryParams, sink: (record: QueryRecord) => void): () => void {
-    const { filterNodes, filterTags, name, relayFactor, requestAck, timeout } = question;
-    const payload = Buffer.from(question.payload).toString("hex");
+  query(params: RpcQueryParams, listener: (record: QueryRecord) => void): () => void {
+    const { filterNodes, filterTags, name, relayFactor, requestAck, timeout } = params;
+    const payload = Buffer.from(params.payload).toString("hex");
     const filters = JSON.stringify([filterNodes, [...filterTags]]);
-    this.#note("query", name, payload, filters, String([requestAck, relayFactor, timeout]));
-    const asked = { question, sink };
-    this.asked.push(asked);
+    this.#recordCall("query", name, payload, filters, String([requestAck, relayFactor, timeout]));
+    const running = { params, listener };
+    this.runningQueries.push(running);
     const end = (): void => {
-      const index = this.asked.indexOf(asked);
+      const index = this.runningQueries.indexOf(running);
       if (index < 0) return;
-      this.asked.splice(index, 1);
-      sink({ kind: "done" });
+      this.runningQueries.splice(index, 1);
+      listener({ kind: "done" });
     };
-    for (const record of this.answering?.(question) ?? this.replies) {
+    for (const record of this.onQuery?.(params) ?? this.replies) {
       if (record.kind === "done") end();
-      else sink(record);
+      else listener(record);
     }
     return end;
   }
 
   async keys(operation: KeyOperation, key: string): Promise<KeyReport> {
-    this.#note("keys", operation, key);
+    this.#recordCall("keys", operation, key);
     return this.report;
   }
 
   coordinate(node: string): RpcCoordinate | undefined {
-    this.#note("coordinate", node);
+    this.#recordCall("coordinate", node);
     return this.coordinates.get(node);
   }
 
   respond(id: number, payload: Uint8Array): void {
-    this.#note("respond", String(id), Buffer.from(payload).toString("hex"));
+    this.#recordCall("respond", String(id), Buffer.from(payload).toString("hex"));
   }
 
   /** Number of active streams and monitors. */
   get subscriptions(): number {
     let count = this.monitors.size;
-    for (const sinks of this.streams.values()) count += sinks.size;
+    for (const listeners of this.streams.values()) count += listeners.size;
     return count;
   }
 
   emit(record: StreamRecord): void {
-    for (const sinks of this.streams.values()) for (const sink of sinks) sink(record);
+    for (const listeners of this.streams.values())
+      for (const listener of listeners) listener(record);
   }
 
   log(line: string): void {
-    for (const sink of this.monitors) sink(line);
+    for (const listener of this.monitors) listener(line);
   }
 
-  #note(name: string, ...args: readonly string[]): void {
+  #recordCall(name: string, ...args: readonly string[]): void {
     this.calls.push([name, ...args].join(" "));
     if (this.failure !== "") throw new OperatorError(this.failure);
   }
 }
 
 /** Returns a matcher for an anchored pattern. An empty pattern matches everything. */
-function matcher(pattern: string): (text: string) => boolean {
+function compileMatcher(pattern: string): (text: string) => boolean {
   if (pattern === "") return () => true;
   try {
     const regexp = new RegExp(`^${pattern}$`);

@@ -6,25 +6,25 @@ import { packValues } from "../../src/rpc/framing.js";
 import { rpcLimits } from "../../src/rpc/host.js";
 import { Session } from "../../src/rpc/session.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { Bench } from "./bench.js";
+import { TestRpcServer } from "./bench.js";
 import { ok } from "./raw-client.js";
 import { member, ScriptedApi } from "./scripted-api.js";
 
 const error = (Seq: number, text: string) => ({ Error: text, Seq });
 
 test("rejects a command before the handshake and closes the connection", async () => {
-  const bench = await Bench.start();
-  const client = await bench.client();
+  const fixture = await TestRpcServer.start();
+  const client = await fixture.client();
   client.request("members", 5).request("members", 6);
-  expect(await client.rest()).toEqual([error(5, "Handshake required")]);
+  expect(await client.readUntilClose()).toEqual([error(5, "Handshake required")]);
 });
 
 test("allows a retry after an unsupported version and rejects a second handshake", async () => {
-  const bench = await Bench.start();
-  const client = await bench.client();
+  const fixture = await TestRpcServer.start();
+  const client = await fixture.client();
   client.request("handshake", 1, { Version: 2 }).request("handshake", 2, { Version: 1 });
   client.request("handshake", 3, { Version: 1 }).request("members", 4);
-  expect(await client.take(5)).toEqual([
+  expect(await client.read(5)).toEqual([
     error(1, "Unsupported IPC version"),
     ok(2),
     error(3, "Handshake already performed"),
@@ -34,30 +34,30 @@ test("allows a retry after an unsupported version and rejects a second handshake
 });
 
 test("rejects commands before authentication and consumes their bodies", async () => {
-  const bench = await Bench.start({ authKey: "secret" });
-  const client = await (await bench.client()).greet();
+  const fixture = await TestRpcServer.start({ authKey: "secret" });
+  const client = await (await fixture.client()).handshake();
   client.request("event", 2, { Name: "deploy", Payload: null, Coalesce: false });
   client.request("members", 3).request("join", 4, { Existing: ["a"], Replay: false });
   client.request("nonsense", 5).request("stats", 6);
-  expect(await client.take(5)).toEqual(
+  expect(await client.read(5)).toEqual(
     [2, 3, 4, 5, 6].map((seq) => error(seq, "Authentication required")),
   );
   client.request("auth", 7, { AuthKey: "secre" }).request("auth", 8, { AuthKey: "secret" });
   client.request("members", 9);
-  expect(await client.take(4)).toEqual([
+  expect(await client.read(4)).toEqual([
     error(7, "Invalid authentication token"),
     ok(8),
     ok(9),
     { Members: [] },
   ]);
-  expect(bench.api.calls).toEqual([]);
+  expect(fixture.api.calls).toEqual([]);
 });
 
 test("accepts only the empty token when no auth key is configured", async () => {
-  const bench = await Bench.start();
-  const client = await (await bench.client()).greet();
+  const fixture = await TestRpcServer.start();
+  const client = await (await fixture.client()).handshake();
   client.request("auth", 2, { AuthKey: "x" }).request("auth", 3, { AuthKey: "" });
-  expect(await client.take(2)).toEqual([error(2, "Invalid authentication token"), ok(3)]);
+  expect(await client.read(2)).toEqual([error(2, "Invalid authentication token"), ok(3)]);
 });
 
 test.for([
@@ -66,11 +66,11 @@ test.for([
   ["a header without a command", { Seq: 2 }],
 ] as const)(
   "responds to %s with Unsupported command and closes the connection",
-  async ([_what, header]) => {
-    const bench = await Bench.start();
-    const client = await (await bench.client()).greet();
+  async ([_label, header]) => {
+    const fixture = await TestRpcServer.start();
+    const client = await (await fixture.client()).handshake();
     client.send(header).request("members", 3);
-    expect(await client.rest()).toEqual([error(2, "Unsupported command")]);
+    expect(await client.readUntilClose()).toEqual([error(2, "Unsupported command")]);
   },
 );
 
@@ -84,20 +84,20 @@ test.for([
   ["a fraction for an integer", [{ Command: "respond", Seq: 2 }, { ID: 0.5 }]],
   ["a text for a flag", [{ Command: "event", Seq: 2 }, { Coalesce: "yes" }]],
   ["bytes beyond a byte", [{ Command: "event", Seq: 2 }, { Payload: [1, 256] }]],
-] as const)("closes the connection without a response on %s", async ([_what, values]) => {
-  const bench = await Bench.start();
-  const client = await (await bench.client()).greet();
+] as const)("closes the connection without a response on %s", async ([_label, values]) => {
+  const fixture = await TestRpcServer.start();
+  const client = await (await fixture.client()).handshake();
   client.send(...values);
-  expect(await client.rest()).toEqual([]);
-  expect(bench.warnings).toEqual([
+  expect(await client.readUntilClose()).toEqual([]);
+  expect(fixture.warnings).toEqual([
     expect.stringContaining("malformed rpc request, closing the connection"),
   ]);
-  expect(bench.api.calls).toEqual([]);
+  expect(fixture.api.calls).toEqual([]);
 });
 
 test("accepts fields in any order, with compatible types, or missing", async () => {
-  const bench = await Bench.start();
-  const client = await (await bench.client()).greet();
+  const fixture = await TestRpcServer.start();
+  const client = await (await fixture.client()).handshake();
   const bytes = (text: string): Buffer => Buffer.from(text);
   client.request("event", 2, {
     Payload: "text",
@@ -111,10 +111,10 @@ test("accepts fields in any order, with compatible types, or missing", async () 
   client.request("tags", 6, { Tags: { a: bytes("b"), c: null }, DeleteTags: [bytes("d")] });
   client.request("force-leave", 7, {});
   client.send({ Command: "stop", Seq: 8 }, null);
-  expect(await client.take(8)).toEqual(
+  expect(await client.read(8)).toEqual(
     [2, 3, 4, 5, { Num: 0 }, 6, 7, 8].map((item) => (typeof item === "number" ? ok(item) : item)),
   );
-  expect(bench.api.calls).toEqual([
+  expect(fixture.api.calls).toEqual([
     "userEvent n 74657874 true",
     "userEvent n 6869 false",
     "userEvent   false",
@@ -134,28 +134,28 @@ test.for([
 ])(
   "responds to a failed $command with the error and its usual body",
   async ({ command, body, rest }) => {
-    const bench = await Bench.start();
-    bench.api.failure = "no such luck";
-    const client = await (await bench.client()).greet();
+    const fixture = await TestRpcServer.start();
+    fixture.api.failure = "no such luck";
+    const client = await (await fixture.client()).handshake();
     client.request(command, 2, body).request("stats", 3);
-    expect(await client.take(rest.length + 3)).toEqual([
+    expect(await client.read(rest.length + 3)).toEqual([
       error(2, "no such luck"),
       ...rest,
       ok(3),
       {},
     ]);
-    expect(bench.left).toBe(0);
+    expect(fixture.leaveCount).toBe(0);
   },
 );
 
 test("an invalid filter pattern fails only its own request", async () => {
-  const bench = await Bench.start();
-  bench.api.known = [member("a")];
-  const client = await (await bench.client()).greet();
+  const fixture = await TestRpcServer.start();
+  fixture.api.memberList = [member("a")];
+  const client = await (await fixture.client()).handshake();
   client
     .request("members-filtered", 2, { Name: "(" })
     .request("members-filtered", 3, { Name: "b" });
-  expect(await client.take(4)).toEqual([
+  expect(await client.read(4)).toEqual([
     error(2, "Failed to compile regex: ("),
     { Members: [] },
     ok(3),
@@ -164,107 +164,107 @@ test("an invalid filter pattern fails only its own request", async () => {
 });
 
 test("join succeeds if any address was contacted and otherwise returns an error with a body", async () => {
-  const bench = await Bench.start();
-  const client = await (await bench.client()).greet();
-  bench.api.joined = { contacted: 1, error: "" };
+  const fixture = await TestRpcServer.start();
+  const client = await (await fixture.client()).handshake();
+  fixture.api.joinResult = { contacted: 1, error: "" };
   client.request("join", 2, { Existing: ["a", "b"], Replay: true });
-  expect(await client.take(2)).toEqual([ok(2), { Num: 1 }]);
-  bench.api.joined = { contacted: 0, error: "1 error occurred:\n\t* Failed" };
+  expect(await client.read(2)).toEqual([ok(2), { Num: 1 }]);
+  fixture.api.joinResult = { contacted: 0, error: "1 error occurred:\n\t* Failed" };
   client.request("join", 3, { Existing: ["a"], Replay: false });
-  expect(await client.take(2)).toEqual([error(3, "1 error occurred:\n\t* Failed"), { Num: 0 }]);
-  expect(bench.api.calls).toEqual(["join a b true", "join a false"]);
+  expect(await client.read(2)).toEqual([error(3, "1 error occurred:\n\t* Failed"), { Num: 0 }]);
+  expect(fixture.api.calls).toEqual(["join a b true", "join a false"]);
 });
 
 test("serves pipelined requests sequentially", async () => {
-  const bench = await Bench.start();
-  let arrive: () => void = () => {};
-  bench.api.left = new Promise((resolve) => {
-    arrive = resolve;
+  const fixture = await TestRpcServer.start();
+  let finishLeave: () => void = () => {};
+  fixture.api.leaveGate = new Promise((resolve) => {
+    finishLeave = resolve;
   });
-  const client = await (await bench.client()).greet();
+  const client = await (await fixture.client()).handshake();
   client.request("leave", 2).request("force-leave", 3, { Node: "x" }).request("members", 4);
-  const other = await (await bench.client()).greet();
-  other.request("members", 2);
-  expect(await other.take(2)).toEqual([ok(2), { Members: [] }]);
-  expect(bench.api.calls).toEqual(["leave"]);
-  arrive();
-  expect(await client.take(4)).toEqual([ok(2), ok(3), ok(4), { Members: [] }]);
-  expect(bench.api.calls).toEqual(["leave", "forceLeave x false"]);
+  const otherClient = await (await fixture.client()).handshake();
+  otherClient.request("members", 2);
+  expect(await otherClient.read(2)).toEqual([ok(2), { Members: [] }]);
+  expect(fixture.api.calls).toEqual(["leave"]);
+  finishLeave();
+  expect(await client.read(4)).toEqual([ok(2), ok(3), ok(4), { Members: [] }]);
+  expect(fixture.api.calls).toEqual(["leave", "forceLeave x false"]);
 });
 
 test("sends the leave response before calling onLeft", async () => {
-  const bench = await Bench.start();
-  const client = await (await bench.client()).greet();
+  const fixture = await TestRpcServer.start();
+  const client = await (await fixture.client()).handshake();
   client.request("leave", 2);
-  await eventually("the leave to be over", () => bench.left === 1);
-  await bench.server.close();
-  expect(await client.rest()).toEqual([ok(2)]);
+  await eventually("the leave to be over", () => fixture.leaveCount === 1);
+  await fixture.server.close();
+  expect(await client.readUntilClose()).toEqual([ok(2)]);
 });
 
 test("responds to a client that has half-closed the connection", async () => {
-  const bench = await Bench.start();
-  const client = await bench.client({ allowHalfOpen: true });
-  client.request("handshake", 1, { Version: 1 }).request("leave", 2).request("stats", 3).finish();
-  expect(await client.rest()).toEqual([ok(1), ok(2), ok(3), {}]);
+  const fixture = await TestRpcServer.start();
+  const client = await fixture.client({ allowHalfOpen: true });
+  client.request("handshake", 1, { Version: 1 }).request("leave", 2).request("stats", 3).end();
+  expect(await client.readUntilClose()).toEqual([ok(1), ok(2), ok(3), {}]);
 });
 
 test("echoes sequence numbers up to 64 bits exactly", async () => {
-  const bench = await Bench.start();
-  const client = await (await bench.client()).greet();
+  const fixture = await TestRpcServer.start();
+  const client = await (await fixture.client()).handshake();
   const seqs = [127, 128, 2 ** 31, 2 ** 32 - 1, 2n ** 32n, 2n ** 53n + 1n, 2n ** 64n - 1n];
   for (const seq of seqs) client.request("stop", seq, { Stop: seq });
-  const answers = (await client.take(seqs.length)) as { Seq: number | bigint }[];
-  expect(answers.map(({ Seq }) => BigInt(Seq))).toEqual(seqs.map(BigInt));
+  const responses = (await client.read(seqs.length)) as { Seq: number | bigint }[];
+  expect(responses.map(({ Seq }) => BigInt(Seq))).toEqual(seqs.map(BigInt));
 });
 
 test("replaces invalid UTF-8 in names and tags with U+FFFD", async () => {
-  const bench = await Bench.start();
-  bench.api.known = [member("a\udcff", { tags: { "\udc80": "b\u{1f600}" } })];
-  const client = await (await bench.client()).greet();
+  const fixture = await TestRpcServer.start();
+  fixture.api.memberList = [member("a\udcff", { tags: { "\udc80": "b\u{1f600}" } })];
+  const client = await (await fixture.client()).handshake();
   client.request("members", 2);
-  expect(await client.take(2)).toMatchObject([
+  expect(await client.read(2)).toMatchObject([
     ok(2),
     { Members: [{ Name: "a\ufffd", Tags: { "\ufffd": "b\u{1f600}" } }] },
   ]);
 });
 
 test("times out connections without a handshake or with an incomplete request, but not idle ones", async () => {
-  const bench = await Bench.start({ limits: { requestTimeout: 40 } });
-  const silent = await bench.client();
-  const half = await (await bench.client()).greet();
-  const idle = await (await bench.client()).greet();
-  const bodiless = await (await bench.client()).greet();
+  const fixture = await TestRpcServer.start({ limits: { requestTimeout: 40 } });
+  const silent = await fixture.client();
+  const half = await (await fixture.client()).handshake();
+  const idle = await (await fixture.client()).handshake();
+  const bodiless = await (await fixture.client()).handshake();
   half.write(packValues({ Command: "members", Seq: 2 }).subarray(0, 9));
   bodiless.send({ Command: "join", Seq: 2 });
-  expect(await silent.rest()).toEqual([]);
-  expect(await half.rest()).toEqual([]);
-  expect(await bodiless.rest()).toEqual([]);
+  expect(await silent.readUntilClose()).toEqual([]);
+  expect(await half.readUntilClose()).toEqual([]);
+  expect(await bodiless.readUntilClose()).toEqual([]);
   idle.request("members", 2);
-  expect(await idle.take(2)).toEqual([ok(2), { Members: [] }]);
-  expect(bench.warnings).toHaveLength(3);
+  expect(await idle.read(2)).toEqual([ok(2), { Members: [] }]);
+  expect(fixture.warnings).toHaveLength(3);
 });
 
 test("times out an unauthenticated client even if it keeps sending requests", async () => {
-  const bench = await Bench.start({ authKey: "t", limits: { requestTimeout: 500 } });
-  const stranger = await (await bench.client()).greet();
-  const known = await (await bench.client()).greet();
-  known.send({ Command: "auth", Seq: 1 }, { AuthKey: "t" });
-  expect(await known.take(1)).toEqual([ok(1)]);
-  let isOver = false;
-  const answers = stranger.rest().finally(() => {
-    isOver = true;
+  const fixture = await TestRpcServer.start({ authKey: "t", limits: { requestTimeout: 500 } });
+  const unauthenticated = await (await fixture.client()).handshake();
+  const authenticated = await (await fixture.client()).handshake();
+  authenticated.send({ Command: "auth", Seq: 1 }, { AuthKey: "t" });
+  expect(await authenticated.read(1)).toEqual([ok(1)]);
+  let isClosed = false;
+  const responses = unauthenticated.readUntilClose().finally(() => {
+    isClosed = true;
   });
   await eventually(
     "the connection is closed",
     () => {
-      if (!isOver) stranger.request("members", 2);
-      return isOver;
+      if (!isClosed) unauthenticated.request("members", 2);
+      return isClosed;
     },
     { interval: 20 },
   );
-  expect((await answers)[0]).toEqual({ Error: "Authentication required", Seq: 2 });
-  known.request("members", 3);
-  expect(await known.take(2)).toEqual([ok(3), { Members: [] }]);
+  expect((await responses)[0]).toEqual({ Error: "Authentication required", Seq: 2 });
+  authenticated.request("members", 3);
+  expect(await authenticated.read(2)).toEqual([ok(3), { Members: [] }]);
 });
 
 test("applies backpressure to an unauthenticated client that does not read its responses", async () => {
@@ -290,46 +290,53 @@ test("applies backpressure to an unauthenticated client that does not read its r
 });
 
 test("rejects clients above the connection limit and warns once", async () => {
-  const bench = await Bench.start({ limits: { connections: 2 } });
-  const clients = [await (await bench.client()).greet(), await (await bench.client()).greet()];
+  const fixture = await TestRpcServer.start({ limits: { connections: 2 } });
+  const clients = [
+    await (await fixture.client()).handshake(),
+    await (await fixture.client()).handshake(),
+  ];
   for (let count = 0; count < 3; count += 1) {
-    expect(await (await bench.client()).rest()).toEqual([]);
+    expect(await (await fixture.client()).readUntilClose()).toEqual([]);
   }
-  expect(bench.warnings).toEqual([
+  expect(fixture.warnings).toEqual([
     'warn too many rpc clients, refusing further ones {"connections":2}',
   ]);
-  expect(bench.server.counters).toMatchObject({ accepted: 2, refused: 3 });
+  expect(fixture.server.counters).toMatchObject({ accepted: 2, refused: 3 });
   clients[0]?.destroy();
   await eventually("there to be room again", async () => {
-    const next = await bench.client();
+    const next = await fixture.client();
     const [first] = await next
       .request("handshake", 1, { Version: 1 })
-      .take(1)
+      .read(1)
       .catch(() => []);
     return first !== undefined;
   });
 });
 
 test("evicts clients without a handshake at the connection limit", async () => {
-  const bench = await Bench.start({ limits: { connections: 2 } });
-  const strangers = [await bench.client(), await bench.client()];
-  await eventually("both are there", () => bench.server.connections === 2);
-  const clients = [await (await bench.client()).greet(), await (await bench.client()).greet()];
-  for (const stranger of strangers) expect(await stranger.rest()).toEqual([]);
+  const fixture = await TestRpcServer.start({ limits: { connections: 2 } });
+  const unauthenticatedClients = [await fixture.client(), await fixture.client()];
+  await eventually("both are there", () => fixture.server.connections === 2);
+  const clients = [
+    await (await fixture.client()).handshake(),
+    await (await fixture.client()).handshake(),
+  ];
+  for (const unauthenticated of unauthenticatedClients)
+    expect(await unauthenticated.readUntilClose()).toEqual([]);
   expect(clients).toHaveLength(2);
-  expect(bench.server.connections).toBe(2);
+  expect(fixture.server.connections).toBe(2);
 });
 
 test("rate-limits the Accepted client log line", async () => {
-  const bench = await Bench.start();
-  for (let number = 0; number < 22; number += 1) await (await bench.client()).greet();
-  expect(bench.logged).toHaveLength(20);
+  const fixture = await TestRpcServer.start();
+  for (let number = 0; number < 22; number += 1) await (await fixture.client()).handshake();
+  expect(fixture.logged).toHaveLength(20);
 });
 
 test("logs each accepted client", async () => {
-  const bench = await Bench.start();
-  await (await bench.client()).greet();
-  expect(bench.logged).toEqual([
+  const fixture = await TestRpcServer.start();
+  await (await fixture.client()).handshake();
+  expect(fixture.logged).toEqual([
     expect.stringMatching(/^info Accepted client: 127\.0\.0\.1:\d+ \{\}$/),
   ]);
 });

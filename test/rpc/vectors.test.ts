@@ -8,7 +8,7 @@ import type { QueryRecord, RpcCoordinate, Stats } from "../../src/rpc/api.js";
 import { packValues, ValueReader } from "../../src/rpc/framing.js";
 import { FakeTerminal } from "../cli/fake-terminal.js";
 import vectors from "../fixtures/vectors/rpc.json" with { type: "json" };
-import { Bench } from "./bench.js";
+import { TestRpcServer } from "./bench.js";
 import type { ScriptedApi } from "./scripted-api.js";
 
 interface Vector {
@@ -16,9 +16,9 @@ interface Vector {
   readonly exchange: readonly { readonly from: string; readonly hex: string }[];
 }
 
-const all: readonly Vector[] = vectors.v0_9_4;
+const allVectors: readonly Vector[] = vectors.v0_9_4;
 
-function valuesOf(hex: string): unknown[] {
+function decodeValues(hex: string): unknown[] {
   const reader = new ValueReader(1_000_000);
   reader.feed(Buffer.from(hex, "hex"));
   const values: unknown[] = [];
@@ -27,33 +27,33 @@ function valuesOf(hex: string): unknown[] {
 }
 
 /** Starts a fake agent that replays the recorded responses and captures what the client sends. */
-async function replay(vector: Vector): Promise<{ port: number; heard: () => string }> {
-  let heard = "";
-  const play = async (socket: Socket): Promise<void> => {
-    let due = "";
+async function replay(vector: Vector): Promise<{ port: number; received: () => string }> {
+  let received = "";
+  const runReplay = async (socket: Socket): Promise<void> => {
+    let expectedHex = "";
     for (const { from, hex } of vector.exchange) {
       if (from === "agent") {
         socket.write(Buffer.from(hex, "hex"));
         continue;
       }
-      due += hex;
-      while (heard.length < due.length) {
+      expectedHex += hex;
+      while (received.length < expectedHex.length) {
         const [chunk] = (await once(socket, "data")) as [Buffer];
-        heard += chunk.toString("hex");
+        received += chunk.toString("hex");
       }
     }
     // Close on any request beyond the recording, which would otherwise wait for its timeout.
     socket.once("data", () => socket.end());
   };
-  const server = createServer((socket) => void play(socket));
+  const server = createServer((socket) => void runReplay(socket));
   server.listen(0, "127.0.0.1");
   await once(server, "listening");
   onTestFinished(() => void server.close());
   const address = server.address() as { port: number };
-  return { port: address.port, heard: () => heard };
+  return { port: address.port, received: () => received };
 }
 
-function sentBy(vector: Vector): string {
+function getClientHex(vector: Vector): string {
   return vector.exchange
     .filter(({ from }) => from === "client")
     .map(({ hex }) => hex)
@@ -61,67 +61,76 @@ function sentBy(vector: Vector): string {
 }
 
 /** The recorded commands that are expected to fail. */
-const failing = /^serf (rtt r1 zz|keys -remove MDEyMzQ1Njc4OWFiY2RlRg==)$/;
+const failingCommands = /^serf (rtt r1 zz|keys -remove MDEyMzQ1Njc4OWFiY2RlRg==)$/;
 
-test.for(all)("the CLI sends the same bytes as Serf for '$command'", async (vector) => {
+test.for(allVectors)("the CLI sends the same bytes as Serf for '$command'", async (vector) => {
   const agent = await replay(vector);
   const terminal = new FakeTerminal({ SERF_RPC_ADDR: `127.0.0.1:${agent.port}` });
   const code = await runCommandLine(vector.command.split(" ").slice(1), terminal);
-  const expected = failing.test(vector.command) ? 1 : 0;
+  const expected = failingCommands.test(vector.command) ? 1 : 0;
   // Serf's reachability command sends nil for the tag filter, whereas its query command sends an
   // empty map.
-  const sent = [agent.heard(), sentBy(vector)].map((hex) =>
+  const sent = [agent.received(), getClientHex(vector)].map((hex) =>
     hex.replace("5461677380", "54616773c0"),
   );
   expect({ code, sent: sent[0] }).toEqual({ code: expected, sent: sent[1] });
 });
 
-test.for(all)("the server sends the same response as Serf for '$command'", async (vector) => {
-  const bench = await Bench.start();
-  const sent = vector.exchange.flatMap(({ from, hex }) => (from === "client" ? valuesOf(hex) : []));
-  const answer = vector.exchange.at(-1)?.hex as string;
-  const [, body] = valuesOf(answer) as [unknown, Map<string, unknown> | undefined];
-  for (const { from, hex } of vector.exchange) {
-    if (from === "agent") teach(bench.api, valuesOf(hex), sent);
-  }
-  const client = await bench.client();
-  for (const { from, hex } of vector.exchange) {
-    if (from === "client") client.write(Buffer.from(hex, "hex"));
-    else await client.take(valuesOf(hex).length);
-  }
-  const expected = vector.exchange.filter(({ from }) => from === "agent").map(({ hex }) => hex);
-  // Serf sends its stats sections in random order.
-  if (body?.has("agent")) expect(valuesOf(client.bytes.toString("hex")).at(-1)).toEqual(body);
-  else expect(client.bytes.toString("hex")).toBe(expected.join(""));
-});
+test.for(allVectors)(
+  "the server sends the same response as Serf for '$command'",
+  async (vector) => {
+    const fixture = await TestRpcServer.start();
+    const sent = vector.exchange.flatMap(({ from, hex }) =>
+      from === "client" ? decodeValues(hex) : [],
+    );
+    const responseHex = vector.exchange.at(-1)?.hex as string;
+    const [, body] = decodeValues(responseHex) as [unknown, Map<string, unknown> | undefined];
+    for (const { from, hex } of vector.exchange) {
+      if (from === "agent") configureApi(fixture.api, decodeValues(hex), sent);
+    }
+    const client = await fixture.client();
+    for (const { from, hex } of vector.exchange) {
+      if (from === "client") client.write(Buffer.from(hex, "hex"));
+      else await client.read(decodeValues(hex).length);
+    }
+    const expected = vector.exchange.filter(({ from }) => from === "agent").map(({ hex }) => hex);
+    // Serf sends its stats sections in random order.
+    if (body?.has("agent")) expect(decodeValues(client.bytes.toString("hex")).at(-1)).toEqual(body);
+    else expect(client.bytes.toString("hex")).toBe(expected.join(""));
+  },
+);
 
 /**
  * Configures `api` with the state that the recorded agent must have had to respond with `values`.
  */
-function teach(api: ScriptedApi, values: readonly unknown[], sent: readonly unknown[]): void {
+function configureApi(
+  api: ScriptedApi,
+  values: readonly unknown[],
+  sent: readonly unknown[],
+): void {
   for (const value of values as readonly ReadonlyMap<string, unknown>[]) {
-    if (value.has("Members")) api.known = (value.get("Members") as unknown[]).map(memberOf);
-    if (value.has("Num")) api.joined = { contacted: value.get("Num") as number, error: "" };
-    if (value.has("agent")) api.sections = value as unknown as Stats;
-    if (value.has("Type")) api.replies = [...api.replies, recordOf(value)];
-    if (value.has("NumResp")) api.report = reportOf(value, values[0]);
+    if (value.has("Members")) api.memberList = (value.get("Members") as unknown[]).map(toMember);
+    if (value.has("Num")) api.joinResult = { contacted: value.get("Num") as number, error: "" };
+    if (value.has("agent")) api.statsSections = value as unknown as Stats;
+    if (value.has("Type")) api.replies = [...api.replies, toQueryRecord(value)];
+    if (value.has("NumResp")) api.report = toKeyReport(value, values[0]);
     if (value.has("Ok")) {
       const nodes = sent.filter((map) => map instanceof Map && map.has("Node"));
       const node = (nodes[api.coordinates.size] as ReadonlyMap<string, string>).get("Node");
-      const coordinate = coordinateOf(value);
+      const coordinate = toCoordinate(value);
       if (coordinate !== undefined) api.coordinates.set(node as string, coordinate);
     }
   }
 }
 
-function recordOf(map: ReadonlyMap<string, unknown>): QueryRecord {
+function toQueryRecord(map: ReadonlyMap<string, unknown>): QueryRecord {
   const [kind, from] = [map.get("Type"), map.get("From") as string];
   if (kind === "done") return { kind };
   if (kind === "ack") return { kind, from };
   return { kind: "response", from, payload: map.get("Payload") as Uint8Array };
 }
 
-function reportOf(map: ReadonlyMap<string, unknown>, header: unknown): KeyReport {
+function toKeyReport(map: ReadonlyMap<string, unknown>, header: unknown): KeyReport {
   const error = (header as ReadonlyMap<string, string>).get("Error");
   return {
     messages: map.get("Messages") as Map<string, string>,
@@ -133,20 +142,20 @@ function reportOf(map: ReadonlyMap<string, unknown>, header: unknown): KeyReport
   };
 }
 
-function coordinateOf(map: ReadonlyMap<string, unknown>): RpcCoordinate | undefined {
-  const parts = map.get("Coord") as ReadonlyMap<string, number>;
+function toCoordinate(map: ReadonlyMap<string, unknown>): RpcCoordinate | undefined {
+  const fields = map.get("Coord") as ReadonlyMap<string, number>;
   if (map.get("Ok") === false) return undefined;
   return {
-    adjustment: parts.get("Adjustment") as number,
-    error: parts.get("Error") as number,
-    height: parts.get("Height") as number,
-    vec: parts.get("Vec") as unknown as number[],
+    adjustment: fields.get("Adjustment") as number,
+    error: fields.get("Error") as number,
+    height: fields.get("Height") as number,
+    vec: fields.get("Vec") as unknown as number[],
   };
 }
 
-function memberOf(value: unknown): Member {
+function toMember(value: unknown): Member {
   const map = value as Map<string, unknown>;
-  const rangeOf = (name: string) => ({
+  const readVersionRange = (name: string) => ({
     min: map.get(`${name}Min`) as number,
     max: map.get(`${name}Max`) as number,
     current: map.get(`${name}Cur`) as number,
@@ -156,36 +165,39 @@ function memberOf(value: unknown): Member {
     address: { ip: map.get("Addr") as Uint8Array, port: map.get("Port") as number },
     tags: map.get("Tags") as Map<string, string>,
     status: map.get("Status") as Member["status"],
-    protocol: rangeOf("Protocol"),
-    delegate: rangeOf("Delegate"),
+    protocol: readVersionRange("Protocol"),
+    delegate: readVersionRange("Delegate"),
   };
 }
 
-test.for(all)("re-encodes the recorded values of '$command' byte for byte", ({ exchange }) => {
-  for (const { hex } of exchange) {
-    // msgpackr would encode a whole-number float as an integer, which is why that response is
-    // encoded manually.
-    if (hex.includes("cb0000000000000000")) continue;
-    expect(packValues(...valuesOf(hex)).toString("hex")).toBe(hex);
-  }
-});
+test.for(allVectors)(
+  "re-encodes the recorded values of '$command' byte for byte",
+  ({ exchange }) => {
+    for (const { hex } of exchange) {
+      // msgpackr would encode a whole-number float as an integer, which is why that response is
+      // encoded manually.
+      if (hex.includes("cb0000000000000000")) continue;
+      expect(packValues(...decodeValues(hex)).toString("hex")).toBe(hex);
+    }
+  },
+);
 
 test.for(vectors.head as readonly Vector[])(
   "Serf HEAD and 0.9.4 exchange the same values for '$command'",
   ({ command, exchange }) => {
-    const older = all.find((candidate) => candidate.command === command) as Vector;
+    const older = allVectors.find((candidate) => candidate.command === command) as Vector;
     // Compare case-insensitively, because the capitalisation of error messages changed.
     const read = (vector: { readonly exchange: Vector["exchange"] }): string =>
       vector.exchange
-        .flatMap(({ hex }) => valuesOf(hex).map(sortedText))
+        .flatMap(({ hex }) => decodeValues(hex).map(toSortedString))
         .join("\n")
         .toLowerCase();
     expect(read({ exchange })).toBe(read(older));
   },
 );
 
-function sortedText(value: unknown): string {
+function toSortedString(value: unknown): string {
   if (!(value instanceof Map)) return JSON.stringify(value);
-  const pairs = [...value].map(([key, item]) => `${String(key)}: ${sortedText(item)}`);
+  const pairs = [...value].map(([key, item]) => `${String(key)}: ${toSortedString(item)}`);
   return `{${pairs.sort().join(", ")}}`;
 }

@@ -4,19 +4,21 @@ import { SerfCounters } from "../../src/serf/counters.js";
 import type { Members } from "../../src/swim/members.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { serfParts } from "../support/serf-parts.js";
+import { createTestSerfContext } from "../support/serf-parts.js";
 
 class Fixture {
   readonly log = new RecordedLog();
   readonly counters = new SerfCounters();
   readonly broadcasts: BroadcastQueues;
 
-  constructor(population = 1, keyring?: Keyring) {
+  constructor(clusterSize = 1, keyring?: Keyring) {
     const { counters, log } = this;
-    const membership = { size: population };
+    const membership = { size: clusterSize };
     const swim = { members: { activeCount: 1 } as Members, notifyBroadcast() {} };
     const config = { keyring };
-    this.broadcasts = new BroadcastQueues(serfParts({ config, counters, log, membership, swim }));
+    this.broadcasts = new BroadcastQueues(
+      createTestSerfContext({ config, counters, log, membership, swim }),
+    );
   }
 
   take(budget: number): number[] {
@@ -27,7 +29,7 @@ class Fixture {
 const message = (mark: number, length = 10): Uint8Array => new Uint8Array(length).fill(mark);
 
 test("takes intents, then queries, then events, within one budget", () => {
-  const { broadcasts, take } = bound(new Fixture());
+  const { broadcasts, take } = bindFixture(new Fixture());
   broadcasts.add("event", message(3));
   broadcasts.add("query", message(2));
   broadcasts.add("intent", message(1));
@@ -39,19 +41,22 @@ test("takes intents, then queries, then events, within one budget", () => {
 test.for([
   { population: 9, copies: 4 },
   { population: 10, copies: 8 },
-])("in a cluster of $population, transmits a message $copies times", ({ population, copies }) => {
-  const { broadcasts, take } = bound(new Fixture(population));
-  let finished = 0;
-  broadcasts.add("intent", message(1), () => {
-    finished += 1;
-  });
-  for (let copy = 0; copy < copies; copy += 1) {
-    expect(finished).toBe(0);
-    expect(take(100)).toEqual([1]);
-  }
-  expect(finished).toBe(1);
-  expect(take(100)).toEqual([]);
-});
+])(
+  "in a cluster of $population, transmits a message $copies times",
+  ({ population: clusterSize, copies }) => {
+    const { broadcasts, take } = bindFixture(new Fixture(clusterSize));
+    let finished = 0;
+    broadcasts.add("intent", message(1), () => {
+      finished += 1;
+    });
+    for (let transmit = 0; transmit < copies; transmit += 1) {
+      expect(finished).toBe(0);
+      expect(take(100)).toEqual([1]);
+    }
+    expect(finished).toBe(1);
+    expect(take(100)).toEqual([]);
+  },
+);
 
 test.for([
   { encrypted: false, longest: 1_395 },
@@ -88,7 +93,7 @@ test.for([
   const { broadcasts, log } = new Fixture();
   for (let index = 0; index < depth; index += 1) broadcasts.add("intent", message(1));
   broadcasts.checkDepth();
-  expect(log.at("warn")).toEqual(warned);
+  expect(log.messagesAt("warn")).toEqual(warned);
   expect(broadcasts.depth("intent")).toBe(kept);
 });
 
@@ -98,7 +103,7 @@ test("caps a queue at twice maxQueueDepth between checks", () => {
   expect(broadcasts.depth("event")).toBe(8_192);
 });
 
-function bound(fixture: Fixture) {
+function bindFixture(fixture: Fixture) {
   const { broadcasts } = fixture;
   return { broadcasts, take: (budget: number) => fixture.take(budget) };
 }

@@ -6,7 +6,7 @@ import { CoalesceWindow } from "../../src/serf/member-events.js";
  * Returns the flush times for changes at `times`. The default periods are 3 s in total and 1 s of
  * quiescence.
  */
-function flushes(times: readonly number[], periods = { coalesce: 3_000, quiescent: 1_000 }) {
+function flushTimes(times: readonly number[], periods = { coalesce: 3_000, quiescent: 1_000 }) {
   const timers = new TimerQueue();
   const flushed: number[] = [];
   const window = new CoalesceWindow(timers, periods, (now) => flushed.push(now));
@@ -32,11 +32,11 @@ test.for([
   { times: [0, 1_000, 2_000, 3_000], flushed: [3_000] },
 ])("flushes changes at $times at $flushed", ({ times, flushed }) => {
   // A change exactly at the deadline still belongs to the window.
-  expect(flushes(times)).toEqual(flushed);
+  expect(flushTimes(times)).toEqual(flushed);
 });
 
 test("flushes every change immediately if the coalesce period is 0", () => {
-  expect(flushes([0, 5, 5], { coalesce: 0, quiescent: 1_000 })).toEqual([0, 5, 5]);
+  expect(flushTimes([0, 5, 5], { coalesce: 0, quiescent: 1_000 })).toEqual([0, 5, 5]);
 });
 
 test("flushes once when closed early and leaves no timers behind", () => {

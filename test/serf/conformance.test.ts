@@ -4,14 +4,14 @@ import { LamportClock } from "../../src/serf/lamport.js";
 import { replaySnapshot } from "../../src/serf/snapshot.js";
 import { encodeFilter, encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { QueryMessage, SerfMessage } from "../../src/wire/serf-messages.js";
-import { ask } from "../support/asked.js";
-import { LoneSerf, peerAddress, remoteState } from "../support/lone-serf.js";
+import { startRecordedQuery } from "../support/asked.js";
+import { peerAddress, remoteState, SerfHarness } from "../support/lone-serf.js";
 import { type ClusterNode, emptySnapshot, SerfCluster } from "../support/serf-cluster.js";
 
 const hex = (bytes: Uint8Array | undefined): string => Buffer.from(bytes ?? []).toString("hex");
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));
 
-function query(parts: Partial<QueryMessage>): QueryMessage {
+function query(overrides: Partial<QueryMessage>): QueryMessage {
   return {
     kind: "query",
     ltime: 4,
@@ -24,15 +24,15 @@ function query(parts: Partial<QueryMessage>): QueryMessage {
     timeout: 10_000,
     name: "load",
     payload: undefined,
-    ...parts,
+    ...overrides,
   };
 }
 
 /** Runs for two seconds and returns the Serf messages that the node sent. */
-function gossipOf(lone: LoneSerf): { payload: Uint8Array; message: SerfMessage }[] {
-  lone.takeSent();
-  lone.run(seconds(2));
-  return lone.takeSerfSent();
+function collectGossip(local: SerfHarness): { payload: Uint8Array; message: SerfMessage }[] {
+  local.takeSent();
+  local.run(seconds(2));
+  return local.takeSerfSent();
 }
 
 describe("Serf conformance", () => {
@@ -42,10 +42,10 @@ describe("Serf conformance", () => {
   });
 
   test("sends version byte 1 and the local coordinate in a UDP ack", () => {
-    const lone = new LoneSerf();
-    lone.takeSent();
+    const local = new SerfHarness();
+    local.takeSent();
     const { ip, port } = peerAddress(2);
-    lone.receive({
+    local.receive({
       kind: "ping",
       seq: 7,
       node: "self",
@@ -53,7 +53,7 @@ describe("Serf conformance", () => {
       sourcePort: port,
       sourceNode: "peer",
     });
-    const [sent] = lone.takeSent();
+    const [sent] = local.takeSent();
     const payload = sent?.message.kind === "ack" ? sent.message.payload : undefined;
     const zero = "cb0000000000000000";
     expect(hex(payload)).toBe(
@@ -68,15 +68,15 @@ describe("Serf conformance", () => {
   });
 
   test("sends 512 event slots in a push/pull", () => {
-    const lone = new LoneSerf();
-    expect(lone.exchange(remoteState()).events).toHaveLength(512);
+    const local = new SerfHarness();
+    expect(local.pushPull(remoteState()).events).toHaveLength(512);
   });
 
   test("stamps the first user event with LTime 1 and witnesses a repeated time only once", () => {
-    const lone = new LoneSerf();
-    lone.meet("peer", 2);
-    lone.serf.userEvent(lone.cluster.now, "deploy", text(""), false);
-    const events = gossipOf(lone).filter(({ message }) => message.kind === "user-event");
+    const local = new SerfHarness();
+    local.receiveAlive("peer", 2);
+    local.serf.userEvent(local.cluster.now, "deploy", text(""), false);
+    const events = collectGossip(local).filter(({ message }) => message.kind === "user-event");
     expect(events[0]?.message).toMatchObject({ ltime: 1 });
     const clock = new LamportClock();
     clock.witness(5);
@@ -85,71 +85,72 @@ describe("Serf conformance", () => {
   });
 
   test("refutes a leave intent about the local node with a later join intent", () => {
-    const lone = new LoneSerf();
-    lone.meet("peer", 2);
-    lone.run(seconds(3));
-    lone.hear({ kind: "leave", ltime: 9, node: "self", prune: false });
-    const intents = gossipOf(lone).map(({ message }) => message);
-    expect(intents.length).toBeGreaterThan(0);
-    for (const intent of intents) expect(intent).toEqual({ kind: "join", ltime: 10, node: "self" });
-    expect(lone.serf.local.status).toBe("alive");
+    const local = new SerfHarness();
+    local.receiveAlive("peer", 2);
+    local.run(seconds(3));
+    local.receiveSerf({ kind: "leave", ltime: 9, node: "self", prune: false });
+    const joinIntents = collectGossip(local).map(({ message }) => message);
+    expect(joinIntents.length).toBeGreaterThan(0);
+    for (const intent of joinIntents)
+      expect(intent).toEqual({ kind: "join", ltime: 10, node: "self" });
+    expect(local.serf.local.status).toBe("alive");
   });
 
   test("marks a SWIM leave without an intent as failed, and as left once the intent arrives", () => {
-    const lone = new LoneSerf();
-    lone.meet("peer", 2);
-    lone.lose("peer", { from: "peer" });
-    expect(lone.node.view).toMatchObject({ peer: "failed" });
-    lone.hear({ kind: "leave", ltime: 3, node: "peer", prune: false });
-    expect(lone.node.view).toMatchObject({ peer: "left" });
-    lone.run(seconds(2));
-    expect(lone.node.told.at(-1)).toBe("member-leave peer");
+    const local = new SerfHarness();
+    local.receiveAlive("peer", 2);
+    local.receiveDead("peer", { from: "peer" });
+    expect(local.node.view).toMatchObject({ peer: "failed" });
+    local.receiveSerf({ kind: "leave", ltime: 3, node: "peer", prune: false });
+    expect(local.node.view).toMatchObject({ peer: "left" });
+    local.run(seconds(2));
+    expect(local.node.memberEvents.at(-1)).toBe("member-leave peer");
   });
 
   test("delivers a user event once and rebroadcasts its original bytes", () => {
-    const lone = new LoneSerf();
-    lone.meet("peer", 2);
-    lone.run(seconds(3));
+    const local = new SerfHarness();
+    local.receiveAlive("peer", 2);
+    local.run(seconds(3));
     // Encoded as newer go-msgpack versions do, with signed integers and str8.
     const payload = Buffer.from(
       "0384a24343c2a54c54696d65d10007a44e616d65d90178a75061796c6f6164c0",
       "hex",
     );
-    lone.hearBytes(payload);
-    lone.hearBytes(payload);
-    expect(lone.node.events.filter(({ kind }) => kind === "user")).toHaveLength(1);
-    const copies = gossipOf(lone);
-    expect(copies.length).toBeGreaterThan(0);
-    for (const copy of copies) expect(hex(copy.payload)).toBe(hex(payload));
+    local.receiveSerfBytes(payload);
+    local.receiveSerfBytes(payload);
+    expect(local.node.events.filter(({ kind }) => kind === "user")).toHaveLength(1);
+    const transmissions = collectGossip(local);
+    expect(transmissions.length).toBeGreaterThan(0);
+    for (const copy of transmissions) expect(hex(copy.payload)).toBe(hex(payload));
   });
 
   test("rebroadcasts a query whose filters do not match, and matches filters unanchored", () => {
-    const lone = new LoneSerf({ tags: new Map([["role", "web-frontend"]]) });
+    const local = new SerfHarness({ tags: new Map([["role", "web-frontend"]]) });
     const filter = (expr: string) => [encodeFilter({ kind: "tag", tag: "role", expr })];
-    lone.hear(query({ id: 1, filters: filter("^web$") }));
-    expect(lone.serf.stats().queryQueue).toBe(1);
-    expect(lone.node.events).toEqual([]);
-    lone.hear(query({ id: 2, filters: filter("front") }));
-    expect(lone.node.events).toHaveLength(1);
+    local.receiveSerf(query({ id: 1, filters: filter("^web$") }));
+    expect(local.serf.stats().queryQueue).toBe(1);
+    expect(local.node.events).toEqual([]);
+    local.receiveSerf(query({ id: 2, filters: filter("front") }));
+    expect(local.node.events).toHaveLength(1);
   });
 
   test("does not respond to a conflict query about its own name", () => {
-    const lone = new LoneSerf();
-    lone.takeSent();
-    lone.hear(query({ name: "_serf_conflict", payload: text("self") }));
-    expect(lone.takeSent()).toEqual([]);
-    lone.hear(query({ id: 78, name: "_serf_conflict", payload: text("other") }));
-    expect(lone.takeSent()).toHaveLength(1);
+    const local = new SerfHarness();
+    local.takeSent();
+    local.receiveSerf(query({ name: "_serf_conflict", payload: text("self") }));
+    expect(local.takeSent()).toEqual([]);
+    local.receiveSerf(query({ id: 78, name: "_serf_conflict", payload: text("other") }));
+    expect(local.takeSent()).toHaveLength(1);
   });
 
   test("witnesses EventLTime - 1 in a push/pull, and ignores past events on a join without replay", () => {
-    const lone = new LoneSerf();
-    lone.exchange(remoteState({ eventLtime: 20 }));
-    expect(lone.serf.stats().eventTime).toBe(20);
+    const local = new SerfHarness();
+    local.pushPull(remoteState({ eventLtime: 20 }));
+    expect(local.serf.stats().eventTime).toBe(20);
     const cluster = new SerfCluster();
-    const [a] = cluster.addGroup(["a", "b"]) as [ClusterNode, ClusterNode];
+    const [a] = cluster.addJoined(["a", "b"]) as [ClusterNode, ClusterNode];
     for (const name of ["one", "two"]) a.serf.userEvent(cluster.now, name, text(""), false);
-    cluster.settle(a);
+    cluster.flush(a);
     const late = cluster.add("late");
     cluster.join(late, a);
     cluster.run(seconds(60));
@@ -157,7 +158,7 @@ describe("Serf conformance", () => {
     expect(late.events.filter(({ kind }) => kind === "user")).toEqual([]);
   });
 
-  const intents = ({ sent }: ClusterNode): number =>
+  const countJoinIntents = ({ sent }: ClusterNode): number =>
     sent.filter(({ payload }) =>
       Buffer.from(payload).includes(Buffer.from("0182a54c54696d65", "hex")),
     ).length;
@@ -169,19 +170,19 @@ describe("Serf conformance", () => {
     const b = cluster.add("b", plain);
     cluster.join(b, a);
     cluster.run(seconds(5));
-    expect(intents(b)).toBeGreaterThan(0);
-    cluster.silence(b);
+    expect(countJoinIntents(b)).toBeGreaterThan(0);
+    cluster.isolate(b);
     cluster.run(seconds(60));
     cluster.heal(b);
-    const before = [intents(a), intents(b)];
+    const before = [countJoinIntents(a), countJoinIntents(b)];
     cluster.run(seconds(180));
     expect(a.view).toEqual({ a: "alive", b: "alive" });
     expect(
       [a, b].some(({ log }) =>
-        log.at("info").some((line) => line.startsWith("attempting reconnect")),
+        log.messagesAt("info").some((line) => line.startsWith("attempting reconnect")),
       ),
     ).toBe(true);
-    expect([intents(a), intents(b)]).toEqual(before);
+    expect([countJoinIntents(a), countJoinIntents(b)]).toEqual(before);
   });
 
   test("broadcasts no join intent after rejoining from a snapshot", () => {
@@ -192,7 +193,7 @@ describe("Serf conformance", () => {
     const b = cluster.add("b", { ...plain, host: 2, snapshot: { ...emptySnapshot, alive } });
     cluster.run(seconds(10));
     expect([a.view, b.view]).toEqual(Array(2).fill({ a: "alive", b: "alive" }));
-    expect([intents(a), intents(b)]).toEqual([0, 0]);
+    expect([countJoinIntents(a), countJoinIntents(b)]).toEqual([0, 0]);
   });
 
   test("allows spaces in member names in a snapshot", () => {
@@ -201,32 +202,32 @@ describe("Serf conformance", () => {
   });
 
   test("never sends a query with an empty filter", () => {
-    const lone = new LoneSerf();
-    lone.meet("peer", 2);
+    const local = new SerfHarness();
+    local.receiveAlive("peer", 2);
     for (const filterNodes of [[], [""]]) {
       for (const filterTags of [new Map<string, string>(), new Map([["", ""]])]) {
-        ask(lone.cluster, lone.node, { filterNodes, filterTags });
+        startRecordedQuery(local.cluster, local.node, { filterNodes, filterTags });
       }
     }
-    const asked = gossipOf(lone).flatMap(({ message }) =>
+    const queries = collectGossip(local).flatMap(({ message }) =>
       message.kind === "query" ? message : [],
     );
-    expect(new Set(asked.map(({ filters }) => filters?.length))).toEqual(
+    expect(new Set(queries.map(({ filters }) => filters?.length))).toEqual(
       new Set([undefined, 1, 2]),
     );
-    for (const filter of asked.flatMap(({ filters }) => filters ?? [])) {
+    for (const filter of queries.flatMap(({ filters }) => filters ?? [])) {
       expect(filter.length).toBeGreaterThan(1);
     }
   });
 
   test("advertises the protocol versions 01 05 02 02 05 05", () => {
-    const lone = new LoneSerf();
-    lone.meet("peer", 2);
-    lone.takeSent();
-    lone.run(seconds(2));
-    const claims = lone.takeSent().flatMap(({ message }) => {
+    const local = new SerfHarness();
+    local.receiveAlive("peer", 2);
+    local.takeSent();
+    local.run(seconds(2));
+    const advertised = local.takeSent().flatMap(({ message }) => {
       return message.kind === "alive" && message.node === "self" ? [hex(message.versions)] : [];
     });
-    expect(new Set(claims)).toEqual(new Set(["010502020505"]));
+    expect(new Set(advertised)).toEqual(new Set(["010502020505"]));
   });
 });

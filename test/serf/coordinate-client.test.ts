@@ -10,7 +10,7 @@ import {
   isValidCoordinate,
 } from "../../src/serf/coordinate.js";
 
-interface Recorded {
+interface RecordedCoordinate {
   readonly Vec: number[];
   readonly Error: number;
   readonly Adjustment: number;
@@ -20,17 +20,17 @@ interface Recorded {
 const recording = JSON.parse(
   readFileSync(new URL("../fixtures/vectors/coordinates.json", import.meta.url), "utf8"),
 ) as {
-  start: Recorded;
+  start: RecordedCoordinate;
   steps: {
     node: string;
     rtt_ns: number;
-    other: Recorded;
-    after: Recorded;
+    other: RecordedCoordinate;
+    after: RecordedCoordinate;
     distance_ns_after: number;
   }[];
 };
 
-function fromRecorded(recorded: Recorded): Coordinate {
+function fromRecorded(recorded: RecordedCoordinate): Coordinate {
   return {
     vec: recorded.Vec,
     error: recorded.Error,
@@ -48,59 +48,59 @@ test("reproduces the coordinates of a stock Serf client bit for bit", () => {
   }
 });
 
-function elsewhere(parts: Partial<Coordinate> = {}): Coordinate {
-  return { ...createCoordinate(), vec: [0.01, 0, 0, 0, 0, 0, 0, 0], ...parts };
+function remoteCoordinate(overrides: Partial<Coordinate> = {}): Coordinate {
+  return { ...createCoordinate(), vec: [0.01, 0, 0, 0, 0, 0, 0, 0], ...overrides };
 }
 
 /** Returns a client that has already processed ten RTT samples. */
-function settledClient(): CoordinateClient {
+function warmedUpClient(): CoordinateClient {
   const client = new CoordinateClient("self", new SeededRandom(1));
-  for (let round = 0; round < 10; round += 1) client.update("a", elsewhere(), 12);
+  for (let round = 0; round < 10; round += 1) client.update("a", remoteCoordinate(), 12);
   return client;
 }
 
 describe("invalid observations", () => {
-  const withPart = (part: number): number[] => [0, 0, part, 0, 0, 0, 0, 0];
+  const withComponent = (component: number): number[] => [0, 0, component, 0, 0, 0, 0, 0];
 
   test.for<{ what: string; other: Coordinate }>([
-    { what: "no dimension", other: elsewhere({ vec: [] }) },
-    { what: "a dimension less", other: elsewhere({ vec: [0, 0, 0, 0, 0, 0, 0] }) },
-    { what: "a dimension more", other: elsewhere({ vec: [0, 0, 0, 0, 0, 0, 0, 0, 0] }) },
-    { what: "NaN in the vector", other: elsewhere({ vec: withPart(Number.NaN) }) },
+    { what: "no dimension", other: remoteCoordinate({ vec: [] }) },
+    { what: "a dimension less", other: remoteCoordinate({ vec: [0, 0, 0, 0, 0, 0, 0] }) },
+    { what: "a dimension more", other: remoteCoordinate({ vec: [0, 0, 0, 0, 0, 0, 0, 0, 0] }) },
+    { what: "NaN in the vector", other: remoteCoordinate({ vec: withComponent(Number.NaN) }) },
     {
       what: "infinity in the vector",
-      other: elsewhere({ vec: withPart(Number.NEGATIVE_INFINITY) }),
+      other: remoteCoordinate({ vec: withComponent(Number.NEGATIVE_INFINITY) }),
     },
-    { what: "an absurd distance", other: elsewhere({ vec: withPart(1e9) }) },
-    { what: "a NaN height", other: elsewhere({ height: Number.NaN }) },
-    { what: "a negative height", other: elsewhere({ height: -1 }) },
-    { what: "a NaN error", other: elsewhere({ error: Number.NaN }) },
-    { what: "a negative error", other: elsewhere({ error: -1 }) },
-    { what: "an infinite error", other: elsewhere({ error: Number.POSITIVE_INFINITY }) },
-    { what: "a NaN adjustment", other: elsewhere({ adjustment: Number.NaN }) },
-    { what: "an absurd adjustment", other: elsewhere({ adjustment: -1e9 }) },
+    { what: "an absurd distance", other: remoteCoordinate({ vec: withComponent(1e9) }) },
+    { what: "a NaN height", other: remoteCoordinate({ height: Number.NaN }) },
+    { what: "a negative height", other: remoteCoordinate({ height: -1 }) },
+    { what: "a NaN error", other: remoteCoordinate({ error: Number.NaN }) },
+    { what: "a negative error", other: remoteCoordinate({ error: -1 }) },
+    { what: "an infinite error", other: remoteCoordinate({ error: Number.POSITIVE_INFINITY }) },
+    { what: "a NaN adjustment", other: remoteCoordinate({ adjustment: Number.NaN }) },
+    { what: "an absurd adjustment", other: remoteCoordinate({ adjustment: -1e9 }) },
   ])("rejects a coordinate with $what", ({ other }) => {
-    const client = settledClient();
+    const client = warmedUpClient();
     const before = client.coordinate;
     client.update("a", other, 12);
     expect(client.coordinate).toBe(before);
-    expect(client.getCoordinate("a")).toEqual(elsewhere());
+    expect(client.getCoordinate("a")).toEqual(remoteCoordinate());
     expect(client.counters).toEqual({ rejected: 1, zeroRtt: 0, resets: 0 });
   });
 
   test.for([-1, 10_001, Number.NaN, Number.POSITIVE_INFINITY])("rejects an RTT of %d ms", (rtt) => {
-    const client = settledClient();
+    const client = warmedUpClient();
     const before = client.coordinate;
-    client.update("a", elsewhere(), rtt);
+    client.update("a", remoteCoordinate(), rtt);
     expect(client.coordinate).toBe(before);
     expect(client.counters.rejected).toBe(1);
   });
 });
 
 test("accepts a zero RTT and counts it", () => {
-  const client = settledClient();
+  const client = warmedUpClient();
   const before = client.coordinate;
-  client.update("a", elsewhere(), 0);
+  client.update("a", remoteCoordinate(), 0);
   expect(client.coordinate).not.toEqual(before);
   expect(client.counters).toEqual({ rejected: 0, zeroRtt: 1, resets: 0 });
 });
@@ -112,19 +112,19 @@ test("pushes coincident coordinates apart in a random direction", () => {
 });
 
 test("does not share the initial coordinate between clients", () => {
-  const one = new CoordinateClient("one", new SeededRandom(1));
-  (one.coordinate.vec as number[]).fill(5);
-  const other = new CoordinateClient("other", new SeededRandom(1));
-  expect(other.coordinate.vec).toEqual([0, 0, 0, 0, 0, 0, 0, 0]);
+  const first = new CoordinateClient("one", new SeededRandom(1));
+  (first.coordinate.vec as number[]).fill(5);
+  const second = new CoordinateClient("other", new SeededRandom(1));
+  expect(second.coordinate.vec).toEqual([0, 0, 0, 0, 0, 0, 0, 0]);
 });
 
 test("keeps the local coordinate valid for arbitrary peer input", () => {
-  const part = fc.oneof(fc.double(), fc.double({ min: -12, max: 12 }));
+  const component = fc.oneof(fc.double(), fc.double({ min: -12, max: 12 }));
   const update = fc.record({
-    vec: fc.array(part, { minLength: 7, maxLength: 9 }),
-    error: part,
-    adjustment: part,
-    height: part,
+    vec: fc.array(component, { minLength: 7, maxLength: 9 }),
+    error: component,
+    adjustment: component,
+    height: component,
     rtt: fc.oneof(fc.double(), fc.double({ min: 0, max: 10_000 })),
   });
   fc.assert(
@@ -141,8 +141,8 @@ test("keeps the local coordinate valid for arbitrary peer input", () => {
 test("estimates the RTT between two members from their latest coordinates", () => {
   const client = new CoordinateClient("self", new SeededRandom(1));
   expect(client.getCoordinate("self")).toEqual(createCoordinate());
-  client.update("a", elsewhere({ vec: [0.01, 0, 0, 0, 0, 0, 0, 0] }), 10);
-  client.update("b", elsewhere({ vec: [0.04, 0, 0, 0, 0, 0, 0, 0] }), 40);
+  client.update("a", remoteCoordinate({ vec: [0.01, 0, 0, 0, 0, 0, 0, 0] }), 10);
+  client.update("b", remoteCoordinate({ vec: [0.04, 0, 0, 0, 0, 0, 0, 0] }), 40);
   expect(client.rtt("a", "b")).toBeCloseTo(30.02, 5);
   expect(client.getCoordinate("self")).toEqual(client.coordinate);
   expect(client.rtt("a", "stranger")).toBeUndefined();

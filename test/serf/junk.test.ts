@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { SerfMessage } from "../../src/wire/serf-messages.js";
-import { LoneSerf } from "../support/lone-serf.js";
+import { SerfHarness } from "../support/lone-serf.js";
 
 const vectors = JSON.parse(
   readFileSync(new URL("../fixtures/vectors/messages.json", import.meta.url), "utf8"),
@@ -12,9 +12,9 @@ const vectors = JSON.parse(
 const recorded = vectors.serf.map(({ hex }) => Uint8Array.from(Buffer.from(hex, "hex")));
 
 /** Asserts that the node keeps running and is still alive. */
-function expectSound(lone: LoneSerf): void {
-  lone.run(20_000);
-  expect(lone.serf.local).toMatchObject({ name: "self", status: "alive" });
+function expectStillAlive(local: SerfHarness): void {
+  local.run(20_000);
+  expect(local.serf.local).toMatchObject({ name: "self", status: "alive" });
 }
 
 test("survives user messages of random bytes", () => {
@@ -23,16 +23,16 @@ test("survives user messages of random bytes", () => {
     .map(([type, rest]) => Uint8Array.of(type, ...rest));
   fc.assert(
     fc.property(fc.array(payload, { maxLength: 40 }), (payloads) => {
-      const lone = new LoneSerf();
-      for (const bytes of payloads) lone.hearBytes(bytes);
-      expectSound(lone);
+      const local = new SerfHarness();
+      for (const bytes of payloads) local.receiveSerfBytes(bytes);
+      expectStillAlive(local);
     }),
     { numRuns: 60 },
   );
 });
 
 test("survives corrupted and truncated copies of recorded messages", () => {
-  const spoiled = fc
+  const mutated = fc
     .tuple(
       fc.constantFrom(...recorded),
       fc.array(fc.tuple(fc.nat(400), fc.nat(255)), { minLength: 1, maxLength: 4 }),
@@ -44,10 +44,10 @@ test("survives corrupted and truncated copies of recorded messages", () => {
       return bytes.subarray(0, Math.max(1, end));
     });
   fc.assert(
-    fc.property(fc.array(spoiled, { maxLength: 40 }), (payloads) => {
-      const lone = new LoneSerf();
-      for (const bytes of payloads) lone.hearBytes(bytes);
-      expectSound(lone);
+    fc.property(fc.array(mutated, { maxLength: 40 }), (payloads) => {
+      const local = new SerfHarness();
+      for (const bytes of payloads) local.receiveSerfBytes(bytes);
+      expectStillAlive(local);
     }),
     { numRuns: 60 },
   );
@@ -124,15 +124,15 @@ const message: fc.Arbitrary<SerfMessage> = fc.oneof(
 test("survives well-formed messages with extreme field values", () => {
   fc.assert(
     fc.property(fc.array(message, { maxLength: 60 }), (messages) => {
-      const lone = new LoneSerf();
-      lone.meet("a", 2);
-      lone.meet("b", 3);
-      for (const one of messages) {
-        lone.hear(one);
-        if (one.kind === "push-pull") lone.exchange(one);
+      const local = new SerfHarness();
+      local.receiveAlive("a", 2);
+      local.receiveAlive("b", 3);
+      for (const input of messages) {
+        local.receiveSerf(input);
+        if (input.kind === "push-pull") local.pushPull(input);
       }
-      expectSound(lone);
-      const { leftMembers, statusLtimes } = lone.exchange(
+      expectStillAlive(local);
+      const { leftMembers, statusLtimes } = local.pushPull(
         messages[0] ?? { kind: "join", ltime: 1, node: "x" },
       );
       for (const left of leftMembers) expect(statusLtimes.has(left)).toBe(true);
@@ -142,9 +142,9 @@ test("survives well-formed messages with extreme field values", () => {
 });
 
 test("decodes the unmodified recorded messages that the fuzz tests mutate", () => {
-  const lone = new LoneSerf();
-  for (const bytes of recorded) if ((bytes[0] ?? 0) <= 9) lone.hearBytes(bytes);
-  expect(lone.serf.counters.messagesReceived).toBeGreaterThan(lone.serf.counters.undecodable);
+  const local = new SerfHarness();
+  for (const bytes of recorded) if ((bytes[0] ?? 0) <= 9) local.receiveSerfBytes(bytes);
+  expect(local.serf.counters.messagesReceived).toBeGreaterThan(local.serf.counters.undecodable);
   expect(encodeSerfMessage({ kind: "join", ltime: 4, node: "beta" })).toEqual(
     recorded.find((bytes) => bytes[0] === 1),
   );

@@ -12,19 +12,19 @@ function leaveTogether(
   seed: number,
 ): { took: number[]; warnings: string[] } {
   const cluster = new SerfCluster({ seed });
-  const nodes = cluster.addGroup(names);
+  const nodes = cluster.addJoined(names);
   const took: number[] = [];
   const leave = (node: ClusterNode, index: number): void => {
     const start = cluster.now;
     node.serf.leave(start, () => {
       took[index] = cluster.now - start;
     });
-    cluster.settle(node);
+    cluster.flush(node);
     cluster.run(stagger);
   };
   nodes.forEach(leave);
   cluster.run(seconds(10));
-  return { took, warnings: nodes.flatMap(({ log }) => log.at("warn")) };
+  return { took, warnings: nodes.flatMap(({ log }) => log.messagesAt("warn")) };
 }
 
 describe.for([0, 150, 400, 700, 1_000, 1_300])("members leaving %i ms apart", (stagger) => {

@@ -3,12 +3,12 @@ import { describe, expect, test } from "vitest";
 import { formatAddress } from "../../src/base/address.js";
 import type { Member, MemberEventKind } from "../../src/base/member.js";
 import type { MemberEvent } from "../../src/serf/events.js";
-import { memberOf } from "../support/members.js";
-import { serfParts } from "../support/serf-parts.js";
+import { makeSerfMember } from "../support/members.js";
+import { createTestSerfContext } from "../support/serf-parts.js";
 
 class Fixture {
   readonly events: MemberEvent[] = [];
-  readonly teller = serfParts({
+  readonly coalescer = createTestSerfContext({
     config: { coalescePeriod: 3_000, quiescentPeriod: 1_000 },
     emit: (event) => void this.events.push(event as MemberEvent),
   }).memberEvents;
@@ -17,29 +17,29 @@ class Fixture {
   change(kind: MemberEventKind, member: Member): void {
     const before = this.#members.get(member.name);
     this.#members.set(member.name, member);
-    this.teller.handle(0, before === undefined ? { kind, member } : { kind, member, before });
+    this.coalescer.handle(0, before === undefined ? { kind, member } : { kind, member, before });
   }
 
   /** Applies `changes` within one window and returns the events emitted at its end. */
   window(changes: readonly (readonly [MemberEventKind, Member])[]): string[] {
     for (const [kind, member] of changes) this.change(kind, member);
-    this.teller.flush(0);
-    return this.events.splice(0).map(sentence);
+    this.coalescer.flush(0);
+    return this.events.splice(0).map(formatEvent);
   }
 }
 
-function sentence({ kind, members }: MemberEvent): string {
-  const looks = members.map(({ address, name, tags }) => {
+function formatEvent({ kind, members }: MemberEvent): string {
+  const descriptions = members.map(({ address, name, tags }) => {
     const shown = [...tags].map(([tag, value]) => ` ${tag}=${value}`).join("");
     return `${name}@${formatAddress(address)}${shown}`;
   });
-  return `${kind} ${looks.join(", ")}`;
+  return `${kind} ${descriptions.join(", ")}`;
 }
 
-const a = memberOf("a");
-const moved = memberOf("a", { host: 2 });
-const movedPort = memberOf("a", { port: 7947 });
-const tagged = memberOf("a", { tags: { role: "db" } });
+const a = makeSerfMember("a");
+const moved = makeSerfMember("a", { host: 2 });
+const movedPort = makeSerfMember("a", { port: 7947 });
+const tagged = makeSerfMember("a", { tags: { role: "db" } });
 
 describe("cases that Serf's coalescer mishandles", () => {
   test("emits a departure and a join when a member returns at a new address within a window", () => {
@@ -85,7 +85,7 @@ describe("cases that Serf's coalescer mishandles", () => {
     expect(fixture.window([["member-update", tagged]])).toEqual([
       "member-update a@10.0.1.1:7946 role=db",
     ]);
-    expect(fixture.window([["member-join", memberOf("b", { host: 3 })]])).toEqual([
+    expect(fixture.window([["member-join", makeSerfMember("b", { host: 3 })]])).toEqual([
       "member-join b@10.0.1.3:7946",
     ]);
     expect(fixture.window([["member-update", tagged]])).toEqual([]);
@@ -94,12 +94,12 @@ describe("cases that Serf's coalescer mishandles", () => {
   test("retains no state for reaped members", () => {
     const fixture = new Fixture();
     for (let round = 0; round < 100; round += 1) {
-      const member = memberOf(`n${round}`);
+      const member = makeSerfMember(`n${round}`);
       fixture.window([["member-join", member]]);
       fixture.window([["member-failed", member]]);
       fixture.window([["member-reap", member]]);
     }
-    expect(fixture.teller.size).toBe(0);
+    expect(fixture.coalescer.size).toBe(0);
   });
 });
 
@@ -135,8 +135,8 @@ test.for<{ told: MemberEventKind[]; window: MemberEventKind[]; now: string[] }>(
 ])("after emitting $told, coalesces $window into $now", ({ told, window, now }) => {
   const fixture = new Fixture();
   for (const kind of told) fixture.window([[kind, a]]);
-  const sentences = fixture.window(window.map((kind) => [kind, a] as const));
-  expect(sentences.map((line) => line.split(" ")[0])).toEqual(now);
+  const lines = fixture.window(window.map((kind) => [kind, a] as const));
+  expect(lines.map((line) => line.split(" ")[0])).toEqual(now);
 });
 
 test("emits a join and a failure for a member that returns at a new address and fails again", () => {
@@ -165,14 +165,14 @@ test("emits an update for a member that returns at the same address with new tag
 test("gives status alive to the join event of a member that fails within the same window", () => {
   const fixture = new Fixture();
   fixture.change("member-join", a);
-  fixture.change("member-failed", memberOf("a", { status: "failed" }));
-  fixture.teller.flush(0);
+  fixture.change("member-failed", makeSerfMember("a", { status: "failed" }));
+  fixture.coalescer.flush(0);
   expect(fixture.events.map(({ members }) => members[0]?.status)).toEqual(["alive", "failed"]);
 });
 
 test("emits one event per kind, with members sorted by name and joins before failures", () => {
   const fixture = new Fixture();
-  const [b, c, d] = ["b", "c", "d"].map((name) => memberOf(name)) as [Member, Member, Member];
+  const [b, c, d] = ["b", "c", "d"].map((name) => makeSerfMember(name)) as [Member, Member, Member];
   fixture.window([
     ["member-join", a],
     ["member-join", d],
@@ -208,33 +208,36 @@ describe("arbitrary membership changes", () => {
     },
   );
 
-  interface Truth {
+  interface MemberState {
     readonly presence: "here" | "left" | "failed";
     readonly member: Member;
   }
 
   /** Maps `step` to a change that is valid for the member's current state. */
-  function change(truth: Truth | undefined, step: Exclude<Step, "flush">): MemberEventKind {
-    if (truth === undefined) return "member-join";
-    if (truth.presence === "here") {
+  function chooseEventKind(
+    state: MemberState | undefined,
+    step: Exclude<Step, "flush">,
+  ): MemberEventKind {
+    if (state === undefined) return "member-join";
+    if (state.presence === "here") {
       return (["member-update", "member-leave", "member-failed", "member-reap"] as const)[
         step.act
       ] as MemberEventKind;
     }
-    if (truth.presence === "failed" && step.act === 0) return "member-leave";
+    if (state.presence === "failed" && step.act === 0) return "member-leave";
     return step.act === 1 ? "member-reap" : "member-join";
   }
 
   /** Rebuilds the member list from events and records any inconsistent or redundant ones. */
-  class Reader {
-    readonly known = new Map<string, Truth>();
-    readonly complaints: string[] = [];
+  class EventConsumer {
+    readonly known = new Map<string, MemberState>();
+    readonly violations: string[] = [];
 
     apply({ kind, members }: MemberEvent): void {
       for (const member of members) {
         const before = this.known.get(member.name);
         if (before === undefined && kind !== "member-join") {
-          this.complaints.push(`${kind} of ${member.name}, who was not introduced`);
+          this.violations.push(`${kind} of ${member.name}, who was not introduced`);
         }
         const presence = presenceAfter(kind);
         if (presence === undefined) {
@@ -242,15 +245,15 @@ describe("arbitrary membership changes", () => {
           continue;
         }
         const after = { presence, member };
-        if (before !== undefined && look(before) === look(after)) {
-          this.complaints.push(`${kind} of ${member.name} says nothing new`);
+        if (before !== undefined && describeState(before) === describeState(after)) {
+          this.violations.push(`${kind} of ${member.name} says nothing new`);
         }
         this.known.set(member.name, after);
       }
     }
   }
 
-  function presenceAfter(kind: MemberEventKind): Truth["presence"] | undefined {
+  function presenceAfter(kind: MemberEventKind): MemberState["presence"] | undefined {
     switch (kind) {
       case "member-join":
       case "member-update":
@@ -268,40 +271,42 @@ describe("arbitrary membership changes", () => {
    * Tags are compared only for active members, because a departure carries the last emitted tags
    * rather than the latest.
    */
-  function look({ presence, member }: Truth): string {
+  function describeState({ presence, member }: MemberState): string {
     const tag = presence === "here" ? ` ${member.tags.get("tag")}` : "";
     return `${presence} ${formatAddress(member.address)}${tag}`;
   }
 
-  function looks(truths: ReadonlyMap<string, Truth>): Record<string, string> {
-    return Object.fromEntries([...truths].sort().map(([name, truth]) => [name, look(truth)]));
+  function describeStates(actual: ReadonlyMap<string, MemberState>): Record<string, string> {
+    return Object.fromEntries(
+      [...actual].sort().map(([name, state]) => [name, describeState(state)]),
+    );
   }
 
   test("lets a consumer reconstruct the exact membership without redundant events", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const fixture = new Fixture();
-        const reader = new Reader();
-        const truths = new Map<string, Truth>();
+        const consumer = new EventConsumer();
+        const actual = new Map<string, MemberState>();
         for (const next of [...steps, "flush" as const]) {
           if (next === "flush") {
-            fixture.teller.flush(0);
-            for (const event of fixture.events.splice(0)) reader.apply(event);
-            expect(looks(reader.known)).toEqual(looks(truths));
+            fixture.coalescer.flush(0);
+            for (const event of fixture.events.splice(0)) consumer.apply(event);
+            expect(describeStates(consumer.known)).toEqual(describeStates(actual));
             continue;
           }
-          const before = truths.get(next.name);
-          const kind = change(before, next);
-          const fresh = memberOf(next.name, { host: next.move + 1, tags: { tag: next.tag } });
+          const before = actual.get(next.name);
+          const kind = chooseEventKind(before, next);
+          const fresh = makeSerfMember(next.name, { host: next.move + 1, tags: { tag: next.tag } });
           const changed = kind === "member-join" || kind === "member-update";
           const member = changed ? fresh : (before?.member ?? fresh);
           const presence = presenceAfter(kind);
-          if (presence === undefined) truths.delete(next.name);
-          else truths.set(next.name, { presence, member });
+          if (presence === undefined) actual.delete(next.name);
+          else actual.set(next.name, { presence, member });
           fixture.change(kind, member);
         }
-        expect(reader.complaints).toEqual([]);
-        expect(fixture.teller.size).toBe(truths.size);
+        expect(consumer.violations).toEqual([]);
+        expect(fixture.coalescer.size).toBe(actual.size);
       }),
       { numRuns: 500 },
     );

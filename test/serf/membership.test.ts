@@ -7,7 +7,7 @@ import { LamportClock } from "../../src/serf/lamport.js";
 import { Membership } from "../../src/serf/membership.js";
 import { swimMember } from "../support/members.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { serfParts } from "../support/serf-parts.js";
+import { createTestSerfContext } from "../support/serf-parts.js";
 
 class Fixture {
   readonly timers = new TimerQueue();
@@ -19,7 +19,7 @@ class Fixture {
 
   constructor(capacity?: number) {
     const { timers, log, clock, counters } = this;
-    const parts = serfParts({
+    const parts = createTestSerfContext({
       timers,
       log,
       clocks: { member: clock },
@@ -35,11 +35,11 @@ class Fixture {
     this.log.lines.length = 0;
   }
 
-  join(now: number, name: string, look = {}): void {
-    this.membership.handleJoin(now, swimMember(name, look));
+  join(now: number, name: string, overrides = {}): void {
+    this.membership.handleJoin(now, swimMember(name, overrides));
   }
 
-  lose(now: number, name: string): void {
+  markDead(now: number, name: string): void {
     this.membership.handleLeave(now, swimMember(name));
   }
 
@@ -57,12 +57,12 @@ class Fixture {
   }
 
   /** Puts member `x` into `status` at time 0, starting from status Lamport time 5. */
-  bring(status: "alive" | "leaving" | "failed" | "left"): void {
+  setupMember(status: "alive" | "leaving" | "failed" | "left"): void {
     this.join(0, "x");
     this.joinIntent(0, "x", 5);
-    if (status === "failed") this.lose(0, "x");
+    if (status === "failed") this.markDead(0, "x");
     if (status === "leaving" || status === "left") this.leaveIntent(0, "x", 5 + 1);
-    if (status === "left") this.lose(0, "x");
+    if (status === "left") this.markDead(0, "x");
     this.events.length = 0;
     this.log.lines.length = 0;
   }
@@ -77,7 +77,7 @@ test.for([
   "a leave intent moves a member from $before to $after",
   ({ before, after, verdict, events }) => {
     const fixture = new Fixture();
-    fixture.bring(before);
+    fixture.setupMember(before);
     expect(fixture.leaveIntent(1, "x", 9)).toBe(verdict);
     expect(fixture.status("x")).toBe(after);
     expect(fixture.events).toEqual(events);
@@ -95,7 +95,7 @@ test.for([
   "a join intent moves a member from $before to $after without an event",
   ({ before, after }) => {
     const fixture = new Fixture();
-    fixture.bring(before);
+    fixture.setupMember(before);
     expect(fixture.joinIntent(1, "x", 9)).toBe(true);
     expect(fixture.status("x")).toBe(after);
     expect(fixture.events).toEqual([]);
@@ -105,10 +105,10 @@ test.for([
 
 test.for(["leave", "join"] as const)("ignores a %s intent that is not newer", (kind) => {
   const fixture = new Fixture();
-  fixture.bring("alive");
-  const spread =
+  fixture.setupMember("alive");
+  const rebroadcast =
     kind === "leave" ? fixture.leaveIntent(1, "x", 5) === "spread" : fixture.joinIntent(1, "x", 5);
-  expect(spread).toBe(false);
+  expect(rebroadcast).toBe(false);
   expect(fixture.status("x")).toBe("alive");
 });
 
@@ -117,29 +117,29 @@ test.for([
   { before: "leaving", after: "left", line: "EventMemberLeave: x 10.0.1.1" },
 ] as const)("a SWIM death moves a member from $before to $after", ({ before, after, line }) => {
   const fixture = new Fixture();
-  fixture.bring(before);
-  fixture.lose(1, "x");
+  fixture.setupMember(before);
+  fixture.markDead(1, "x");
   expect(fixture.status("x")).toBe(after);
-  expect(fixture.log.at("info")).toEqual([line]);
+  expect(fixture.log.messagesAt("info")).toEqual([line]);
 });
 
 test.for(["failed", "left"] as const)(
   "only logs a warning on a SWIM death of a member that has already %s",
   (before) => {
     const fixture = new Fixture();
-    fixture.bring(before);
-    fixture.lose(1, "x");
+    fixture.setupMember(before);
+    fixture.markDead(1, "x");
     expect(fixture.status("x")).toBe(before);
     expect(fixture.events).toEqual([]);
-    expect(fixture.log.at("warn")).toHaveLength(1);
+    expect(fixture.log.messagesAt("warn")).toHaveLength(1);
   },
 );
 
 test("logs a leave intent for a failed member as a forced leave", () => {
   const fixture = new Fixture();
-  fixture.bring("failed");
+  fixture.setupMember("failed");
   fixture.leaveIntent(1, "x", 9);
-  expect(fixture.log.at("info")).toEqual(["EventMemberLeave (forced): x 10.0.1.1"]);
+  expect(fixture.log.messagesAt("info")).toEqual(["EventMemberLeave (forced): x 10.0.1.1"]);
   expect([...fixture.membership.left.keys()]).toEqual(["x"]);
   expect([...fixture.membership.failed.keys()]).toEqual([]);
 });
@@ -148,14 +148,14 @@ test.for(["failed", "left"] as const)(
   "restores a %s member with its new address and tags when it rejoins",
   (before) => {
     const fixture = new Fixture();
-    fixture.bring(before);
+    fixture.setupMember(before);
     fixture.join(1, "x", { host: 7, tags: { role: "db" } });
     expect(fixture.membership.get("x")).toMatchObject({
       status: "alive",
       address: { ip: Uint8Array.of(10, 0, 1, 7) },
       tags: new Map([["role", "db"]]),
     });
-    expect(fixture.log.at("info")).toEqual(["EventMemberJoin: x 10.0.1.7"]);
+    expect(fixture.log.messagesAt("info")).toEqual(["EventMemberJoin: x 10.0.1.7"]);
     expect(fixture.membership.left.size + fixture.membership.failed.size).toBe(0);
   },
 );
@@ -200,14 +200,14 @@ test("refutes a leave intent about the local node unless it is leaving", () => {
 
 test("applies a tag update and emits member-update", () => {
   const fixture = new Fixture();
-  fixture.bring("leaving");
+  fixture.setupMember("leaving");
   fixture.membership.handleUpdate(1, swimMember("x", { tags: { role: "db" } }));
   expect(fixture.membership.get("x")).toMatchObject({
     status: "leaving",
     tags: new Map([["role", "db"]]),
   });
   expect(fixture.events).toEqual(["member-update x"]);
-  expect(fixture.log.at("info")).toEqual(["EventMemberUpdate: x"]);
+  expect(fixture.log.messagesAt("info")).toEqual(["EventMemberUpdate: x"]);
 });
 
 test.for([
@@ -217,11 +217,11 @@ test.for([
   "emits a departure and a join when a member that is $before changes its address",
   (row) => {
     const fixture = new Fixture();
-    fixture.bring(row.before);
+    fixture.setupMember(row.before);
     fixture.membership.handleUpdate(1, swimMember("x", { host: 7 }));
     expect(fixture.status("x")).toBe(row.before);
     expect(fixture.events).toEqual([`member-${row.gone.toLowerCase()} x`, "member-join x"]);
-    expect(fixture.log.at("info")).toEqual([
+    expect(fixture.log.messagesAt("info")).toEqual([
       `EventMember${row.gone}: x 10.0.1.1`,
       "EventMemberJoin: x 10.0.1.7",
     ]);
@@ -230,7 +230,7 @@ test.for([
 
 test("ignores SWIM deaths and updates for unknown members", () => {
   const fixture = new Fixture();
-  fixture.lose(0, "x");
+  fixture.markDead(0, "x");
   fixture.membership.handleUpdate(0, swimMember("x"));
   expect(fixture.events).toEqual([]);
 });
@@ -240,7 +240,7 @@ test.for([
   { away: seconds(60), flaps: 0 },
 ])("a member that rejoins after $away ms counts $flaps flaps", ({ away, flaps }) => {
   const fixture = new Fixture();
-  fixture.bring("failed");
+  fixture.setupMember("failed");
   fixture.join(away, "x");
   expect(fixture.counters.flaps).toBe(flaps);
 });
@@ -254,16 +254,16 @@ test.for([
   { status: "leaving", after: hours(24) + 1, kept: true },
 ] as const)("after $after ms, reap keeps a member that is $status: $kept", (row) => {
   const fixture = new Fixture();
-  fixture.bring(row.status);
+  fixture.setupMember(row.status);
   fixture.membership.reap(row.after);
   expect(fixture.status("x") !== undefined).toBe(row.kept);
   expect(fixture.events).toEqual(row.kept ? [] : ["member-reap x"]);
-  expect(fixture.log.at("info")).toEqual(row.kept ? [] : ["EventMemberReap: x"]);
+  expect(fixture.log.messagesAt("info")).toEqual(row.kept ? [] : ["EventMemberReap: x"]);
 });
 
 test("does not restart the reap timeout on a forced leave", () => {
   const fixture = new Fixture();
-  fixture.bring("failed");
+  fixture.setupMember("failed");
   fixture.leaveIntent(hours(23), "x", 9);
   fixture.membership.reap(hours(24) + 1);
   expect(fixture.status("x")).toBeUndefined();
@@ -274,17 +274,17 @@ test.for([
   { before: "left", events: ["member-reap x"] },
 ] as const)("prunes a $before member immediately", ({ before, events }) => {
   const fixture = new Fixture();
-  fixture.bring(before);
+  fixture.setupMember(before);
   fixture.leaveIntent(1, "x", 9, { prune: true });
   expect(fixture.status("x")).toBeUndefined();
   expect(fixture.events).toEqual(events);
   expect(fixture.membership.left.size + fixture.membership.failed.size).toBe(0);
-  expect(fixture.log.at("info").at(-1)).toBe("EventMemberReap (forced): x 10.0.1.1");
+  expect(fixture.log.messagesAt("info").at(-1)).toBe("EventMemberReap (forced): x 10.0.1.1");
 });
 
 test.for(["alive", "leaving"] as const)("prunes a member that is %s after 6 s", (before) => {
   const fixture = new Fixture();
-  fixture.bring(before);
+  fixture.setupMember(before);
   fixture.leaveIntent(1, "x", 9, { prune: true });
   fixture.timers.runDue(6_000);
   expect(fixture.status("x")).toBe("leaving");
@@ -295,7 +295,7 @@ test.for(["alive", "leaving"] as const)("prunes a member that is %s after 6 s", 
 
 test("cancels a prune if the member refutes the leave, and allows a later one", () => {
   const fixture = new Fixture();
-  fixture.bring("alive");
+  fixture.setupMember("alive");
   fixture.leaveIntent(1, "x", 9, { prune: true });
   fixture.joinIntent(2, "x", 10);
   fixture.timers.runDue(6_001);
@@ -307,7 +307,7 @@ test("cancels a prune if the member refutes the leave, and allows a later one", 
 
 test("schedules only one timer for repeated prune requests", () => {
   const fixture = new Fixture();
-  fixture.bring("alive");
+  fixture.setupMember("alive");
   for (let ltime = 9; ltime < 100; ltime += 1) fixture.leaveIntent(1, "x", ltime, { prune: true });
   fixture.timers.runDue(6_001);
   expect(fixture.timers.deadline()).toBeUndefined();
@@ -316,9 +316,9 @@ test("schedules only one timer for repeated prune requests", () => {
 
 test("does not apply an old prune timer to a new member with the same name", () => {
   const fixture = new Fixture();
-  fixture.bring("alive");
+  fixture.setupMember("alive");
   fixture.leaveIntent(1, "x", 9, { prune: true });
-  fixture.lose(2, "x");
+  fixture.markDead(2, "x");
   fixture.leaveIntent(3, "x", 10, { prune: false });
   fixture.membership.reap(hours(25));
   fixture.join(hours(25), "x");
@@ -341,8 +341,8 @@ test("evicts the oldest departed member when full, and never an active one", () 
   fixture.join(0, "c");
   expect(fixture.status("c")).toBeUndefined();
   expect(fixture.counters.membersRefused).toBe(1);
-  fixture.lose(1, "b");
-  fixture.lose(2, "a");
+  fixture.markDead(1, "b");
+  fixture.markDead(2, "a");
   fixture.join(3, "c");
   expect(fixture.status("b")).toBeUndefined();
   expect(fixture.status("a")).toBe("failed");

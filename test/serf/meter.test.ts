@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
-import { LoneSerf } from "../support/lone-serf.js";
+import { SerfHarness } from "../support/lone-serf.js";
 import { RecordedMeter } from "../support/recorded-meter.js";
 
 const payload = new Uint8Array(3);
 
 test("counts a user event once by name and records the size of each message", () => {
   const meter = new RecordedMeter();
-  const lone = new LoneSerf({ meter });
-  lone.meet("peer", 2);
+  const local = new SerfHarness({ meter });
+  local.receiveAlive("peer", 2);
   const message = {
     kind: "user-event",
     ltime: 5,
@@ -17,22 +17,22 @@ test("counts a user event once by name and records the size of each message", ()
     coalesce: false,
   } as const;
   meter.take("serf.msgs.received");
-  lone.hear(message);
-  lone.hear(message);
+  local.receiveSerf(message);
+  local.receiveSerf(message);
   const { length } = encodeSerfMessage(message);
   expect(meter.take("serf.events.deploy")).toEqual([1]);
   expect(meter.take("serf.msgs.received")).toEqual([length, length]);
   meter.take("serf.msgs.sent");
-  lone.run(200);
+  local.run(200);
   expect(meter.take("serf.msgs.sent")).toContain(length);
 });
 
 test("samples the queue depths every 30 s", () => {
   const meter = new RecordedMeter();
-  const lone = new LoneSerf({ meter });
-  lone.run(29_000);
+  const local = new SerfHarness({ meter });
+  local.run(29_000);
   expect(meter.take("serf.queue.Event")).toEqual([]);
-  lone.run(2_000);
+  local.run(2_000);
   for (const queue of ["Intent", "Event", "Query"]) {
     expect(meter.take(`serf.queue.${queue}`)).toEqual([0]);
   }

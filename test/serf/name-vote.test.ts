@@ -4,7 +4,7 @@ import { address } from "../support/swim-host.js";
 
 const ours = address("10.0.0.1:7946");
 const theirs = address("10.0.0.2:7946");
-const mapped = {
+const mappedAddress = {
   ip: Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 255, 255, 10, 0, 0, 1),
   port: 7946,
 };
@@ -32,10 +32,10 @@ describe("name conflict vote", () => {
   );
 
   test("counts both IPv4 encodings as one address, and includes unknown votes in the total", () => {
-    const opinions = [ours, mapped, theirs, undefined, address("10.0.0.1:7947")].map(
-      (place, index) => ({ from: `m${index}`, address: place }),
+    const votes = [ours, mappedAddress, theirs, undefined, address("10.0.0.1:7947")].map(
+      (reported, index) => ({ from: `m${index}`, address: reported }),
     );
-    expect(countVotes(opinions, { ours, theirs })).toEqual({ responses: 5, ours: 2, theirs: 1 });
+    expect(countVotes(votes, { ours, theirs })).toEqual({ responses: 5, ours: 2, theirs: 1 });
   });
 
   test("breaks a tie so that exactly one node wins", () => {

@@ -81,15 +81,16 @@ test("never throws for an arbitrary expression", () => {
 });
 
 test("compiles a simple expression to a native RegExp that matches like RE2", () => {
-  const of = (...units: string[]) => fc.string({ unit: fc.constantFrom(...units), maxLength: 3 });
+  const stringOf = (...units: string[]) =>
+    fc.string({ unit: fc.constantFrom(...units), maxLength: 3 });
   const expressions = fc
-    .tuple(fc.constantFrom("", "^"), of("a", "-", "."), fc.constantFrom("", "$"))
+    .tuple(fc.constantFrom("", "^"), stringOf("a", "-", "."), fc.constantFrom("", "$"))
     .map((parts) => parts.join(""));
-  const texts = of("a", "A", "-", "\n", "\r", "\u2028", "\u{1f600}", "\udc80");
-  const alike = fc.property(expressions, texts, (expression, text) => {
+  const inputs = stringOf("a", "A", "-", "\n", "\r", "\u2028", "\u{1f600}", "\udc80");
+  const matchesLikeRe2 = fc.property(expressions, inputs, (expression, text) => {
     const pattern = compilePattern(expression);
     expect(pattern).toBeInstanceOf(RegExp);
     expect(pattern.test(text)).toBe(RE2JS.compile(expression).test(text));
   });
-  fc.assert(alike, { numRuns: 2_000 });
+  fc.assert(matchesLikeRe2, { numRuns: 2_000 });
 });

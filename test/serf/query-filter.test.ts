@@ -4,14 +4,18 @@ import { matchesFilters } from "../../src/serf/query-inbox.js";
 import { encodeFilter } from "../../src/wire/serf-codec.js";
 import type { QueryFilter } from "../../src/wire/serf-messages.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { serfParts } from "../support/serf-parts.js";
+import { createTestSerfContext } from "../support/serf-parts.js";
 
 const tags = new Map([["role", "web-frontend"]]);
 
 function match(encoded: readonly Uint8Array[]): { matched: boolean; warned: string[] } {
   const log = new RecordedLog();
-  const matched = matchesFilters(serfParts({ config: { tags }, log }), new PatternCache(), encoded);
-  return { matched, warned: log.at("warn") };
+  const matched = matchesFilters(
+    createTestSerfContext({ config: { tags }, log }),
+    new PatternCache(),
+    encoded,
+  );
+  return { matched, warned: log.messagesAt("warn") };
 }
 
 test.for<{ filters: QueryFilter[]; matched: boolean }>([

@@ -4,12 +4,12 @@ import { minutes } from "../../src/base/units.js";
 import type { QueryEvent } from "../../src/serf/events.js";
 import { decodeSerfMessage, encodeFilter, encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { QueryFilter, QueryMessage } from "../../src/wire/serf-messages.js";
-import { LoneSerf, peerAddress } from "../support/lone-serf.js";
+import { peerAddress, SerfHarness } from "../support/lone-serf.js";
 
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));
 const originator = peerAddress(50);
 
-function query(parts: Partial<QueryMessage> = {}, filters?: QueryFilter[]): QueryMessage {
+function query(overrides: Partial<QueryMessage> = {}, filters?: QueryFilter[]): QueryMessage {
   return {
     kind: "query",
     ltime: 4,
@@ -22,64 +22,66 @@ function query(parts: Partial<QueryMessage> = {}, filters?: QueryFilter[]): Quer
     timeout: 10_000,
     name: "load",
     payload: text("now"),
-    ...parts,
+    ...overrides,
   };
 }
 
-function delivered({ node }: LoneSerf): QueryEvent[] {
+function delivered({ node }: SerfHarness): QueryEvent[] {
   return node.events.filter((event): event is QueryEvent => event.kind === "query");
 }
 
-const forOthers: QueryFilter[] = [{ kind: "nodes", nodes: ["other"] }];
+const nonMatchingFilters: QueryFilter[] = [{ kind: "nodes", nodes: ["other"] }];
 
 test("delivers a query with its ID, payload, deadline and sender", () => {
-  const lone = new LoneSerf();
-  lone.run(100);
-  lone.hear(query());
-  expect(delivered(lone)).toMatchObject([
+  const local = new SerfHarness();
+  local.run(100);
+  local.receiveSerf(query());
+  expect(delivered(local)).toMatchObject([
     { id: 1, ltime: 4, name: "load", payload: text("now"), deadline: 10_100, from: "asker" },
   ]);
-  expect(lone.serf.stats()).toMatchObject({ queryTime: 5, queryQueue: 1 });
+  expect(local.serf.stats()).toMatchObject({ queryTime: 5, queryQueue: 1 });
 });
 
 test("deduplicates queries by Lamport time and ID", () => {
-  const lone = new LoneSerf();
-  lone.hear(query());
-  lone.hear(query());
-  lone.hear(query({ id: 78 }));
-  expect(delivered(lone).map(({ id }) => id)).toEqual([1, 2]);
-  expect(lone.serf.stats().queryQueue).toBe(2);
+  const local = new SerfHarness();
+  local.receiveSerf(query());
+  local.receiveSerf(query());
+  local.receiveSerf(query({ id: 78 }));
+  expect(delivered(local).map(({ id }) => id)).toEqual([1, 2]);
+  expect(local.serf.stats().queryQueue).toBe(2);
 });
 
 test("drops a query that is too old and logs a warning", () => {
-  const lone = new LoneSerf();
-  lone.hear(query({ ltime: 600 }));
-  lone.hear(query({ ltime: 88 }));
-  expect(delivered(lone)).toHaveLength(1);
-  expect(lone.node.log.at("warn")).toEqual(["received old query load from time 88 (current: 601)"]);
+  const local = new SerfHarness();
+  local.receiveSerf(query({ ltime: 600 }));
+  local.receiveSerf(query({ ltime: 88 }));
+  expect(delivered(local)).toHaveLength(1);
+  expect(local.node.log.messagesAt("warn")).toEqual([
+    "received old query load from time 88 (current: 601)",
+  ]);
 });
 
 test.for([
   { flags: 0, filters: undefined, spread: 1 },
-  { flags: 0, filters: forOthers, spread: 1 },
+  { flags: 0, filters: nonMatchingFilters, spread: 1 },
   { flags: 2, filters: undefined, spread: 0 },
 ])("with flags $flags and filters $filters, rebroadcasts a query $spread times", (row) => {
-  const lone = new LoneSerf();
-  lone.hear(query({ flags: row.flags }, row.filters));
-  expect(lone.serf.stats().queryQueue).toBe(row.spread);
+  const local = new SerfHarness();
+  local.receiveSerf(query({ flags: row.flags }, row.filters));
+  expect(local.serf.stats().queryQueue).toBe(row.spread);
 });
 
 test.for([
   { flags: 1, filters: undefined, acks: 1 },
-  { flags: 1, filters: forOthers, acks: 0 },
+  { flags: 1, filters: nonMatchingFilters, acks: 0 },
   { flags: 0, filters: undefined, acks: 0 },
 ])(
   "with flags $flags and filters $filters, acks a query $acks times",
   ({ flags, filters, acks }) => {
-    const lone = new LoneSerf();
-    lone.takeSent();
-    lone.hear(query({ flags }, filters));
-    const sent = lone.takeSerfSent();
+    const local = new SerfHarness();
+    local.takeSent();
+    local.receiveSerf(query({ flags }, filters));
+    const sent = local.takeSerfSent();
     expect(sent).toHaveLength(acks);
     for (const { to, message } of sent) {
       expect(to).toEqual(originator);
@@ -96,33 +98,33 @@ test.for([
 );
 
 test("neither delivers nor accepts a response to a query whose filters do not match", () => {
-  const lone = new LoneSerf();
-  lone.hear(query({}, forOthers));
-  expect(delivered(lone)).toEqual([]);
-  expect(() => lone.serf.respond(0, 1, text("x"))).toThrow("No pending queries matching ID");
+  const local = new SerfHarness();
+  local.receiveSerf(query({}, nonMatchingFilters));
+  expect(delivered(local)).toEqual([]);
+  expect(() => local.serf.respond(0, 1, text("x"))).toThrow("No pending queries matching ID");
 });
 
 test("drops a query with an empty filter, which would crash stock agents", () => {
-  const lone = new LoneSerf();
+  const local = new SerfHarness();
   const encoded = encodeSerfMessage(query({ filters: [Uint8Array.of(0x5a)] }));
   const at = Buffer.from(encoded).indexOf(Buffer.from("91a15a", "hex"));
-  lone.hearBytes(
+  local.receiveSerfBytes(
     Uint8Array.from([...encoded.subarray(0, at), 0x91, 0xa0, ...encoded.subarray(at + 3)]),
   );
-  expect(delivered(lone)).toEqual([]);
-  expect(lone.serf.stats().queryQueue).toBe(0);
-  expect(lone.serf.counters.undecodable).toBe(1);
+  expect(delivered(local)).toEqual([]);
+  expect(local.serf.stats().queryQueue).toBe(0);
+  expect(local.serf.counters.undecodable).toBe(1);
 });
 
 describe("responding to a query", () => {
   test("sends the response directly to the originator in its own packet", () => {
-    const lone = new LoneSerf();
-    lone.hear(query());
-    lone.takeSent();
-    lone.serf.respond(lone.cluster.now, 1, text("0.42"));
-    lone.cluster.settle(lone.node);
-    const [sent, ...others] = lone.takeSerfSent();
-    expect(others).toEqual([]);
+    const local = new SerfHarness();
+    local.receiveSerf(query());
+    local.takeSent();
+    local.serf.respond(local.cluster.now, 1, text("0.42"));
+    local.cluster.flush(local.node);
+    const [sent, ...rest] = local.takeSerfSent();
+    expect(rest).toEqual([]);
     expect(sent).toMatchObject({
       to: originator,
       message: { kind: "query-response", flags: 0, from: "self", id: 77, payload: text("0.42") },
@@ -130,27 +132,27 @@ describe("responding to a query", () => {
   });
 
   test("rejects a second response", () => {
-    const lone = new LoneSerf();
-    lone.hear(query());
-    lone.serf.respond(0, 1, text("x"));
-    expect(() => lone.serf.respond(0, 1, text("x"))).toThrow(
+    const local = new SerfHarness();
+    local.receiveSerf(query());
+    local.serf.respond(0, 1, text("x"));
+    expect(() => local.serf.respond(0, 1, text("x"))).toThrow(
       new OperatorError("failed to respond to key query: response already sent"),
     );
   });
 
   test("rejects a response after the deadline", () => {
-    const lone = new LoneSerf();
-    lone.hear(query());
-    lone.hear(query({ id: 78 }));
-    lone.serf.respond(10_000, 1, text("x"));
-    expect(() => lone.serf.respond(10_001, 2, text("x"))).toThrow(
+    const local = new SerfHarness();
+    local.receiveSerf(query());
+    local.receiveSerf(query({ id: 78 }));
+    local.serf.respond(10_000, 1, text("x"));
+    expect(() => local.serf.respond(10_001, 2, text("x"))).toThrow(
       new OperatorError("failed to respond to key query: response is past the deadline"),
     );
   });
 
   test("rejects a response above 1024 encoded bytes and allows a smaller retry", () => {
-    const lone = new LoneSerf();
-    lone.hear(query());
+    const local = new SerfHarness();
+    local.receiveSerf(query());
     const overhead =
       encodeSerfMessage({
         kind: "query-response",
@@ -160,38 +162,38 @@ describe("responding to a query", () => {
         flags: 0,
         payload: new Uint8Array(900),
       }).length - 900;
-    expect(() => lone.serf.respond(0, 1, new Uint8Array(1_024 - overhead + 1))).toThrow(
+    expect(() => local.serf.respond(0, 1, new Uint8Array(1_024 - overhead + 1))).toThrow(
       new OperatorError("failed to respond to key query: response exceeds limit of 1024 bytes"),
     );
-    lone.serf.respond(0, 1, new Uint8Array(1_024 - overhead));
+    local.serf.respond(0, 1, new Uint8Array(1_024 - overhead));
   });
 
   test("evicts the oldest pending query beyond 1024", () => {
-    const lone = new LoneSerf();
-    for (let id = 0; id < 1_025; id += 1) lone.hear(query({ id, timeout: minutes(60) }));
-    expect(() => lone.serf.respond(0, 1, text("x"))).toThrow("No pending queries matching ID");
-    lone.serf.respond(0, 2, text("x"));
+    const local = new SerfHarness();
+    for (let id = 0; id < 1_025; id += 1) local.receiveSerf(query({ id, timeout: minutes(60) }));
+    expect(() => local.serf.respond(0, 1, text("x"))).toThrow("No pending queries matching ID");
+    local.serf.respond(0, 2, text("x"));
   });
 
   test("responds correctly after the query's packet buffer has been reused", () => {
-    const lone = new LoneSerf();
+    const local = new SerfHarness();
     const datagram = Uint8Array.from([8, ...encodeSerfMessage(query())]);
-    lone.receiveBytes(datagram);
+    local.receiveBytes(datagram);
     datagram.fill(0);
-    lone.takeSent();
-    lone.serf.respond(0, 1, text("x"));
-    lone.cluster.settle(lone.node);
-    expect(lone.takeSerfSent()).toMatchObject([{ to: originator }]);
-    expect(delivered(lone)).toMatchObject([{ name: "load", payload: text("now") }]);
+    local.takeSent();
+    local.serf.respond(0, 1, text("x"));
+    local.cluster.flush(local.node);
+    expect(local.takeSerfSent()).toMatchObject([{ to: originator }]);
+    expect(delivered(local)).toMatchObject([{ name: "load", payload: text("now") }]);
   });
 });
 
 describe("relayed responses", () => {
-  function groupOf(peers: number): LoneSerf {
-    const lone = new LoneSerf();
-    for (let host = 1; host <= peers; host += 1) lone.meet(`p${host}`, host);
-    lone.takeSent();
-    return lone;
+  function startWithPeers(peers: number): SerfHarness {
+    const local = new SerfHarness();
+    for (let host = 1; host <= peers; host += 1) local.receiveAlive(`p${host}`, host);
+    local.takeSent();
+    return local;
   }
 
   test.for([
@@ -202,9 +204,9 @@ describe("relayed responses", () => {
   ])(
     "with $peers peers and relay factor $factor, uses $relays relays",
     ({ peers, factor, relays }) => {
-      const lone = groupOf(peers);
-      lone.hear(query({ flags: 1, relayFactor: factor }));
-      const [direct, ...relayed] = lone.takeSerfSent();
+      const local = startWithPeers(peers);
+      local.receiveSerf(query({ flags: 1, relayFactor: factor }));
+      const [direct, ...relayed] = local.takeSerfSent();
       expect(direct?.to).toEqual(originator);
       expect(relayed).toHaveLength(relays);
       expect(new Set(relayed.map(({ to }) => to.ip[3])).size).toBe(relays);
@@ -222,30 +224,32 @@ describe("relayed responses", () => {
   );
 
   test("relays only through alive members", () => {
-    const lone = groupOf(3);
-    lone.lose("p1");
-    lone.hear({ kind: "leave", ltime: 3, node: "p2", prune: false });
-    lone.takeSent();
-    lone.hear(query({ flags: 1, relayFactor: 3 }));
-    const [, ...relayed] = lone.takeSerfSent();
+    const local = startWithPeers(3);
+    local.receiveDead("p1");
+    local.receiveSerf({ kind: "leave", ltime: 3, node: "p2", prune: false });
+    local.takeSent();
+    local.receiveSerf(query({ flags: 1, relayFactor: 3 }));
+    const [, ...relayed] = local.takeSerfSent();
     expect(relayed.map(({ to }) => to)).toEqual([peerAddress(3)]);
   });
 
   test("sends only the direct response if the relay message exceeds 1024 bytes", () => {
-    const lone = groupOf(3);
-    lone.hear(query({ relayFactor: 2 }));
-    lone.takeSent();
-    lone.serf.respond(lone.cluster.now, 1, new Uint8Array(950));
-    lone.cluster.settle(lone.node);
-    expect(lone.takeSerfSent()).toHaveLength(1);
-    expect(lone.node.log.at("warn")).toEqual(["relayed response exceeds limit of 1024 bytes"]);
+    const local = startWithPeers(3);
+    local.receiveSerf(query({ relayFactor: 2 }));
+    local.takeSent();
+    local.serf.respond(local.cluster.now, 1, new Uint8Array(950));
+    local.cluster.flush(local.node);
+    expect(local.takeSerfSent()).toHaveLength(1);
+    expect(local.node.log.messagesAt("warn")).toEqual([
+      "relayed response exceeds limit of 1024 bytes",
+    ]);
   });
 
   test("forwards a relay message unchanged to its destination", () => {
-    const lone = new LoneSerf();
-    lone.takeSent();
+    const local = new SerfHarness();
+    local.takeSent();
     const message = Uint8Array.of(5, 0xde, 0xad);
-    lone.hear({
+    local.receiveSerf({
       kind: "relay",
       destIp: peerAddress(9).ip,
       destPort: 7_999,
@@ -253,7 +257,7 @@ describe("relayed responses", () => {
       destNode: "asker",
       message,
     });
-    const [sent] = lone.takeSent();
+    const [sent] = local.takeSent();
     expect(sent).toMatchObject({
       to: { ip: peerAddress(9).ip, port: 7_999 },
       message: { kind: "user", payload: message },
@@ -265,30 +269,37 @@ describe("relayed responses", () => {
     { ip: new Uint8Array(0), port: 7_946 },
     { ip: Uint8Array.of(1, 2, 3, 4), port: 0 },
   ])("sends nothing to the invalid address $ip port $port", ({ ip, port }) => {
-    const lone = groupOf(3);
-    lone.hear(query({ flags: 1, relayFactor: 2, ip, port }));
+    const local = startWithPeers(3);
+    local.receiveSerf(query({ flags: 1, relayFactor: 2, ip, port }));
     const message = Uint8Array.of(5);
-    lone.hear({ kind: "relay", destIp: ip, destPort: port, destZone: "", destNode: "x", message });
-    expect(lone.takeSent()).toEqual([]);
+    local.receiveSerf({
+      kind: "relay",
+      destIp: ip,
+      destPort: port,
+      destZone: "",
+      destNode: "x",
+      message,
+    });
+    expect(local.takeSent()).toEqual([]);
   });
 });
 
 describe("internal queries", () => {
   test("acks _serf_ping without delivering it", () => {
-    const lone = new LoneSerf();
-    lone.takeSent();
-    lone.hear(query({ name: "_serf_ping", flags: 1, payload: undefined }));
-    expect(lone.takeSerfSent()).toHaveLength(1);
-    expect(delivered(lone)).toEqual([]);
-    expect(lone.serf.stats()).toMatchObject({ queryTime: 5, queryQueue: 1 });
+    const local = new SerfHarness();
+    local.takeSent();
+    local.receiveSerf(query({ name: "_serf_ping", flags: 1, payload: undefined }));
+    expect(local.takeSerfSent()).toHaveLength(1);
+    expect(delivered(local)).toEqual([]);
+    expect(local.serf.stats()).toMatchObject({ queryTime: 5, queryQueue: 1 });
   });
 
   test("responds to a conflict query with the member's recorded address", () => {
-    const lone = new LoneSerf();
-    lone.meet("disputed", 7, { tags: { role: "db" } });
-    lone.takeSent();
-    lone.hear(query({ name: "_serf_conflict", payload: text("disputed") }));
-    const [sent] = lone.takeSerfSent();
+    const local = new SerfHarness();
+    local.receiveAlive("disputed", 7, { tags: { role: "db" } });
+    local.takeSent();
+    local.receiveSerf(query({ name: "_serf_conflict", payload: text("disputed") }));
+    const [sent] = local.takeSerfSent();
     expect(sent).toMatchObject({ to: originator, message: { kind: "query-response", flags: 0 } });
     const payload = sent?.message.kind === "query-response" ? sent.message.payload : undefined;
     expect(decodeSerfMessage(payload ?? text(""))).toMatchObject({
@@ -298,19 +309,19 @@ describe("internal queries", () => {
   });
 
   test("responds to a conflict query about an unknown member with nil", () => {
-    const lone = new LoneSerf();
-    lone.takeSent();
-    lone.hear(query({ name: "_serf_conflict", payload: text("nobody") }));
-    const [sent] = lone.takeSerfSent();
+    const local = new SerfHarness();
+    local.takeSent();
+    local.receiveSerf(query({ name: "_serf_conflict", payload: text("nobody") }));
+    const [sent] = local.takeSerfSent();
     const payload = sent?.message.kind === "query-response" ? sent.message.payload : undefined;
     expect(Buffer.from(payload ?? []).toString("hex")).toBe("06c0");
   });
 
   test("does not respond to a conflict query about the local node", () => {
-    const lone = new LoneSerf();
-    lone.takeSent();
-    lone.hear(query({ name: "_serf_conflict", payload: text("self") }));
-    expect(lone.takeSerfSent()).toEqual([]);
+    const local = new SerfHarness();
+    local.takeSent();
+    local.receiveSerf(query({ name: "_serf_conflict", payload: text("self") }));
+    expect(local.takeSerfSent()).toEqual([]);
   });
 
   test.for([
@@ -320,20 +331,20 @@ describe("internal queries", () => {
     { name: "list-keys", replies: 2 },
     { name: "of-tomorrow", replies: 1 },
   ])("acks and rebroadcasts _serf_$name without delivering it", ({ name, replies }) => {
-    const lone = new LoneSerf();
-    lone.takeSent();
-    lone.hear(query({ name: `_serf_${name}`, flags: 1 }));
-    expect(lone.takeSerfSent()).toHaveLength(replies);
-    expect(lone.serf.stats().queryQueue).toBe(1);
-    expect(delivered(lone)).toEqual([]);
+    const local = new SerfHarness();
+    local.takeSent();
+    local.receiveSerf(query({ name: `_serf_${name}`, flags: 1 }));
+    expect(local.takeSerfSent()).toHaveLength(replies);
+    expect(local.serf.stats().queryQueue).toBe(1);
+    expect(delivered(local)).toEqual([]);
   });
 });
 
 test("accepts a query on a stream only up to the maximum packet size", () => {
-  const lone = new LoneSerf();
+  const local = new SerfHarness();
   const payload = new Uint8Array(65_000);
-  lone.hearOnStream(query({ payload }));
-  lone.hearOnStream(query({ id: 78, payload: new Uint8Array(65_536) }));
-  expect(delivered(lone).map((event) => event.payload)).toEqual([payload]);
-  expect(lone.serf.counters.undecodable).toBe(1);
+  local.receiveSerfOnStream(query({ payload }));
+  local.receiveSerfOnStream(query({ id: 78, payload: new Uint8Array(65_536) }));
+  expect(delivered(local).map((event) => event.payload)).toEqual([payload]);
+  expect(local.serf.counters.undecodable).toBe(1);
 });

@@ -7,18 +7,18 @@ import { startReaper } from "../../src/serf/reaper.js";
 import { decodeSerfMessage } from "../../src/wire/serf-codec.js";
 import { swimMember } from "../support/members.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { serfParts } from "../support/serf-parts.js";
+import { createTestSerfContext } from "../support/serf-parts.js";
 
 /**
  * Starts a reaper with `here` active and `failed` failed members. The random source always returns
  * `chance`.
  */
-function reaping({ here = 1, failed = 0, chance = 0 }) {
+function setupReaper({ here = 1, failed = 0, chance = 0 }) {
   const timers = new TimerQueue();
   const log = new RecordedLog();
   const reconnects: { now: number; to: Address | undefined }[] = [];
   const reminded: string[] = [];
-  const parts = serfParts({
+  const parts = createTestSerfContext({
     timers,
     log,
     random: { next: () => chance },
@@ -54,17 +54,17 @@ test.for([
 ])(
   "with $here active, $failed failed and random value $chance, makes $tried reconnect attempts",
   (row) => {
-    const { log, reconnects, runUntil } = reaping(row);
+    const { log, reconnects, runUntil } = setupReaper(row);
     runUntil(seconds(30));
     expect(reconnects).toHaveLength(row.tried);
     expect(
-      log.at("info").filter((line) => line.startsWith("attempting reconnect to f")),
+      log.messagesAt("info").filter((line) => line.startsWith("attempting reconnect to f")),
     ).toHaveLength(row.tried);
   },
 );
 
 test("retries a failed member every 30 s until it is reaped after 24 h", () => {
-  const { membership, reconnects, runUntil } = reaping({ failed: 1 });
+  const { membership, reconnects, runUntil } = setupReaper({ failed: 1 });
   runUntil(seconds(90));
   const to = swimMember("f0", { host: 2 }).address;
   expect(reconnects).toEqual([30_000, 60_000, 90_000].map((now) => ({ now, to })));
@@ -75,7 +75,7 @@ test("retries a failed member every 30 s until it is reaped after 24 h", () => {
 });
 
 test("resends the leave intent to a member that stays in the leaving state across two checks", () => {
-  const { membership, reminded, runUntil } = reaping({ here: 4 });
+  const { membership, reminded, runUntil } = setupReaper({ here: 4 });
   const leave = (node: string, ltime: number): void => {
     membership.handleLeaveIntent(0, { kind: "leave", ltime, node, prune: false }, false);
   };

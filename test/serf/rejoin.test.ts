@@ -5,7 +5,7 @@ import { type ClusterNode, emptySnapshot, SerfCluster } from "../support/serf-cl
 
 const address = (host: number) => ({ ip: Uint8Array.of(10, 0, 0, host), port: 7946 });
 
-function knowing(hosts: Readonly<Record<string, number>>): SnapshotState {
+function snapshotWith(hosts: Readonly<Record<string, number>>): SnapshotState {
   const alive = new Map(Object.entries(hosts).map(([name, host]) => [name, address(host)]));
   return { ...emptySnapshot, alive };
 }
@@ -16,26 +16,28 @@ function addEmptyHosts(cluster: SerfCluster, ...hosts: readonly number[]): void 
 }
 
 /** Returns the names of the members that the node tried to rejoin, in order. */
-function tried({ log }: ClusterNode, level: "info" | "debug" = "info"): string[] {
+function rejoinAttempts({ log }: ClusterNode, level: "info" | "debug" = "info"): string[] {
   return log
-    .at(level)
+    .messagesAt(level)
     .map((line) => /^Attempting re-join to previously known node: (.*): /.exec(line)?.[1])
     .filter((name) => name !== undefined);
 }
 
 test("rejoins from a snapshot immediately and broadcasts no join intent", () => {
   const cluster = new SerfCluster();
-  const [, , third] = cluster.addGroup(["a", "b", "c"], { snapshot: emptySnapshot });
+  const [, , third] = cluster.addJoined(["a", "b", "c"], { snapshot: emptySnapshot });
   if (third === undefined) throw new Error("three were started");
   cluster.run(seconds(10));
   cluster.crash(third);
   cluster.run(minutes(1));
-  const again = cluster.add("c", { host: 3, snapshot: third.snapshot });
+  const restarted = cluster.add("c", { host: 3, snapshot: third.snapshot });
   cluster.run(seconds(1));
-  expect(again.view).toEqual({ a: "alive", b: "alive", c: "alive" });
-  expect(again.serf.stats()).toMatchObject({ intentQueue: 0 });
-  expect(tried(again)).toHaveLength(1);
-  expect(again.log.at("info").at(-1)).toMatch(/^Re-joined to previously known node: [ab]: 10/);
+  expect(restarted.view).toEqual({ a: "alive", b: "alive", c: "alive" });
+  expect(restarted.serf.stats()).toMatchObject({ intentQueue: 0 });
+  expect(rejoinAttempts(restarted)).toHaveLength(1);
+  expect(restarted.log.messagesAt("info").at(-1)).toMatch(
+    /^Re-joined to previously known node: [ab]: 10/,
+  );
 });
 
 test("tries snapshot members in random order until one responds", () => {
@@ -43,9 +45,12 @@ test("tries snapshot members in random order until one responds", () => {
     const cluster = new SerfCluster({ seed });
     cluster.add("up", { host: 7 });
     addEmptyHosts(cluster, 4, 5, 6);
-    const node = cluster.add("self", { host: 1, snapshot: knowing({ d: 4, up: 7, e: 5, f: 6 }) });
+    const node = cluster.add("self", {
+      host: 1,
+      snapshot: snapshotWith({ d: 4, up: 7, e: 5, f: 6 }),
+    });
     cluster.run(seconds(5));
-    const names = tried(node);
+    const names = rejoinAttempts(node);
     expect(names.at(-1)).toBe("up");
     expect(new Set(names).size).toBe(names.length);
     return names.join();
@@ -55,21 +60,21 @@ test("tries snapshot members in random order until one responds", () => {
 
 test("skips the local name and the local address in the snapshot", () => {
   const cluster = new SerfCluster();
-  const node = cluster.add("self", { host: 1, snapshot: knowing({ self: 9, "old name": 1 }) });
+  const node = cluster.add("self", { host: 1, snapshot: snapshotWith({ self: 9, "old name": 1 }) });
   cluster.run(minutes(5));
-  expect([...tried(node), ...tried(node, "debug")]).toEqual([]);
+  expect([...rejoinAttempts(node), ...rejoinAttempts(node, "debug")]).toEqual([]);
 });
 
 test("retries all snapshot members every reconnect interval while alone", () => {
   const cluster = new SerfCluster();
   addEmptyHosts(cluster, 8, 9);
-  const node = cluster.add("self", { host: 1, snapshot: knowing({ x: 8, y: 9 }) });
+  const node = cluster.add("self", { host: 1, snapshot: snapshotWith({ x: 8, y: 9 }) });
   cluster.run(seconds(1));
-  expect(tried(node)).toHaveLength(2);
-  expect(node.log.at("warn")).toEqual(["Failed to re-join any previously known node"]);
+  expect(rejoinAttempts(node)).toHaveLength(2);
+  expect(node.log.messagesAt("warn")).toEqual(["Failed to re-join any previously known node"]);
   cluster.run(minutes(3));
-  expect(tried(node, "debug")).toHaveLength(12);
-  expect(node.log.at("warn")).toHaveLength(1);
+  expect(rejoinAttempts(node, "debug")).toHaveLength(12);
+  expect(node.log.messagesAt("warn")).toHaveLength(1);
   cluster.add("y", { host: 9 });
   cluster.run(seconds(40));
   expect(node.view).toEqual({ self: "alive", y: "alive" });
@@ -77,30 +82,34 @@ test("retries all snapshot members every reconnect interval while alone", () => 
 
 test("rejoins a snapshot member after both sides have reaped each other", () => {
   const cluster = new SerfCluster();
-  const snapshot = knowing({ b: 2 });
+  const snapshot = snapshotWith({ b: 2 });
   const node = cluster.add("a", { host: 1, snapshot, reconnectTimeout: minutes(2) });
-  const other = cluster.add("b", { host: 2, reconnectTimeout: minutes(2) });
+  const peer = cluster.add("b", { host: 2, reconnectTimeout: minutes(2) });
   cluster.run(minutes(1));
   expect(node.view).toEqual({ a: "alive", b: "alive" });
-  cluster.cut([node], [other]);
+  cluster.partition([node], [peer]);
   cluster.run(minutes(10));
-  expect([node.view, other.view]).toEqual([{ a: "alive" }, { b: "alive" }]);
-  cluster.mend();
+  expect([node.view, peer.view]).toEqual([{ a: "alive" }, { b: "alive" }]);
+  cluster.healPartition();
   cluster.run(minutes(1));
   expect(node.view).toEqual({ a: "alive", b: "alive" });
 });
 
 test("stops retrying missing snapshot members after the reconnect timeout", () => {
   const cluster = new SerfCluster();
-  const snapshot = knowing({ b: 2, gone: 9 });
+  const snapshot = snapshotWith({ b: 2, gone: 9 });
   cluster.add("b", { host: 2 });
   const node = cluster.add("a", { host: 1, snapshot, reconnectTimeout: minutes(10) });
   cluster.run(minutes(10));
-  const first = tried(node).length + tried(node, "debug").filter((name) => name === "gone").length;
+  const first =
+    rejoinAttempts(node).length +
+    rejoinAttempts(node, "debug").filter((name) => name === "gone").length;
   expect(first).toBeGreaterThan(3);
-  expect(tried(node, "debug")).not.toContain("b");
+  expect(rejoinAttempts(node, "debug")).not.toContain("b");
   cluster.run(minutes(30));
-  const second = tried(node).length + tried(node, "debug").filter((name) => name === "gone").length;
+  const second =
+    rejoinAttempts(node).length +
+    rejoinAttempts(node, "debug").filter((name) => name === "gone").length;
   expect(second - first).toBeLessThanOrEqual(1);
 });
 
@@ -109,16 +118,16 @@ test("heals a partition that began while all nodes were down, using their snapsh
   // node.
   const cluster = new SerfCluster({ seed: 8 });
   const names = ["a", "b", "c", "d"];
-  const before = cluster.addGroup(names, { snapshot: emptySnapshot });
+  const before = cluster.addJoined(names, { snapshot: emptySnapshot });
   cluster.run(seconds(10));
   for (const node of before) cluster.crash(node);
   const after = before.map(({ serf, snapshot }, index) =>
     cluster.add(serf.local.name, { host: index + 1, snapshot }),
   );
-  cluster.cut(after.slice(0, 2), after.slice(2));
+  cluster.partition(after.slice(0, 2), after.slice(2));
   cluster.run(minutes(10));
   expect(after[0]?.view).toEqual({ a: "alive", b: "alive" });
-  cluster.mend();
+  cluster.healPartition();
   cluster.run(minutes(3));
   const all = Object.fromEntries(names.map((name) => [name, "alive"]));
   expect(after.map(({ view }) => view)).toEqual([all, all, all, all]);
@@ -126,10 +135,10 @@ test("heals a partition that began while all nodes were down, using their snapsh
 
 test("stops rejoining after a leave", () => {
   const cluster = new SerfCluster();
-  const node = cluster.add("self", { host: 1, snapshot: knowing({ x: 8 }) });
+  const node = cluster.add("self", { host: 1, snapshot: snapshotWith({ x: 8 }) });
   cluster.run(seconds(1));
   node.serf.leave(cluster.now, () => {});
-  cluster.settle(node);
+  cluster.flush(node);
   cluster.run(minutes(5));
-  expect(tried(node, "debug")).toEqual([]);
+  expect(rejoinAttempts(node, "debug")).toEqual([]);
 });

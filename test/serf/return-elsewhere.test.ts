@@ -11,7 +11,7 @@ const roundsPerSeed = 10;
 const gossipRound: Millis = 200;
 
 /** How long to keep running after convergence, to check that no further events are emitted. */
-const aftermath = seconds(12);
+const settleTime = seconds(12);
 
 /** How a member departs and how long it stays down. */
 const departures = [
@@ -28,7 +28,7 @@ const departures = [
 ] as const;
 
 /** The time each member took to accept a restarted node's new address, across all rounds. */
-const acceptances: Millis[] = [];
+const acceptanceTimes: Millis[] = [];
 
 /**
  * A cluster whose members restart at new addresses while others join, leave and change their tags.
@@ -38,7 +38,7 @@ class Churn {
   /** The permanent members, which depart only when a test restarts them. */
   readonly #nodes = new Map<string, ClusterNode>();
   readonly #random: SeededRandom;
-  #guests = 0;
+  #transientCount = 0;
   #hosts = 0;
 
   constructor(seed: number) {
@@ -46,8 +46,8 @@ class Churn {
     this.#random = new SeededRandom(seed, 77);
     const names = Array.from({ length: 9 }, (_, index) => `n${index + 1}`);
     for (const name of names) this.#nodes.set(name, this.#add(name));
-    const [first, ...others] = this.#nodes.values() as unknown as [ClusterNode, ...ClusterNode[]];
-    for (const node of others) this.cluster.join(node, first);
+    const [first, ...peers] = this.#nodes.values() as unknown as [ClusterNode, ...ClusterNode[]];
+    for (const node of peers) this.cluster.join(node, first);
     this.cluster.run(seconds(20));
   }
 
@@ -63,52 +63,54 @@ class Churn {
    * Schedules background churn over the next few seconds: a transient node joins and leaves, and a
    * member sets a tag.
    */
-  stir(spared: string): void {
+  scheduleChurn(excluded: string): void {
     const { cluster } = this;
-    const run = (what: () => void): void => {
-      cluster.at(cluster.now + randomIntBelow(this.#random, 6_000), what);
+    const run = (action: () => void): void => {
+      cluster.at(cluster.now + randomIntBelow(this.#random, 6_000), action);
     };
     run(() => {
-      this.#guests += 1;
-      const guest = this.#add(`guest${this.#guests}`);
-      cluster.join(guest, this.#someoneBut(spared));
+      this.#transientCount += 1;
+      const transient = this.#add(`guest${this.#transientCount}`);
+      cluster.join(transient, this.#pickExcept(excluded));
       cluster.at(cluster.now + seconds(8), () => {
-        guest.serf.leave(cluster.now, () => cluster.at(cluster.now, () => cluster.crash(guest)));
-        cluster.settle(guest);
+        transient.serf.leave(cluster.now, () =>
+          cluster.at(cluster.now, () => cluster.crash(transient)),
+        );
+        cluster.flush(transient);
       });
     });
     run(() => {
-      const node = this.#someoneBut(spared);
+      const node = this.#pickExcept(excluded);
       const tags = new Map([["at", String(cluster.now)]]);
       node.serf.setTags(cluster.now, tags, () => {});
-      cluster.settle(node);
+      cluster.flush(node);
     });
   }
 
-  take(node: ClusterNode, how: "kill" | "leave"): void {
+  stop(node: ClusterNode, how: "kill" | "leave"): void {
     const { cluster } = this;
     if (how === "leave") {
       let left = false;
       node.serf.leave(cluster.now, () => {
         left = true;
       });
-      cluster.settle(node);
+      cluster.flush(node);
       while (!left) cluster.run(50);
     }
     cluster.crash(node);
   }
 
   /** Starts `name` at an unused address and joins it to the cluster. */
-  bringBack(name: string): ClusterNode {
+  restart(name: string): ClusterNode {
     const node = this.#add(name);
     this.#nodes.set(name, node);
-    this.cluster.join(node, this.#someoneBut(name));
+    this.cluster.join(node, this.#pickExcept(name));
     return node;
   }
 
-  #someoneBut(name: string): ClusterNode {
-    const others = this.live.filter(({ serf }) => serf.local.name !== name);
-    return others[randomIntBelow(this.#random, others.length)] as ClusterNode;
+  #pickExcept(name: string): ClusterNode {
+    const peers = this.live.filter(({ serf }) => serf.local.name !== name);
+    return peers[randomIntBelow(this.#random, peers.length)] as ClusterNode;
   }
 
   #add(name: string): ClusterNode {
@@ -117,7 +119,7 @@ class Churn {
   }
 }
 
-function holds(node: ClusterNode, { address, serf }: ClusterNode): boolean {
+function hasCurrentAddress(node: ClusterNode, { address, serf }: ClusterNode): boolean {
   const member = node.serf.members().find(({ name }) => name === serf.local.name);
   return member?.status === "alive" && formatAddress(member.address) === formatAddress(address);
 }
@@ -125,7 +127,11 @@ function holds(node: ClusterNode, { address, serf }: ClusterNode): boolean {
 /**
  * Returns the kinds of the events on `node` that report the restarted member at its new address.
  */
-function toldOf(node: ClusterNode, { address, serf }: ClusterNode, from: number): string[] {
+function eventsForAddress(
+  node: ClusterNode,
+  { address, serf }: ClusterNode,
+  from: number,
+): string[] {
   return node.events.slice(from).flatMap((event) => {
     if (event.kind !== "member-join" && event.kind !== "member-update") return [];
     const found = event.members.some(
@@ -149,44 +155,44 @@ describe("restarting at a new address under churn", () => {
         ] as (typeof departures)[0];
         const victim = churn.pick();
         const { name } = victim.serf.local;
-        churn.stir(name);
+        churn.scheduleChurn(name);
         cluster.run(seconds(1));
-        churn.take(victim, how);
+        churn.stop(victim, how);
         cluster.run(away);
-        const others = churn.live.filter((node) => node !== victim);
-        const before = new Map(others.map((node) => [node, node.events.length]));
+        const peers = churn.live.filter((node) => node !== victim);
+        const before = new Map(peers.map((node) => [node, node.events.length]));
         const since = cluster.now;
-        const back = churn.bringBack(name);
-        const waiting = new Set(others);
-        while (waiting.size > 0 && cluster.now < since + seconds(30)) {
+        const restarted = churn.restart(name);
+        const remaining = new Set(peers);
+        while (remaining.size > 0 && cluster.now < since + seconds(30)) {
           cluster.run(10);
-          for (const node of waiting) {
-            if (!holds(node, back)) continue;
-            waiting.delete(node);
-            acceptances.push(cluster.now - since);
+          for (const node of remaining) {
+            if (!hasCurrentAddress(node, restarted)) continue;
+            remaining.delete(node);
+            acceptanceTimes.push(cluster.now - since);
           }
         }
-        cluster.run(aftermath);
+        cluster.run(settleTime);
         const what = `round ${round}: ${how}, away ${away} ms`;
-        expect({ what, missed: [...waiting].map(({ serf }) => serf.local.name) }).toEqual({
+        expect({ what, missed: [...remaining].map(({ serf }) => serf.local.name) }).toEqual({
           what,
           missed: [],
         });
-        for (const node of others) {
-          const told = toldOf(node, back, before.get(node) ?? 0);
+        for (const node of peers) {
+          const told = eventsForAddress(node, restarted, before.get(node) ?? 0);
           const at = `${what}, told at ${node.serf.local.name}`;
           expect({ at, told: told.length }).toEqual({ at, told: 1 });
         }
         expect(churn.live.map(({ stopped }) => stopped)).toEqual(churn.live.map(() => undefined));
-        expect(back.up).toBe(true);
+        expect(restarted.up).toBe(true);
       }
     },
   );
 
   afterAll(() => {
-    const sorted = acceptances.toSorted((one, other) => one - other);
-    const quantile = (share: number): Millis =>
-      sorted[Math.min(sorted.length - 1, Math.floor(share * sorted.length))] as Millis;
+    const sorted = acceptanceTimes.toSorted((a, b) => a - b);
+    const quantile = (fraction: number): Millis =>
+      sorted[Math.min(sorted.length - 1, Math.floor(fraction * sorted.length))] as Millis;
     const [p50, p90, p99, last] = [0.5, 0.9, 0.99, 1].map(quantile);
     process.stdout.write(
       `accepted by ${sorted.length} members: p50 ${p50} ms, p90 ${p90} ms, p99 ${p99} ms, last ${last} ms (virtual)\n`,

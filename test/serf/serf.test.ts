@@ -5,21 +5,21 @@ import { seconds } from "../../src/base/units.js";
 import type { UserEvent } from "../../src/serf/events.js";
 import { profiles } from "../../src/swim/config.js";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
-import { LoneSerf } from "../support/lone-serf.js";
+import { SerfHarness } from "../support/lone-serf.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));
 
-function trio(seed = 1): [SerfCluster, ClusterNode, ClusterNode, ClusterNode] {
+function startThreeNodes(seed = 1): [SerfCluster, ClusterNode, ClusterNode, ClusterNode] {
   const cluster = new SerfCluster({ seed });
-  const [a, b, c] = cluster.addGroup(["a", "b", "c"]) as [ClusterNode, ClusterNode, ClusterNode];
+  const [a, b, c] = cluster.addJoined(["a", "b", "c"]) as [ClusterNode, ClusterNode, ClusterNode];
   return [cluster, a, b, c];
 }
 
 /** Creates a node whose gossip interval is so long that every broadcast times out. */
-function silentSerf(): LoneSerf {
+function createStalledSerf(): SerfHarness {
   const never = seconds(10_000);
-  return new LoneSerf({
+  return new SerfHarness({
     timing: { ...profiles.lan, gossipInterval: never, probeInterval: never },
   });
 }
@@ -29,10 +29,10 @@ describe("membership", () => {
     const cluster = new SerfCluster();
     const node = cluster.add("a");
     cluster.run(seconds(1) - 1);
-    expect(node.told).toEqual([]);
+    expect(node.memberEvents).toEqual([]);
     cluster.run(1);
-    expect(node.told).toEqual(["member-join a"]);
-    expect(node.log.at("info")).toEqual(["EventMemberJoin: a 10.0.0.1"]);
+    expect(node.memberEvents).toEqual(["member-join a"]);
+    expect(node.log.messagesAt("info")).toEqual(["EventMemberJoin: a 10.0.0.1"]);
     expect(node.serf.local).toMatchObject({
       name: "a",
       status: "alive",
@@ -42,14 +42,14 @@ describe("membership", () => {
   });
 
   test("converges after nodes join", () => {
-    const [, a, b, c] = trio();
+    const [, a, b, c] = startThreeNodes();
     for (const node of [a, b, c]) {
       expect(node.view).toEqual({ a: "alive", b: "alive", c: "alive" });
-      expect(node.log.at("info").filter((line) => line.startsWith("EventMemberJoin"))).toHaveLength(
-        3,
-      );
+      expect(
+        node.log.messagesAt("info").filter((line) => line.startsWith("EventMemberJoin")),
+      ).toHaveLength(3);
     }
-    expect(a.told).toEqual(["member-join a b c"]);
+    expect(a.memberEvents).toEqual(["member-join a b c"]);
   });
 
   test("reports the failure and changes nothing if a join reaches no node", () => {
@@ -58,14 +58,14 @@ describe("membership", () => {
     const results: unknown[] = [];
     const address = { ip: Uint8Array.of(10, 0, 0, 99), port: 7946 };
     node.serf.join(0, [address], false, (result) => results.push(result));
-    cluster.settle(node);
+    cluster.flush(node);
     cluster.run(seconds(20));
     expect(results).toMatchObject([{ contacted: 0, failures: [{ address }] }]);
     expect(node.serf.stats()).toMatchObject({ members: 1, memberTime: 1, intentQueue: 0 });
   });
 
   test("reports stats for the info command", () => {
-    const [cluster, a, b] = trio();
+    const [cluster, a, b] = startThreeNodes();
     cluster.crash(b);
     cluster.run(seconds(30));
     expect(a.serf.stats()).toEqual({
@@ -86,19 +86,22 @@ describe("membership", () => {
 
   test("is deterministic for a given random seed", () => {
     const history = (seed: number): unknown => {
-      const [cluster, a, b, c] = trio(seed);
+      const [cluster, a, b, c] = startThreeNodes(seed);
       cluster.crash(c);
       a.serf.userEvent(cluster.now, "deploy", text("v1"), false);
-      cluster.settle(a);
+      cluster.flush(a);
       cluster.run(seconds(30));
-      return [a, b].map(({ sent, told }) => [told, sent.map(({ payload }) => [...payload])]);
+      return [a, b].map(({ sent, memberEvents }) => [
+        memberEvents,
+        sent.map(({ payload }) => [...payload]),
+      ]);
     };
     expect(history(7)).toEqual(history(7));
     expect(history(7)).not.toEqual(history(8));
   });
 
   test("updates coordinates from probes and drops them when a member is pruned", () => {
-    const [cluster, a, b] = trio();
+    const [cluster, a, b] = startThreeNodes();
     cluster.run(seconds(30));
     expect(a.serf.rtt("a", "b")).toBeGreaterThan(0);
     expect(a.serf.rtt("a", "b")).toBeLessThan(50);
@@ -113,32 +116,32 @@ describe("membership", () => {
 
 describe("graceful leave", () => {
   test("marks the node as left on all members", () => {
-    const [cluster, a, b, c] = trio();
+    const [cluster, a, b, c] = startThreeNodes();
     let left = false;
     c.serf.leave(cluster.now, () => {
       left = true;
     });
-    cluster.settle(c);
+    cluster.flush(c);
     expect(c.serf.state).toBe("leaving");
     cluster.run(seconds(4));
     expect(left).toBe(true);
     expect(c.serf.state).toBe("left");
     expect(a.view).toEqual({ a: "alive", b: "alive", c: "left" });
     expect(b.view).toEqual(a.view);
-    expect(a.told.at(-1)).toBe("member-leave c");
-    expect(a.log.at("info").at(-1)).toBe("EventMemberLeave: c 10.0.0.3");
+    expect(a.memberEvents.at(-1)).toBe("member-leave c");
+    expect(a.log.messagesAt("info").at(-1)).toBe("EventMemberLeave: c 10.0.0.3");
   });
 
   test("emits the local member-leave event before the leave completes", () => {
-    const [cluster, , , c] = trio();
-    let told: string[] = [];
+    const [cluster, , , c] = startThreeNodes();
+    let emitted: string[] = [];
     c.serf.leave(cluster.now, () => {
-      cluster.settle(c);
-      told = [...c.told];
+      cluster.flush(c);
+      emitted = [...c.memberEvents];
     });
-    cluster.settle(c);
+    cluster.flush(c);
     cluster.run(seconds(4));
-    expect(told.at(-1)).toBe("member-leave c");
+    expect(emitted.at(-1)).toBe("member-leave c");
   });
 
   test("completes after leavePropagateDelay if there are no peers", () => {
@@ -148,15 +151,15 @@ describe("graceful leave", () => {
     node.serf.leave(0, () => {
       left = cluster.now;
     });
-    cluster.settle(node);
+    cluster.flush(node);
     cluster.run(seconds(10));
     // A driver timer takes at least a millisecond, even if it is already due.
     expect(left).toBe(1 + seconds(1));
   });
 
   test("completes a leave while the node is partitioned", () => {
-    const [cluster, , , c] = trio();
-    cluster.silence(c);
+    const [cluster, , , c] = startThreeNodes();
+    cluster.isolate(c);
     let left = false;
     // Wait until the node considers all peers failed, so that it gossips nothing.
     cluster.run(seconds(60));
@@ -164,21 +167,21 @@ describe("graceful leave", () => {
     c.serf.leave(cluster.now, () => {
       left = true;
     });
-    cluster.settle(c);
+    cluster.flush(c);
     cluster.run(seconds(12));
     expect(left).toBe(true);
   });
 
   test("waits at most two broadcast timeouts and logs a warning for each", () => {
-    const lone = silentSerf();
-    lone.meet("peer", 2);
+    const local = createStalledSerf();
+    local.receiveAlive("peer", 2);
     let left: number | undefined;
-    lone.serf.leave(lone.cluster.now, () => {
-      left = lone.cluster.now;
+    local.serf.leave(local.cluster.now, () => {
+      left = local.cluster.now;
     });
-    lone.cluster.settle(lone.node);
-    lone.run(seconds(30));
-    expect(lone.node.log.at("warn")).toEqual([
+    local.cluster.flush(local.node);
+    local.run(seconds(30));
+    expect(local.node.log.messagesAt("warn")).toEqual([
       "timeout while waiting for graceful leave",
       "timeout waiting for leave broadcast",
     ]);
@@ -186,26 +189,26 @@ describe("graceful leave", () => {
   });
 
   test("does not cancel a leave when an earlier join completes", () => {
-    const [cluster, a, b] = trio();
+    const [cluster, a, b] = startThreeNodes();
     const c = cluster.add("late");
-    const nobody = { ip: Uint8Array.of(10, 0, 0, 99), port: 7946 };
-    const targets = [a.address, nobody];
+    const unreachable = { ip: Uint8Array.of(10, 0, 0, 99), port: 7946 };
+    const targets = [a.address, unreachable];
     c.serf.join(cluster.now, targets, false, () => {});
-    cluster.settle(c);
+    cluster.flush(c);
     // One round trip to connect and one for the push/pull.
     cluster.run(4);
     expect(c.serf.stats()).toMatchObject({ members: 4, memberTime: 2 });
     c.serf.leave(cluster.now, () => {});
-    cluster.settle(c);
+    cluster.flush(c);
     cluster.run(seconds(5));
     expect(c.serf.stats().memberTime).toBe(3);
     expect([a, b].map(({ view }) => view.late)).toEqual(["left", "left"]);
   });
 
   test("rejects a second leave or a join while leaving", () => {
-    const [cluster, , , c] = trio();
+    const [cluster, , , c] = startThreeNodes();
     c.serf.leave(cluster.now, () => {});
-    cluster.settle(c);
+    cluster.flush(c);
     expect(() => c.serf.leave(cluster.now, () => {})).toThrow(
       new OperatorError("Leave already in progress"),
     );
@@ -213,21 +216,21 @@ describe("graceful leave", () => {
       new OperatorError("Serf can't Join after Leave or Shutdown"),
     );
     cluster.run(seconds(4));
-    let again = false;
+    let secondLeaveDone = false;
     c.serf.leave(cluster.now, () => {
-      again = true;
+      secondLeaveDone = true;
     });
-    expect(again).toBe(true);
+    expect(secondLeaveDone).toBe(true);
   });
 
   test("emits a join with the new address when a left node rejoins elsewhere", () => {
-    const [cluster, a, , c] = trio();
+    const [cluster, a, , c] = startThreeNodes();
     c.serf.leave(cluster.now, () => {});
-    cluster.settle(c);
+    cluster.flush(c);
     cluster.run(seconds(1));
     cluster.crash(c);
-    const again = cluster.add("c", { host: 77 });
-    cluster.join(again, a);
+    const restarted = cluster.add("c", { host: 77 });
+    cluster.join(restarted, a);
     cluster.run(seconds(5));
     expect(a.serf.members().map(({ address }) => formatAddress(address))).toContain(
       "10.0.0.77:7946",
@@ -242,36 +245,36 @@ describe("graceful leave", () => {
 
 describe("failure", () => {
   test("marks a crashed node as failed, and as alive again after it restarts", () => {
-    const [cluster, a, , c] = trio();
+    const [cluster, a, , c] = startThreeNodes();
     cluster.crash(c);
     cluster.run(seconds(20));
     expect(a.view).toEqual({ a: "alive", b: "alive", c: "failed" });
-    expect(a.told.at(-1)).toBe("member-failed c");
-    expect(a.log.at("info")).toContain("EventMemberFailed: c 10.0.0.3");
-    const again = cluster.add("c", { host: 3 });
-    cluster.join(again, a);
+    expect(a.memberEvents.at(-1)).toBe("member-failed c");
+    expect(a.log.messagesAt("info")).toContain("EventMemberFailed: c 10.0.0.3");
+    const restarted = cluster.add("c", { host: 3 });
+    cluster.join(restarted, a);
     cluster.run(seconds(5));
     expect(a.view).toEqual({ a: "alive", b: "alive", c: "alive" });
-    expect(a.told.at(-1)).toBe("member-join c");
+    expect(a.memberEvents.at(-1)).toBe("member-join c");
     expect(a.serf.counters.flaps).toBe(1);
   });
 
   test("reconnects automatically to a member that was partitioned for minutes", () => {
-    const [cluster, a, b, c] = trio();
-    cluster.silence(c);
+    const [cluster, a, b, c] = startThreeNodes();
+    cluster.isolate(c);
     cluster.run(seconds(120));
     expect(a.view).toEqual({ a: "alive", b: "alive", c: "failed" });
     cluster.heal(c);
     cluster.run(seconds(180));
     for (const node of [a, b, c]) expect(node.view).toEqual({ a: "alive", b: "alive", c: "alive" });
-    const attempts = [a, b, c].flatMap(({ log }) => log.at("info"));
+    const attempts = [a, b, c].flatMap(({ log }) => log.messagesAt("info"));
     expect(
       attempts.some((line) => /^attempting reconnect to [abc] 10\.0\.0\.\d:7946$/.test(line)),
     ).toBe(true);
   });
 
   test("makes no reconnect attempts if no member has failed", () => {
-    const [cluster, a] = trio();
+    const [cluster, a] = startThreeNodes();
     cluster.run(seconds(120));
     expect(a.log.lines.filter(({ message }) => message.includes("reconnect"))).toEqual([]);
   });
@@ -286,17 +289,17 @@ describe("rejoining", () => {
       for (const leaves of [true, false]) {
         for (let seed = 1; seed <= 3; seed += 1) {
           const cluster = new SerfCluster({ seed });
-          const group = cluster.addGroup(["a", "b", "c", "d", "e", "f", "g", "h"]);
-          const [first, , gone] = group as [ClusterNode, ClusterNode, ClusterNode];
+          const nodes = cluster.addJoined(["a", "b", "c", "d", "e", "f", "g", "h"]);
+          const [first, , departed] = nodes as [ClusterNode, ClusterNode, ClusterNode];
           cluster.run(seconds(30));
-          if (leaves) gone.serf.leave(cluster.now, () => {});
-          cluster.settle(gone);
+          if (leaves) departed.serf.leave(cluster.now, () => {});
+          cluster.flush(departed);
           cluster.run(seconds(2));
-          cluster.crash(gone);
+          cluster.crash(departed);
           cluster.run(seconds(gap));
-          const back = cluster.add("c", { host: 3 });
-          cluster.join(back, first);
-          const all = [back, ...group.filter((node) => node !== gone)];
+          const restarted = cluster.add("c", { host: 3 });
+          cluster.join(restarted, first);
+          const all = [restarted, ...nodes.filter((node) => node !== departed)];
           // Gossip may miss a member in such a small cluster. A push/pull repairs that within two
           // intervals.
           cluster.run(seconds(65));
@@ -311,60 +314,60 @@ describe("force-leave", () => {
   const forceLeave = (cluster: SerfCluster, node: ClusterNode, name: string, prune = false) => {
     const results: (string | undefined)[] = [];
     node.serf.forceLeave(cluster.now, name, prune, (error) => results.push(error));
-    cluster.settle(node);
+    cluster.flush(node);
     cluster.run(seconds(3));
     return results;
   };
 
   test("notifies the only peer of its force-leave so that it can refute", () => {
     const cluster = new SerfCluster();
-    const [a, b] = cluster.addGroup(["a", "b"]) as [ClusterNode, ClusterNode];
+    const [a, b] = cluster.addJoined(["a", "b"]) as [ClusterNode, ClusterNode];
     forceLeave(cluster, a, "b");
     expect(a.view).toEqual({ a: "alive", b: "alive" });
     expect(b.view).toEqual({ a: "alive", b: "alive" });
-    expect(b.log.at("debug")).toContain("Refuting an older leave intent");
+    expect(b.log.messagesAt("debug")).toContain("Refuting an older leave intent");
   });
 
   test("marks a failed member as left on all nodes", () => {
-    const [cluster, a, b, c] = trio();
+    const [cluster, a, b, c] = startThreeNodes();
     cluster.crash(c);
     cluster.run(seconds(20));
     expect(forceLeave(cluster, a, "c")).toEqual([undefined]);
     for (const node of [a, b]) {
       expect(node.view).toMatchObject({ c: "left" });
-      expect(node.told.at(-1)).toBe("member-leave c");
-      expect(node.log.at("info")).toContain("EventMemberLeave (forced): c 10.0.0.3");
+      expect(node.memberEvents.at(-1)).toBe("member-leave c");
+      expect(node.log.messagesAt("info")).toContain("EventMemberLeave (forced): c 10.0.0.3");
     }
   });
 
   test("removes a failed member from all nodes when pruning", () => {
-    const [cluster, a, b, c] = trio();
+    const [cluster, a, b, c] = startThreeNodes();
     cluster.crash(c);
     cluster.run(seconds(20));
     expect(forceLeave(cluster, a, "c", true)).toEqual([undefined]);
     for (const node of [a, b]) {
       expect(node.view).toEqual({ a: "alive", b: "alive" });
-      expect(node.told.at(-1)).toBe("member-reap c");
+      expect(node.memberEvents.at(-1)).toBe("member-reap c");
     }
   });
 
   test("keeps an alive member that refutes the force-leave", () => {
-    const [cluster, a, b, c] = trio();
+    const [cluster, a, b, c] = startThreeNodes();
     expect(forceLeave(cluster, a, "c")).toEqual([undefined]);
     for (const node of [a, b, c]) expect(node.view).toMatchObject({ c: "alive" });
-    expect(c.log.at("debug")).toContain("Refuting an older leave intent");
+    expect(c.log.messagesAt("debug")).toContain("Refuting an older leave intent");
   });
 
   test("does not prune an alive member that refutes", () => {
-    const [cluster, a, b, c] = trio();
+    const [cluster, a, b, c] = startThreeNodes();
     forceLeave(cluster, a, "c", true);
     cluster.run(seconds(30));
     for (const node of [a, b, c]) expect(node.view).toMatchObject({ c: "alive" });
-    expect(a.told.join(" ")).not.toContain("member-reap");
+    expect(a.memberEvents.join(" ")).not.toContain("member-reap");
   });
 
   test("succeeds for an unknown member", () => {
-    const [cluster, a, b] = trio();
+    const [cluster, a, b] = startThreeNodes();
     expect(forceLeave(cluster, a, "nobody")).toEqual([undefined]);
     expect(b.view).toEqual({ a: "alive", b: "alive", c: "alive" });
   });
@@ -376,33 +379,33 @@ describe("force-leave", () => {
   });
 
   test("reports an error if the broadcast times out", () => {
-    const lone = silentSerf();
-    lone.meet("peer", 2);
+    const local = createStalledSerf();
+    local.receiveAlive("peer", 2);
     const results: (string | undefined)[] = [];
-    lone.serf.forceLeave(lone.cluster.now, "x", false, (error) => results.push(error));
-    lone.cluster.settle(lone.node);
-    lone.run(seconds(10));
+    local.serf.forceLeave(local.cluster.now, "x", false, (error) => results.push(error));
+    local.cluster.flush(local.node);
+    local.run(seconds(10));
     expect(results).toEqual(["timed out broadcasting node removal"]);
   });
 });
 
 describe("tags", () => {
   test("propagates a tag change and emits member-update on all nodes", () => {
-    const [cluster, a, b, c] = trio();
+    const [cluster, a, b, c] = startThreeNodes();
     const results: (string | undefined)[] = [];
     c.serf.setTags(cluster.now, new Map([["role", "db"]]), (error) => results.push(error));
-    cluster.settle(c);
+    cluster.flush(c);
     cluster.run(seconds(5));
     expect(results).toEqual([undefined]);
     for (const node of [a, b, c]) {
       expect(node.serf.members().at(-1)?.tags).toEqual(new Map([["role", "db"]]));
-      expect(node.told.at(-1)).toBe("member-update c");
-      expect(node.log.at("info").at(-1)).toBe("EventMemberUpdate: c");
+      expect(node.memberEvents.at(-1)).toBe("member-update c");
+      expect(node.log.messagesAt("info").at(-1)).toBe("EventMemberUpdate: c");
     }
   });
 
   test("rejects oversized tags and keeps the old ones", () => {
-    const [cluster, , , c] = trio();
+    const [cluster, , , c] = startThreeNodes();
     expect(() => c.serf.setTags(cluster.now, new Map([["k", "v".repeat(512)]]), () => {})).toThrow(
       new OperatorError("Encoded length of tags exceeds limit of 512 bytes"),
     );
@@ -428,24 +431,24 @@ describe("tags", () => {
 });
 
 describe("user events in a cluster", () => {
-  const eventsOf = ({ events }: ClusterNode): string[] =>
+  const userEventNames = ({ events }: ClusterNode): string[] =>
     events.filter((event): event is UserEvent => event.kind === "user").map(({ name }) => name);
 
   test.for([1, 2, 3, 4, 5])(
     "delivers each event exactly once to every member under packet loss (SEED=%i)",
     (seed) => {
       const cluster = new SerfCluster({ seed, loss: 0.2 });
-      const nodes = cluster.addGroup(["a", "b", "c", "d", "e"]);
+      const nodes = cluster.addJoined(["a", "b", "c", "d", "e"]);
       cluster.run(seconds(60));
       for (let count = 0; count < 10; count += 1) {
         const node = nodes[count % nodes.length] as ClusterNode;
         node.serf.userEvent(cluster.now, `e${count}`, text("x"), false);
-        cluster.settle(node);
+        cluster.flush(node);
         cluster.run(seconds(1));
       }
       cluster.run(seconds(90));
       for (const node of nodes) {
-        expect(eventsOf(node).sort()).toEqual(
+        expect(userEventNames(node).sort()).toEqual(
           Array.from({ length: 10 }, (_, count) => `e${count}`),
         );
       }
@@ -456,28 +459,28 @@ describe("user events in a cluster", () => {
     { replay: false, told: ["after"] },
     { replay: true, told: ["before", "after"] },
   ])("with replay=$replay, delivers $told to a joining member", ({ replay, told }) => {
-    const [cluster, a] = trio();
+    const [cluster, a] = startThreeNodes();
     a.serf.userEvent(cluster.now, "before", text("x"), false);
-    cluster.settle(a);
+    cluster.flush(a);
     cluster.run(seconds(5));
     const late = cluster.add("late");
     cluster.join(late, a, replay);
     cluster.run(seconds(2));
     a.serf.userEvent(cluster.now, "after", text("x"), false);
-    cluster.settle(a);
+    cluster.flush(a);
     cluster.run(seconds(60));
-    expect(eventsOf(late)).toEqual(told);
+    expect(userEventNames(late)).toEqual(told);
   });
 });
 
 test("replays past events on a join that follows a failed join without replay", () => {
-  const [cluster, a] = trio();
+  const [cluster, a] = startThreeNodes();
   a.serf.userEvent(cluster.now, "before", text("x"), false);
-  cluster.settle(a);
+  cluster.flush(a);
   const late = cluster.add("late");
-  const nowhere = { ip: Uint8Array.of(10, 0, 0, 99), port: 7946 };
-  late.serf.join(cluster.now, [nowhere], false, () => {});
-  cluster.settle(late);
+  const unreachable = { ip: Uint8Array.of(10, 0, 0, 99), port: 7946 };
+  late.serf.join(cluster.now, [unreachable], false, () => {});
+  cluster.flush(late);
   cluster.run(seconds(20));
   cluster.join(late, a, true);
   cluster.run(seconds(2));
@@ -485,7 +488,7 @@ test("replays past events on a join that follows a failed join without replay", 
 });
 
 test("sends direct and relayed acks from every member for a gossiped query", () => {
-  const [cluster, a, b, c] = trio();
+  const [cluster, a, b, c] = startThreeNodes();
   const query = encodeSerfMessage({
     kind: "query",
     ltime: 1,
@@ -500,7 +503,7 @@ test("sends direct and relayed acks from every member for a gossiped query", () 
     payload: undefined,
   });
   b.serf.receivePacket(cluster.now, a.address, Uint8Array.from([8, ...query]));
-  cluster.settle(b);
+  cluster.flush(b);
   cluster.run(seconds(2));
   // b receives the query first and gossips it. Each node sends one direct ack and two relayed ones.
   const late = a.log.lines.filter(({ message }) => message === "reply for non-running query");

@@ -2,77 +2,77 @@ import { expect, test } from "vitest";
 import { formatSnapshotRecord } from "../../src/serf/snapshot.js";
 import { profiles } from "../../src/swim/config.js";
 import { encodeFilter } from "../../src/wire/serf-codec.js";
-import { LoneSerf, peerAddress, remoteState } from "../support/lone-serf.js";
+import { peerAddress, remoteState, SerfHarness } from "../support/lone-serf.js";
 import { emptySnapshot } from "../support/serf-cluster.js";
 
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));
 
 /** Returns the snapshot lines recorded since the last call. */
-function takeLines({ node }: LoneSerf): string[] {
+function takeLines({ node }: SerfHarness): string[] {
   return node.records.splice(0).map((record) => formatSnapshotRecord(record)?.trimEnd() ?? "");
 }
 
-function recording(): LoneSerf {
-  const lone = new LoneSerf({ snapshot: emptySnapshot });
-  expect(takeLines(lone)).toEqual(["alive: self 10.0.0.1:7946"]);
-  return lone;
+function startRecording(): SerfHarness {
+  const local = new SerfHarness({ snapshot: emptySnapshot });
+  expect(takeLines(local)).toEqual(["alive: self 10.0.0.1:7946"]);
+  return local;
 }
 
 test("records nothing if snapshots are disabled", () => {
-  const lone = new LoneSerf();
-  lone.meet("a", 1);
-  lone.hear({ kind: "join", ltime: 7, node: "a" });
-  lone.serf.userEvent(lone.cluster.now, "deploy", text(""), false);
-  lone.run(1_000);
-  lone.serf.leave(lone.cluster.now, () => {});
-  lone.run(10_000);
-  expect(takeLines(lone)).toEqual([]);
+  const local = new SerfHarness();
+  local.receiveAlive("a", 1);
+  local.receiveSerf({ kind: "join", ltime: 7, node: "a" });
+  local.serf.userEvent(local.cluster.now, "deploy", text(""), false);
+  local.run(1_000);
+  local.serf.leave(local.cluster.now, () => {});
+  local.run(10_000);
+  expect(takeLines(local)).toEqual([]);
 });
 
 test("records joins, failures and leaves immediately", () => {
-  const lone = recording();
-  lone.meet("a b", 1);
-  expect(takeLines(lone)).toEqual(["alive: a b 10.0.1.1:7946"]);
-  lone.lose("a b");
-  expect(takeLines(lone)).toEqual(["not-alive: a b"]);
-  lone.meet("a b", 1, { incarnation: 2 });
-  lone.hear({ kind: "leave", ltime: 9, node: "a b", prune: false });
-  lone.lose("a b", { incarnation: 2, from: "a b" });
-  expect(takeLines(lone)).toEqual(["alive: a b 10.0.1.1:7946", "not-alive: a b", "clock: 9"]);
+  const local = startRecording();
+  local.receiveAlive("a b", 1);
+  expect(takeLines(local)).toEqual(["alive: a b 10.0.1.1:7946"]);
+  local.receiveDead("a b");
+  expect(takeLines(local)).toEqual(["not-alive: a b"]);
+  local.receiveAlive("a b", 1, { incarnation: 2 });
+  local.receiveSerf({ kind: "leave", ltime: 9, node: "a b", prune: false });
+  local.receiveDead("a b", { incarnation: 2, from: "a b" });
+  expect(takeLines(local)).toEqual(["alive: a b 10.0.1.1:7946", "not-alive: a b", "clock: 9"]);
 });
 
 test("does not record reaps or tag updates", () => {
-  const lone = recording();
-  lone.meet("a", 1);
-  lone.lose("a");
-  takeLines(lone);
-  lone.serf.forceLeave(lone.cluster.now, "a", true, () => {});
-  lone.cluster.settle(lone.node);
-  expect(lone.serf.members().map(({ name }) => name)).toEqual(["self"]);
-  lone.meet("b", 2);
-  lone.meet("b", 2, { incarnation: 2, tags: { role: "web" } });
-  lone.run(1_000);
-  expect(takeLines(lone)).toEqual(["not-alive: a", "clock: 1", "alive: b 10.0.1.2:7946"]);
+  const local = startRecording();
+  local.receiveAlive("a", 1);
+  local.receiveDead("a");
+  takeLines(local);
+  local.serf.forceLeave(local.cluster.now, "a", true, () => {});
+  local.cluster.flush(local.node);
+  expect(local.serf.members().map(({ name }) => name)).toEqual(["self"]);
+  local.receiveAlive("b", 2);
+  local.receiveAlive("b", 2, { incarnation: 2, tags: { role: "web" } });
+  local.run(1_000);
+  expect(takeLines(local)).toEqual(["not-alive: a", "clock: 1", "alive: b 10.0.1.2:7946"]);
 });
 
 test("records a member that is pruned while leaving as not-alive", () => {
   // Disable probes so that the member stays alive until it is pruned.
   const timing = { ...profiles.lan, probeInterval: 1_000_000 };
-  const lone = new LoneSerf({ snapshot: emptySnapshot, timing });
-  lone.meet("a", 1);
-  lone.hear({ kind: "leave", ltime: 9, node: "a", prune: true });
-  takeLines(lone);
-  lone.run(10_000);
-  expect(lone.serf.members().map(({ name }) => name)).toEqual(["self"]);
-  expect(takeLines(lone)).toContain("not-alive: a");
+  const local = new SerfHarness({ snapshot: emptySnapshot, timing });
+  local.receiveAlive("a", 1);
+  local.receiveSerf({ kind: "leave", ltime: 9, node: "a", prune: true });
+  takeLines(local);
+  local.run(10_000);
+  expect(local.serf.members().map(({ name }) => name)).toEqual(["self"]);
+  expect(takeLines(local)).toContain("not-alive: a");
 });
 
 test("records a member's new address, unlike Serf", () => {
-  const lone = recording();
-  lone.meet("a", 1);
-  lone.meet("a", 2, { incarnation: 2 });
-  lone.run(2_000);
-  expect(takeLines(lone)).toEqual([
+  const local = startRecording();
+  local.receiveAlive("a", 1);
+  local.receiveAlive("a", 2, { incarnation: 2 });
+  local.run(2_000);
+  expect(takeLines(local)).toEqual([
     "alive: a 10.0.1.1:7946",
     "not-alive: a",
     "alive: a 10.0.1.2:7946",
@@ -80,27 +80,27 @@ test("records a member's new address, unlike Serf", () => {
 });
 
 test("records the last witnessed member time once, within 500 ms", () => {
-  const lone = recording();
-  lone.hear({ kind: "join", ltime: 41, node: "x" });
-  expect(takeLines(lone)).toEqual([]);
-  lone.run(500);
-  expect(takeLines(lone)).toEqual(["clock: 41"]);
-  lone.run(5_000);
-  expect(takeLines(lone)).toEqual([]);
+  const local = startRecording();
+  local.receiveSerf({ kind: "join", ltime: 41, node: "x" });
+  expect(takeLines(local)).toEqual([]);
+  local.run(500);
+  expect(takeLines(local)).toEqual(["clock: 41"]);
+  local.run(5_000);
+  expect(takeLines(local)).toEqual([]);
 });
 
 test("records the event clock before coalescing, and only when it advances", () => {
-  const lone = recording();
+  const local = startRecording();
   const event = { kind: "user-event", name: "deploy", payload: text("x"), coalesce: true } as const;
-  lone.hear({ ...event, ltime: 5 });
-  lone.hear({ ...event, ltime: 5 });
-  lone.hear({ ...event, ltime: 3 });
-  expect(lone.node.events).toEqual([]);
-  expect(takeLines(lone)).toEqual(["event-clock: 5"]);
+  local.receiveSerf({ ...event, ltime: 5 });
+  local.receiveSerf({ ...event, ltime: 5 });
+  local.receiveSerf({ ...event, ltime: 3 });
+  expect(local.node.events).toEqual([]);
+  expect(takeLines(local)).toEqual(["event-clock: 5"]);
 });
 
 test("records the query clock for matching queries, including internal ones", () => {
-  const lone = recording();
+  const local = startRecording();
   const query = {
     kind: "query",
     id: 1,
@@ -113,47 +113,53 @@ test("records the query clock for matching queries, including internal ones", ()
     name: "load",
     payload: undefined,
   } as const;
-  lone.hear({ ...query, ltime: 4 });
-  lone.hear({ ...query, ltime: 6, name: "_serf_ping" });
-  const others = [encodeFilter({ kind: "nodes", nodes: ["other"] })];
-  lone.hear({ ...query, ltime: 8, filters: others });
-  expect(takeLines(lone)).toEqual(["query-clock: 4", "query-clock: 6"]);
+  local.receiveSerf({ ...query, ltime: 4 });
+  local.receiveSerf({ ...query, ltime: 6, name: "_serf_ping" });
+  const nonMatchingFilters = [encodeFilter({ kind: "nodes", nodes: ["other"] })];
+  local.receiveSerf({ ...query, ltime: 8, filters: nonMatchingFilters });
+  expect(takeLines(local)).toEqual(["query-clock: 4", "query-clock: 6"]);
 });
 
 test("records only the member clock after a leave record", () => {
-  const lone = recording();
-  lone.meet("a", 1);
-  takeLines(lone);
-  lone.serf.leave(lone.cluster.now, () => {});
-  lone.cluster.settle(lone.node);
-  expect(takeLines(lone)).toEqual(["leave"]);
-  lone.lose("a");
-  lone.meet("b", 2);
-  lone.hear({ kind: "user-event", ltime: 9, name: "x", payload: undefined, coalesce: false });
-  lone.run(10_000);
-  expect(lone.serf.state).toBe("left");
-  expect(takeLines(lone)).toEqual(["clock: 1"]);
+  const local = startRecording();
+  local.receiveAlive("a", 1);
+  takeLines(local);
+  local.serf.leave(local.cluster.now, () => {});
+  local.cluster.flush(local.node);
+  expect(takeLines(local)).toEqual(["leave"]);
+  local.receiveDead("a");
+  local.receiveAlive("b", 2);
+  local.receiveSerf({
+    kind: "user-event",
+    ltime: 9,
+    name: "x",
+    payload: undefined,
+    coalesce: false,
+  });
+  local.run(10_000);
+  expect(local.serf.state).toBe("left");
+  expect(takeLines(local)).toEqual(["clock: 1"]);
 });
 
 test("delivers only user events that are newer than the snapshot", () => {
   const snapshot = { alive: new Map(), clock: 12, eventClock: 7, queryClock: 3 };
-  const lone = new LoneSerf({ snapshot });
-  expect(lone.serf.stats()).toMatchObject({ memberTime: 13, eventTime: 8, queryTime: 4 });
+  const local = new SerfHarness({ snapshot });
+  expect(local.serf.stats()).toMatchObject({ memberTime: 13, eventTime: 8, queryTime: 4 });
   const named = (name: string) => [{ name, payload: undefined }];
   const events = [
     { ltime: 6, events: named("old") },
     { ltime: 7, events: named("last") },
     { ltime: 8, events: named("new") },
   ];
-  lone.exchange(remoteState({ eventLtime: 9, events }), true);
-  expect(lone.node.events).toMatchObject([{ kind: "user", ltime: 8, name: "new" }]);
-  lone.run(1_000);
-  expect(takeLines(lone)).toEqual(["alive: self 10.0.0.1:7946", "event-clock: 8"]);
+  local.pushPull(remoteState({ eventLtime: 9, events }), true);
+  expect(local.node.events).toMatchObject([{ kind: "user", ltime: 8, name: "new" }]);
+  local.run(1_000);
+  expect(takeLines(local)).toEqual(["alive: self 10.0.0.1:7946", "event-clock: 8"]);
 });
 
 test("neither delivers nor rebroadcasts a query that the snapshot has already seen", () => {
   const snapshot = { ...emptySnapshot, queryClock: 3 };
-  const lone = new LoneSerf({ snapshot });
+  const local = new SerfHarness({ snapshot });
   const query = {
     kind: "query",
     id: 1,
@@ -166,9 +172,9 @@ test("neither delivers nor rebroadcasts a query that the snapshot has already se
     name: "load",
     payload: undefined,
   } as const;
-  lone.hear({ ...query, ltime: 3 });
-  expect(lone.node.events).toEqual([]);
-  expect(lone.serf.stats().queryQueue).toBe(0);
-  lone.hear({ ...query, ltime: 4 });
-  expect(lone.node.events).toMatchObject([{ kind: "query", ltime: 4 }]);
+  local.receiveSerf({ ...query, ltime: 3 });
+  expect(local.node.events).toEqual([]);
+  expect(local.serf.stats().queryQueue).toBe(0);
+  local.receiveSerf({ ...query, ltime: 4 });
+  expect(local.node.events).toMatchObject([{ kind: "query", ltime: 4 }]);
 });

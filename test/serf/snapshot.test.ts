@@ -11,7 +11,7 @@ import {
   type SnapshotRecord,
 } from "../../src/serf/snapshot.js";
 import { toSnapshotRecord } from "../../src/serf/snapshot-recorder.js";
-import { memberOf } from "../support/members.js";
+import { makeSerfMember } from "../support/members.js";
 
 const recorded = JSON.parse(
   readFileSync(new URL("../fixtures/vectors/snapshot.json", import.meta.url), "utf8"),
@@ -108,7 +108,7 @@ test.for([
   { kind: "member-update", line: undefined },
   { kind: "member-reap", line: undefined },
 ] as const)("formats $kind as $line", ({ kind, line }) => {
-  const record = toSnapshotRecord(kind, memberOf("a"));
+  const record = toSnapshotRecord(kind, makeSerfMember("a"));
   expect(record && formatSnapshotRecord(record)).toBe(line);
 });
 
@@ -116,7 +116,7 @@ test("does not write a name that contains a newline", () => {
   const name = "a\nleave";
   expect(formatSnapshotRecord({ kind: "not-alive", name })).toBeUndefined();
   expect(
-    formatSnapshotRecord({ kind: "alive", name, address: memberOf("a").address }),
+    formatSnapshotRecord({ kind: "alive", name, address: makeSerfMember("a").address }),
   ).toBeUndefined();
 });
 
@@ -142,10 +142,10 @@ const record: fc.Arbitrary<SnapshotRecord> = fc.oneof(
 
 test("round-trips any record", () => {
   fc.assert(
-    fc.property(record, (one) => {
-      const line = formatSnapshotRecord(one);
+    fc.property(record, (entry) => {
+      const line = formatSnapshotRecord(entry);
       expect(line?.endsWith("\n")).toBe(true);
-      expect(parseSnapshotRecord(line?.slice(0, -1) ?? "")).toEqual(one);
+      expect(parseSnapshotRecord(line?.slice(0, -1) ?? "")).toEqual(entry);
     }),
   );
 });
@@ -153,7 +153,7 @@ test("round-trips any record", () => {
 test("replays a compacted snapshot to the same state", () => {
   fc.assert(
     fc.property(fc.array(record), (records) => {
-      const text = records.map((one) => formatSnapshotRecord(one)).join("");
+      const text = records.map((entry) => formatSnapshotRecord(entry)).join("");
       const state = replaySnapshot(text, false);
       expect(replaySnapshot(compactSnapshot(state), false)).toEqual(state);
     }),

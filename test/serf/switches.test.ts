@@ -1,25 +1,25 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
 import { validateNodeName } from "../../src/swim/member.js";
-import { LoneSerf, peerAddress } from "../support/lone-serf.js";
+import { peerAddress, SerfHarness } from "../support/lone-serf.js";
 import { type ClusterNode, SerfCluster } from "../support/serf-cluster.js";
 
 test("neither sends nor processes coordinates if they are disabled", () => {
-  const lone = new LoneSerf({ coordinates: false });
-  lone.takeSent();
+  const local = new SerfHarness({ coordinates: false });
+  local.takeSent();
   const { ip: sourceIp, port: sourcePort } = peerAddress(2);
   const ping = { kind: "ping", seq: 7, node: "self", sourceNode: "peer" } as const;
-  lone.receive({ ...ping, sourceIp, sourcePort });
-  const [sent] = lone.takeSent();
+  local.receive({ ...ping, sourceIp, sourcePort });
+  const [sent] = local.takeSent();
   expect(sent?.message).toMatchObject({ kind: "ack", payload: undefined });
 
   const cluster = new SerfCluster();
-  const [without, other] = [cluster.add("a", { coordinates: false }), cluster.add("b")];
-  cluster.join(without, other);
+  const [without, peer] = [cluster.add("a", { coordinates: false }), cluster.add("b")];
+  cluster.join(without, peer);
   cluster.run(seconds(30));
   expect(without.view).toEqual({ a: "alive", b: "alive" });
   expect(without.serf.coordinate("b")).toBeUndefined();
-  expect(other.serf.coordinate("a")).toBeUndefined();
+  expect(peer.serf.coordinate("a")).toBeUndefined();
 });
 
 test("rejects members with invalid names if validateNames is set", () => {

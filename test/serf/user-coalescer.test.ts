@@ -12,12 +12,12 @@ class Fixture {
     (event) => this.events.push(event),
   );
 
-  hear(name: string, ltime: number, text = ""): void {
+  receive(name: string, ltime: number, text = ""): void {
     const payload = Uint8Array.from(Buffer.from(text));
     this.coalescer.handle(0, { kind: "user", name, ltime, payload, coalesce: true });
   }
 
-  get told(): string[] {
+  get emitted(): string[] {
     return this.events.map(
       ({ name, ltime, payload }) => `${name} ${ltime} ${Buffer.from(payload)}`,
     );
@@ -26,28 +26,28 @@ class Fixture {
 
 test("emits, for each name, all events with the highest Lamport time", () => {
   const fixture = new Fixture();
-  fixture.hear("deploy", 2, "old");
-  fixture.hear("deploy", 5, "one");
-  fixture.hear("restart", 1, "x");
-  fixture.hear("deploy", 3, "late");
-  fixture.hear("deploy", 5, "two");
+  fixture.receive("deploy", 2, "old");
+  fixture.receive("deploy", 5, "one");
+  fixture.receive("restart", 1, "x");
+  fixture.receive("deploy", 3, "late");
+  fixture.receive("deploy", 5, "two");
   fixture.timers.runDue(999);
-  expect(fixture.told).toEqual([]);
+  expect(fixture.emitted).toEqual([]);
   fixture.timers.runDue(1_000);
-  expect(fixture.told).toEqual(["deploy 5 one", "deploy 5 two", "restart 1 x"]);
+  expect(fixture.emitted).toEqual(["deploy 5 one", "deploy 5 two", "restart 1 x"]);
 });
 
 test("starts each window with no pending events", () => {
   const fixture = new Fixture();
-  fixture.hear("deploy", 5);
+  fixture.receive("deploy", 5);
   fixture.coalescer.flush(0);
-  fixture.hear("deploy", 4);
+  fixture.receive("deploy", 4);
   fixture.coalescer.flush(0);
-  expect(fixture.told).toEqual(["deploy 5 ", "deploy 4 "]);
+  expect(fixture.emitted).toEqual(["deploy 5 ", "deploy 4 "]);
 });
 
 test("flushes early when 4096 events are pending", () => {
   const fixture = new Fixture();
-  for (let index = 0; index < 4_096; index += 1) fixture.hear(`n${index}`, 1);
+  for (let index = 0; index < 4_096; index += 1) fixture.receive(`n${index}`, 1);
   expect(fixture.events).toHaveLength(4_096);
 });

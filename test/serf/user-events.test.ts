@@ -3,7 +3,7 @@ import { OperatorError } from "../../src/base/errors.js";
 import type { UserEvent } from "../../src/serf/events.js";
 import { encodeSerfMessage } from "../../src/wire/serf-codec.js";
 import type { UserEventMessage } from "../../src/wire/serf-messages.js";
-import { LoneSerf, remoteState } from "../support/lone-serf.js";
+import { remoteState, SerfHarness } from "../support/lone-serf.js";
 
 const text = (value: string): Uint8Array => Uint8Array.from(Buffer.from(value));
 
@@ -11,30 +11,30 @@ function eventMessage(ltime: number, name: string, payload = "", coalesce = fals
   return { kind: "user-event", ltime, name, payload: text(payload), coalesce } as const;
 }
 
-function delivered({ node }: LoneSerf): string[] {
+function delivered({ node }: SerfHarness): string[] {
   return node.events
     .filter((event): event is UserEvent => event.kind === "user")
     .map(({ ltime, name, payload }) => `${ltime} ${name} ${Buffer.from(payload)}`);
 }
 
 /** Returns the user events that the node has gossiped since the last call. */
-function gossiped(lone: LoneSerf): UserEventMessage[] {
-  return lone
+function takeGossipedEvents(local: SerfHarness): UserEventMessage[] {
+  return local
     .takeSerfSent()
     .flatMap(({ message }) => (message.kind === "user-event" ? [message] : []));
 }
 
 test("delivers a local event, gossips it and increments the event clock", () => {
-  const lone = new LoneSerf();
-  lone.meet("peer", 2);
-  lone.run(1_000);
-  lone.takeSent();
-  lone.serf.userEvent(lone.cluster.now, "deploy", text("v1"), false);
-  lone.cluster.settle(lone.node);
-  expect(delivered(lone)).toEqual(["1 deploy v1"]);
-  expect(lone.serf.stats()).toMatchObject({ eventTime: 2, eventQueue: 1 });
-  lone.run(1_000);
-  expect(gossiped(lone)[0]).toMatchObject({ ltime: 1, name: "deploy", coalesce: false });
+  const local = new SerfHarness();
+  local.receiveAlive("peer", 2);
+  local.run(1_000);
+  local.takeSent();
+  local.serf.userEvent(local.cluster.now, "deploy", text("v1"), false);
+  local.cluster.flush(local.node);
+  expect(delivered(local)).toEqual(["1 deploy v1"]);
+  expect(local.serf.stats()).toMatchObject({ eventTime: 2, eventQueue: 1 });
+  local.run(1_000);
+  expect(takeGossipedEvents(local)[0]).toMatchObject({ ltime: 1, name: "deploy", coalesce: false });
 });
 
 test.for([
@@ -56,7 +56,7 @@ test.for([
 ])(
   "rejects an event with a name of $name.length characters and a payload of $payload bytes",
   ({ name, payload, error }) => {
-    const { serf } = new LoneSerf();
+    const { serf } = new SerfHarness();
     expect(() => serf.userEvent(0, name, new Uint8Array(payload), true)).toThrow(
       new OperatorError(error),
     );
@@ -66,7 +66,7 @@ test.for([
 
 test("enforces the encoded size limit exactly", () => {
   const overhead = encodeSerfMessage(eventMessage(1, "n", "x".repeat(300))).length - 300;
-  const { serf } = new LoneSerf();
+  const { serf } = new SerfHarness();
   serf.userEvent(0, "n", new Uint8Array(512 - overhead), false);
   expect(() => serf.userEvent(0, "n", new Uint8Array(512 - overhead + 1), false)).toThrow(
     OperatorError,
@@ -74,84 +74,84 @@ test("enforces the encoded size limit exactly", () => {
 });
 
 test("rejects a configured size limit above 9216 bytes", () => {
-  expect(() => new LoneSerf({ userEventSizeLimit: 9_217 })).toThrow(
+  expect(() => new SerfHarness({ userEventSizeLimit: 9_217 })).toThrow(
     new OperatorError("user event size limit exceeds limit of 9216 bytes"),
   );
 });
 
 test("delivers an event that exceeds the packet size locally and warns that it is not gossiped", () => {
-  const lone = new LoneSerf({ userEventSizeLimit: 9_216 });
-  lone.serf.userEvent(0, "big", new Uint8Array(5_000), false);
-  lone.cluster.settle(lone.node);
-  expect(delivered(lone)).toHaveLength(1);
-  expect(lone.serf.stats().eventQueue).toBe(0);
-  expect(lone.serf.counters.unsendable).toBe(1);
-  expect(lone.node.log.at("warn")).toEqual(["message too long for a packet not gossiped"]);
+  const local = new SerfHarness({ userEventSizeLimit: 9_216 });
+  local.serf.userEvent(0, "big", new Uint8Array(5_000), false);
+  local.cluster.flush(local.node);
+  expect(delivered(local)).toHaveLength(1);
+  expect(local.serf.stats().eventQueue).toBe(0);
+  expect(local.serf.counters.unsendable).toBe(1);
+  expect(local.node.log.messagesAt("warn")).toEqual(["message too long for a packet not gossiped"]);
 });
 
 test("delivers a received event once and rebroadcasts its original bytes", () => {
-  const lone = new LoneSerf();
-  lone.meet("peer", 2);
-  lone.run(1_000);
-  lone.takeSent();
+  const local = new SerfHarness();
+  local.receiveAlive("peer", 2);
+  local.run(1_000);
+  local.takeSent();
   // Add a field from a future version, which would be lost if the event were re-encoded.
-  const known = encodeSerfMessage(eventMessage(7, "deploy", "v1"));
-  const extended = Uint8Array.from([...known, ...Buffer.from("a3466f6f01", "hex")]);
-  extended[1] = (known[1] as number) + 1;
-  lone.hearBytes(extended);
-  lone.hearBytes(extended);
-  expect(delivered(lone)).toEqual(["7 deploy v1"]);
-  expect(lone.serf.stats()).toMatchObject({ eventTime: 8, eventQueue: 1 });
-  lone.run(1_000);
-  const [copy] = lone.takeSerfSent().filter(({ message }) => message.kind === "user-event");
-  expect(Buffer.from(copy?.payload ?? []).toString("hex")).toBe(
+  const original = encodeSerfMessage(eventMessage(7, "deploy", "v1"));
+  const extended = Uint8Array.from([...original, ...Buffer.from("a3466f6f01", "hex")]);
+  extended[1] = (original[1] as number) + 1;
+  local.receiveSerfBytes(extended);
+  local.receiveSerfBytes(extended);
+  expect(delivered(local)).toEqual(["7 deploy v1"]);
+  expect(local.serf.stats()).toMatchObject({ eventTime: 8, eventQueue: 1 });
+  local.run(1_000);
+  const [rebroadcast] = local.takeSerfSent().filter(({ message }) => message.kind === "user-event");
+  expect(Buffer.from(rebroadcast?.payload ?? []).toString("hex")).toBe(
     Buffer.from(extended).toString("hex"),
   );
 });
 
 test("treats a nil and an empty payload as the same event", () => {
-  const lone = new LoneSerf();
-  lone.hear({ ...eventMessage(1, "x"), payload: undefined });
-  lone.hear(eventMessage(1, "x"));
-  expect(delivered(lone)).toEqual(["1 x "]);
-  expect(lone.serf.counters.duplicates).toBe(1);
+  const local = new SerfHarness();
+  local.receiveSerf({ ...eventMessage(1, "x"), payload: undefined });
+  local.receiveSerf(eventMessage(1, "x"));
+  expect(delivered(local)).toEqual(["1 x "]);
+  expect(local.serf.counters.duplicates).toBe(1);
 });
 
 test("distinguishes events that differ only in the name/payload boundary or in non-UTF-8 bytes", () => {
-  const lone = new LoneSerf();
-  lone.hear(eventMessage(1, "ab", "c"));
-  lone.hear(eventMessage(1, "a", "bc"));
-  lone.hear({ ...eventMessage(1, "a"), payload: Uint8Array.of(0xff) });
-  lone.hear({ ...eventMessage(1, "a"), payload: Uint8Array.of(0xfe) });
-  expect(delivered(lone)).toHaveLength(4);
+  const local = new SerfHarness();
+  local.receiveSerf(eventMessage(1, "ab", "c"));
+  local.receiveSerf(eventMessage(1, "a", "bc"));
+  local.receiveSerf({ ...eventMessage(1, "a"), payload: Uint8Array.of(0xff) });
+  local.receiveSerf({ ...eventMessage(1, "a"), payload: Uint8Array.of(0xfe) });
+  expect(delivered(local)).toHaveLength(4);
 });
 
 test("drops an event older than the buffer and logs a warning", () => {
-  const lone = new LoneSerf();
-  lone.hear(eventMessage(4_184, "new"));
-  lone.hear(eventMessage(89, "past"));
-  lone.hear(eventMessage(88, "past"));
-  expect(delivered(lone)).toEqual(["4184 new ", "89 past "]);
-  expect(lone.node.log.at("warn")).toEqual([
+  const local = new SerfHarness();
+  local.receiveSerf(eventMessage(4_184, "new"));
+  local.receiveSerf(eventMessage(89, "past"));
+  local.receiveSerf(eventMessage(88, "past"));
+  expect(delivered(local)).toEqual(["4184 new ", "89 past "]);
+  expect(local.node.log.messagesAt("warn")).toEqual([
     "received old event past from time 88 (current: 4185)",
   ]);
 });
 
 test("delays only events that allow coalescing", () => {
-  const lone = new LoneSerf();
-  lone.hear(eventMessage(1, "deploy", "first", true));
-  lone.hear(eventMessage(2, "deploy", "second", true));
-  lone.hear(eventMessage(3, "alarm", "now", false));
-  expect(delivered(lone)).toEqual(["3 alarm now"]);
-  lone.run(1_000);
-  expect(delivered(lone)).toEqual(["3 alarm now", "2 deploy second"]);
+  const local = new SerfHarness();
+  local.receiveSerf(eventMessage(1, "deploy", "first", true));
+  local.receiveSerf(eventMessage(2, "deploy", "second", true));
+  local.receiveSerf(eventMessage(3, "alarm", "now", false));
+  expect(delivered(local)).toEqual(["3 alarm now"]);
+  local.run(1_000);
+  expect(delivered(local)).toEqual(["3 alarm now", "2 deploy second"]);
 });
 
 test("sends the last 512 Lamport times in a push/pull, including empty slots", () => {
-  const lone = new LoneSerf();
-  lone.hear(eventMessage(3, "deploy", "v1"));
-  lone.hear(eventMessage(3, "alarm"));
-  const { events, eventLtime } = lone.exchange(remoteState());
+  const local = new SerfHarness();
+  local.receiveSerf(eventMessage(3, "deploy", "v1"));
+  local.receiveSerf(eventMessage(3, "alarm"));
+  const { events, eventLtime } = local.pushPull(remoteState());
   expect(eventLtime).toBe(4);
   expect(events).toHaveLength(512);
   expect(events.filter((slot) => slot !== undefined)).toMatchObject([

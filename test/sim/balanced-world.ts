@@ -10,7 +10,7 @@ import type { LbMember } from "../../src/lb/model.js";
 import type { NetworkFault } from "../../src/sim/engine/network.js";
 import type { SimProcess } from "../../src/sim/engine/process.js";
 import { type NodeConfig, World, type WorldNode } from "../../src/sim/engine/world.js";
-import { FakeProxy, foreignOf } from "../lb/support/fake-proxy.js";
+import { extractUnmanagedLines, FakeProxy } from "../lb/support/fake-proxy.js";
 import { sampleBalancer } from "../lb/support/samples.js";
 import { RecordedLog } from "../support/recorded-log.js";
 
@@ -24,12 +24,12 @@ type Container = { readonly process: SimProcess; isReady: boolean } | "stranger"
  * Maximum time for which a dead member's server may still get requests, while the cluster detects
  * the failure.
  */
-const detection: Millis = seconds(15);
+const maxDetectionTime: Millis = seconds(15);
 
 /** Additional allowance after a proxy or disk fault, for the retry backoff. */
-const longestPause: Millis = seconds(35);
+const maxRetryBackoff: Millis = seconds(35);
 
-export interface BalancedWorldOptions {
+export interface BalancerSimulationOptions {
   /** Settings of every agent. */
   readonly config?: NodeConfig;
   /** Whether the balancer probes services itself (default true). */
@@ -42,7 +42,7 @@ export interface BalancedWorldOptions {
  *
  * Containers get the lowest free address, as with Docker.
  */
-export class BalancedWorld {
+export class BalancerSimulation {
   readonly world: World;
   readonly proxy: FakeProxy;
   readonly log = new RecordedLog();
@@ -50,27 +50,27 @@ export class BalancedWorld {
   /** Content of the proxy's config file. */
   text = "global one\n";
   /** The lines outside the managed block, as of the operator's last edit. */
-  own = foreignOf(this.text);
+  operatorLines = extractUnmanagedLines(this.text);
   /** For each address, the time since which no ready member has occupied it. */
-  readonly #vacant = new Map<string, Instant>();
+  readonly #vacantSince = new Map<string, Instant>();
   /** Each process's container IP, keyed by its simulated gossip IP. */
-  readonly #homes = new Map<string, string>();
+  readonly #containerIps = new Map<string, string>();
   readonly #random: SeededRandom;
-  readonly #notes = new Map<string, unknown>();
+  readonly #store = new Map<string, unknown>();
   readonly #agent: WorldNode;
   readonly #config: BalancerConfig;
   #balancer: Balancer | undefined;
-  #life = 0;
+  #generation = 0;
   #staged: string | undefined;
-  #read = "";
-  #good: string | undefined;
-  #troubleUntil: Instant = 0;
+  #lastRead = "";
+  #lastGood: string | undefined;
+  #faultsUntil: Instant = 0;
   #edits = 0;
-  #told = "";
+  #lastView = "";
   /** The indexes of the nodes that the balancer's host cannot reach. */
   readonly #unreachable = new Set<number>();
 
-  constructor(seed: number, web: number, options: BalancedWorldOptions = {}) {
+  constructor(seed: number, web: number, options: BalancerSimulationOptions = {}) {
     this.world = new World({ seed, config: options.config ?? {} });
     this.#random = new SeededRandom(seed, 0xba1);
     const host = { now: () => this.world.now, sleep: async () => {} };
@@ -84,34 +84,34 @@ export class BalancedWorld {
     for (let index = 1; index <= web; index += 1) this.start(this.world.add(`web${index}`));
     this.world.observer = {
       onStep: (process) => {
-        if (process === this.#agent.process) this.#tell(process);
+        if (process === this.#agent.process) this.#updateBalancer(process);
       },
       onSend: () => {},
       onEvent: () => {},
       onStart: () => {},
       onStop: () => {},
     };
-    this.open();
+    this.restartBalancer();
   }
 
   /** Starts a node in a new container, which may reuse another container's former address. */
   start(node: WorldNode): void {
     const config = { tags: new Map([["role", "web"]]) };
     const process = this.world.start(node, { elsewhere: true, config });
-    this.#place({ process, isReady: true });
+    this.#addContainer({ process, isReady: true });
     const seed = this.#agent.address;
     process.dispatch((now) => process.serf.join(now, [seed], false, () => {}));
   }
 
   /** With `hostDown` the host goes silent; otherwise it refuses connections. */
   crash(node: WorldNode, hostDown = false): void {
-    this.#free(node.process);
+    this.#removeContainer(node.process);
     this.world.crash(node, "kept", hostDown);
   }
 
   leave(node: WorldNode): void {
     const { process } = node;
-    if (process === undefined || !this.#leaves(process)) return;
+    if (process === undefined || !this.#markLeaving(process)) return;
     process.dispatch((now) => process.serf.leave(now, () => {}));
     this.world.at(this.world.now + seconds(6), () => {
       if (node.process === process) this.crash(node);
@@ -132,30 +132,30 @@ export class BalancedWorld {
   }
 
   /** Runs a container that is not a cluster member for `duration`. */
-  addStranger(span: Millis): void {
-    const ip = this.#place("stranger");
-    this.world.at(this.world.now + span, () => this.containers.delete(ip));
+  addStranger(duration: Millis): void {
+    const ip = this.#addContainer("stranger");
+    this.world.at(this.world.now + duration, () => this.containers.delete(ip));
   }
 
   /**
    * Starts the balancer, killing any previous instance mid-task. The new instance inherits the
    * stored state.
    */
-  open(): void {
-    this.#life += 1;
-    const life = this.#life;
+  restartBalancer(): void {
+    this.#generation += 1;
+    const generation = this.#generation;
     const { world } = this;
     const host = {
       log: this.log,
       now: () => world.now,
       wallClock: () => new Date(1_700_000_000_000 + world.now).toISOString(),
       after: (delay: Millis, run: () => void) => {
-        let isOff = false;
+        let isCancelled = false;
         world.at(world.now + Math.max(0, delay), () => {
-          if (!isOff && life === this.#life) run();
+          if (!isCancelled && generation === this.#generation) run();
         });
         return () => {
-          isOff = true;
+          isCancelled = true;
         };
       },
     };
@@ -178,32 +178,32 @@ export class BalancedWorld {
     this.#balancer = new Balancer(this.#config, shared, {
       proxy: this.proxy,
       stateStore: {
-        read: (key) => this.#notes.get(key),
-        write: (key, value) => void this.#notes.set(key, structuredClone(value)),
+        read: (key) => this.#store.get(key),
+        write: (key, value) => void this.#store.set(key, structuredClone(value)),
       },
-      execute: (task, done) => this.#carryOut(life, task, done),
+      execute: (task, done) => this.#execute(generation, task, done),
     });
-    this.#told = "";
-    if (this.#agent.process !== undefined) this.#tell(this.#agent.process);
+    this.#lastView = "";
+    if (this.#agent.process !== undefined) this.#updateBalancer(this.#agent.process);
   }
 
   /** Makes balancer tasks slow or fail at random for `duration`. */
-  trouble(span: Millis): void {
-    this.#troubleUntil = this.world.now + span;
+  injectTaskFaults(duration: Millis): void {
+    this.#faultsUntil = this.world.now + duration;
   }
 
   /**
    * Simulates an operator who adds a line, valid or not, optionally reloads the proxy, and removes
    * the line later.
    */
-  edit(line: string, loads: boolean): void {
+  edit(line: string, reload: boolean): void {
     this.#edits += 1;
-    const mine = `${line} ${this.#edits}`;
-    this.#change([mine, ...this.text.split("\n")]);
-    if (loads && !line.startsWith("bad")) this.proxy.restart(this.text);
-    this.trouble(seconds(5));
+    const editedLine = `${line} ${this.#edits}`;
+    this.#setLines([editedLine, ...this.text.split("\n")]);
+    if (reload && !line.startsWith("bad")) this.proxy.restart(this.text);
+    this.injectTaskFaults(seconds(5));
     this.world.at(this.world.now + seconds(4), () =>
-      this.#change(this.text.split("\n").filter((one) => one !== mine)),
+      this.#setLines(this.text.split("\n").filter((current) => current !== editedLine)),
     );
   }
 
@@ -213,9 +213,9 @@ export class BalancedWorld {
   }
 
   /** The addresses of the members that are alive and ready. */
-  get rightful(): readonly string[] {
+  get expectedIps(): readonly string[] {
     return [...this.containers]
-      .filter(([, one]) => one !== "stranger" && one.isReady)
+      .filter(([, container]) => container !== "stranger" && container.isReady)
       .map(([ip]) => ip)
       .sort();
   }
@@ -226,81 +226,85 @@ export class BalancedWorld {
   }
 
   /** Describes a violated safety invariant, or is undefined if all hold. */
-  get fault(): string | undefined {
-    if (foreignOf(this.text) !== this.own) return `lines of the operator are gone: ${this.text}`;
+  get violation(): string | undefined {
+    if (extractUnmanagedLines(this.text) !== this.operatorLines)
+      return `lines of the operator are gone: ${this.text}`;
     const { now } = this.world;
     const served = this.served;
-    const rightful = new Set(this.rightful);
-    const bound = detection + (now < this.#troubleUntil + longestPause ? longestPause : 0);
+    const expected = new Set(this.expectedIps);
+    const bound =
+      maxDetectionTime + (now < this.#faultsUntil + maxRetryBackoff ? maxRetryBackoff : 0);
     const wrong = served.find(
-      (ip) => !rightful.has(ip) && now - (this.#vacant.get(ip) ?? 0) > bound,
+      (ip) => !expected.has(ip) && now - (this.#vacantSince.get(ip) ?? 0) > bound,
     );
     if (wrong === undefined) return undefined;
-    const there = this.containers.get(wrong);
-    const who =
-      there === undefined || there === "stranger" ? (there ?? "nobody") : there.process.name;
-    return `${wrong} gets requests, where ${who} is`;
+    const container = this.containers.get(wrong);
+    const occupant =
+      container === undefined || container === "stranger"
+        ? (container ?? "nobody")
+        : container.process.name;
+    return `${wrong} gets requests, where ${occupant} is`;
   }
 
-  #place(container: Container): string {
+  #addContainer(container: Container): string {
     let last = 1;
     while (this.containers.has(`10.9.0.${last}`)) last += 1;
     const ip = `10.9.0.${last}`;
     this.containers.set(ip, container);
     if (container === "stranger") return ip;
-    this.#vacant.delete(ip);
-    this.#homes.set(formatIp(container.process.address.ip), ip);
+    this.#vacantSince.delete(ip);
+    this.#containerIps.set(formatIp(container.process.address.ip), ip);
     return ip;
   }
 
   /** Marks a process's container as not ready. Returns false if it already was. */
-  #leaves(process: SimProcess): boolean {
-    for (const [ip, one] of this.containers) {
-      if (one === "stranger" || one.process !== process || !one.isReady) continue;
-      one.isReady = false;
-      this.#vacant.set(ip, this.world.now);
+  #markLeaving(process: SimProcess): boolean {
+    for (const [ip, container] of this.containers) {
+      if (container === "stranger" || container.process !== process || !container.isReady) continue;
+      container.isReady = false;
+      this.#vacantSince.set(ip, this.world.now);
       return true;
     }
     return false;
   }
 
-  #free(process: SimProcess | undefined): void {
+  #removeContainer(process: SimProcess | undefined): void {
     if (process === undefined) return;
-    this.#leaves(process);
-    for (const [ip, one] of this.containers) {
-      if (one !== "stranger" && one.process === process) this.containers.delete(ip);
+    this.#markLeaving(process);
+    for (const [ip, container] of this.containers) {
+      if (container !== "stranger" && container.process === process) this.containers.delete(ip);
     }
   }
 
-  #change(lines: readonly string[]): void {
+  #setLines(lines: readonly string[]): void {
     this.text = lines.join("\n");
-    this.own = foreignOf(this.text);
+    this.operatorLines = extractUnmanagedLines(this.text);
   }
 
   /** Passes the agent's member list to the balancer if it has changed. */
-  #tell({ serf }: SimProcess): void {
+  #updateBalancer({ serf }: SimProcess): void {
     const { now } = this.world;
     const members = getLbMembers(serf).map(
-      (member): LbMember => ({ ...member, ip: this.#homes.get(member.ip) ?? member.ip }),
+      (member): LbMember => ({ ...member, ip: this.#containerIps.get(member.ip) ?? member.ip }),
     );
     const health = serf.health(now);
     const seen = members.map(({ ip, name, status, suspected }) => [ip, name, status, suspected]);
-    const told = JSON.stringify([seen, health]);
-    if (told === this.#told) return;
-    this.#told = told;
+    const viewKey = JSON.stringify([seen, health]);
+    if (viewKey === this.#lastView) return;
+    this.#lastView = viewKey;
     this.#balancer?.update({ self: "lb1", members, health, joined: members.length > 1 }, 0);
   }
 
-  #carryOut(life: number, task: Task, done: (outcome: TaskOutcome) => void): void {
-    const isTroubled = this.world.now < this.#troubleUntil;
-    const isLate = isTroubled && randomIntBelow(this.#random, 4) === 0;
-    const fate = isTroubled ? randomIntBelow(this.#random, 4) : 3;
+  #execute(generation: number, task: Task, done: (outcome: TaskOutcome) => void): void {
+    const isFaulty = this.world.now < this.#faultsUntil;
+    const isLate = isFaulty && randomIntBelow(this.#random, 4) === 0;
+    const faultMode = isFaulty ? randomIntBelow(this.#random, 4) : 3;
     const delay = isLate
       ? seconds(1 + randomIntBelow(this.#random, 3))
       : randomIntBelow(this.#random, 20);
     this.world.at(this.world.now + delay, () => {
       // A killed balancer instance receives no more results.
-      if (life === this.#life) done(this.#outcome(task, fate));
+      if (generation === this.#generation) done(this.#runWithFault(task, faultMode));
     });
   }
 
@@ -308,19 +312,19 @@ export class BalancedWorld {
    * Runs a task. With `faultMode` 0 it fails without effect; with 1 a change takes effect but
    * reports a failure.
    */
-  #outcome(task: Task, fate: number): TaskOutcome {
+  #runWithFault(task: Task, faultMode: number): TaskOutcome {
     const failure = { error: new OperatorError(`no answer to ${task.do}`) };
     const isChange = task.do === "perform" || task.do === "reload";
-    if (task.do !== "probe" && task.do !== "observe" && fate === 0) return failure;
+    if (task.do !== "probe" && task.do !== "observe" && faultMode === 0) return failure;
     try {
-      const value = this.#do(task);
-      return isChange && fate === 1 ? failure : { value };
+      const value = this.#runTask(task);
+      return isChange && faultMode === 1 ? failure : { value };
     } catch (error) {
       return { error };
     }
   }
 
-  #do(task: Task): unknown {
+  #runTask(task: Task): unknown {
     const { proxy } = this;
     switch (task.do) {
       case "observe":
@@ -334,7 +338,7 @@ export class BalancedWorld {
       case "check":
         return proxy.checkNow(task.args[1]);
       case "read":
-        this.#read = this.text;
+        this.#lastRead = this.text;
         return this.text;
       case "stage":
         [this.#staged] = task.args;
@@ -343,27 +347,27 @@ export class BalancedWorld {
       case "keep":
         return "";
       case "write":
-        if (this.text !== this.#read) throw new OperatorError("was changed by the operator");
-        this.#read = this.#staged ?? this.text;
-        this.text = this.#read;
+        if (this.text !== this.#lastRead) throw new OperatorError("was changed by the operator");
+        this.#lastRead = this.#staged ?? this.text;
+        this.text = this.#lastRead;
         return undefined;
       case "confirm":
-        this.#good = this.#read;
+        this.#lastGood = this.#lastRead;
         return undefined;
       case "restore": {
-        const good = this.#good ?? this.text;
+        const good = this.#lastGood ?? this.text;
         this.text = proxy.copyManagedBlocks(this.text, good);
-        this.#read = this.text;
+        this.#lastRead = this.text;
         return { text: this.text, isWhole: this.text === good };
       }
       case "probe": {
         const [{ ip, failOnlyIfRefused }] = task.args;
-        const there = this.containers.get(ip);
-        if (typeof there === "object" && this.#unreachable.has(there.process.node))
+        const container = this.containers.get(ip);
+        if (typeof container === "object" && this.#unreachable.has(container.process.node))
           return undefined;
-        if (failOnlyIfRefused === true) return there === "stranger" ? undefined : "";
-        if (there === undefined) return undefined;
-        return there === "stranger" ? "404 database" : "200 web";
+        if (failOnlyIfRefused === true) return container === "stranger" ? undefined : "";
+        if (container === undefined) return undefined;
+        return container === "stranger" ? "404 database" : "200 web";
       }
     }
   }

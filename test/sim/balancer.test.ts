@@ -3,61 +3,64 @@ import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { seconds } from "../../src/base/units.js";
 import type { WorldNode } from "../../src/sim/engine/world.js";
 import { seeds } from "../support/seeds.js";
-import { BalancedWorld } from "./balanced-world.js";
+import { BalancerSimulation } from "./balanced-world.js";
 
 /** Number of web servers that never fail, which keeps the panic threshold out of this test. */
-const steady = 5;
+const stableServers = 5;
 
 /** Runs one random action and returns its description. */
-function happen(balanced: BalancedWorld, random: SeededRandom): string {
-  const { proxy, world } = balanced;
-  const node = world.node(1 + steady + randomIntBelow(random, 5)) as WorldNode;
+function runRandomAction(sim: BalancerSimulation, random: SeededRandom): string {
+  const { proxy, world } = sim;
+  const node = world.node(1 + stableServers + randomIntBelow(random, 5)) as WorldNode;
   const isUp = node.process?.up === true;
-  const deeds: readonly (readonly [string, () => void])[] = [
-    [`start ${node.name}`, () => !isUp && balanced.start(node)],
-    [`start ${node.name}`, () => !isUp && balanced.start(node)],
-    [`leave ${node.name}`, () => isUp && balanced.leave(node)],
-    [`crash ${node.name}`, () => isUp && balanced.crash(node)],
+  const actions: readonly (readonly [string, () => void])[] = [
+    [`start ${node.name}`, () => !isUp && sim.start(node)],
+    [`start ${node.name}`, () => !isUp && sim.start(node)],
+    [`leave ${node.name}`, () => isUp && sim.leave(node)],
+    [`crash ${node.name}`, () => isUp && sim.crash(node)],
     [
       `${node.name} gives way to a stranger`,
       () => {
-        if (isUp) balanced.crash(node);
-        balanced.addStranger(seconds(40));
+        if (isUp) sim.crash(node);
+        sim.addStranger(seconds(40));
       },
     ],
-    ["restart of the agent", () => balanced.open()],
-    ["restart of the proxy", () => proxy.restart(balanced.text)],
-    ["trouble", () => balanced.trouble(seconds(5))],
-    ["a line", () => balanced.edit("global", randomIntBelow(random, 2) === 0)],
-    ["a bad line", () => balanced.edit("bad", false)],
-    ["a line that only the reload refuses", () => balanced.edit("trap", false)],
+    ["restart of the agent", () => sim.restartBalancer()],
+    ["restart of the proxy", () => proxy.restart(sim.text)],
+    ["trouble", () => sim.injectTaskFaults(seconds(5))],
+    ["a line", () => sim.edit("global", randomIntBelow(random, 2) === 0)],
+    ["a bad line", () => sim.edit("bad", false)],
+    ["a line that only the reload refuses", () => sim.edit("trap", false)],
   ];
-  const [words, deed] = deeds[randomIntBelow(random, deeds.length)] ?? ["nothing", () => {}];
-  deed();
-  return words;
+  const [description, action] = actions[randomIntBelow(random, actions.length)] ?? [
+    "nothing",
+    () => {},
+  ];
+  action();
+  return description;
 }
 
 test.for(seeds(6))(
   "routes only to ready members and preserves the operator's lines under random faults (SEED=%i)",
   (seed) => {
-    const balanced = new BalancedWorld(seed, steady + 5);
-    const { world } = balanced;
+    const sim = new BalancerSimulation(seed, stableServers + 5);
+    const { world } = sim;
     const random = new SeededRandom(seed);
-    const told: string[] = [];
-    const watch = (span: number): void => {
-      for (const end = world.now + span; world.now < end; ) {
+    const actionLog: string[] = [];
+    const runAndCheck = (duration: number): void => {
+      for (const end = world.now + duration; world.now < end; ) {
         world.run(Math.min(250, end - world.now));
-        expect(balanced.fault, told.slice(-12).join(", ")).toBeUndefined();
+        expect(sim.violation, actionLog.slice(-12).join(", ")).toBeUndefined();
       }
     };
-    watch(seconds(20));
+    runAndCheck(seconds(20));
     for (let step = 0; step < 60; step += 1) {
-      told.push(`${world.now}: ${happen(balanced, random)}`);
-      watch(randomIntBelow(random, seconds(8)));
+      actionLog.push(`${world.now}: ${runRandomAction(sim, random)}`);
+      runAndCheck(randomIntBelow(random, seconds(8)));
     }
-    watch(seconds(120));
-    expect(balanced.served).toEqual(balanced.rightful);
-    const { version } = balanced.status;
-    expect(balanced.status).toMatchObject({ ok: true, applied: version });
+    runAndCheck(seconds(120));
+    expect(sim.served).toEqual(sim.expectedIps);
+    const { version } = sim.status;
+    expect(sim.status).toMatchObject({ ok: true, applied: version });
   },
 );

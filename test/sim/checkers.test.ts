@@ -6,6 +6,7 @@ import type { SwimMember } from "#swim/member.js";
 import { encodeText } from "#wire/text.js";
 import type { Member, MemberEventKind } from "../../src/base/member.js";
 import {
+  type CheckedProcess,
   checkBounds,
   checkPacket,
   checkSelf,
@@ -14,13 +15,12 @@ import {
   incarnationCheck,
   sequenceCheck,
   Violation,
-  type Watched,
 } from "./trial/checkers.js";
 
-const here = { ip: Uint8Array.of(10, 0, 0, 1), port: 7946 };
-const elsewhere = { ip: Uint8Array.of(10, 0, 0, 2), port: 7946 };
+const address1 = { ip: Uint8Array.of(10, 0, 0, 1), port: 7946 };
+const address2 = { ip: Uint8Array.of(10, 0, 0, 2), port: 7946 };
 
-const quiet = {
+const baseStats = {
   members: 2,
   failed: 0,
   left: 0,
@@ -35,7 +35,7 @@ const quiet = {
   coordinateResets: 0,
 };
 
-const idle: ResourceCounts = {
+const baseCounts: ResourceCounts = {
   pendingAcks: 1,
   openStreams: 1,
   questions: 0,
@@ -51,30 +51,30 @@ const idle: ResourceCounts = {
 };
 
 /** A fake process named `a` whose state the tests set directly. */
-class Broken implements Watched {
+class FakeProcess implements CheckedProcess {
   readonly name = "a";
   readonly #members = new Map<string, SwimMember>();
   readonly #counters = new SwimCounters();
-  stats = { ...quiet };
+  stats = { ...baseStats };
   queuedClaims = 0;
   state: "alive" | "leaving" = "alive";
-  holdings = { ...idle };
+  holdings = { ...baseCounts };
 
-  hold(name: string, parts: Partial<SwimMember> = {}): void {
+  setMember(name: string, overrides: Partial<SwimMember> = {}): void {
     this.#counters.aliveClaims += 1;
     this.#members.set(name, {
       name,
-      address: here,
+      address: address1,
       meta: new Uint8Array(),
       versions: new Uint8Array(6),
       incarnation: 1,
       state: "alive",
       changedAt: 0,
-      ...parts,
+      ...overrides,
     });
   }
 
-  get serf(): Watched["serf"] {
+  get serf(): CheckedProcess["serf"] {
     const { holdings, queuedClaims, state, stats } = this;
     return {
       resourceCounts: () => holdings,
@@ -91,59 +91,59 @@ test.for([
   { what: "of a member that is here", before: {}, now: 99_000, falls: false },
   { what: "of a member that died just now", before: { state: "dead" }, now: 9_000, falls: false },
   { what: "of a member that died long ago", before: { state: "dead" }, now: 31_000, falls: true },
-  { what: "of a member that moved", before: { address: elsewhere }, now: 1, falls: true },
+  { what: "of a member that moved", before: { address: address2 }, now: 1, falls: true },
 ] as const)(
   "incarnationCheck allows a decrease only where permitted: incarnation $what",
   ({ before, now, falls }) => {
-    const process = new Broken();
+    const process = new FakeProcess();
     const check = incarnationCheck(process, 30_000);
-    process.hold("b", { incarnation: 7, ...before });
+    process.setMember("b", { incarnation: 7, ...before });
     check(0);
-    process.hold("b", { incarnation: 6 });
-    const look = (): void => check(now);
-    if (falls) expect(look).not.toThrow();
-    else expect(look).toThrow("a held b");
+    process.setMember("b", { incarnation: 6 });
+    const runCheck = (): void => check(now);
+    if (falls) expect(runCheck).not.toThrow();
+    else expect(runCheck).toThrow("a held b");
   },
 );
 
 test.for(["memberTime", "eventTime", "queryTime"] as const)(
   "clockCheck rejects a decrease of %s",
   (clock) => {
-    const process = new Broken();
+    const process = new FakeProcess();
     const check = clockCheck(process);
     check();
-    process.stats = { ...quiet, [clock]: 6 };
+    process.stats = { ...baseStats, [clock]: 6 };
     check();
-    process.stats = quiet;
+    process.stats = baseStats;
     expect(check).toThrow(Violation);
   },
 );
 
 test("clockCheck rejects a clock below the recovered snapshot value", () => {
   const recovered = { alive: new Map(), clock: 6, eventClock: 0, queryClock: 0 };
-  expect(clockCheck(new Broken(), recovered)).toThrow("a: 6, 0, 0 became 5, 5, 5");
+  expect(clockCheck(new FakeProcess(), recovered)).toThrow("a: 6, 0, 0 became 5, 5, 5");
 });
 
 test.for([
-  { what: "members", parts: { stats: { ...quiet, members: 4 } } },
+  { what: "members", parts: { stats: { ...baseStats, members: 4 } } },
   { what: "queued claims", parts: { queuedClaims: 7 } },
-  { what: "queued events", parts: { stats: { ...quiet, eventQueue: 11 } } },
-  { what: "queued queries", parts: { stats: { ...quiet, queryQueue: 14 } } },
-  ...Object.keys(idle).map((what) => ({
+  { what: "queued events", parts: { stats: { ...baseStats, eventQueue: 11 } } },
+  { what: "queued queries", parts: { stats: { ...baseStats, queryQueue: 14 } } },
+  ...Object.keys(baseCounts).map((what) => ({
     what,
-    parts: { holdings: { ...idle, [what]: 10_000 } },
+    parts: { holdings: { ...baseCounts, [what]: 10_000 } },
   })),
 ])("checkBounds rejects too many $what", ({ parts, what }) => {
   const bounds = { names: 3, messages: 10 };
-  const process = new Broken();
+  const process = new FakeProcess();
   expect(() => checkBounds(process, bounds)).not.toThrow();
   Object.assign(process, parts);
   expect(() => checkBounds(process, bounds)).toThrow(what);
 });
 
 test("checkSelf rejects a node that marks itself dead unless it is leaving", () => {
-  const process = new Broken();
-  process.hold("a", { state: "dead" });
+  const process = new FakeProcess();
+  process.setMember("a", { state: "dead" });
   expect(() => checkSelf(process)).toThrow("a holds itself for dead");
   process.state = "leaving";
   expect(() => checkSelf(process)).not.toThrow();
@@ -169,27 +169,27 @@ const user = (name: string, ltime: number, text = ""): UserEvent => ({
 
 test("DeliveryCheck rejects a duplicate event, also across a restart with a snapshot", () => {
   const check = new DeliveryCheck("a", undefined);
-  check.told(user("x", 3));
-  check.told(user("y", 3));
-  expect(() => check.told(user("x", 4))).toThrow("a was told x twice");
+  check.record(user("x", 3));
+  check.record(user("y", 3));
+  expect(() => check.record(user("x", 4))).toThrow("a was told x twice");
   const recovered = { alive: new Map(), clock: 0, eventClock: 3, queryClock: 0 };
   const restarted = new DeliveryCheck("a", recovered);
-  restarted.told(user("z", 4));
-  expect(() => restarted.told(user("x", 3))).toThrow("a was told x at 3, recorded were 3");
+  restarted.record(user("z", 4));
+  expect(() => restarted.record(user("x", 3))).toThrow("a was told x at 3, recorded were 3");
 });
 
 test("DeliveryCheck distinguishes events by payload and tracks the latest per name", () => {
   const check = new DeliveryCheck("a", undefined);
-  check.told(user("x", 3, "one"));
-  expect(() => check.told(user("x", 4, "two"))).not.toThrow();
-  expect(check.wasTold("x one")).toBe(true);
-  expect(check.wasTold("x three")).toBe(false);
-  expect(check.wasToldSince("x", 4)).toBe(true);
-  expect(check.wasToldSince("x", 5)).toBe(false);
+  check.record(user("x", 3, "one"));
+  expect(() => check.record(user("x", 4, "two"))).not.toThrow();
+  expect(check.wasDelivered("x one")).toBe(true);
+  expect(check.wasDelivered("x three")).toBe(false);
+  expect(check.wasDeliveredSince("x", 4)).toBe(true);
+  expect(check.wasDeliveredSince("x", 5)).toBe(false);
 });
 
 const range = { min: 1, max: 5, current: 2 };
-const member = (address = here): Member => ({
+const member = (address = address1): Member => ({
   name: "b",
   address,
   tags: new Map(),
@@ -221,7 +221,7 @@ test.for<{ kinds: MemberEventKind[]; last: MemberEventKind; fine: boolean; moved
 ])("sequenceCheck accepts $last after $kinds: $fine", ({ kinds, last, fine, moved }) => {
   const check = sequenceCheck("a");
   for (const kind of kinds) check({ kind, members: [member()] });
-  const told = (): void => check({ kind: last, members: [member(moved ? elsewhere : here)] });
-  if (fine) expect(told).not.toThrow();
-  else expect(told).toThrow(`a was told ${last} of b`);
+  const deliver = (): void => check({ kind: last, members: [member(moved ? address2 : address1)] });
+  if (fine) expect(deliver).not.toThrow();
+  else expect(deliver).toThrow(`a was told ${last} of b`);
 });

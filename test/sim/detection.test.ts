@@ -5,20 +5,24 @@ import { seeds } from "../support/seeds.js";
 
 type Case = Omit<DetectionOptions, "seed" | "members" | "refusals">;
 
-const group = { members: 8, watched: seconds(30) };
+const cluster = { members: 8, watched: seconds(30) };
 
 test.for(seeds(3))(
   "refusal detection finds a killed process faster than the suspicion timeout (SEED=%i)",
   (seed) => {
-    const options = { ...group, seed, ordeal: { kind: "kill" } } as const;
-    const [by, without] = [true, false].map((refusals) => detect({ ...options, refusals }));
-    expect(by?.shortened).toBeGreaterThan(0);
-    expect(without?.shortened).toBe(0);
-    expect(by?.last ?? Number.POSITIVE_INFINITY).toBeLessThan(without?.first ?? 0);
+    const options = { ...cluster, seed, ordeal: { kind: "kill" } } as const;
+    const [withRefusals, withoutRefusals] = [true, false].map((refusals) =>
+      detect({ ...options, refusals }),
+    );
+    expect(withRefusals?.shortened).toBeGreaterThan(0);
+    expect(withoutRefusals?.shortened).toBe(0);
+    expect(withRefusals?.last ?? Number.POSITIVE_INFINITY).toBeLessThan(
+      withoutRefusals?.first ?? 0,
+    );
   },
 );
 
-const harmless: readonly (Case & { readonly what: string })[] = [
+const benignCases: readonly (Case & { readonly what: string })[] = [
   { what: "packets get lost", ordeal: { kind: "calm" }, loss: 0.1 },
   { what: "processes stand still", ordeal: { kind: "pause", time: seconds(2) } },
   { what: "processes are blocked", ordeal: { kind: "block", time: seconds(2) } },
@@ -28,9 +32,9 @@ const harmless: readonly (Case & { readonly what: string })[] = [
   { what: "all restart at once", ordeal: { kind: "restart storm", after: 300 } },
 ];
 
-test.for(harmless)("reports no false failure when $what", ({ what, ...one }) => {
+test.for(benignCases)("reports no false failure when $what", ({ what, ...testCase }) => {
   for (const seed of seeds(2)) {
-    const { falseAlarms, lateAlarms } = detect({ ...group, ...one, seed, refusals: true });
+    const { falseAlarms, lateAlarms } = detect({ ...cluster, ...testCase, seed, refusals: true });
     expect({ what, seed, falseAlarms, lateAlarms }).toEqual({
       what,
       seed,

@@ -46,7 +46,7 @@ test("a torn write loses at most the records of the last flush", () => {
     disk.end("kept", random());
     expect(disk.recover()).toMatchObject({ clock: 55, unknown: [] });
   }
-  expect([...clocks].toSorted((one, other) => one - other)).toEqual([1, 22, 33, 44]);
+  expect([...clocks].toSorted((a, b) => a - b)).toEqual([1, 22, 33, 44]);
 });
 
 test("recovers the latest clock after compaction, and nothing from a lost disk", () => {

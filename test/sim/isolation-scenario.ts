@@ -2,7 +2,7 @@ import { SeededRandom } from "../../src/base/random.js";
 import { type Millis, seconds } from "../../src/base/units.js";
 import type { SimProcess } from "../../src/sim/engine/process.js";
 import { profiles } from "../../src/swim/config.js";
-import { BalancedWorld } from "./balanced-world.js";
+import { BalancerSimulation } from "./balanced-world.js";
 
 export interface IsolationScenario {
   readonly seed: number;
@@ -38,14 +38,14 @@ export function runIsolation(scenario: IsolationScenario): IsolationOutcome {
   const { seed, profile, duration, servers = 4, probe = false, stagger = 0, crash } = scenario;
   const random = new SeededRandom(seed, 0x150);
   const config = { timing: profiles[profile], isolation: true, compression: false };
-  const balanced = new BalancedWorld(seed, servers, { config, probe });
-  const { proxy, world } = balanced;
+  const sim = new BalancerSimulation(seed, servers, { config, probe });
+  const { proxy, world } = sim;
   world.run(seconds(10 + 30 * random.next()));
 
-  const webs = world.nodes.slice(1);
+  const webNodes = world.nodes.slice(1);
   const victim = crash === true ? world.node(1) : undefined;
   const isolated = world.node(scenario.isolated === "balancer" ? 0 : servers);
-  const survivors = webs.filter((node) => node !== victim).map(({ name }) => name);
+  const survivors = webNodes.filter((node) => node !== victim).map(({ name }) => name);
   const healthy = survivors.filter((name) => name !== isolated.name);
   const accused = new Set<string>();
   const drained = new Set<string>();
@@ -64,9 +64,9 @@ export function runIsolation(scenario: IsolationScenario): IsolationOutcome {
   };
 
   const peers = world.nodes.filter((node) => node !== isolated);
-  const reconnects = peers.map((peer) => balanced.disconnect(isolated, peer));
+  const reconnects = peers.map((peer) => sim.disconnect(isolated, peer));
   world.run(duration / 2);
-  if (victim !== undefined) balanced.crash(victim, true);
+  if (victim !== undefined) sim.crash(victim, true);
   world.run(duration / 2 + seconds(random.next()));
   for (const reconnect of reconnects) {
     reconnect();

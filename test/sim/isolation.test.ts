@@ -61,26 +61,26 @@ const options = { isolation: true, timing: profiles.local };
 describe.for(seeds(4))("isolation detection (SEED=%i)", (seed) => {
   test("the survivor of a two-node cluster detects the crash and accepts the restarted peer", () => {
     const cluster = new SerfCluster({ seed });
-    const [a, b] = cluster.addGroup(["a", "b"], options) as [ClusterNode, ClusterNode];
+    const [a, b] = cluster.addJoined(["a", "b"], options) as [ClusterNode, ClusterNode];
     cluster.crash(b);
     expect(cluster.runUntil(() => a.view.b === "failed", seconds(6))).toBe(true);
     cluster.join(cluster.add("b", { ...options, host: 2 }), a);
-    expect(cluster.runUntil(() => cluster.isOneGroup(), seconds(1))).toBe(true);
+    expect(cluster.runUntil(() => cluster.isConverged(), seconds(1))).toBe(true);
   });
 
   test("a suspicion that was refuted during the isolation does not expire after it", () => {
     const cluster = new SerfCluster({ seed });
-    const nodes = cluster.addGroup(["a", "b", "c", "d", "e"], options);
+    const nodes = cluster.addJoined(["a", "b", "c", "d", "e"], options);
     const [a, b] = nodes as [ClusterNode, ClusterNode];
     cluster.pause(b);
     const isConfirmed = (): boolean =>
       [...a.serf.suspicions()].some(({ node, accusers }) => node === "b" && accusers.length > 1);
     expect(cluster.runUntil(isConfirmed, seconds(10))).toBe(true);
-    cluster.silence(a);
+    cluster.isolate(a);
     cluster.resume(b);
     cluster.run(seconds(6));
     cluster.heal(a);
-    expect(cluster.runUntil(() => a.stateOf("b") === "dead", seconds(30))).toBe(false);
-    expect(cluster.isOneGroup()).toBe(true);
+    expect(cluster.runUntil(() => a.swimState("b") === "dead", seconds(30))).toBe(false);
+    expect(cluster.isConverged()).toBe(true);
   });
 });

@@ -5,9 +5,9 @@ import { Serf } from "#serf/serf.js";
 import type { ResourceCounts, SerfStats } from "#serf/stats.js";
 import type { SwimMember } from "#swim/member.js";
 import type { TrialPlan } from "./trial/plan.js";
-import { simulate } from "./trial/trial.js";
+import { runTrial } from "./trial/trial.js";
 
-type Parts = ConstructorParameters<typeof Serf>;
+type SerfArgs = ConstructorParameters<typeof Serf>;
 
 const node = { startAt: 0, snapshot: true, rejoins: false, introduced: true, rate: 1, offset: 0 };
 
@@ -43,7 +43,7 @@ const plan: TrialPlan = {
 };
 
 /** Returns a `Serf` subclass whose outputs are rewritten by `change`. */
-function tampering(change: (output: SerfOutput) => readonly SerfOutput[]): typeof Serf {
+function withOutputsChanged(change: (output: SerfOutput) => readonly SerfOutput[]): typeof Serf {
   return class extends Serf {
     override drain(): SerfOutput[] {
       return super.drain().flatMap(change);
@@ -52,15 +52,15 @@ function tampering(change: (output: SerfOutput) => readonly SerfOutput[]): typeo
 }
 
 /** Like {@link withOutputsChanged}, but rewrites only events. */
-function misreporting(change: (event: SerfEvent) => readonly SerfEvent[]): typeof Serf {
-  return tampering((output) =>
+function withEventsChanged(change: (event: SerfEvent) => readonly SerfEvent[]): typeof Serf {
+  return withOutputsChanged((output) =>
     output.kind === "event"
       ? change(output.event).map((event) => ({ kind: "event", event }))
       : [output],
   );
 }
 
-class Forgetful extends Serf {
+class DecreasingIncarnations extends Serf {
   override *swimMembers(): Iterable<SwimMember> {
     for (const member of super.swimMembers()) {
       const { aliveClaims } = this.swimCounters;
@@ -69,41 +69,41 @@ class Forgetful extends Serf {
   }
 }
 
-class TurningBack extends Serf {
+class DecreasingClock extends Serf {
   override stats(): SerfStats {
     const stats = super.stats();
     return { ...stats, memberTime: stats.memberTime > 4 ? 3 : stats.memberTime };
   }
 }
 
-class Hoarding extends Serf {
+class LeakingTimers extends Serf {
   override resourceCounts(): ResourceCounts {
     return { ...super.resourceCounts(), timers: this.swimCounters.packetsReceived };
   }
 }
 
-class GivingUp extends Serf {
+class DeclaringSelfDead extends Serf {
   override *swimMembers(): Iterable<SwimMember> {
     for (const member of super.swimMembers()) {
-      const isOurs = member.name === this.local.name;
-      yield isOurs && this.stats().memberTime > 4 ? { ...member, state: "dead" } : member;
+      const isLocal = member.name === this.local.name;
+      yield isLocal && this.stats().memberTime > 4 ? { ...member, state: "dead" } : member;
     }
   }
 }
 
-class Chatty extends Serf {
+class NeverDrainingQueue extends Serf {
   override get queuedBroadcasts(): number {
     return Math.max(1, super.queuedBroadcasts);
   }
 }
 
-class Hesitant extends Serf {
+class NeverCompleting extends Serf {
   override setTags(now: Instant, tags: ReadonlyMap<string, string>): void {
     super.setTags(now, tags, () => {});
   }
 }
 
-class Stuttering extends Serf {
+class CompletingTwice extends Serf {
   override setTags(
     now: Instant,
     tags: ReadonlyMap<string, string>,
@@ -116,7 +116,7 @@ class Stuttering extends Serf {
   }
 }
 
-class Renaming extends Serf {
+class SettingWrongTags extends Serf {
   override setTags(
     now: Instant,
     _tags: ReadonlyMap<string, string>,
@@ -134,7 +134,7 @@ class Throwing extends Serf {
 }
 
 /** Stops sending over UDP and TCP once its Lamport clock passes 4. */
-class Falling extends Serf {
+class GoingSilent extends Serf {
   override drain(): SerfOutput[] {
     const outputs = super.drain();
     if (this.stats().memberTime <= 4) return outputs;
@@ -142,11 +142,13 @@ class Falling extends Serf {
   }
 }
 
-test.for<{ what: string; serf: (...parts: Parts) => Serf; rule: string; text: string | RegExp }>([
+test.for<{ what: string; serf: (...args: SerfArgs) => Serf; rule: string; text: string | RegExp }>([
   {
     what: "tells of an event twice",
-    serf: (...parts) =>
-      new (misreporting((event) => (event.kind === "user" ? [event, event] : [event])))(...parts),
+    serf: (...args) =>
+      new (withEventsChanged((event) => (event.kind === "user" ? [event, event] : [event])))(
+        ...args,
+      ),
     rule: "events come at most once",
     text: /was told deploy twice/,
   },
@@ -154,82 +156,82 @@ test.for<{ what: string; serf: (...parts: Parts) => Serf; rule: string; text: st
     what: "does not tell all of an event",
     serf: (config, host) =>
       config.name === "n2"
-        ? new (misreporting((event) => (event.kind === "user" ? [] : [event])))(config, host)
+        ? new (withEventsChanged((event) => (event.kind === "user" ? [] : [event])))(config, host)
         : new Serf(config, host),
     rule: "all agree in the end",
     text: "n2 was not told deploy",
   },
   {
     what: "tells of a member twice",
-    serf: (...parts) => new (misreporting((event) => [event, event]))(...parts),
+    serf: (...args) => new (withEventsChanged((event) => [event, event]))(...args),
     rule: "what is told of members makes sense",
     text: /was told member-join of n1, which was here/,
   },
   {
     what: "lets incarnations fall",
-    serf: (...parts) => new Forgetful(...parts),
+    serf: (...args) => new DecreasingIncarnations(...args),
     rule: "incarnations never fall",
     text: /held n1 alive at \d, now alive at \d/,
   },
   {
     what: "turns its clock back",
-    serf: (...parts) => new TurningBack(...parts),
+    serf: (...args) => new DecreasingClock(...args),
     rule: "Lamport clocks only grow",
     text: /became 3/,
   },
   {
     what: "never forgets a timer",
-    serf: (...parts) => new Hoarding(...parts),
+    serf: (...args) => new LeakingTimers(...args),
     rule: "bounds hold",
     text: /of at most 136 timers/,
   },
   {
     what: "gives itself up",
-    serf: (...parts) => new GivingUp(...parts),
+    serf: (...args) => new DeclaringSelfDead(...args),
     rule: "nobody gives itself up",
     text: /holds itself for dead/,
   },
   {
     what: "sends packets that are too long",
-    serf: (...parts) =>
-      new (tampering((output) =>
+    serf: (...args) =>
+      new (withOutputsChanged((output) =>
         output.kind === "packet" ? [{ ...output, payload: new Uint8Array(1_406) }] : [output],
-      ))(...parts),
+      ))(...args),
     rule: "packets keep their budget",
     text: /sent 1406 bytes/,
   },
   {
     what: "never has said all",
-    serf: (...parts) => new Chatty(...parts),
+    serf: (...args) => new NeverDrainingQueue(...args),
     rule: "all agree in the end",
     text: /still has 1 messages to gossip/,
   },
   {
     what: "never says that it has done what it was told",
-    serf: (...parts) => new Hesitant(...parts),
+    serf: (...args) => new NeverCompleting(...args),
     rule: "all agree in the end",
     text: "tags of n1 has not ended",
   },
   {
     what: "says twice that it has done what it was told",
-    serf: (...parts) => new Stuttering(...parts),
+    serf: (...args) => new CompletingTwice(...args),
     rule: "commands end once",
     text: "tags of n1 ended twice",
   },
   {
     what: "has other tags than it was told to",
-    serf: (...parts) => new Renaming(...parts),
+    serf: (...args) => new SettingWrongTags(...args),
     rule: "all agree in the end",
     text: /holds n1 to have tag tag=db, it is web/,
   },
   {
     what: "ends although nobody else has its name",
-    serf: (...parts) =>
-      new (tampering((output) =>
+    serf: (...args) =>
+      new (withOutputsChanged((output) =>
         output.kind === "event" && output.event.kind === "user"
           ? [output, { kind: "stop", reason: "the name is in use" }]
           : [output],
-      ))(...parts),
+      ))(...args),
     rule: "nobody loses a name without a rival",
     text: /the name is in use/,
   },
@@ -241,33 +243,33 @@ test.for<{ what: string; serf: (...parts: Parts) => Serf; rule: string; text: st
   },
   {
     what: "throws",
-    serf: (...parts) => new Throwing(...parts),
+    serf: (...args) => new Throwing(...args),
     rule: "nothing throws",
     text: /x is not a function/,
   },
   {
     what: "falls silent",
     serf: (config, host) =>
-      config.name === "n1" ? new Falling(config, host) : new Serf(config, host),
+      config.name === "n1" ? new GoingSilent(config, host) : new Serf(config, host),
     rule: "joins succeed when all is well",
     text: "n3 reached nobody",
   },
 ])("the invariant checks catch a mutant that $what", ({ serf, rule, text }) => {
-  const { failure } = simulate(plan, serf);
+  const { failure } = runTrial(plan, serf);
   expect(failure?.rule).toBe(rule);
   expect(failure?.message).toMatch(text);
 });
 
 test("the invariant checks catch a mutant that reports healthy members as failed", () => {
   const at = 190_000;
-  const calm: TrialPlan = {
+  const faultFreePlan: TrialPlan = {
     ...plan,
     trouble: 200_000,
     steps: [
       { kind: "event", node: 0, name: "deploy", bytes: 9, coalesce: false, begin: at, end: at },
     ],
   };
-  class Suspicious extends Serf {
+  class ReportingFalseFailures extends Serf {
     override drain(): SerfOutput[] {
       const outputs = super.drain();
       if (!outputs.some((output) => output.kind === "event" && output.event.kind === "user")) {
@@ -277,11 +279,11 @@ test("the invariant checks catch a mutant that reports healthy members as failed
       return [{ kind: "event", event: { kind: "member-failed", members } }, ...outputs];
     }
   }
-  const { failure } = simulate(calm, (...parts) => new Suspicious(...parts));
+  const { failure } = runTrial(faultFreePlan, (...args) => new ReportingFalseFailures(...args));
   expect(failure?.rule).toBe("nobody fails in a calm");
   expect(failure?.message).toMatch("n1 takes n2 for failed");
 });
 
 test("the unmodified implementation passes the mutant plan", () => {
-  expect(simulate(plan).failure).toBeUndefined();
+  expect(runTrial(plan).failure).toBeUndefined();
 });

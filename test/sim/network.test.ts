@@ -7,7 +7,7 @@ import {
   SimulatedNetwork,
 } from "../../src/sim/engine/network.js";
 
-function network(conditions: Partial<NetworkConditions> = {}): SimulatedNetwork {
+function createNetwork(conditions: Partial<NetworkConditions> = {}): SimulatedNetwork {
   return new SimulatedNetwork(new SeededRandom(1, 2), {
     ...defaultNetworkConditions,
     ...conditions,
@@ -15,10 +15,10 @@ function network(conditions: Partial<NetworkConditions> = {}): SimulatedNetwork 
 }
 
 /** Sends 1,000 datagrams, one per millisecond, and returns how many arrive. */
-function arriving(net: SimulatedNetwork, from: number, to: number, begin = 0): number {
+function countArrivals(net: SimulatedNetwork, from: number, to: number, startAt = 0): number {
   let count = 0;
   for (let sent = 0; sent < 1_000; sent += 1) {
-    count += net.transmitDatagram(begin + sent, from, to, 100).length;
+    count += net.transmitDatagram(startAt + sent, from, to, 100).length;
   }
   return count;
 }
@@ -27,7 +27,7 @@ const oneWay = { from: [0], to: [1], both: false };
 const bothWays = { from: [0], to: [1], both: true };
 
 test("delays packets by the latency plus at most the jitter", () => {
-  const net = network({ latency: 5, jitter: 10 });
+  const net = createNetwork({ latency: 5, jitter: 10 });
   for (let sent = 0; sent < 100; sent += 1) {
     const [at = 0, ...copies] = net.transmitDatagram(sent, 0, 1, 100);
     expect(copies).toEqual([]);
@@ -37,7 +37,7 @@ test("delays packets by the latency plus at most the jitter", () => {
 });
 
 test("tail latency delays some packets by up to 50 times the latency", () => {
-  const net = network({ latency: 1, jitter: 0, tail: 0.1 });
+  const net = createNetwork({ latency: 1, jitter: 0, tail: 0.1 });
   const delays = Array.from({ length: 1_000 }, () => net.transmitDatagram(0, 0, 1, 100)[0] ?? 0);
   expect(delays.filter((delay) => delay > 1).length).toBeGreaterThan(50);
   expect(Math.max(...delays)).toBeGreaterThan(5);
@@ -81,41 +81,41 @@ test.for<{ what: string; fault: NetworkFault; there: number; back: number; tcp: 
     tcp: false,
   },
 ])("$what", ({ fault, there, back, tcp }) => {
-  const net = network();
+  const net = createNetwork();
   net.injectFault(0, fault);
-  expect(arriving(net, 0, 1)).toBe(there);
-  expect(arriving(net, 1, 0)).toBe(back);
-  expect(arriving(net, 0, 2)).toBe(1_000);
+  expect(countArrivals(net, 0, 1)).toBe(there);
+  expect(countArrivals(net, 1, 0)).toBe(back);
+  expect(countArrivals(net, 0, 2)).toBe(1_000);
   expect(net.transmitPacket(0, 0, 1, 100) !== undefined).toBe(tcp);
   net.clearFault(fault);
-  expect(arriving(net, 0, 1)).toBe(1_000);
+  expect(countArrivals(net, 0, 1)).toBe(1_000);
 });
 
 test("baseline loss and a loss fault add up", () => {
-  const net = network({ loss: 0.1 });
+  const net = createNetwork({ loss: 0.1 });
   net.injectFault(0, { kind: "loss", rate: 0.4, ...oneWay });
-  expect(arriving(net, 0, 1) / 1_000).toBeCloseTo(0.5, 1);
-  expect(arriving(net, 1, 0) / 1_000).toBeCloseTo(0.9, 1);
+  expect(countArrivals(net, 0, 1) / 1_000).toBeCloseTo(0.5, 1);
+  expect(countArrivals(net, 1, 0) / 1_000).toBeCloseTo(0.9, 1);
 });
 
 test("a duplication fault delivers some datagrams twice", () => {
-  const net = network();
+  const net = createNetwork();
   net.injectFault(0, { kind: "duplication", rate: 0.3, ...oneWay });
-  expect(arriving(net, 0, 1) / 1_000).toBeCloseTo(1.3, 1);
+  expect(countArrivals(net, 0, 1) / 1_000).toBeCloseTo(1.3, 1);
 });
 
 test("a delay fault shifts all arrivals and a reordering fault shuffles them", () => {
-  const net = network({ latency: 1, jitter: 0 });
+  const net = createNetwork({ latency: 1, jitter: 0 });
   net.injectFault(0, { kind: "delay", extra: 20, ...oneWay });
   expect(net.transmitDatagram(0, 0, 1, 100)).toEqual([21]);
   net.injectFault(0, { kind: "reordering", rate: 1, time: 100, ...oneWay });
   const times = Array.from({ length: 20 }, () => net.transmitDatagram(0, 0, 1, 100)[0] ?? 0);
-  expect(times).not.toEqual(times.toSorted((one, other) => one - other));
+  expect(times).not.toEqual(times.toSorted((a, b) => a - b));
   expect(Math.max(...times)).toBeLessThan(121);
 });
 
 test("a bandwidth limit queues packets and drops them when the queue is full", () => {
-  const net = network({ latency: 0, jitter: 0 });
+  const net = createNetwork({ latency: 0, jitter: 0 });
   net.injectFault(0, { kind: "bandwidth", nodes: [0], perSecond: 10_000 });
   const times = Array.from({ length: 60 }, () => net.transmitDatagram(0, 0, 1, 58).slice());
   expect(times[0]).toEqual([10]);
@@ -126,10 +126,10 @@ test("a bandwidth limit queues packets and drops them when the queue is full", (
 });
 
 test("a refusal fault affects only its nodes, and heal clears all faults", () => {
-  const net = network({ loss: 1 });
+  const net = createNetwork({ loss: 1 });
   net.injectFault(0, { kind: "refusal", nodes: [1] });
   expect([net.refusesConnections(0), net.refusesConnections(1)]).toEqual([false, true]);
   net.heal();
   expect(net.refusesConnections(1)).toBe(false);
-  expect(arriving(net, 0, 1)).toBe(1_000);
+  expect(countArrivals(net, 0, 1)).toBe(1_000);
 });

@@ -17,20 +17,20 @@ test("behaves like a copy of the base map and never modifies the base", () => {
         const base = new Map(entries);
         const before = [...base];
         const copy = new Map(base);
-        const overlay = new CopyOnWriteMap<number>(base);
-        for (const one of changes) {
-          if (one.kind === "set") {
-            copy.set(one.name, one.value);
-            overlay.set(one.name, one.value);
+        const map = new CopyOnWriteMap<number>(base);
+        for (const operation of changes) {
+          if (operation.kind === "set") {
+            copy.set(operation.name, operation.value);
+            map.set(operation.name, operation.value);
           } else {
-            copy.delete(one.name);
-            overlay.delete(one.name);
+            copy.delete(operation.name);
+            map.delete(operation.name);
           }
-          expect(overlay.size).toBe(copy.size);
+          expect(map.size).toBe(copy.size);
           for (const key of ["a", "b", "c", "d", "e"] as const) {
-            expect(overlay.get(key)).toBe(copy.get(key));
+            expect(map.get(key)).toBe(copy.get(key));
           }
-          expect([...overlay.values()].sort()).toEqual([...copy.values()].sort());
+          expect([...map.values()].sort()).toEqual([...copy.values()].sort());
         }
         expect([...base]).toEqual(before);
       },

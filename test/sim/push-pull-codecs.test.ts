@@ -9,9 +9,9 @@ import { defaultPushPullCodec } from "#swim/push-pull-codec.js";
 import { emptyBytes } from "#wire/plain-bytes.js";
 import { StreamReader } from "#wire/stream.js";
 import { address } from "../support/swim-host.js";
-import { History } from "./trial/history.js";
-import { drawPlan } from "./trial/plan.js";
-import { simulate } from "./trial/trial.js";
+import { Trace } from "./trial/history.js";
+import { generatePlan } from "./trial/plan.js";
+import { runTrial } from "./trial/trial.js";
 
 afterEach(() => {
   vi.restoreAllMocks();
@@ -26,7 +26,7 @@ test.for([1, 2, 3])(
     const decode = vi.spyOn(defaultStateCodec, "decode");
     const nodesWithCustomStores: string[] = [];
 
-    const { failure } = simulate(drawPlan(seed), (config, host) => {
+    const { failure } = runTrial(generatePlan(seed), (config, host) => {
       if (config.stores !== undefined) nodesWithCustomStores.push(config.name);
       return new Serf(config, host);
     });
@@ -65,7 +65,7 @@ describe("nodes that share a roster behave identically with the roster's and the
   }
 
   function digestOf(disturb: (world: World) => void, config: NodeConfig): string {
-    const history = new History();
+    const history = new Trace();
     const world = new World({ seed: 1, config, history });
     world.populate(Array.from({ length: size }, (_, index) => `n${index}`));
     world.run(seconds(5));

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { seconds } from "../../src/base/units.js";
 import { seeds } from "../support/seeds.js";
-import { runReunion } from "./reunion.js";
+import { runRejoinScenario } from "./reunion.js";
 
 test.for(seeds(12))(
   "members converge into one cluster after random stops and restarts (SEED=%i)",
   (seed) => {
-    const { apart, story, togetherAfter } = runReunion(seed);
+    const { apart, story, togetherAfter } = runRejoinScenario(seed);
     expect(togetherAfter, story.join("\n")).toBeLessThan(seconds(35));
     expect(apart).toEqual([]);
   },

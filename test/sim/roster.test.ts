@@ -12,7 +12,7 @@ import { address, noBytes, stockVersions } from "../support/swim-host.js";
 const names = Array.from({ length: 12 }, (_, index) => `m${index}`);
 const graceTime = 1_000;
 
-function memberOf(name: string): MemberRecord {
+function createRecord(name: string): MemberRecord {
   return {
     name,
     address: address("10.0.0.1:1"),
@@ -38,23 +38,23 @@ const step = fc.oneof(
 );
 type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 
-function apply(members: Members, one: Step, now: number): void {
-  if (one.kind === "round") {
+function apply(members: Members, action: Step, now: number): void {
+  if (action.kind === "round") {
     const local = members.get("m0") as MemberRecord;
     for (let turn = 0; turn < 14; turn += 1) members.nextToProbe(now, local, graceTime);
     return;
   }
-  const known = members.get(one.name);
-  if (one.kind === "add") {
-    if (known === undefined) members.add(memberOf(one.name));
-  } else if (known !== undefined && one.name !== "m0") {
-    const own = members.getMutable(known);
-    if (one.kind === "state") members.setState(own, one.state, now);
-    else own.incarnation += 1;
+  const known = members.get(action.name);
+  if (action.kind === "add") {
+    if (known === undefined) members.add(createRecord(action.name));
+  } else if (known !== undefined && action.name !== "m0") {
+    const mutable = members.getMutable(known);
+    if (action.kind === "state") members.setState(mutable, action.state, now);
+    else mutable.incarnation += 1;
   }
 }
 
-const viewOf = (members: Members) => ({
+const snapshotView = (members: Members) => ({
   known: members.totalCount,
   here: members.activeCount,
   all: Array.from(members.all(), toPushNodeState).sort((a, b) => (a.node < b.node ? -1 : 1)),
@@ -63,15 +63,15 @@ const viewOf = (members: Members) => ({
 test("a member table backed by a shared list behaves like an ordinary one", () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
-      const roster = new SharedMemberList(names.map(memberOf));
-      const shared = new Members(new SeededRandom(1), 1_000, roster.createStore());
-      shared.getMutable(memberOf("m0"));
-      const other = new Members(new SeededRandom(1), 1_000, roster.createStore());
+      const sharedList = new SharedMemberList(names.map(createRecord));
+      const shared = new Members(new SeededRandom(1), 1_000, sharedList.createStore());
+      shared.getMutable(createRecord("m0"));
+      const untouched = new Members(new SeededRandom(1), 1_000, sharedList.createStore());
       const plain = new Members(new SeededRandom(1), 1_000);
-      for (const one of names) plain.add(memberOf(one));
-      for (const [index, one] of steps.entries()) {
-        for (const members of [shared, plain]) apply(members, one, 5_000 * index);
-        expect(viewOf(shared)).toEqual(viewOf(plain));
+      for (const memberName of names) plain.add(createRecord(memberName));
+      for (const [index, action] of steps.entries()) {
+        for (const members of [shared, plain]) apply(members, action, 5_000 * index);
+        expect(snapshotView(shared)).toEqual(snapshotView(plain));
         const picked = [shared, plain].map((members) =>
           members
             .sample(100, ({ state }) => state === "alive")
@@ -80,8 +80,8 @@ test("a member table backed by a shared list behaves like an ordinary one", () =
         );
         expect(picked[0]).toEqual(picked[1]);
       }
-      expect(Array.from(other.all(), toPushNodeState)).toEqual(
-        names.map(memberOf).map(toPushNodeState),
+      expect(Array.from(untouched.all(), toPushNodeState)).toEqual(
+        names.map(createRecord).map(toPushNodeState),
       );
     }),
   );
@@ -91,23 +91,23 @@ test("each probe round visits every live member of a shared list once", () => {
   const members = new Members(
     new SeededRandom(1),
     1_000,
-    new SharedMemberList(names.map(memberOf)).createStore(),
+    new SharedMemberList(names.map(createRecord)).createStore(),
   );
-  const local = members.getMutable(memberOf("m0"));
-  const gone = members.getMutable(memberOf("m3"));
+  const local = members.getMutable(createRecord("m0"));
+  const gone = members.getMutable(createRecord("m3"));
   members.setState(gone, "dead", 0);
   for (let round = 0; round < 3; round += 1) {
     const probed = Array.from({ length: 10 }, () => members.nextToProbe(0, local, graceTime)?.name);
     expect(probed.toSorted()).toEqual(
-      names.filter((one) => one !== "m0" && one !== "m3").toSorted(),
+      names.filter((memberName) => memberName !== "m0" && memberName !== "m3").toSorted(),
     );
   }
 });
 
 test("shared records are immutable", () => {
-  const roster = new SharedMemberList(names.map(memberOf));
+  const sharedList = new SharedMemberList(names.map(createRecord));
   expect(() => {
-    (roster.records[0] as MemberRecord).incarnation = 2;
+    (sharedList.records[0] as MemberRecord).incarnation = 2;
   }).toThrow(TypeError);
 });
 
@@ -117,26 +117,26 @@ test("the pre-encoded push/pull state equals the per-member encoding", () => {
       fc.array(step, { maxLength: 20 }),
       fc.array(step, { maxLength: 20 }),
       fc.integer({ min: 1, max: 200 }),
-      (ours, theirs, pieceBytes) => {
-        const roster = new SharedMemberList(names.map(memberOf));
-        const [ourStore, theirStore] = [roster.createStore(), roster.createStore()];
+      (localSteps, remoteSteps, pieceBytes) => {
+        const sharedList = new SharedMemberList(names.map(createRecord));
+        const [ourStore, theirStore] = [sharedList.createStore(), sharedList.createStore()];
         const tableAfter = (steps: readonly Step[], store: MemberStore): Members => {
           const members = new Members(new SeededRandom(1), 1_000, store);
           for (const [index, one] of steps.entries()) apply(members, one, 5_000 * index);
           return members;
         };
-        const here = tableAfter(ours, ourStore);
-        const there = tableAfter(theirs, theirStore);
-        const said = Array.from(there.all(), toPushNodeState);
+        const local = tableAfter(localSteps, ourStore);
+        const remote = tableAfter(remoteSteps, theirStore);
+        const remoteStates = Array.from(remote.all(), toPushNodeState);
 
         const secrets = { keyring: undefined, label: "", isInitiator: true };
         const sealing = { ...secrets, compression: false, nonce: () => noBytes };
         const message = { kind: "push-pull", join: false, userState: noBytes } as const;
         const bytes = theirStore.codec.seal(
-          { ...message, members: there.all(), include: undefined },
+          { ...message, members: remote.all(), include: undefined },
           sealing,
         );
-        expect(bytes).toEqual(sealStream({ ...message, members: said }, sealing));
+        expect(bytes).toEqual(sealStream({ ...message, members: remoteStates }, sealing));
 
         const reader = new StreamReader(secrets, ourStore.codec.readMembers);
         let read: PushPullMessage | undefined;
@@ -144,15 +144,16 @@ test("the pre-encoded push/pull state equals the per-member encoding", () => {
           read ??= reader.feed(bytes.slice(from, from + pieceBytes)) as PushPullMessage | undefined;
         }
         // Only entries identical to the local records may be skipped; all others must be decoded.
-        const news = new Set(read?.members.map(({ node }) => node));
-        for (const state of said) {
-          const held = here.get(state.node);
+        const decodedNames = new Set(read?.members.map(({ node }) => node));
+        for (const state of remoteStates) {
+          const localRecord = local.get(state.node);
           const isKnown =
-            held !== undefined && JSON.stringify(toPushNodeState(held)) === JSON.stringify(state);
-          if (!isKnown) expect(news).toContain(state.node);
+            localRecord !== undefined &&
+            JSON.stringify(toPushNodeState(localRecord)) === JSON.stringify(state);
+          if (!isKnown) expect(decodedNames).toContain(state.node);
         }
         for (const member of read?.members ?? []) {
-          expect(said.find(({ node }) => node === member.node)).toEqual({
+          expect(remoteStates.find(({ node }) => node === member.node)).toEqual({
             ...member,
             meta: member.meta ?? noBytes,
           });

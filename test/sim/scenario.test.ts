@@ -15,7 +15,7 @@ import {
 import { summariseRuns } from "../../src/sim/engine/scenario/summary.js";
 import { profiles } from "../../src/swim/config.js";
 
-const plain: Scenario = {
+const baseScenario: Scenario = {
   nodes: 12,
   seed: 1,
   start: "cold",
@@ -33,8 +33,8 @@ const plain: Scenario = {
   watch: undefined,
 };
 
-const run = (changes: Partial<Scenario> = {}): ScenarioReport =>
-  runScenario({ ...plain, ...changes });
+const run = (overrides: Partial<Scenario> = {}): ScenarioReport =>
+  runScenario({ ...baseScenario, ...overrides });
 
 test("the same scenario and seed produce the same report, and another seed a different one", () => {
   const faults = { nodes: 7, killed: 1, hostsLost: 1, leaving: 1, stalled: 1 };
@@ -60,9 +60,9 @@ test("with refusal detection, a killed process is detected much sooner than a lo
   const faults = { nodes: 20, killed: 1, hostsLost: 1, start: "settled" as const };
   const [killed = 0] = run(faults).killed.all;
   const [lost = 0] = run(faults).hostsLost.all;
-  const [waitedFor = 0] = run({ ...faults, refusals: false }).killed.all;
+  const [withoutRefusals = 0] = run({ ...faults, refusals: false }).killed.all;
   expect(killed).toBeLessThan(lost / 2);
-  expect(waitedFor).toBeGreaterThan(2 * killed);
+  expect(withoutRefusals).toBeGreaterThan(2 * killed);
 });
 
 test("a lossless network has no false positives and delivers every update", () => {
@@ -103,9 +103,9 @@ test("steady-state traffic is one ping and one ack per second at any cluster siz
 });
 
 test("packet loss increases steady-state traffic", () => {
-  const quiet = run();
-  const bad = run({ conditions: { ...defaultNetworkConditions, loss: 0.2 } });
-  expect(bad.steady.packets).toBeGreaterThan(1.2 * quiet.steady.packets);
+  const lossless = run();
+  const lossy = run({ conditions: { ...defaultNetworkConditions, loss: 0.2 } });
+  expect(lossy.steady.packets).toBeGreaterThan(1.2 * lossless.steady.packets);
 });
 
 test("records a healthy member declared failed as a false positive until it is refuted", () => {
@@ -124,11 +124,11 @@ test("observes faults for exactly the configured watch time", () => {
 });
 
 test("progress increases monotonically and ends at 1", () => {
-  const told: number[] = [];
-  runScenario(plain, (done) => told.push(done));
-  expect(told.length).toBeGreaterThan(100);
-  expect(told).toEqual(told.toSorted((one, other) => one - other));
-  expect(told.at(-1)).toBe(1);
+  const values: number[] = [];
+  runScenario(baseScenario, (done) => values.push(done));
+  expect(values.length).toBeGreaterThan(100);
+  expect(values).toEqual(values.toSorted((a, b) => a - b));
+  expect(values.at(-1)).toBe(1);
 });
 
 test("summarises several runs by median and range", () => {

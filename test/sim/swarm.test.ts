@@ -1,23 +1,24 @@
 import { expect, test } from "vitest";
-import { planNamed } from "../support/plans.js";
-import { drawPlan } from "./trial/plan.js";
-import { explain } from "./trial/report.js";
-import { simulate } from "./trial/trial.js";
+import { loadPlanFixture } from "../support/plans.js";
+import { generatePlan } from "./trial/plan.js";
+import { formatFailureReport } from "./trial/report.js";
+import { runTrial } from "./trial/trial.js";
 
 const { SEED } = process.env;
 
 /** 200 seeds, run in batches of 20. */
-const first = SEED === undefined ? [1, 21, 41, 61, 81, 101, 121, 141, 161, 181] : [Number(SEED)];
-const count = SEED === undefined ? 20 : 1;
+const firstSeeds =
+  SEED === undefined ? [1, 21, 41, 61, 81, 101, 121, 141, 161, 181] : [Number(SEED)];
+const batchSize = SEED === undefined ? 20 : 1;
 
 /** Timeout for one batch, allowing for a busy machine. */
-const patience = 90_000;
+const batchTimeout = 90_000;
 
 /**
  * Counters that must be non-zero after 200 seeds, or the corresponding code paths were not
  * exercised.
  */
-const expected = [
+const requiredCounters = [
   "refutations",
   "pingsRelayed",
   "probesFailed",
@@ -40,27 +41,27 @@ const expected = [
   "duplicateQueryAcks",
   "userEvents",
 ];
-const happened = new Map<string, number>();
+const totals = new Map<string, number>();
 
-test.for(first)(
+test.for(firstSeeds)(
   "random fault plans keep all invariants and converge (seeds from %i)",
   {
-    timeout: patience,
+    timeout: batchTimeout,
   },
   (from) => {
-    for (let seed = from; seed < from + count; seed += 1) {
-      const plan = drawPlan(seed);
-      const { counts, failure } = simulate(plan);
+    for (let seed = from; seed < from + batchSize; seed += 1) {
+      const plan = generatePlan(seed);
+      const { counts, failure } = runTrial(plan);
       for (const [name, count] of Object.entries(counts)) {
-        happened.set(name, (happened.get(name) ?? 0) + count);
+        totals.set(name, (totals.get(name) ?? 0) + count);
       }
-      if (failure !== undefined) expect.fail(explain(plan, failure));
+      if (failure !== undefined) expect.fail(formatFailureReport(plan, failure));
     }
   },
 );
 
 test.skipIf(SEED !== undefined)("the random plans exercise every required code path", () => {
-  expect(expected.filter((name) => (happened.get(name) ?? 0) === 0)).toEqual([]);
+  expect(requiredCounters.filter((name) => (totals.get(name) ?? 0) === 0)).toEqual([]);
 });
 
 // The expected count is about zero. It rises to 65 if members stop refuting suspicions, which
@@ -68,7 +69,7 @@ test.skipIf(SEED !== undefined)("the random plans exercise every required code p
 test.skipIf(SEED !== undefined)(
   "healthy members rarely declare other healthy members failed",
   () => {
-    expect(happened.get("falseAlarms")).toBeLessThan(20);
+    expect(totals.get("falseAlarms")).toBeLessThan(20);
   },
 );
 
@@ -96,9 +97,9 @@ test.for([
   // A leave intent arrived after the member had rejoined without broadcasting a join intent.
   "leave-remembered-after-it-was-back",
 ])("regression plan %s passes", (name) => {
-  const plan = planNamed(name);
-  const { failure } = simulate(plan);
+  const plan = loadPlanFixture(name);
+  const { failure } = runTrial(plan);
   if (failure !== undefined) {
-    expect.fail(explain(plan, failure, `--plan test/fixtures/plans/${name}.json`));
+    expect.fail(formatFailureReport(plan, failure, `--plan test/fixtures/plans/${name}.json`));
   }
 });

@@ -3,23 +3,23 @@ import { minutes, seconds } from "#base/units.js";
 import type { SimProcess } from "#sim/process.js";
 import { World } from "#sim/world.js";
 import { profiles } from "#swim/config.js";
-import { acquainted, disagreement } from "./trial/agreement.js";
-import { Watch } from "./trial/watch.js";
+import { findComponents, findDisagreement } from "./trial/agreement.js";
+import { InvariantMonitor } from "./trial/watch.js";
 
-interface Watched {
+interface Fixture {
   readonly world: World;
-  readonly watch: Watch;
-  readonly disturbances: Watch["disturbances"];
+  readonly monitor: InvariantMonitor;
+  readonly faults: InvariantMonitor["faults"];
   readonly processes: readonly SimProcess[];
 }
 
 /** Starts a cluster of `size` members with an invariant monitor attached. */
-function watched(size: number): Watched {
+function createFixture(size: number): Fixture {
   const world = new World({ seed: 3 });
   const bounds = { names: size, messages: 10 };
-  const watch = new Watch(world, profiles.lan, bounds);
-  const { disturbances } = watch;
-  world.observer = watch;
+  const monitor = new InvariantMonitor(world, profiles.lan, bounds);
+  const { faults } = monitor;
+  world.observer = monitor;
   const processes = Array.from({ length: size }, (_, index) => {
     const process = world.start(world.add(`n${index + 1}`));
     const targets = [world.node(0).address];
@@ -27,58 +27,58 @@ function watched(size: number): Watched {
     return process;
   });
   world.run(seconds(5));
-  return { world, watch, disturbances, processes };
+  return { world, monitor, faults, processes };
 }
 
 const noTags: ReadonlyMap<SimProcess, ReadonlyMap<string, string>> = new Map();
 
 test("detects a decreased incarnation on the next membership update", () => {
-  const { world, processes } = watched(3);
+  const { world, processes } = createFixture(3);
   const [, second, third] = processes;
   if (second === undefined || third === undefined) return;
-  const tell = (value: string): void => {
+  const setRole = (value: string): void => {
     third.dispatch((now) => third.serf.setTags(now, new Map([["role", value]]), () => {}));
     world.run(seconds(5));
   };
-  tell("web");
+  setRole("web");
   for (const member of second.serf.swimMembers()) {
     if (member.name === "n1") Object.assign(member, { incarnation: 0 });
   }
-  expect(() => tell("lb")).toThrow("n2 held n1 alive at 1, now alive at 0");
+  expect(() => setRole("lb")).toThrow("n2 held n1 alive at 1, now alive at 0");
 });
 
 test("detects a member declared failed during a fault-free period", () => {
-  const { world, watch, disturbances, processes } = watched(3);
+  const { world, monitor, faults, processes } = createFixture(3);
   const [first, second] = processes;
   world.run(minutes(3));
   const [member] = second?.serf.members() ?? [];
   expect(member?.name).toBe("n1");
   if (member === undefined || second === undefined || first === undefined) return;
   const failed = { kind: "member-failed", members: [member] } as const;
-  expect(() => watch.onEvent(second, failed)).toThrow("n2 takes n1 for failed");
-  const told = (): void => {
-    watch.onEvent(second, { kind: "member-join", members: [member] });
-    watch.onEvent(second, failed);
+  expect(() => monitor.onEvent(second, failed)).toThrow("n2 takes n1 for failed");
+  const reportFailure = (): void => {
+    monitor.onEvent(second, { kind: "member-join", members: [member] });
+    monitor.onEvent(second, failed);
   };
-  disturbances.begin([2]);
-  expect(told).not.toThrow();
-  disturbances.end(world.now, [2]);
+  faults.begin([2]);
+  expect(reportFailure).not.toThrow();
+  faults.end(world.now, [2]);
   world.run(minutes(1));
-  expect(told).not.toThrow();
+  expect(reportFailure).not.toThrow();
   world.run(minutes(2));
-  expect(told).toThrow("n2 takes n1 for failed");
+  expect(reportFailure).toThrow("n2 takes n1 for failed");
 });
 
 test("detects a node that gives up its name without a conflicting node", () => {
-  const { world, watch, processes } = watched(2);
+  const { world, monitor, processes } = createFixture(2);
   const [first] = processes;
   if (first === undefined) return;
-  const stop = (): void => watch.onStop(first, "the name");
+  const stop = (): void => monitor.onStop(first, "the name");
   expect(stop).toThrow("n1: the name");
-  const rival = world.add("n1");
-  world.start(rival);
+  const duplicate = world.add("n1");
+  world.start(duplicate);
   expect(stop).not.toThrow();
-  world.crash(rival);
+  world.crash(duplicate);
   world.run(seconds(20));
   expect(stop).not.toThrow();
   world.run(seconds(20));
@@ -86,22 +86,22 @@ test("detects a node that gives up its name without a conflicting node", () => {
 });
 
 test("detects a member list with more names than exist", () => {
-  const { world } = watched(2);
-  const another = world.start(world.add("n3"));
+  const { world } = createFixture(2);
+  const third = world.start(world.add("n3"));
   const targets = [world.node(0).address];
   const run = (): void => {
-    another.dispatch((now) => another.serf.join(now, targets, true, () => {}));
+    third.dispatch((now) => third.serf.join(now, targets, true, () => {}));
     world.run(seconds(5));
   };
   expect(run).toThrow("has 3 of at most 2 members");
 });
 
 test("reports no disagreement for a converged cluster", () => {
-  const { world, processes } = watched(3);
-  expect(disagreement({ here: processes, nodes: world.nodes, tags: noTags })).toBeUndefined();
+  const { world, processes } = createFixture(3);
+  expect(findDisagreement({ live: processes, nodes: world.nodes, tags: noTags })).toBeUndefined();
 });
 
-test.for<{ what: string; spoil: (watched: Watched) => void; text: string }>([
+test.for<{ what: string; spoil: (createFixture: Fixture) => void; text: string }>([
   {
     what: "a member that is here and seen as failed",
     spoil: ({ world }) => {
@@ -124,76 +124,76 @@ test.for<{ what: string; spoil: (watched: Watched) => void; text: string }>([
     text: "n1 holds n3 for alive, and it is gone",
   },
 ])("reports a disagreement for $what", ({ spoil, text }) => {
-  const group = watched(3);
-  group.world.observer = undefined;
-  spoil(group);
-  const { nodes } = group.world;
-  const here = group.world.processes();
-  expect(disagreement({ here, nodes, tags: noTags })).toBe(text);
+  const fixture = createFixture(3);
+  fixture.world.observer = undefined;
+  spoil(fixture);
+  const { nodes } = fixture.world;
+  const here = fixture.world.processes();
+  expect(findDisagreement({ live: here, nodes, tags: noTags })).toBe(text);
 });
 
 test("reports a disagreement for wrong tags or a wrong address", () => {
-  const { world, processes } = watched(2);
+  const { world, processes } = createFixture(2);
   const { nodes } = world;
   const [viewer] = processes;
   const tags = new Map(viewer === undefined ? [] : [[viewer, new Map([["role", "web"]])]]);
-  expect(disagreement({ here: processes, nodes, tags })).toBe(
+  expect(findDisagreement({ live: processes, nodes, tags })).toBe(
     "n1 holds n1 to have tag role=, it is web",
   );
   world.crash(world.node(1));
   const moved = world.start(world.node(1), { elsewhere: true });
   const [first] = processes;
   const here = first === undefined ? [] : [first, moved];
-  expect(disagreement({ here, nodes, tags: noTags })).toBe(
+  expect(findDisagreement({ live: here, nodes, tags: noTags })).toBe(
     "n1 holds n2 to be elsewhere than it is",
   );
 });
 
 test("finds the components of processes that know of each other", () => {
-  const { world, processes } = watched(3);
-  expect(acquainted(processes)).toHaveLength(1);
+  const { world, processes } = createFixture(3);
+  expect(findComponents(processes)).toHaveLength(1);
   world.observer = undefined;
-  const stranger = world.start(world.add("n4"));
+  const unrelated = world.start(world.add("n4"));
   world.crash(world.node(2));
   const moved = world.start(world.node(2), { elsewhere: true });
-  const groups = acquainted(world.processes());
-  expect(groups.map((group) => group.map(({ name }) => name).toSorted())).toEqual([
+  const components = findComponents(world.processes());
+  expect(components.map((component) => component.map(({ name }) => name).toSorted())).toEqual([
     ["n1", "n2"],
     [moved.name],
-    [stranger.name],
+    [unrelated.name],
   ]);
 });
 
 test("reports a disagreement for two live processes with the same name", () => {
-  const { world, processes } = watched(2);
+  const { world, processes } = createFixture(2);
   world.observer = undefined;
   world.start(world.add("n2"));
   const here = world.processes();
-  expect(disagreement({ here, nodes: world.nodes, tags: noTags })).toBe(
+  expect(findDisagreement({ live: here, nodes: world.nodes, tags: noTags })).toBe(
     "2 processes have the name n2",
   );
-  expect(acquainted(here).map((group) => group.length)).toEqual([processes.length, 1]);
+  expect(findComponents(here).map((component) => component.length)).toEqual([processes.length, 1]);
 });
 
 test("detects a healthy member that stays failed in a healthy member's view", () => {
-  const { world, watch, disturbances } = watched(4);
+  const { world, monitor, faults } = createFixture(4);
   world.observer = undefined;
   world.crash(world.node(3));
   world.run(minutes(2));
-  const look = (time: number): void => {
+  const runAndCheck = (time: number): void => {
     for (let passed = 0; passed < time; passed += seconds(5)) {
       world.run(seconds(5));
-      watch.lookAtPairs();
+      monitor.checkFailedViews();
     }
   };
-  look(minutes(8));
+  runAndCheck(minutes(8));
   // Restart the node behind a partition, so that it is up but unreachable.
-  const cut = { kind: "partition", period: 0, from: [3], to: [0, 1, 2], both: true } as const;
-  world.network.injectFault(world.now, cut);
+  const partition = { kind: "partition", period: 0, from: [3], to: [0, 1, 2], both: true } as const;
+  world.network.injectFault(world.now, partition);
   world.start(world.node(3));
-  disturbances.begin([3]);
-  look(minutes(8));
-  disturbances.end(world.now, [3]);
-  expect(() => look(minutes(3))).not.toThrow();
-  expect(() => look(minutes(8))).toThrow(/n\d holds n4 for failed since/);
+  faults.begin([3]);
+  runAndCheck(minutes(8));
+  faults.end(world.now, [3]);
+  expect(() => runAndCheck(minutes(3))).not.toThrow();
+  expect(() => runAndCheck(minutes(8))).toThrow(/n\d holds n4 for failed since/);
 });

@@ -5,7 +5,7 @@ import type { SimProcess } from "../../src/sim/engine/process.js";
 import { type StartOptions, World, type WorldNode } from "../../src/sim/engine/world.js";
 
 /** Records each node's events as lines such as `n1 member-failed n2`. */
-class Told {
+class EventRecorder {
   readonly lines: string[] = [];
 
   onEvent(process: SimProcess, event: SerfEvent): void {
@@ -18,24 +18,24 @@ class Told {
   }
 }
 
-interface Group {
+interface TestCluster {
   readonly world: World;
-  readonly told: Told;
+  readonly events: EventRecorder;
   readonly nodes: readonly WorldNode[];
 }
 
-function group(size: number, options: StartOptions = {}): Group {
+function createCluster(size: number, options: StartOptions = {}): TestCluster {
   const world = new World({ seed: 1 });
-  const told = new Told();
-  world.observer = told;
+  const events = new EventRecorder();
+  world.observer = events;
   const nodes = Array.from({ length: size }, (_, index) => world.add(`n${index + 1}`));
   for (const node of nodes) {
     const process = world.start(node, options);
     if (node.index > 0) join(process, world.node(0));
   }
   world.run(seconds(5));
-  told.lines.length = 0;
-  return { world, told, nodes };
+  events.lines.length = 0;
+  return { world, events, nodes };
 }
 
 function join(process: SimProcess, target: WorldNode): string[] {
@@ -50,32 +50,32 @@ function join(process: SimProcess, target: WorldNode): string[] {
 }
 
 /** Returns the member statuses in the view of `viewer`. */
-function view(viewer: WorldNode): Record<string, string> {
+function getStatuses(viewer: WorldNode): Record<string, string> {
   const members = viewer.process?.serf.members() ?? [];
   return Object.fromEntries(members.map(({ name, status }) => [name, status]));
 }
 
-const alive = (size: number): Record<string, string> =>
+const allAlive = (size: number): Record<string, string> =>
   Object.fromEntries(Array.from({ length: size }, (_, index) => [`n${index + 1}`, "alive"]));
 
 test("nodes that join the same seed all know each other", () => {
-  const { nodes } = group(4);
-  for (const node of nodes) expect(view(node)).toEqual(alive(4));
+  const { nodes } = createCluster(4);
+  for (const node of nodes) expect(getStatuses(node)).toEqual(allAlive(4));
 });
 
 test("a crashed node is declared failed and can rejoin at the same address", () => {
-  const { world, told, nodes } = group(4);
+  const { world, events, nodes } = createCluster(4);
   const node = world.node(3);
   world.crash(node);
   world.run(minutes(1));
-  expect(told.lines.toSorted()).toEqual([1, 2, 3].map((index) => `n${index} member-failed n4`));
+  expect(events.lines.toSorted()).toEqual([1, 2, 3].map((index) => `n${index} member-failed n4`));
   join(world.start(node), world.node(0));
   world.run(seconds(20));
-  for (const one of nodes) expect(view(one)).toEqual(alive(4));
+  for (const peer of nodes) expect(getStatuses(peer)).toEqual(allAlive(4));
 });
 
 test("a node that restarts at another address is updated in every view", () => {
-  const { world, nodes } = group(4);
+  const { world, nodes } = createCluster(4);
   const node = world.node(3);
   const before = node.address;
   world.crash(node);
@@ -83,21 +83,21 @@ test("a node that restarts at another address is updated in every view", () => {
   expect(process.address).not.toEqual(before);
   join(process, world.node(0));
   world.run(minutes(1));
-  for (const one of nodes) {
-    expect(view(one)).toEqual(alive(4));
-    const member = one.process?.serf.members().find(({ name }) => name === "n4");
+  for (const peer of nodes) {
+    expect(getStatuses(peer)).toEqual(allAlive(4));
+    const member = peer.process?.serf.members().find(({ name }) => name === "n4");
     expect(member?.address).toEqual(process.address);
   }
 });
 
 test("a node rejoins from its snapshot unless the disk was lost", () => {
-  const { world } = group(3, { snapshot: true });
+  const { world } = createCluster(3, { snapshot: true });
   const node = world.node(2);
   world.crash(node);
-  const remembering = world.start(node, { snapshot: true });
+  const restarted = world.start(node, { snapshot: true });
   world.run(seconds(10));
-  expect(view(node)).toEqual(alive(3));
-  expect(remembering.serf.swimCounters.streamsDialled).toBeGreaterThan(0);
+  expect(getStatuses(node)).toEqual(allAlive(3));
+  expect(restarted.serf.swimCounters.streamsDialled).toBeGreaterThan(0);
   world.crash(node, "lost");
   const { serf } = world.start(node, { snapshot: true });
   world.run(seconds(1));
@@ -106,18 +106,18 @@ test("a node rejoins from its snapshot unless the disk was lost", () => {
 
 describe("World.pause", () => {
   test("a paused process is declared failed and recovers on resume", () => {
-    const { world, told, nodes } = group(4);
+    const { world, events, nodes } = createCluster(4);
     world.pause(world.node(3));
     world.run(minutes(1));
-    expect(view(world.node(0))).toEqual({ ...alive(4), n4: "failed" });
+    expect(getStatuses(world.node(0))).toEqual({ ...allAlive(4), n4: "failed" });
     world.resume(world.node(3));
     world.run(minutes(2));
-    for (const node of nodes) expect(view(node)).toEqual(alive(4));
-    expect(told.lines).toContain("n1 member-join n4");
+    for (const node of nodes) expect(getStatuses(node)).toEqual(allAlive(4));
+    expect(events.lines).toContain("n1 member-join n4");
   });
 
   test("a resumed process handles pending packets before timers and suspects nobody", () => {
-    const { world, told } = group(4);
+    const { world, events } = createCluster(4);
     for (let round = 0; round < 20; round += 1) {
       world.pause(world.node(3));
       world.run(900);
@@ -126,11 +126,11 @@ describe("World.pause", () => {
     }
     const { probesFailed, suspectClaims } = world.node(3).process?.serf.swimCounters ?? {};
     expect({ probesFailed, suspectClaims }).toEqual({ probesFailed: 0, suspectClaims: 0 });
-    expect(told.lines).toEqual([]);
+    expect(events.lines).toEqual([]);
   });
 
   test("a paused process accepts connections but never responds", () => {
-    const { world } = group(2);
+    const { world } = createCluster(2);
     const node = world.add("n3");
     world.pause(world.node(0));
     const reasons = join(world.start(node), world.node(0));
@@ -143,30 +143,30 @@ describe("World.pause", () => {
 
 describe("World.block", () => {
   test("a blocked process is declared failed and refutes that when unblocked", () => {
-    const { world, told } = group(4);
+    const { world, events } = createCluster(4);
     const node = world.node(3);
     world.block(node);
     world.run(minutes(1));
-    expect(view(world.node(0))).toEqual({ ...alive(4), n4: "failed" });
+    expect(getStatuses(world.node(0))).toEqual({ ...allAlive(4), n4: "failed" });
     world.unblock(node);
     expect(node.process?.serf.swimCounters.refutations).toBe(1);
     world.run(seconds(5));
-    for (const one of [0, 1, 2]) expect(view(world.node(one))).toEqual(alive(4));
-    expect(told.lines).toContain("n1 member-join n4");
+    for (const peer of [0, 1, 2]) expect(getStatuses(world.node(peer))).toEqual(allAlive(4));
+    expect(events.lines).toContain("n1 member-join n4");
   });
 
   test("a blocked process keeps running timers and declares all peers failed", () => {
-    const { world, told } = group(4);
+    const { world, events } = createCluster(4);
     world.block(world.node(3));
     world.run(minutes(1));
-    const own = told.lines.filter((line) => line.startsWith("n4 "));
-    expect(own.toSorted()).toEqual([1, 2, 3].map((number) => `n4 member-failed n${number}`));
+    const ownEvents = events.lines.filter((line) => line.startsWith("n4 "));
+    expect(ownEvents.toSorted()).toEqual([1, 2, 3].map((number) => `n4 member-failed n${number}`));
   });
 
   test("a blocked process queues its packets and sends them when unblocked", () => {
-    const { world, told } = group(4);
+    const { world, events } = createCluster(4);
     let sent = 0;
-    world.observer = Object.assign(told, {
+    world.observer = Object.assign(events, {
       onSend: ({ name }: SimProcess) => {
         if (name === "n4") sent += 1;
       },
@@ -179,7 +179,7 @@ describe("World.block", () => {
   });
 
   test("a process that is both blocked and paused handles nothing until both end", () => {
-    const { world } = group(4);
+    const { world } = createCluster(4);
     const node = world.node(3);
     world.block(node);
     world.pause(node);
@@ -191,7 +191,7 @@ describe("World.block", () => {
   });
 
   test("a blocked process accepts connections and responds once unblocked", () => {
-    const { world } = group(2);
+    const { world } = createCluster(2);
     const node = world.add("n3");
     world.block(world.node(0));
     const reasons = join(world.start(node), world.node(0));
@@ -205,7 +205,7 @@ describe("World.block", () => {
 
 describe("simulated TCP", () => {
   test("refuses a connection to a host without a listening process", () => {
-    const { world } = group(2);
+    const { world } = createCluster(2);
     world.crash(world.node(0));
     const reasons = join(world.start(world.add("n3")), world.node(0));
     world.run(100);
@@ -213,7 +213,7 @@ describe("simulated TCP", () => {
   });
 
   test("times out a connection to a host that is down, until it restarts", () => {
-    const { world } = group(2);
+    const { world } = createCluster(2);
     const [first] = world.nodes as [WorldNode];
     world.crash(first, "kept", true);
     const reasons = join(world.start(world.add("n3")), first);
@@ -222,62 +222,73 @@ describe("simulated TCP", () => {
     world.start(first);
     expect(join(world.start(world.add("n4")), first)).toEqual([]);
     world.run(seconds(1));
-    expect(view(first)).toHaveProperty("n4", "alive");
+    expect(getStatuses(first)).toHaveProperty("n4", "alive");
   });
 
   test("a refusal fault rejects connections while gossip continues over UDP", () => {
-    const { world, told } = group(3);
+    const { world, events } = createCluster(3);
     world.network.injectFault(world.now, { kind: "refusal", nodes: [0, 1, 2] });
     const reasons = join(world.start(world.add("n4")), world.node(0));
     world.run(minutes(2));
     expect(reasons).toEqual([expect.stringContaining("connection refused")]);
-    expect(told.lines).toEqual(["n4 member-join n4"]);
+    expect(events.lines).toEqual(["n4 member-join n4"]);
   });
 
   test("completes a connection across a partition once it heals", () => {
-    const { world } = group(2);
-    const cut = { kind: "partition", period: 0, from: [0], to: [2], both: true } as const;
-    world.network.injectFault(world.now, cut);
+    const { world } = createCluster(2);
+    const partition = { kind: "partition", period: 0, from: [0], to: [2], both: true } as const;
+    world.network.injectFault(world.now, partition);
     const node = world.add("n3");
     const reasons = join(world.start(node), world.node(0));
     world.run(seconds(2));
     expect(reasons).toEqual([]);
-    world.network.clearFault(cut);
+    world.network.clearFault(partition);
     world.run(seconds(2));
     expect(reasons).toEqual(["joined"]);
   });
 });
 
 test("a one-way partition between two members causes no failure, thanks to indirect probes", () => {
-  const { world, told } = group(4);
+  const { world, events } = createCluster(4);
   world.network.injectFault(0, { kind: "partition", period: 0, from: [0], to: [1], both: false });
   world.run(minutes(1));
-  expect(told.lines).toEqual([]);
+  expect(events.lines).toEqual([]);
 });
 
 test("both sides of a partition declare each other failed and merge after it heals", () => {
-  const { world, nodes } = group(6);
-  const cut = { kind: "partition", period: 0, from: [0, 1, 2], to: [3, 4, 5], both: true } as const;
-  world.network.injectFault(world.now, cut);
+  const { world, nodes } = createCluster(6);
+  const partition = {
+    kind: "partition",
+    period: 0,
+    from: [0, 1, 2],
+    to: [3, 4, 5],
+    both: true,
+  } as const;
+  world.network.injectFault(world.now, partition);
   world.run(minutes(1));
-  expect(view(world.node(0))).toEqual({ ...alive(6), n4: "failed", n5: "failed", n6: "failed" });
-  world.network.clearFault(cut);
+  expect(getStatuses(world.node(0))).toEqual({
+    ...allAlive(6),
+    n4: "failed",
+    n5: "failed",
+    n6: "failed",
+  });
+  world.network.clearFault(partition);
   world.run(minutes(3));
-  for (const node of nodes) expect(view(node)).toEqual(alive(6));
+  for (const node of nodes) expect(getStatuses(node)).toEqual(allAlive(6));
 });
 
 test("clock offsets and 1 % drift cause no failures", () => {
   const world = new World({ seed: 1 });
-  const told = new Told();
-  world.observer = told;
+  const events = new EventRecorder();
+  world.observer = events;
   for (const [index, rate] of [0.99, 1, 1.01].entries()) {
     const clock = { offset: 1_000_000 * index, rate };
     const process = world.start(world.add(`n${index + 1}`), { clock });
     if (index > 0) join(process, world.node(0));
   }
   world.run(minutes(5));
-  expect(told.lines.filter((line) => !line.includes("member-join"))).toEqual([]);
-  for (const node of world.nodes) expect(view(node)).toEqual(alive(3));
+  expect(events.lines.filter((line) => !line.includes("member-join"))).toEqual([]);
+  for (const node of world.nodes) expect(getStatuses(node)).toEqual(allAlive(3));
 });
 
 describe("World.populate", () => {
@@ -285,13 +296,13 @@ describe("World.populate", () => {
 
   test("a populated cluster starts converged, without events or gossip", () => {
     const world = new World({ seed: 1 });
-    const told = new Told();
-    world.observer = told;
+    const events = new EventRecorder();
+    world.observer = events;
     world.populate(names(20));
     world.run(seconds(10));
     for (const node of world.nodes) {
       const { serf } = node.process ?? {};
-      expect(view(node)).toEqual(alive(20));
+      expect(getStatuses(node)).toEqual(allAlive(20));
       expect(serf?.stats()).toMatchObject({ members: 20, failed: 0, left: 0, intentQueue: 0 });
       expect(serf?.countByState()).toEqual({ alive: 20, suspect: 0, dead: 0, left: 0 });
       expect(serf?.queuedBroadcasts).toBe(0);
@@ -299,7 +310,7 @@ describe("World.populate", () => {
       // One ping and one ack per second.
       expect(serf?.swimCounters.packetsSent).toBeLessThan(40);
     }
-    expect(told.lines).toEqual([]);
+    expect(events.lines).toEqual([]);
   });
 
   test("each node of a populated cluster probes every peer once per round", () => {
@@ -321,15 +332,15 @@ describe("World.populate", () => {
 
   test("each of 100 populated nodes emits exactly one event for a crash", () => {
     const world = new World({ seed: 1, config: { compression: false } });
-    const told = new Told();
-    world.observer = told;
+    const events = new EventRecorder();
+    world.observer = events;
     world.populate(names(100));
     world.run(seconds(1));
     world.crash(world.node(7));
     world.run(seconds(45));
-    expect(new Set(told.lines).size).toBe(99);
-    expect(told.lines.length).toBe(99);
-    expect(told.lines.every((line) => line.endsWith(" member-failed n8"))).toBe(true);
+    expect(new Set(events.lines).size).toBe(99);
+    expect(events.lines.length).toBe(99);
+    expect(events.lines.every((line) => line.endsWith(" member-failed n8"))).toBe(true);
   });
 
   test("a populated cluster accepts new and restarted members", () => {
@@ -338,10 +349,10 @@ describe("World.populate", () => {
     join(world.start(world.add("n6")), world.node(0));
     world.crash(world.node(1));
     world.run(minutes(1));
-    expect(view(world.node(4))).toEqual({ ...alive(6), n2: "failed" });
+    expect(getStatuses(world.node(4))).toEqual({ ...allAlive(6), n2: "failed" });
     join(world.start(world.node(1)), world.node(0));
     world.run(minutes(1));
-    for (const node of world.nodes) expect(view(node)).toEqual(alive(6));
+    for (const node of world.nodes) expect(getStatuses(node)).toEqual(allAlive(6));
   });
 
   test("a populated cluster reaps a left member after the tombstone timeout", () => {
@@ -351,8 +362,8 @@ describe("World.populate", () => {
     world.run(seconds(20));
     world.crash(world.node(1));
     world.run(minutes(20));
-    const { n2: _, ...others } = alive(4);
-    expect(view(world.node(0))).toEqual(others);
+    const { n2: _, ...remaining } = allAlive(4);
+    expect(getStatuses(world.node(0))).toEqual(remaining);
     expect(world.node(0).process?.serf.countByState()).toEqual({
       alive: 3,
       suspect: 0,

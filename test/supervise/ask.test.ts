@@ -7,17 +7,17 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually } from "../../src/kit/waiting.js";
 import { runChecks } from "../../src/supervise/ask.js";
 import type { ReadinessCheck } from "../../src/supervise/checks.js";
-import { runs } from "../agent/run-process.js";
+import { isProcessAlive } from "../agent/run-process.js";
 import { closedPort } from "../support/ports.js";
 
-const patience = 5_000;
+const defaultTimeout = 5_000;
 
-function tcp(port: number): ReadinessCheck {
+function tcpCheck(port: number): ReadinessCheck {
   return { kind: "tcp", target: `127.0.0.1:${port}`, host: "127.0.0.1", port };
 }
 
-function ask(check: ReadinessCheck, limit = patience): Promise<string | undefined> {
-  return runChecks([check], limit, { ...process.env, GIVEN: "given" });
+function runCheck(check: ReadinessCheck, timeout = defaultTimeout): Promise<string | undefined> {
+  return runChecks([check], timeout, { ...process.env, GIVEN: "given" });
 }
 
 describe("exec checks", () => {
@@ -28,22 +28,24 @@ describe("exec checks", () => {
     { command: "exit 3", fault: "exit 3: exit status 3" },
     { command: "kill -9 $$", fault: "kill -9 $$: ended by SIGKILL" },
   ])("reports $fault for the command $command", async ({ command, fault }) => {
-    expect(await ask(exec(command))).toBe(fault);
+    expect(await runCheck(exec(command))).toBe(fault);
   });
 
   test("includes the last output line in the failure", async () => {
-    expect(await ask(exec("echo one; echo two >&2; exit 1"))).toMatch(/: exit status 1: two$/);
+    expect(await runCheck(exec("echo one; echo two >&2; exit 1"))).toMatch(/: exit status 1: two$/);
   });
 
   test("kills a command that times out and any process it leaves behind", async () => {
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-ask-"));
-    const file = join(folder, "pids");
-    expect(await ask(exec(`echo $$ >> ${file}; sleep 60`), 500)).toMatch(/: no end in 500 ms$/);
-    expect(await ask(exec(`sleep 60 & echo $! >> ${file}`))).toBeUndefined();
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-ask-"));
+    const file = join(directory, "pids");
+    expect(await runCheck(exec(`echo $$ >> ${file}; sleep 60`), 500)).toMatch(
+      /: no end in 500 ms$/,
+    );
+    expect(await runCheck(exec(`sleep 60 & echo $! >> ${file}`))).toBeUndefined();
     const pids = readFileSync(file, "utf8").trim().split("\n").map(Number);
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
     expect(pids.length).toBe(2);
-    await eventually("both are gone", () => !pids.some(runs));
+    await eventually("both are gone", () => !pids.some(isProcessAlive));
   });
 });
 
@@ -68,12 +70,14 @@ describe("TCP and HTTP checks", () => {
   const url = (path = "/"): string => `http://127.0.0.1:${port}${path}`;
 
   test("passes a TCP check when the port is listening", async () => {
-    expect(await ask(tcp(port))).toBeUndefined();
+    expect(await runCheck(tcpCheck(port))).toBeUndefined();
   });
 
   test("fails with connection refused when the port is closed", async () => {
-    expect(await ask(tcp(closedPort))).toBe(`TCP 127.0.0.1:${closedPort}: connection refused`);
-    expect(await ask({ kind: "http", target: `http://127.0.0.1:${closedPort}/` })).toBe(
+    expect(await runCheck(tcpCheck(closedPort))).toBe(
+      `TCP 127.0.0.1:${closedPort}: connection refused`,
+    );
+    expect(await runCheck({ kind: "http", target: `http://127.0.0.1:${closedPort}/` })).toBe(
       `GET http://127.0.0.1:${closedPort}/: connection refused`,
     );
   });
@@ -86,12 +90,12 @@ describe("TCP and HTTP checks", () => {
     { given: 503, isWell: false },
   ])("treats HTTP status $given as passing: $isWell", async ({ given, isWell }) => {
     status = given;
-    const fault = isWell ? undefined : `GET ${url()}: status ${given}`;
-    expect(await ask({ kind: "http", target: url() })).toBe(fault);
+    const failure = isWell ? undefined : `GET ${url()}: status ${given}`;
+    expect(await runCheck({ kind: "http", target: url() })).toBe(failure);
   });
 
   test("fails an HTTP check that times out", async () => {
-    expect(await ask({ kind: "http", target: url("/silent") }, 200)).toBe(
+    expect(await runCheck({ kind: "http", target: url("/silent") }, 200)).toBe(
       `GET ${url("/silent")}: no answer in 200 ms`,
     );
   });
@@ -103,6 +107,6 @@ describe("TCP and HTTP checks", () => {
       { kind: "exec", target: "exit 1" },
       { kind: "exec", target: "exit 2" },
     ];
-    expect(await runChecks(checks, patience, process.env)).toBe("exit 1: exit status 1");
+    expect(await runChecks(checks, defaultTimeout, process.env)).toBe("exit 1: exit status 1");
   });
 });

@@ -6,7 +6,7 @@ import {
   type ReadinessCheck,
 } from "../../src/supervise/checks.js";
 
-const none = { checkTcp: [], checkHttp: [], checkExec: [] };
+const noChecks = { checkTcp: [], checkHttp: [], checkExec: [] };
 
 test.for<{ text: string; check: ReadinessCheck }>([
   { text: "8080", check: { kind: "tcp", target: "127.0.0.1:8080", host: "127.0.0.1", port: 8080 } },
@@ -20,7 +20,7 @@ test.for<{ text: string; check: ReadinessCheck }>([
   },
   { text: "[::1]:80", check: { kind: "tcp", target: "::1:80", host: "::1", port: 80 } },
 ])("parses -check-tcp $text", ({ text, check }) => {
-  expect(parseChecks({ ...none, checkTcp: [text] })).toEqual([check]);
+  expect(parseChecks({ ...noChecks, checkTcp: [text] })).toEqual([check]);
 });
 
 test.for<{ text: string; url: string }>([
@@ -32,7 +32,7 @@ test.for<{ text: string; url: string }>([
   { text: "http://[::1]:81/x", url: "http://[::1]:81/x" },
   { text: "https://localhost/x", url: "https://localhost/x" },
 ])("parses -check-http $text", ({ text, url }) => {
-  expect(parseChecks({ ...none, checkHttp: [text] })).toEqual([{ kind: "http", target: url }]);
+  expect(parseChecks({ ...noChecks, checkHttp: [text] })).toEqual([{ kind: "http", target: url }]);
 });
 
 test.for<{ given: Partial<CheckSettings>; fault: RegExp }>([
@@ -45,6 +45,6 @@ test.for<{ given: Partial<CheckSettings>; fault: RegExp }>([
   { given: { checkExec: [" "] }, fault: /^-check-exec \(check_exec\): the command is empty/ },
   { given: { checkTcp: Array.from({ length: 33 }, () => "80") }, fault: /33 readiness checks/ },
 ])("rejects the invalid check settings $given", ({ given, fault }) => {
-  expect(() => parseChecks({ ...none, ...given })).toThrow(OperatorError);
-  expect(() => parseChecks({ ...none, ...given })).toThrow(fault);
+  expect(() => parseChecks({ ...noChecks, ...given })).toThrow(OperatorError);
+  expect(() => parseChecks({ ...noChecks, ...given })).toThrow(fault);
 });

@@ -35,18 +35,18 @@ vi.mock("node:child_process", async (original) => ({
 /** `networkInterfaces` succeeds once and then fails as if file descriptors had run out. */
 vi.mock("node:os", async (original) => {
   const os = await original<typeof import("node:os")>();
-  let isLeft = true;
+  let hasDescriptors = true;
   const networkInterfaces = (): ReturnType<typeof os.networkInterfaces> => {
-    if (!isLeft) throw new Error("uv_interface_addresses returned Unknown system error 24");
-    isLeft = false;
+    if (!hasDescriptors) throw new Error("uv_interface_addresses returned Unknown system error 24");
+    hasDescriptors = false;
     return os.networkInterfaces();
   };
   return { ...os, networkInterfaces };
 });
 
 test("fails an exec check without throwing when file descriptors are exhausted", async () => {
-  const fault = await runChecks([{ kind: "exec", target: "true" }], 5_000, process.env);
-  expect(fault).toBe("true: too many open files");
+  const failure = await runChecks([{ kind: "exec", target: "true" }], 5_000, process.env);
+  expect(failure).toBe("true: too many open files");
 });
 
 test("reports a spawn failure from runProgram when file descriptors are exhausted", async () => {
@@ -57,9 +57,9 @@ test("reports a spawn failure from runProgram when file descriptors are exhauste
 });
 
 test("fails each host lookup with EAI_AGAIN when file descriptors are exhausted", async () => {
-  const apart = new LookupProcess();
-  expect(await apart.lookup("web1")).toEqual({ code: "EAI_AGAIN", addresses: [] });
-  expect(await apart.lookup("web1")).toEqual({ code: "EAI_AGAIN", addresses: [] });
+  const lookupProcess = new LookupProcess();
+  expect(await lookupProcess.lookup("web1")).toEqual({ code: "EAI_AGAIN", addresses: [] });
+  expect(await lookupProcess.lookup("web1")).toEqual({ code: "EAI_AGAIN", addresses: [] });
 });
 
 test("keeps the last known virtual IP state when file descriptors are exhausted", () => {
@@ -75,6 +75,6 @@ test("throws OperatorError when host addresses cannot be read for lack of file d
 test("emits EMFILE for a foreground spawn when file descriptors are exhausted", async () => {
   const launch = { program: "true", args: [], environment: {} };
   const child = spawnInForeground(launch, () => expect.unreachable());
-  const [error] = await once(child, "spawn").catch((thrown: unknown) => [thrown]);
+  const [error] = await once(child, "spawn").catch((reason: unknown) => [reason]);
   expect(error).toMatchObject({ code: "EMFILE" });
 });

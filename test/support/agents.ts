@@ -56,7 +56,7 @@ export async function runCli(
  * Returns the member list of the agent at `ip` in `members -format=json` form. Uses RPC directly to
  * avoid spawning a process on every poll.
  */
-export async function membersAt(ip: string): Promise<CliMember[]> {
+export async function fetchCliMembers(ip: string): Promise<CliMember[]> {
   const client = await RpcClient.connect({ host: ip, port: rpcPort, authKey: "" });
   try {
     const members = await client.members();
@@ -113,12 +113,12 @@ export class Agent extends AgentProcess {
   async members(kind?: AgentKind): Promise<CliMember[]> {
     const members =
       kind === undefined && this.#within.length === 0
-        ? await membersAt(this.ip)
-        : await this.#listed(kind);
-    return members.sort((one, other) => (one.name < other.name ? -1 : 1));
+        ? await fetchCliMembers(this.ip)
+        : await this.#membersViaCli(kind);
+    return members.sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  async #listed(kind?: AgentKind): Promise<CliMember[]> {
+  async #membersViaCli(kind?: AgentKind): Promise<CliMember[]> {
     const { stdout, code } = await this.cli(["members", "-format=json"], kind);
     if (code !== 0) throw new Error(`members of ${this.name}: ${stdout}`);
     const { members } = JSON.parse(stdout) as { members: CliMember[] | null };
@@ -131,20 +131,20 @@ export class Agent extends AgentProcess {
 }
 
 /** Waits until every agent reports the `expected` status for each named member. */
-export async function allShow(
+export async function waitForMemberStatuses(
   agents: Iterable<Pick<Agent, "name" | "statuses">>,
   expected: Readonly<Record<string, string>>,
   timeout = 90_000,
 ): Promise<void> {
   for (const agent of agents) {
-    let seen: Record<string, string> = {};
+    let actual: Record<string, string> = {};
     await eventually(
       `${agent.name} shows ${JSON.stringify(expected)}`,
       async () => {
-        seen = await agent.statuses();
-        return Object.entries(expected).every(([name, status]) => seen[name] === status);
+        actual = await agent.statuses();
+        return Object.entries(expected).every(([name, status]) => actual[name] === status);
       },
-      { timeout, interval: 200, last: () => seen },
+      { timeout, interval: 200, last: () => actual },
     );
   }
 }

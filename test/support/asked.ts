@@ -3,7 +3,7 @@ import type { QueryListener, QueryParams, RunningQuery } from "../../src/serf/qu
 import type { ClusterNode, SerfCluster } from "./serf-cluster.js";
 
 /** Records the acks and responses of one query in arrival order. */
-export class Asked implements QueryListener {
+export class QueryRecorder implements QueryListener {
   readonly acks: string[] = [];
   /** Responses, formatted as `name: payload`. */
   readonly responses: string[] = [];
@@ -24,7 +24,7 @@ export class Asked implements QueryListener {
 }
 
 /** Builds the parameters of an unfiltered query, with optional overrides. */
-export function question(parts: Partial<QueryParams> = {}): QueryParams {
+export function makeQueryParams(overrides: Partial<QueryParams> = {}): QueryParams {
   return {
     name: "load",
     payload: undefined,
@@ -33,29 +33,33 @@ export function question(parts: Partial<QueryParams> = {}): QueryParams {
     requestAck: true,
     relayFactor: 0,
     timeout: undefined,
-    ...parts,
+    ...overrides,
   };
 }
 
 /** Starts a query on `node` and flushes the resulting packets. */
-export function ask(
+export function startRecordedQuery(
   cluster: SerfCluster,
   node: ClusterNode,
-  parts: Partial<QueryParams> = {},
-): Asked & { readonly query: RunningQuery } {
-  const asked = new Asked();
-  const query = node.serf.query(cluster.now, question(parts), asked);
-  cluster.settle(node);
-  return Object.assign(asked, { query });
+  overrides: Partial<QueryParams> = {},
+): QueryRecorder & { readonly query: RunningQuery } {
+  const recorder = new QueryRecorder();
+  const query = node.serf.query(cluster.now, makeQueryParams(overrides), recorder);
+  cluster.flush(node);
+  return Object.assign(recorder, { query });
 }
 
 /** Responds to every pending query on each of `nodes`. */
-export function answer(cluster: SerfCluster, nodes: readonly ClusterNode[], text = "yes"): void {
+export function respondToQueries(
+  cluster: SerfCluster,
+  nodes: readonly ClusterNode[],
+  text = "yes",
+): void {
   for (const node of nodes) {
     for (const event of node.events.splice(0)) {
       if (event.kind !== "query") continue;
       node.serf.respond(cluster.now, event.id, Uint8Array.from(Buffer.from(text)));
     }
-    cluster.settle(node);
+    cluster.flush(node);
   }
 }

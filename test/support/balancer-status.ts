@@ -5,7 +5,7 @@ import {
 } from "../../src/lb/report/status.js";
 
 /** Builds the status of a server that is ready in both the desired and the live state. */
-export function serverStatus(node: string, parts: Partial<ServerStatus> = {}): ServerStatus {
+export function serverStatus(node: string, overrides: Partial<ServerStatus> = {}): ServerStatus {
   return {
     node,
     ip: "10.0.0.1",
@@ -15,12 +15,12 @@ export function serverStatus(node: string, parts: Partial<ServerStatus> = {}): S
     inFile: true,
     served: { name: node, state: "ready", weight: 1, up: true, inUse: 0 },
     since: "2026-01-01T00:00:00.000Z",
-    ...parts,
+    ...overrides,
   };
 }
 
 /** Builds the status of an in-sync balancer with all counters at zero. */
-export function balancerStatus(parts: Partial<BalancerStatus> = {}): BalancerStatus {
+export function balancerStatus(overrides: Partial<BalancerStatus> = {}): BalancerStatus {
   return {
     name: "edge",
     kind: "haproxy",
@@ -44,6 +44,6 @@ export function balancerStatus(parts: Partial<BalancerStatus> = {}): BalancerSta
     process: "100",
     lingering: 0,
     counters: createBalancerCounters(),
-    ...parts,
+    ...overrides,
   };
 }

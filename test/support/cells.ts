@@ -11,14 +11,14 @@ const kinds: readonly AgentKind[] = ["serf", "gossipd"];
 export const longQueryTimeout = "-timeout=10s";
 
 /** The result of one command for one client/agent combination. */
-export interface Cell {
+export interface MatrixResult {
   readonly client: AgentKind;
   readonly agent: AgentKind;
   readonly result: CliResult;
 }
 
 /** Runs a command for all four combinations of Serf or gossipd client and Serf or gossipd agent. */
-export class Cells {
+export class ClientMatrix {
   readonly #agents: ReadonlyMap<AgentKind, Agent>;
   /** Resolves when the agent has accepted the last query that was queued for it. */
   readonly #lastDispatch = new Map<Agent, Promise<unknown>>();
@@ -31,7 +31,7 @@ export class Cells {
    * Runs all combinations concurrently. The first result is the reference (Serf client, Serf
    * agent).
    */
-  async atOnce(args: readonly string[]): Promise<Cell[]> {
+  async runConcurrently(args: readonly string[]): Promise<MatrixResult[]> {
     return await Promise.all(
       this.#pairs().map(async ({ client, agent }) => ({
         client,
@@ -42,12 +42,12 @@ export class Cells {
   }
 
   /** Runs the combinations one at a time, for commands that would interfere with each other. */
-  async inTurn(args: readonly string[]): Promise<Cell[]> {
-    const cells: Cell[] = [];
+  async runSequentially(args: readonly string[]): Promise<MatrixResult[]> {
+    const results: MatrixResult[] = [];
     for (const { client, agent } of this.#pairs()) {
-      cells.push({ client, agent: agent.kind, result: await agent.cli(args, client) });
+      results.push({ client, agent: agent.kind, result: await agent.cli(args, client) });
     }
-    return cells;
+    return results;
   }
 
   /**
@@ -56,7 +56,7 @@ export class Cells {
    * dispatched to each agent one at a time. Serf can assign the same Lamport time to two
    * simultaneous queries, and then drops the responses to one of them.
    */
-  async query(args: readonly string[]): Promise<Cell[]> {
+  async query(args: readonly string[]): Promise<MatrixResult[]> {
     return await Promise.all(
       this.#pairs().map(async ({ client, agent }) => {
         const previous = this.#lastDispatch.get(agent) ?? Promise.resolve();
@@ -101,10 +101,10 @@ async function dispatchQuery(
  * has its own wording), sorts the lines (responses arrive in any order) and masks measured
  * durations.
  */
-export function comparable({ code, stdout, stderr }: CliResult): object {
+export function normalizeCliOutput({ code, stdout, stderr }: CliResult): object {
   const [before = ""] = stdout.split("Usage:", 1);
   const usage = before !== stdout;
-  if (stdout.startsWith("{")) return { code, json: sorted(JSON.parse(stdout)) };
+  if (stdout.startsWith("{")) return { code, json: deepSort(JSON.parse(stdout)) };
   const lines = before
     .trimEnd()
     .split("\n")
@@ -120,12 +120,10 @@ export function comparable({ code, stdout, stderr }: CliResult): object {
   };
 }
 
-function sorted(value: unknown): unknown {
+function deepSort(value: unknown): unknown {
   if (!Array.isArray(value)) {
     if (typeof value !== "object" || value === null) return value;
-    return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, sorted(item)]));
+    return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, deepSort(item)]));
   }
-  return value
-    .map(sorted)
-    .toSorted((one, other) => (JSON.stringify(one) < JSON.stringify(other) ? -1 : 1));
+  return value.map(deepSort).toSorted((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1));
 }

@@ -2,20 +2,20 @@
  * The user events received by one agent process, from the time the test subscribed to its event
  * stream.
  */
-export class Life {
+export class AgentSession {
   readonly node: string;
-  readonly from: number;
+  readonly startedAt: number;
   /** Time at which the process exited, or undefined while it is running. */
-  to: number | undefined;
+  endedAt: number | undefined;
   /** Delivery count by user event name. */
   readonly received = new Map<string, number>();
 
   constructor(node: string, from: number) {
     this.node = node;
-    this.from = from;
+    this.startedAt = from;
   }
 
-  take(event: string): void {
+  recordEvent(event: string): void {
     this.received.set(event, (this.received.get(event) ?? 0) + 1);
   }
 }
@@ -23,64 +23,67 @@ export class Life {
 /**
  * An agent that subscribed at least this many ms before an event is assumed to have joined by then.
  */
-const settledAfter = 5_000;
+const joinGracePeriod = 5_000;
 
 /**
  * An agent that stays up this many ms after an event has completed at least one push/pull since.
  */
-const reachedWithin = 75_000;
+const deliveryDeadline = 75_000;
 
 /**
  * Tracks sent and received user events to check exactly-once delivery to every agent that was up at
  * the time.
  */
 export class EventLedger {
-  readonly #lives: Life[] = [];
-  readonly #said: { readonly event: string; readonly at: number }[] = [];
+  readonly #sessions: AgentSession[] = [];
+  readonly #sent: { readonly event: string; readonly at: number }[] = [];
 
-  begin(node: string): Life {
-    const life = new Life(node, performance.now());
-    this.#lives.push(life);
-    return life;
+  startSession(node: string): AgentSession {
+    const session = new AgentSession(node, performance.now());
+    this.#sessions.push(session);
+    return session;
   }
 
-  say(event: string): void {
-    this.#said.push({ event, at: performance.now() });
+  recordSent(event: string): void {
+    this.#sent.push({ event, at: performance.now() });
   }
 
   get count(): number {
-    return this.#said.length;
+    return this.#sent.length;
   }
 
   /** Total number of expected deliveries across all events and agents. */
-  get due(): number {
-    return this.#each().length;
+  get expectedCount(): number {
+    return this.#expectedDeliveries().length;
   }
 
   /** Returns the missing deliveries, formatted as `event at node`. */
   missing(): string[] {
-    const missing = this.#each().filter(({ event, life }) => !life.received.has(event));
-    return missing.map(({ event, life }) => `${event} at ${life.node}`);
+    const missing = this.#expectedDeliveries().filter(
+      ({ event, life: session }) => !session.received.has(event),
+    );
+    return missing.map(({ event, life: session }) => `${event} at ${session.node}`);
   }
 
   /** Returns the events that a process received more than once or that were never sent. */
-  wrong(): string[] {
-    const said = new Set(this.#said.map(({ event }) => event));
-    return this.#lives.flatMap((life) =>
-      [...life.received]
-        .filter(([event, times]) => times !== 1 || !said.has(event))
-        .map(([event, times]) => `${event} ${times} times at ${life.node}`),
+  unexpected(): string[] {
+    const sent = new Set(this.#sent.map(({ event }) => event));
+    return this.#sessions.flatMap((session) =>
+      [...session.received]
+        .filter(([event, times]) => times !== 1 || !sent.has(event))
+        .map(([event, times]) => `${event} ${times} times at ${session.node}`),
     );
   }
 
-  #each(): { readonly event: string; readonly life: Life }[] {
-    return this.#said.flatMap(({ event, at }) =>
-      this.#lives
+  #expectedDeliveries(): { readonly event: string; readonly life: AgentSession }[] {
+    return this.#sent.flatMap(({ event, at }) =>
+      this.#sessions
         .filter(
-          ({ from, to }) =>
-            from + settledAfter <= at && at + reachedWithin <= (to ?? Number.POSITIVE_INFINITY),
+          ({ startedAt, endedAt }) =>
+            startedAt + joinGracePeriod <= at &&
+            at + deliveryDeadline <= (endedAt ?? Number.POSITIVE_INFINITY),
         )
-        .map((life) => ({ event, life })),
+        .map((session) => ({ event, life: session })),
     );
   }
 }

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import type { AgentKind } from "../../src/kit/agent-program.js";
 import { RpcClient } from "../../src/rpc/client.js";
 import { Agent, type CliResult } from "./agents.js";
-import type { EventLedger, Life } from "./churn-ledger.js";
+import type { AgentSession, EventLedger } from "./churn-ledger.js";
 
 export interface ChurnNodeOptions {
   readonly name: string;
@@ -11,7 +11,7 @@ export interface ChurnNodeOptions {
   /** Loopback addresses that the node cycles through across restarts, starting with the first. */
   readonly addresses: readonly string[];
   /** Directory in which the keyring, tags and snapshot persist across restarts. */
-  readonly folder: string;
+  readonly directory: string;
   readonly key: string;
   readonly ledger: EventLedger;
 }
@@ -28,11 +28,11 @@ export class ChurnNode {
   /** Every process started for this member, kept for checks and cleanup at the end of the test. */
   readonly processes: Agent[] = [];
   readonly #options: ChurnNodeOptions;
-  readonly #folder: string;
-  #place = 0;
+  readonly #directory: string;
+  #addressIndex = 0;
   #agent: Agent | undefined;
   #events: RpcClient | undefined;
-  #life: Life | undefined;
+  #session: AgentSession | undefined;
   /** The node must not be stopped before this time, so that its last broadcast can propagate. */
   busyUntil = 0;
 
@@ -40,8 +40,8 @@ export class ChurnNode {
     this.#options = options;
     this.name = options.name;
     this.kind = options.kind;
-    this.#folder = join(options.folder, options.name);
-    mkdirSync(this.#folder);
+    this.#directory = join(options.directory, options.name);
+    mkdirSync(this.#directory);
     writeFileSync(this.#file("keyring"), JSON.stringify([options.key]), { mode: 0o600 });
   }
 
@@ -55,11 +55,11 @@ export class ChurnNode {
   }
 
   get ip(): string {
-    return this.#options.addresses[this.#place] as string;
+    return this.#options.addresses[this.#addressIndex] as string;
   }
 
   /** The member list entry that every agent should report for this node. */
-  get shown(): string {
+  get expectedEntry(): string {
     return JSON.stringify([
       this.name,
       "alive",
@@ -70,26 +70,26 @@ export class ChurnNode {
 
   /** Switches to the next address for the next start. */
   move(): void {
-    this.#place = (this.#place + 1) % this.#options.addresses.length;
+    this.#addressIndex = (this.#addressIndex + 1) % this.#options.addresses.length;
   }
 
-  async start(join: ChurnNode | undefined): Promise<void> {
+  async start(seed: ChurnNode | undefined): Promise<void> {
     const args = [
       `-keyring-file=${this.#file("keyring")}`,
       `-tags-file=${this.#file("tags")}`,
       `-snapshot=${this.#file("snapshot")}`,
       "-event-handler=query:who=echo $SERF_SELF_NAME",
     ];
-    if (join !== undefined) args.push(`-join=${join.agent.gossip}`);
+    if (seed !== undefined) args.push(`-join=${seed.agent.gossip}`);
     const { kind, name, ip } = this;
     const agent = await Agent.start({ kind, name, ip, args });
     this.processes.push(agent);
     this.#agent = agent;
-    const life = this.#options.ledger.begin(name);
-    this.#life = life;
+    const session = this.#options.ledger.startSession(name);
+    this.#session = session;
     this.#events = await RpcClient.connect({ host: ip, port: 7373, authKey: "" });
     await this.#events.stream("user", (event) => {
-      if (event.kind === "user") life.take(event.name);
+      if (event.kind === "user") session.recordEvent(event.name);
     });
   }
 
@@ -98,24 +98,24 @@ export class ChurnNode {
   }
 
   async kill(): Promise<void> {
-    await this.#end("SIGKILL");
+    await this.#stop("SIGKILL");
   }
 
   /** Leaves gracefully by sending SIGINT. */
   async leave(): Promise<void> {
-    await this.#end("SIGINT");
+    await this.#stop("SIGINT");
   }
 
-  async #end(signal: NodeJS.Signals): Promise<void> {
+  async #stop(signal: NodeJS.Signals): Promise<void> {
     const { agent } = this;
     this.#events?.close();
-    if (this.#life !== undefined) this.#life.to = performance.now();
+    if (this.#session !== undefined) this.#session.endedAt = performance.now();
     this.#agent = undefined;
     agent.signal(signal);
     await agent.exited;
   }
 
   #file(name: string): string {
-    return join(this.#folder, `${name}.json`);
+    return join(this.#directory, `${name}.json`);
   }
 }

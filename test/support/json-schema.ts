@@ -17,78 +17,81 @@ export interface Schema {
   readonly default?: unknown;
 }
 
-const understood = new Set([
+const supportedKeywords = new Set([
   ...["$ref", "type", "enum", "const", "format", "minimum", "maximum", "items", "properties"],
   ...["required", "additionalProperties", "anyOf", "oneOf", "description", "default"],
 ]);
 
 /** Validates `value` against `schema` and returns the errors, each prefixed with its JSON path. */
-export function schemaFaults(
+export function validateSchema(
   schema: Schema,
   value: unknown,
-  named: Readonly<Record<string, Schema>>,
-  at = "$",
+  definitions: Readonly<Record<string, Schema>>,
+  path = "$",
 ): string[] {
   for (const key of Object.keys(schema)) {
-    if (!understood.has(key)) return [`${at}: the schema's ${key} is not understood`];
+    if (!supportedKeywords.has(key)) return [`${path}: the schema's ${key} is not understood`];
   }
   if (schema.$ref !== undefined) {
-    const target = named[schema.$ref.replace("#/components/schemas/", "")];
-    if (target === undefined) return [`${at}: there is no ${schema.$ref}`];
-    return schemaFaults(target, value, named, at);
+    const target = definitions[schema.$ref.replace("#/components/schemas/", "")];
+    if (target === undefined) return [`${path}: there is no ${schema.$ref}`];
+    return validateSchema(target, value, definitions, path);
   }
-  for (const [choices, isRight] of [
+  for (const [choices, isValidCount] of [
     [schema.anyOf, (count: number) => count >= 1],
     [schema.oneOf, (count: number) => count === 1],
   ] as const) {
     if (choices === undefined) continue;
-    const results = choices.map((choice) => schemaFaults(choice, value, named, at));
-    if (isRight(results.filter(({ length }) => length === 0).length)) continue;
-    return [`${at}: none or several of its choices: ${results.flat().join("; ")}`];
+    const results = choices.map((choice) => validateSchema(choice, value, definitions, path));
+    if (isValidCount(results.filter(({ length }) => length === 0).length)) continue;
+    return [`${path}: none or several of its choices: ${results.flat().join("; ")}`];
   }
   const types = schema.type === undefined ? [] : [schema.type].flat();
-  if (types.length > 0 && !types.some((type) => isOf(type, value))) {
-    return [`${at}: ${JSON.stringify(value)} is no ${types.join(" or ")}`];
+  if (types.length > 0 && !types.some((type) => hasType(type, value))) {
+    return [`${path}: ${JSON.stringify(value)} is no ${types.join(" or ")}`];
   }
-  const faults: string[] = [];
+  const errors: string[] = [];
   if (schema.enum !== undefined && !schema.enum.includes(value)) {
-    faults.push(`${at}: ${JSON.stringify(value)} is none of ${schema.enum.join(", ")}`);
+    errors.push(`${path}: ${JSON.stringify(value)} is none of ${schema.enum.join(", ")}`);
   }
-  if ("const" in schema && value !== schema.const) faults.push(`${at}: is not ${schema.const}`);
-  if (typeof value === "string" && schema.format === "date-time" && !isTime(value)) {
-    faults.push(`${at}: ${value} is no time`);
+  if ("const" in schema && value !== schema.const) errors.push(`${path}: is not ${schema.const}`);
+  if (typeof value === "string" && schema.format === "date-time" && !isDateTime(value)) {
+    errors.push(`${path}: ${value} is no time`);
   }
   if (Array.isArray(value)) {
     const { items = {} } = schema;
-    faults.push(...value.flatMap((item, i) => schemaFaults(items, item, named, `${at}[${i}]`)));
+    errors.push(
+      ...value.flatMap((item, i) => validateSchema(items, item, definitions, `${path}[${i}]`)),
+    );
   } else if (typeof value === "object" && value !== null) {
-    faults.push(...objectFaults(schema, value, named, at));
+    errors.push(...validateObject(schema, value, definitions, path));
   }
-  return faults;
+  return errors;
 }
 
-function objectFaults(
+function validateObject(
   { additionalProperties = true, properties = {}, required = [] }: Schema,
   value: object,
-  named: Readonly<Record<string, Schema>>,
-  at: string,
+  definitions: Readonly<Record<string, Schema>>,
+  path: string,
 ): string[] {
   const missing = required.filter((key) => !Object.hasOwn(value, key));
   return [
-    ...missing.map((key) => `${at}: ${key} is missing`),
+    ...missing.map((key) => `${path}: ${key} is missing`),
     ...Object.entries(value).flatMap(([key, item]) => {
-      const where = `${at}.${key}`;
-      const known = Object.hasOwn(properties, key) ? properties[key] : undefined;
-      if (known !== undefined) return schemaFaults(known, item, named, where);
-      if (additionalProperties === false) return [`${where}: is not in the schema`];
+      const propertyPath = `${path}.${key}`;
+      const propertySchema = Object.hasOwn(properties, key) ? properties[key] : undefined;
+      if (propertySchema !== undefined)
+        return validateSchema(propertySchema, item, definitions, propertyPath);
+      if (additionalProperties === false) return [`${propertyPath}: is not in the schema`];
       return additionalProperties === true
         ? []
-        : schemaFaults(additionalProperties, item, named, where);
+        : validateSchema(additionalProperties, item, definitions, propertyPath);
     }),
   ];
 }
 
-function isOf(type: string, value: unknown): boolean {
+function hasType(type: string, value: unknown): boolean {
   switch (type) {
     case "null":
       return value === null;
@@ -103,7 +106,7 @@ function isOf(type: string, value: unknown): boolean {
   }
 }
 
-function isTime(text: string): boolean {
+function isDateTime(text: string): boolean {
   return (
     /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z$/.test(text) && !Number.isNaN(Date.parse(text))
   );

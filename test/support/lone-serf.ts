@@ -18,7 +18,7 @@ export function peerAddress(host: number): Address {
 }
 
 /** A single Serf state machine named `self`. Tests simulate its peers by injecting packets. */
-export class LoneSerf {
+export class SerfHarness {
   readonly cluster: SerfCluster;
   readonly node: ClusterNode;
 
@@ -38,25 +38,25 @@ export class LoneSerf {
 
   receiveBytes(datagram: Bytes, from = peerAddress(99)): void {
     this.serf.receivePacket(this.cluster.now, from, datagram);
-    this.cluster.settle(this.node);
+    this.cluster.flush(this.node);
   }
 
   /** Delivers a Serf message in a SWIM user packet. */
-  hear(message: SerfMessage): void {
-    this.hearBytes(encodeSerfMessage(message));
+  receiveSerf(message: SerfMessage): void {
+    this.receiveSerfBytes(encodeSerfMessage(message));
   }
 
-  hearBytes(payload: Bytes): void {
+  receiveSerfBytes(payload: Bytes): void {
     this.receive({ kind: "user", payload });
   }
 
   /** Delivers a Serf message over a TCP stream. */
-  hearOnStream(message: SerfMessage): void {
+  receiveSerfOnStream(message: SerfMessage): void {
     this.#request({ kind: "user", payload: encodeSerfMessage(message) });
   }
 
   /** Delivers an alive message for `name`. */
-  meet(
+  receiveAlive(
     name: string,
     host: number,
     { incarnation = 1, tags = {} }: { incarnation?: number; tags?: Record<string, string> } = {},
@@ -68,7 +68,7 @@ export class LoneSerf {
   }
 
   /** Delivers a dead message for `name`. Pass `from: name` to simulate a graceful leave. */
-  lose(name: string, { incarnation = 1, from = "somebody" } = {}): void {
+  receiveDead(name: string, { incarnation = 1, from = "somebody" } = {}): void {
     this.receive({ kind: "dead", node: name, incarnation, from });
   }
 
@@ -76,7 +76,7 @@ export class LoneSerf {
    * Performs an inbound push/pull with `state` as the Serf user state. Returns the Serf user state
    * of the reply.
    */
-  exchange(state: SerfMessage, join = false, members: readonly PushNodeState[] = []): SerfPushPull {
+  pushPull(state: SerfMessage, join = false, members: readonly PushNodeState[] = []): SerfPushPull {
     const userState = encodeSerfMessage(state);
     const reply = this.#request({ kind: "push-pull", join, members, userState });
     assert(reply?.kind === "push-pull", "a push/pull is answered with one");
@@ -124,7 +124,7 @@ export class LoneSerf {
 }
 
 /** Builds an empty Serf push/pull state, with optional overrides. */
-export function remoteState(parts: Partial<SerfPushPull> = {}): SerfPushPull {
+export function remoteState(overrides: Partial<SerfPushPull> = {}): SerfPushPull {
   return {
     kind: "push-pull",
     ltime: 1,
@@ -133,6 +133,6 @@ export function remoteState(parts: Partial<SerfPushPull> = {}): SerfPushPull {
     statusLtimes: new Map(),
     leftMembers: [],
     events: [],
-    ...parts,
+    ...overrides,
   };
 }

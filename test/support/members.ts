@@ -3,7 +3,7 @@ import type { SwimMember } from "../../src/swim/member.js";
 import { encodeTags } from "../../src/wire/serf-codec.js";
 import { peerAddress, stockVersions } from "./lone-serf.js";
 
-interface MemberLook {
+interface MemberOverrides {
   readonly host?: number;
   readonly port?: number;
   readonly tags?: Readonly<Record<string, string>>;
@@ -11,8 +11,8 @@ interface MemberLook {
 }
 
 /** Builds a Serf `Member` fixture. */
-export function memberOf(name: string, look: MemberLook = {}): Member {
-  const { host = 1, port = 7946, tags = {}, status = "alive" } = look;
+export function makeSerfMember(name: string, overrides: MemberOverrides = {}): Member {
+  const { host = 1, port = 7946, tags = {}, status = "alive" } = overrides;
   return {
     name,
     address: { ...peerAddress(host), port },
@@ -24,8 +24,8 @@ export function memberOf(name: string, look: MemberLook = {}): Member {
 }
 
 /** Builds a `SwimMember` fixture. */
-export function swimMember(name: string, look: MemberLook = {}): SwimMember {
-  const { address, tags } = memberOf(name, look);
+export function swimMember(name: string, overrides: MemberOverrides = {}): SwimMember {
+  const { address, tags } = makeSerfMember(name, overrides);
   return {
     name,
     address,

@@ -4,7 +4,7 @@ import { matchesFilter, parseStreamFilters } from "../../src/handlers/dispatch/h
 import type { MemberEvent } from "../../src/serf/events.js";
 
 /** Event filters that are sufficient for a handler script that maintains a server list. */
-export const usefulFilters = [
+export const serverListFilters = [
   "member-join,member-leave,member-failed",
   "member-join,member-leave,member-failed,member-reap",
   "member-join,member-leave,member-failed,member-update",
@@ -22,34 +22,36 @@ export class ModelScript {
    * Inconsistent events: a join for a member that is already listed, or a removal that does not
    * match the listed line.
    */
-  readonly faults: string[] = [];
+  readonly violations: string[] = [];
   readonly #filters: ReturnType<typeof parseStreamFilters>;
-  readonly #hearsTags: boolean;
+  readonly #tracksTags: boolean;
   #lines: string[] = [];
 
   constructor(filter: string) {
     this.filter = filter;
     this.#filters = parseStreamFilters(filter);
-    this.#hearsTags = /update|\*/.test(filter);
+    this.#tracksTags = /update|\*/.test(filter);
   }
 
-  hears(event: MemberEvent): boolean {
+  accepts(event: MemberEvent): boolean {
     return this.#filters.some((filter) => matchesFilter(filter, event));
   }
 
   run({ kind, members }: MemberEvent): void {
     for (const member of members) {
-      const line = this.#lineOf(member);
-      const isOwn = (one: string): boolean => one.split(" ")[0] === member.name;
-      const before = this.#lines.filter(isOwn);
-      const isHere = kind === "member-join" || kind === "member-update";
+      const line = this.#formatLine(member);
+      const isForMember = (entry: string): boolean => entry.split(" ")[0] === member.name;
+      const before = this.#lines.filter(isForMember);
+      const isActive = kind === "member-join" || kind === "member-update";
       if (
-        kind === "member-join" ? before.length > 0 : !isHere && before.some((one) => one !== line)
+        kind === "member-join"
+          ? before.length > 0
+          : !isActive && before.some((entry) => entry !== line)
       ) {
-        this.faults.push(`${kind} of ${line}, listed as ${before}`);
+        this.violations.push(`${kind} of ${line}, listed as ${before}`);
       }
-      this.#lines = this.#lines.filter((one) => !isOwn(one));
-      if (isHere) this.#lines.push(line);
+      this.#lines = this.#lines.filter((entry) => !isForMember(entry));
+      if (isActive) this.#lines.push(line);
     }
   }
 
@@ -58,14 +60,16 @@ export class ModelScript {
   }
 
   /** Returns the expected value of {@link list} for the given member list. */
-  listOf(members: Iterable<Member>): string[] {
-    const here = [...members].filter(({ status }) => status === "alive" || status === "leaving");
-    return here.map((member) => this.#lineOf(member)).toSorted();
+  expectedList(members: Iterable<Member>): string[] {
+    const active = [...members].filter(({ status }) => status === "alive" || status === "leaving");
+    return active.map((member) => this.#formatLine(member)).toSorted();
   }
 
   /** Includes the tags only if the script subscribes to tag updates. */
-  #lineOf({ address, name, tags }: Member): string {
-    const shown = this.#hearsTags ? [...tags].map(([tag, value]) => ` ${tag}=${value}`).sort() : [];
-    return `${name} ${formatAddress(address)}${shown.join("")}`;
+  #formatLine({ address, name, tags }: Member): string {
+    const formattedTags = this.#tracksTags
+      ? [...tags].map(([tag, value]) => ` ${tag}=${value}`).sort()
+      : [];
+    return `${name} ${formatAddress(address)}${formattedTags.join("")}`;
   }
 }

@@ -6,10 +6,10 @@ import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import { encodeSerfMessage, encodeTags } from "../../src/wire/serf-codec.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import type { Alive, PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
-import { shapeOf } from "./msgpack-shape.js";
+import { readMsgpackShape } from "./msgpack-shape.js";
 
 /** A decoded frame received from an agent. */
-export interface Seen {
+export interface CapturedFrame {
   readonly transport: "udp" | "tcp";
   /** Wrappers, outermost first: crc, compress. */
   readonly layers: readonly string[];
@@ -22,7 +22,7 @@ export interface Seen {
   readonly inner: Buffer;
 }
 
-const names: Readonly<Record<number, string>> = {
+const swimMessageNames: Readonly<Record<number, string>> = {
   0: "ping",
   1: "indirect-ping",
   2: "ack",
@@ -34,7 +34,7 @@ const names: Readonly<Record<number, string>> = {
   11: "nack",
   13: "error",
 };
-const serfNames: Readonly<Record<number, string>> = {
+const serfMessageNames: Readonly<Record<number, string>> = {
   0: "leave",
   1: "join",
   3: "user-event",
@@ -44,7 +44,7 @@ const serfNames: Readonly<Record<number, string>> = {
 };
 
 /** Decodes an unencrypted frame. Throws on anything that a stock Serf agent would not send. */
-function peel(transport: "udp" | "tcp", bytes: Buffer): Seen {
+function decodeFrame(transport: "udp" | "tcp", bytes: Buffer): CapturedFrame {
   const layers: string[] = [];
   let inner = bytes;
   if (inner[0] === 12) {
@@ -53,51 +53,51 @@ function peel(transport: "udp" | "tcp", bytes: Buffer): Seen {
   }
   if (inner[0] === 9) {
     layers.push("compress");
-    inner = Buffer.from(decompress(compressedPart(inner), 1 << 22));
+    inner = Buffer.from(decompress(compressedPayload(inner), 1 << 22));
   }
   const kinds: string[] = [];
   const shapes: string[] = [];
-  const parts = inner[0] === 7 ? compoundParts(inner) : [inner];
+  const parts = inner[0] === 7 ? splitCompound(inner) : [inner];
   for (const part of parts) {
-    const { kind, shape } = describe(transport, part);
+    const { kind, shape } = describeMessage(transport, part);
     kinds.push(kind);
     shapes.push(`${kind} ${shape}`);
   }
   return { transport, layers, kinds, shapes, bytes, inner };
 }
 
-function compressedPart(frame: Buffer): Buffer {
+function compressedPayload(frame: Buffer): Buffer {
   // The frame is {Algo: 0, Buf: raw}. Buf is the last value, so it extends from its header to the
   // end of the frame.
-  const at = frame.indexOf("a3427566", 0, "hex") + 4;
-  const header = frame[at] === 0xda ? 3 : frame[at] === 0xdb ? 5 : 1;
-  return frame.subarray(at + header);
+  const offset = frame.indexOf("a3427566", 0, "hex") + 4;
+  const header = frame[offset] === 0xda ? 3 : frame[offset] === 0xdb ? 5 : 1;
+  return frame.subarray(offset + header);
 }
 
-function compoundParts(frame: Buffer): Buffer[] {
+function splitCompound(frame: Buffer): Buffer[] {
   const count = frame[1] as number;
   const parts: Buffer[] = [];
-  let at = 2 + 2 * count;
+  let offset = 2 + 2 * count;
   for (let index = 0; index < count; index += 1) {
     const length = frame.readUInt16BE(2 + 2 * index);
-    parts.push(frame.subarray(at, at + length));
-    at += length;
+    parts.push(frame.subarray(offset, offset + length));
+    offset += length;
   }
   return parts;
 }
 
-function describe(transport: "udp" | "tcp", part: Buffer): { kind: string; shape: string } {
-  const kind = names[part[0] as number] ?? `type ${part[0]}`;
+function describeMessage(transport: "udp" | "tcp", part: Buffer): { kind: string; shape: string } {
+  const kind = swimMessageNames[part[0] as number] ?? `type ${part[0]}`;
   if (kind === "user" && transport === "udp") {
-    const inner = serfNames[part[1] as number] ?? `serf type ${part[1]}`;
-    return { kind: `user.${inner}`, shape: shapeOf(part, 2).shape };
+    const inner = serfMessageNames[part[1] as number] ?? `serf type ${part[1]}`;
+    return { kind: `user.${inner}`, shape: readMsgpackShape(part, 2).shape };
   }
   if (kind === "push-pull") {
-    const header = shapeOf(part, 1);
-    const first = shapeOf(part, header.next);
+    const header = readMsgpackShape(part, 1);
+    const first = readMsgpackShape(part, header.next);
     return { kind, shape: `${header.shape} ${first.shape}` };
   }
-  return { kind, shape: shapeOf(part, 1).shape };
+  return { kind, shape: readMsgpackShape(part, 1).shape };
 }
 
 /**
@@ -107,8 +107,8 @@ function describe(transport: "udp" | "tcp", part: Buffer): { kind: string; shape
 export class Observer {
   readonly name: string;
   readonly ip: string;
-  readonly seen: Seen[] = [];
-  answersPings = true;
+  readonly frames: CapturedFrame[] = [];
+  acksPings = true;
   #udp: UdpSocket | undefined;
   #tcp: Server | undefined;
 
@@ -119,17 +119,17 @@ export class Observer {
 
   async open(): Promise<void> {
     const udp = createSocket("udp4");
-    udp.on("message", (datagram, from) => this.#packet(datagram, from.address, from.port));
+    udp.on("message", (datagram, from) => this.#handlePacket(datagram, from.address, from.port));
     udp.bind(7946, this.ip);
     await once(udp, "listening");
     this.#udp = udp;
     const tcp = createServer((socket) => {
-      const parts: Buffer[] = [];
-      socket.on("data", (part) => {
-        parts.push(part);
+      const chunks: Buffer[] = [];
+      socket.on("data", (chunk) => {
+        chunks.push(chunk);
         try {
-          const seen = peel("tcp", Buffer.concat(parts));
-          this.seen.push(seen);
+          const frame = decodeFrame("tcp", Buffer.concat(chunks));
+          this.frames.push(frame);
           socket.destroy();
         } catch {
           // The frame is incomplete. Wait for more data.
@@ -162,7 +162,7 @@ export class Observer {
   /** Joins the agent at `to` and returns the decoded reply, which is also captured in `frames`. */
   async join(to: string): Promise<StreamMessage> {
     const { kind: _, ...state } = this.alive;
-    return this.exchange(to, {
+    return this.roundTrip(to, {
       kind: "push-pull",
       join: true,
       members: [{ ...state, state: "alive" }],
@@ -179,7 +179,7 @@ export class Observer {
   }
 
   /** Sends `request` over a new TCP connection and returns the decoded reply. */
-  async exchange(to: string, request: StreamMessage): Promise<StreamMessage> {
+  async roundTrip(to: string, request: StreamMessage): Promise<StreamMessage> {
     const socket = connect(7946, to);
     const reader = new StreamReader({ keyring: undefined, label: "", isInitiator: true });
     socket.write(
@@ -191,14 +191,14 @@ export class Observer {
         nonce: () => Buffer.alloc(12),
       }),
     );
-    const parts: Buffer[] = [];
-    for await (const part of socket) {
-      parts.push(part as Buffer);
-      const answer = reader.feed(part as Buffer);
-      if (answer !== undefined) {
+    const chunks: Buffer[] = [];
+    for await (const chunk of socket) {
+      chunks.push(chunk as Buffer);
+      const reply = reader.feed(chunk as Buffer);
+      if (reply !== undefined) {
         socket.destroy();
-        this.seen.push(peel("tcp", Buffer.concat(parts)));
-        return answer;
+        this.frames.push(decodeFrame("tcp", Buffer.concat(chunks)));
+        return reply;
       }
     }
     throw new Error("the agent closed without an answer");
@@ -213,15 +213,17 @@ export class Observer {
   }
 
   /** Returns the captured frames that contain a message of the given type. */
-  of(kind: string, transport: "udp" | "tcp" = "udp"): Seen[] {
-    return this.seen.filter((seen) => seen.transport === transport && seen.kinds.includes(kind));
+  framesContaining(kind: string, transport: "udp" | "tcp" = "udp"): CapturedFrame[] {
+    return this.frames.filter(
+      (frame) => frame.transport === transport && frame.kinds.includes(kind),
+    );
   }
 
-  #packet(datagram: Buffer, from: string, port: number): void {
-    const seen = peel("udp", datagram);
-    this.seen.push(seen);
-    for (const message of decodePacket(seen.inner).messages) {
-      if (message.kind !== "ping" || !this.answersPings) continue;
+  #handlePacket(datagram: Buffer, from: string, port: number): void {
+    const frame = decodeFrame("udp", datagram);
+    this.frames.push(frame);
+    for (const message of decodePacket(frame.inner).messages) {
+      if (message.kind !== "ping" || !this.acksPings) continue;
       const ack = encodePacketMessage({ kind: "ack", seq: message.seq, payload: undefined });
       this.#udp?.send(ack, port, from);
     }

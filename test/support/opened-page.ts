@@ -2,14 +2,14 @@ import type { Browser, BrowserContextOptions, Page } from "playwright-core";
 import { defaultWaitTimeout } from "../../src/kit/waiting.js";
 
 /** Unexpected browser activity recorded for a page. */
-interface Conduct {
+interface PageViolations {
   /** URLs of requests to other origins. */
-  readonly foreign: string[];
+  readonly externalRequests: string[];
   /** Uncaught exceptions and console errors, including Content Security Policy violations. */
   readonly errors: string[];
 }
 
-const conducts = new WeakMap<Page, Conduct>();
+const violationsByPage = new WeakMap<Page, PageViolations>();
 
 /**
  * Opens an agent's web page in a new browser context and waits until its event stream is connected.
@@ -22,22 +22,22 @@ export async function openPage(
   const context = await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options });
   context.setDefaultTimeout(defaultWaitTimeout);
   const page = await context.newPage();
-  const conduct: Conduct = { foreign: [], errors: [] };
-  conducts.set(page, conduct);
+  const violations: PageViolations = { externalRequests: [], errors: [] };
+  violationsByPage.set(page, violations);
   page.on("request", (request) => {
-    if (!request.url().startsWith(url)) conduct.foreign.push(request.url());
+    if (!request.url().startsWith(url)) violations.externalRequests.push(request.url());
   });
-  page.on("pageerror", (error) => conduct.errors.push(String(error)));
+  page.on("pageerror", (error) => violations.errors.push(String(error)));
   page.on("console", (message) => {
-    if (message.type() === "error") conduct.errors.push(message.text());
+    if (message.type() === "error") violations.errors.push(message.text());
   });
   await page.goto(url);
   await page.waitForSelector('[data-connection="live"]');
   return page;
 }
 
-export function followed(page: Page): Conduct {
-  const conduct = conducts.get(page);
-  if (conduct === undefined) throw new Error("this page was opened by another helper");
-  return conduct;
+export function getPageViolations(page: Page): PageViolations {
+  const violations = violationsByPage.get(page);
+  if (violations === undefined) throw new Error("this page was opened by another helper");
+  return violations;
 }

@@ -19,7 +19,7 @@ export function fiveMembers(): readonly MemberInfo[] {
     ["db-1", { role: "db", dc: "west" }, 12.3],
   ].map(([name, tags, rtt], index) =>
     memberInfo(name as string, {
-      ...at(index),
+      ...addressFields(index),
       tags: tags as Record<string, string>,
       lastRttMillis: rtt as number,
       rttMillis: (rtt as number) * 1.1,
@@ -27,7 +27,7 @@ export function fiveMembers(): readonly MemberInfo[] {
   );
 }
 
-function at(index: number): Pick<MemberInfo, "address" | "ip" | "port"> {
+function addressFields(index: number): Pick<MemberInfo, "address" | "ip" | "port"> {
   const ip = `10.0.${Math.floor(index / 250)}.${(index % 250) + 1}`;
   return { ip, port: 7946, address: `${ip}:7946` };
 }
@@ -40,7 +40,7 @@ export function manyMembers(count: number): readonly MemberInfo[] {
     const role = roles[index % roles.length] as string;
     const dc = ["east", "west", "north"][index % 3] as string;
     return memberInfo(`${role}-${index + 1}`, {
-      ...at(index),
+      ...addressFields(index),
       tags: { role, dc, version: index % 5 === 0 ? "2.4.0" : "2.4.1" },
       lastRttMillis: 0.3 + (index % 97) / 8,
     });
@@ -48,29 +48,33 @@ export function manyMembers(count: number): readonly MemberInfo[] {
 }
 
 /** Returns a mock agent with five healthy members and a history of joins and one tag update. */
-export function quietAgent(now = Date.now()): ScriptedAgent {
+export function createHealthyAgent(now = Date.now()): ScriptedAgent {
   const agent = new ScriptedAgent(fiveMembers());
-  for (const [before, deed] of troubledPast) {
-    if (before > 200_000) agent.note(deed, now - before);
+  for (const [age, event] of degradedHistory) {
+    if (age > 200_000) agent.recordEvent(event, now - age);
   }
   return agent;
 }
 
 /** Returns a mock agent with 1,000 members, a few of them failed, leaving, left or suspect. */
-export function thousandAgent(now = Date.now()): ScriptedAgent {
+export function createLargeClusterAgent(now = Date.now()): ScriptedAgent {
   const members = manyMembers(1_000).map((member, index): MemberInfo => {
     if (index === 123 || index === 700) return { ...member, status: "failed" };
     if (index === 40) return { ...member, status: "leaving" };
     if (index % 211 === 9) return { ...member, status: "left" };
     if (index !== 512) return member;
-    return { ...member, suspectedBy: ["web-2", "db-6", "cache-7"], suspectedSince: iso(now) };
+    return {
+      ...member,
+      suspectedBy: ["web-2", "db-6", "cache-7"],
+      suspectedSince: toIsoString(now),
+    };
   });
   const agent = new ScriptedAgent(members, { settled: false, handlers: 1 });
-  for (const [before, deed] of crowdedPast) agent.note(deed, now - before);
+  for (const [age, event] of largeClusterHistory) agent.recordEvent(event, now - age);
   return agent;
 }
 
-const crowdedPast: readonly (readonly [number, AgentEvent])[] = [
+const largeClusterHistory: readonly (readonly [number, AgentEvent])[] = [
   [700_000, { kind: "told", event: "member-reap", nodes: ["api-7001"], count: 1 }],
   [
     62_000,
@@ -105,30 +109,30 @@ const crowdedPast: readonly (readonly [number, AgentEvent])[] = [
  * Returns a mock agent with five members, one failed and one suspect, whose balancer has not yet
  * reconciled the change.
  */
-export function troubledAgent(now = Date.now()): ScriptedAgent {
+export function createDegradedAgent(now = Date.now()): ScriptedAgent {
   const members = fiveMembers().map((member): MemberInfo => {
     if (member.name === "web-2") {
-      return { ...member, status: "failed", lostProbes: 3, lastAckedAt: iso(now - 41_000) };
+      return { ...member, status: "failed", lostProbes: 3, lastAckedAt: toIsoString(now - 41_000) };
     }
     if (member.name !== "web-3") return member;
     return {
       ...member,
       suspectedBy: ["edge-1", "db-1"],
-      suspectedSince: iso(now - 2_400),
+      suspectedSince: toIsoString(now - 2_400),
       lostProbes: 1,
-      lastAckedAt: iso(now - 6_000),
+      lastAckedAt: toIsoString(now - 6_000),
     };
   });
   const agent = new ScriptedAgent(members, { settled: false, encrypted: true });
-  for (const [before, deed] of troubledPast) agent.note(deed, now - before);
-  agent.lb = balancing(now);
+  for (const [age, event] of degradedHistory) agent.recordEvent(event, now - age);
+  agent.lb = makeLbStatus(now);
   return agent;
 }
 
 const handler = { script: "/etc/gossipd/notify.sh", count: 1, took: 84 } as const;
 
 /** Agent events, each paired with its age in milliseconds. */
-const troubledPast: readonly (readonly [number, AgentEvent])[] = [
+const degradedHistory: readonly (readonly [number, AgentEvent])[] = [
   [640_000, { kind: "started", node: "edge-1", address: "10.0.0.1:7946" }],
   ...["web-1", "web-2", "web-3", "db-1"].map((node, index): [number, AgentEvent] => [
     638_000 - index * 40,
@@ -224,39 +228,39 @@ const troubledPast: readonly (readonly [number, AgentEvent])[] = [
  * Returns a pool of three servers: one in sync, one out of rotation, and one that is still live but
  * should be draining.
  */
-function balancing(now: number): LbStatus {
+function makeLbStatus(now: number): LbStatus {
   return {
-    at: iso(now),
-    keeper: { pid: 4_711, renewedBy: iso(now + 5_000) },
+    at: toIsoString(now),
+    keeper: { pid: 4_711, renewedBy: toIsoString(now + 5_000) },
     self: "edge-1",
     joined: true,
     virtualIp: null,
     balancers: [
-      scene(now, {
+      makeBalancer(now, {
         condition: "waiting",
-        since: iso(now - 2_200),
+        since: toIsoString(now - 2_200),
         version: "c07d11fe9a30",
         applied: "a91be07c44d2",
         next: {
           what: "runtime: web/s03 to drain",
           waitsFor: "the proxy",
-          at: iso(now + 1_000),
+          at: toIsoString(now + 1_000),
         },
         pools: [
           {
             name: "web",
             free: 5,
             servers: [
-              server(now, "web-1", 1, {}),
-              server(now, "web-2", 2, {
+              makeServer(now, "web-1", 1, {}),
+              makeServer(now, "web-2", 2, {
                 desired: { admission: "out", cause: "failed" },
                 served: { name: "s02", state: "maint", weight: 10, up: false, inUse: 0 },
-                since: iso(now - 40_700),
+                since: toIsoString(now - 40_700),
               }),
-              server(now, "web-3", 3, {
+              makeServer(now, "web-3", 3, {
                 desired: { admission: "drain", cause: "suspected" },
                 served: { name: "s03", state: "ready", weight: 10, up: true, inUse: 7 },
-                since: iso(now - 2_300),
+                since: toIsoString(now - 2_300),
               }),
             ],
           },
@@ -267,12 +271,12 @@ function balancing(now: number): LbStatus {
 }
 
 /** Builds the status of an in-sync balancer without pools. */
-function scene(now: number, traits: Partial<BalancerStatus>): BalancerStatus {
+function makeBalancer(now: number, overrides: Partial<BalancerStatus>): BalancerStatus {
   return balancerStatus({
-    since: iso(now - 600_000),
+    since: toIsoString(now - 600_000),
     version: "a91be07c44d2",
     applied: "a91be07c44d2",
-    appliedAt: iso(now - 40_000),
+    appliedAt: toIsoString(now - 40_000),
     written: "a91be07c44d2",
     pools: [],
     process: "4712",
@@ -284,15 +288,15 @@ function scene(now: number, traits: Partial<BalancerStatus>): BalancerStatus {
       urgentSteps: 1,
       reloads: 1,
     },
-    ...traits,
+    ...overrides,
   });
 }
 
-function server(
+function makeServer(
   now: number,
   node: string,
   index: number,
-  traits: Partial<ServerStatus>,
+  overrides: Partial<ServerStatus>,
 ): ServerStatus {
   return {
     node,
@@ -302,11 +306,11 @@ function server(
     desired: { admission: "ready", cause: "alive" },
     inFile: true,
     served: { name: `s0${index}`, state: "ready", weight: 10, up: true, inUse: 12 },
-    since: iso(now - 600_000),
-    ...traits,
+    since: toIsoString(now - 600_000),
+    ...overrides,
   };
 }
 
-function iso(at: number): string {
+function toIsoString(at: number): string {
   return new Date(at).toISOString();
 }

@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 export const root = fileURLToPath(new URL("../../", import.meta.url));
 
 /** Paths of the user documentation relative to the repository root, README first. */
-export const pages: readonly string[] = [
+export const docPages: readonly string[] = [
   "README.md",
   ...readdirSync(`${root}docs`, { encoding: "utf8" })
     .filter((name) => name.endsWith(".md"))
@@ -14,12 +14,12 @@ export const pages: readonly string[] = [
   "docker/README.md",
 ];
 
-export function textOf(page: string): string {
+export function readDocPage(page: string): string {
   return readFileSync(`${root}${page}`, "utf8");
 }
 
 /** Returns the page's fenced code blocks that are tagged with `language`, in order. */
-export function blocksOf(page: string, language: string): readonly string[] {
-  const blocks = textOf(page).matchAll(/^```(\S*)\n(.*?)^```$/gms);
-  return Array.from(blocks).flatMap(([, mark, text = ""]) => (mark === language ? [text] : []));
+export function readCodeBlocks(page: string, language: string): readonly string[] {
+  const blocks = readDocPage(page).matchAll(/^```(\S*)\n(.*?)^```$/gms);
+  return Array.from(blocks).flatMap(([, tag, text = ""]) => (tag === language ? [text] : []));
 }

@@ -5,7 +5,7 @@ import type { TrialPlan } from "../sim/trial/plan.js";
  * Loads a plan from test/fixtures/plans. Plans are written by `npm run sim -- --seed N --save
  * FILE`.
  */
-export function planNamed(name: string): TrialPlan {
+export function loadPlanFixture(name: string): TrialPlan {
   const file = new URL(`../fixtures/plans/${name}.json`, import.meta.url);
   return JSON.parse(readFileSync(file, "utf8")) as TrialPlan;
 }

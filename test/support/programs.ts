@@ -16,9 +16,9 @@ export function findProgram(name: string): string | undefined {
 export function missingPrograms(...names: string[]): string[] {
   const missing = names.filter((name) => findProgram(name) === undefined);
   if (missing.length > 0) {
-    const text = `not installed: ${missing.join(", ")}`;
-    if (process.env.CI === "true") throw new Error(`${text}; CI skips nothing`);
-    process.stderr.write(`SKIPPED: ${text}\n`);
+    const message = `not installed: ${missing.join(", ")}`;
+    if (process.env.CI === "true") throw new Error(`${message}; CI skips nothing`);
+    process.stderr.write(`SKIPPED: ${message}\n`);
   }
   return missing;
 }
@@ -28,14 +28,14 @@ export function missingPrograms(...names: string[]): string[] {
  * they work. Throws in CI.
  */
 export function missingNamespaces(): string | undefined {
-  const reason = findReason();
+  const reason = probeNamespaceSupport();
   if (reason === undefined) return undefined;
   if (process.env.CI === "true") throw new Error(`${reason}; CI skips nothing`);
   process.stderr.write(`SKIPPED: ${reason}\n`);
   return reason;
 }
 
-function findReason(): string | undefined {
+function probeNamespaceSupport(): string | undefined {
   if (findProgram("ip") === undefined) return "not installed: ip (of iproute2)";
   const name = `gossipd-${process.pid}-probe`;
   const { status, stderr } = spawnSync("ip", ["netns", "add", name], { encoding: "utf8" });

@@ -13,7 +13,7 @@ export interface PrometheusOptions {
 }
 
 /** One sample returned by an instant query. */
-export interface Result {
+export interface InstantSample {
   readonly metric: Readonly<Record<string, string>>;
   readonly value: number;
 }
@@ -22,45 +22,45 @@ export interface Result {
 export class Prometheus {
   readonly #address: string;
   readonly #child: ManagedProcess;
-  readonly #folder: string;
+  readonly #directory: string;
 
-  private constructor(address: string, child: ManagedProcess, folder: string) {
+  private constructor(address: string, child: ManagedProcess, directory: string) {
     this.#address = address;
     this.#child = child;
-    this.#folder = folder;
+    this.#directory = directory;
   }
 
   /** Starts Prometheus and resolves when it is ready. */
   static async start({ address, rules, targets }: PrometheusOptions): Promise<Prometheus> {
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-prometheus-"));
-    writeFileSync(join(folder, "rules.yml"), rules);
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-prometheus-"));
+    writeFileSync(join(directory, "rules.yml"), rules);
     const config = {
       global: { scrape_interval: "500ms", scrape_timeout: "500ms", evaluation_interval: "500ms" },
       rule_files: ["rules.yml"],
       scrape_configs: [{ job_name: "gossipd", static_configs: [{ targets }] }],
     };
     // JSON is valid YAML.
-    writeFileSync(join(folder, "prometheus.yml"), JSON.stringify(config));
+    writeFileSync(join(directory, "prometheus.yml"), JSON.stringify(config));
     const child = new ManagedProcess("Prometheus", [
       "prometheus",
-      `--config.file=${folder}/prometheus.yml`,
-      `--storage.tsdb.path=${folder}/data`,
+      `--config.file=${directory}/prometheus.yml`,
+      `--storage.tsdb.path=${directory}/data`,
       `--web.listen-address=${address}`,
       "--log.level=error",
     ]);
-    const prometheus = new Prometheus(address, child, folder);
+    const prometheus = new Prometheus(address, child, directory);
     await child.waitFor("is ready", async () => {
-      const answer = await fetch(`http://${address}/-/ready`).catch(() => undefined);
-      return answer?.ok === true;
+      const response = await fetch(`http://${address}/-/ready`).catch(() => undefined);
+      return response?.ok === true;
     });
     return prometheus;
   }
 
   /** Runs an instant query. Throws Prometheus's error message if the query is rejected. */
-  async query(expression: string): Promise<readonly Result[]> {
+  async query(expression: string): Promise<readonly InstantSample[]> {
     const url = new URL(`http://${this.#address}/api/v1/query`);
     url.searchParams.set("query", expression);
-    const answer = (await (await fetch(url)).json()) as {
+    const response = (await (await fetch(url)).json()) as {
       readonly error?: string;
       readonly data?: {
         readonly result: readonly {
@@ -69,8 +69,8 @@ export class Prometheus {
         }[];
       };
     };
-    if (answer.data === undefined) throw new Error(`${expression}: ${answer.error}`);
-    return answer.data.result.map(({ metric, value }) => ({ metric, value: Number(value[1]) }));
+    if (response.data === undefined) throw new Error(`${expression}: ${response.error}`);
+    return response.data.result.map(({ metric, value }) => ({ metric, value: Number(value[1]) }));
   }
 
   /**
@@ -84,8 +84,8 @@ export class Prometheus {
   }
 
   /** Stops Prometheus and deletes its data directory. */
-  async end(): Promise<void> {
+  async stop(): Promise<void> {
     await this.#child.kill();
-    rmSync(this.#folder, { recursive: true, force: true });
+    rmSync(this.#directory, { recursive: true, force: true });
   }
 }

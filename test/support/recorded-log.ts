@@ -31,7 +31,7 @@ export class RecordedLog implements Log {
   }
 
   /** Returns the messages logged at `level`, in order. */
-  at(level: keyof Log): string[] {
+  messagesAt(level: keyof Log): string[] {
     return this.lines.filter((line) => line.level === level).map((line) => line.message);
   }
 }

@@ -5,15 +5,15 @@ export class RecordedMeter implements Meter {
   readonly #values = new Map<string, number[]>();
 
   count(name: string, by = 1): void {
-    this.#keep(name, by);
+    this.#record(name, by);
   }
 
   sample(name: string, value: number): void {
-    this.#keep(name, value);
+    this.#record(name, value);
   }
 
   gauge(name: string, value: number): void {
-    this.#keep(name, value);
+    this.#record(name, value);
   }
 
   /** Returns and clears the values recorded for a metric. */
@@ -23,7 +23,7 @@ export class RecordedMeter implements Meter {
     return values;
   }
 
-  #keep(name: string, value: number): void {
+  #record(name: string, value: number): void {
     const values = this.#values.get(name);
     if (values === undefined) this.#values.set(name, [value]);
     else values.push(value);

@@ -8,25 +8,25 @@ export interface Scrape {
   readonly kinds: ReadonlyMap<string, string>;
 }
 
-const line =
+const samplePattern =
   /^([a-zA-Z_:][\w:]*)(\{(?:[a-zA-Z_]\w*="(?:[^"\\\n]|\\["\\n])*",?)*\})? (-?[\d.e+-]+|[+-]Inf)$/;
 
 /**
  * Parses the Prometheus text exposition format. Throws on a malformed line or a duplicate sample.
  */
-export function readScrape(text: string): Scrape {
+export function parseScrape(text: string): Scrape {
   const samples = new Map<string, number>();
   const kinds = new Map<string, string>();
-  for (const each of text.split("\n")) {
-    if (each === "" || each.startsWith("# HELP ")) continue;
-    const [, name, kind] = /^# TYPE (\S+) (counter|gauge|histogram)$/.exec(each) ?? [];
+  for (const line of text.split("\n")) {
+    if (line === "" || line.startsWith("# HELP ")) continue;
+    const [, name, kind] = /^# TYPE (\S+) (counter|gauge|histogram)$/.exec(line) ?? [];
     if (name !== undefined && kind !== undefined) {
       kinds.set(name, kind);
       continue;
     }
-    const [, family, labels = "", value] = line.exec(each) ?? [];
-    if (family === undefined) throw new Error(`no line of a scrape: ${each}`);
-    if (samples.has(family + labels)) throw new Error(`twice: ${each}`);
+    const [, family, labels = "", value] = samplePattern.exec(line) ?? [];
+    if (family === undefined) throw new Error(`no line of a scrape: ${line}`);
+    if (samples.has(family + labels)) throw new Error(`twice: ${line}`);
     samples.set(family + labels, Number(value));
   }
   return { samples, kinds };

@@ -20,14 +20,14 @@ export class ScriptedAgent {
   self: SelfInfo;
   lb: LbStatus | undefined;
   /** Offset of the agent's clock from the browser's, in milliseconds. */
-  clockAhead = 0;
+  clockSkew = 0;
   /** If set, event stream requests are rejected with this message. */
-  refusal: string | undefined;
+  streamError: string | undefined;
 
   constructor(members: readonly MemberInfo[], self: Partial<SelfInfo> = {}) {
     for (const member of members) this.#members.set(member.name, member);
-    this.self = { ...selfNamed(members[0]?.name ?? "n1"), ...self };
-    this.#server = createServer((request, response) => this.#answer(request, response));
+    this.self = { ...makeSelfInfo(members[0]?.name ?? "n1"), ...self };
+    this.#server = createServer((request, response) => this.#handleRequest(request, response));
   }
 
   /** Starts listening. A restart reuses the previous port. */
@@ -53,7 +53,7 @@ export class ScriptedAgent {
   }
 
   /** Simulates a restart by clearing the event history and resetting `startedAt`. */
-  forget(): void {
+  resetHistory(): void {
     this.#entries = [];
     this.self = { ...this.self, startedAt: new Date().toISOString() };
   }
@@ -78,14 +78,14 @@ export class ScriptedAgent {
     for (const member of members) this.#members.set(member.name, member);
   }
 
-  note(deed: AgentEvent, at = this.#now()): void {
+  recordEvent(deed: AgentEvent, at = this.#now()): void {
     const entry = { seq: this.#entries.length + 1, at: new Date(at).toISOString(), deed };
     this.#entries.push(entry);
     this.#send("deed", entry);
   }
 
   #now(): number {
-    return Date.now() + this.clockAhead;
+    return Date.now() + this.clockSkew;
   }
 
   #send(event: string, data: unknown): void {
@@ -93,19 +93,22 @@ export class ScriptedAgent {
     for (const stream of this.#streams) stream.write(text);
   }
 
-  #answer(request: IncomingMessage, response: ServerResponse): void {
+  #handleRequest(request: IncomingMessage, response: ServerResponse): void {
     const path = request.url ?? "";
     response.setHeader("date", new Date(this.#now()).toUTCString());
-    if (path === "/") this.#page(response);
-    else if (path === "/v1/events" && this.refusal === undefined) this.#stream(response);
-    else this.#tell(path, response);
+    if (path === "/") this.#servePage(response);
+    else if (path === "/v1/events" && this.streamError === undefined)
+      this.#serveEventStream(response);
+    else this.#serveJson(path, response);
   }
 
-  #tell(url: string, response: ServerResponse): void {
+  #serveJson(url: string, response: ServerResponse): void {
     const [path = "", query = ""] = url.split("?");
     const body = this.#body(path, Number(/^after=(\d+)$/.exec(query)?.[1] ?? 0));
     response.writeHead(body === undefined ? 503 : 200, { "content-type": "application/json" });
-    response.end(JSON.stringify(body ?? { error: { code: "unavailable", message: this.refusal } }));
+    response.end(
+      JSON.stringify(body ?? { error: { code: "unavailable", message: this.streamError } }),
+    );
   }
 
   #body(path: string, after: number): unknown {
@@ -122,20 +125,20 @@ export class ScriptedAgent {
     return undefined;
   }
 
-  #page(response: ServerResponse): void {
+  #servePage(response: ServerResponse): void {
     const html = readFileSync(pageFile, "utf8");
-    const hashOf = (tag: string) => {
+    const cspHash = (tag: string) => {
       const text = new RegExp(`<${tag}[^>]*>([\\s\\S]*?)</${tag}>`).exec(html)?.[1] ?? "";
       return `'sha256-${createHash("sha256").update(text).digest("base64")}'`;
     };
     response.writeHead(200, {
       "content-type": "text/html; charset=utf-8",
-      "content-security-policy": `default-src 'none'; script-src ${hashOf("script")}; style-src ${hashOf("style")}; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'`,
+      "content-security-policy": `default-src 'none'; script-src ${cspHash("script")}; style-src ${cspHash("style")}; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'`,
     });
     response.end(html);
   }
 
-  #stream(response: ServerResponse): void {
+  #serveEventStream(response: ServerResponse): void {
     response.writeHead(200, { "content-type": "text/event-stream; charset=utf-8" });
     response.write("retry: 1000\n\n");
     this.#streams.add(response);
@@ -143,7 +146,7 @@ export class ScriptedAgent {
   }
 }
 
-function selfNamed(name: string): SelfInfo {
+function makeSelfInfo(name: string): SelfInfo {
   return {
     name,
     address: "10.0.0.1:7946",
@@ -166,7 +169,7 @@ function selfNamed(name: string): SelfInfo {
 }
 
 /** Builds the `MemberInfo` of an alive member, with optional overrides. */
-export function memberInfo(name: string, traits: Partial<MemberInfo> = {}): MemberInfo {
+export function memberInfo(name: string, overrides: Partial<MemberInfo> = {}): MemberInfo {
   const protocol = { min: 1, max: 5, current: 2 };
   return {
     name,
@@ -183,6 +186,6 @@ export function memberInfo(name: string, traits: Partial<MemberInfo> = {}): Memb
     lostProbes: 0,
     suspectedBy: [],
     suspectedSince: null,
-    ...traits,
+    ...overrides,
   };
 }

@@ -34,7 +34,7 @@ export type NodeOptions = Partial<SerfConfig> &
   };
 
 /** Returns whether packets from one node reach another. */
-type Link = (from: ClusterNode, to: ClusterNode) => boolean;
+type LinkFilter = (from: ClusterNode, to: ClusterNode) => boolean;
 
 export const emptySnapshot: SnapshotState = {
   alive: new Map(),
@@ -43,7 +43,7 @@ export const emptySnapshot: SnapshotState = {
   queryClock: 0,
 };
 
-function addressOf(host: number): Address {
+function hostAddress(host: number): Address {
   return { ip: Uint8Array.of(10, 0, 0, host), port: 7946 };
 }
 
@@ -77,7 +77,7 @@ export class ClusterNode {
     return new Serf({ ...config, ...this.#options }, { ...host, ...this.#options, logs });
   }
 
-  note(at: Instant, output: SerfOutput): void {
+  recordOutput(at: Instant, output: SerfOutput): void {
     if (output.kind === "packet") this.sent.push(output);
     if (output.kind === "record") this.records.push(output.record);
     if (output.kind === "stop") this.stopped = output.reason;
@@ -104,14 +104,14 @@ export class ClusterNode {
   }
 
   /** The member events so far, formatted like `member-join a b`. */
-  get told(): string[] {
+  get memberEvents(): string[] {
     return this.events
       .filter((event): event is MemberEvent => event.kind.startsWith("member-"))
       .map((event) => [event.kind, ...event.members.map((member) => member.name)].join(" "));
   }
 
   /** Returns this node's SWIM state for `name`, or undefined if the member is unknown. */
-  stateOf(name: string): RemoteState | undefined {
+  swimState(name: string): RemoteState | undefined {
     for (const member of this.serf.swimMembers()) if (member.name === name) return member.state;
     return undefined;
   }
@@ -132,11 +132,11 @@ export class ClusterNode {
 class RecordingWorld extends World {
   /** Indexed by host index. */
   readonly recorded: ClusterNode[] = [];
-  isLost: () => boolean = () => false;
+  shouldDrop: () => boolean = () => false;
 
   override execute(process: SimProcess, output: SerfOutput): void {
-    this.recorded[process.node]?.note(this.now, output);
-    if (output.kind !== "packet" || !this.isLost()) super.execute(process, output);
+    this.recorded[process.node]?.recordOutput(this.now, output);
+    if (output.kind !== "packet" || !this.shouldDrop()) super.execute(process, output);
   }
 }
 
@@ -150,8 +150,8 @@ export class SerfCluster {
   loss: number;
   readonly #world: RecordingWorld;
   /** A packet is delivered only if every rule for its protocol allows it. */
-  readonly #rules: Partial<Record<"link" | "udp" | "tcp" | "cut", Link>> = {};
-  readonly #silenced = new Set<ClusterNode>();
+  readonly #rules: Partial<Record<"link" | "udp" | "tcp" | "cut", LinkFilter>> = {};
+  readonly #isolated = new Set<ClusterNode>();
   /** The network faults that implement `#rules` for the current set of nodes. */
   #faults: NetworkFault[] = [];
 
@@ -160,7 +160,7 @@ export class SerfCluster {
     const random = new SeededRandom(seed, 0xffff);
     this.loss = loss;
     this.#world = new RecordingWorld({ seed, conditions, config: { compression: false } });
-    this.#world.isLost = () => random.next() < this.loss;
+    this.#world.shouldDrop = () => random.next() < this.loss;
   }
 
   get now(): Instant {
@@ -175,26 +175,26 @@ export class SerfCluster {
   /** Starts a node on the next unused address, or on the one selected by `options.host`. */
   add(name: string, options: NodeOptions = {}): ClusterNode {
     const { recorded } = this.#world;
-    const host = this.#world.add(name, addressOf(options.host ?? recorded.length + 1));
+    const host = this.#world.add(name, hostAddress(options.host ?? recorded.length + 1));
     const node = new ClusterNode(host, options);
     recorded.push(node);
     this.#applyRules();
-    this.#world.start(host, { createSerf: (...parts) => node.newSerf(...parts) });
+    this.#world.start(host, { createSerf: (...args) => node.newSerf(...args) });
     return node;
   }
 
   /** Starts one node per name, joins them to the first and runs for 5 s so that they converge. */
-  addGroup(names: readonly string[], options: NodeOptions = {}): ClusterNode[] {
+  addJoined(names: readonly string[], options: NodeOptions = {}): ClusterNode[] {
     const nodes = names.map((name) => this.add(name, options));
-    const [first, ...others] = nodes;
-    if (first !== undefined) for (const node of others) this.join(node, first);
+    const [first, ...rest] = nodes;
+    if (first !== undefined) for (const node of rest) this.join(node, first);
     this.run(5_000);
     return nodes;
   }
 
   /** Changes the address of the node's host. Call {@link Serf.move} to notify the node. */
   readdress(node: ClusterNode, host: number): void {
-    this.#world.move(node.host, addressOf(host));
+    this.#world.move(node.host, hostAddress(host));
   }
 
   join(node: ClusterNode, target: ClusterNode, replay = false): void {
@@ -231,28 +231,28 @@ export class SerfCluster {
   }
 
   /** Sets a filter for all packets. A TCP connection needs both directions to be allowed. */
-  set link(passes: Link) {
-    this.#applyRules({ link: passes });
+  set link(allows: LinkFilter) {
+    this.#applyRules({ link: allows });
   }
 
   /** Sets an additional filter for UDP datagrams. */
-  set udp(passes: Link) {
-    this.#applyRules({ udp: passes });
+  set udp(allows: LinkFilter) {
+    this.#applyRules({ udp: allows });
   }
 
   /** Sets an additional filter for TCP segments. */
-  set tcp(passes: Link) {
-    this.#applyRules({ tcp: passes });
+  set tcp(allows: LinkFilter) {
+    this.#applyRules({ tcp: allows });
   }
 
   /** Drops all traffic to and from a node while the node keeps running. */
-  silence(node: ClusterNode): void {
-    this.#silenced.add(node);
+  isolate(node: ClusterNode): void {
+    this.#isolated.add(node);
     this.#applyRules();
   }
 
   heal(node: ClusterNode): void {
-    this.#silenced.delete(node);
+    this.#isolated.delete(node);
     this.#applyRules();
   }
 
@@ -260,27 +260,28 @@ export class SerfCluster {
    * Partitions the network into `groups` until {@link healPartition} is called. A node that is in
    * no group can reach every node.
    */
-  cut(...groups: readonly (readonly ClusterNode[])[]): void {
+  partition(...groups: readonly (readonly ClusterNode[])[]): void {
     const sideOf = (node: ClusterNode) => groups.find((group) => group.includes(node));
     this.#applyRules({
       cut: (from, to) => !sideOf(from) || !sideOf(to) || sideOf(from) === sideOf(to),
     });
   }
 
-  mend(): void {
-    this.cut();
+  healPartition(): void {
+    this.partition();
   }
 
-  #applyRules(changed: Readonly<Record<string, Link>> = {}): void {
+  #applyRules(changed: Readonly<Record<string, LinkFilter>> = {}): void {
     const { network, now, recorded } = this.#world;
     const rules = Object.assign(this.#rules, changed);
-    const isHeard: Link = (from, to) => !this.#silenced.has(from) && !this.#silenced.has(to);
+    const isReachable: LinkFilter = (from, to) =>
+      !this.#isolated.has(from) && !this.#isolated.has(to);
     for (const fault of this.#faults) network.clearFault(fault);
     this.#faults = (["udp", "tcp"] as const).flatMap((protocol) =>
       recorded.flatMap((source) => {
-        const links = [isHeard, rules.link, rules.cut, rules[protocol]];
+        const links = [isReachable, rules.link, rules.cut, rules[protocol]];
         const to = recorded
-          .filter((target) => links.some((passes) => passes?.(source, target) === false))
+          .filter((target) => links.some((allows) => allows?.(source, target) === false))
           .map(({ host }) => host.index);
         const from = [source.host.index];
         return to.length === 0 ? [] : [{ kind: "filter", protocol, from, to, both: false }];
@@ -290,18 +291,18 @@ export class SerfCluster {
   }
 
   /** Executes the node's pending outputs. Call this after invoking its Serf instance directly. */
-  settle(node: ClusterNode): void {
+  flush(node: ClusterNode): void {
     if (node.up) node.process.dispatch(() => {});
   }
 
   perform(node: ClusterNode, outputs: readonly SerfOutput[]): void {
     for (const output of outputs) this.#world.execute(node.process, output);
-    this.settle(node);
+    this.flush(node);
   }
 
   run(duration: Millis): void {
     // The test may have called a node's Serf instance directly, so flush pending outputs first.
-    for (const node of this.nodes) if (node.process.isRunning) this.settle(node);
+    for (const node of this.nodes) if (node.process.isRunning) this.flush(node);
     this.#world.run(duration);
   }
 
@@ -309,40 +310,40 @@ export class SerfCluster {
    * Runs until `condition` holds, checking it after every millisecond with activity. Returns false
    * if `limit` elapses first.
    */
-  runUntil(reached: () => boolean, limit: Millis): boolean {
+  runUntil(condition: () => boolean, limit: Millis): boolean {
     const world = this.#world;
     const end = world.now + limit;
-    let isTouched = false;
+    let hadActivity = false;
     world.observer = {
       onStep: () => {
-        isTouched = true;
+        hadActivity = true;
       },
     };
-    for (this.run(0); world.now < end; isTouched = false) {
+    for (this.run(0); world.now < end; hadActivity = false) {
       world.runUntil(Math.min(end, world.now + 1));
-      if (isTouched && reached()) return true;
+      if (hadActivity && condition()) return true;
     }
     return false;
   }
 
   /** Counts the other nodes by the SWIM state that they have for `name`. */
-  viewsOf(name: string): Record<string, number> {
+  countSwimStates(name: string): Record<string, number> {
     const views: Record<string, number> = {};
     for (const node of this.nodes) {
       if (node.name === name) continue;
-      const state = node.stateOf(name) ?? "unknown";
+      const state = node.swimState(name) ?? "unknown";
       views[state] = (views[state] ?? 0) + 1;
     }
     return views;
   }
 
   /** Returns true if every node sees exactly the running nodes as alive and suspects none. */
-  isOneGroup(): boolean {
+  isConverged(): boolean {
     const { nodes } = this;
     return nodes.every((node) => {
       const { alive, suspect } = node.serf.countByState();
       if (alive !== nodes.length || suspect > 0) return false;
-      return nodes.every(({ name }) => node.stateOf(name) === "alive");
+      return nodes.every(({ name }) => node.swimState(name) === "alive");
     });
   }
 }

@@ -6,13 +6,13 @@ import type { ClusterNode, NodeOptions } from "./serf-cluster.js";
  * Node options that disable gossipd's extensions and event coalescing, so that the node sees the
  * same membership changes as Serf. See {@link simulateSerfCoalescing}.
  */
-export const serfLike: NodeOptions = {
+export const serfLikeOptions: NodeOptions = {
   verifyAddressChanges: false,
   refusals: false,
   coalescePeriod: 0,
 };
 
-export interface Told {
+export interface EmittedChange {
   readonly kind: MemberEventKind;
   readonly member: Member;
 }
@@ -23,27 +23,28 @@ export interface Told {
  * for that member was of the same kind. Serf's re-emission of updates in every later window is not
  * modelled.
  */
-export function toldBySerf(node: ClusterNode): Told[] {
-  const told: Told[] = [];
-  const last = new Map<string, MemberEventKind>();
-  let window = new Map<string, Told>();
-  let opened: Instant = 0;
-  let changed: Instant = 0;
+export function simulateSerfCoalescing(node: ClusterNode): EmittedChange[] {
+  const emitted: EmittedChange[] = [];
+  const lastEmitted = new Map<string, MemberEventKind>();
+  let window = new Map<string, EmittedChange>();
+  let windowOpenedAt: Instant = 0;
+  let lastChangeAt: Instant = 0;
   const flush = (): void => {
     for (const [name, change] of window) {
-      if (last.get(name) === change.kind && change.kind !== "member-update") continue;
-      last.set(name, change.kind);
-      told.push(change);
+      if (lastEmitted.get(name) === change.kind && change.kind !== "member-update") continue;
+      lastEmitted.set(name, change.kind);
+      emitted.push(change);
     }
     window = new Map();
   };
   for (const { at, event } of node.history) {
     if (event.kind === "user" || event.kind === "query") continue;
-    if (window.size > 0 && at >= Math.min(opened + seconds(3), changed + seconds(1))) flush();
-    if (window.size === 0) opened = at;
-    changed = at;
+    if (window.size > 0 && at >= Math.min(windowOpenedAt + seconds(3), lastChangeAt + seconds(1)))
+      flush();
+    if (window.size === 0) windowOpenedAt = at;
+    lastChangeAt = at;
     for (const member of event.members) window.set(member.name, { kind: event.kind, member });
   }
   flush();
-  return told;
+  return emitted;
 }

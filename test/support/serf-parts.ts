@@ -9,8 +9,8 @@ import { peerAddress } from "./lone-serf.js";
 import { RecordedLog } from "./recorded-log.js";
 
 /** Partial stubs for the components of the context. */
-type Given = {
-  readonly [Part in keyof SerfContext]?: SerfContext[Part] extends (...given: never[]) => unknown
+type ContextOverrides = {
+  readonly [Part in keyof SerfContext]?: SerfContext[Part] extends (...args: never[]) => unknown
     ? SerfContext[Part]
     : Partial<SerfContext[Part]>;
 };
@@ -19,7 +19,7 @@ type Given = {
  * Builds a context for unit-testing one Serf component on a node named `self`. Member events are
  * not coalesced. Other components exist only if `overrides` provides them.
  */
-export function serfParts(given: Given = {}): SerfContext {
+export function createTestSerfContext(overrides: ContextOverrides = {}): SerfContext {
   const config: SerfConfig = {
     ...serfDefaults,
     name: "self",
@@ -30,7 +30,7 @@ export function serfParts(given: Given = {}): SerfContext {
     keyring: undefined,
     coalescePeriod: 0,
     quiescentPeriod: 0,
-    ...given.config,
+    ...overrides.config,
   };
   const log = new RecordedLog();
   const host = {
@@ -38,11 +38,11 @@ export function serfParts(given: Given = {}): SerfContext {
     logs: { serf: log, swim: log },
     nonce: () => emptyBytes,
   };
-  const parts = {
+  const ctx = {
     ...createSerfBaseContext(config, host),
-    ...given,
+    ...overrides,
     config,
   } as unknown as { -readonly [Part in keyof SerfContext]: SerfContext[Part] };
-  parts.memberEvents ??= new MemberEventCoalescer(parts);
-  return parts;
+  ctx.memberEvents ??= new MemberEventCoalescer(ctx);
+  return ctx;
 }

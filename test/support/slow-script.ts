@@ -13,9 +13,9 @@ interface SlowScriptOptions {
   readonly filter: string;
   readonly random: Random;
   /** Exclusive upper bound on the duration of a handler run. */
-  readonly longest: Millis;
+  readonly maxDuration: Millis;
   /** Percentage of runs that fail without side effects and are retried. */
-  readonly failures?: number;
+  readonly failurePercent?: number;
 }
 
 /**
@@ -25,14 +25,14 @@ interface SlowScriptOptions {
 export class SlowScript {
   readonly script: ModelScript;
   readonly #timers = new TimerQueue();
-  readonly #lane: HandlerWorker;
+  readonly #worker: HandlerWorker;
   #now: Instant = 0;
 
-  constructor({ failures = 0, filter, longest, random }: SlowScriptOptions) {
+  constructor({ failurePercent = 0, filter, maxDuration, random }: SlowScriptOptions) {
     this.script = new ModelScript(filter);
-    const specs = parseHandlerSpec(`${failures > 0 ? "retry:" : ""}${filter}=model`);
+    const specs = parseHandlerSpec(`${failurePercent > 0 ? "retry:" : ""}${filter}=model`);
     let runs = 0;
-    this.#lane = new HandlerWorker(specs, {
+    this.#worker = new HandlerWorker(specs, {
       log: new RecordedLog(),
       now: () => this.#now,
       semaphore: new Semaphore(1),
@@ -43,9 +43,9 @@ export class SlowScript {
         },
         run: async (_script, event) => {
           await new Promise<void>((resolve) => {
-            this.#schedule(randomIntBelow(random, longest), resolve);
+            this.#schedule(randomIntBelow(random, maxDuration), resolve);
           });
-          const isOk = randomIntBelow(random, 100) >= failures;
+          const isOk = randomIntBelow(random, 100) >= failurePercent;
           if (isOk && "members" in event && event.kind !== "state") this.script.run(event);
           runs += 1;
           return { id: runs, isOk };
@@ -56,11 +56,11 @@ export class SlowScript {
 
   /** Number of times that queued events were coalesced. */
   get merged(): number {
-    return this.#lane.counts.merged;
+    return this.#worker.counts.merged;
   }
 
-  hear(events: readonly SerfEvent[]): void {
-    for (const event of events) this.#lane.enqueue(event);
+  enqueue(events: readonly SerfEvent[]): void {
+    for (const event of events) this.#worker.enqueue(event);
   }
 
   /** Advances virtual time to `now`. */
@@ -77,7 +77,7 @@ export class SlowScript {
 
   /** Advances virtual time until the worker is idle. */
   async finish(): Promise<void> {
-    while (this.#lane.busy) await this.runUntil(this.#timers.deadline() ?? this.#now);
+    while (this.#worker.busy) await this.runUntil(this.#timers.deadline() ?? this.#now);
   }
 
   #schedule(delay: Millis, run: () => void): () => void {

@@ -38,7 +38,7 @@ export const noBytes: Bytes = new Uint8Array();
 export const text = (value: string): Bytes => new TextEncoder().encode(value);
 
 /** Builds the default test config: 10.0.0.1:7946, LAN profile, no compression. */
-export function swimConfig(changes: Partial<SwimConfig> = {}): SwimConfig {
+export function swimConfig(overrides: Partial<SwimConfig> = {}): SwimConfig {
   return {
     name: "me",
     advertise: address("10.0.0.1:7946"),
@@ -48,7 +48,7 @@ export function swimConfig(changes: Partial<SwimConfig> = {}): SwimConfig {
     keyring: undefined,
     label: "",
     versions: stockVersions,
-    ...changes,
+    ...overrides,
   };
 }
 
@@ -106,9 +106,9 @@ export class TestDelegate implements Delegate {
   payload: Bytes | undefined = text("coordinate");
   /** Pending broadcasts. `take` returns each one once, if it fits the budget. */
   queued: Bytes[] = [];
-  askedFor: { overhead: number; budget: number }[] = [];
+  takeCalls: { overhead: number; budget: number }[] = [];
   /** If set, `handleUserMessage` and `mergeRemoteState` throw this error. */
-  fault: Error | undefined;
+  errorToThrow: Error | undefined;
 
   meta(): Bytes {
     return this.metaBytes;
@@ -119,12 +119,12 @@ export class TestDelegate implements Delegate {
   }
 
   handleRoundTrip(member: SwimMember, rtt: Millis, payload?: Bytes): void {
-    const said = payload === undefined ? "nothing" : new TextDecoder().decode(payload);
-    this.events.push(`rtt ${member.name} ${rtt} ${said}`);
+    const payloadText = payload === undefined ? "nothing" : new TextDecoder().decode(payload);
+    this.events.push(`rtt ${member.name} ${rtt} ${payloadText}`);
   }
 
   handleUserMessage(_now: Instant, payload: Bytes): void {
-    if (this.fault !== undefined) throw this.fault;
+    if (this.errorToThrow !== undefined) throw this.errorToThrow;
     this.userMessages.push(new TextDecoder().decode(payload));
   }
 
@@ -137,7 +137,7 @@ export class TestDelegate implements Delegate {
   }
 
   take(overhead: number, budget: number): Bytes[] {
-    this.askedFor.push({ overhead, budget });
+    this.takeCalls.push({ overhead, budget });
     const [first] = this.queued;
     if (first === undefined || first.length + overhead > budget) return [];
     this.queued.shift();
@@ -149,7 +149,7 @@ export class TestDelegate implements Delegate {
   }
 
   mergeRemoteState(_now: Instant, state: Bytes, join: boolean, ours: boolean): void {
-    if (this.fault !== undefined) throw this.fault;
+    if (this.errorToThrow !== undefined) throw this.errorToThrow;
     this.merges.push({ state: new TextDecoder().decode(state), join, ours });
   }
 
@@ -186,26 +186,26 @@ export interface SentPacket {
 }
 
 /** Drives a single SWIM state machine. The test supplies the network and the clock. */
-export class SwimBench {
+export class SwimHarness {
   now: Instant = 0;
   readonly host: TestHost;
   readonly delegate: TestDelegate;
   readonly config: SwimConfig;
   readonly swim: Swim;
 
-  constructor(changes: Partial<SwimConfig> = {}, seed = 1) {
+  constructor(overrides: Partial<SwimConfig> = {}, seed = 1) {
     this.host = new TestHost(seed);
     this.delegate = new TestDelegate();
-    this.config = swimConfig(changes);
+    this.config = swimConfig(overrides);
     this.swim = new Swim(this.config, this.host, this.delegate);
   }
 
   /** Returns a started node that has no peers, with its startup events cleared. */
-  static started(changes: Partial<SwimConfig> = {}, seed = 1): SwimBench {
-    const bench = new SwimBench(changes, seed);
-    bench.swim.start(0);
-    bench.delegate.events.length = 0;
-    return bench;
+  static started(overrides: Partial<SwimConfig> = {}, seed = 1): SwimHarness {
+    const harness = new SwimHarness(overrides, seed);
+    harness.swim.start(0);
+    harness.delegate.events.length = 0;
+    return harness;
   }
 
   /** Advances the clock by `time`, firing each timer at its deadline. */
@@ -295,7 +295,7 @@ export class SwimBench {
   }
 
   /** Delivers the peer's reply on an outbound stream. */
-  answer(stream: StreamId, message: StreamMessage): void {
+  reply(stream: StreamId, message: StreamMessage): void {
     const { keyring, label } = this.config;
     const nonce = (): Bytes => this.host.nonce();
     const sealing = { compression: false, keyring, label, isInitiator: false, nonce };
@@ -307,12 +307,12 @@ export class SwimBench {
     const members = [...this.swim.members.all()].map(
       ({ incarnation, name, state }) => [name, `${state} ${incarnation}`] as const,
     );
-    return Object.fromEntries(members.sort(([one], [other]) => (one < other ? -1 : 1)));
+    return Object.fromEntries(members.sort(([a], [b]) => (a < b ? -1 : 1)));
   }
 }
 
 /** Builds an alive message for a member at 10.0.0.N:7946, where N is the number in its name. */
-export function aliveClaim(name: string, changes: Partial<Alive> = {}): Alive {
+export function makeAliveMessage(name: string, overrides: Partial<Alive> = {}): Alive {
   const number = Number(/\d+/.exec(name)?.[0] ?? 99);
   return {
     kind: "alive",
@@ -322,12 +322,12 @@ export function aliveClaim(name: string, changes: Partial<Alive> = {}): Alive {
     port: 7_946,
     meta: text("meta"),
     versions: stockVersions,
-    ...changes,
+    ...overrides,
   };
 }
 
 /** Builds the push/pull entry for the member that `makeAliveMessage` describes. */
-export function memberState(name: string, changes: Partial<PushNodeState> = {}): PushNodeState {
-  const { kind: _, ...claim } = aliveClaim(name);
-  return { ...claim, state: "alive", ...changes };
+export function memberState(name: string, overrides: Partial<PushNodeState> = {}): PushNodeState {
+  const { kind: _, ...alive } = makeAliveMessage(name);
+  return { ...alive, state: "alive", ...overrides };
 }

@@ -3,60 +3,60 @@ import { describe, expect, test } from "vitest";
 import { BroadcastQueue } from "../../src/swim/broadcast-queue.js";
 import { text } from "../support/swim-host.js";
 
-function queueOf(population: number, capacity = 1_000): BroadcastQueue {
-  return new BroadcastQueue({ retransmitMult: 4, clusterSize: () => population, capacity });
+function createQueue(clusterSize: number, capacity = 1_000): BroadcastQueue {
+  return new BroadcastQueue({ retransmitMult: 4, clusterSize: () => clusterSize, capacity });
 }
 
-function taken(queue: BroadcastQueue, overhead: number, budget: number): string[] {
+function takeStrings(queue: BroadcastQueue, overhead: number, budget: number): string[] {
   return queue.take(overhead, budget).map((message) => new TextDecoder().decode(message));
 }
 
 describe("BroadcastQueue.take", () => {
   test("selects the longest message that fits, and the newest among equals", () => {
-    const queue = queueOf(9);
+    const queue = createQueue(9);
     for (const message of ["aaaa", "bb", "cccccccc", "dd", "eeee"]) queue.add(text(message));
-    expect(taken(queue, 2, 14)).toEqual(["cccccccc", "dd"]);
-    expect(taken(queue, 2, 12)).toEqual(["eeee", "aaaa"]);
+    expect(takeStrings(queue, 2, 14)).toEqual(["cccccccc", "dd"]);
+    expect(takeStrings(queue, 2, 12)).toEqual(["eeee", "aaaa"]);
   });
 
   test("prefers the least transmitted message even if it is shorter", () => {
-    const queue = queueOf(9);
+    const queue = createQueue(9);
     queue.add(text("long and sent"));
-    expect(taken(queue, 2, 15)).toEqual(["long and sent"]);
+    expect(takeStrings(queue, 2, 15)).toEqual(["long and sent"]);
     queue.add(text("new"));
-    expect(taken(queue, 2, 100)).toEqual(["new", "long and sent"]);
-    expect(taken(queue, 2, 16)).toEqual(["new"]);
+    expect(takeStrings(queue, 2, 100)).toEqual(["new", "long and sent"]);
+    expect(takeStrings(queue, 2, 16)).toEqual(["new"]);
   });
 
   test("stays within the budget, including the per-message overhead", () => {
-    const queue = queueOf(9);
+    const queue = createQueue(9);
     for (const message of ["12345", "67890", "x"]) queue.add(text(message));
-    expect(taken(queue, 3, 8)).toEqual(["67890"]);
-    expect(taken(queue, 3, 3)).toEqual([]);
-    expect(taken(queue, 3, 4)).toEqual(["x"]);
-    expect(taken(queue, 3, 12)).toEqual(["12345", "x"]);
+    expect(takeStrings(queue, 3, 8)).toEqual(["67890"]);
+    expect(takeStrings(queue, 3, 3)).toEqual([]);
+    expect(takeStrings(queue, 3, 4)).toEqual(["x"]);
+    expect(takeStrings(queue, 3, 12)).toEqual(["12345", "x"]);
   });
 
   test("never returns the same message twice for one packet", () => {
-    const queue = queueOf(9);
+    const queue = createQueue(9);
     queue.add(text("once"));
-    expect(taken(queue, 2, 1_000)).toEqual(["once"]);
+    expect(takeStrings(queue, 2, 1_000)).toEqual(["once"]);
   });
 });
 
 test("invalidates a queued broadcast with the same name and calls its onFinished", () => {
   const finished: string[] = [];
-  const queue = queueOf(9);
+  const queue = createQueue(9);
   queue.add(text("alive"), { name: "web1", onFinished: () => finished.push("alive") });
   queue.add(text("other"), { name: "web2" });
   queue.take(2, 100);
   queue.add(text("dead"), { name: "web1" });
   expect(finished).toEqual(["alive"]);
-  expect(taken(queue, 2, 100)).toEqual(["dead", "other"]);
+  expect(takeStrings(queue, 2, 100)).toEqual(["dead", "other"]);
 });
 
 test("does not invalidate unnamed broadcasts", () => {
-  const queue = queueOf(9);
+  const queue = createQueue(9);
   queue.add(text("same"));
   queue.add(text("same"));
   expect(queue.length).toBe(2);
@@ -68,37 +68,37 @@ test.for([
   { population: 100, copies: 12 },
 ])("transmits a message $copies times in a cluster of $population, then finishes it", (row) => {
   const finished: number[] = [];
-  const queue = queueOf(row.population);
+  const queue = createQueue(row.population);
   queue.add(text("m"), { onFinished: () => finished.push(1) });
-  let copies = 0;
-  while (queue.length > 0) copies += queue.take(2, 100).length;
-  expect({ copies, finished }).toEqual({ copies: row.copies, finished: [1] });
+  let transmits = 0;
+  while (queue.length > 0) transmits += queue.take(2, 100).length;
+  expect({ copies: transmits, finished }).toEqual({ copies: row.copies, finished: [1] });
 });
 
 test("finishes a broadcast early when the cluster shrinks", () => {
-  let population = 10;
+  let clusterSize = 10;
   const queue = new BroadcastQueue({
     retransmitMult: 4,
-    clusterSize: () => population,
+    clusterSize: () => clusterSize,
     capacity: 9,
   });
   queue.add(text("m"));
-  for (let copy = 0; copy < 5; copy += 1) queue.take(2, 100);
-  population = 9;
-  expect(taken(queue, 2, 100)).toEqual(["m"]);
+  for (let transmit = 0; transmit < 5; transmit += 1) queue.take(2, 100);
+  clusterSize = 9;
+  expect(takeStrings(queue, 2, 100)).toEqual(["m"]);
   expect(queue.length).toBe(0);
 });
 
 test("allows onFinished to queue another broadcast", () => {
-  const queue = queueOf(0);
+  const queue = createQueue(0);
   queue.add(text("first"), { name: "n", onFinished: () => queue.add(text("next"), { name: "n" }) });
-  expect(taken(queue, 2, 100)).toEqual(["first"]);
-  expect(taken(queue, 2, 100)).toEqual(["next"]);
+  expect(takeStrings(queue, 2, 100)).toEqual(["first"]);
+  expect(takeStrings(queue, 2, 100)).toEqual(["next"]);
 });
 
 test("drops the most transmitted, then shortest, then oldest broadcast when over capacity", () => {
   const dropped: string[] = [];
-  const queue = queueOf(9, 3);
+  const queue = createQueue(9, 3);
   const add = (message: string): void =>
     queue.add(text(message), { onFinished: () => dropped.push(message) });
   add("sent, long");
@@ -111,11 +111,11 @@ test("drops the most transmitted, then shortest, then oldest broadcast when over
   add("new4");
   expect(dropped).toEqual(["sent", "sent, long", "new1"]);
   expect(queue.prune(1)).toBe(2);
-  expect(taken(queue, 2, 100)).toEqual(["new4"]);
+  expect(takeStrings(queue, 2, 100)).toEqual(["new4"]);
 });
 
 /** A naive reference model of the queue's ordering rules. */
-class PlainQueue {
+class ReferenceQueue {
   items: { message: string; name: string; id: number; transmits: number }[] = [];
   lastId = 0;
 
@@ -151,18 +151,20 @@ test("matches the reference model for any sequence of adds and takes", () => {
   );
   fc.assert(
     fc.property(fc.array(step, { maxLength: 80 }), (steps) => {
-      const queue = queueOf(5);
-      const plain = new PlainQueue();
+      const queue = createQueue(5);
+      const model = new ReferenceQueue();
       let count = 0;
-      for (const one of steps) {
-        if ("budget" in one) {
-          expect(taken(queue, 2, one.budget)).toEqual(plain.take(2, one.budget, 4));
+      for (const operation of steps) {
+        if ("budget" in operation) {
+          expect(takeStrings(queue, 2, operation.budget)).toEqual(
+            model.take(2, operation.budget, 4),
+          );
         } else {
-          const message = `${count++}`.padEnd(one.length, ".").slice(0, one.length);
-          queue.add(text(message), { name: `n${one.name}` });
-          plain.add(message, `n${one.name}`);
+          const message = `${count++}`.padEnd(operation.length, ".").slice(0, operation.length);
+          queue.add(text(message), { name: `n${operation.name}` });
+          model.add(message, `n${operation.name}`);
         }
-        expect(queue.length).toBe(plain.items.length);
+        expect(queue.length).toBe(model.items.length);
       }
     }),
     { seed: 7, numRuns: 200 },

@@ -17,9 +17,9 @@ test.for([
   { members: 2, accusers: 0, rounds: 6 },
 ])("requires $accusers other accusers and $rounds rounds in a cluster of $members", (row) => {
   const { accusers, members, rounds } = row;
-  const witnesses = { expected: 2, available: members - 2 };
-  expect(isCrashConfirmed({ accusers, rounds }, witnesses)).toBe(true);
-  expect(isCrashConfirmed({ accusers, rounds: rounds - 1 }, witnesses)).toBe(false);
+  const quorum = { expected: 2, available: members - 2 };
+  expect(isCrashConfirmed({ accusers, rounds }, quorum)).toBe(true);
+  expect(isCrashConfirmed({ accusers, rounds: rounds - 1 }, quorum)).toBe(false);
   if (accusers > 0)
-    expect(isCrashConfirmed({ accusers: accusers - 1, rounds }, witnesses)).toBe(false);
+    expect(isCrashConfirmed({ accusers: accusers - 1, rounds }, quorum)).toBe(false);
 });

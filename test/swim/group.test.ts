@@ -6,7 +6,7 @@ import { seeds } from "../support/seeds.js";
 import { type ClusterNode, type NodeOptions, SerfCluster } from "../support/serf-cluster.js";
 import { text } from "../support/swim-host.js";
 
-interface Group {
+interface ClusterOptions {
   readonly seed: number;
   readonly members: number;
   readonly loss?: number;
@@ -14,24 +14,24 @@ interface Group {
 }
 
 /** Starts nodes n1, n2, ... and joins them all to n1 at the same time. */
-function joining({ config, members, ...options }: Group) {
+function startCluster({ config, members, ...options }: ClusterOptions) {
   const cluster = new SerfCluster(options);
   const nodes = Array.from({ length: members }, (_, index) => cluster.add(`n${index + 1}`, config));
   const node = (name: string): ClusterNode => {
-    const found = cluster.nodes.find((one) => one.name === name);
+    const found = cluster.nodes.find((peer) => peer.name === name);
     if (found === undefined) throw new Error(`there is no ${name}`);
     return found;
   };
-  for (const one of nodes.slice(1)) cluster.join(one, node("n1"));
+  for (const peer of nodes.slice(1)) cluster.join(peer, node("n1"));
   return { cluster, node };
 }
 
 /** Starts a cluster and waits until it has converged and gossip has drained. */
-function settled(options: Group) {
-  const group = joining(options);
-  expect(group.cluster.runUntil(() => group.cluster.isOneGroup(), 120_000)).toBe(true);
-  group.cluster.run(5_000);
-  return group;
+function startConverged(options: ClusterOptions) {
+  const started = startCluster(options);
+  expect(started.cluster.runUntil(() => started.cluster.isConverged(), 120_000)).toBe(true);
+  started.cluster.run(5_000);
+  return started;
 }
 
 /**
@@ -48,63 +48,66 @@ function detectionBound(members: number): number {
 
 describe("simulated cluster", () => {
   test.for(seeds(10))("converges after all nodes join one seed (SEED=%i)", (seed) => {
-    const { cluster } = joining({ seed, members: 20 });
-    expect(cluster.runUntil(() => cluster.isOneGroup(), 5_000)).toBe(true);
+    const { cluster } = startCluster({ seed, members: 20 });
+    expect(cluster.runUntil(() => cluster.isConverged(), 5_000)).toBe(true);
   });
 
   test.for(seeds(5))("converges despite packet loss (SEED=%i)", (seed) => {
-    const { cluster } = joining({ seed, members: 20, loss: 0.2 });
-    expect(cluster.runUntil(() => cluster.isOneGroup(), 120_000)).toBe(true);
+    const { cluster } = startCluster({ seed, members: 20, loss: 0.2 });
+    expect(cluster.runUntil(() => cluster.isConverged(), 120_000)).toBe(true);
   });
 
   test.for(seeds(10))("detects a crash within the worst-case bound (SEED=%i)", (seed) => {
-    const { cluster, node } = settled({ seed, members: 10, loss: 0.02 });
+    const { cluster, node } = startConverged({ seed, members: 10, loss: 0.02 });
     cluster.crash(node("n7"));
-    const known = (): boolean => cluster.viewsOf("n7").dead === 9;
-    expect(cluster.runUntil(known, detectionBound(10))).toBe(true);
-    expect(cluster.isOneGroup()).toBe(true);
+    const isDetected = (): boolean => cluster.countSwimStates("n7").dead === 9;
+    expect(cluster.runUntil(isDetected, detectionBound(10))).toBe(true);
+    expect(cluster.isConverged()).toBe(true);
   });
 
   test.for(seeds(10))("reports a graceful leave as left on every node (SEED=%i)", (seed) => {
-    const { cluster, node } = settled({ seed, members: 10 });
+    const { cluster, node } = startConverged({ seed, members: 10 });
     const leaving = node("n3");
     let isDone = false;
     leaving.serf.leave(cluster.now, () => {
       isDone = true;
     });
-    cluster.settle(leaving);
+    cluster.flush(leaving);
     expect(cluster.runUntil(() => isDone, 8_000)).toBe(true);
     cluster.crash(leaving);
-    expect(cluster.viewsOf("n3")).toEqual({ left: 9 });
+    expect(cluster.countSwimStates("n3")).toEqual({ left: 9 });
     cluster.run(20_000);
-    expect(cluster.viewsOf("n3")).toEqual({ left: 9 });
-    for (const { name, told } of cluster.nodes) {
-      expect({ name, failed: told.includes("member-failed n3") }).toEqual({ name, failed: false });
+    expect(cluster.countSwimStates("n3")).toEqual({ left: 9 });
+    for (const { name, memberEvents } of cluster.nodes) {
+      expect({ name, failed: memberEvents.includes("member-failed n3") }).toEqual({
+        name,
+        failed: false,
+      });
     }
   });
 
   test.for(seeds(5))("eventually reaps left and failed members (SEED=%i)", (seed) => {
-    const { cluster, node } = settled({ seed, members: 8 });
+    const { cluster, node } = startConverged({ seed, members: 8 });
     const leaving = node("n3");
     leaving.serf.leave(cluster.now, () => {});
-    cluster.settle(leaving);
+    cluster.flush(leaving);
     cluster.run(3_000);
     cluster.crash(leaving);
     cluster.crash(node("n4"));
     cluster.run(400_000);
-    expect(cluster.viewsOf("n3")).toEqual({ unknown: 6 });
-    expect(cluster.viewsOf("n4")).toEqual({ unknown: 6 });
-    expect(cluster.isOneGroup()).toBe(true);
+    expect(cluster.countSwimStates("n3")).toEqual({ unknown: 6 });
+    expect(cluster.countSwimStates("n4")).toEqual({ unknown: 6 });
+    expect(cluster.isConverged()).toBe(true);
   });
 
   test.for(seeds(10))("raises no false suspicions in a healthy cluster (SEED=%i)", (seed) => {
-    const { cluster } = settled({ seed, members: 10 });
+    const { cluster } = startConverged({ seed, members: 10 });
     cluster.run(60_000);
     for (const { name, serf } of cluster.nodes) {
       const { probesFailed, refutations } = serf.swimCounters;
       const { awareness } = serf.health(cluster.now);
-      const unwell = { probesFailed, refutations, awareness, queued: serf.queuedBroadcasts };
-      expect({ name, ...unwell }).toEqual({
+      const symptoms = { probesFailed, refutations, awareness, queued: serf.queuedBroadcasts };
+      expect({ name, ...symptoms }).toEqual({
         name,
         probesFailed: 0,
         refutations: 0,
@@ -119,11 +122,11 @@ describe("partial connectivity", () => {
   test.for(seeds(5))(
     "keeps a member alive through indirect pings when one link is down (SEED=%i)",
     (seed) => {
-      const { cluster, node } = settled({ seed, members: 8 });
+      const { cluster, node } = startConverged({ seed, members: 8 });
       const apart = new Set([node("n1"), node("n2")]);
       cluster.link = (from, to) => !(apart.has(from) && apart.has(to));
       cluster.run(60_000);
-      expect(cluster.viewsOf("n2")).toEqual({ alive: 7 });
+      expect(cluster.countSwimStates("n2")).toEqual({ alive: 7 });
       const counts = cluster.nodes.map(({ serf }) => serf.swimCounters);
       expect(counts.some(({ pingsRelayed }) => pingsRelayed > 0)).toBe(true);
       expect(counts.every(({ probesFailed }) => probesFailed === 0)).toBe(true);
@@ -131,7 +134,7 @@ describe("partial connectivity", () => {
   );
 
   test.for(seeds(5))("refutes suspicions caused by heavy packet loss (SEED=%i)", (seed) => {
-    const { cluster } = settled({ seed, members: 8 });
+    const { cluster } = startConverged({ seed, members: 8 });
     cluster.loss = 0.35;
     cluster.tcp = () => false;
     cluster.run(60_000);
@@ -139,49 +142,51 @@ describe("partial connectivity", () => {
     cluster.tcp = () => true;
     cluster.run(60_000);
     expect(cluster.nodes.some(({ serf }) => serf.swimCounters.refutations > 0)).toBe(true);
-    expect(cluster.isOneGroup()).toBe(true);
+    expect(cluster.isConverged()).toBe(true);
   });
 
   test.for(seeds(5))(
     "restores a suspected member once its outbound traffic recovers (SEED=%i)",
     (seed) => {
-      const { cluster, node } = settled({ seed, members: 8 });
-      const unheard = node("n2");
-      cluster.link = (from) => from !== unheard;
-      expect(cluster.runUntil(() => cluster.viewsOf("n2").suspect === 7, 30_000)).toBe(true);
+      const { cluster, node } = startConverged({ seed, members: 8 });
+      const muted = node("n2");
+      cluster.link = (from) => from !== muted;
+      expect(cluster.runUntil(() => cluster.countSwimStates("n2").suspect === 7, 30_000)).toBe(
+        true,
+      );
       cluster.link = () => true;
       // This is immediate if the member learns of the suspicion now. If its refutation was lost, it
       // takes a push/pull.
-      expect(cluster.runUntil(() => cluster.isOneGroup(), 90_000)).toBe(true);
-      expect(unheard.serf.swimCounters.refutations).toBeGreaterThan(0);
+      expect(cluster.runUntil(() => cluster.isConverged(), 90_000)).toBe(true);
+      expect(muted.serf.swimCounters.refutations).toBeGreaterThan(0);
     },
   );
 });
 
 test.for(seeds(5))("merges both sides after a partition heals (SEED=%i)", (seed) => {
-  const { cluster, node } = settled({ seed, members: 10 });
+  const { cluster, node } = startConverged({ seed, members: 10 });
   const half = new Set(["n1", "n2", "n3", "n4"].map(node));
   cluster.link = (from, to) => half.has(from) === half.has(to);
   const apart = (): boolean =>
     node("n1").serf.countByState().alive === 4 && node("n9").serf.countByState().alive === 6;
   expect(cluster.runUntil(apart, 120_000)).toBe(true);
   cluster.link = () => true;
-  expect(cluster.runUntil(() => cluster.isOneGroup(), 90_000)).toBe(true);
+  expect(cluster.runUntil(() => cluster.isConverged(), 90_000)).toBe(true);
 });
 
 test.for(seeds(5))("accepts a member that restarts after a crash (SEED=%i)", (seed) => {
-  const { cluster, node } = settled({ seed, members: 6 });
+  const { cluster, node } = startConverged({ seed, members: 6 });
   cluster.crash(node("n4"));
-  expect(cluster.runUntil(() => cluster.viewsOf("n4").dead === 5, 60_000)).toBe(true);
+  expect(cluster.runUntil(() => cluster.countSwimStates("n4").dead === 5, 60_000)).toBe(true);
   cluster.join(cluster.add("n4", { host: 4 }), node("n1"));
-  expect(cluster.runUntil(() => cluster.isOneGroup(), 10_000)).toBe(true);
+  expect(cluster.runUntil(() => cluster.isConverged(), 10_000)).toBe(true);
 });
 
 test.for(seeds(3))("detects a crash with encryption, compression and a label (SEED=%i)", (seed) => {
   const keyring = new Keyring([text("0123456789abcdef")]);
   const config = { keyring, compression: true, label: "blue" };
-  const { cluster, node } = settled({ seed, members: 8, loss: 0.02, config });
+  const { cluster, node } = startConverged({ seed, members: 8, loss: 0.02, config });
   cluster.crash(node("n5"));
-  const known = (): boolean => cluster.viewsOf("n5").dead === 7;
-  expect(cluster.runUntil(known, detectionBound(8))).toBe(true);
+  const isDetected = (): boolean => cluster.countSwimStates("n5").dead === 7;
+  expect(cluster.runUntil(isDetected, detectionBound(8))).toBe(true);
 });

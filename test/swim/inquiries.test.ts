@@ -1,33 +1,39 @@
 import { describe, expect, test } from "vitest";
 import type { StreamId } from "../../src/swim/host.js";
 import type { Alive, RemoteState } from "../../src/wire/swim-messages.js";
-import { aliveClaim, memberState, type SentPacket, SwimBench, text } from "../support/swim-host.js";
+import {
+  makeAliveMessage,
+  memberState,
+  type SentPacket,
+  SwimHarness,
+  text,
+} from "../support/swim-host.js";
 
-const held = "10.0.0.2:7946";
-const claimed = "10.0.0.9:7946";
+const oldAddress = "10.0.0.2:7946";
+const newAddress = "10.0.0.9:7946";
 const from = "10.0.0.3:7946";
-const elsewhere = { ip: Uint8Array.of(10, 0, 0, 9) };
+const movedFields = { ip: Uint8Array.of(10, 0, 0, 9) };
 
 /** The verification timeout, which is one gossip interval. */
-const patience = 200;
+const verifyTimeout = 200;
 
 /** Creates an alive message that places m2 at {@link newAddress}. */
-const claim = (incarnation: number, changes: Partial<Alive> = {}): Alive =>
-  aliveClaim("m2", { ...elsewhere, incarnation, ...changes });
+const movedAlive = (incarnation: number, changes: Partial<Alive> = {}): Alive =>
+  makeAliveMessage("m2", { ...movedFields, incarnation, ...changes });
 
 /**
  * Starts a node that knows m3, and m2 at {@link oldAddress} with incarnation 5. By default, no
  * probes run during the test.
  */
-function bench(state: RemoteState = "alive", probeInterval = 1_000_000): SwimBench {
-  const { timing } = new SwimBench().config;
-  const bench = SwimBench.started({ timing: { ...timing, probeInterval } });
-  bench.receive(from, aliveClaim("m3"), aliveClaim("m2", { incarnation: 5 }));
+function setup(state: RemoteState = "alive", probeInterval = 1_000_000): SwimHarness {
+  const { timing } = new SwimHarness().config;
+  const bench = SwimHarness.started({ timing: { ...timing, probeInterval } });
+  bench.receive(from, makeAliveMessage("m3"), makeAliveMessage("m2", { incarnation: 5 }));
   if (state === "suspect") {
     bench.receive(from, { kind: "suspect", node: "m2", incarnation: 5, from: "m3" });
   } else if (state !== "alive") {
-    const by = state === "left" ? "m2" : "m3";
-    bench.receive(from, { kind: "dead", node: "m2", incarnation: 5, from: by });
+    const accuser = state === "left" ? "m2" : "m3";
+    bench.receive(from, { kind: "dead", node: "m2", incarnation: 5, from: accuser });
   }
   bench.delegate.events.length = 0;
   bench.takePackets();
@@ -45,7 +51,7 @@ function pingsTo(packets: readonly SentPacket[], to: string): number[] {
 }
 
 /** Acks, as m2, the pending pings that were sent to `addresses`. */
-function answer(bench: SwimBench, ...addresses: string[]): void {
+function ackPings(bench: SwimHarness, ...addresses: string[]): void {
   const packets = bench.takePackets();
   for (const address of addresses) {
     for (const seq of pingsTo(packets, address)) {
@@ -54,7 +60,7 @@ function answer(bench: SwimBench, ...addresses: string[]): void {
   }
 }
 
-const addressOf = (bench: SwimBench): number | undefined =>
+const lastOctet = (bench: SwimHarness): number | undefined =>
   bench.swim.members.get("m2")?.address.ip.at(-1);
 
 describe("an alive message with a new address", () => {
@@ -62,12 +68,12 @@ describe("an alive message with a new address", () => {
     "does not move a member that is %s before verification, at any incarnation",
     (state) => {
       for (const incarnation of [1, 5, 9]) {
-        const b = bench(state);
-        const before = { view: b.view(), queued: b.swim.queuedBroadcasts };
-        b.receive(from, claim(incarnation));
-        expect({ view: b.view(), queued: b.swim.queuedBroadcasts }).toEqual(before);
-        expect(b.delegate.events).toEqual([]);
-        expect(addressOf(b)).toBe(2);
+        const bench = setup(state);
+        const before = { view: bench.view(), queued: bench.swim.queuedBroadcasts };
+        bench.receive(from, movedAlive(incarnation));
+        expect({ view: bench.view(), queued: bench.swim.queuedBroadcasts }).toEqual(before);
+        expect(bench.delegate.events).toEqual([]);
+        expect(lastOctet(bench)).toBe(2);
       }
     },
   );
@@ -75,18 +81,18 @@ describe("an alive message with a new address", () => {
   test.for<RemoteState>(["left"])(
     "moves a member that has %s immediately, without verification",
     (state) => {
-      const b = bench(state);
-      b.receive(from, claim(1));
-      expect(addressOf(b)).toBe(9);
-      expect(b.delegate.events).toEqual(["join m2"]);
-      expect(b.swim.counters.inquiries).toBe(0);
+      const bench = setup(state);
+      bench.receive(from, movedAlive(1));
+      expect(lastOctet(bench)).toBe(9);
+      expect(bench.delegate.events).toEqual(["join m2"]);
+      expect(bench.swim.counters.inquiries).toBe(0);
     },
   );
 
   test("pings both addresses by name over UDP and TCP, without piggybacking", () => {
-    const b = bench();
-    b.receive(from, claim(6));
-    const outputs = b.takeOutputs();
+    const bench = setup();
+    bench.receive(from, movedAlive(6));
+    const outputs = bench.takeOutputs();
     expect(outputs.map(({ kind }) => kind)).toEqual([
       "packet",
       "dial",
@@ -95,19 +101,19 @@ describe("an alive message with a new address", () => {
       "dial",
       "write",
     ]);
-    b.host.outputs.push(...outputs);
-    const packets = b.takePackets();
-    for (const to of [held, claimed]) expect(pingsTo(packets, to)).toHaveLength(1);
+    bench.host.outputs.push(...outputs);
+    const packets = bench.takePackets();
+    for (const to of [oldAddress, newAddress]) expect(pingsTo(packets, to)).toHaveLength(1);
     expect(packets.map(({ messages }) => messages.length)).toEqual([1, 1]);
   });
 
   test("repeats both pings halfway to the timeout, also through relays", () => {
-    const b = bench();
-    b.receive(from, claim(6));
-    b.takePackets();
-    b.run(patience / 2);
-    const packets = b.takePackets();
-    for (const to of [held, claimed]) expect(pingsTo(packets, to)).toHaveLength(1);
+    const bench = setup();
+    bench.receive(from, movedAlive(6));
+    bench.takePackets();
+    bench.run(verifyTimeout / 2);
+    const packets = bench.takePackets();
+    for (const to of [oldAddress, newAddress]) expect(pingsTo(packets, to)).toHaveLength(1);
     const relayed = packets.flatMap(({ messages, to }) =>
       messages.flatMap((message) =>
         message.kind === "indirect-ping"
@@ -132,208 +138,214 @@ describe("an alive message with a new address", () => {
     "resolves incarnation $incarnation against 5 (old responds: $held, new responds: $claimed) as: $outcome",
     (row) => {
       for (const state of ["alive", "suspect", "dead"] as const) {
-        const b = bench(state);
-        b.receive(from, claim(row.incarnation));
-        answer(b, ...(row.held ? [held] : []), ...(row.claimed ? [claimed] : []));
-        b.run(patience);
+        const bench = setup(state);
+        bench.receive(from, movedAlive(row.incarnation));
+        ackPings(bench, ...(row.held ? [oldAddress] : []), ...(row.claimed ? [newAddress] : []));
+        bench.run(verifyTimeout);
         const moved = row.outcome === "moves";
-        expect(addressOf(b)).toBe(moved ? 9 : 2);
-        expect(b.view().m2).toBe(moved ? `alive ${row.incarnation}` : `${state} 5`);
+        expect(lastOctet(bench)).toBe(moved ? 9 : 2);
+        expect(bench.view().m2).toBe(moved ? `alive ${row.incarnation}` : `${state} 5`);
         const event = state === "dead" ? "join m2" : "update m2";
-        const conflict = `conflict m2 ${held} ${claimed}`;
+        const conflict = `conflict m2 ${oldAddress} ${newAddress}`;
         const events = { moves: [event], conflict: [conflict], stays: [] };
-        expect(b.delegate.events).toEqual(events[row.outcome as keyof typeof events]);
+        expect(bench.delegate.events).toEqual(events[row.outcome as keyof typeof events]);
       }
     },
   );
 
   test("rebroadcasts the alive message only after it is verified", () => {
-    const b = bench();
-    b.receive(from, claim(6));
-    b.run(patience - 1);
-    const told = (): boolean =>
-      b
+    const bench = setup();
+    bench.receive(from, movedAlive(6));
+    bench.run(verifyTimeout - 1);
+    const wasRebroadcast = (): boolean =>
+      bench
         .takePackets()
         .some(({ messages }) =>
           messages.some((message) => message.kind === "alive" && message.ip[3] === 9),
         );
-    expect(told()).toBe(false);
-    b.run(1 + patience);
-    expect(told()).toBe(true);
+    expect(wasRebroadcast()).toBe(false);
+    bench.run(1 + verifyTimeout);
+    expect(wasRebroadcast()).toBe(true);
   });
 
   test("reports the new address and new tags as a single update", () => {
-    const b = bench();
-    b.receive(from, claim(6, { meta: text("new") }));
-    b.run(patience);
-    expect(b.delegate.events).toEqual(["update m2"]);
-    expect(b.swim.members.get("m2")?.meta).toEqual(text("new"));
+    const bench = setup();
+    bench.receive(from, movedAlive(6, { meta: text("new") }));
+    bench.run(verifyTimeout);
+    expect(bench.delegate.events).toEqual(["update m2"]);
+    expect(bench.swim.members.get("m2")?.meta).toEqual(text("new"));
   });
 
   test("clears a suspicion when the move is accepted", () => {
-    const b = bench("suspect");
-    b.receive(from, claim(6));
-    b.run(60_000);
-    expect(b.view().m2).toBe("alive 6");
+    const bench = setup("suspect");
+    bench.receive(from, movedAlive(6));
+    bench.run(60_000);
+    expect(bench.view().m2).toBe("alive 6");
   });
 
   test("also verifies an address change from a push/pull", () => {
-    const b = bench();
-    const members = [memberState("m2", { ...elsewhere, incarnation: 6 })];
-    b.request({ kind: "push-pull", join: false, members, userState: new Uint8Array() });
-    expect(addressOf(b)).toBe(2);
-    b.run(patience);
-    expect(addressOf(b)).toBe(9);
+    const bench = setup();
+    const members = [memberState("m2", { ...movedFields, incarnation: 6 })];
+    bench.request({ kind: "push-pull", join: false, members, userState: new Uint8Array() });
+    expect(lastOctet(bench)).toBe(2);
+    bench.run(verifyTimeout);
+    expect(lastOctet(bench)).toBe(9);
   });
 });
 
 describe("responses to verification pings", () => {
   test("keeps the old address if it responds only over TCP", () => {
-    const b = bench();
-    b.receive(from, claim(6));
-    const dial = b.takeDial();
-    expect(dial?.to).toBe(held);
+    const bench = setup();
+    bench.receive(from, movedAlive(6));
+    const dial = bench.takeDial();
+    expect(dial?.to).toBe(oldAddress);
     expect(dial?.message).toMatchObject({ kind: "ping", node: "m2" });
     const seq = dial?.message?.kind === "ping" ? dial.message.seq : 0;
-    b.answer(dial?.stream as StreamId, { kind: "ack", seq, payload: undefined });
-    b.run(patience);
-    expect(addressOf(b)).toBe(2);
+    bench.reply(dial?.stream as StreamId, { kind: "ack", seq, payload: undefined });
+    bench.run(verifyTimeout);
+    expect(lastOctet(bench)).toBe(2);
   });
 
   test("keeps the old address if it responds only through a relay", () => {
-    const b = bench();
-    b.receive(from, claim(6));
-    const [seq] = pingsTo(b.takePackets(), held);
-    b.run(patience / 2);
-    b.receive(from, { kind: "ack", seq: seq as number, payload: undefined });
-    b.run(patience);
-    expect(addressOf(b)).toBe(2);
+    const bench = setup();
+    bench.receive(from, movedAlive(6));
+    const [seq] = pingsTo(bench.takePackets(), oldAddress);
+    bench.run(verifyTimeout / 2);
+    bench.receive(from, { kind: "ack", seq: seq as number, payload: undefined });
+    bench.run(verifyTimeout);
+    expect(lastOctet(bench)).toBe(2);
   });
 
   test("ignores an ack from the old address after the timeout", () => {
-    const b = bench();
-    b.receive(from, claim(6));
-    const [seq] = pingsTo(b.takePackets(), held);
-    b.run(patience);
-    b.receive(held, { kind: "ack", seq: seq as number, payload: undefined });
-    expect(addressOf(b)).toBe(9);
+    const bench = setup();
+    bench.receive(from, movedAlive(6));
+    const [seq] = pingsTo(bench.takePackets(), oldAddress);
+    bench.run(verifyTimeout);
+    bench.receive(oldAddress, { kind: "ack", seq: seq as number, payload: undefined });
+    expect(lastOctet(bench)).toBe(9);
   });
 
   test("reports a conflict as soon as both addresses respond", () => {
-    const b = bench();
-    b.receive(from, claim(6));
-    answer(b, held, claimed);
-    expect(b.delegate.events).toEqual([`conflict m2 ${held} ${claimed}`]);
+    const bench = setup();
+    bench.receive(from, movedAlive(6));
+    ackPings(bench, oldAddress, newAddress);
+    expect(bench.delegate.events).toEqual([`conflict m2 ${oldAddress} ${newAddress}`]);
   });
 
   test("suppresses verification for one probe interval after the old address responds", () => {
-    const b = bench();
-    b.receive(from, claim(6));
-    answer(b, held);
-    b.run(patience);
-    b.takePackets();
-    for (let number = 0; number < 50; number += 1) b.receive(from, claim(7 + number));
-    expect(b.takePackets()).toEqual([]);
-    expect(b.swim.counters.inquiries).toBe(1);
-    b.run(b.config.timing.probeInterval);
-    b.receive(from, claim(60));
-    expect(b.swim.counters.inquiries).toBe(2);
+    const bench = setup();
+    bench.receive(from, movedAlive(6));
+    ackPings(bench, oldAddress);
+    bench.run(verifyTimeout);
+    bench.takePackets();
+    for (let number = 0; number < 50; number += 1) bench.receive(from, movedAlive(7 + number));
+    expect(bench.takePackets()).toEqual([]);
+    expect(bench.swim.counters.inquiries).toBe(1);
+    bench.run(bench.config.timing.probeInterval);
+    bench.receive(from, movedAlive(60));
+    expect(bench.swim.counters.inquiries).toBe(2);
   });
 });
 
 describe("an unresponsive old address", () => {
   test("accepts a newer incarnation immediately while the no-response result is cached", () => {
-    const b = bench();
-    b.receive(from, claim(1));
-    b.run(patience);
-    expect(addressOf(b)).toBe(2);
-    b.receive(from, claim(7));
-    expect(addressOf(b)).toBe(9);
-    expect(b.swim.counters.inquiries).toBe(1);
+    const bench = setup();
+    bench.receive(from, movedAlive(1));
+    bench.run(verifyTimeout);
+    expect(lastOctet(bench)).toBe(2);
+    bench.receive(from, movedAlive(7));
+    expect(lastOctet(bench)).toBe(9);
+    expect(bench.swim.counters.inquiries).toBe(1);
   });
 
   test("verifies again after the cached result expires", () => {
-    const b = bench();
-    b.receive(from, claim(1));
-    b.run(patience + 2_000);
-    b.receive(from, claim(7));
-    expect(addressOf(b)).toBe(2);
-    expect(b.swim.counters.inquiries).toBe(2);
+    const bench = setup();
+    bench.receive(from, movedAlive(1));
+    bench.run(verifyTimeout + 2_000);
+    bench.receive(from, movedAlive(7));
+    expect(lastOctet(bench)).toBe(2);
+    expect(bench.swim.counters.inquiries).toBe(2);
   });
 });
 
 describe("during a verification", () => {
   test("applies the pending alive message with the highest incarnation", () => {
-    const b = bench();
-    b.receive(from, claim(6), claim(8, { ip: Uint8Array.of(10, 0, 0, 10) }), claim(7));
-    b.run(patience);
-    expect(addressOf(b)).toBe(10);
-    expect(b.view().m2).toBe("alive 8");
-    expect(b.swim.counters.inquiries).toBe(1);
+    const bench = setup();
+    bench.receive(
+      from,
+      movedAlive(6),
+      movedAlive(8, { ip: Uint8Array.of(10, 0, 0, 10) }),
+      movedAlive(7),
+    );
+    bench.run(verifyTimeout);
+    expect(lastOctet(bench)).toBe(10);
+    expect(bench.view().m2).toBe("alive 8");
+    expect(bench.swim.counters.inquiries).toBe(1);
   });
 
   test("discards the pending move if a newer alive message confirms the old address", () => {
-    const b = bench();
-    b.receive(from, claim(6));
-    b.receive(from, aliveClaim("m2", { incarnation: 7 }));
-    b.run(patience);
-    expect(b.view().m2).toBe("alive 7");
-    expect(addressOf(b)).toBe(2);
+    const bench = setup();
+    bench.receive(from, movedAlive(6));
+    bench.receive(from, makeAliveMessage("m2", { incarnation: 7 }));
+    bench.run(verifyTimeout);
+    expect(bench.view().m2).toBe("alive 7");
+    expect(lastOctet(bench)).toBe(2);
   });
 
   test("accepts the new address if the member leaves in the meantime", () => {
-    const b = bench();
-    b.receive(from, claim(1));
-    b.receive(from, { kind: "dead", node: "m2", incarnation: 5, from: "m2" });
-    b.run(patience);
-    expect(addressOf(b)).toBe(9);
-    expect(b.delegate.events).toEqual(["left m2", "join m2"]);
+    const bench = setup();
+    bench.receive(from, movedAlive(1));
+    bench.receive(from, { kind: "dead", node: "m2", incarnation: 5, from: "m2" });
+    bench.run(verifyTimeout);
+    expect(lastOctet(bench)).toBe(9);
+    expect(bench.delegate.events).toEqual(["left m2", "join m2"]);
   });
 
   test("runs at most 64 verifications at a time", () => {
-    const b = SwimBench.started();
+    const bench = SwimHarness.started();
     const names = Array.from({ length: 200 }, (_, index) => `m${index + 20}`);
-    for (const name of names) b.receive(from, aliveClaim(name));
-    b.takePackets();
-    for (const name of names) b.receive(from, aliveClaim(name, { ...elsewhere, incarnation: 9 }));
-    expect(b.swim.counters.inquiries).toBe(64);
-    expect(b.takePackets()).toHaveLength(128);
+    for (const name of names) bench.receive(from, makeAliveMessage(name));
+    bench.takePackets();
+    for (const name of names)
+      bench.receive(from, makeAliveMessage(name, { ...movedFields, incarnation: 9 }));
+    expect(bench.swim.counters.inquiries).toBe(64);
+    expect(bench.takePackets()).toHaveLength(128);
   });
 });
 
 test("ignores stale gossip about the old address after a move", () => {
-  const b = bench();
-  b.receive(from, claim(7));
-  b.run(patience);
-  expect(b.delegate.events.splice(0)).toEqual(["update m2"]);
+  const bench = setup();
+  bench.receive(from, movedAlive(7));
+  bench.run(verifyTimeout);
+  expect(bench.delegate.events.splice(0)).toEqual(["update m2"]);
   const members = [memberState("m2", { incarnation: 5, state: "dead" })];
   for (let round = 0; round < 5; round += 1) {
-    b.receive(from, aliveClaim("m2", { incarnation: 5 }));
-    b.receive(from, { kind: "suspect", node: "m2", incarnation: 5, from: "m3" });
-    b.receive(from, { kind: "dead", node: "m2", incarnation: 5, from: "m3" });
-    b.request({ kind: "push-pull", join: false, members, userState: new Uint8Array() });
-    answer(b, claimed);
-    b.run(patience);
+    bench.receive(from, makeAliveMessage("m2", { incarnation: 5 }));
+    bench.receive(from, { kind: "suspect", node: "m2", incarnation: 5, from: "m3" });
+    bench.receive(from, { kind: "dead", node: "m2", incarnation: 5, from: "m3" });
+    bench.request({ kind: "push-pull", join: false, members, userState: new Uint8Array() });
+    ackPings(bench, newAddress);
+    bench.run(verifyTimeout);
   }
-  expect(b.view().m2).toBe("alive 7");
-  expect(addressOf(b)).toBe(9);
-  expect(b.delegate.events).toEqual([]);
+  expect(bench.view().m2).toBe("alive 7");
+  expect(lastOctet(bench)).toBe(9);
+  expect(bench.delegate.events).toEqual([]);
 });
 
 test("logs a persistent name conflict once per minute", () => {
-  const b = bench("alive", 1_000);
-  const told = (): number =>
-    b.host.lines.filter((line) => line.startsWith("error Conflicting address for m2.")).length;
+  const bench = setup("alive", 1_000);
+  const countConflictLogs = (): number =>
+    bench.host.lines.filter((line) => line.startsWith("error Conflicting address for m2.")).length;
   for (let second = 0; second < 60; second += 5) {
-    b.receive(from, claim(6));
-    answer(b, held, claimed);
-    b.run(5_000);
-    b.receive(from, aliveClaim("m2", { incarnation: 6 + second }));
+    bench.receive(from, movedAlive(6));
+    ackPings(bench, oldAddress, newAddress);
+    bench.run(5_000);
+    bench.receive(from, makeAliveMessage("m2", { incarnation: 6 + second }));
   }
-  expect(told()).toBe(1);
-  b.receive(from, claim(6));
-  answer(b, held, claimed);
-  expect(told()).toBe(2);
-  expect(b.swim.counters.conflicts).toBe(13);
-  expect(b.delegate.events.filter((event) => event.startsWith("conflict"))).toHaveLength(2);
+  expect(countConflictLogs()).toBe(1);
+  bench.receive(from, movedAlive(6));
+  ackPings(bench, oldAddress, newAddress);
+  expect(countConflictLogs()).toBe(2);
+  expect(bench.swim.counters.conflicts).toBe(13);
+  expect(bench.delegate.events.filter((event) => event.startsWith("conflict"))).toHaveLength(2);
 });

@@ -1,17 +1,17 @@
 import { describe, expect, test } from "vitest";
 import type { Suspect } from "../../src/wire/swim-messages.js";
-import { aliveClaim, SwimBench } from "../support/swim-host.js";
+import { makeAliveMessage, SwimHarness } from "../support/swim-host.js";
 
 /** Starts a node that knows `peerCount` members. */
-function bench(others: number, isolation = true): SwimBench {
-  const started = SwimBench.started({ isolation });
-  for (let number = 2; number < 2 + others; number += 1) {
-    started.receive("10.0.0.2:7946", aliveClaim(`m${number}`));
+function setup(peerCount: number, isolation = true): SwimHarness {
+  const started = SwimHarness.started({ isolation });
+  for (let number = 2; number < 2 + peerCount; number += 1) {
+    started.receive("10.0.0.2:7946", makeAliveMessage(`m${number}`));
   }
   return started;
 }
 
-function suspects({ swim }: SwimBench): string[] {
+function suspectNames({ swim }: SwimHarness): string[] {
   const found = [...swim.members.all()].filter(({ state }) => state === "suspect");
   return found.map(({ name }) => name).toSorted();
 }
@@ -27,7 +27,7 @@ const suspect = (node: string, from: string, incarnation = 1): Suspect => ({
  * Returns the members named in gossiped suspect messages, excluding those sent with a ping to the
  * suspect itself.
  */
-function told(bench: SwimBench): string[] {
+function takeGossipedSuspects(bench: SwimHarness): string[] {
   const packets = bench.takePackets().filter(({ messages }) => messages[0]?.kind !== "ping");
   const messages = packets.flatMap((packet) => packet.messages);
   return messages.flatMap((message) => (message.kind === "suspect" ? [message.node] : []));
@@ -35,32 +35,32 @@ function told(bench: SwimBench): string[] {
 
 describe("an isolated node", () => {
   test("does not gossip its suspicions and withdraws them on the first contact", () => {
-    const alone = bench(9);
-    alone.run(6_000);
-    expect(suspects(alone)).not.toEqual([]);
-    expect(told(alone)).toEqual([]);
-    alone.receive("10.0.0.2:7946", aliveClaim("m2"));
-    expect(suspects(alone)).toEqual([]);
-    alone.run(30_000);
-    expect(alone.delegate.events.filter((event) => event.startsWith("join"))).toHaveLength(9);
+    const node = setup(9);
+    node.run(6_000);
+    expect(suspectNames(node)).not.toEqual([]);
+    expect(takeGossipedSuspects(node)).toEqual([]);
+    node.receive("10.0.0.2:7946", makeAliveMessage("m2"));
+    expect(suspectNames(node)).toEqual([]);
+    node.run(30_000);
+    expect(node.delegate.events.filter((event) => event.startsWith("join"))).toHaveLength(9);
   });
 
   test("gossips and keeps its suspicions if the isolation check is disabled", () => {
-    const alone = bench(9, false);
-    alone.run(6_000);
-    expect(told(alone)).not.toEqual([]);
-    alone.receive("10.0.0.2:7946", aliveClaim("m2"));
-    expect(suspects(alone)).not.toEqual([]);
+    const node = setup(9, false);
+    node.run(6_000);
+    expect(takeGossipedSuspects(node)).not.toEqual([]);
+    node.receive("10.0.0.2:7946", makeAliveMessage("m2"));
+    expect(suspectNames(node)).not.toEqual([]);
   });
 
-  test.for([1, 2, 3, 9])("still declares all %i peers dead while isolated", (others) => {
-    const [one, other] = [true, false].map((isolation) => {
-      const alone = bench(others, isolation);
-      alone.run(180_000);
-      return alone.delegate.events.filter((event) => event.startsWith("dead")).length;
+  test.for([1, 2, 3, 9])("still declares all %i peers dead while isolated", (peerCount) => {
+    const [withCheck, withoutCheck] = [true, false].map((isolation) => {
+      const node = setup(peerCount, isolation);
+      node.run(180_000);
+      return node.delegate.events.filter((event) => event.startsWith("dead")).length;
     });
-    expect(one).toBe(others);
-    expect(one).toBe(other);
+    expect(withCheck).toBe(peerCount);
+    expect(withCheck).toBe(withoutCheck);
   });
 
   test.for([
@@ -71,20 +71,20 @@ describe("an isolated node", () => {
   ])(
     "declares the first of $others peers dead at the maximum timeout (isolation: $isolation)",
     (row) => {
-      const alone = bench(row.others, row.isolation);
-      while (suspects(alone).length === 0) alone.run(100);
-      const begun = alone.now;
-      while (!alone.delegate.events.some((event) => event.startsWith("dead"))) alone.run(100);
-      expect(Math.round((alone.now - begun) / 1_000)).toBe(row.others === 1 ? 4 : 24);
+      const node = setup(row.others, row.isolation);
+      while (suspectNames(node).length === 0) node.run(100);
+      const suspectedAt = node.now;
+      while (!node.delegate.events.some((event) => event.startsWith("dead"))) node.run(100);
+      expect(Math.round((node.now - suspectedAt) / 1_000)).toBe(row.others === 1 ? 4 : 24);
     },
   );
 
   test("extends a confirmed suspicion to the maximum timeout while isolated", () => {
     const times = [true, false].map((isolation) => {
-      const listener = bench(9, isolation);
-      for (const from of ["m3", "m4", "m5"]) listener.receive("10.0.0.3:7946", suspect("m2", from));
-      while (!listener.delegate.events.includes("dead m2")) listener.run(100);
-      return Math.round(listener.now / 1_000);
+      const node = setup(9, isolation);
+      for (const from of ["m3", "m4", "m5"]) node.receive("10.0.0.3:7946", suspect("m2", from));
+      while (!node.delegate.events.includes("dead m2")) node.run(100);
+      return Math.round(node.now / 1_000);
     });
     expect(times).toEqual([24, 4]);
   });
@@ -92,26 +92,26 @@ describe("an isolated node", () => {
 
 describe("a node that receives packets", () => {
   test("gossips its suspicions", () => {
-    const listener = bench(9);
+    const node = setup(9);
     const seen = new Set<string>();
     for (let second = 0; second < 8; second += 1) {
-      listener.run(1_000);
-      listener.receive("10.0.0.2:7946", aliveClaim("m2"));
-      for (const name of told(listener)) seen.add(name);
+      node.run(1_000);
+      node.receive("10.0.0.2:7946", makeAliveMessage("m2"));
+      for (const name of takeGossipedSuspects(node)) seen.add(name);
     }
-    expect(suspects(listener)).not.toEqual([]);
-    expect([...seen].toSorted()).toEqual(suspects(listener));
+    expect(suspectNames(node)).not.toEqual([]);
+    expect([...seen].toSorted()).toEqual(suspectNames(node));
   });
 
   test("keeps a private suspicion once a peer confirms it", () => {
-    const listener = bench(9);
-    listener.run(6_000);
-    const [name = ""] = suspects(listener);
-    listener.receive("10.0.0.9:7946", suspect(name, "m99"));
-    expect(suspects(listener)).toEqual([name]);
-    while (!listener.delegate.events.includes(`dead ${name}`)) {
-      listener.run(500);
-      listener.receive("10.0.0.9:7946", aliveClaim("m9"));
+    const node = setup(9);
+    node.run(6_000);
+    const [name = ""] = suspectNames(node);
+    node.receive("10.0.0.9:7946", suspect(name, "m99"));
+    expect(suspectNames(node)).toEqual([name]);
+    while (!node.delegate.events.includes(`dead ${name}`)) {
+      node.run(500);
+      node.receive("10.0.0.9:7946", makeAliveMessage("m9"));
     }
   });
 });

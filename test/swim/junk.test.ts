@@ -7,7 +7,7 @@ import { Keyring } from "../../src/wire/keyring.js";
 import { encodePacketMessage } from "../../src/wire/packet.js";
 import { sealStream } from "../../src/wire/stream.js";
 import type { PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
-import { address, SwimBench, stockVersions, text } from "../support/swim-host.js";
+import { address, SwimHarness, stockVersions, text } from "../support/swim-host.js";
 
 const from = address("10.0.0.2:7946");
 const runs = { seed: 11, numRuns: 150 };
@@ -82,13 +82,13 @@ const streamMessage: fc.Arbitrary<StreamMessage> = fc.oneof(
 );
 
 /** Truncates the bytes and overwrites some of them. */
-function damaged(whole: fc.Arbitrary<Uint8Array>): fc.Arbitrary<Uint8Array> {
-  const damage = fc.record({ at: fc.nat(200), byte: fc.nat(255) });
+function mutated(whole: fc.Arbitrary<Uint8Array>): fc.Arbitrary<Uint8Array> {
+  const mutation = fc.record({ at: fc.nat(200), byte: fc.nat(255) });
   return fc
-    .tuple(whole, fc.array(damage, { maxLength: 4 }), fc.nat(400))
-    .map(([original, damages, keep]) => {
+    .tuple(whole, fc.array(mutation, { maxLength: 4 }), fc.nat(400))
+    .map(([original, mutations, keep]) => {
       const copy = original.slice(0, Math.max(1, keep));
-      for (const { at, byte } of damages) copy[at % copy.length] = byte;
+      for (const { at, byte } of mutations) copy[at % copy.length] = byte;
       return copy;
     });
 }
@@ -101,7 +101,7 @@ const frame = fc
 const packet = fc.oneof(
   frame,
   frame.map((inner) => sealPacket(inner, { ...plain, compression: true, checksum: true })),
-  damaged(frame),
+  mutated(frame),
   fc.uint8Array({ maxLength: 300 }),
 );
 
@@ -116,17 +116,17 @@ const plain = {
 const streamBytes = streamMessage.map((message) =>
   sealStream(message, { ...plain, isInitiator: true }),
 );
-const stream = fc.oneof(streamBytes, damaged(streamBytes), fc.uint8Array({ maxLength: 300 }));
+const stream = fc.oneof(streamBytes, mutated(streamBytes), fc.uint8Array({ maxLength: 300 }));
 
 /**
  * Asserts that the member table is consistent, contains the local node and keeps the queue bounded.
  */
-function checkOrder(bench: SwimBench, lastIncarnation: number): void {
+function checkInvariants(bench: SwimHarness, lastIncarnation: number): void {
   const { swim } = bench;
   const members = [...swim.members.all()];
-  const here = members.filter(({ state }) => state === "alive" || state === "suspect");
+  const active = members.filter(({ state }) => state === "alive" || state === "suspect");
   expect(new Set(members.map((member) => member.name)).size).toBe(swim.members.totalCount);
-  expect(here.length).toBe(swim.members.activeCount);
+  expect(active.length).toBe(swim.members.activeCount);
   expect(swim.members.get("me")).toBe(swim.local);
   expect(swim.local).toMatchObject({ state: "alive", address: bench.config.advertise });
   expect(swim.local.incarnation).toBeGreaterThanOrEqual(lastIncarnation);
@@ -141,17 +141,17 @@ function checkOrder(bench: SwimBench, lastIncarnation: number): void {
 test("never throws and keeps the member table consistent for arbitrary packets", () => {
   fc.assert(
     fc.property(fc.array(fc.tuple(packet, fc.nat(900)), { maxLength: 25 }), (packets) => {
-      const bench = SwimBench.started();
+      const bench = SwimHarness.started();
       let incarnation = 1;
       for (const [datagram, pause] of packets) {
         bench.swim.receivePacket(bench.now, from, datagram);
         bench.run(pause);
-        checkOrder(bench, incarnation);
+        checkInvariants(bench, incarnation);
         incarnation = bench.swim.local.incarnation;
         for (const { bytes: length } of bench.takePackets()) expect(length).toBeLessThan(1_406);
       }
       bench.run(60_000);
-      checkOrder(bench, incarnation);
+      checkInvariants(bench, incarnation);
     }),
     runs,
   );
@@ -161,7 +161,7 @@ test("never throws and closes every stream for arbitrary stream data", () => {
   const piece = fc.integer({ min: 1, max: 80 });
   fc.assert(
     fc.property(fc.array(fc.tuple(stream, piece), { maxLength: 12 }), (streams) => {
-      const bench = SwimBench.started();
+      const bench = SwimHarness.started();
       const open = new Set<StreamId>();
       for (const [whole, size] of streams) {
         const id = bench.swim.streams.accept(bench.now, from) as StreamId;
@@ -169,7 +169,7 @@ test("never throws and closes every stream for arbitrary stream data", () => {
         for (let at = 0; at < whole.length; at += size) {
           bench.swim.receiveStream(bench.now, id, whole.slice(at, at + size));
         }
-        checkOrder(bench, 1);
+        checkInvariants(bench, 1);
       }
       bench.run(10_000);
       for (const output of bench.takeOutputs())
@@ -184,7 +184,7 @@ test("ignores arbitrary unencrypted input when encryption is enabled", () => {
   const keyring = new Keyring([text("0123456789abcdef")]);
   fc.assert(
     fc.property(fc.array(fc.tuple(packet, stream), { maxLength: 8 }), (inputs) => {
-      const bench = SwimBench.started({ keyring });
+      const bench = SwimHarness.started({ keyring });
       for (const [datagram, whole] of inputs) {
         bench.swim.receivePacket(0, from, datagram);
         bench.swim.receiveStream(0, bench.swim.streams.accept(0, from) as StreamId, whole);
@@ -197,21 +197,21 @@ test("ignores arbitrary unencrypted input when encryption is enabled", () => {
 });
 
 test("queues one broadcast per member during a flood of 20,000 names", () => {
-  const bench = SwimBench.started();
-  const ten = Uint8Array.of(10, 0, 0, 9);
+  const bench = SwimHarness.started();
+  const floodIp = Uint8Array.of(10, 0, 0, 9);
   for (let index = 0; index < 20_000; index += 20) {
-    const claims = Array.from({ length: 20 }, (_, offset) =>
+    const frames = Array.from({ length: 20 }, (_, offset) =>
       encodePacketMessage({
         kind: "alive",
         node: `flood${index + offset}`,
         incarnation: 1,
-        ip: ten,
+        ip: floodIp,
         port: 1,
         meta: undefined,
         versions: stockVersions,
       }),
     );
-    bench.swim.receivePacket(0, from, packCompound(claims));
+    bench.swim.receivePacket(0, from, packCompound(frames));
   }
   expect(bench.swim.members.totalCount).toBe(20_001);
   expect(bench.swim.queuedBroadcasts).toBe(20_001);

@@ -1,21 +1,21 @@
 import { describe, expect, test } from "vitest";
 import { fullLifeguard, type LifeguardOptions } from "../../src/swim/config.js";
-import { aliveClaim, SwimBench } from "../support/swim-host.js";
+import { makeAliveMessage, SwimHarness } from "../support/swim-host.js";
 
 /** Starts a node that knows `peerCount` members, with some Lifeguard components disabled. */
-function bench(others: number, parts: Partial<LifeguardOptions>): SwimBench {
-  const lifeguard = { ...fullLifeguard, ...parts };
-  const started = SwimBench.started({ lifeguard });
-  for (let number = 2; number < 2 + others; number += 1) {
-    started.receive("10.0.0.2:7946", aliveClaim(`m${number}`));
+function setup(peerCount: number, overrides: Partial<LifeguardOptions>): SwimHarness {
+  const lifeguard = { ...fullLifeguard, ...overrides };
+  const started = SwimHarness.started({ lifeguard });
+  for (let number = 2; number < 2 + peerCount; number += 1) {
+    started.receive("10.0.0.2:7946", makeAliveMessage(`m${number}`));
   }
   started.takePackets();
   return started;
 }
 
 /** Returns the time until m2 is declared dead after one unconfirmed accusation. */
-function patience(parts: Partial<LifeguardOptions>): number {
-  const accuser = bench(8, parts);
+function measureSuspicionTimeout(overrides: Partial<LifeguardOptions>): number {
+  const accuser = setup(8, overrides);
   accuser.receive("10.0.0.3:7946", {
     kind: "suspect",
     node: "m2",
@@ -30,9 +30,12 @@ describe("LHA-Suspicion", () => {
   test.for([
     { parts: {}, time: 24_000 },
     { parts: { suspicion: false }, time: 4_000 },
-  ])("expires an unconfirmed suspicion after $time ms with options $parts", ({ parts, time }) => {
-    expect(patience(parts)).toBe(time);
-  });
+  ])(
+    "expires an unconfirmed suspicion after $time ms with options $parts",
+    ({ parts: overrides, time }) => {
+      expect(measureSuspicionTimeout(overrides)).toBe(time);
+    },
+  );
 });
 
 describe("LHA-Probe", () => {
@@ -41,8 +44,8 @@ describe("LHA-Probe", () => {
     { parts: { probe: false }, degraded: 0 },
   ])(
     "extends $degraded probes when no peer responds, with options $parts",
-    ({ parts, degraded }) => {
-      const prober = bench(20, parts);
+    ({ parts: overrides, degraded }) => {
+      const prober = setup(20, overrides);
       prober.run(20_000);
       expect(prober.swim.healthScore).toBe(7);
       expect(prober.swim.counters.probesDegraded).toBe(degraded);
@@ -52,8 +55,8 @@ describe("LHA-Probe", () => {
   test.for([
     { parts: {}, nack: true },
     { parts: { probe: false }, nack: false },
-  ])("sends ping-req with nack=$nack with options $parts", ({ parts, nack }) => {
-    const [request] = bench(6, parts).runUntilSent("indirect-ping").messages;
+  ])("sends ping-req with nack=$nack with options $parts", ({ parts: overrides, nack }) => {
+    const [request] = setup(6, overrides).runUntilSent("indirect-ping").messages;
     expect(request).toMatchObject({ nack });
   });
 });
@@ -62,8 +65,8 @@ describe("Buddy System", () => {
   test.for([
     { parts: {}, kinds: ["ping", "suspect"] },
     { parts: { buddy: false }, kinds: ["ping"] },
-  ])("sends $kinds to a suspect with options $parts", ({ parts, kinds }) => {
-    const prober = bench(1, parts);
+  ])("sends $kinds to a suspect with options $parts", ({ parts: overrides, kinds }) => {
+    const prober = setup(1, overrides);
     const suspected = prober.runUntilSent("ping");
     expect(suspected.messages[0]).toMatchObject({ node: "m2" });
     // Let the broadcast queue drain before the next ping.

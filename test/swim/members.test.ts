@@ -5,7 +5,7 @@ import { Members } from "../../src/swim/members.js";
 import type { RemoteState } from "../../src/wire/swim-messages.js";
 import { address, noBytes, stockVersions } from "../support/swim-host.js";
 
-function record(name: string, state: RemoteState = "alive", changedAt = 0): MemberRecord {
+function createRecord(name: string, state: RemoteState = "alive", changedAt = 0): MemberRecord {
   return {
     name,
     address: address("10.0.0.1:1"),
@@ -18,17 +18,17 @@ function record(name: string, state: RemoteState = "alive", changedAt = 0): Memb
   };
 }
 
-function tableOf(count: number, seed = 1): { members: Members; local: MemberRecord } {
+function createTable(count: number, seed = 1): { members: Members; local: MemberRecord } {
   const members = new Members(new SeededRandom(seed), 1_000);
-  const local = record("me");
+  const local = createRecord("me");
   members.add(local);
-  for (let index = 1; index < count; index += 1) members.add(record(`m${index}`));
+  for (let index = 1; index < count; index += 1) members.add(createRecord(`m${index}`));
   return { members, local };
 }
 
 describe("Members.nextToProbe", () => {
   test("probes each active remote member exactly once per round", () => {
-    const { members, local } = tableOf(30);
+    const { members, local } = createTable(30);
     members.setState(members.get("m3") as MemberRecord, "dead", 0);
     members.setState(members.get("m4") as MemberRecord, "left", 0);
     members.setState(members.get("m5") as MemberRecord, "suspect", 0);
@@ -42,26 +42,26 @@ describe("Members.nextToProbe", () => {
   });
 
   test("reshuffles the probe order for each round", () => {
-    const { members, local } = tableOf(30);
+    const { members, local } = createTable(30);
     const round = (): string[] =>
       Array.from({ length: 29 }, () => members.nextToProbe(0, local, 1_000)?.name ?? "");
     expect(round()).not.toEqual(round());
   });
 
   test("returns undefined if there is no active peer", () => {
-    const { members, local } = tableOf(1);
+    const { members, local } = createTable(1);
     expect(members.nextToProbe(0, local, 1_000)).toBeUndefined();
-    members.add(record("gone", "dead"));
+    members.add(createRecord("gone", "dead"));
     expect(members.nextToProbe(0, local, 1_000)).toBeUndefined();
   });
 
   test("reaps expired dead and left members at the start of a round, but never the local node", () => {
-    const { members, local } = tableOf(4);
+    const { members, local } = createTable(4);
     members.setState(members.get("m1") as MemberRecord, "dead", 0);
     members.setState(members.get("m2") as MemberRecord, "left", 0);
     members.setState(local, "left", 0);
     const round = (now: number): void => {
-      for (let turn = 0; turn < 4; turn += 1) members.nextToProbe(now, local, 30_000);
+      for (let step = 0; step < 4; step += 1) members.nextToProbe(now, local, 30_000);
     };
     round(300_000);
     expect([...members.all()].map(({ name }) => name).sort()).toEqual(["m1", "m2", "m3", "me"]);
@@ -73,15 +73,15 @@ describe("Members.nextToProbe", () => {
 
 describe("Members.sample", () => {
   test("finds all matching members even if they are rare", () => {
-    const { members } = tableOf(200);
+    const { members } = createTable(200);
     const picked = members.sample(3, ({ name }) => name === "m7" || name === "m150");
     expect(picked.map(({ name }) => name).sort()).toEqual(["m150", "m7"]);
   });
 
   test("samples uniformly without replacement", () => {
-    const { members } = tableOf(10);
+    const { members } = createTable(10);
     const counts = new Map<string, number>();
-    for (let draw = 0; draw < 3_000; draw += 1) {
+    for (let trial = 0; trial < 3_000; trial += 1) {
       const picked = members.sample(3, ({ name }) => name !== "me");
       expect(new Set(picked).size).toBe(3);
       for (const { name } of picked) counts.set(name, (counts.get(name) ?? 0) + 1);
@@ -92,19 +92,19 @@ describe("Members.sample", () => {
 });
 
 test("probes a new member at a random position in the current round", () => {
-  const places = new Set<number>();
+  const positions = new Set<number>();
   for (let seed = 0; seed < 40; seed += 1) {
-    const { members, local } = tableOf(5, seed);
-    for (let turn = 0; turn < 2; turn += 1) members.nextToProbe(0, local, 1_000);
-    members.add(record("new"));
+    const { members, local } = createTable(5, seed);
+    for (let step = 0; step < 2; step += 1) members.nextToProbe(0, local, 1_000);
+    members.add(createRecord("new"));
     const names = Array.from({ length: 3 }, () => members.nextToProbe(0, local, 1_000)?.name);
-    places.add(names.indexOf("new"));
+    positions.add(names.indexOf("new"));
   }
-  expect([...places].sort()).toEqual([0, 1, 2]);
+  expect([...positions].sort()).toEqual([0, 1, 2]);
 });
 
 test("tracks the active count and updates changedAt only when the state changes", () => {
-  const { members } = tableOf(4);
+  const { members } = createTable(4);
   const member = members.get("m1") as MemberRecord;
   members.setState(member, "alive", 5);
   expect(member.changedAt).toBe(0);

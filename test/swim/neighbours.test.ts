@@ -6,7 +6,7 @@ import { Members } from "../../src/swim/members.js";
 import { Neighbours } from "../../src/swim/neighbours.js";
 import { noBytes, stockVersions } from "../support/swim-host.js";
 
-function record(number: number): MemberRecord {
+function createRecord(number: number): MemberRecord {
   return {
     name: `m${number}`,
     address: { ip: Uint8Array.of(10, 0, number >> 8, number & 0xff), port: 7946 },
@@ -23,33 +23,33 @@ function record(number: number): MemberRecord {
  * One node's member table and neighbours in a cluster of `count`. Each node adds the members in a
  * different order.
  */
-class View {
+class NodeView {
   readonly members: Members;
   readonly neighbours: Neighbours;
 
   constructor(local: number, count: number) {
     const random = new SeededRandom(local);
     this.members = new Members(random, 10_000);
-    const own = record(local);
-    this.members.add(own);
-    this.neighbours = new Neighbours(this.members, own);
-    const others = Array.from({ length: count }, (_, index) => index).filter((n) => n !== local);
-    shuffle(random, others);
-    for (const other of others) this.come(other);
+    const localRecord = createRecord(local);
+    this.members.add(localRecord);
+    this.neighbours = new Neighbours(this.members, localRecord);
+    const peers = Array.from({ length: count }, (_, index) => index).filter((n) => n !== local);
+    shuffle(random, peers);
+    for (const peer of peers) this.join(peer);
   }
 
-  come(number: number): void {
-    const added = record(number);
+  join(number: number): void {
+    const added = createRecord(number);
     this.members.add(added);
     this.neighbours.add(added);
   }
 
-  go(number: number): void {
-    const known = this.members.get(`m${number}`);
-    if (known === undefined) return;
-    const own = this.members.getMutable(known);
-    this.members.setState(own, "dead", 1);
-    this.neighbours.remove(own);
+  fail(number: number): void {
+    const existing = this.members.get(`m${number}`);
+    if (existing === undefined) return;
+    const mutable = this.members.getMutable(existing);
+    this.members.setState(mutable, "dead", 1);
+    this.neighbours.remove(mutable);
   }
 
   names(rank: number): string[] {
@@ -58,7 +58,7 @@ class View {
 }
 
 test("makes the neighbour relation symmetric", () => {
-  const views = Array.from({ length: 40 }, (_, local) => new View(local, 40));
+  const views = Array.from({ length: 40 }, (_, local) => new NodeView(local, 40));
   for (const rank of [0, 1]) {
     for (const [local, view] of views.entries()) {
       expect(view.names(rank)).toHaveLength(2);
@@ -70,7 +70,7 @@ test("makes the neighbour relation symmetric", () => {
 });
 
 test("connects all members through nearest neighbours", () => {
-  const views = Array.from({ length: 40 }, (_, local) => new View(local, 40));
+  const views = Array.from({ length: 40 }, (_, local) => new NodeView(local, 40));
   const reached = new Set(["m0"]);
   for (const name of reached) {
     for (const next of views[Number(name.slice(1))]?.names(0) ?? []) reached.add(next);
@@ -87,7 +87,7 @@ test.for([
 ])(
   "has $nearest nearest and $next second neighbours in a cluster of $count",
   ({ count, nearest, next }) => {
-    const view = new View(0, count);
+    const view = new NodeView(0, count);
     expect(view.names(0)).toHaveLength(nearest);
     expect(view.names(1)).toHaveLength(next);
     expect(view.names(0)).not.toContain("m0");
@@ -98,36 +98,36 @@ test("matches a full recomputation after any sequence of joins and failures", ()
   const change = fc.record({ number: fc.integer({ min: 1, max: 30 }), come: fc.boolean() });
   fc.assert(
     fc.property(fc.array(change, { maxLength: 60 }), (changes) => {
-      const view = new View(0, 3);
+      const view = new NodeView(0, 3);
       for (const { come, number } of changes) {
         view.names(0);
-        const known = view.members.get(`m${number}`);
-        if (!come) view.go(number);
-        else if (known === undefined) view.come(number);
-        else if (known.state === "dead") {
-          const own = view.members.getMutable(known);
-          view.members.setState(own, "alive", 1);
-          view.neighbours.add(own);
+        const existing = view.members.get(`m${number}`);
+        if (!come) view.fail(number);
+        else if (existing === undefined) view.join(number);
+        else if (existing.state === "dead") {
+          const mutable = view.members.getMutable(existing);
+          view.members.setState(mutable, "alive", 1);
+          view.neighbours.add(mutable);
         }
       }
-      const anew = new Neighbours(view.members, record(0));
+      const recomputed = new Neighbours(view.members, createRecord(0));
       for (const rank of [0, 1]) {
-        expect(view.names(rank)).toEqual(anew.at(rank).map(({ name }) => name));
+        expect(view.names(rank)).toEqual(recomputed.at(rank).map(({ name }) => name));
       }
     }),
   );
 });
 
 test("updates the neighbours when one changes its address", () => {
-  const view = new View(0, 40);
+  const view = new NodeView(0, 40);
   const [name = ""] = view.names(0);
-  const known = view.members.get(name);
-  if (known === undefined) throw new Error("a neighbour is known");
-  const own = view.members.getMutable(known);
+  const existing = view.members.get(name);
+  if (existing === undefined) throw new Error("a neighbour is known");
+  const mutable = view.members.getMutable(existing);
   let moved = 1_000;
   while (view.names(0).includes(name)) {
-    own.address = record(moved).address;
-    view.neighbours.add(own);
+    mutable.address = createRecord(moved).address;
+    view.neighbours.add(mutable);
     moved += 1;
   }
   expect(view.names(0)).toHaveLength(2);

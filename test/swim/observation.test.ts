@@ -3,29 +3,30 @@ import { parseIp } from "../../src/base/address.js";
 import { profiles } from "../../src/swim/config.js";
 import type { Observation, ProbeReport } from "../../src/swim/observation.js";
 import type { Alive, Dead, Suspect } from "../../src/wire/swim-messages.js";
-import { aliveClaim, memberState, noBytes, SwimBench } from "../support/swim-host.js";
+import { makeAliveMessage, memberState, noBytes, SwimHarness } from "../support/swim-host.js";
 
 /** A timing profile in which no probe starts during the test. */
-const quiet = { ...profiles.lan, probeInterval: 1e9 };
+const noProbes = { ...profiles.lan, probeInterval: 1e9 };
 
 /** Adds members m2, m3, ... and clears the observations recorded so far. */
-function knowing(others: number, bench: SwimBench): SwimBench {
-  const claims: Alive[] = [];
-  for (let number = 2; number < 2 + others; number += 1) claims.push(aliveClaim(`m${number}`));
-  if (claims.length > 0) bench.receive("10.0.0.2:7946", ...claims);
+function addPeers(peerCount: number, bench: SwimHarness): SwimHarness {
+  const aliveMessages: Alive[] = [];
+  for (let number = 2; number < 2 + peerCount; number += 1)
+    aliveMessages.push(makeAliveMessage(`m${number}`));
+  if (aliveMessages.length > 0) bench.receive("10.0.0.2:7946", ...aliveMessages);
   bench.host.observations.length = 0;
   return bench;
 }
 
 /** Starts a node with `peerCount` peers and runs until it has pinged `target`. */
-function probing(others: number, changes = {}): { bench: SwimBench; target: string } {
-  const bench = knowing(others, SwimBench.started(changes));
+function startProbing(peerCount: number, changes = {}): { bench: SwimHarness; target: string } {
+  const bench = addPeers(peerCount, SwimHarness.started(changes));
   const [ping] = bench.runUntilSent("ping").messages;
   const target = ping?.kind === "ping" ? ping.node : "";
   return { bench, target };
 }
 
-const placeOf = (name: string): string => `10.0.0.${name.slice(1)}:7946`;
+const addressOf = (name: string): string => `10.0.0.${name.slice(1)}:7946`;
 
 const ack = { kind: "ack", seq: 1, payload: undefined } as const;
 
@@ -47,33 +48,33 @@ const dead = (node: string, from: string, incarnation = 1): Dead => ({
  * Returns the observations since the last call. Health changes are included only if `health` is
  * set.
  */
-function told({ host }: SwimBench, health = false): Observation[] {
+function takeObservations({ host }: SwimHarness, health = false): Observation[] {
   const observations = host.observations.splice(0);
   return observations.filter(({ kind }) => health || kind !== "health");
 }
 
-function troubled(bench: SwimBench): ProbeReport {
-  const probes = told(bench).filter((one) => one.kind === "probe");
+function takeProbeReport(bench: SwimHarness): ProbeReport {
+  const probes = takeObservations(bench).filter((observation) => observation.kind === "probe");
   expect(probes).toHaveLength(1);
   return probes[0] as ProbeReport;
 }
 
 describe("probe observations", () => {
   test("reports the RTT of a ping that is acked in time", () => {
-    const { bench, target } = probing(5);
+    const { bench, target } = startProbing(5);
     bench.run(30);
-    bench.receive(placeOf(target), ack);
+    bench.receive(addressOf(target), ack);
     // The health score is already 0, so no health change is reported.
-    expect(told(bench, true)).toEqual([{ kind: "acked", node: target, rtt: 30 }]);
+    expect(takeObservations(bench, true)).toEqual([{ kind: "acked", node: target, rtt: 30 }]);
     bench.run(900);
-    expect(told(bench, true)).toEqual([]);
+    expect(takeObservations(bench, true)).toEqual([]);
   });
 
   test('reports outcome "late" for a direct ack after the timeout', () => {
-    const { bench, target } = probing(1);
+    const { bench, target } = startProbing(1);
     bench.run(700);
-    bench.receive(placeOf(target), ack);
-    expect(told(bench)).toEqual([
+    bench.receive(addressOf(target), ack);
+    expect(takeObservations(bench)).toEqual([
       {
         kind: "probe",
         node: target,
@@ -88,35 +89,35 @@ describe("probe observations", () => {
   });
 
   test('reports outcome "helped" and the relays for an indirect ack', () => {
-    const { bench, target } = probing(5);
+    const { bench, target } = startProbing(5);
     bench.run(600);
-    const helper = target === "m3" ? "m4" : "m3";
-    const asked = bench.takePackets().filter(({ messages }) => {
+    const relay = target === "m3" ? "m4" : "m3";
+    const requests = bench.takePackets().filter(({ messages }) => {
       return messages[0]?.kind === "indirect-ping";
     });
-    const names = asked.map(({ to }) => `m${to.split(/[.:]/)[3]}`);
-    bench.receive(placeOf(names[0] ?? helper), ack);
-    const probe = troubled(bench);
+    const names = requests.map(({ to }) => `m${to.split(/[.:]/)[3]}`);
+    bench.receive(addressOf(names[0] ?? relay), ack);
+    const probe = takeProbeReport(bench);
     expect(probe).toMatchObject({ node: target, outcome: "helped", took: 600 });
     expect(probe.helpers.toSorted()).toEqual(names.toSorted());
     expect(probe.helpers).toHaveLength(3);
   });
 
   test('reports outcome "tcp" if only the TCP ping is acked', () => {
-    const { bench, target } = probing(1);
+    const { bench, target } = startProbing(1);
     bench.run(500);
-    bench.answer(bench.takeDial()?.stream ?? 0, ack);
-    expect(told(bench)).toEqual([]);
+    bench.reply(bench.takeDial()?.stream ?? 0, ack);
+    expect(takeObservations(bench)).toEqual([]);
     bench.run(500);
-    expect(troubled(bench)).toMatchObject({ node: target, outcome: "tcp", tcp: "acked" });
+    expect(takeProbeReport(bench)).toMatchObject({ node: target, outcome: "tcp", tcp: "acked" });
   });
 
   test("reports a lost probe with its nack count before the resulting suspicion", () => {
-    const { bench, target } = probing(5);
+    const { bench, target } = startProbing(5);
     bench.run(900);
     bench.receive("10.0.0.99:7946", { kind: "nack", seq: 1 }, { kind: "nack", seq: 1 });
     bench.run(100);
-    const [probe, suspicion] = told(bench);
+    const [probe, suspicion] = takeObservations(bench);
     expect(probe).toMatchObject({ kind: "probe", outcome: "lost", took: 1_000, nacks: 2 });
     expect(suspicion).toEqual({
       kind: "suspected",
@@ -128,105 +129,110 @@ describe("probe observations", () => {
   });
 
   test('sets "heard" if other packets arrive from the target of a lost probe', () => {
-    const { bench, target } = probing(5);
+    const { bench, target } = startProbing(5);
     bench.run(300);
-    bench.receive(placeOf(target), { kind: "nack", seq: 77 });
+    bench.receive(addressOf(target), { kind: "nack", seq: 77 });
     bench.run(700);
-    expect(troubled(bench)).toMatchObject({ node: target, outcome: "lost", heard: true });
+    expect(takeProbeReport(bench)).toMatchObject({ node: target, outcome: "lost", heard: true });
   });
 
   test('sets "heard" for a target that advertises an IPv4-mapped address', () => {
-    const long = { ...aliveClaim("m2"), ip: parseIp("::ffff:10.0.0.2") as Uint8Array };
-    const bench = SwimBench.started();
-    bench.receive("10.0.0.3:7946", long);
+    const mappedAlive = { ...makeAliveMessage("m2"), ip: parseIp("::ffff:10.0.0.2") as Uint8Array };
+    const bench = SwimHarness.started();
+    bench.receive("10.0.0.3:7946", mappedAlive);
     bench.runUntilSent("ping");
     bench.run(300);
-    bench.receive(placeOf("m2"), { kind: "nack", seq: 77 });
+    bench.receive(addressOf("m2"), { kind: "nack", seq: 77 });
     bench.run(700);
-    expect(troubled(bench)).toMatchObject({ node: "m2", outcome: "lost", heard: true });
+    expect(takeProbeReport(bench)).toMatchObject({ node: "m2", outcome: "lost", heard: true });
   });
 
   test.for([true, false])(
     'sets "unheard" if nothing was received during the probe (isolation check: %s)',
     (isolation) => {
-      const { bench } = probing(5, { isolation });
+      const { bench } = startProbing(5, { isolation });
       bench.run(1_000);
-      const [probe, suspicion] = told(bench);
+      const [probe, suspicion] = takeObservations(bench);
       expect(probe).toMatchObject({ kind: "probe", unheard: true });
       expect(suspicion).toMatchObject({ kind: "suspected", unheard: isolation });
     },
   );
 
-  const connections: [string, ProbeReport["tcp"], (bench: SwimBench, stream: number) => void][] = [
-    ["stands and is silent", "silent", ({ swim }, stream) => swim.streams.handleConnect(stream)],
+  const connections: [string, ProbeReport["tcp"], (bench: SwimHarness, stream: number) => void][] =
     [
-      "stands and is reset",
-      "closed",
-      ({ now, swim }, stream) => {
-        swim.streams.handleConnect(stream);
-        swim.streams.handleClose(now, stream, "connection reset by peer");
-      },
-    ],
-    [
-      "stands and is ended, as by another member",
-      "closed",
-      ({ now, swim }, stream) => {
-        swim.streams.handleConnect(stream);
-        swim.streams.handleClose(now, stream, undefined);
-      },
-    ],
-    [
-      "is refused",
-      "refused",
-      ({ now, swim }, stream) => swim.streams.handleClose(now, stream, "connection refused", true),
-    ],
-    [
-      "finds no way",
-      "unreachable",
-      ({ now, swim }, stream) => swim.streams.handleClose(now, stream, "no route to host"),
-    ],
-    ["does not come to be", "unreachable", () => {}],
-  ];
+      ["stands and is silent", "silent", ({ swim }, stream) => swim.streams.handleConnect(stream)],
+      [
+        "stands and is reset",
+        "closed",
+        ({ now, swim }, stream) => {
+          swim.streams.handleConnect(stream);
+          swim.streams.handleClose(now, stream, "connection reset by peer");
+        },
+      ],
+      [
+        "stands and is ended, as by another member",
+        "closed",
+        ({ now, swim }, stream) => {
+          swim.streams.handleConnect(stream);
+          swim.streams.handleClose(now, stream, undefined);
+        },
+      ],
+      [
+        "is refused",
+        "refused",
+        ({ now, swim }, stream) =>
+          swim.streams.handleClose(now, stream, "connection refused", true),
+      ],
+      [
+        "finds no way",
+        "unreachable",
+        ({ now, swim }, stream) => swim.streams.handleClose(now, stream, "no route to host"),
+      ],
+      ["does not come to be", "unreachable", () => {}],
+    ];
 
-  test.for(connections)("classifies a TCP connection that %s as %s", ([, tcp, happens]) => {
-    const { bench } = probing(1);
+  test.for(connections)("classifies a TCP connection that %s as %s", ([, tcp, simulate]) => {
+    const { bench } = startProbing(1);
     bench.run(500);
-    happens(bench, bench.takeDial()?.stream ?? 0);
+    simulate(bench, bench.takeDial()?.stream ?? 0);
     bench.run(500);
-    expect(troubled(bench)).toMatchObject({ outcome: "lost", tcp });
+    expect(takeProbeReport(bench)).toMatchObject({ outcome: "lost", tcp });
   });
 
   test("reports timer lag only if it is at least 20 ms", () => {
     const delays = [0, 19, 140].map((late) => {
-      const { bench } = probing(1);
+      const { bench } = startProbing(1);
       bench.run(240);
       bench.now += 10 + late;
       bench.host.timers.runDue(bench.now);
       bench.run(1_000);
-      const { delay } = troubled(bench);
+      const { delay } = takeProbeReport(bench);
       return delay;
     });
     expect(delays).toEqual([undefined, undefined, 140]);
   });
 
   test('reports TCP as "untried" if the ack arrives while still connecting', () => {
-    const { bench, target } = probing(1);
+    const { bench, target } = startProbing(1);
     bench.run(600);
-    bench.receive(placeOf(target), ack);
-    expect(troubled(bench)).toMatchObject({ outcome: "late", tcp: "untried" });
+    bench.receive(addressOf(target), ack);
+    expect(takeProbeReport(bench)).toMatchObject({ outcome: "late", tcp: "untried" });
   });
 
   test('reports TCP as "untried" for a protocol 2 member, which has no TCP ping', () => {
-    const bench = SwimBench.started();
-    bench.receive("10.0.0.2:7946", aliveClaim("m2", { versions: Uint8Array.of(1, 2, 2, 2, 5, 5) }));
+    const bench = SwimHarness.started();
+    bench.receive(
+      "10.0.0.2:7946",
+      makeAliveMessage("m2", { versions: Uint8Array.of(1, 2, 2, 2, 5, 5) }),
+    );
     bench.runUntilSent("ping");
     bench.host.observations.length = 0;
     bench.run(1_000);
-    expect(troubled(bench)).toMatchObject({ outcome: "lost", tcp: "untried" });
+    expect(takeProbeReport(bench)).toMatchObject({ outcome: "lost", tcp: "untried" });
   });
 
   test("reports a lost probe only once when two refusals end it early", () => {
-    const { bench, target } = probing(1, { refusals: true });
+    const { bench, target } = startProbing(1, { refusals: true });
     const refuse = (): void => {
       const { stream } = bench.takeDial() ?? { stream: 0 };
       bench.swim.streams.handleClose(bench.now, stream, "connection refused", true);
@@ -234,56 +240,57 @@ describe("probe observations", () => {
     bench.run(250);
     refuse();
     bench.run(250);
-    expect(told(bench)).toEqual([]);
+    expect(takeObservations(bench)).toEqual([]);
     refuse();
-    const [probe, suspicion] = told(bench);
+    const [probe, suspicion] = takeObservations(bench);
     expect(probe).toMatchObject({ kind: "probe", outcome: "lost", took: 500, tcp: "refused" });
     expect(suspicion).toMatchObject({ kind: "suspected", node: target, by: "me" });
     bench.run(500);
-    expect(told(bench).filter(({ kind }) => kind === "probe")).toEqual([]);
+    expect(takeObservations(bench).filter(({ kind }) => kind === "probe")).toEqual([]);
   });
 
   test('reports outcome "late" for an ack that follows a refused connection', () => {
-    const { bench, target } = probing(1, { refusals: true });
+    const { bench, target } = startProbing(1, { refusals: true });
     bench.run(250);
     bench.swim.streams.handleClose(bench.now, bench.takeDial()?.stream ?? 0, "refused", true);
     bench.run(100);
-    bench.receive(placeOf(target), ack);
-    expect(troubled(bench)).toMatchObject({ outcome: "late", took: 350, tcp: "refused" });
+    bench.receive(addressOf(target), ack);
+    expect(takeProbeReport(bench)).toMatchObject({ outcome: "late", took: 350, tcp: "refused" });
   });
 });
 
 describe("suspicion observations", () => {
-  const held = (others: number): SwimBench => knowing(others, SwimBench.started({ timing: quiet }));
+  const setup = (peerCount: number): SwimHarness =>
+    addPeers(peerCount, SwimHarness.started({ timing: noProbes }));
 
   test("reports the first accuser and each further accuser once, up to 15", () => {
-    const bench = held(2);
+    const bench = setup(2);
     bench.receive("10.0.0.3:7946", suspect("m2", "m3"), suspect("m2", "m3"), suspect("m2", "m4"));
-    expect(told(bench)).toEqual([
+    expect(takeObservations(bench)).toEqual([
       { kind: "suspected", node: "m2", by: "m3", incarnation: 1, unheard: false },
       { kind: "confirmed", node: "m2", by: "m4", confirmations: 1 },
     ]);
     for (let number = 5; number < 60; number += 1) {
       bench.receive("10.0.0.3:7946", suspect("m2", `m${number}`));
     }
-    expect(told(bench)).toHaveLength(14);
+    expect(takeObservations(bench)).toHaveLength(14);
   });
 
   test('marks a suspicion from a push/pull as "exchanged"', () => {
-    const bench = held(2);
+    const bench = setup(2);
     const state = memberState("m2", { state: "dead" });
     bench.request({ kind: "push-pull", join: false, members: [state], userState: noBytes });
-    expect(told(bench)).toMatchObject([
+    expect(takeObservations(bench)).toMatchObject([
       { kind: "suspected", node: "m2", by: "me", exchanged: true },
     ]);
   });
 
   test("reports a refutation with the duration of the suspicion", () => {
-    const bench = held(2);
+    const bench = setup(2);
     bench.receive("10.0.0.3:7946", suspect("m2", "m3"));
     bench.run(1_234);
-    bench.receive("10.0.0.2:7946", aliveClaim("m2", { incarnation: 2 }));
-    const [, cleared, ...rest] = told(bench);
+    bench.receive("10.0.0.2:7946", makeAliveMessage("m2", { incarnation: 2 }));
+    const [, cleared, ...rest] = takeObservations(bench);
     expect(cleared).toEqual({
       kind: "cleared",
       node: "m2",
@@ -295,45 +302,51 @@ describe("suspicion observations", () => {
   });
 
   test("reports a suspicion as cleared when isolation ends", () => {
-    const { bench, target } = probing(5, { isolation: true });
+    const { bench, target } = startProbing(5, { isolation: true });
     bench.run(1_000);
-    told(bench);
+    takeObservations(bench);
     bench.run(500);
     bench.receive("10.0.0.99:7946", { kind: "nack", seq: 77 });
-    const cleared = told(bench).filter(({ kind }) => kind === "cleared");
+    const cleared = takeObservations(bench).filter(({ kind }) => kind === "cleared");
     expect(cleared).toEqual([
       { kind: "cleared", node: target, why: "we were cut off", incarnation: 1, after: 500 },
     ]);
   });
 
   test("reports a local suspicion timeout with the number of confirmations", () => {
-    const bench = knowing(9, SwimBench.started());
+    const bench = addPeers(9, SwimHarness.started());
     bench.receive("10.0.0.3:7946", suspect("m2", "m3"), suspect("m2", "m4"), suspect("m2", "m5"));
     bench.run(4_000);
-    const last = told(bench).findLast((one) => "node" in one && one.node === "m2");
+    const last = takeObservations(bench).findLast(
+      (observation) => "node" in observation && observation.node === "m2",
+    );
     expect(last).toMatchObject({ kind: "gone", state: "failed", by: "me", why: "timeout" });
     expect(last).toMatchObject({ incarnation: 1, confirmations: expect.toSatisfy((n) => n >= 2) });
   });
 
   test("reports a failure detected by refused connections", () => {
-    const bench = knowing(1, SwimBench.started({ refusals: true }));
+    const bench = addPeers(1, SwimHarness.started({ refusals: true }));
     for (let time = 0; time < 6_000; time += 5) {
       const { stream } = bench.takeDial() ?? { stream: 0 };
       bench.swim.streams.handleClose(bench.now, stream, "connection refused", true);
       bench.run(5);
     }
-    const gone = told(bench).filter(({ kind }) => kind === "gone");
+    const gone = takeObservations(bench).filter(({ kind }) => kind === "gone");
     expect(gone).toMatchObject([{ node: "m2", state: "failed", by: "me", why: "refused" }]);
   });
 });
 
 describe("membership observations", () => {
-  const held = (): SwimBench => knowing(3, SwimBench.started({ timing: quiet }));
+  const setup = (): SwimHarness => addPeers(3, SwimHarness.started({ timing: noProbes }));
 
   test("reports a new member once", () => {
-    const bench = held();
-    bench.receive("10.0.0.2:7946", aliveClaim("m9"), aliveClaim("m9", { incarnation: 2 }));
-    expect(told(bench)).toEqual([
+    const bench = setup();
+    bench.receive(
+      "10.0.0.2:7946",
+      makeAliveMessage("m9"),
+      makeAliveMessage("m9", { incarnation: 2 }),
+    );
+    expect(takeObservations(bench)).toEqual([
       { kind: "appeared", node: "m9", address: "10.0.0.9:7946", incarnation: 1 },
     ]);
   });
@@ -344,33 +357,33 @@ describe("membership observations", () => {
   ])(
     "reports a member as $state when $by sends a dead message, and then its return",
     ({ by, state }) => {
-      const bench = held();
+      const bench = setup();
       bench.receive("10.0.0.3:7946", dead("m2", by));
       const gone = { kind: "gone", node: "m2", state, by, why: "told", incarnation: 1 };
-      expect(told(bench)).toEqual([{ ...gone, confirmations: 0 }]);
-      bench.receive("10.0.0.2:7946", aliveClaim("m2", { incarnation: 2 }));
-      const back = { kind: "appeared", node: "m2", address: "10.0.0.2:7946", before: state };
-      expect(told(bench)).toEqual([{ ...back, incarnation: 2 }]);
+      expect(takeObservations(bench)).toEqual([{ ...gone, confirmations: 0 }]);
+      bench.receive("10.0.0.2:7946", makeAliveMessage("m2", { incarnation: 2 }));
+      const appeared = { kind: "appeared", node: "m2", address: "10.0.0.2:7946", before: state };
+      expect(takeObservations(bench)).toEqual([{ ...appeared, incarnation: 2 }]);
     },
   );
 
   test("reports the old and new address of a left member that rejoins elsewhere", () => {
-    const bench = held();
+    const bench = setup();
     bench.receive("10.0.0.3:7946", dead("m2", "m2"));
-    told(bench);
+    takeObservations(bench);
     const elsewhere = { ip: Uint8Array.of(10, 0, 0, 77), incarnation: 2 };
-    bench.receive("10.0.0.77:7946", aliveClaim("m2", elsewhere));
-    expect(told(bench)).toMatchObject([
+    bench.receive("10.0.0.77:7946", makeAliveMessage("m2", elsewhere));
+    expect(takeObservations(bench)).toMatchObject([
       { kind: "appeared", address: "10.0.0.77:7946", before: "left", from: "10.0.0.2:7946" },
     ]);
   });
 
   test("reports a move when an alive member changes its address", () => {
-    const bench = held();
+    const bench = setup();
     const elsewhere = { ip: Uint8Array.of(10, 0, 0, 77), incarnation: 2 };
-    bench.receive("10.0.0.77:7946", aliveClaim("m2", elsewhere));
+    bench.receive("10.0.0.77:7946", makeAliveMessage("m2", elsewhere));
     bench.run(1_000);
-    expect(told(bench)).toEqual([
+    expect(takeObservations(bench)).toEqual([
       {
         kind: "moved",
         node: "m2",
@@ -385,38 +398,40 @@ describe("membership observations", () => {
     { claim: suspect("me", "m2"), of: "suspect" },
     { claim: dead("me", "m2"), of: "dead" },
   ])("reports a refuted $of message and the resulting health change", ({ claim, of }) => {
-    const bench = held();
+    const bench = setup();
     bench.receive("10.0.0.2:7946", claim, claim);
-    expect(told(bench, true)).toEqual([
+    expect(takeObservations(bench, true)).toEqual([
       { kind: "accused", node: "me", by: "m2", of, incarnation: 1 },
       { kind: "health", node: "me", score: 1 },
     ]);
   });
 
   test('marks an accusation from a push/pull as "exchanged"', () => {
-    const bench = held();
+    const bench = setup();
     const state = memberState("me", {
       ip: Uint8Array.of(10, 0, 0, 1),
       state: "suspect",
       incarnation: 1,
     });
     bench.request({ kind: "push-pull", join: false, members: [state], userState: noBytes });
-    expect(told(bench)).toMatchObject([{ kind: "accused", by: "me", exchanged: true }]);
+    expect(takeObservations(bench)).toMatchObject([{ kind: "accused", by: "me", exchanged: true }]);
   });
 
   test("reports the local node's own leave", () => {
-    const bench = held();
+    const bench = setup();
     bench.swim.leave(0, 5_000, () => {});
-    expect(told(bench)).toMatchObject([
+    expect(takeObservations(bench)).toMatchObject([
       { kind: "gone", node: "me", state: "left", by: "me", why: "told" },
     ]);
   });
 });
 
 test("reports the health score only when it changes", () => {
-  const bench = knowing(1, SwimBench.started());
+  const bench = addPeers(1, SwimHarness.started());
   bench.run(5_500);
-  const scores = told(bench, true).flatMap((one) => (one.kind === "health" ? [one.score] : []));
+  const scores = takeObservations(bench, true).flatMap((observation) =>
+    observation.kind === "health" ? [observation.score] : [],
+  );
   expect(scores.length).toBeGreaterThan(1);
   expect(scores).toEqual(scores.map((_, index) => index + 1));
 });

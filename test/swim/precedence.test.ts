@@ -5,19 +5,19 @@ import { isValidAlive, judgeAlive } from "../../src/swim/alive-claims.js";
 import { refutingIncarnation } from "../../src/swim/local-member.js";
 import type { SwimMember } from "../../src/swim/member.js";
 import type { Alive, RemoteState } from "../../src/wire/swim-messages.js";
-import { address, aliveClaim, noBytes, stockVersions, text } from "../support/swim-host.js";
+import { address, makeAliveMessage, noBytes, stockVersions, text } from "../support/swim-host.js";
 
-const claim = aliveClaim("m5");
+const alive = makeAliveMessage("m5");
 
 /** Returns the local record of m5, at incarnation 5 and address 10.0.0.5:7946. */
-function held(state: RemoteState): SwimMember {
-  const { meta = noBytes, versions } = claim;
+function existingMember(state: RemoteState): SwimMember {
+  const { meta = noBytes, versions } = alive;
   const at = address("10.0.0.5:7946");
   return { name: "m5", address: at, meta, versions, incarnation: 5, state, changedAt: 0 };
 }
 
-const others = { local: false, leaving: false, expired: false };
-const us = { local: true, leaving: false, expired: false };
+const aboutPeer = { local: false, leaving: false, expired: false };
+const aboutSelf = { local: true, leaving: false, expired: false };
 
 describe("judgeAlive for a remote member", () => {
   test.for<{ state: RemoteState; incarnation: number; verdict: string }>([
@@ -33,9 +33,9 @@ describe("judgeAlive for a remote member", () => {
   ])(
     "alive at incarnation $incarnation for a $state member at 5 yields $verdict",
     ({ state, incarnation, verdict }) => {
-      expect(judgeAlive({ ...claim, incarnation }, { ...others, member: held(state) })).toBe(
-        verdict,
-      );
+      expect(
+        judgeAlive({ ...alive, incarnation }, { ...aboutPeer, member: existingMember(state) }),
+      ).toBe(verdict);
     },
   );
 
@@ -45,14 +45,16 @@ describe("judgeAlive for a remote member", () => {
   ])(
     "alive at incarnation $incarnation for an unknown member yields $verdict",
     ({ incarnation, verdict }) => {
-      expect(judgeAlive({ ...claim, incarnation }, { ...others, member: undefined })).toBe(verdict);
+      expect(judgeAlive({ ...alive, incarnation }, { ...aboutPeer, member: undefined })).toBe(
+        verdict,
+      );
     },
   );
 
   test("treats the IPv4-mapped form as the same address", () => {
     const ip = toMappedIp(Uint8Array.of(10, 0, 0, 5));
     const verdicts = [5, 6].map((incarnation) =>
-      judgeAlive({ ...claim, ip, incarnation }, { ...others, member: held("alive") }),
+      judgeAlive({ ...alive, ip, incarnation }, { ...aboutPeer, member: existingMember("alive") }),
     );
     expect(verdicts).toEqual(["ignore", "accept"]);
   });
@@ -66,27 +68,29 @@ describe("judgeAlive for a remote member", () => {
   ])("alive with a new address for a $state member yields $verdict", ({ state, verdict }) => {
     for (const change of moved) {
       for (const incarnation of [1, 5, 9]) {
-        const verdictOf = judgeAlive(
-          { ...claim, ...change, incarnation },
-          { ...others, member: held(state) },
+        const actual = judgeAlive(
+          { ...alive, ...change, incarnation },
+          { ...aboutPeer, member: existingMember(state) },
         );
-        expect(verdictOf).toBe(verdict);
+        expect(actual).toBe(verdict);
       }
     }
   });
 });
 
 describe("judgeAlive for an expired member", () => {
-  const knowledge = { ...others, expired: true };
+  const context = { ...aboutPeer, expired: true };
 
   test.for<RemoteState>(["dead", "left"])(
     "accepts any non-zero incarnation for an expired %s member",
     (state) => {
       for (const change of [{}, { ip: Uint8Array.of(10, 0, 0, 6) }]) {
-        const old = { ...claim, ...change, incarnation: 1 };
-        expect(judgeAlive(old, { ...knowledge, member: held(state) })).toBe("accept");
-        const none = { ...old, incarnation: 0 };
-        expect(judgeAlive(none, { ...knowledge, member: held(state) })).toBe("ignore");
+        const old = { ...alive, ...change, incarnation: 1 };
+        expect(judgeAlive(old, { ...context, member: existingMember(state) })).toBe("accept");
+        const zeroIncarnation = { ...old, incarnation: 0 };
+        expect(judgeAlive(zeroIncarnation, { ...context, member: existingMember(state) })).toBe(
+          "ignore",
+        );
       }
     },
   );
@@ -110,12 +114,14 @@ describe("judgeAlive for the local node", () => {
       verdict: "rival",
     },
   ])("alive about the local node ($why) yields $verdict", ({ change, verdict }) => {
-    expect(judgeAlive({ ...claim, ...change }, { ...us, member: held("alive") })).toBe(verdict);
+    expect(
+      judgeAlive({ ...alive, ...change }, { ...aboutSelf, member: existingMember("alive") }),
+    ).toBe(verdict);
   });
 
   test("ignores alive messages about the local node once it is leaving", () => {
-    const knowledge = { ...us, leaving: true, expired: true, member: held("left") };
-    expect(judgeAlive({ ...claim, incarnation: 9 }, knowledge)).toBe("ignore");
+    const context = { ...aboutSelf, leaving: true, expired: true, member: existingMember("left") };
+    expect(judgeAlive({ ...alive, incarnation: 9 }, context)).toBe("ignore");
   });
 });
 
@@ -138,7 +144,7 @@ test.for<{ change: Partial<Alive>; sound: boolean; why: string }>([
   { why: "more than a packet carries", change: { meta: new Uint8Array(1_300) }, sound: false },
   { why: "a name that no packet carries", change: { node: "n".repeat(2_000) }, sound: false },
 ])("isValidAlive ($why) returns $sound", ({ change, sound }) => {
-  expect(isValidAlive({ ...claim, ...change })).toBe(sound);
+  expect(isValidAlive({ ...alive, ...change })).toBe(sound);
 });
 
 describe("judgeSuspect", () => {
@@ -155,18 +161,23 @@ describe("judgeSuspect", () => {
     "suspect at incarnation $incarnation for a $state member at 5 yields $verdict",
     ({ state, incarnation, verdict }) => {
       const suspect = { kind: "suspect", node: "m5", incarnation, from: "x" } as const;
-      expect(judgeSuspect(suspect, { ...others, member: held(state) })).toBe(verdict);
+      expect(judgeSuspect(suspect, { ...aboutPeer, member: existingMember(state) })).toBe(verdict);
     },
   );
 
   test("ignores an unknown member and refutes a current suspicion of the local node", () => {
     const suspect = { kind: "suspect", node: "m5", incarnation: 5, from: "x" } as const;
-    expect(judgeSuspect(suspect, { ...others, member: undefined })).toBe("ignore");
-    expect(judgeSuspect(suspect, { ...us, member: held("alive") })).toBe("refute");
-    expect(judgeSuspect({ ...suspect, incarnation: 4 }, { ...us, member: held("alive") })).toBe(
-      "ignore",
-    );
-    expect(judgeSuspect(suspect, { ...us, leaving: true, member: held("left") })).toBe("ignore");
+    expect(judgeSuspect(suspect, { ...aboutPeer, member: undefined })).toBe("ignore");
+    expect(judgeSuspect(suspect, { ...aboutSelf, member: existingMember("alive") })).toBe("refute");
+    expect(
+      judgeSuspect(
+        { ...suspect, incarnation: 4 },
+        { ...aboutSelf, member: existingMember("alive") },
+      ),
+    ).toBe("ignore");
+    expect(
+      judgeSuspect(suspect, { ...aboutSelf, leaving: true, member: existingMember("left") }),
+    ).toBe("ignore");
   });
 });
 
@@ -182,15 +193,17 @@ describe("judgeDead", () => {
     "dead at incarnation $incarnation for a $state member at 5 yields $verdict",
     ({ state, incarnation, verdict }) => {
       const dead = { kind: "dead", node: "m5", incarnation, from: "x" } as const;
-      expect(judgeDead(dead, { ...others, member: held(state) })).toBe(verdict);
+      expect(judgeDead(dead, { ...aboutPeer, member: existingMember(state) })).toBe(verdict);
     },
   );
 
   test("refutes a dead message about the local node from any sender, unless leaving", () => {
     for (const from of ["x", "m5"]) {
       const dead = { kind: "dead", node: "m5", incarnation: 5, from } as const;
-      expect(judgeDead(dead, { ...us, member: held("alive") })).toBe("refute");
-      expect(judgeDead(dead, { ...us, leaving: true, member: held("alive") })).toBe("accept");
+      expect(judgeDead(dead, { ...aboutSelf, member: existingMember("alive") })).toBe("refute");
+      expect(
+        judgeDead(dead, { ...aboutSelf, leaving: true, member: existingMember("alive") }),
+      ).toBe("accept");
     }
   });
 

@@ -2,13 +2,13 @@ import { describe, expect, test } from "vitest";
 import { sameBytes } from "../../src/base/address.js";
 import { profiles } from "../../src/swim/config.js";
 import type { Ack, IndirectPing, Ping } from "../../src/wire/swim-messages.js";
-import { aliveClaim, type SentPacket, SwimBench } from "../support/swim-host.js";
+import { makeAliveMessage, type SentPacket, SwimHarness } from "../support/swim-host.js";
 
 /** Starts a node with peers m2, m3, ... and runs until it has sent its first ping. */
-function probing(others: number): { bench: SwimBench; ping: Ping; packet: SentPacket } {
-  const bench = SwimBench.started();
-  for (let number = 2; number < 2 + others; number += 1) {
-    bench.receive("10.0.0.2:7946", aliveClaim(`m${number}`));
+function startProbing(peerCount: number): { bench: SwimHarness; ping: Ping; packet: SentPacket } {
+  const bench = SwimHarness.started();
+  for (let number = 2; number < 2 + peerCount; number += 1) {
+    bench.receive("10.0.0.2:7946", makeAliveMessage(`m${number}`));
   }
   const packet = bench.runUntilSent("ping");
   bench.delegate.events.length = 0;
@@ -23,22 +23,22 @@ function indirectPings(packets: readonly SentPacket[]): IndirectPing[] {
 
 describe("direct ping", () => {
   test("includes the target's name and the local address in a ping", () => {
-    const { ping, packet } = probing(1);
+    const { ping, packet } = startProbing(1);
     expect(packet.to).toBe("10.0.0.2:7946");
     expect(ping).toMatchObject({ seq: 1, node: "m2", sourcePort: 7_946, sourceNode: "me" });
     expect(sameBytes(ping.sourceIp, Uint8Array.of(10, 0, 0, 1))).toBe(true);
   });
 
   test("piggybacks broadcasts after the ping and adds no checksum", () => {
-    const bench = SwimBench.started({ timing: { ...profiles.lan, gossipInterval: 1e9 } });
-    bench.receive("10.0.0.2:7946", aliveClaim("m2"));
+    const bench = SwimHarness.started({ timing: { ...profiles.lan, gossipInterval: 1e9 } });
+    bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
     const packet = bench.runUntilSent("ping");
     expect(packet.checksum).toBe(false);
     expect(packet.messages.map(({ kind }) => kind)).toEqual(["ping", "alive", "alive"]);
   });
 
   test("reports the RTT and sends no ping-req if the ping is acked in time", () => {
-    const { bench } = probing(5);
+    const { bench } = startProbing(5);
     bench.run(30);
     bench.receive("10.0.0.2:7946", ack(1, new TextEncoder().encode("coordinate")));
     expect(bench.delegate.events).toEqual([expect.stringMatching(/^rtt m\d 30 coordinate$/)]);
@@ -47,7 +47,7 @@ describe("direct ping", () => {
   });
 
   test("ignores duplicate and unexpected acks", () => {
-    const { bench } = probing(1);
+    const { bench } = startProbing(1);
     bench.receive("10.0.0.2:7946", ack(7), ack(1), ack(1));
     expect(bench.delegate.events).toEqual(["rtt m2 0 nothing"]);
   });
@@ -55,36 +55,36 @@ describe("direct ping", () => {
 
 describe("ping timeout", () => {
   test("sends ping-req with the same seq to three relays after ProbeTimeout", () => {
-    const { bench, ping } = probing(6);
+    const { bench, ping } = startProbing(6);
     bench.run(499);
     expect(indirectPings(bench.takePackets())).toEqual([]);
     bench.run(1);
     const packets = bench.takePackets();
-    const asked = indirectPings(packets);
-    expect(asked).toHaveLength(3);
+    const requests = indirectPings(packets);
+    expect(requests).toHaveLength(3);
     const target = bench.swim.members.get(ping.node);
-    for (const request of asked) {
+    for (const request of requests) {
       expect(request).toMatchObject({ seq: ping.seq, node: ping.node, nack: true });
       expect(request).toMatchObject({ targetIp: target?.address.ip, targetPort: 7_946 });
       expect(request).toMatchObject({ sourcePort: 7_946, sourceNode: "me" });
     }
-    const helpers = packets.filter((packet) => indirectPings([packet]).length > 0);
-    expect(new Set(helpers.map(({ to }) => to)).size).toBe(3);
-    expect(helpers.every(({ checksum }) => !checksum)).toBe(true);
+    const relayPackets = packets.filter((packet) => indirectPings([packet]).length > 0);
+    expect(new Set(relayPackets.map(({ to }) => to)).size).toBe(3);
+    expect(relayPackets.every(({ checksum }) => !checksum)).toBe(true);
     const number = ping.node.slice(1);
-    expect(helpers.map(({ to }) => to)).not.toContain(`10.0.0.${number}:7946`);
-    expect(helpers.map(({ to }) => to)).not.toContain("10.0.0.1:7946");
+    expect(relayPackets.map(({ to }) => to)).not.toContain(`10.0.0.${number}:7946`);
+    expect(relayPackets.map(({ to }) => to)).not.toContain("10.0.0.1:7946");
   });
 
   test("sends a TCP ping after ProbeTimeout", () => {
-    const { bench, ping } = probing(1);
+    const { bench, ping } = startProbing(1);
     bench.run(500);
     const dial = bench.takeDial();
     expect(dial).toMatchObject({ to: "10.0.0.2:7946", message: { kind: "ping", seq: ping.seq } });
   });
 
   test("suspects the target at the end of the probe interval", () => {
-    const { bench } = probing(1);
+    const { bench } = startProbing(1);
     bench.run(999);
     expect(bench.view()).toMatchObject({ m2: "alive 1" });
     bench.run(1);
@@ -92,12 +92,12 @@ describe("ping timeout", () => {
     expect(bench.host.lines).toContain("debug Failed UDP ping: m2 (timeout reached)");
     expect(bench.host.lines).toContain("info Suspect m2 has failed, no acks received");
     expect(bench.swim.counters.probesFailed).toBe(1);
-    const claims = bench.runUntilSent("ping").messages;
-    expect(claims).toContainEqual({ kind: "suspect", node: "m2", incarnation: 1, from: "me" });
+    const messages = bench.runUntilSent("ping").messages;
+    expect(messages).toContainEqual({ kind: "suspect", node: "m2", incarnation: 1, from: "me" });
   });
 
   test("succeeds without an RTT sample on an indirect ack", () => {
-    const { bench } = probing(6);
+    const { bench } = startProbing(6);
     bench.run(600);
     bench.receive("10.0.0.9:7946", ack(1));
     bench.run(300);
@@ -107,10 +107,10 @@ describe("ping timeout", () => {
   });
 
   test("succeeds with a warning if only the TCP ping is acked", () => {
-    const { bench, ping } = probing(1);
+    const { bench, ping } = startProbing(1);
     bench.run(500);
     const dial = bench.takeDial();
-    bench.answer(dial?.stream ?? 0, ack(ping.seq));
+    bench.reply(dial?.stream ?? 0, ack(ping.seq));
     bench.run(500);
     expect(bench.view()).toMatchObject({ m2: "alive 1" });
     expect(bench.host.lines).toContain(
@@ -119,26 +119,26 @@ describe("ping timeout", () => {
   });
 
   test("fails if the TCP ack has the wrong seq", () => {
-    const { bench, ping } = probing(1);
+    const { bench, ping } = startProbing(1);
     bench.run(500);
-    bench.answer(bench.takeDial()?.stream ?? 0, ack(ping.seq + 1));
+    bench.reply(bench.takeDial()?.stream ?? 0, ack(ping.seq + 1));
     bench.run(500);
     expect(bench.view()).toMatchObject({ m2: "suspect 1" });
   });
 
   test("does not suspect a target whose incarnation increased during the probe", () => {
-    const { bench } = probing(1);
+    const { bench } = startProbing(1);
     bench.run(700);
-    bench.receive("10.0.0.2:7946", aliveClaim("m2", { incarnation: 2 }));
+    bench.receive("10.0.0.2:7946", makeAliveMessage("m2", { incarnation: 2 }));
     bench.run(300);
     expect(bench.view()).toMatchObject({ m2: "alive 2" });
   });
 
   test("uses neither nacks nor TCP pings with protocol 2 members", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     const versions = Uint8Array.of(1, 2, 2, 2, 5, 5);
     for (const name of ["m2", "m3"]) {
-      bench.receive("10.0.0.2:7946", aliveClaim(name, { versions }));
+      bench.receive("10.0.0.2:7946", makeAliveMessage(name, { versions }));
     }
     bench.runUntilSent("ping");
     bench.run(500);
@@ -154,19 +154,22 @@ describe("local health", () => {
     { others: 6, nacks: 0, health: 3, why: "not even the helpers answered" },
     { others: 6, nacks: 2, health: 1, why: "one of three helpers did not answer" },
     { others: 6, nacks: 3, health: 0, why: "all helpers answered that they could not either" },
-  ])("has health score $health after a failed probe when $why", ({ others, nacks, health }) => {
-    const { bench, ping } = probing(others);
-    bench.run(900);
-    for (let count = 0; count < nacks; count += 1) {
-      bench.receive("10.0.0.9:7946", { kind: "nack", seq: ping.seq });
-    }
-    bench.run(100);
-    expect(bench.swim.counters.probesFailed).toBe(1);
-    expect(bench.swim.healthScore).toBe(health);
-  });
+  ])(
+    "has health score $health after a failed probe when $why",
+    ({ others: peerCount, nacks, health }) => {
+      const { bench, ping } = startProbing(peerCount);
+      bench.run(900);
+      for (let count = 0; count < nacks; count += 1) {
+        bench.receive("10.0.0.9:7946", { kind: "nack", seq: ping.seq });
+      }
+      bench.run(100);
+      expect(bench.swim.counters.probesFailed).toBe(1);
+      expect(bench.swim.healthScore).toBe(health);
+    },
+  );
 
   test("scales ProbeInterval but not ProbeTimeout, and improves by one on an ack", () => {
-    const { bench } = probing(6);
+    const { bench } = startProbing(6);
     bench.run(1_000);
     expect(bench.swim.healthScore).toBe(3);
     const { seq, node } = bench.runUntilSent("ping").messages[0] as Ping;
@@ -180,7 +183,7 @@ describe("local health", () => {
   });
 
   test("skips ticks during an extended probe and starts the next as soon as it ends", () => {
-    const { bench } = probing(6);
+    const { bench } = startProbing(6);
     bench.run(1_000);
     expect(bench.swim.counters.probes).toBe(2);
     bench.run(3_999);
@@ -191,8 +194,8 @@ describe("local health", () => {
 });
 
 test("sends a suspect only the ping and the suspect message, with a checksum", () => {
-  const bench = SwimBench.started();
-  bench.receive("10.0.0.3:7946", aliveClaim("m2"), {
+  const bench = SwimHarness.started();
+  bench.receive("10.0.0.3:7946", makeAliveMessage("m2"), {
     kind: "suspect",
     node: "m2",
     incarnation: 1,
@@ -208,15 +211,15 @@ test("sends a suspect only the ping and the suspect message, with a checksum", (
 });
 
 test("omits the checksum for a suspect that does not support it", () => {
-  const bench = SwimBench.started();
+  const bench = SwimHarness.started();
   const versions = Uint8Array.of(1, 4, 2, 2, 5, 5);
   const suspect = { kind: "suspect", node: "m2", incarnation: 1, from: "m3" } as const;
-  bench.receive("10.0.0.3:7946", aliveClaim("m2", { versions }), suspect);
+  bench.receive("10.0.0.3:7946", makeAliveMessage("m2", { versions }), suspect);
   expect(bench.runUntilSent("ping").checksum).toBe(false);
 });
 
 test("sends no probes when there are no peers", () => {
-  const bench = SwimBench.started();
+  const bench = SwimHarness.started();
   bench.run(10_000);
   expect(bench.swim.counters).toMatchObject({ probes: 0, packetsSent: 0 });
 });
@@ -224,8 +227,8 @@ test("sends no probes when there are no peers", () => {
 test.for(Object.entries(profiles))(
   "uses the probe interval and timeout of the %s profile",
   ([, timing]) => {
-    const bench = SwimBench.started({ timing });
-    bench.receive("10.0.0.2:7946", aliveClaim("m2"));
+    const bench = SwimHarness.started({ timing });
+    bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
     bench.runUntilSent("ping");
     expect(bench.now).toBeLessThan(timing.probeInterval);
     bench.run(timing.probeTimeout - 1);

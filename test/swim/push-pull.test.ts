@@ -5,10 +5,10 @@ import { DecodeError } from "../../src/wire/errors.js";
 import type { PushNodeState, PushPullMessage } from "../../src/wire/swim-messages.js";
 import {
   address,
-  aliveClaim,
+  makeAliveMessage,
   memberState,
   noBytes,
-  SwimBench,
+  SwimHarness,
   stockVersions,
   text,
 } from "../support/swim-host.js";
@@ -20,17 +20,17 @@ function pushPull(
   return { kind: "push-pull", join: false, members, userState: noBytes, ...changes };
 }
 
-function namesOf(message: unknown): string[] {
+function memberNames(message: unknown): string[] {
   return (message as PushPullMessage).members.map(({ node }) => node).sort();
 }
 
 describe("responding to a push/pull", () => {
   test("replies with its state from before the merge and echoes the Join flag", () => {
     for (const join of [true, false]) {
-      const bench = SwimBench.started();
-      bench.receive("10.0.0.2:7946", aliveClaim("m2"));
+      const bench = SwimHarness.started();
+      bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
       const { reply, closed } = bench.request(pushPull([memberState("m3")], { join }));
-      expect(namesOf(reply)).toEqual(["m2", "me"]);
+      expect(memberNames(reply)).toEqual(["m2", "me"]);
       expect(reply).toMatchObject({ kind: "push-pull", join });
       expect(closed).toBe(true);
       expect(bench.view()).toMatchObject({ m3: "alive 1" });
@@ -38,8 +38,8 @@ describe("responding to a push/pull", () => {
   });
 
   test("includes itself and suspect, dead and left members, each with six version bytes", () => {
-    const bench = SwimBench.started();
-    bench.receive("10.0.0.2:7946", ...["m2", "m3", "m4"].map((name) => aliveClaim(name)));
+    const bench = SwimHarness.started();
+    bench.receive("10.0.0.2:7946", ...["m2", "m3", "m4"].map((name) => makeAliveMessage(name)));
     bench.receive("10.0.0.2:7946", { kind: "suspect", node: "m2", incarnation: 1, from: "x" });
     bench.receive("10.0.0.2:7946", { kind: "dead", node: "m3", incarnation: 1, from: "x" });
     bench.receive("10.0.0.2:7946", { kind: "dead", node: "m4", incarnation: 1, from: "m4" });
@@ -50,7 +50,7 @@ describe("responding to a push/pull", () => {
   });
 
   test("sends the delegate's state and passes the peer's state to the delegate", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     bench.delegate.state = text("ours");
     const { reply } = bench.request(pushPull([], { join: true, userState: text("theirs") }));
     expect(reply).toMatchObject({ userState: text("ours") });
@@ -60,12 +60,12 @@ describe("responding to a push/pull", () => {
   });
 
   test("merges nothing if any member has an incompatible protocol version", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     const old = memberState("m3", { state: "left", versions: noBytes });
     const { reply } = bench.request(
       pushPull([memberState("m2"), old], { userState: text("state") }),
     );
-    expect(namesOf(reply)).toEqual(["me"]);
+    expect(memberNames(reply)).toEqual(["me"]);
     expect(bench.view()).toEqual({ me: "alive 1" });
     expect(bench.delegate.merges).toEqual([]);
     expect(bench.host.lines).toContain(
@@ -74,8 +74,8 @@ describe("responding to a push/pull", () => {
   });
 
   test("merges the members even if the delegate cannot decode the user state", () => {
-    const bench = SwimBench.started();
-    bench.delegate.fault = new DecodeError("malformed", "not a state");
+    const bench = SwimHarness.started();
+    bench.delegate.errorToThrow = new DecodeError("malformed", "not a state");
     bench.request(pushPull([memberState("m2")], { userState: text("junk") }));
     expect(bench.view()).toMatchObject({ m2: "alive 1" });
     expect(bench.swim.counters.faults.malformed).toBe(1);
@@ -89,14 +89,14 @@ describe("merging remote state", () => {
     { state: "dead", becomes: "suspect 2" },
     { state: "left", becomes: "left 2" },
   ])("merges remote state $state as $becomes", ({ state, becomes }) => {
-    const bench = SwimBench.started();
-    bench.receive("10.0.0.2:7946", aliveClaim("m2"));
+    const bench = SwimHarness.started();
+    bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
     bench.request(pushPull([memberState("m2", { state, incarnation: 2 })]));
     expect(bench.view()).toMatchObject({ m2: becomes });
   });
 
   test("adds an unknown member only if it is alive", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     const states = (["alive", "suspect", "dead", "left"] as const).map((state, index) =>
       memberState(`m${index + 2}`, { state }),
     );
@@ -106,7 +106,7 @@ describe("merging remote state", () => {
 
   test("refutes a suspect, dead or left entry for the local node", () => {
     for (const state of ["suspect", "dead", "left"] as const) {
-      const bench = SwimBench.started();
+      const bench = SwimHarness.started();
       const ip = Uint8Array.of(10, 0, 0, 1);
       bench.request(pushPull([memberState("me", { state, incarnation: 7, ip })]));
       expect(bench.view()).toEqual({ me: "alive 8" });
@@ -115,8 +115,8 @@ describe("merging remote state", () => {
 });
 
 describe("join", () => {
-  function joining(targets: string[]): { bench: SwimBench; results: JoinResult[] } {
-    const bench = SwimBench.started();
+  function startJoin(targets: string[]): { bench: SwimHarness; results: JoinResult[] } {
+    const bench = SwimHarness.started();
     const results: JoinResult[] = [];
     bench.swim.join(
       0,
@@ -127,12 +127,12 @@ describe("join", () => {
   }
 
   test("sends the local state with the Join flag and merges the response", () => {
-    const { bench, results } = joining(["10.0.0.2:7946"]);
+    const { bench, results } = startJoin(["10.0.0.2:7946"]);
     const dial = bench.takeDial();
     expect(dial).toMatchObject({ to: "10.0.0.2:7946", message: { kind: "push-pull", join: true } });
-    expect(namesOf(dial?.message)).toEqual(["me"]);
+    expect(memberNames(dial?.message)).toEqual(["me"]);
     expect(bench.host.lines).toContain("debug Initiating push/pull sync with: 10.0.0.2:7946");
-    bench.answer(
+    bench.reply(
       dial?.stream ?? 0,
       pushPull([memberState("m2"), memberState("m3")], { join: true, userState: text("state") }),
     );
@@ -143,14 +143,14 @@ describe("join", () => {
   });
 
   test("contacts all targets in sequence and reports each failure with its reason", () => {
-    const { bench, results } = joining(["10.0.0.2:1", "10.0.0.3:1", "10.0.0.4:1", "10.0.0.5:1"]);
+    const { bench, results } = startJoin(["10.0.0.2:1", "10.0.0.3:1", "10.0.0.4:1", "10.0.0.5:1"]);
     const first = bench.takeDial();
     expect(bench.takeDial()).toBeUndefined();
     bench.swim.streams.handleClose(0, first?.stream ?? 0, "connection refused");
     const second = bench.takeDial();
-    bench.answer(second?.stream ?? 0, pushPull([memberState("m3")]));
+    bench.reply(second?.stream ?? 0, pushPull([memberState("m3")]));
     const third = bench.takeDial();
-    bench.answer(third?.stream ?? 0, { kind: "error", error: "go away" });
+    bench.reply(third?.stream ?? 0, { kind: "error", error: "go away" });
     const fourth = bench.takeDial();
     expect(results).toEqual([]);
     bench.swim.streams.handleClose(0, fourth?.stream ?? 0, undefined);
@@ -163,7 +163,7 @@ describe("join", () => {
   });
 
   test("times out after TCPTimeout and ignores a late response", () => {
-    const { bench, results } = joining(["10.0.0.2:7946"]);
+    const { bench, results } = startJoin(["10.0.0.2:7946"]);
     const dial = bench.takeDial();
     bench.run(9_999);
     expect(results).toEqual([]);
@@ -171,15 +171,15 @@ describe("join", () => {
     const failures = [{ address: address("10.0.0.2:7946"), reason: "i/o timeout" }];
     expect(results).toEqual([{ contacted: 0, failures }]);
     expect(bench.takeOutputs()).toContainEqual({ kind: "close", stream: dial?.stream });
-    bench.answer(dial?.stream ?? 0, pushPull([memberState("m2")]));
+    bench.reply(dial?.stream ?? 0, pushPull([memberState("m2")]));
     expect(bench.view()).toEqual({ me: "alive 1" });
   });
 
   test("fails on incompatible versions or an invalid response", () => {
-    const { bench, results } = joining(["10.0.0.2:7946", "10.0.0.3:7946", "10.0.0.4:7946"]);
+    const { bench, results } = startJoin(["10.0.0.2:7946", "10.0.0.3:7946", "10.0.0.4:7946"]);
     const versions = Uint8Array.of(1, 5, 9, 2, 5, 5);
-    bench.answer(bench.takeDial()?.stream ?? 0, pushPull([memberState("m2", { versions })]));
-    bench.answer(bench.takeDial()?.stream ?? 0, { kind: "ack", seq: 1, payload: undefined });
+    bench.reply(bench.takeDial()?.stream ?? 0, pushPull([memberState("m2", { versions })]));
+    bench.reply(bench.takeDial()?.stream ?? 0, { kind: "ack", seq: 1, payload: undefined });
     bench.swim.receiveStream(0, bench.takeDial()?.stream ?? 0, Uint8Array.of(99));
     expect(results[0]?.contacted).toBe(0);
     expect(results[0]?.failures.map(({ reason }) => reason)).toEqual([
@@ -190,25 +190,25 @@ describe("join", () => {
   });
 
   test("succeeds even if the delegate cannot decode the user state", () => {
-    const { bench, results } = joining(["10.0.0.2:7946"]);
-    bench.delegate.fault = new DecodeError("malformed", "not a state");
-    bench.answer(bench.takeDial()?.stream ?? 0, pushPull([], { userState: text("junk") }));
+    const { bench, results } = startJoin(["10.0.0.2:7946"]);
+    bench.delegate.errorToThrow = new DecodeError("malformed", "not a state");
+    bench.reply(bench.takeDial()?.stream ?? 0, pushPull([], { userState: text("junk") }));
     expect(results).toEqual([{ contacted: 1, failures: [] }]);
   });
 
   test("completes immediately with no targets", () => {
-    expect(joining([]).results).toEqual([{ contacted: 0, failures: [] }]);
+    expect(startJoin([]).results).toEqual([{ contacted: 0, failures: [] }]);
   });
 });
 
 describe("periodic push/pull", () => {
   const timing = { ...profiles.lan, probeInterval: 1e9, gossipInterval: 1e9 };
   /** Disables join storm sync, so that joins trigger no extra push/pull. */
-  const thoroughness = { ...allGossipExtensions, joinStormSync: false };
+  const gossipExtensions = { ...allGossipExtensions, joinStormSync: false };
 
   test("runs a push/pull with an alive member each interval, without the Join flag", () => {
-    const bench = SwimBench.started({ timing, gossipExtensions: thoroughness });
-    bench.receive("10.0.0.2:7946", ...["m2", "m3", "m4"].map((name) => aliveClaim(name)));
+    const bench = SwimHarness.started({ timing, gossipExtensions });
+    bench.receive("10.0.0.2:7946", ...["m2", "m3", "m4"].map((name) => makeAliveMessage(name)));
     bench.receive("10.0.0.2:7946", { kind: "dead", node: "m3", incarnation: 1, from: "m3" });
     bench.receive("10.0.0.2:7946", { kind: "suspect", node: "m4", incarnation: 1, from: "m2" });
     bench.receive("10.0.0.2:7946", { kind: "dead", node: "m4", incarnation: 1, from: "m2" });
@@ -230,9 +230,9 @@ describe("periodic push/pull", () => {
     { members: 33, wait: 60_000 },
     { members: 65, wait: 90_000 },
   ])("runs a push/pull every $wait ms in a cluster of $members", ({ members, wait }) => {
-    const bench = SwimBench.started({ timing, gossipExtensions: thoroughness });
+    const bench = SwimHarness.started({ timing, gossipExtensions });
     for (let number = 2; number <= members; number += 1) {
-      bench.receive("10.0.0.2:7946", aliveClaim(`m${number}`));
+      bench.receive("10.0.0.2:7946", makeAliveMessage(`m${number}`));
     }
     bench.run(30_000);
     expect(bench.swim.counters.pushPulls).toBe(1);
@@ -241,13 +241,13 @@ describe("periodic push/pull", () => {
   });
 
   test("runs no push/pull when there are no peers", () => {
-    const bench = SwimBench.started({ timing, gossipExtensions: thoroughness });
+    const bench = SwimHarness.started({ timing, gossipExtensions });
     bench.run(100_000);
     expect(bench.takeOutputs()).toEqual([]);
   });
 });
 
 test("advertises the protocol versions of a default Serf agent", () => {
-  const { members } = SwimBench.started().request(pushPull([])).reply as PushPullMessage;
+  const { members } = SwimHarness.started().request(pushPull([])).reply as PushPullMessage;
   expect(members.map(({ versions }) => versions)).toEqual([stockVersions]);
 });

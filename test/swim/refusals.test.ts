@@ -3,10 +3,10 @@ import { formatAddress } from "../../src/base/address.js";
 import { noGossipExtensions } from "../../src/swim/config.js";
 import type { StreamId } from "../../src/swim/host.js";
 import type { Ping, Suspect } from "../../src/wire/swim-messages.js";
-import { aliveClaim, type SentPacket, SwimBench } from "../support/swim-host.js";
+import { makeAliveMessage, type SentPacket, SwimHarness } from "../support/swim-host.js";
 
 /** How the simulated peers behave. */
-interface World {
+interface PeerBehaviour {
   /** Members whose hosts refuse connections. Connections to all others hang. */
   readonly refusing: ReadonlySet<string>;
   /** Members that ack pings. */
@@ -14,25 +14,25 @@ interface World {
 }
 
 /** A node with peers m2, m3, ... that records every packet and connection it sends. */
-class Watched {
+class RecordingNode {
   /**
    * Eager gossip is disabled, so anything that is sent immediately comes from refusal detection.
    */
-  readonly bench = SwimBench.started({
+  readonly bench = SwimHarness.started({
     refusals: true,
     gossipExtensions: noGossipExtensions,
   });
   readonly packets: (SentPacket & { readonly at: number })[] = [];
   readonly dials: { readonly at: number; readonly to: string }[] = [];
 
-  constructor(others: number) {
-    for (let number = 2; number < 2 + others; number += 1) {
-      this.bench.receive(addressOf(`m${number}`), aliveClaim(`m${number}`));
+  constructor(peerCount: number) {
+    for (let number = 2; number < 2 + peerCount; number += 1) {
+      this.bench.receive(addressOf(`m${number}`), makeAliveMessage(`m${number}`));
     }
   }
 
   /** Advances one millisecond at a time. Peers respond with no delay. */
-  run(time: number, { answering = new Set(), refusing }: World): void {
+  run(time: number, { answering = new Set(), refusing }: PeerBehaviour): void {
     const { bench } = this;
     for (let passed = 0; passed < time; passed += 1) {
       bench.run(1);
@@ -65,9 +65,9 @@ class Watched {
       .map(({ to }) => to);
   }
 
-  accuse(name: string, by: string, through = by): void {
-    const claim = { kind: "suspect", node: name, incarnation: 1, from: by } as const;
-    this.bench.receive(addressOf(through), claim);
+  accuse(name: string, accuser: string, sender = accuser): void {
+    const message = { kind: "suspect", node: name, incarnation: 1, from: accuser } as const;
+    this.bench.receive(addressOf(sender), message);
   }
 
   state(name: string): string {
@@ -103,108 +103,110 @@ function addressOf(name: string): string {
   return `10.0.0.${name.slice(1)}:7946`;
 }
 
-const names = (from: number, to: number): string[] =>
+const memberRange = (from: number, to: number): string[] =>
   Array.from({ length: to - from + 1 }, (_, index) => `m${from + index}`);
 
 describe("refusals during a probe", () => {
   /** Starts a node with nine peers that has just pinged m2, which does not ack. */
-  function probing(): Watched {
-    const watched = new Watched(9);
-    watched.runUntilPinged("m2", names(3, 10));
-    return watched;
+  function startProbing(): RecordingNode {
+    const node = new RecordingNode(9);
+    node.runUntilPinged("m2", memberRange(3, 10));
+    return node;
   }
 
-  const others = new Set(names(3, 10));
+  const others = new Set(memberRange(3, 10));
 
   test("suspects the target at ProbeTimeout after two refusals and notifies five peers", () => {
-    const watched = probing();
-    const world = { refusing: new Set(["m2"]), answering: others };
-    watched.run(499, world);
-    expect(watched.state("m2")).toBe("alive 1");
-    expect(watched.dials.filter(({ to }) => to === addressOf("m2"))).toHaveLength(1);
-    watched.run(1, world);
-    expect(watched.state("m2")).toBe("suspect 1");
-    watched.run(1, world);
-    expect(new Set(watched.accusations("m2")).size).toBe(5);
-    expect(watched.bench.host.lines).toContain("info Suspect m2 has failed, connection refused");
+    const node = startProbing();
+    const peers = { refusing: new Set(["m2"]), answering: others };
+    node.run(499, peers);
+    expect(node.state("m2")).toBe("alive 1");
+    expect(node.dials.filter(({ to }) => to === addressOf("m2"))).toHaveLength(1);
+    node.run(1, peers);
+    expect(node.state("m2")).toBe("suspect 1");
+    node.run(1, peers);
+    expect(new Set(node.accusations("m2")).size).toBe(5);
+    expect(node.bench.host.lines).toContain("info Suspect m2 has failed, connection refused");
   });
 
   test("waits for the probe deadline if only the first connection is refused", () => {
-    const watched = probing();
-    watched.run(400, { refusing: new Set(["m2"]), answering: others });
-    watched.run(599, { refusing: new Set(), answering: others });
-    expect(watched.state("m2")).toBe("alive 1");
-    watched.run(1, { refusing: new Set(), answering: others });
-    expect(watched.state("m2")).toBe("suspect 1");
-    expect(watched.accusations("m2")).toEqual([]);
+    const node = startProbing();
+    node.run(400, { refusing: new Set(["m2"]), answering: others });
+    node.run(599, { refusing: new Set(), answering: others });
+    expect(node.state("m2")).toBe("alive 1");
+    node.run(1, { refusing: new Set(), answering: others });
+    expect(node.state("m2")).toBe("suspect 1");
+    expect(node.accusations("m2")).toEqual([]);
   });
 
   test("ignores future refusals from a member that refuses TCP but acks pings", () => {
-    const watched = probing();
-    watched.run(300, { refusing: new Set(["m2"]), answering: others });
-    const all = { refusing: new Set(["m2"]), answering: new Set(names(2, 10)) };
-    watched.run(200, all);
-    expect(watched.state("m2")).toBe("alive 1");
-    watched.run(500, all);
-    const pings = watched.pings("m2").length;
-    while (watched.pings("m2").length === pings) watched.run(1, { ...all, answering: others });
-    watched.run(900, { ...all, answering: others });
-    expect(watched.state("m2")).toBe("alive 1");
-    watched.run(101, { ...all, answering: others });
-    expect(watched.state("m2")).toBe("suspect 1");
-    expect(watched.accusations("m2")).toEqual([]);
+    const node = startProbing();
+    node.run(300, { refusing: new Set(["m2"]), answering: others });
+    const all = { refusing: new Set(["m2"]), answering: new Set(memberRange(2, 10)) };
+    node.run(200, all);
+    expect(node.state("m2")).toBe("alive 1");
+    node.run(500, all);
+    const pings = node.pings("m2").length;
+    while (node.pings("m2").length === pings) node.run(1, { ...all, answering: others });
+    node.run(900, { ...all, answering: others });
+    expect(node.state("m2")).toBe("alive 1");
+    node.run(101, { ...all, answering: others });
+    expect(node.state("m2")).toBe("suspect 1");
+    expect(node.accusations("m2")).toEqual([]);
   });
 
   test("keeps the normal suspicion timeout if no other member confirms", () => {
-    const watched = probing();
-    watched.run(15_000, { refusing: new Set(["m2"]), answering: others });
-    expect(watched.state("m2")).toBe("suspect 1");
+    const node = startProbing();
+    node.run(15_000, { refusing: new Set(["m2"]), answering: others });
+    expect(node.state("m2")).toBe("suspect 1");
   });
 
   test("declares the suspect dead after two confirmations and a fresh refusal", () => {
-    const watched = probing();
-    const world = { refusing: new Set(["m2"]), answering: others };
-    watched.run(600, world);
-    watched.accuse("m2", "m3");
-    watched.run(400, world);
-    expect(watched.state("m2")).toBe("suspect 1");
-    watched.accuse("m2", "m4");
-    expect(watched.state("m2")).toBe("suspect 1");
-    watched.run(250, world);
-    expect(watched.state("m2")).toBe("dead 1");
-    expect(watched.bench.swim.counters.suspicionsShortened).toBe(1);
-    watched.run(1, world);
-    const told = watched.packets.filter(({ messages: [first] }) => first?.kind === "dead");
-    expect(told.map(({ to }) => to)).toEqual(expect.arrayContaining(names(3, 10).map(addressOf)));
-    expect(watched.bench.host.lines).toContain(
+    const node = startProbing();
+    const peers = { refusing: new Set(["m2"]), answering: others };
+    node.run(600, peers);
+    node.accuse("m2", "m3");
+    node.run(400, peers);
+    expect(node.state("m2")).toBe("suspect 1");
+    node.accuse("m2", "m4");
+    expect(node.state("m2")).toBe("suspect 1");
+    node.run(250, peers);
+    expect(node.state("m2")).toBe("dead 1");
+    expect(node.bench.swim.counters.suspicionsShortened).toBe(1);
+    node.run(1, peers);
+    const deadPackets = node.packets.filter(({ messages: [first] }) => first?.kind === "dead");
+    expect(deadPackets.map(({ to }) => to)).toEqual(
+      expect.arrayContaining(memberRange(3, 10).map(addressOf)),
+    );
+    expect(node.bench.host.lines).toContain(
       "info Marking m2 as failed, connection refused (2 peer confirmations)",
     );
   });
 
   test("does not declare the suspect dead if it responds again before the verdict", () => {
-    const watched = probing();
-    watched.run(1_000, { refusing: new Set(["m2"]), answering: others });
-    watched.accuse("m2", "m3");
-    watched.accuse("m2", "m4");
-    watched.run(3_000, { refusing: new Set(), answering: new Set(names(2, 10)) });
-    expect(watched.state("m2")).toBe("suspect 1");
-    expect(watched.bench.swim.counters.suspicionsShortened).toBe(0);
+    const node = startProbing();
+    node.run(1_000, { refusing: new Set(["m2"]), answering: others });
+    node.accuse("m2", "m3");
+    node.accuse("m2", "m4");
+    node.run(3_000, { refusing: new Set(), answering: new Set(memberRange(2, 10)) });
+    expect(node.state("m2")).toBe("suspect 1");
+    expect(node.bench.swim.counters.suspicionsShortened).toBe(0);
   });
 
   test("does not declare the suspect dead if it refutes first", () => {
-    const watched = probing();
-    const world = { refusing: new Set(["m2"]), answering: others };
-    watched.run(600, world);
-    watched.bench.receive(addressOf("m2"), aliveClaim("m2", { incarnation: 2 }));
-    watched.accuse("m2", "m3");
-    watched.accuse("m2", "m4");
-    watched.run(300, world);
-    expect(watched.state("m2")).toBe("alive 2");
+    const node = startProbing();
+    const peers = { refusing: new Set(["m2"]), answering: others };
+    node.run(600, peers);
+    node.bench.receive(addressOf("m2"), makeAliveMessage("m2", { incarnation: 2 }));
+    node.accuse("m2", "m3");
+    node.accuse("m2", "m4");
+    node.run(300, peers);
+    expect(node.state("m2")).toBe("alive 2");
   });
 
   test("neither connects early nor acts on refusals when refusal detection is disabled", () => {
-    const bench = SwimBench.started({ refusals: false });
-    bench.receive(addressOf("m2"), aliveClaim("m2"));
+    const bench = SwimHarness.started({ refusals: false });
+    bench.receive(addressOf("m2"), makeAliveMessage("m2"));
     bench.runUntilSent("ping");
     bench.run(499);
     expect(bench.takeDial()).toBeUndefined();
@@ -224,80 +226,81 @@ test.for([
   "probes longer in a two-node cluster and waits for a confirmation in a three-node one (peers: $others)",
   (row) => {
     const { others, time } = row;
-    const watched = new Watched(others);
-    const answering = new Set(names(3, 1 + others));
-    watched.runUntilPinged("m2", [...answering]);
-    const world = { refusing: new Set(["m2"]), answering };
-    watched.run(time === undefined ? 3_900 : time - 200, world);
-    expect(watched.state("m2")).toBe("suspect 1");
-    if (time === undefined) watched.accuse("m2", "m3");
-    watched.run(200, world);
-    expect(watched.state("m2")).toBe("dead 1");
-    expect(watched.bench.swim.counters.suspicionsShortened).toBe(1);
+    const node = new RecordingNode(others);
+    const answering = new Set(memberRange(3, 1 + others));
+    node.runUntilPinged("m2", [...answering]);
+    const peers = { refusing: new Set(["m2"]), answering };
+    node.run(time === undefined ? 3_900 : time - 200, peers);
+    expect(node.state("m2")).toBe("suspect 1");
+    if (time === undefined) node.accuse("m2", "m3");
+    node.run(200, peers);
+    expect(node.state("m2")).toBe("dead 1");
+    expect(node.bench.swim.counters.suspicionsShortened).toBe(1);
   },
 );
 
 describe("receiving a suspect message", () => {
-  const calm = new Set(names(3, 10));
+  const healthy = new Set(memberRange(3, 10));
 
   test("checks the suspect and confirms when notified directly by the accuser", () => {
-    const watched = new Watched(9);
-    watched.accuse("m2", "m3");
-    watched.run(300, { refusing: new Set(["m2"]), answering: calm });
-    const warning = watched.packets.find(({ to }) => to === addressOf("m2"));
-    expect(warning?.messages).toEqual([
+    const node = new RecordingNode(9);
+    node.accuse("m2", "m3");
+    node.run(300, { refusing: new Set(["m2"]), answering: healthy });
+    const notice = node.packets.find(({ to }) => to === addressOf("m2"));
+    expect(notice?.messages).toEqual([
       expect.objectContaining({ kind: "ping", node: "m2" }),
       { kind: "suspect", node: "m2", incarnation: 1, from: "me" },
     ]);
-    expect(watched.accusations("m2")).toContain(addressOf("m3"));
-    expect(watched.accusations("m2").length).toBeLessThanOrEqual(3);
+    expect(node.accusations("m2")).toContain(addressOf("m3"));
+    expect(node.accusations("m2").length).toBeLessThanOrEqual(3);
   });
 
   test.for([
-    { what: "is silent", world: { refusing: new Set<string>(), answering: calm } },
+    { what: "is silent", world: { refusing: new Set<string>(), answering: healthy } },
     {
       what: "refuses and answers pings",
-      world: { refusing: new Set(["m2"]), answering: new Set(names(2, 10)) },
+      world: { refusing: new Set(["m2"]), answering: new Set(memberRange(2, 10)) },
     },
-  ])("does not confirm a suspect that $what", ({ world }) => {
-    const watched = new Watched(9);
-    watched.accuse("m2", "m3");
-    watched.run(400, world);
-    expect(watched.dials.filter(({ to }) => to === addressOf("m2"))).toHaveLength(1);
-    expect(watched.accusations("m2")).toEqual([]);
+  ])("does not confirm a suspect that $what", ({ world: peers }) => {
+    const node = new RecordingNode(9);
+    node.accuse("m2", "m3");
+    node.run(400, peers);
+    expect(node.dials.filter(({ to }) => to === addressOf("m2"))).toHaveLength(1);
+    expect(node.accusations("m2")).toEqual([]);
   });
 
   test("checks a gossiped suspicion on only a small random sample of nodes", () => {
-    let looked = 0;
-    for (let turn = 0; turn < 60; turn += 1) {
-      const bench = SwimBench.started({ refusals: true }, turn + 1);
-      for (const name of names(2, 101)) bench.receive("10.0.0.3:7946", aliveClaim(name));
-      const claim = { kind: "suspect", node: "m2", incarnation: 1, from: "m3" } as const;
-      for (const through of ["m4", "m5", "m6"]) bench.receive(addressOf(through), claim);
+    let checked = 0;
+    for (let trial = 0; trial < 60; trial += 1) {
+      const bench = SwimHarness.started({ refusals: true }, trial + 1);
+      for (const name of memberRange(2, 101))
+        bench.receive("10.0.0.3:7946", makeAliveMessage(name));
+      const message = { kind: "suspect", node: "m2", incarnation: 1, from: "m3" } as const;
+      for (const sender of ["m4", "m5", "m6"]) bench.receive(addressOf(sender), message);
       bench.takeOutputs();
       bench.run(249);
       const dialled = bench.takeOutputs().some((output) => output.kind === "dial");
-      if (dialled) looked += 1;
+      if (dialled) checked += 1;
     }
-    expect(looked).toBeGreaterThan(0);
-    expect(looked).toBeLessThan(12);
+    expect(checked).toBeGreaterThan(0);
+    expect(checked).toBeLessThan(12);
   });
 
   test("checks a suspect only once for repeated suspect messages", () => {
-    const watched = new Watched(9);
-    for (const by of ["m3", "m4", "m5", "m3"]) watched.accuse("m2", by);
-    watched.run(2_000, { refusing: new Set(), answering: calm });
-    const looks = watched.dials.filter(({ to }) => to === addressOf("m2"));
+    const node = new RecordingNode(9);
+    for (const accuser of ["m3", "m4", "m5", "m3"]) node.accuse("m2", accuser);
+    node.run(2_000, { refusing: new Set(), answering: healthy });
+    const connections = node.dials.filter(({ to }) => to === addressOf("m2"));
     // The regular prober also connects to it occasionally.
-    expect(looks.length - watched.pings("m2").length / 2).toBeLessThanOrEqual(1);
+    expect(connections.length - node.pings("m2").length / 2).toBeLessThanOrEqual(1);
   });
 
   test("checks at most 16 suspects concurrently", () => {
-    const watched = new Watched(100);
-    for (const name of names(12, 101)) watched.accuse(name, "m2");
-    watched.run(125, { refusing: new Set(), answering: new Set() });
+    const node = new RecordingNode(100);
+    for (const name of memberRange(12, 101)) node.accuse(name, "m2");
+    node.run(125, { refusing: new Set(), answering: new Set() });
     const pinged = new Set(
-      watched.packets
+      node.packets
         .filter(({ messages: [, second] }) => second?.kind === "suspect")
         .map(({ to }) => to),
     );

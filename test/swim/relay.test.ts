@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import type { IndirectPing, PacketMessage, Ping } from "../../src/wire/swim-messages.js";
-import { noBytes, type SentPacket, SwimBench, text } from "../support/swim-host.js";
+import { noBytes, type SentPacket, SwimHarness, text } from "../support/swim-host.js";
 
 const request: IndirectPing = {
   kind: "indirect-ping",
@@ -28,15 +28,15 @@ const anonymous = { sourceIp: noBytes, sourcePort: 0, sourceNode: "" };
 /**
  * Returns the destination and first message of each sent packet, ignoring piggybacked broadcasts.
  */
-function sent(bench: SwimBench): { to: string; message: PacketMessage | undefined }[] {
+function takeSent(bench: SwimHarness): { to: string; message: PacketMessage | undefined }[] {
   return bench.takePackets().map(({ to, messages }: SentPacket) => ({ to, message: messages[0] }));
 }
 
 describe("relaying a ping-req", () => {
   test("pings the target with the relay's own seq and source address", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     bench.receive("10.0.0.3:9999", request);
-    expect(sent(bench)).toEqual([
+    expect(takeSent(bench)).toEqual([
       {
         to: "10.0.0.5:7950",
         message: {
@@ -52,52 +52,55 @@ describe("relaying a ping-req", () => {
   });
 
   test("forwards the ack with the requester's seq and no payload", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     bench.receive("10.0.0.3:9999", request);
     bench.takePackets();
     bench.run(300);
     bench.receive("10.0.0.5:7950", { kind: "ack", seq: 1, payload: text("coordinate") });
     const ack = { kind: "ack", seq: 77, payload: undefined };
-    expect(sent(bench)).toEqual([{ to: "10.0.0.3:7948", message: ack }]);
+    expect(takeSent(bench)).toEqual([{ to: "10.0.0.3:7948", message: ack }]);
     bench.run(300);
-    expect(sent(bench)).toEqual([]);
+    expect(takeSent(bench)).toEqual([]);
   });
 
   test("sends a nack after ProbeTimeout and ignores a later ack", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     bench.receive("10.0.0.3:9999", request);
     bench.takePackets();
     bench.run(499);
-    expect(sent(bench)).toEqual([]);
+    expect(takeSent(bench)).toEqual([]);
     bench.run(1);
-    expect(sent(bench)).toEqual([{ to: "10.0.0.3:7948", message: { kind: "nack", seq: 77 } }]);
+    expect(takeSent(bench)).toEqual([{ to: "10.0.0.3:7948", message: { kind: "nack", seq: 77 } }]);
     bench.receive("10.0.0.5:7950", { kind: "ack", seq: 1, payload: undefined });
-    expect(sent(bench)).toEqual([]);
+    expect(takeSent(bench)).toEqual([]);
   });
 
   test("sends no nack if the requester did not ask for one", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     bench.receive("10.0.0.3:9999", { ...request, nack: false });
     bench.takePackets();
     bench.run(1_000);
-    expect(sent(bench)).toEqual([]);
+    expect(takeSent(bench)).toEqual([]);
   });
 
   test("replies to the packet's origin if the ping-req has no source", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     bench.receive("10.0.0.3:9999", { ...request, ...anonymous });
     bench.run(500);
-    expect(sent(bench).at(-1)).toMatchObject({ to: "10.0.0.3:9999", message: { kind: "nack" } });
+    expect(takeSent(bench).at(-1)).toMatchObject({
+      to: "10.0.0.3:9999",
+      message: { kind: "nack" },
+    });
   });
 
   test("uses the bind port if the target port is 0", () => {
-    const bench = SwimBench.started({ bindPort: 7_999 });
+    const bench = SwimHarness.started({ bindPort: 7_999 });
     bench.receive("10.0.0.3:9999", { ...request, targetPort: 0 });
-    expect(sent(bench)[0]?.to).toBe("10.0.0.5:7999");
+    expect(takeSent(bench)[0]?.to).toBe("10.0.0.5:7999");
   });
 
   test("relays at most 1024 pings at a time and rejects invalid target addresses", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     bench.receive("10.0.0.3:9999", { ...request, targetIp: Uint8Array.of(10, 0, 0) });
     expect(bench.swim.counters).toMatchObject({ pingsRelayed: 0, relaysRefused: 1 });
     for (let count = 0; count < 1_030; count += 1) bench.receive("10.0.0.3:9999", request);
@@ -109,14 +112,14 @@ describe("relaying a ping-req", () => {
 });
 
 test("drops a ping-req that would produce an oversized ping", () => {
-  const bench = SwimBench.started();
+  const bench = SwimHarness.started();
   bench.receive("10.0.0.3:9999", { ...request, node: "x".repeat(50_000) });
-  expect(sent(bench)).toEqual([]);
+  expect(takeSent(bench)).toEqual([]);
 });
 
 describe("acking a ping", () => {
   test("sends the ack with the delegate's payload to the ping's source address", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     bench.receive("10.0.0.77:5555", ping);
     const [packet] = bench.takePackets();
     expect(packet).toMatchObject({ to: "10.0.0.3:7948", checksum: false });
@@ -127,14 +130,14 @@ describe("acking a ping", () => {
   test.for([anonymous, { ...anonymous, sourcePort: 7_948 }, { ...ping, sourcePort: 0 }])(
     "acks to the packet's origin if the ping has no source address or port (%#)",
     (source) => {
-      const bench = SwimBench.started();
+      const bench = SwimHarness.started();
       bench.receive("10.0.0.77:5555", { ...ping, ...source, kind: "ping", seq: 9, node: "" });
       expect(bench.takePackets()[0]?.to).toBe("10.0.0.77:5555");
     },
   );
 
   test("ignores a ping for another node and logs a warning", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     bench.receive("10.0.0.77:5555", { ...ping, node: "you" });
     expect(bench.takePackets()).toEqual([]);
     expect(bench.host.lines).toContain(

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { profiles } from "../../src/swim/config.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import type { PacketMessage, Ping } from "../../src/wire/swim-messages.js";
-import { address, aliveClaim, noBytes, SwimBench, text } from "../support/swim-host.js";
+import { address, makeAliveMessage, noBytes, SwimHarness, text } from "../support/swim-host.js";
 
 const key = text("0123456789abcdef");
 
@@ -26,16 +26,16 @@ describe("checksums", () => {
       [5, true],
       [4, false],
     ] as const) {
-      const bench = SwimBench.started();
+      const bench = SwimHarness.started();
       const versions = Uint8Array.of(1, pmax, 2, 2, 5, 5);
-      bench.receive("10.0.0.2:7946", aliveClaim("m2", { versions }));
+      bench.receive("10.0.0.2:7946", makeAliveMessage("m2", { versions }));
       expect(bench.runUntilSent("alive")).toMatchObject({ to: "10.0.0.2:7946", checksum });
     }
   });
 
   test("adds no checksum to acks or user messages", () => {
-    const bench = SwimBench.started();
-    bench.receive("10.0.0.2:7946", aliveClaim("m2"), ping);
+    const bench = SwimHarness.started();
+    bench.receive("10.0.0.2:7946", makeAliveMessage("m2"), ping);
     bench.swim.sendUser(address("10.0.0.2:7946"), text("answer"));
     const packets = bench.takePackets();
     expect(packets.map(({ checksum }) => checksum)).toEqual([false, false]);
@@ -44,8 +44,8 @@ describe("checksums", () => {
 
 describe("piggybacking", () => {
   test("piggybacks membership updates, then user broadcasts, within one budget", () => {
-    const bench = SwimBench.started();
-    bench.receive("10.0.0.2:7946", aliveClaim("m2"));
+    const bench = SwimHarness.started();
+    bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
     bench.delegate.queued = [text("intent")];
     bench.receive("10.0.0.2:7946", { ...ping, seq: 300 });
     const [packet] = bench.takePackets();
@@ -55,32 +55,32 @@ describe("piggybacking", () => {
     const ack = 1 + 1 + 8 + 11 + 6 + 3;
     const alive = bench.runUntilSent("alive").messages.length;
     expect(alive).toBe(2);
-    const [asked] = bench.delegate.askedFor;
-    expect(asked).toEqual({ overhead: 3, budget: 1_400 - 2 - ack - claimBytes() });
+    const [request] = bench.delegate.takeCalls;
+    expect(request).toEqual({ overhead: 3, budget: 1_400 - 2 - ack - aliveMessageBytes() });
   });
 
-  function claimBytes(): number {
-    const bench = SwimBench.started();
-    bench.receive("10.0.0.2:7946", aliveClaim("m2"));
+  function aliveMessageBytes(): number {
+    const bench = SwimHarness.started();
+    bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
     return bench.runUntilSent("alive").bytes - 5 - 2;
   }
 
   test("subtracts the encryption and label overhead from the delegate's budget", () => {
-    const plain = budget({});
+    const plain = measureBudget({});
     expect(plain).toBe(1_400 - 2);
-    expect(budget({ keyring: new Keyring([key]) })).toBe(plain - 29);
-    expect(budget({ label: "blue" })).toBe(plain - 6);
-    expect(budget({ keyring: new Keyring([key]), label: "blue" })).toBe(plain - 35);
+    expect(measureBudget({ keyring: new Keyring([key]) })).toBe(plain - 29);
+    expect(measureBudget({ label: "blue" })).toBe(plain - 6);
+    expect(measureBudget({ keyring: new Keyring([key]), label: "blue" })).toBe(plain - 35);
   });
 
-  function budget(changes: { keyring?: Keyring; label?: string }): number {
-    const bench = SwimBench.started(changes);
+  function measureBudget(changes: { keyring?: Keyring; label?: string }): number {
+    const bench = SwimHarness.started(changes);
     const versions = Uint8Array.of(1, 5, 2, 2, 5, 5);
     bench.swim.receivePacket(0, address("10.0.0.2:7946"), noBytes);
     bench.request({
       kind: "push-pull",
       join: true,
-      members: [{ ...aliveClaim("m2"), state: "alive", versions }],
+      members: [{ ...makeAliveMessage("m2"), state: "alive", versions }],
       userState: noBytes,
     });
     // Drain both alive messages so that the delegate gets the whole packet.
@@ -88,22 +88,22 @@ describe("piggybacking", () => {
     bench.delegate.queued = ["one", "two", "three"].map(text);
     bench.swim.notifyBroadcast();
     bench.run(600);
-    return Math.max(...bench.delegate.askedFor.map(({ budget }) => budget));
+    return Math.max(...bench.delegate.takeCalls.map(({ budget }) => budget));
   }
 
   test("does not ask the delegate for broadcasts if no space is left", () => {
-    const bench = SwimBench.started({ timing: { ...profiles.lan, gossipInterval: 1e9 } });
+    const bench = SwimHarness.started({ timing: { ...profiles.lan, gossipInterval: 1e9 } });
     bench.delegate.payload = new Uint8Array(1_400 - 2 - 60);
     bench.delegate.queued = [text("x")];
     bench.receive("10.0.0.2:7946", ping);
-    expect(bench.delegate.askedFor).toHaveLength(1);
+    expect(bench.delegate.takeCalls).toHaveLength(1);
     bench.delegate.payload = new Uint8Array(1_400 - 2 - 22);
     bench.receive("10.0.0.2:7946", ping);
-    expect(bench.delegate.askedFor).toHaveLength(1);
+    expect(bench.delegate.takeCalls).toHaveLength(1);
   });
 
   test("does not piggyback on a direct user message", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     bench.delegate.queued = [text("intent")];
     bench.swim.sendUser(address("10.0.0.2:7946"), text("answer"));
     const [packet] = bench.takePackets();
@@ -112,20 +112,20 @@ describe("piggybacking", () => {
 });
 
 test("compresses a packet only if that makes it smaller", () => {
-  const sent = (meta: Uint8Array): number | undefined => {
-    const bench = SwimBench.started({ compression: true });
+  const firstByteSent = (meta: Uint8Array): number | undefined => {
+    const bench = SwimHarness.started({ compression: true });
     bench.swim.sendUser(address("10.0.0.2:7946"), meta);
     const [output] = bench.takeOutputs();
     return output?.kind === "packet" ? output.payload[0] : undefined;
   };
-  expect(sent(new Uint8Array(600))).toBe(9);
-  expect(sent(text("short"))).toBe(8);
+  expect(firstByteSent(new Uint8Array(600))).toBe(9);
+  expect(firstByteSent(text("short"))).toBe(8);
 });
 
 test("never sends a packet larger than 1405 bytes", () => {
-  const bench = SwimBench.started();
+  const bench = SwimHarness.started();
   for (let number = 2; number < 300; number += 1) {
-    bench.receive("10.0.0.2:7946", aliveClaim(`m${number}`));
+    bench.receive("10.0.0.2:7946", makeAliveMessage(`m${number}`));
   }
   bench.delegate.queued = Array.from({ length: 50 }, () => text("an intent of some length"));
   bench.run(3_000);
@@ -137,11 +137,11 @@ test("never sends a packet larger than 1405 bytes", () => {
 });
 
 test("applies but does not queue an update that is too large for a packet", () => {
-  const bench = SwimBench.started();
-  bench.receive("10.0.0.2:7946", aliveClaim("m2"));
-  const waiting = bench.swim.queuedBroadcasts;
+  const bench = SwimHarness.started();
+  bench.receive("10.0.0.2:7946", makeAliveMessage("m2"));
+  const queuedBefore = bench.swim.queuedBroadcasts;
   const from = "x".repeat(2_000);
   bench.receive("10.0.0.2:7946", { kind: "suspect", node: "m2", incarnation: 1, from });
   expect(bench.view()).toMatchObject({ m2: "suspect 1" });
-  expect(bench.swim.queuedBroadcasts).toBe(waiting);
+  expect(bench.swim.queuedBroadcasts).toBe(queuedBefore);
 });

@@ -5,14 +5,14 @@ import type { StreamId, SwimOutput } from "../../src/swim/host.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import type { Ping, StreamMessage } from "../../src/wire/swim-messages.js";
-import { address, noBytes, SwimBench, text } from "../support/swim-host.js";
+import { address, noBytes, SwimHarness, text } from "../support/swim-host.js";
 
 const from = address("10.9.9.9:40000");
 const key = text("0123456789abcdef");
 const anonymous = { sourceIp: noBytes, sourcePort: 0, sourceNode: "" };
 const ping: Ping = { kind: "ping", seq: 5, node: "", ...anonymous };
 
-function plain(message: StreamMessage, compression = false): Uint8Array {
+function encodePlaintext(message: StreamMessage, compression = false): Uint8Array {
   const nonce = (): Uint8Array => noBytes;
   return sealStream(message, {
     compression,
@@ -23,7 +23,7 @@ function plain(message: StreamMessage, compression = false): Uint8Array {
   });
 }
 
-function accept(bench: SwimBench): StreamId {
+function accept(bench: SwimHarness): StreamId {
   const stream = bench.swim.streams.accept(bench.now, from);
   expect(stream).toBeDefined();
   return stream as StreamId;
@@ -39,7 +39,7 @@ describe("TCP ping", () => {
     ["me", ""],
     ["me", "you"],
   ] as const)("acks a TCP ping for '%s' without a payload", ([node, sourceNode]) => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     expect(bench.request({ ...ping, node, sourceNode })).toEqual({
       reply: { kind: "ack", seq: 5, payload: undefined },
       closed: true,
@@ -47,7 +47,7 @@ describe("TCP ping", () => {
   });
 
   test("returns the sender's IP for a TCP ping with no source or target name", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     expect(bench.request({ ...ping, node: "" })).toEqual({
       reply: { kind: "ack", seq: 5, payload: from.ip },
       closed: true,
@@ -55,26 +55,26 @@ describe("TCP ping", () => {
   });
 
   test("closes the stream without a reply if the ping is for another node", () => {
-    const bench = SwimBench.started();
-    const silence = { reply: undefined, closed: true };
-    expect(bench.request({ ...ping, node: "you" })).toEqual(silence);
+    const bench = SwimHarness.started();
+    const noReply = { reply: undefined, closed: true };
+    expect(bench.request({ ...ping, node: "you" })).toEqual(noReply);
   });
 });
 
 test("delivers a user message but ignores an empty one and unsolicited acks and errors", () => {
-  const bench = SwimBench.started();
+  const bench = SwimHarness.started();
   bench.request({ kind: "user", payload: text("hello") });
   bench.request({ kind: "user", payload: noBytes });
   expect(bench.delegate.userMessages).toEqual(["hello"]);
-  const silence = { reply: undefined, closed: true };
-  expect(bench.request({ kind: "ack", seq: 1, payload: undefined })).toEqual(silence);
-  expect(bench.request({ kind: "error", error: "?" })).toEqual(silence);
+  const noReply = { reply: undefined, closed: true };
+  expect(bench.request({ kind: "ack", seq: 1, payload: undefined })).toEqual(noReply);
+  expect(bench.request({ kind: "error", error: "?" })).toEqual(noReply);
 });
 
 test("reassembles a message that arrives one byte at a time", () => {
-  const bench = SwimBench.started();
+  const bench = SwimHarness.started();
   const stream = accept(bench);
-  const bytes = plain({ kind: "user", payload: text("hello") }, true);
+  const bytes = encodePlaintext({ kind: "user", payload: text("hello") }, true);
   for (const byte of bytes) bench.swim.receiveStream(0, stream, Uint8Array.of(byte));
   expect(bench.delegate.userMessages).toEqual(["hello"]);
   expect(bench.takeOutputs()).toEqual([{ kind: "close", stream }]);
@@ -82,7 +82,11 @@ test("reassembles a message that arrives one byte at a time", () => {
 
 describe("stream error replies", () => {
   /** Sends `bytes` on a new stream and returns the node's reply, if any, decrypted with `keys`. */
-  function told(bench: SwimBench, bytes: Uint8Array, keys?: Keyring): StreamMessage | undefined {
+  function readErrorReply(
+    bench: SwimHarness,
+    bytes: Uint8Array,
+    keys?: Keyring,
+  ): StreamMessage | undefined {
     const stream = accept(bench);
     bench.takeOutputs();
     bench.swim.receiveStream(0, stream, bytes);
@@ -95,8 +99,8 @@ describe("stream error replies", () => {
 
   test("sends an encrypted error if plaintext arrives while encryption is enabled", () => {
     const keyring = new Keyring([key]);
-    const bench = SwimBench.started({ keyring });
-    expect(told(bench, plain(ping), keyring)).toEqual({
+    const bench = SwimHarness.started({ keyring });
+    expect(readErrorReply(bench, encodePlaintext(ping), keyring)).toEqual({
       kind: "error",
       error: "Encryption is configured but remote state is not encrypted",
     });
@@ -107,34 +111,49 @@ describe("stream error replies", () => {
     const nonce = (): Uint8Array => new Uint8Array(12);
     const keyring = new Keyring([key]);
     const sealing = { compression: false, keyring, label: "", isInitiator: true, nonce };
-    expect(told(SwimBench.started(), sealStream(ping, sealing))).toEqual({
+    expect(readErrorReply(SwimHarness.started(), sealStream(ping, sealing))).toEqual({
       kind: "error",
       error: "Remote state is encrypted and encryption is not configured",
     });
   });
 
   test("sends an error if decompression fails", () => {
-    const junk = Uint8Array.of(9, 0x82, 0xa4, 65, 108, 103, 111, 0, 0xa3, 66, 117, 102, 0xa1, 255);
-    expect(told(SwimBench.started(), junk)).toMatchObject({ kind: "error" });
+    const corrupt = Uint8Array.of(
+      9,
+      0x82,
+      0xa4,
+      65,
+      108,
+      103,
+      111,
+      0,
+      0xa3,
+      66,
+      117,
+      102,
+      0xa1,
+      255,
+    );
+    expect(readErrorReply(SwimHarness.started(), corrupt)).toMatchObject({ kind: "error" });
   });
 
   test("sends no error for an invalid message type or label", () => {
-    const bench = SwimBench.started();
-    expect(told(bench, Uint8Array.of(4, 0x80))).toBeUndefined();
-    expect(told(bench, Uint8Array.of(244, 1, 65, 0))).toBeUndefined();
+    const bench = SwimHarness.started();
+    expect(readErrorReply(bench, Uint8Array.of(4, 0x80))).toBeUndefined();
+    expect(readErrorReply(bench, Uint8Array.of(244, 1, 65, 0))).toBeUndefined();
     expect(bench.swim.counters.faults).toMatchObject({ type: 1, label: 1 });
   });
 });
 
 describe("inbound streams", () => {
   test("logs an inbound connection in Serf's format", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     accept(bench);
     expect(bench.host.lines).toContain("debug Stream connection from=10.9.9.9:40000");
   });
 
   test("closes an idle or incomplete stream after TCPTimeout", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     const silent = accept(bench);
     const slow = accept(bench);
     bench.swim.receiveStream(0, slow, Uint8Array.of(6));
@@ -143,12 +162,12 @@ describe("inbound streams", () => {
     bench.run(1);
     const closed = [silent, slow].map((stream) => ({ kind: "close", stream }));
     expect(bench.takeOutputs()).toEqual(closed);
-    bench.swim.receiveStream(bench.now, slow, plain(ping));
+    bench.swim.receiveStream(bench.now, slow, encodePlaintext(ping));
     expect(bench.takeOutputs()).toEqual([]);
   });
 
   test("closes a stream on early EOF and emits nothing for a broken one", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     const stream = accept(bench);
     bench.swim.receiveStream(0, stream, Uint8Array.of(6));
     bench.swim.streams.handleClose(0, stream, undefined);
@@ -161,7 +180,7 @@ describe("inbound streams", () => {
 
 describe("inbound stream limits", () => {
   test("accepts at most 2048 concurrent streams", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     const streams = Array.from({ length: 2_048 }, () => accept(bench));
     expect(bench.swim.streams.accept(0, from)).toBeUndefined();
     expect(bench.swim.counters.streamsRefused).toBe(1);
@@ -172,7 +191,7 @@ describe("inbound stream limits", () => {
   });
 
   test("evicts the least recently active stream beyond 127 partial messages", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     const streams = Array.from({ length: 127 }, () => accept(bench));
     for (const stream of streams) bench.swim.receiveStream(0, stream, Uint8Array.of(6));
     bench.swim.receiveStream(0, streams[0] as StreamId, Uint8Array.of(0x83));
@@ -186,23 +205,23 @@ describe("inbound stream limits", () => {
   });
 
   test("closes streams when partial messages exceed 64 MiB in total", () => {
-    const bench = SwimBench.started({ keyring: new Keyring([key]) });
+    const bench = SwimHarness.started({ keyring: new Keyring([key]) });
     const header = Uint8Array.of(10, 0x01, 0x40, 0, 0);
     const chunk = new Uint8Array(16 * 1_048_576);
-    const cut: boolean[] = [];
+    const wasClosed: boolean[] = [];
     for (let count = 0; count < 5; count += 1) {
       const stream = accept(bench);
       bench.swim.receiveStream(0, stream, header);
       bench.swim.receiveStream(0, stream, chunk);
-      cut.push(kinds(bench.takeOutputs()).includes("close"));
+      wasClosed.push(kinds(bench.takeOutputs()).includes("close"));
     }
-    expect(cut).toEqual([false, false, false, true, true]);
+    expect(wasClosed).toEqual([false, false, false, true, true]);
     expect(bench.request(ping).reply).toMatchObject({ kind: "ack" });
   });
 
   test("frees a stream's buffers on close, before its deadline", async () => {
-    const bench = SwimBench.started();
-    const held = [undefined, "connection reset by peer"].map((reason) => {
+    const bench = SwimHarness.started();
+    const bufferRefs = [undefined, "connection reset by peer"].map((reason) => {
       const stream = accept(bench);
       const { buffer } = Uint8Array.of(6);
       bench.swim.receiveStream(0, stream, new Uint8Array(buffer));
@@ -212,6 +231,6 @@ describe("inbound stream limits", () => {
     setFlagsFromString("--expose-gc");
     await new Promise(setImmediate);
     (runInNewContext("gc") as () => void)();
-    expect(held.map((buffer) => buffer.deref())).toEqual([undefined, undefined]);
+    expect(bufferRefs.map((buffer) => buffer.deref())).toEqual([undefined, undefined]);
   });
 });

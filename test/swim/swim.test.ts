@@ -3,24 +3,24 @@ import { profiles } from "../../src/swim/config.js";
 import { DecodeError } from "../../src/wire/errors.js";
 import { Keyring } from "../../src/wire/keyring.js";
 import type { PacketMessage } from "../../src/wire/swim-messages.js";
-import { address, aliveClaim, noBytes, SwimBench, text } from "../support/swim-host.js";
+import { address, makeAliveMessage, noBytes, SwimHarness, text } from "../support/swim-host.js";
 
 const from = "10.0.0.2:7946";
 const timing = { ...profiles.lan, probeInterval: 1e9, pushPullInterval: 1e9 };
 
 /** Returns a completion callback and the list of results that it has received. */
-function outcomes(): { seen: boolean[]; done: (inTime: boolean) => void } {
+function recordOutcomes(): { seen: boolean[]; done: (inTime: boolean) => void } {
   const seen: boolean[] = [];
   return { seen, done: (inTime) => seen.push(inTime) };
 }
 
-function gossiped(bench: SwimBench): PacketMessage[] {
+function takeSentMessages(bench: SwimHarness): PacketMessage[] {
   return bench.takePackets().flatMap(({ messages }) => messages);
 }
 
 describe("Swim.start", () => {
   test("adds the local node at incarnation 1, notifies the delegate and queues an alive message", () => {
-    const bench = new SwimBench();
+    const bench = new SwimHarness();
     bench.swim.start(0);
     expect(bench.delegate.events).toEqual(["join me"]);
     expect(bench.swim.local).toMatchObject({ name: "me", incarnation: 1, state: "alive" });
@@ -37,9 +37,9 @@ describe("Swim.start", () => {
 
 describe("Swim.leave", () => {
   test("broadcasts a dead message about itself and completes after the last transmission", () => {
-    const bench = SwimBench.started({ timing });
-    bench.receive(from, aliveClaim("m2"));
-    const { seen, done } = outcomes();
+    const bench = SwimHarness.started({ timing });
+    bench.receive(from, makeAliveMessage("m2"));
+    const { seen, done } = recordOutcomes();
     bench.swim.leave(0, 5_000, done);
     expect(bench.delegate.events).toEqual(["join m2", "left me"]);
     expect(bench.swim.members.activeCount).toBe(1);
@@ -47,38 +47,38 @@ describe("Swim.leave", () => {
     expect(seen).toEqual([]);
     bench.run(201);
     expect(seen).toEqual([true]);
-    const claim = { kind: "dead", node: "me", incarnation: 1, from: "me" };
-    const copies = gossiped(bench).filter(({ kind }) => kind === "dead");
-    expect(copies).toEqual([claim, claim, claim, claim]);
+    const message = { kind: "dead", node: "me", incarnation: 1, from: "me" };
+    const transmissions = takeSentMessages(bench).filter(({ kind }) => kind === "dead");
+    expect(transmissions).toEqual([message, message, message, message]);
   });
 
   test("reports failure if the broadcast does not finish within the timeout", () => {
-    const bench = SwimBench.started({ timing: { ...timing, gossipInterval: 1e9 } });
-    bench.receive(from, aliveClaim("m2"));
-    const { seen, done } = outcomes();
+    const bench = SwimHarness.started({ timing: { ...timing, gossipInterval: 1e9 } });
+    bench.receive(from, makeAliveMessage("m2"));
+    const { seen, done } = recordOutcomes();
     bench.swim.leave(0, 5_000, done);
     bench.run(5_000);
     expect(seen).toEqual([false]);
   });
 
   test("completes immediately if there are no peers or the node is already leaving", () => {
-    const bench = SwimBench.started({ timing });
-    bench.receive(from, aliveClaim("m2"));
+    const bench = SwimHarness.started({ timing });
+    bench.receive(from, makeAliveMessage("m2"));
     bench.receive(from, { kind: "dead", node: "m2", incarnation: 1, from: "m2" });
-    const { seen, done } = outcomes();
+    const { seen, done } = recordOutcomes();
     bench.swim.leave(0, 5_000, done);
     bench.swim.leave(0, 5_000, done);
     expect(seen).toEqual([true, true]);
   });
 
   test("stays left despite messages about the local node, and still acks pings", () => {
-    const bench = SwimBench.started({ timing });
-    bench.receive(from, aliveClaim("m2"));
+    const bench = SwimHarness.started({ timing });
+    bench.receive(from, makeAliveMessage("m2"));
     bench.swim.leave(0, 5_000, () => {});
     const ip = Uint8Array.of(10, 0, 0, 1);
     bench.receive(
       from,
-      aliveClaim("me", { ip, incarnation: 9 }),
+      makeAliveMessage("me", { ip, incarnation: 9 }),
       { kind: "suspect", node: "me", incarnation: 9, from: "m2" },
       { kind: "dead", node: "me", incarnation: 9, from: "m2" },
     );
@@ -86,29 +86,29 @@ describe("Swim.leave", () => {
     bench.takePackets();
     const anonymous = { sourceIp: noBytes, sourcePort: 0, sourceNode: "" };
     bench.receive(from, { kind: "ping", seq: 3, node: "me", ...anonymous });
-    expect(gossiped(bench)[0]).toMatchObject({ kind: "ack", seq: 3 });
+    expect(takeSentMessages(bench)[0]).toMatchObject({ kind: "ack", seq: 3 });
   });
 });
 
 describe("Swim.updateMeta", () => {
   test("broadcasts new metadata at the next incarnation and completes after the last transmission", () => {
-    const bench = SwimBench.started({ timing });
-    bench.receive(from, aliveClaim("m2"));
+    const bench = SwimHarness.started({ timing });
+    bench.receive(from, makeAliveMessage("m2"));
     bench.delegate.metaBytes = text("new");
-    const { seen, done } = outcomes();
+    const { seen, done } = recordOutcomes();
     bench.swim.updateMeta(0, 5_000, done);
     expect(bench.delegate.events).toEqual(["join m2", "update me"]);
     expect(bench.swim.local).toMatchObject({ incarnation: 2, meta: text("new") });
     bench.run(1_000);
     expect(seen).toEqual([true]);
     const ip = Uint8Array.of(10, 0, 0, 1);
-    const claim = aliveClaim("me", { ip, incarnation: 2, meta: text("new") });
-    expect(gossiped(bench)).toContainEqual(claim);
+    const message = makeAliveMessage("me", { ip, incarnation: 2, meta: text("new") });
+    expect(takeSentMessages(bench)).toContainEqual(message);
   });
 
   test("increments the incarnation but reports no update if the metadata is unchanged", () => {
-    const bench = SwimBench.started();
-    const { seen, done } = outcomes();
+    const bench = SwimHarness.started();
+    const { seen, done } = recordOutcomes();
     bench.swim.updateMeta(0, 5_000, done);
     expect(seen).toEqual([true]);
     expect(bench.delegate.events).toEqual([]);
@@ -116,9 +116,9 @@ describe("Swim.updateMeta", () => {
   });
 
   test("completes a pending update when a newer one invalidates it", () => {
-    const bench = SwimBench.started({ timing });
-    bench.receive(from, aliveClaim("m2"));
-    const { seen, done } = outcomes();
+    const bench = SwimHarness.started({ timing });
+    bench.receive(from, makeAliveMessage("m2"));
+    const { seen, done } = recordOutcomes();
     bench.swim.updateMeta(0, 5_000, done);
     bench.swim.updateMeta(0, 5_000, done);
     expect(seen).toEqual([true]);
@@ -127,9 +127,9 @@ describe("Swim.updateMeta", () => {
   });
 
   test("fails if the node is leaving", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     bench.swim.leave(0, 5_000, () => {});
-    const { seen, done } = outcomes();
+    const { seen, done } = recordOutcomes();
     bench.swim.updateMeta(0, 5_000, done);
     expect(seen).toEqual([false]);
     expect(bench.swim.local.incarnation).toBe(1);
@@ -138,16 +138,21 @@ describe("Swim.updateMeta", () => {
 
 describe("Swim.receivePacket", () => {
   test("handles the remaining messages if one message in a packet is invalid", () => {
-    const bench = SwimBench.started();
-    bench.delegate.fault = new DecodeError("type", "the layer above does not know it");
-    bench.receive(from, aliveClaim("m2"), { kind: "user", payload: text("?") }, aliveClaim("m3"));
+    const bench = SwimHarness.started();
+    bench.delegate.errorToThrow = new DecodeError("type", "the layer above does not know it");
+    bench.receive(
+      from,
+      makeAliveMessage("m2"),
+      { kind: "user", payload: text("?") },
+      makeAliveMessage("m3"),
+    );
     expect(bench.view()).toMatchObject({ m2: "alive 1", m3: "alive 1" });
     expect(bench.swim.counters.faults.type).toBe(1);
     expect(bench.host.lines).toContain("debug not a message");
   });
 
   test("counts undecodable packets by error reason", () => {
-    const bench = SwimBench.started();
+    const bench = SwimHarness.started();
     for (const bytes of [[], [99], [4, 0x86], [12, 0, 0, 0, 0, 4], [244, 1, 65, 4]]) {
       bench.swim.receivePacket(0, address(from), Uint8Array.from(bytes));
     }
@@ -158,21 +163,21 @@ describe("Swim.receivePacket", () => {
   });
 
   test("drops an unencrypted packet when encryption is enabled", () => {
-    const bench = SwimBench.started({ keyring: new Keyring([text("0123456789abcdef")]) });
-    bench.receive(from, aliveClaim("m2"));
+    const bench = SwimHarness.started({ keyring: new Keyring([text("0123456789abcdef")]) });
+    bench.receive(from, makeAliveMessage("m2"));
     expect(bench.view()).toEqual({ me: "alive 1" });
     expect(bench.swim.counters.faults.encryption).toBe(1);
   });
 
   test("propagates errors other than DecodeError", () => {
-    const bench = SwimBench.started();
-    bench.delegate.fault = new TypeError("a bug");
+    const bench = SwimHarness.started();
+    bench.delegate.errorToThrow = new TypeError("a bug");
     expect(() => bench.receive(from, { kind: "user", payload: text("?") })).toThrow("a bug");
   });
 });
 
 test("delivers a user message to the delegate but ignores an empty one", () => {
-  const bench = SwimBench.started();
+  const bench = SwimHarness.started();
   bench.receive(from, { kind: "user", payload: text("hello") });
   bench.receive(from, { kind: "user", payload: noBytes });
   expect(bench.delegate.userMessages).toEqual(["hello"]);

@@ -7,7 +7,7 @@ function member(name: string, versions: number[], state: RemoteState = "alive"):
 }
 
 const stock = [1, 5, 2, 2, 5, 5];
-const us = [member("us", stock)];
+const localMembers = [member("us", stock)];
 
 test.for<{ why: string; remote: NodeVersions[]; found: string | undefined }>([
   { why: "stock agents", remote: [member("a", stock), member("b", stock)], found: undefined },
@@ -38,5 +38,5 @@ test.for<{ why: string; remote: NodeVersions[]; found: string | undefined }>([
     found: "Node 'us' protocol version (2) is incompatible: [3, 5]",
   },
 ])("checks protocol compatibility with $why", ({ remote, found }) => {
-  expect(findVersionMismatch(us, remote)).toBe(found);
+  expect(findVersionMismatch(localMembers, remote)).toBe(found);
 });

@@ -13,9 +13,9 @@ import type {
 } from "../../src/lb/model.js";
 import type { StateStore } from "../../src/lb/proxy.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import type { HaproxyPlace } from "./support/haproxy.js";
+import type { HaproxyLayout } from "./support/haproxy.js";
 
-export interface Member {
+export interface TestMember {
   readonly node: string;
   readonly ip: string;
   readonly port: number;
@@ -24,13 +24,13 @@ export interface Member {
 }
 
 /** Builds a desired state with a single pool, `web`. */
-export function desiredOf(members: readonly Member[]): DesiredState {
+export function makeDesiredState(members: readonly TestMember[]): DesiredState {
   const servers = members
     .map(({ node, ip, port, admission = "ready", weight = 100 }): Server => {
       const cause = admission === "ready" ? "alive" : admission === "drain" ? "draining" : "failed";
       return { node, ip, port, weight, admission, cause, tags: new Map() };
     })
-    .sort((one, other) => (one.node < other.node ? -1 : 1));
+    .sort((a, b) => (a.node < b.node ? -1 : 1));
   return {
     pools: [{ name: "web", servers }],
     version: "000000000000",
@@ -41,7 +41,7 @@ export function desiredOf(members: readonly Member[]): DesiredState {
 }
 
 /** An in-memory state store that can be shared by successive drivers. */
-export class KeptNotes implements StateStore {
+export class MemoryStateStore implements StateStore {
   readonly #values = new Map<string, string>();
 
   read(key: string): unknown {
@@ -54,25 +54,25 @@ export class KeptNotes implements StateStore {
   }
 }
 
-export function configFor(
-  place: HaproxyPlace,
-  more: Readonly<Record<string, unknown>> = {},
+export function makeBalancerConfig(
+  layout: HaproxyLayout,
+  overrides: Readonly<Record<string, unknown>> = {},
 ): BalancerConfig {
-  const keys = {
-    state_dir: place.folder,
+  const rawConfig = {
+    state_dir: layout.directory,
     balancers: [
       {
         name: "edge",
         kind: "haproxy",
-        config: place.config,
-        master_socket: place.masterSocket,
+        config: layout.config,
+        master_socket: layout.masterSocket,
         pools: [{ name: "web", members: "role=web", port: 80 }],
-        ...more,
+        ...overrides,
       },
     ],
   };
   // The JSON round trip removes undefined keys.
-  const { balancers } = decodeLbConfig(JSON.parse(JSON.stringify(keys)), "test");
+  const { balancers } = decodeLbConfig(JSON.parse(JSON.stringify(rawConfig)), "test");
   const [config] = balancers;
   if (config === undefined) throw new Error("no balancer");
   return config;
@@ -82,35 +82,39 @@ export function configFor(
  * Drives the HAProxy driver with a minimal reconcile loop that has no throttling, retries or
  * rollback.
  */
-export class Rig {
+export class HaproxyDriverHarness {
   readonly config: BalancerConfig;
-  readonly notes: KeptNotes;
+  readonly stateStore: MemoryStateStore;
   readonly log = new RecordedLog();
   readonly proxy: HaproxyDriver;
-  readonly #place: HaproxyPlace;
+  readonly #layout: HaproxyLayout;
   reloads = 0;
   steps = 0;
   /** Every distinct wait reason that a plan has reported. */
   readonly waits = new Set<string>();
 
-  constructor(place: HaproxyPlace, config = configFor(place), notes = new KeptNotes()) {
-    this.#place = place;
+  constructor(
+    layout: HaproxyLayout,
+    config = makeBalancerConfig(layout),
+    stateStore = new MemoryStateStore(),
+  ) {
+    this.#layout = layout;
     this.config = config;
-    this.notes = notes;
+    this.stateStore = stateStore;
     if (config.proxy.kind !== "haproxy") throw new Error("no balancer of HAProxy");
-    const deps = { log: this.log, now: () => performance.now(), stateStore: notes };
+    const deps = { log: this.log, now: () => performance.now(), stateStore };
     this.proxy = new HaproxyDriver(config, config.proxy, deps);
   }
 
-  get text(): string {
-    return readFileSync(this.#place.config, "utf8");
+  get configText(): string {
+    return readFileSync(this.#layout.config, "utf8");
   }
 
   /** Replaces the config without validation, as an operator's editor would. */
   write(text: string): void {
-    const staged = `${this.#place.config}.new`;
+    const staged = `${this.#layout.config}.new`;
     writeFileSync(staged, text);
-    renameSync(staged, this.#place.config);
+    renameSync(staged, this.#layout.config);
   }
 
   async observe(): Promise<ProxyObservation> {
@@ -118,44 +122,44 @@ export class Rig {
   }
 
   async render(desired: DesiredState): Promise<string> {
-    return await this.proxy.render(this.text, desired, await this.observe());
+    return await this.proxy.render(this.configText, desired, await this.observe());
   }
 
   /** Validates `text` in a staged file and renames it into place. Throws if validation fails. */
-  async put(text: string): Promise<void> {
-    const staged = `${this.#place.config}.staged`;
+  async validateAndCommit(text: string): Promise<void> {
+    const staged = `${this.#layout.config}.staged`;
     writeFileSync(staged, text);
-    await this.proxy.check(staged, text, this.text);
-    renameSync(staged, this.#place.config);
+    await this.proxy.check(staged, text, this.configText);
+    renameSync(staged, this.#layout.config);
   }
 
-  async plan(desired: DesiredState, text = this.text): Promise<ProxyPlan> {
+  async plan(desired: DesiredState, text = this.configText): Promise<ProxyPlan> {
     return this.proxy.plan(performance.now(), desired, text, await this.observe());
   }
 
   /** Reconciles until the plan is empty. Returns a description of each action taken. */
-  async settle(desired: DesiredState): Promise<readonly string[]> {
-    const done: string[] = [];
+  async converge(desired: DesiredState): Promise<readonly string[]> {
+    const actions: string[] = [];
     const text = await this.render(desired);
-    if (text !== this.text) await this.put(text);
-    for (let look = 0; look < 500; look += 1) {
+    if (text !== this.configText) await this.validateAndCommit(text);
+    for (let attempt = 0; attempt < 500; attempt += 1) {
       const observed = await this.observe();
       if (observed.error !== undefined) throw new OperatorError(observed.error);
       const plan = this.proxy.plan(performance.now(), desired, text, observed);
       if (plan.steps.length === 0 && plan.reload === undefined && plan.waits.length === 0) {
-        return done;
+        return actions;
       }
       for (const wait of plan.waits) this.waits.add(wait);
       await this.proxy.perform(plan.steps);
       this.steps += plan.steps.length;
-      done.push(...plan.steps.map(({ description }) => description));
+      actions.push(...plan.steps.map(({ description }) => description));
       if (plan.reload !== undefined) {
         await this.proxy.reload(desired, text);
         this.reloads += 1;
-        done.push(`reload: ${plan.reload}`);
+        actions.push(`reload: ${plan.reload}`);
       }
       if (plan.recheckAfter !== undefined) await pause(plan.recheckAfter);
     }
-    throw new Error(`not settled: ${done.slice(-5).join("; ")}`);
+    throw new Error(`not settled: ${actions.slice(-5).join("; ")}`);
   }
 }

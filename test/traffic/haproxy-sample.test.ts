@@ -5,19 +5,26 @@ import { packageRoot } from "../../src/kit/agent-program.js";
 import { readLbConfig } from "../../src/lb/config/config-file.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
-import { configFor, desiredOf, Rig } from "./haproxy-rig.js";
-import { memberOf, net, print, running, webServer, withoutLoss } from "./haproxy-stage.js";
-import type { HaproxyPlace } from "./support/haproxy.js";
+import { HaproxyDriverHarness, makeBalancerConfig, makeDesiredState } from "./haproxy-rig.js";
+import {
+  expectNoLossDuring,
+  net,
+  print,
+  startHaproxy,
+  startWebServer,
+  toTestMember,
+} from "./haproxy-stage.js";
+import type { HaproxyLayout } from "./support/haproxy.js";
 
-const real = test.skipIf(missingPrograms("haproxy").length > 0);
-const folder = join(packageRoot, "handlers", "lb");
+const testWithHaproxy = test.skipIf(missingPrograms("haproxy").length > 0);
+const sampleDirectory = join(packageRoot, "handlers", "lb");
 
 /**
  * Returns the sample config with test paths and addresses, and with its commented-out example
  * enabled.
  */
-function sample({ statsSocket, stateFile, ip, port }: HaproxyPlace): string {
-  return readFileSync(join(folder, "haproxy.cfg"), "utf8")
+function renderSample({ statsSocket, stateFile, ip, port }: HaproxyLayout): string {
+  return readFileSync(join(sampleDirectory, "haproxy.cfg"), "utf8")
     .replace("/run/haproxy/admin.sock", statsSocket)
     .replace("/run/haproxy/server-states", stateFile)
     .replace("bind :80", `bind ${ip}:${port}`)
@@ -27,20 +34,20 @@ function sample({ statsSocket, stateFile, ip, port }: HaproxyPlace): string {
     .replace(/^# {4}( .*)$/gm, "    $1");
 }
 
-real("the sample haproxy.cfg validates without warnings", async () => {
-  const haproxy = await running({ text: sample });
-  const argv = [findProgram("haproxy") ?? "", "-c", "-f", haproxy.place.config];
+testWithHaproxy("the sample haproxy.cfg validates without warnings", async () => {
+  const haproxy = await startHaproxy({ renderConfig: renderSample });
+  const argv = [findProgram("haproxy") ?? "", "-c", "-f", haproxy.layout.config];
   const { code, output } = await runProgram(argv, { timeout: 20_000 });
-  const faults = output.split("\n").filter((line) => /^\[(ALERT|WARNING)\]/.test(line));
+  const problems = output.split("\n").filter((line) => /^\[(ALERT|WARNING)\]/.test(line));
   // The server state file exists only during a reload.
-  expect(faults.filter((line) => !line.includes("Can't open global server state file"))).toEqual(
+  expect(problems.filter((line) => !line.includes("Can't open global server state file"))).toEqual(
     [],
   );
   expect(code).toBe(0);
 });
 
 test("the sample lb.json matches the sample haproxy.cfg", () => {
-  const { balancers } = readLbConfig(join(folder, "lb.json"));
+  const { balancers } = readLbConfig(join(sampleDirectory, "lb.json"));
   expect(balancers).toHaveLength(1);
   expect(balancers[0]).toMatchObject({
     name: "haproxy",
@@ -50,27 +57,30 @@ test("the sample lb.json matches the sample haproxy.cfg", () => {
   });
 });
 
-real("the sample config loses no requests across server changes and a reload", async () => {
-  const webs = [
-    await webServer("web1", 11),
-    await webServer("web2", 12),
-    await webServer("web3", 13),
-  ];
-  const [one, two, three] = webs.map(memberOf);
-  if (one === undefined || two === undefined || three === undefined) return;
-  const haproxy = await running({ text: sample });
-  const rig = new Rig(haproxy.place, configFor(haproxy.place));
-  await rig.settle(desiredOf([one, two]));
-  await withoutLoss(haproxy, async (load) => {
-    await rig.settle(desiredOf([one, two, three]));
-    await load.more(20);
-    await rig.settle(desiredOf([one, { ...two, admission: "drain" }, three]));
-    await rig.settle(desiredOf([one, three]));
-    await webs[1]?.child.stop();
-    await load.more(20);
-    await rig.proxy.reload(desiredOf([one, three]), rig.text);
-    await load.more(20);
-  });
-  print(`reloads: ${rig.reloads + 1}, steps: ${rig.steps}`);
-  expect(rig.reloads).toBe(1);
-});
+testWithHaproxy(
+  "the sample config loses no requests across server changes and a reload",
+  async () => {
+    const webs = [
+      await startWebServer("web1", 11),
+      await startWebServer("web2", 12),
+      await startWebServer("web3", 13),
+    ];
+    const [web1, web2, web3] = webs.map(toTestMember);
+    if (web1 === undefined || web2 === undefined || web3 === undefined) return;
+    const haproxy = await startHaproxy({ renderConfig: renderSample });
+    const harness = new HaproxyDriverHarness(haproxy.layout, makeBalancerConfig(haproxy.layout));
+    await harness.converge(makeDesiredState([web1, web2]));
+    await expectNoLossDuring(haproxy, async (load) => {
+      await harness.converge(makeDesiredState([web1, web2, web3]));
+      await load.waitForRequests(20);
+      await harness.converge(makeDesiredState([web1, { ...web2, admission: "drain" }, web3]));
+      await harness.converge(makeDesiredState([web1, web3]));
+      await webs[1]?.child.stop();
+      await load.waitForRequests(20);
+      await harness.proxy.reload(makeDesiredState([web1, web3]), harness.configText);
+      await load.waitForRequests(20);
+    });
+    print(`reloads: ${harness.reloads + 1}, steps: ${harness.steps}`);
+    expect(harness.reloads).toBe(1);
+  },
+);

@@ -3,8 +3,8 @@ import { freshIp } from "../../src/kit/loopback.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
 import { Haproxy } from "./support/haproxy.js";
-import { reportLine } from "./support/load-record.js";
-import { Nginx, recommendedNginx } from "./support/nginx.js";
+import { formatLoadReport } from "./support/load-record.js";
+import { Nginx, recommendedNginxConfig } from "./support/nginx.js";
 import { WebProcess } from "./support/web-process.js";
 
 const host = freshIp();
@@ -18,7 +18,7 @@ test.skipIf(missingPrograms("haproxy", "nginx").length > 0).for(["haproxy", "ngi
       kind === "haproxy"
         ? await Haproxy.start({
             ip: host,
-            text: ({ statsSocket, ip, port }) => `global
+            renderConfig: ({ statsSocket, ip, port }) => `global
     stats socket ${statsSocket} level admin
 defaults
     mode http
@@ -34,19 +34,19 @@ backend web
           })
         : await Nginx.start({
             ip: host,
-            text: (place) =>
-              recommendedNginx(place).replace(/server .* down;/, `server ${web.address};`),
+            renderConfig: (layout) =>
+              recommendedNginxConfig(layout).replace(/server .* down;/, `server ${web.address};`),
           });
-    onTestFinished(() => proxy.end());
+    onTestFinished(() => proxy.stop());
     const clients = { fresh: 1, kept: 1, post: 1, freshPost: 1, slow: 1, slowPost: 1, download: 1 };
     const load = startLoad({ target: proxy.target, clients, rate: 100 });
-    await load.more(120);
+    await load.waitForRequests(120);
     const report = await load.stop();
-    expect(report.lost, reportLine(report)).toEqual([]);
+    expect(report.lost, formatLoadReport(report)).toEqual([]);
     expect(Object.keys(report.latency).sort()).toEqual(Object.keys(clients).sort());
-    expect(report.servers.web1?.count).toBe(report.answered);
+    expect(report.servers.web1?.count).toBe(report.succeeded);
     expect(report.latency.slow?.p50).toBeGreaterThanOrEqual(300);
     expect(report.latency.download?.p50).toBeGreaterThanOrEqual(1_900);
-    expect(await web.arrivals()).toMatchObject({ arrived: report.total });
+    expect(await web.fetchRequestCounts()).toMatchObject({ arrived: report.total });
   },
 );

@@ -10,26 +10,26 @@ import { timeUntil } from "../../src/kit/waiting.js";
 import { hostileMembers } from "../bundled-handlers/hostile.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
-import { AgentProcess } from "./support/agent-process.js";
-import { ConfigWatch } from "./support/config-watch.js";
+import { ClusterAgent } from "./support/agent-process.js";
+import { ConfigWatcher } from "./support/config-watch.js";
 import { Haproxy } from "./support/haproxy.js";
-import type { HostileOrder } from "./support/hostile-crowd.js";
-import type { Load } from "./support/load-client.js";
-import { reportLine } from "./support/load-record.js";
-import { Nginx, type NginxPlace, recommendedNginx } from "./support/nginx.js";
+import type { HostileMemberSpec } from "./support/hostile-crowd.js";
+import type { LoadGenerator } from "./support/load-client.js";
+import { formatLoadReport } from "./support/load-record.js";
+import { Nginx, type NginxLayout, recommendedNginxConfig } from "./support/nginx.js";
 import { RecordingSocket } from "./support/recording-socket.js";
-import { size } from "./support/size.js";
-import { tell } from "./support/tell.js";
+import { quickOrFull } from "./support/size.js";
+import { printMeasurement } from "./support/tell.js";
 import { WebProcess } from "./support/web-process.js";
 
 const net = freshNet();
 const webPort = 8_080;
 
 /** Stays below 100, the limit up to which rejected members are logged individually. */
-const count = size(60, 95);
+const count = quickOrFull(60, 95);
 
 /** Returns a unique token that is embedded in a hostile member's name or invalid value. */
-function tokenOf(index: number): string {
+function makeToken(index: number): string {
   return `canary${String(index).padStart(3, "0")}x`;
 }
 
@@ -39,7 +39,7 @@ const canary = /canary\d/;
 const unprintable = /[^\P{Cc}\n]|[\p{Zl}\p{Zp}\p{Bidi_Control}]/u;
 
 /** Injection payloads for the shell, HAProxy, nginx, templates and managed block markers. */
-const texts: readonly string[] = [
+const payloads: readonly string[] = [
   ...new Set(hostileMembers.slice(0, 60).flatMap(({ name }) => (name.length <= 200 ? [name] : []))),
   "x\n    # gossipd end web\n    server evil 6.6.6.6:80",
   "# gossipd end web\n",
@@ -63,52 +63,58 @@ const plainName = /^\w[\w.:-]{0,127}$/;
  * Returns `count` members that are each invalid in a different way. Their addresses start at host
  * 20.
  */
-function hostiles(good: WebProcess): HostileOrder[] {
-  const right = { role: "web", port: String(webPort), zone: "z1" };
-  const kinds: ((text: string, token: string) => Omit<HostileOrder, "bind">)[] = [
-    (text, token) => ({ name: text.length > 40 ? token + text : text + token, tags: right }),
-    (text, token) => ({ name: `p-${token}`, tags: { ...right, port: text + token } }),
-    (text, token) => ({ name: `w-${token}`, tags: { ...right, weight: text + token } }),
-    (text, token) => ({ name: `a-${token}`, tags: { ...right, lb_addr: text + token } }),
-    (text, token) => ({ name: `z-${token}`, tags: { ...right, zone: `a ${text}${token}` } }),
+function makeHostileMembers(good: WebProcess): HostileMemberSpec[] {
+  const validTags = { role: "web", port: String(webPort), zone: "z1" };
+  const injectionCases: ((text: string, token: string) => Omit<HostileMemberSpec, "bind">)[] = [
+    (text, token) => ({ name: text.length > 40 ? token + text : text + token, tags: validTags }),
+    (text, token) => ({ name: `p-${token}`, tags: { ...validTags, port: text + token } }),
+    (text, token) => ({ name: `w-${token}`, tags: { ...validTags, weight: text + token } }),
+    (text, token) => ({ name: `a-${token}`, tags: { ...validTags, lb_addr: text + token } }),
+    (text, token) => ({ name: `z-${token}`, tags: { ...validTags, zone: `a ${text}${token}` } }),
     (text, token) => ({
       name: `t-${token}`,
       tags: { role: "web", port: String(webPort), [`zone${text}${token}`]: "z1" },
     }),
   ];
-  const others: ((token: string) => Omit<HostileOrder, "bind">)[] = [
-    (token) => ({ name: `d-${token}`, tags: { ...right, lb_addr: good.ip } }),
+  const invalidValueCases: ((token: string) => Omit<HostileMemberSpec, "bind">)[] = [
+    (token) => ({ name: `d-${token}`, tags: { ...validTags, lb_addr: good.ip } }),
     ...["0", "65536", "-1", "8e3", "99999999999"].map((port) => (token: string) => ({
       name: `n-${token}`,
-      tags: { ...right, port },
+      tags: { ...validTags, port },
     })),
     ...["257", "-1", "1e2"].map((weight) => (token: string) => ({
       name: `n-${token}`,
-      tags: { ...right, weight },
+      tags: { ...validTags, weight },
     })),
     ...["0.0.0.0", "::", "224.0.0.1", "255.255.255.255", "localhost", "fe80::1%lo"].map(
-      (ip) => (token: string) => ({ name: `n-${token}`, tags: { ...right, lb_addr: ip } }),
+      (ip) => (token: string) => ({ name: `n-${token}`, tags: { ...validTags, lb_addr: ip } }),
     ),
-    (token) => ({ name: `undefined-${token}`, tags: right }),
-    (token) => ({ name: `u-${token}`, tags: { ...right, zone: "undefined" } }),
-    (token) => ({ name: `u-${token}`, tags: { ...right, zone: "NaN" } }),
+    (token) => ({ name: `undefined-${token}`, tags: validTags }),
+    (token) => ({ name: `u-${token}`, tags: { ...validTags, zone: "undefined" } }),
+    (token) => ({ name: `u-${token}`, tags: { ...validTags, zone: "NaN" } }),
   ];
-  const made: HostileOrder[] = [];
-  for (let at = 0; made.length < count; at += 1) {
-    const token = tokenOf(made.length);
-    const other = others[made.length];
+  const specs: HostileMemberSpec[] = [];
+  for (let index = 0; specs.length < count; index += 1) {
+    const token = makeToken(specs.length);
+    const invalidValueCase = invalidValueCases[specs.length];
     // 7 and 6 are coprime, so with enough members every payload appears in every field.
-    const text = texts[(at * 7) % texts.length] ?? "";
-    const order = other?.(token) ?? kinds[at % kinds.length]?.(text, token);
-    if (order === undefined) continue;
-    if (other === undefined && at % kinds.length === 0 && plainName.test(order.name)) continue;
-    made.push({ ...order, bind: net(20 + made.length) });
+    const text = payloads[(index * 7) % payloads.length] ?? "";
+    const spec =
+      invalidValueCase?.(token) ?? injectionCases[index % injectionCases.length]?.(text, token);
+    if (spec === undefined) continue;
+    if (
+      invalidValueCase === undefined &&
+      index % injectionCases.length === 0 &&
+      plainName.test(spec.name)
+    )
+      continue;
+    specs.push({ ...spec, bind: net(20 + specs.length) });
   }
-  return made;
+  return specs;
 }
 
-function templateOf(place: NginxPlace): string {
-  return recommendedNginx(place)
+function renderNginxTemplate(layout: NginxLayout): string {
+  return recommendedNginxConfig(layout)
     .replace("http {", "http {\n    keepalive_timeout 0;")
     .replace(
       /# gossipd begin web[\s\S]*# gossipd end web\n/,
@@ -122,11 +128,11 @@ function templateOf(place: NginxPlace): string {
 }
 
 /** Returns the relative paths of all files under `directory`. */
-function filesIn(folder: string): string[] {
-  return readdirSync(folder, { recursive: true, encoding: "utf8" }).sort();
+function listFiles(directory: string): string[] {
+  return readdirSync(directory, { recursive: true, encoding: "utf8" }).sort();
 }
 
-interface Refused {
+interface BalancerStatusFile {
   readonly balancers: readonly {
     readonly name: string;
     readonly ok: boolean;
@@ -144,15 +150,19 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
     let nginx: Nginx;
     let stats: RecordingSocket;
     let master: RecordingSocket;
-    let edge: AgentProcess;
+    let edge: ClusterAgent;
     let crowd: ManagedProcess;
 
     /** Starts a web server and its agent. */
-    async function node(name: string, host: number, more: Record<string, string> = {}) {
+    async function startWebNode(
+      name: string,
+      host: number,
+      extraTags: Record<string, string> = {},
+    ) {
       const web = await WebProcess.start({ name, ip: net(host), port: webPort });
       children.push(web.child);
-      const tags = { role: "web", port: String(webPort), zone: "eu-1", ...more };
-      const agent = await AgentProcess.start({
+      const tags = { role: "web", port: String(webPort), zone: "eu-1", ...extraTags };
+      const agent = await ClusterAgent.start({
         ...{ kind: "gossipd", name, ip: net(host), tags, cwd },
         join: [edge.gossip],
       });
@@ -160,67 +170,67 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
       return { web, agent };
     }
 
-    async function order(orders: readonly HostileOrder[]): Promise<void> {
+    async function upsertMembers(specs: readonly HostileMemberSpec[]): Promise<void> {
       const before = crowd.combinedOutput.split("done").length;
-      crowd.write(`${JSON.stringify(orders)}\n`);
+      crowd.write(`${JSON.stringify(specs)}\n`);
       await crowd.waitFor("did it", () => crowd.combinedOutput.split("done").length > before);
     }
 
-    function status(): Refused {
-      return JSON.parse(readFileSync(join(state, "status.json"), "utf8")) as Refused;
+    function status(): BalancerStatusFile {
+      return JSON.parse(readFileSync(join(state, "status.json"), "utf8")) as BalancerStatusFile;
     }
 
-    function refusedBy(name: string): number {
-      const { refused = [] } = status().balancers.find((one) => one.name === name) ?? {};
+    function countRejected(name: string): number {
+      const { refused = [] } = status().balancers.find((balancer) => balancer.name === name) ?? {};
       return refused.length;
     }
 
-    async function served(names: readonly string[], load: Load): Promise<void> {
-      const wanted = [...names].sort().join();
-      let seen = "";
+    async function waitForServedBy(names: readonly string[], load: LoadGenerator): Promise<void> {
+      const expected = [...names].sort().join();
+      let actual = "";
       await timeUntil(
-        `served by ${wanted}`,
+        `served by ${expected}`,
         async () => {
           const since = performance.now();
-          await load.more(40);
-          seen = load.servedBy(since).join();
-          return seen === wanted;
+          await load.waitForRequests(40);
+          actual = load.servedBy(since).join();
+          return actual === expected;
         },
-        { last: () => [seen, status()] },
+        { last: () => [actual, status()] },
       );
     }
 
     beforeAll(async () => {
-      haproxy = await Haproxy.start({ ip: net(1), patientChecks: true });
+      haproxy = await Haproxy.start({ ip: net(1), lenientChecks: true });
       // nginx starts with the default config, which the rendered template later replaces.
       nginx = await Nginx.start({ ip: net(1) });
-      const { folder } = nginx.place;
-      const template = join(folder, "nginx.liquid");
-      writeFileSync(template, templateOf(nginx.place));
-      const sockets = join(haproxy.place.folder, "recorded");
+      const { directory } = nginx.layout;
+      const template = join(directory, "nginx.liquid");
+      writeFileSync(template, renderNginxTemplate(nginx.layout));
+      const sockets = join(haproxy.layout.directory, "recorded");
       mkdirSync(sockets);
-      stats = await RecordingSocket.open(join(sockets, "stats"), haproxy.place.statsSocket);
-      master = await RecordingSocket.open(join(sockets, "master"), haproxy.place.masterSocket);
+      stats = await RecordingSocket.open(join(sockets, "stats"), haproxy.layout.statsSocket);
+      master = await RecordingSocket.open(join(sockets, "master"), haproxy.layout.masterSocket);
       const pool = { name: "web", members: "role=web", required_tags: ["zone"] };
       const config = {
         state_dir: state,
         interval: "1s",
         balancers: [
           {
-            ...{ name: "edge", kind: "haproxy", config: haproxy.place.config, slots: 8 },
+            ...{ name: "edge", kind: "haproxy", config: haproxy.layout.config, slots: 8 },
             ...{ socket: join(sockets, "stats"), master_socket: join(sockets, "master") },
             pools: [{ ...pool, server_options: "check" }],
           },
           {
-            ...{ name: "inner", kind: "nginx", config: nginx.place.config, template },
+            ...{ name: "inner", kind: "nginx", config: nginx.layout.config, template },
             governor: { reload_gap: "1s" },
             pools: [pool],
           },
         ],
       };
-      const file = join(folder, "lb.json");
+      const file = join(directory, "lb.json");
       writeFileSync(file, JSON.stringify(config));
-      edge = await AgentProcess.start({
+      edge = await ClusterAgent.start({
         ...{ kind: "gossipd", name: "edge", ip: net(1), tags: { role: "lb" }, cwd },
         args: [`-lb=${file}`],
       });
@@ -235,28 +245,31 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
 
     afterAll(async () => {
       await Promise.all(children.map((child) => child.kill()));
-      await haproxy?.end();
-      await nginx?.end();
-      await Promise.all([stats?.end(), master?.end()]);
-      for (const folder of [cwd, state]) rmSync(folder, { recursive: true, force: true });
+      await haproxy?.stop();
+      await nginx?.stop();
+      await Promise.all([stats?.close(), master?.close()]);
+      for (const directory of [cwd, state]) rmSync(directory, { recursive: true, force: true });
     });
 
     test(`rejects ${count} hostile members and logs each at most once a minute`, async () => {
       // A hostile value in an unused tag is no reason to reject the member.
-      const good = await node("web1", 2, { note: 'canary0; "$(id)`{{ x }}\n# gossipd end web' });
-      const haproxyWatch = new ConfigWatch(haproxy.place.config);
-      const nginxWatch = new ConfigWatch(nginx.place.config, (copy) => [
+      const good = await startWebNode("web1", 2, {
+        note: 'canary0; "$(id)`{{ x }}\n# gossipd end web',
+      });
+      const haproxyWatch = new ConfigWatcher(haproxy.layout.config);
+      const nginxWatch = new ConfigWatcher(nginx.layout.config, (copy) => [
         "nginx",
-        ...["-t", "-q", "-p", nginx.place.folder, "-c", copy],
-        ...["-e", join(nginx.place.folder, "check.log")],
+        ...["-t", "-q", "-p", nginx.layout.directory, "-c", copy],
+        ...["-e", join(nginx.layout.directory, "check.log")],
       ]);
-      const answers = async (port: number): Promise<boolean> => {
-        const answer = await fetch(`http://${net(1)}:${port}/`).catch(() => undefined);
-        return answer?.headers.get("x-served-by") === "web1";
+      const servesWeb1 = async (port: number): Promise<boolean> => {
+        const response = await fetch(`http://${net(1)}:${port}/`).catch(() => undefined);
+        return response?.headers.get("x-served-by") === "web1";
       };
       await timeUntil(
         "both serve web1",
-        async () => (await answers(haproxy.place.port)) && (await answers(nginx.place.port)),
+        async () =>
+          (await servesWeb1(haproxy.layout.port)) && (await servesWeb1(nginx.layout.port)),
         { last: () => [status(), edge.combinedOutput.slice(-2_000)] },
       );
       const loads = [
@@ -268,104 +281,107 @@ describe.skipIf(missingPrograms("haproxy", "nginx").length > 0)(
         // Keep-alive connections do not survive every nginx reload.
         startLoad({ target: nginx.target, clients: { fresh: 6, freshPost: 2 }, rate: 60 }),
       ];
-      const all = hostiles(good.web);
-      const began = performance.now();
+      const all = makeHostileMembers(good.web);
+      const startedAt = performance.now();
       try {
-        for (let at = 0; at < all.length; at += 10) await order(all.slice(at, at + 10));
+        for (let index = 0; index < all.length; index += 10)
+          await upsertMembers(all.slice(index, index + 10));
         await timeUntil(
           "both balancers refuse all of them",
-          () => refusedBy("edge") === count && refusedBy("inner") === count,
+          () => countRejected("edge") === count && countRejected("inner") === count,
           { last: () => [status(), edge.combinedOutput.slice(-2_000)] },
         );
-        tell(`${count} joined and refused in ${(performance.now() - began).toFixed(0)} ms`);
+        printMeasurement(
+          `${count} joined and refused in ${(performance.now() - startedAt).toFixed(0)} ms`,
+        );
         // Change the hostile members' tags while a valid member joins.
-        const joining = node("web2", 3);
-        for (let round = 1; round <= size(2, 6); round += 1) {
-          await order(
-            all.map((one, index) => {
-              const token = tokenOf(index);
-              const text = texts[(index + round * 11) % texts.length] ?? "";
+        const joining = startWebNode("web2", 3);
+        for (let round = 1; round <= quickOrFull(2, 6); round += 1) {
+          await upsertMembers(
+            all.map((spec, index) => {
+              const token = makeToken(index);
+              const text = payloads[(index + round * 11) % payloads.length] ?? "";
               const role = { role: "web", zone: "z1" };
               const [port, weight] = [`${text}${token}`, `${token}${text}`];
-              return { ...one, tags: round % 2 === 0 ? { ...role, weight } : { ...role, port } };
+              return { ...spec, tags: round % 2 === 0 ? { ...role, weight } : { ...role, port } };
             }),
           );
         }
         const second = await joining;
-        for (const load of loads) await served(["web1", "web2"], load);
+        for (const load of loads) await waitForServedBy(["web1", "web2"], load);
         // A member that is already in the pool turns hostile.
         spawnSync(process.execPath, [
           ...[gossipdBin, "tags", `-rpc-addr=${second.agent.ip}:7373`],
           ...["-set", "port=80;\n    server evil 6.6.6.6:80 # canary9"],
         ]);
-        for (const load of loads) await served(["web1"], load);
+        for (const load of loads) await waitForServedBy(["web1"], load);
         await timeUntil("it has been looked at again and again", async () => {
           const { balancers } = JSON.parse(readFileSync(join(state, "status.json"), "utf8")) as {
             balancers: { counters: { passes: number } }[];
           };
           return balancers.every(({ counters }) => counters.passes > 5);
         });
-        for (const load of loads) await load.more(100);
+        for (const load of loads) await load.waitForRequests(100);
       } finally {
         await Promise.all(loads.map((load) => load.stop()));
       }
-      for (const load of loads) tell(reportLine(load.report()));
+      for (const load of loads) printMeasurement(formatLoadReport(load.report()));
       for (const load of loads) expect(load.report().lost).toEqual([]);
 
       // Every config version is valid, and no payload reaches a config file or socket.
-      haproxyWatch.end();
-      nginxWatch.end();
+      haproxyWatch.stopAndValidate();
+      nginxWatch.stopAndValidate();
       for (const watch of [haproxyWatch, nginxWatch]) {
-        expect(watch.faults).toEqual([]);
+        expect(watch.errors).toEqual([]);
         expect(watch.count).toBeGreaterThan(1);
-        for (const text of watch.texts) expect(text).not.toMatch(canary);
-        expect(watch.texts.at(-1)).not.toMatch(/evil|6\.6\.6\.6/);
-        expect(watch.texts.at(-1)).toContain("web1");
+        for (const text of watch.versions) expect(text).not.toMatch(canary);
+        expect(watch.versions.at(-1)).not.toMatch(/evil|6\.6\.6\.6/);
+        expect(watch.versions.at(-1)).toContain("web1");
       }
       expect(stats.sent).toMatch(/^set server web\/s02 addr 127\./m);
       for (const socket of [stats, master])
         expect(socket.sent).not.toMatch(/canary|evil|6\.6\.6\.6/);
-      tell(
+      printMeasurement(
         `${haproxyWatch.count} contents of haproxy, ${nginxWatch.count} of nginx, ${stats.sent.length} bytes on the socket`,
       );
 
       // No payload appears in a file name.
       expect(readdirSync(cwd)).toEqual([]);
-      for (const folder of [state, haproxy.place.folder, nginx.place.folder]) {
-        for (const name of filesIn(folder)) {
+      for (const directory of [state, haproxy.layout.directory, nginx.layout.directory]) {
+        for (const name of listFiles(directory)) {
           expect(name).toMatch(/^[\w./-]+$/);
           expect(name).not.toMatch(/canary|evil/);
         }
       }
 
       // The log is printable and rate-limited.
-      const said = edge.combinedOutput;
+      const log = edge.combinedOutput;
       // A rejection is logged again if its reason changes, at most once a minute.
-      const mostLines = 1 + Math.floor((performance.now() - began) / 60_000);
-      expect(said).not.toMatch(unprintable);
-      const lines = said.split("\n").filter((line) => line.includes("member is refused"));
+      const maxLines = 1 + Math.floor((performance.now() - startedAt) / 60_000);
+      expect(log).not.toMatch(unprintable);
+      const lines = log.split("\n").filter((line) => line.includes("member is refused"));
       for (let index = 0; index < count; index += 1) {
         for (const balancer of ["edge", "inner"]) {
-          const own = lines.filter(
-            (line) => line.includes(tokenOf(index)) && line.includes(`balancer=${balancer} `),
+          const memberLines = lines.filter(
+            (line) => line.includes(makeToken(index)) && line.includes(`balancer=${balancer} `),
           );
           const label = `${balancer}: ${all[index]?.name}`;
-          expect(own.length, label).toBeGreaterThanOrEqual(1);
-          expect(own.length, label).toBeLessThanOrEqual(mostLines);
+          expect(memberLines.length, label).toBeGreaterThanOrEqual(1);
+          expect(memberLines.length, label).toBeLessThanOrEqual(maxLines);
         }
       }
       expect(lines.length).toBeGreaterThanOrEqual(2 * (count + 1));
-      expect(lines.length).toBeLessThanOrEqual(2 * (count + 1) * mostLines);
+      expect(lines.length).toBeLessThanOrEqual(2 * (count + 1) * maxLines);
       for (const line of lines) expect(line.length).toBeLessThan(700);
 
       // `lb status` and status.json list every rejected member.
       const args = ["lb", "status", `-rpc-addr=${edge.ip}:7373`];
-      const shown = spawnSync(process.execPath, [gossipdBin, ...args], { encoding: "utf8" });
-      expect(shown.stderr).toBe("");
-      expect(shown.stdout).not.toMatch(unprintable);
+      const result = spawnSync(process.execPath, [gossipdBin, ...args], { encoding: "utf8" });
+      expect(result.stderr).toBe("");
+      expect(result.stdout).not.toMatch(unprintable);
       for (let index = 0; index < count; index += 1) {
         expect(
-          shown.stdout.split("\n").filter((line) => line.includes(tokenOf(index))).length,
+          result.stdout.split("\n").filter((line) => line.includes(makeToken(index))).length,
         ).toBe(2);
       }
       for (const { ok, refused } of status().balancers) {

@@ -21,7 +21,7 @@ export interface NamedMember {
  * An in-process balancer for one config file. It runs in real time, and the test supplies its
  * member list.
  */
-export class KeptByBalancer {
+export class InProcessBalancer {
   readonly balancer: LoadBalancer;
   readonly log: RecordedLog;
 
@@ -31,9 +31,9 @@ export class KeptByBalancer {
   }
 
   /** `overrides` is merged over a balancer config that applies changes with minimal delay. */
-  static async open(keys: Readonly<Record<string, unknown>>): Promise<KeptByBalancer> {
+  static async open(overrides: Readonly<Record<string, unknown>>): Promise<InProcessBalancer> {
     const stateDir = mkdtempSync(join(tmpdir(), "gossipd-state-"));
-    const usual = {
+    const defaults = {
       name: "edge",
       pools: [{ name: "web", members: "role=web" }],
       governor: { quiet: "10ms", max_delay: "100ms", reload_gap: "0s", retry: ["100ms", "500ms"] },
@@ -45,7 +45,7 @@ export class KeptByBalancer {
         watch_interval: "100ms",
         settle_time: "0s",
         settle_limit: "0s",
-        balancers: [{ ...usual, ...keys }],
+        balancers: [{ ...defaults, ...overrides }],
       },
       "test",
     );
@@ -63,16 +63,16 @@ export class KeptByBalancer {
       await balancer.stop();
       rmSync(stateDir, { recursive: true, force: true });
     });
-    return new KeptByBalancer(balancer, log);
+    return new InProcessBalancer(balancer, log);
   }
 
   /** Publishes `members` as the current cluster view. */
-  tell(members: readonly NamedMember[]): void {
+  setMembers(members: readonly NamedMember[]): void {
     this.balancer.update({
       self: "edge1",
       joined: true,
       health: { isolated: false, awareness: 0 },
-      members: members.map(memberOf),
+      members: members.map(toLbMember),
     });
   }
 
@@ -83,7 +83,7 @@ export class KeptByBalancer {
   }
 
   /** Waits until the proxy has applied the latest desired state. */
-  async inStep(): Promise<number> {
+  async waitForSync(): Promise<number> {
     return timeUntil(
       "the proxy is in step",
       () => {
@@ -97,15 +97,15 @@ export class KeptByBalancer {
   /**
    * Waits until reconciliation fails with a reason that contains `text`, and returns that reason.
    */
-  async fails(words: string): Promise<string> {
-    await timeUntil(`it fails: ${words}`, () => this.status.reason?.includes(words) === true, {
+  async waitForFailure(text: string): Promise<string> {
+    await timeUntil(`it fails: ${text}`, () => this.status.reason?.includes(text) === true, {
       last: () => this.status,
     });
     return this.status.reason ?? "";
   }
 }
 
-function memberOf({ name, ip, port, tags = {} }: NamedMember): LbMember {
-  const all = { role: "web", port: String(port), ...tags };
-  return { name, ip, tags: new Map(Object.entries(all)), status: "alive", suspected: false };
+function toLbMember({ name, ip, port, tags = {} }: NamedMember): LbMember {
+  const allTags = { role: "web", port: String(port), ...tags };
+  return { name, ip, tags: new Map(Object.entries(allTags)), status: "alive", suspected: false };
 }

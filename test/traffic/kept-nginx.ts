@@ -9,15 +9,15 @@ import type { DesiredState, Pool, ProxyObservation, Server } from "../../src/lb/
 import { NginxDriver } from "../../src/lb/nginx/nginx.js";
 import type { ProxyDriver, StateStore } from "../../src/lb/proxy.js";
 import { RecordedLog } from "../support/recorded-log.js";
-import { Nginx, type NginxPlace, recommendedNginx } from "./support/nginx.js";
+import { Nginx, type NginxLayout, recommendedNginxConfig } from "./support/nginx.js";
 
 /** Returns the recommended config plus a location that reports the loaded config generation. */
-export function nginxWithGeneration(place: NginxPlace): string {
-  return recommendedNginx(place).replace(
+export function nginxWithGeneration(layout: NginxLayout): string {
+  return recommendedNginxConfig(layout).replace(
     /\n\}\n$/,
     `
     server {
-        listen ${place.ip}:${place.generationPort};
+        listen ${layout.ip}:${layout.generationPort};
         location = /generation {
             # gossipd begin generation
             return 200 "none";
@@ -29,78 +29,78 @@ export function nginxWithGeneration(place: NginxPlace): string {
   );
 }
 
-export interface KeptOptions {
+export interface NginxHarnessOptions {
   readonly ip: string;
-  readonly text?: (place: NginxPlace) => string;
+  readonly renderConfig?: (layout: NginxLayout) => string;
   /** Overrides for the balancer's config. */
-  readonly keys?: Readonly<Record<string, unknown>>;
+  readonly overrides?: Readonly<Record<string, unknown>>;
   /** Whether the balancer confirms reloads through the generation URL (default true). */
   readonly generation?: boolean;
 }
 
 /** Returns an in-memory state store that serialises values like the on-disk one. */
-function memoryNotes(): StateStore {
-  const kept = new Map<string, string>();
+function createMemoryStateStore(): StateStore {
+  const values = new Map<string, string>();
   return {
     read: (key) => {
-      const text = kept.get(key);
+      const text = values.get(key);
       return text === undefined ? undefined : (JSON.parse(text) as unknown);
     },
     write: (key, value) => {
-      kept.set(key, JSON.stringify(value ?? null));
+      values.set(key, JSON.stringify(value ?? null));
     },
   };
 }
 
 /** An nginx process and its driver. The test runs one reconciliation at a time. */
-export class KeptNginx {
+export class NginxDriverHarness {
   readonly nginx: Nginx;
   readonly config: BalancerConfig;
   readonly proxy: ProxyDriver;
   readonly store: ConfigStore;
-  readonly notes: StateStore;
+  readonly stateStore: StateStore;
 
   private constructor(
     nginx: Nginx,
     config: BalancerConfig,
     proxy: ProxyDriver,
     store: ConfigStore,
-    notes: StateStore,
+    stateStore: StateStore,
   ) {
     this.nginx = nginx;
     this.config = config;
     this.proxy = proxy;
     this.store = store;
-    this.notes = notes;
+    this.stateStore = stateStore;
   }
 
-  static async start(options: KeptOptions): Promise<KeptNginx> {
-    const { ip, text = nginxWithGeneration, keys = {}, generation = true } = options;
-    const nginx = await Nginx.start({ ip, text });
-    onTestFinished(() => nginx.end());
+  static async start(options: NginxHarnessOptions): Promise<NginxDriverHarness> {
+    const { ip, renderConfig = nginxWithGeneration, overrides = {}, generation = true } = options;
+    const nginx = await Nginx.start({ ip, renderConfig });
+    onTestFinished(() => nginx.stop());
     const state = mkdtempSync(join(tmpdir(), "gossipd-state-"));
     onTestFinished(() => rmSync(state, { recursive: true, force: true }));
-    const { place } = nginx;
+    const { layout } = nginx;
     const balancer = {
-      config: place.config,
+      config: layout.config,
       kind: "nginx",
-      ...(generation && { generation: `http://${ip}:${place.generationPort}/generation` }),
+      ...(generation && { generation: `http://${ip}:${layout.generationPort}/generation` }),
       pools: [{ name: "web", members: "role=web" }],
-      ...keys,
+      ...overrides,
     };
     const { balancers } = decodeLbConfig({ balancers: [balancer], state_dir: state }, "test");
     const [config] = balancers;
     if (config?.proxy.kind !== "nginx") throw new Error("no balancer of nginx");
-    const notes = memoryNotes();
-    const deps = { log: new RecordedLog(), now: () => performance.now(), stateStore: notes };
+    const stateStore = createMemoryStateStore();
+    const deps = { log: new RecordedLog(), now: () => performance.now(), stateStore };
     const proxy = new NginxDriver(config, config.proxy, deps);
     const store = await ConfigStore.open({ file: config.file, directory: state, backups: 3 });
-    return new KeptNginx(nginx, config, proxy, store, notes);
+    return new NginxDriverHarness(nginx, config, proxy, store, stateStore);
   }
 
   /** Current contents of the config file. */
-  get text(): string {
-    return readFileSync(this.nginx.place.config, "utf8");
+  get configText(): string {
+    return readFileSync(this.nginx.layout.config, "utf8");
   }
 
   /**
@@ -108,7 +108,7 @@ export class KeptNginx {
    * rolled back.
    */
   async apply(servers: readonly Server[]): Promise<ProxyObservation> {
-    const desired = desiredOf(servers);
+    const desired = makeDesiredState(servers);
     const before = await this.proxy.observe();
     const live = await this.store.read();
     const text = await this.proxy.render(live, desired, before);
@@ -128,25 +128,25 @@ export class KeptNginx {
   }
 
   /** Returns the reason why nginx needs a reload, or undefined if it does not. */
-  async reasonToReload(servers: readonly Server[]): Promise<string | undefined> {
-    const desired = desiredOf(servers);
+  async getReloadReason(servers: readonly Server[]): Promise<string | undefined> {
+    const desired = makeDesiredState(servers);
     const observed = await this.proxy.observe();
     const text = await this.proxy.render(await this.store.read(), desired, observed);
     return this.proxy.plan(performance.now(), desired, text, observed).reload;
   }
 }
 
-export function serverAt(
+export function makeServer(
   node: string,
   ip: string,
   port: number,
-  more: Partial<Server> = {},
+  overrides: Partial<Server> = {},
 ): Server {
-  const usual = { weight: 100, admission: "ready", cause: "alive", tags: new Map() } as const;
-  return { node, ip, port, ...usual, ...more };
+  const defaults = { weight: 100, admission: "ready", cause: "alive", tags: new Map() } as const;
+  return { node, ip, port, ...defaults, ...overrides };
 }
 
-function desiredOf(servers: readonly Server[], name = "web"): DesiredState {
+function makeDesiredState(servers: readonly Server[], name = "web"): DesiredState {
   const pools: Pool[] = [{ name, servers }];
   return { pools, version: "0123456789ab", refused: [], holds: [], frozen: false };
 }

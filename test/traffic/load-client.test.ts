@@ -7,13 +7,13 @@ import type { ClientName } from "./support/load-client.js";
 import type { LoadReport } from "./support/load-record.js";
 
 const body = "web1\n";
-const whole = `HTTP/1.1 200 OK\r\ncontent-length: ${body.length}\r\n\r\n${body}`;
+const okResponse = `HTTP/1.1 200 OK\r\ncontent-length: ${body.length}\r\n\r\n${body}`;
 
 /**
  * Runs one client against a server that handles the first two requests with `serve`, and returns
  * the report.
  */
-async function lossesOf(
+async function runAgainstServer(
   client: ClientName,
   serve: (socket: Socket, request: number) => void,
 ): Promise<LoadReport> {
@@ -22,7 +22,7 @@ async function lossesOf(
     socket.on("error", () => {});
     socket.on("data", () => {
       requests += 1;
-      if (requests > 2) socket.write(whole);
+      if (requests > 2) socket.write(okResponse);
       else serve(socket, requests);
     });
   });
@@ -35,12 +35,12 @@ async function lossesOf(
     clients: { [client]: 1 },
     rate: 100,
   });
-  await load.more(4);
+  await load.waitForRequests(4);
   return await load.stop();
 }
 
 test.for<[string, ClientName, (socket: Socket, request: number) => void, object]>([
-  ["a whole answer is none", "kept", (socket) => socket.write(whole), {}],
+  ["a whole answer is none", "kept", (socket) => socket.write(okResponse), {}],
   [
     "a new connection that is closed without an answer",
     "fresh",
@@ -50,13 +50,14 @@ test.for<[string, ClientName, (socket: Socket, request: number) => void, object]
   [
     "a kept connection that ends as it is used again",
     "kept",
-    (socket, request) => (request === 1 ? socket.write(whole) : socket.resetAndDestroy()),
+    (socket, request) => (request === 1 ? socket.write(okResponse) : socket.resetAndDestroy()),
     { "kept reused read ECONNRESET": 1 },
   ],
   [
     "an answer that ends in the middle",
     "fresh",
-    (socket, request) => (request === 1 ? socket.write(whole) : socket.end(whole.slice(0, -2))),
+    (socket, request) =>
+      request === 1 ? socket.write(okResponse) : socket.end(okResponse.slice(0, -2)),
     { "fresh cut closed after 3 of 5 bytes": 1 },
   ],
   [
@@ -66,7 +67,7 @@ test.for<[string, ClientName, (socket: Socket, request: number) => void, object]
     { "fresh status status 503": 2 },
   ],
 ])("classifies the request outcome: %s", async ([, client, serve, losses]) => {
-  expect((await lossesOf(client, serve)).losses).toEqual(losses);
+  expect((await runAgainstServer(client, serve)).losses).toEqual(losses);
 });
 
 test("reports a timeout when the server never responds", async () => {
@@ -77,31 +78,31 @@ test("reports a timeout when the server never responds", async () => {
   const load = startLoad({
     target: { host: "127.0.0.1", port },
     clients: { post: 1 },
-    patience: 200,
+    requestTimeout: 200,
   });
-  await load.more(1);
+  await load.waitForRequests(1);
   expect(Object.keys((await load.stop()).losses)).toEqual(["post timeout nothing in 200 ms"]);
 });
 
 test("does not count an idle keep-alive connection closed by the server as a loss", async () => {
-  const report = await lossesOf("kept", (socket) => socket.end(whole));
+  const report = await runAgainstServer("kept", (socket) => socket.end(okResponse));
   expect(report.losses).toEqual({});
   expect(report.closedIdle).toBe(2);
 });
 
 test("reports a connect failure for every request to a closed port", async () => {
   const load = startLoad({ target: { host: freshIp(), port: 1 }, clients: { kept: 1 } });
-  await load.more(3);
-  const { losses, answered } = await load.stop();
+  await load.waitForRequests(3);
+  const { losses, succeeded } = await load.stop();
   expect(Object.keys(losses)).toEqual(["kept connect ECONNREFUSED"]);
-  expect(answered).toBe(0);
+  expect(succeeded).toBe(0);
 });
 
 test("reads the server name from a chunked response body", async () => {
   const chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\nweb2\n\r\n0\r\n\r\n";
-  const began = performance.now();
-  const { servers, latency } = await lossesOf("kept", (socket) => socket.write(chunked));
+  const startedAt = performance.now();
+  const { servers, latency } = await runAgainstServer("kept", (socket) => socket.write(chunked));
   expect(servers.web2).toMatchObject({ count: 2 });
-  expect(servers.web1?.firstAnswer).toBeGreaterThan(servers.web2?.firstAnswer ?? began);
+  expect(servers.web1?.firstResponseAt).toBeGreaterThan(servers.web2?.firstResponseAt ?? startedAt);
   expect(latency.kept?.p50).toBeGreaterThan(0);
 });

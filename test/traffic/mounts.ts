@@ -13,38 +13,39 @@ function run(...argv: [string, ...string[]]): boolean {
  * Returns whether this process can mount file systems. Prints a notice if not, because the
  * dependent tests are skipped.
  */
-export function mayMount(): boolean {
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-mount-"));
+export function canMount(): boolean {
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-mount-"));
   try {
-    const mounted = run("mount", "-t", "tmpfs", "-o", "size=4k", "tmpfs", folder);
-    if (mounted) run("umount", folder);
+    const mounted = run("mount", "-t", "tmpfs", "-o", "size=4k", "tmpfs", directory);
+    if (mounted) run("umount", directory);
     else
       process.stderr.write("tests of full and read-only disks are left out: no right to mount\n");
     return mounted;
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 }
 
 /** Mounts a small tmpfs for the duration of the test and returns its path. */
-export function smallDisk(sizeKb: number): string {
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-disk-"));
-  if (!run("mount", "-t", "tmpfs", "-o", `size=${sizeKb}k`, "tmpfs", folder)) {
+export function mountTmpfs(sizeKb: number): string {
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-disk-"));
+  if (!run("mount", "-t", "tmpfs", "-o", `size=${sizeKb}k`, "tmpfs", directory)) {
     throw new Error("cannot mount a small disk");
   }
   onTestFinished(() => {
-    run("umount", "-l", folder);
-    rmSync(folder, { recursive: true, force: true });
+    run("umount", "-l", directory);
+    rmSync(directory, { recursive: true, force: true });
   });
-  return folder;
+  return directory;
 }
 
 /** Bind-mounts `source` on the existing file `target`, as a container does with a single file. */
-export function bind(source: string, target: string): void {
+export function bindMount(source: string, target: string): void {
   if (!run("mount", "--bind", source, target)) throw new Error(`cannot bind ${target}`);
   onTestFinished(() => void run("umount", "-l", target));
 }
 
-export function remount(folder: string, how: "ro" | "rw"): void {
-  if (!run("mount", "-o", `remount,${how}`, folder)) throw new Error(`cannot remount ${folder}`);
+export function remount(directory: string, mode: "ro" | "rw"): void {
+  if (!run("mount", "-o", `remount,${mode}`, directory))
+    throw new Error(`cannot remount ${directory}`);
 }

@@ -14,10 +14,10 @@ const good = upstream("server 10.0.0.1:80;");
 const bad = upstream("server 10.0.0.1:80 wait=1;");
 
 /** Returns a main config whose runtime files are all in `directory`. */
-function mainFile(folder: string, http: string): string {
+function renderMainConfig(directory: string, http: string): string {
   const kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-  const temp = kinds.map((kind) => `${kind}_temp_path ${folder}/${kind};`).join(" ");
-  return `pid ${folder}/pid; error_log ${folder}/log;
+  const temp = kinds.map((kind) => `${kind}_temp_path ${directory}/${kind};`).join(" ");
+  return `pid ${directory}/pid; error_log ${directory}/log;
 events { }
 http { access_log off; ${temp}
 ${http}
@@ -29,44 +29,48 @@ server { listen 127.0.0.1:1; location / { proxy_pass http://web; } }
 /**
  * Writes `files` to a temporary directory and validates them with `staged` substituted for `file`.
  */
-async function check(
-  files: (folder: string) => Readonly<Record<string, string>>,
+async function validate(
+  files: (directory: string) => Readonly<Record<string, string>>,
   file: string,
   staged: string,
 ): Promise<void> {
-  const folder = tempDir();
-  const all = files(folder);
+  const directory = tempDir();
+  const all = files(directory);
   for (const [name, text] of Object.entries(all)) {
-    mkdirSync(dirname(join(folder, name)), { recursive: true });
-    writeFileSync(join(folder, name), text);
+    mkdirSync(dirname(join(directory, name)), { recursive: true });
+    writeFileSync(join(directory, name), text);
   }
-  const path = join(folder, dirname(file), `.staged`);
+  const path = join(directory, dirname(file), `.staged`);
   writeFileSync(path, staged);
   const before = new Set(readdirSync(tmpdir()).filter((name) => name.startsWith("gossipd-nginx-")));
   try {
     await validateNginxConfig({
       binary: "nginx",
-      file: join(folder, file),
+      file: join(directory, file),
       staged: path,
-      mainFile: join(folder, "nginx.conf"),
+      mainFile: join(directory, "nginx.conf"),
       timeout,
     });
   } finally {
     for (const [name, text] of Object.entries(all)) {
-      expect(readFileSync(join(folder, name), "utf8")).toBe(text);
+      expect(readFileSync(join(directory, name), "utf8")).toBe(text);
     }
     const after = readdirSync(tmpdir()).filter((name) => name.startsWith("gossipd-nginx-check-"));
     expect(after.filter((name) => !before.has(name))).toEqual([]);
   }
 }
 
-const layouts: [string, string, (folder: string) => Record<string, string>][] = [
-  ["the main file itself", "nginx.conf", (folder) => ({ "nginx.conf": mainFile(folder, good) })],
+const layouts: [string, string, (directory: string) => Record<string, string>][] = [
+  [
+    "the main file itself",
+    "nginx.conf",
+    (directory) => ({ "nginx.conf": renderMainConfig(directory, good) }),
+  ],
   [
     "a file of a whole folder, relative to the main file",
     "conf.d/web.conf",
-    (folder) => ({
-      "nginx.conf": mainFile(folder, "include conf.d/*.conf;"),
+    (directory) => ({
+      "nginx.conf": renderMainConfig(directory, "include conf.d/*.conf;"),
       "conf.d/web.conf": good,
       "conf.d/other.conf": "# include nothing;\nmap $host $x { default 1; }\n",
     }),
@@ -74,16 +78,19 @@ const layouts: [string, string, (folder: string) => Record<string, string>][] = 
   [
     "a file that is named by its whole path",
     "web.conf",
-    (folder) => ({
-      "nginx.conf": mainFile(folder, `gzip on; include "${folder}/web.conf"; # include x;`),
+    (directory) => ({
+      "nginx.conf": renderMainConfig(
+        directory,
+        `gzip on; include "${directory}/web.conf"; # include x;`,
+      ),
       "web.conf": good,
     }),
   ],
   [
     "a file that is included by one that is included",
     "sites/b/web.conf",
-    (folder) => ({
-      "nginx.conf": mainFile(folder, "include sites/*/[!x]?.conf;"),
+    (directory) => ({
+      "nginx.conf": renderMainConfig(directory, "include sites/*/[!x]?.conf;"),
       "sites/a/s1.conf": "include sites/b/web.conf;\n",
       "sites/b/web.conf": good,
       "sites/b/x1.conf": "this is no directive",
@@ -94,60 +101,63 @@ const layouts: [string, string, (folder: string) => Record<string, string>][] = 
 describe.skipIf(missingPrograms("nginx").length > 0)("nginx validation of a staged file", () => {
   test.for(layouts)("validates the staged version of %s", async ([, file, files]) => {
     const isMain = file === "nginx.conf";
-    const folderOf = (text: string) => (folder: string) => ({
-      ...files(folder),
-      ...(isMain && { "nginx.conf": mainFile(folder, text) }),
+    const withUpstream = (text: string) => (directory: string) => ({
+      ...files(directory),
+      ...(isMain && { "nginx.conf": renderMainConfig(directory, text) }),
     });
-    const staged = (text: string): string => (isMain ? mainFile(tempDir(), text) : text);
-    await check(folderOf(good), file, staged(good));
-    await expect(check(folderOf(good), file, staged(bad))).rejects.toThrow(
+    const staged = (text: string): string => (isMain ? renderMainConfig(tempDir(), text) : text);
+    await validate(withUpstream(good), file, staged(good));
+    await expect(validate(withUpstream(good), file, staged(bad))).rejects.toThrow(
       /^nginx refuses the file: nginx ended with status 1: \[emerg\] invalid parameter "wait=1" in \/.*\.conf:\d+/,
     );
     // An invalid live file does not affect the result.
-    await check(
-      isMain ? folderOf(bad) : (folder) => ({ ...files(folder), [file]: bad }),
+    await validate(
+      isMain ? withUpstream(bad) : (directory) => ({ ...files(directory), [file]: bad }),
       file,
       staged(good),
     );
   });
 
   test("rejects a file that the main config does not include", async () => {
-    const files = (folder: string) => ({ "nginx.conf": mainFile(folder, good), "web.conf": good });
-    await expect(check(files, "web.conf", good)).rejects.toThrow(
+    const files = (directory: string) => ({
+      "nginx.conf": renderMainConfig(directory, good),
+      "web.conf": good,
+    });
+    await expect(validate(files, "web.conf", good)).rejects.toThrow(
       /nginx.conf does not include .*web.conf, so nginx would never load it/,
     );
   });
 
   test("rejects circular includes", async () => {
-    const files = (folder: string) => ({
-      "nginx.conf": mainFile(folder, "include a;"),
+    const files = (directory: string) => ({
+      "nginx.conf": renderMainConfig(directory, "include a;"),
       a: "include b;",
       b: "include a;",
       "web.conf": good,
     });
-    await expect(check(files, "web.conf", good)).rejects.toThrow("include each other");
+    await expect(validate(files, "web.conf", good)).rejects.toThrow("include each other");
   });
 
   test("accepts the sample nginx.conf", async () => {
     const shipped = readFileSync(join(packageRoot, "handlers", "lb", "nginx.conf"), "utf8");
-    const folder = tempDir();
+    const directory = tempDir();
     const local = shipped
-      .replace("/run/nginx.pid", `${folder}/pid`)
-      .replaceAll("/var/log/nginx", folder);
-    await check(() => ({ "nginx.conf": local }), "nginx.conf", local);
+      .replace("/run/nginx.pid", `${directory}/pid`)
+      .replaceAll("/var/log/nginx", directory);
+    await validate(() => ({ "nginx.conf": local }), "nginx.conf", local);
   });
 });
 
 test("kills a validation that hangs and reports a missing binary", async () => {
-  const folder = tempDir({ "nginx.conf": "events { }", hangs: "#!/bin/sh\nsleep 60\n" });
-  chmodSync(join(folder, "hangs"), 0o755);
-  const [file, staged] = [join(folder, "nginx.conf"), join(folder, ".staged")];
+  const directory = tempDir({ "nginx.conf": "events { }", hangs: "#!/bin/sh\nsleep 60\n" });
+  chmodSync(join(directory, "hangs"), 0o755);
+  const [file, staged] = [join(directory, "nginx.conf"), join(directory, ".staged")];
   writeFileSync(staged, "events { }");
-  const question = { file, mainFile: file, staged };
+  const options = { file, mainFile: file, staged };
   await expect(
-    validateNginxConfig({ ...question, binary: join(folder, "hangs"), timeout: 300 }),
+    validateNginxConfig({ ...options, binary: join(directory, "hangs"), timeout: 300 }),
   ).rejects.toThrow("nginx refuses the file: hangs did not end within 300 ms and was killed");
-  await expect(validateNginxConfig({ ...question, binary: "/no/nginx", timeout })).rejects.toThrow(
+  await expect(validateNginxConfig({ ...options, binary: "/no/nginx", timeout })).rejects.toThrow(
     "there is no program /no/nginx",
   );
 });

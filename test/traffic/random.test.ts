@@ -3,77 +3,77 @@ import { randomIntBelow, SeededRandom } from "../../src/base/random.js";
 import { defaultWaitTimeout, timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
-import { ConfigWatch } from "./support/config-watch.js";
-import { fileAndRuntime } from "./support/file-state.js";
-import { reportLine } from "./support/load-record.js";
-import { type Deed, planDeeds } from "./support/random-plan.js";
-import { size } from "./support/size.js";
-import { Stage, webPort } from "./support/stage.js";
-import { tell } from "./support/tell.js";
+import { ConfigWatcher } from "./support/config-watch.js";
+import { readFileAndRuntime } from "./support/file-state.js";
+import { formatLoadReport } from "./support/load-record.js";
+import { type NodeAction, planActions } from "./support/random-plan.js";
+import { quickOrFull } from "./support/size.js";
+import { Testbed, webPort } from "./support/stage.js";
+import { printMeasurement } from "./support/tell.js";
 
 const seed = Number(process.env.SEED ?? 1);
-const count = size(30, 500);
+const count = quickOrFull(30, 500);
 const up = ["web1", "web2", "web3"];
-const names = Array.from({ length: size(6, 10) }, (_, index) => `web${index + 1}`);
+const names = Array.from({ length: quickOrFull(6, 10) }, (_, index) => `web${index + 1}`);
 
 /** After this many actions the test waits until no stopped server is in service. */
 const checkpointEvery = 10;
 
 describe.skipIf(missingPrograms("haproxy").length > 0)("random membership changes", () => {
-  let stage: Stage;
-  const places = new Map<string, string>();
+  let testbed: Testbed;
+  const ipByName = new Map<string, string>();
   /** The addresses (`ip:port`) of the web servers that have stopped. */
-  const gone = new Set<string>();
+  const stoppedAddresses = new Set<string>();
 
   beforeAll(async () => {
-    stage = await Stage.open({
-      wiring: "built-in",
-      patientChecks: true,
+    testbed = await Testbed.start({
+      integration: "built-in",
+      lenientChecks: true,
       profile: "local",
       // The panic threshold and flap damping have their own tests.
       balancer: { guard: { keep_share: 0 }, damping: false },
     });
   });
 
-  afterAll(() => stage?.end());
+  afterAll(() => testbed?.stop());
 
-  async function perform(deed: Deed): Promise<void> {
-    const { kind, node: name } = deed;
+  async function perform(action: NodeAction): Promise<void> {
+    const { kind, node: name } = action;
     switch (kind) {
       case "join":
       case "join elsewhere": {
-        const ip = kind === "join" ? places.get(name) : undefined;
-        const own = ip ?? stage.freshIp();
-        places.set(name, own);
-        gone.delete(`${own}:${webPort}`);
-        await stage.add(name, { ip: own });
+        const ip = kind === "join" ? ipByName.get(name) : undefined;
+        const nodeIp = ip ?? testbed.allocateIp();
+        ipByName.set(name, nodeIp);
+        stoppedAddresses.delete(`${nodeIp}:${webPort}`);
+        await testbed.add(name, { ip: nodeIp });
         break;
       }
       case "leave":
-        await stage.remove(name);
-        gone.add(`${places.get(name)}:${webPort}`);
+        await testbed.remove(name);
+        stoppedAddresses.add(`${ipByName.get(name)}:${webPort}`);
         break;
       case "crash": {
-        const node = stage.node(name);
-        stage.nodes.delete(name);
+        const node = testbed.node(name);
+        testbed.nodes.delete(name);
         await node.kill();
-        gone.add(node.address);
+        stoppedAddresses.add(node.address);
         break;
       }
       case "restart agent": {
-        const node = stage.node(name);
+        const node = testbed.node(name);
         await node.agent.kill();
-        node.agent = await stage.startAgent(name, node.web.ip);
+        node.agent = await testbed.startAgent(name, node.web.ip);
         break;
       }
       case "weigh":
-        await stage.node(name).agent.setTags({ weight: String(deed.weight) });
+        await testbed.node(name).agent.setTags({ weight: String(action.weight) });
         break;
       case "maintain":
-        await stage.node(name).agent.setTags({ state: "maint" });
+        await testbed.node(name).agent.setTags({ state: "maint" });
         break;
       case "make ready":
-        await stage.node(name).agent.setTags({ state: "ready" });
+        await testbed.node(name).agent.setTags({ state: "ready" });
         break;
     }
   }
@@ -82,73 +82,73 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("random membership change
     `converges on the expected pool after ${count} joins, leaves, crashes, tag changes and restarts (SEED=${seed})`,
     async () => {
       const random = new SeededRandom(seed);
-      const { deeds, nodes } = planDeeds({ names, up, count }, (limit) =>
+      const { actions, nodes } = planActions({ names, up, count }, (limit) =>
         randomIntBelow(random, limit),
       );
-      const watch = new ConfigWatch(stage.haproxy.place.config);
+      const watcher = new ConfigWatcher(testbed.haproxy.layout.config);
       for (const name of up) await perform({ kind: "join", node: name });
-      await stage.inStep();
+      await testbed.waitForSync();
       const load = startLoad({
-        target: stage.haproxy.target,
+        target: testbed.haproxy.target,
         clients: { fresh: 5, kept: 5 },
         rate: 60,
       });
       try {
-        for (let at = 0; at < deeds.length; ) {
-          const pair = pairAt(deeds, at);
-          await Promise.all(pair.map(perform));
-          at += pair.length;
-          if (at % checkpointEvery < pair.length) await waitUntilStoppedServersAreOut();
+        for (let index = 0; index < actions.length; ) {
+          const batch = nextBatch(actions, index);
+          await Promise.all(batch.map(perform));
+          index += batch.length;
+          if (index % checkpointEvery < batch.length) await waitUntilStoppedServersAreOut();
         }
-        const wanted = [...nodes]
-          .filter(([, { maintained, up }]) => up && !maintained)
-          .map(([name, { weight }]) => `${places.get(name)}:${webPort} weight ${weight}`)
+        const expected = [...nodes]
+          .filter(([, { inMaintenance, up }]) => up && !inMaintenance)
+          .map(([name, { weight }]) => `${ipByName.get(name)}:${webPort} weight ${weight}`)
           .sort();
-        let seen: string[] = [];
-        const settled = await timeUntil(
+        let actual: string[] = [];
+        const elapsed = await timeUntil(
           "the pool is what the members are",
           async () => {
-            const servers = await stage.haproxy.servers();
-            seen = servers
+            const servers = await testbed.haproxy.servers();
+            actual = servers
               .filter(({ state }) => state !== "maint")
               .map(
                 ({ ip, port, state, weight }) =>
                   `${ip}:${port} ${state === "ready" ? "weight" : state} ${weight}`,
               )
               .sort();
-            return seen.join() === wanted.join();
+            return actual.join() === expected.join();
           },
-          { last: () => ({ seen, wanted }) },
+          { last: () => ({ seen: actual, wanted: expected }) },
         );
-        const members = await stage.balancer.members();
+        const members = await testbed.balancer.members();
         const alive = [...members.values()].filter(
           ({ status, tags }) => status === "alive" && tags.role === "web",
         );
         expect(alive.map(({ ip, name }) => `${name} ${ip}`).sort()).toEqual(
           [...nodes]
             .filter(([, { up }]) => up)
-            .map(([name]) => `${name} ${places.get(name)}`)
+            .map(([name]) => `${name} ${ipByName.get(name)}`)
             .sort(),
         );
         await expect
           .poll(
             async () => {
-              const { file, runtime } = await fileAndRuntime(stage.haproxy);
+              const { file, runtime } = await readFileAndRuntime(testbed.haproxy);
               return file.join("\n") === runtime.join("\n") ? "equal" : { file, runtime };
             },
             { timeout: defaultWaitTimeout },
           )
           .toBe("equal");
-        tell(`in step ${settled.toFixed(0)} ms after the last deed`);
+        printMeasurement(`in step ${elapsed.toFixed(0)} ms after the last deed`);
       } finally {
         await load.stop();
-        watch.end();
+        watcher.stopAndValidate();
       }
       const report = load.report();
-      tell(`${watch.count} contents of the file; ${reportLine(report)}`);
-      expect(watch.faults).toEqual([]);
+      printMeasurement(`${watcher.count} contents of the file; ${formatLoadReport(report)}`);
+      expect(watcher.errors).toEqual([]);
       // How many changes are coalesced into one write depends on the machine.
-      expect(watch.count).toBeGreaterThan(1);
+      expect(watcher.count).toBeGreaterThan(1);
     },
     240_000 + count * 5_000,
   );
@@ -158,7 +158,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("random membership change
     await timeUntil(
       "no stopped server is ready",
       async () => {
-        stale = (await stage.served()).filter((address) => gone.has(address));
+        stale = (await testbed.liveServers()).filter((address) => stoppedAddresses.has(address));
         return stale.length === 0;
       },
       { interval: 100, last: () => stale },
@@ -167,7 +167,7 @@ describe.skipIf(missingPrograms("haproxy").length > 0)("random membership change
 });
 
 /** Returns the action at `index`, plus the next one if it targets a different node. */
-function pairAt(deeds: readonly Deed[], at: number): Deed[] {
-  const pair = deeds.slice(at, at + 2);
-  return pair[0]?.node === pair[1]?.node ? pair.slice(0, 1) : pair;
+function nextBatch(actions: readonly NodeAction[], index: number): NodeAction[] {
+  const batch = actions.slice(index, index + 2);
+  return batch[0]?.node === batch[1]?.node ? batch.slice(0, 1) : batch;
 }

@@ -3,54 +3,54 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
-import { reportLine } from "./support/load-record.js";
-import { Stage } from "./support/stage.js";
-import { tell } from "./support/tell.js";
+import { formatLoadReport } from "./support/load-record.js";
+import { Testbed } from "./support/stage.js";
+import { printMeasurement } from "./support/tell.js";
 
 /** How long the restarted agent has no peers, in ms. This exceeds the balancer's settle time. */
-const alone = 4_000;
+const isolatedMillis = 4_000;
 
 describe.skipIf(missingPrograms("haproxy").length > 0)("restart of the balancer's agent", () => {
-  let stage: Stage;
+  let testbed: Testbed;
 
   beforeAll(async () => {
-    stage = await Stage.open({ wiring: "built-in", patientChecks: true });
-    await stage.addAll(["web1", "web2", "web3"]);
-    await stage.inStep();
+    testbed = await Testbed.start({ integration: "built-in", lenientChecks: true });
+    await testbed.addAll(["web1", "web2", "web3"]);
+    await testbed.waitForSync();
   });
 
-  afterAll(() => stage?.end());
+  afterAll(() => testbed?.stop());
 
   test("leaves the pool unchanged and loses no requests while the restarted agent has no peers", async () => {
-    const file = (): string => readFileSync(stage.haproxy.place.config, "utf8");
+    const file = (): string => readFileSync(testbed.haproxy.layout.config, "utf8");
     // Ignore old workers, which may exit during the test.
-    const { lingering: _, ...master } = await stage.haproxy.master();
-    const before = { file: file(), served: await stage.served() };
+    const { oldWorkers: _, ...master } = await testbed.haproxy.master();
+    const before = { file: file(), served: await testbed.liveServers() };
     const load = startLoad({
-      target: stage.haproxy.target,
+      target: testbed.haproxy.target,
       clients: { fresh: 5, kept: 10, post: 5, slow: 2 },
       rate: 150,
     });
     try {
-      await load.more(100);
-      await stage.killBalancer();
-      await load.more(50);
-      await stage.startBalancer();
-      const began = performance.now();
+      await load.waitForRequests(100);
+      await testbed.killBalancer();
+      await load.waitForRequests(50);
+      await testbed.startBalancer();
+      const startedAt = performance.now();
       await timeUntil("time passes", async () => {
-        expect({ file: file(), served: await stage.served() }).toEqual(before);
-        return performance.now() - began > alone;
+        expect({ file: file(), served: await testbed.liveServers() }).toEqual(before);
+        return performance.now() - startedAt > isolatedMillis;
       });
-      await stage.add("web4");
-      const took = await stage.inStep();
-      tell(`in step ${took.toFixed(0)} ms after it heard of the others again`);
-      await load.more(100);
+      await testbed.add("web4");
+      const elapsed = await testbed.waitForSync();
+      printMeasurement(`in step ${elapsed.toFixed(0)} ms after it heard of the others again`);
+      await load.waitForRequests(100);
     } finally {
       await load.stop();
     }
     const report = load.report();
-    tell(reportLine(report));
+    printMeasurement(formatLoadReport(report));
     expect(report.lost).toEqual([]);
-    expect(await stage.haproxy.master()).toMatchObject(master);
+    expect(await testbed.haproxy.master()).toMatchObject(master);
   });
 });

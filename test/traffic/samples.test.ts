@@ -6,14 +6,14 @@ import { packageRoot } from "../../src/kit/agent-program.js";
 import { runProgram } from "../../src/lb/run-program.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
 
-const samples = ["handlers", "docker"].flatMap((folder) =>
-  readdirSync(join(packageRoot, folder), { recursive: true, encoding: "utf8" })
+const samples = ["handlers", "docker"].flatMap((directory) =>
+  readdirSync(join(packageRoot, directory), { recursive: true, encoding: "utf8" })
     .filter((name) => /\.(cfg|conf)$/.test(name))
-    .map((name) => join(folder, name)),
+    .map((name) => join(directory, name)),
 );
 
 /** How to run each validator, and which of its messages are expected. */
-const checkers = {
+const validators = {
   haproxy: {
     names: /haproxy\.cfg$/,
     codes: [0],
@@ -38,21 +38,24 @@ const checkers = {
   },
 } as const;
 
-test.for(Object.entries(checkers))("%s accepts all of its sample configs", async ([name, how]) => {
-  if (missingPrograms(name).length > 0) return;
-  const files = samples.filter((file) => how.names.test(file));
-  expect(files.length).toBeGreaterThan(1);
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-samples-"));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
-  for (const file of files) {
-    const argv = [findProgram(name) ?? "", ...how.args(join(packageRoot, file))];
-    const env = { ...process.env, HOSTNAME: "balancer" };
-    const { code, output } = await runProgram(argv, { timeout: 20_000, env });
-    const faults = output
-      .split("\n")
-      .filter((line) => line !== "" && !/^\[NOTICE\]|^Configuration file is valid/.test(line))
-      .filter((line) => !how.expected.test(line));
-    expect({ file, faults }, output).toEqual({ file, faults: [] });
-    expect(how.codes, `${file}: ${output}`).toContain(code);
-  }
-});
+test.for(Object.entries(validators))(
+  "%s accepts all of its sample configs",
+  async ([name, validator]) => {
+    if (missingPrograms(name).length > 0) return;
+    const files = samples.filter((file) => validator.names.test(file));
+    expect(files.length).toBeGreaterThan(1);
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-samples-"));
+    onTestFinished(() => rmSync(directory, { recursive: true }));
+    for (const file of files) {
+      const argv = [findProgram(name) ?? "", ...validator.args(join(packageRoot, file))];
+      const env = { ...process.env, HOSTNAME: "balancer" };
+      const { code, output } = await runProgram(argv, { timeout: 20_000, env });
+      const faults = output
+        .split("\n")
+        .filter((line) => line !== "" && !/^\[NOTICE\]|^Configuration file is valid/.test(line))
+        .filter((line) => !validator.expected.test(line));
+      expect({ file, faults }, output).toEqual({ file, faults: [] });
+      expect(validator.codes, `${file}: ${output}`).toContain(code);
+    }
+  },
+);

@@ -2,65 +2,65 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { defaultWaitTimeout, timeUntil } from "../../src/kit/waiting.js";
 import { missingPrograms } from "../support/programs.js";
 import { startLoad } from "./start-load.js";
-import { fileAndRuntime } from "./support/file-state.js";
-import { reportLine } from "./support/load-record.js";
-import { full, size } from "./support/size.js";
-import { Stage } from "./support/stage.js";
-import { tell } from "./support/tell.js";
+import { readFileAndRuntime } from "./support/file-state.js";
+import { formatLoadReport } from "./support/load-record.js";
+import { isFullRun, quickOrFull } from "./support/size.js";
+import { Testbed } from "./support/stage.js";
+import { printMeasurement } from "./support/tell.js";
 
 /** Each round scales up to ten web nodes and back down to two. */
-const rounds = size(2, 20);
+const rounds = quickOrFull(2, 20);
 
 const all = Array.from({ length: 10 }, (_, index) => `web${index + 1}`);
-const stay = all.slice(0, 2);
-const come = all.slice(2);
+const permanent = all.slice(0, 2);
+const transient = all.slice(2);
 
 /** The ways in which the balancer can add and remove HAProxy servers. */
-const modes = full ? (["slots", "dynamic", "reload"] as const) : (["slots"] as const);
+const modes = isFullRun ? (["slots", "dynamic", "reload"] as const) : (["slots"] as const);
 
-const unable = missingPrograms("haproxy").length > 0;
+const shouldSkip = missingPrograms("haproxy").length > 0;
 
-describe.skipIf(unable).for(modes)("scaling under load in %s mode", (mode) => {
-  const reloads = mode === "reload";
-  let stage: Stage;
+describe.skipIf(shouldSkip).for(modes)("scaling under load in %s mode", (mode) => {
+  const isReloadMode = mode === "reload";
+  let testbed: Testbed;
 
   beforeAll(async () => {
-    stage = await Stage.open({
-      wiring: "built-in",
-      patientChecks: true,
-      balancer: { mode, ...(reloads ? { governor: { reload_gap: "1s" } } : {}) },
+    testbed = await Testbed.start({
+      integration: "built-in",
+      lenientChecks: true,
+      balancer: { mode, ...(isReloadMode ? { governor: { reload_gap: "1s" } } : {}) },
     });
-    await stage.addAll(stay);
-    await stage.inStep();
+    await testbed.addAll(permanent);
+    await testbed.waitForSync();
   });
 
-  afterAll(() => stage?.end());
+  afterAll(() => testbed?.stop());
 
   test(
     `scales from 2 to 10 servers and back ${rounds} times without lost requests or drift`,
     async () => {
-      const before = await stage.haproxy.master();
+      const before = await testbed.haproxy.master();
       const load = startLoad({
-        target: stage.haproxy.target,
+        target: testbed.haproxy.target,
         clients: { fresh: 10, kept: 20, post: 10, freshPost: 5, slow: 4, slowPost: 4, download: 2 },
         rate: 250,
       });
       try {
         for (let round = 1; round <= rounds; round += 1) {
-          await stage.addAll(come);
-          const up = await stage.inStep();
-          expect(await fileEqualsRuntime(stage)).toBe(true);
+          await testbed.addAll(transient);
+          const up = await testbed.waitForSync();
+          expect(await fileEqualsRuntime(testbed)).toBe(true);
           const since = performance.now();
-          await load.more(100);
+          await load.waitForRequests(100);
           await timeUntil("all serve", () => load.servedBy(since).length === all.length, {
             last: () => load.servedBy(since),
           });
-          for (const half of [come.slice(0, 4), come.slice(4)]) {
-            await Promise.all(half.map((name) => stage.remove(name)));
+          for (const half of [transient.slice(0, 4), transient.slice(4)]) {
+            await Promise.all(half.map((name) => testbed.remove(name)));
           }
-          const down = await stage.inStep();
-          expect(await fileEqualsRuntime(stage)).toBe(true);
-          tell(
+          const down = await testbed.waitForSync();
+          expect(await fileEqualsRuntime(testbed)).toBe(true);
+          printMeasurement(
             `round ${round}: in step ${up.toFixed(0)} ms after the last start, ${down.toFixed(0)} ms after the last stop, ${load.lost} lost so far`,
           );
         }
@@ -68,44 +68,44 @@ describe.skipIf(unable).for(modes)("scaling under load in %s mode", (mode) => {
         await load.stop();
       }
       const report = load.report();
-      tell(reportLine(report));
+      printMeasurement(formatLoadReport(report));
       expect(report.lost).toEqual([]);
-      expect(await stage.haproxy.master()).toEqual(before);
+      expect(await testbed.haproxy.master()).toEqual(before);
     },
     (1 + rounds) * 120_000,
   );
 
   test("loses no requests during a rolling replacement", async () => {
-    const before = await stage.haproxy.master();
+    const before = await testbed.haproxy.master();
     const load = startLoad({
-      target: stage.haproxy.target,
+      target: testbed.haproxy.target,
       clients: { fresh: 10, kept: 20, post: 10, slow: 4, slowPost: 4 },
       rate: 250,
     });
-    const count = size(2, 10);
+    const count = quickOrFull(2, 10);
     try {
       for (let index = 1; index <= count; index += 1) {
-        await stage.add(`new${index}`);
-        await stage.inStep();
-        await stage.remove([...stage.nodes.keys()][0] ?? "");
-        await stage.inStep();
+        await testbed.add(`new${index}`);
+        await testbed.waitForSync();
+        await testbed.remove([...testbed.nodes.keys()][0] ?? "");
+        await testbed.waitForSync();
       }
     } finally {
       await load.stop();
     }
     const report = load.report();
-    tell(`${count} replaced: ${reportLine(report)}`);
+    printMeasurement(`${count} replaced: ${formatLoadReport(report)}`);
     expect(report.lost).toEqual([]);
-    if (!reloads) expect(await stage.haproxy.master()).toEqual(before);
+    if (!isReloadMode) expect(await testbed.haproxy.master()).toEqual(before);
   }, 300_000);
 });
 
 /** Polls until the file matches the live state, because a change may still be in progress. */
-async function fileEqualsRuntime(stage: Stage): Promise<true> {
+async function fileEqualsRuntime(testbed: Testbed): Promise<true> {
   await expect
     .poll(
       async () => {
-        const { file, runtime } = await fileAndRuntime(stage.haproxy);
+        const { file, runtime } = await readFileAndRuntime(testbed.haproxy);
         return file.join("\n") === runtime.join("\n") ? "equal" : { file, runtime };
       },
       { timeout: defaultWaitTimeout },

@@ -18,7 +18,7 @@ import {
 import { assignSlots } from "../../src/lb/haproxy/slots.js";
 import { RuntimeSocket } from "../../src/lb/haproxy/sockets.js";
 import type { AdminState, AdminStateCause, ProxyObservation, Server } from "../../src/lb/model.js";
-import { ask, type Haproxy, readMaster } from "./support/haproxy.js";
+import { type Haproxy, parseShowProc, sendSocketCommand } from "./support/haproxy.js";
 
 export interface SlotRunnerOptions {
   readonly pool?: string;
@@ -34,14 +34,14 @@ export interface SlotRunnerOptions {
 export class SlotRunner {
   readonly haproxy: Haproxy;
   readonly socket: RuntimeSocket;
-  readonly done: string[] = [];
+  readonly completedSteps: string[] = [];
   reloads = 0;
   #drains: DrainStartTimes = new Map();
   readonly #options: Required<SlotRunnerOptions>;
 
   constructor(haproxy: Haproxy, options: SlotRunnerOptions = {}) {
     this.haproxy = haproxy;
-    this.socket = new RuntimeSocket(haproxy.place.statsSocket, 5_000);
+    this.socket = new RuntimeSocket(haproxy.layout.statsSocket, 5_000);
     this.#options = {
       ...{ pool: "web", exclusive: false, drainLimit: 10_000, slots: 8, rest: 0 },
       ...options,
@@ -50,7 +50,7 @@ export class SlotRunner {
 
   get lines(): readonly ServerLine[] {
     const { pool } = this.#options;
-    const [block] = findBlocks(readFileSync(this.haproxy.place.config, "utf8"), [pool]);
+    const [block] = findBlocks(readFileSync(this.haproxy.layout.config, "utf8"), [pool]);
     return parseServerLines(block?.lines ?? []);
   }
 
@@ -59,7 +59,7 @@ export class SlotRunner {
   }
 
   /** Observes the proxy, writes the file and performs the next steps. Returns the plan. */
-  async round(servers: readonly Server[]): Promise<RuntimePlan> {
+  async reconcile(servers: readonly Server[]): Promise<RuntimePlan> {
     const { pool, slots, rest, exclusive, drainLimit } = this.#options;
     const desired = { name: pool, servers };
     const observed = await this.observe();
@@ -86,32 +86,34 @@ export class SlotRunner {
     const plan = planSlots(performance.now(), [planned], observed.servers, this.#drains);
     this.#drains = plan.drains;
     await performSteps(this.socket, plan.steps);
-    this.done.push(...plan.steps.map(({ description: words }) => words));
+    this.completedSteps.push(...plan.steps.map(({ description }) => description));
     if (plan.reload !== undefined) await this.reload();
     return plan;
   }
 
   /** Reconciles until the plan is empty. */
-  async settle(servers: readonly Server[]): Promise<void> {
+  async converge(servers: readonly Server[]): Promise<void> {
     for (let rounds = 0; rounds < 2_000; rounds += 1) {
-      const { steps, waits, reload, recheckAfter } = await this.round(servers);
+      const { steps, waits, reload, recheckAfter } = await this.reconcile(servers);
       if (steps.length === 0 && waits.length === 0 && reload === undefined) return;
       if (recheckAfter !== undefined) await sleep(recheckAfter);
     }
-    throw new Error(`never settles: ${this.done.slice(-20).join("; ")}`);
+    throw new Error(`never settles: ${this.completedSteps.slice(-20).join("; ")}`);
   }
 
   async reload(): Promise<void> {
-    const { masterSocket } = this.haproxy.place;
+    const { masterSocket } = this.haproxy.layout;
     const before = (await this.observe()).process;
     await timeUntil("the master hears it", async () => {
-      const answer = await ask(masterSocket, "reload").catch(() => undefined);
-      return answer !== undefined;
+      const reply = await sendSocketCommand(masterSocket, "reload").catch(() => undefined);
+      return reply !== undefined;
     });
     await timeUntil("haproxy has loaded its file anew", async () => {
       const { process } = await this.observe();
       // The master does not listen while it re-executes itself.
-      const { failed } = readMaster(await ask(masterSocket, "show proc").catch(() => ""));
+      const { failed } = parseShowProc(
+        await sendSocketCommand(masterSocket, "show proc").catch(() => ""),
+      );
       return process !== "" && process !== before && failed === 0;
     });
     this.reloads += 1;
@@ -123,7 +125,7 @@ export class SlotRunner {
   }
 
   #write(lines: readonly ServerLine[]): void {
-    const { config } = this.haproxy.place;
+    const { config } = this.haproxy.layout;
     const text = readFileSync(config, "utf8");
     const blocks = new Map([[this.#options.pool, lines.map(renderServerLine)]]);
     writeFileSync(config, replaceBlocks(text, blocks));
@@ -131,7 +133,7 @@ export class SlotRunner {
 }
 
 /** Builds the desired state of one server. */
-export function wanted(
+export function desiredServer(
   web: { readonly name: string; readonly ip: string; readonly port: number },
   admission: AdminState = "ready",
   cause: AdminStateCause = "alive",

@@ -1,12 +1,12 @@
 import { onTestFinished } from "vitest";
 import { defaultWaitTimeout, eventually } from "../../src/kit/waiting.js";
-import { Load, type LoadOptions } from "./support/load-client.js";
+import { LoadGenerator, type LoadOptions } from "./support/load-client.js";
 import type { LoadReport } from "./support/load-record.js";
 import type { WebProcess } from "./support/web-process.js";
 
 /** Starts a load generator that is stopped when the test finishes, even if it fails. */
-export function startLoad(options: LoadOptions): Load {
-  const load = Load.start(options);
+export function startLoad(options: LoadOptions): LoadGenerator {
+  const load = LoadGenerator.start(options);
   onTestFinished(async () => void (await load.stop()));
   return load;
 }
@@ -20,12 +20,16 @@ export async function holdRequests(
   web: WebProcess,
   count = 1,
 ): Promise<{ readonly report: Promise<LoadReport> }> {
-  const { arrived } = await web.arrivals();
-  const load = Load.start({ target, clients: { held: count }, patience: defaultWaitTimeout });
+  const { arrived } = await web.fetchRequestCounts();
+  const load = LoadGenerator.start({
+    target,
+    clients: { held: count },
+    requestTimeout: defaultWaitTimeout,
+  });
   try {
     await eventually(
       "the requests arrive",
-      async () => (await web.arrivals()).arrived >= arrived + count,
+      async () => (await web.fetchRequestCounts()).arrived >= arrived + count,
     );
   } catch (error) {
     void load.stop();

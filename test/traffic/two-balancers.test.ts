@@ -6,8 +6,8 @@ import { freshNet } from "../../src/kit/loopback.js";
 import { ManagedProcess } from "../../src/kit/program.js";
 import { timeUntil } from "../../src/kit/waiting.js";
 import { findProgram, missingPrograms } from "../support/programs.js";
-import { AgentProcess } from "./support/agent-process.js";
-import { Haproxy, serves } from "./support/haproxy.js";
+import { ClusterAgent } from "./support/agent-process.js";
+import { Haproxy, waitForServers } from "./support/haproxy.js";
 import { lbConfig } from "./support/stage.js";
 import { WebProcess } from "./support/web-process.js";
 
@@ -17,42 +17,42 @@ import { WebProcess } from "./support/web-process.js";
  */
 interface Edge {
   readonly haproxy: Haproxy;
-  readonly agent: AgentProcess;
+  readonly agent: ClusterAgent;
 }
 
-async function edge(
+async function startEdge(
   name: string,
   ip: string,
   join: readonly string[],
   delay: number,
 ): Promise<Edge> {
   const haproxy = await Haproxy.start({ ip });
-  onTestFinished(() => haproxy.end());
-  const { place } = haproxy;
-  const config = `${place.folder}/lb.json`;
+  onTestFinished(() => haproxy.stop());
+  const { layout } = haproxy;
+  const config = `${layout.directory}/lb.json`;
   const balancer = {
     mode: "reload",
-    binary: slowChecker(place.folder, delay),
+    binary: writeSlowValidator(layout.directory, delay),
     governor: { reload_gap: "1s" },
   };
-  writeFileSync(config, JSON.stringify(lbConfig(place, { balancer })));
+  writeFileSync(config, JSON.stringify(lbConfig(layout, { balancer })));
   const args = ["-profile=local", `-lb=${config}`];
-  const agent = await AgentProcess.start({ kind: "gossipd", name, ip, join, args });
+  const agent = await ClusterAgent.start({ kind: "gossipd", name, ip, join, args });
   onTestFinished(() => agent.kill());
   return { haproxy, agent };
 }
 
 /** Writes a wrapper that delays each HAProxy invocation by `delay` seconds. */
-function slowChecker(folder: string, delay: number): string {
-  const path = join(folder, "checker");
+function writeSlowValidator(directory: string, delay: number): string {
+  const path = join(directory, "checker");
   writeFileSync(path, `#!/bin/sh\nsleep ${delay}\nexec '${findProgram("haproxy")}' "$@"\n`);
   chmodSync(path, 0o755);
   return path;
 }
 
 /** Returns the time of each reload in the audit log, in epoch ms. */
-function reloadsOf({ haproxy }: Edge): number[] {
-  const text = readFileSync(join(haproxy.place.folder, "lb", "audit.jsonl"), "utf8");
+function readReloadTimes({ haproxy }: Edge): number[] {
+  const text = readFileSync(join(haproxy.layout.directory, "lb", "audit.jsonl"), "utf8");
   return text
     .split("\n")
     .filter((line) => line !== "")
@@ -67,8 +67,8 @@ test.skipIf(missingPrograms("haproxy").length > 0).for([
   "two balancers ($speed) converge after each change and the second defers its reload",
   async ({ delay }) => {
     const net = freshNet();
-    const first = await edge("edge1", net(1), [], 0);
-    const second = await edge("edge2", net(2), [first.agent.gossip], delay);
+    const first = await startEdge("edge1", net(1), [], 0);
+    const second = await startEdge("edge2", net(2), [first.agent.gossip], delay);
     const nodes = await Promise.all(
       ["web1", "web2"].map(async (name, index) => {
         const ip = net(3 + index);
@@ -77,13 +77,13 @@ test.skipIf(missingPrograms("haproxy").length > 0).for([
         const tags = { role: "web", port: String(web.port) };
         const join = [first.agent.gossip];
         const args = ["-profile=local"];
-        const agent = await AgentProcess.start({ kind: "gossipd", name, ip, tags, join, args });
+        const agent = await ClusterAgent.start({ kind: "gossipd", name, ip, tags, join, args });
         onTestFinished(() => agent.kill());
         return { web, agent };
       }),
     );
     const addresses = nodes.map(({ web }) => web.address);
-    await Promise.all([first, second].map(({ haproxy }) => serves(haproxy, addresses)));
+    await Promise.all([first, second].map(({ haproxy }) => waitForServers(haproxy, addresses)));
     const agree = async (): Promise<boolean> => {
       const rpc = `-rpc-addr=${first.agent.ip}:7373`;
       const status = new ManagedProcess("lb status", [
@@ -99,31 +99,33 @@ test.skipIf(missingPrograms("haproxy").length > 0).for([
       );
     };
     await timeUntil("they agree", agree);
-    const begun = Date.now();
+    const startedAt = Date.now();
     const times: number[] = [];
     const changes: number[] = [];
     for (const weight of ["10", "20", "30"]) {
       changes.push(Date.now());
       await nodes[0]?.agent.setTags({ weight });
-      const weighs = async (): Promise<boolean> => {
+      const hasWeight = async (): Promise<boolean> => {
         const servers = await Promise.all([first, second].map(({ haproxy }) => haproxy.servers()));
-        return servers.every((own) => own.some((one) => String(one.weight) === weight));
+        return servers.every((pool) => pool.some((server) => String(server.weight) === weight));
       };
-      const changed = timeUntil(`both serve the weight ${weight}`, weighs);
+      const changed = timeUntil(`both serve the weight ${weight}`, hasWeight);
       times.push(await changed);
       await timeUntil("they say that they agree", agree);
     }
-    const [one = [], other = []] = [first, second].map((own) =>
-      reloadsOf(own).filter((time) => time > begun),
+    const [firstReloads = [], secondReloads = []] = [first, second].map((edge) =>
+      readReloadTimes(edge).filter((time) => time > startedAt),
     );
-    expect(Math.min(one.length, other.length)).toBeGreaterThanOrEqual(3);
-    const gaps = one.flatMap((time) => other.map((same) => Math.abs(time - same)));
+    expect(Math.min(firstReloads.length, secondReloads.length)).toBeGreaterThanOrEqual(3);
+    const gaps = firstReloads.flatMap((time) =>
+      secondReloads.map((otherTime) => Math.abs(time - otherTime)),
+    );
     process.stderr.write(
       `two balancers: agreed after ${times.map((time) => time.toFixed(0)).join(", ")} ms, reloads ${Math.min(...gaps).toFixed(0)} ms apart\n`,
     );
     // The second gives the first a head start of 500 ms. A slow machine can only lengthen this wait.
     for (const changedAt of changes) {
-      const reloadedAt = other.find((time) => time > changedAt) ?? Number.NaN;
+      const reloadedAt = secondReloads.find((time) => time > changedAt) ?? Number.NaN;
       expect(reloadedAt - changedAt).toBeGreaterThanOrEqual(500);
     }
   },

@@ -10,19 +10,19 @@ import { missingNamespaces, missingPrograms } from "../support/programs.js";
 import { RecordedLog } from "../support/recorded-log.js";
 import { startLoad } from "./start-load.js";
 import {
-  ask,
   defaultsSection,
   globalSection,
   Haproxy,
-  type HaproxyPlace,
+  type HaproxyLayout,
+  sendSocketCommand,
 } from "./support/haproxy.js";
-import { type LoadReport, reportLine } from "./support/load-record.js";
+import { formatLoadReport, type LoadReport } from "./support/load-record.js";
 import { type Host, Network } from "./support/network.js";
-import { tell } from "./support/tell.js";
+import { printMeasurement } from "./support/tell.js";
 import { WebProcess } from "./support/web-process.js";
 
 const samples = join(packageRoot, "handlers", "lb");
-const cannot =
+const shouldSkip =
   missingPrograms("haproxy", "keepalived", "socat").length > 0 || missingNamespaces() !== undefined;
 
 /** The number of concurrent clients, each with at most one request in flight. */
@@ -37,8 +37,8 @@ interface BalancerHost {
 }
 
 /** Two balancers share a virtual IP, configured as in handlers/lb/keepalived.conf. */
-describe.skipIf(cannot)("virtual IP shared by two balancers", () => {
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-vip-"));
+describe.skipIf(shouldSkip)("virtual IP shared by two balancers", () => {
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-vip-"));
   let network: Network;
   let web: WebProcess;
   let balancers: readonly [BalancerHost, BalancerHost];
@@ -48,12 +48,12 @@ describe.skipIf(cannot)("virtual IP shared by two balancers", () => {
     network = new Network(2, { connected: true });
     address = network.ip.replace(/\.254$/, ".100");
     web = await WebProcess.start({ name: "web", ip: network.ip });
-    const [one, other] = [network.host(0), network.host(1)];
-    const first = await start(one, other);
+    const [hostA, hostB] = [network.host(0), network.host(1)];
+    const first = await start(hostA, hostB);
     await timeUntil("the first holds the address", () =>
       first.keepalived.combinedOutput.includes("Entering MASTER STATE"),
     );
-    balancers = [first, await start(other, one)];
+    balancers = [first, await start(hostB, hostA)];
   });
 
   afterEach(() => {
@@ -63,24 +63,28 @@ describe.skipIf(cannot)("virtual IP shared by two balancers", () => {
   afterAll(async () => {
     for (const { keepalived, haproxy } of balancers ?? []) {
       await keepalived.stop();
-      await haproxy.end();
+      await haproxy.stop();
     }
     await web?.child.stop();
     network?.remove();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
 
   async function start(host: Host, peer: Host): Promise<BalancerHost> {
-    const haproxy = await Haproxy.start({ ip: "0.0.0.0", within: host.within, text: proxyText });
-    const file = join(folder, `${host.ip}.track`);
+    const haproxy = await Haproxy.start({
+      ip: "0.0.0.0",
+      within: host.within,
+      renderConfig: renderProxyConfig,
+    });
+    const file = join(directory, `${host.ip}.track`);
     const track = new TrackFile(file, new RecordedLog());
     track.set(trackValues.normal);
-    const config = join(folder, `${host.ip}.conf`);
+    const config = join(directory, `${host.ip}.conf`);
     const sample = readFileSync(join(samples, "keepalived.conf"), "utf8");
-    const told: readonly (readonly [string, string])[] = [
+    const substitutions: readonly (readonly [string, string])[] = [
       [
         "/etc/gossipd/check-haproxy.sh /run/haproxy/admin.sock",
-        `${samples}/check-haproxy.sh ${haproxy.place.statsSocket}`,
+        `${samples}/check-haproxy.sh ${haproxy.layout.statsSocket}`,
       ],
       ["/run/gossipd/address", file],
       // With the sample's interval, a keepalived that is not scheduled for 0.4 s loses the address.
@@ -91,11 +95,11 @@ describe.skipIf(cannot)("virtual IP shared by two balancers", () => {
     ];
     writeFileSync(
       config,
-      told.reduce((text, [from, to]) => replaced(text, from, to), sample),
+      substitutions.reduce((text, [from, to]) => replaceRequired(text, from, to), sample),
     );
     const pids = ["-p", "-r", "-c"].flatMap((flag) => [
       flag,
-      join(folder, `${host.ip}${flag}.pid`),
+      join(directory, `${host.ip}${flag}.pid`),
     ]);
     const keepalived = new ManagedProcess(
       "keepalived",
@@ -111,10 +115,10 @@ describe.skipIf(cannot)("virtual IP shared by two balancers", () => {
     return { host, haproxy, keepalived, track };
   }
 
-  const proxyText = (place: HaproxyPlace): string => `${globalSection(place)}
+  const renderProxyConfig = (layout: HaproxyLayout): string => `${globalSection(layout)}
 ${defaultsSection}
 frontend users
-    bind :${place.port}
+    bind :${layout.port}
     default_backend web
 
 backend web
@@ -122,13 +126,13 @@ backend web
 `;
 
   /** Waits until exactly one balancer holds the virtual IP, and returns it. */
-  async function holder(): Promise<BalancerHost> {
+  async function findHolder(): Promise<BalancerHost> {
     let found: BalancerHost[] = [];
     await timeUntil("one of them has the address", async () => {
       found = [];
-      for (const one of balancers) {
-        const [program, ...rest] = one.host.within;
-        const shown = new ManagedProcess("ip", [
+      for (const balancer of balancers) {
+        const [program, ...rest] = balancer.host.within;
+        const ipCommand = new ManagedProcess("ip", [
           program as string,
           ...rest,
           "ip",
@@ -138,8 +142,8 @@ backend web
           "dev",
           "eth0",
         ]);
-        await shown.ended;
-        if (shown.combinedOutput.includes(`${address}/`)) found.push(one);
+        await ipCommand.ended;
+        if (ipCommand.combinedOutput.includes(`${address}/`)) found.push(balancer);
       }
       return found.length === 1;
     });
@@ -147,12 +151,12 @@ backend web
   }
 
   async function waitForHolder(expected: BalancerHost): Promise<void> {
-    const isHolder = async (): Promise<boolean> => (await holder()) === expected;
+    const isHolder = async (): Promise<boolean> => (await findHolder()) === expected;
     await timeUntil(`${expected.host.ip} has the address`, isHolder, { interval: 50 });
   }
 
-  const otherThan = (one: BalancerHost): BalancerHost =>
-    balancers[0] === one ? balancers[1] : balancers[0];
+  const peerOf = (balancer: BalancerHost): BalancerHost =>
+    balancers[0] === balancer ? balancers[1] : balancers[0];
 
   /**
    * Applies `change` under load and waits until `to` has the address and answers. Requests outside that
@@ -160,84 +164,86 @@ backend web
    */
   async function moveAddress(to: BalancerHost, change: () => void): Promise<LoadReport> {
     const load = startLoad({
-      target: { host: address, port: balancers[0].haproxy.place.port },
+      target: { host: address, port: balancers[0].haproxy.layout.port },
       clients: { fresh: clients },
       rate: 100,
     });
-    await load.more(50);
+    await load.waitForRequests(50);
     const changedAt = performance.now();
     change();
     await waitForHolder(to);
     const movedAt = performance.now();
     await timeUntil("the new holder answers", () => load.servedBy(movedAt).length > 0);
     const settledAt = performance.now();
-    await load.more(100);
+    await load.waitForRequests(100);
     const report = await load.stop();
-    tell(
-      `address at ${to.host.ip} after ${(settledAt - changedAt).toFixed()} ms: ${reportLine(report)}`,
+    printMeasurement(
+      `address at ${to.host.ip} after ${(settledAt - changedAt).toFixed()} ms: ${formatLoadReport(report)}`,
     );
-    expect(report.lost.filter(({ at, sent }) => at < changedAt || sent > settledAt)).toEqual([]);
+    expect(
+      report.lost.filter(({ endedAt, sentAt }) => endedAt < changedAt || sentAt > settledAt),
+    ).toEqual([]);
     return report;
   }
 
   /** Applies `change` under load and expects the address to stay with `current`, without any loss. */
   async function expectNoMove(current: BalancerHost, change: () => void): Promise<void> {
     const load = startLoad({
-      target: { host: address, port: current.haproxy.place.port },
+      target: { host: address, port: current.haproxy.layout.port },
       clients: { fresh: clients },
       rate: 100,
     });
     change();
     // At this rate that takes at least 2.5 s, which is longer than a takeover.
-    await load.more(250);
+    await load.waitForRequests(250);
     expect((await load.stop()).losses).toEqual({});
-    expect(await holder()).toBe(current);
+    expect(await findHolder()).toBe(current);
   }
 
   test("a planned handover affects only requests in flight, and the address does not move back", async () => {
     for (let round = 0; round < 2; round += 1) {
-      const to = otherThan(await holder());
+      const to = peerOf(await findHolder());
       const { lost } = await moveAddress(to, () => to.track.set(trackValues.preferred));
       // Connections do not move with the address, so each client can lose the one that it has open.
       expect(lost.length).toBeLessThanOrEqual(clients);
       // The new holder resets such a connection. A timeout would mean that nobody held the address.
-      expect(lost.filter(({ how }) => how === "timeout")).toEqual([]);
+      expect(lost.filter(({ failure }) => failure === "timeout")).toEqual([]);
       await expectNoMove(to, () => to.track.set(trackValues.normal));
     }
   });
 
   test("an unfit balancer releases the virtual IP and can take it back after recovering", async () => {
-    const from = await holder();
-    const to = otherThan(from);
+    const from = await findHolder();
+    const to = peerOf(from);
     await moveAddress(to, () => from.track.set(trackValues.unfit));
     from.track.set(trackValues.normal);
     await moveAddress(from, () => to.track.set(trackValues.unfit));
   });
 
   test("fails over when a balancer's link goes down and has one holder after it returns", async () => {
-    const from = await holder();
+    const from = await findHolder();
     try {
-      await moveAddress(otherThan(from), () => network.plug(from.host, false));
+      await moveAddress(peerOf(from), () => network.setLink(from.host, false));
     } finally {
-      network.plug(from.host, true);
+      network.setLink(from.host, true);
     }
-    await expectNoMove(await holder(), () => {});
+    await expectNoMove(await findHolder(), () => {});
   });
 
   test("fails over through keepalived's check script when HAProxy dies", async () => {
-    const from = await holder();
+    const from = await findHolder();
     const pid = from.haproxy.child.pid;
-    expect(await ask(from.haproxy.place.statsSocket, "show info")).toContain("Pid:");
+    expect(await sendSocketCommand(from.haproxy.layout.statsSocket, "show info")).toContain("Pid:");
     process.kill(pid, "SIGKILL");
     try {
-      await waitForHolder(otherThan(from));
+      await waitForHolder(peerOf(from));
     } finally {
       await from.haproxy.run();
     }
   });
 });
 
-function replaced(text: string, from: string, to: string): string {
+function replaceRequired(text: string, from: string, to: string): string {
   expect(text).toContain(from);
   return text.replaceAll(from, to);
 }

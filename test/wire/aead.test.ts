@@ -21,18 +21,18 @@ const { vectors } = loadVectors<{ vectors: Vector[] }>("crypto.json");
 const packets = vectors.filter(({ name }) => name.startsWith("packet"));
 const streams = vectors.filter(({ name }) => name.startsWith("stream"));
 
-const labelOf = (vector: Vector): string => (vector.name.includes("label_blue") ? "blue" : "");
-const keyringOf = (vector: Vector): Keyring => new Keyring([unhex(vector.key)]);
+const vectorLabel = (vector: Vector): string => (vector.name.includes("label_blue") ? "blue" : "");
+const vectorKeyring = (vector: Vector): Keyring => new Keyring([unhex(vector.key)]);
 
 /** Returns the encrypted payload of a vector, without the stream and label headers. */
-function boxOf(vector: Vector): Uint8Array {
+function extractPayload(vector: Vector): Uint8Array {
   const out = unhex(vector.out);
   if (vector.name.startsWith("packet")) return out;
-  return out.subarray(labelOf(vector) === "" ? 5 : 11);
+  return out.subarray(vectorLabel(vector) === "" ? 5 : 11);
 }
 
 /** Encrypts with version 0, which only protocol 1 nodes send. */
-function sealVersion0(key: Uint8Array, nonce: Uint8Array, padded: Uint8Array): Uint8Array {
+function encryptVersion0(key: Uint8Array, nonce: Uint8Array, padded: Uint8Array): Uint8Array {
   const cipher = createCipheriv("aes-128-gcm", key, nonce);
   const body = Buffer.concat([cipher.update(padded), cipher.final()]);
   return Buffer.concat([Uint8Array.of(0), nonce, body, cipher.getAuthTag()]);
@@ -40,38 +40,38 @@ function sealVersion0(key: Uint8Array, nonce: Uint8Array, padded: Uint8Array): U
 
 describe("payload encryption", () => {
   test.for(vectors)("decrypts vector $name", (vector) => {
-    expect(hex(decryptPayload(keyringOf(vector), boxOf(vector), unhex(vector.aad)))).toBe(
-      vector.plain,
-    );
+    expect(
+      hex(decryptPayload(vectorKeyring(vector), extractPayload(vector), unhex(vector.aad))),
+    ).toBe(vector.plain);
   });
 
   test.for(vectors.filter(({ version }) => version === 1))(
     "reproduces vector $name when encrypting",
     (vector) => {
       const box = encryptPayload(
-        keyringOf(vector),
+        vectorKeyring(vector),
         unhex(vector.nonce),
         unhex(vector.plain),
         unhex(vector.aad),
       );
-      expect(hex(box)).toBe(hex(boxOf(vector)));
+      expect(hex(box)).toBe(hex(extractPayload(vector)));
     },
   );
 
   test.for(packets)("decrypts vector $name as a datagram", (vector) => {
-    const label = labelOf(vector);
+    const label = vectorLabel(vector);
     const datagram = addLabel(label, unhex(vector.out));
-    expect(hex(openPacket(datagram, { keyring: keyringOf(vector), label }))).toBe(vector.plain);
+    expect(hex(openPacket(datagram, { keyring: vectorKeyring(vector), label }))).toBe(vector.plain);
   });
 
   test.for(packets.filter(({ version }) => version === 1))(
     "reproduces vector $name when sealing a datagram",
     (vector) => {
-      const label = labelOf(vector);
+      const label = vectorLabel(vector);
       const datagram = sealPacket(unhex(vector.plain), {
         compression: false,
         checksum: false,
-        keyring: keyringOf(vector),
+        keyring: vectorKeyring(vector),
         label,
         nonce: () => unhex(vector.nonce),
       });
@@ -83,8 +83,8 @@ describe("payload encryption", () => {
     "decrypts vector $name on a stream and then rejects its suspect message",
     (vector) => {
       const reader = new StreamReader({
-        keyring: keyringOf(vector),
-        label: labelOf(vector),
+        keyring: vectorKeyring(vector),
+        label: vectorLabel(vector),
         isInitiator: false,
       });
       expect(() => reader.feed(unhex(vector.out))).toThrow(
@@ -96,11 +96,11 @@ describe("payload encryption", () => {
   const [vector] = packets as [Vector];
 
   test("decrypts with any installed key and encrypts with the primary", () => {
-    const others = [new Uint8Array(16).fill(1), new Uint8Array(32).fill(2)];
-    const ring = new Keyring([...others, unhex(vector.key)]);
-    expect(hex(decryptPayload(ring, boxOf(vector), new Uint8Array(0)))).toBe(vector.plain);
+    const otherKeys = [new Uint8Array(16).fill(1), new Uint8Array(32).fill(2)];
+    const ring = new Keyring([...otherKeys, unhex(vector.key)]);
+    expect(hex(decryptPayload(ring, extractPayload(vector), new Uint8Array(0)))).toBe(vector.plain);
     const box = encryptPayload(ring, unhex(vector.nonce), unhex(vector.plain), new Uint8Array(0));
-    expect(() => decryptPayload(keyringOf(vector), box, new Uint8Array(0))).toThrow(
+    expect(() => decryptPayload(vectorKeyring(vector), box, new Uint8Array(0))).toThrow(
       AuthenticationError,
     );
     ring.use(unhex(vector.key));
@@ -110,15 +110,15 @@ describe("payload encryption", () => {
   });
 
   test("rejects a payload if any bit is flipped or the AAD differs", () => {
-    const box = boxOf(vector);
+    const box = extractPayload(vector);
     for (let bit = 8; bit < 8 * box.length; bit += 1) {
       const changed = Uint8Array.from(box);
       changed[bit >> 3] = (changed[bit >> 3] as number) ^ (1 << (bit & 7));
-      expect(() => decryptPayload(keyringOf(vector), changed, new Uint8Array(0))).toThrow(
+      expect(() => decryptPayload(vectorKeyring(vector), changed, new Uint8Array(0))).toThrow(
         AuthenticationError,
       );
     }
-    expect(() => decryptPayload(keyringOf(vector), box, Uint8Array.of(0))).toThrow(
+    expect(() => decryptPayload(vectorKeyring(vector), box, Uint8Array.of(0))).toThrow(
       AuthenticationError,
     );
   });
@@ -130,20 +130,21 @@ describe("payload encryption", () => {
     { box: `00${"01".repeat(43)}`, message: "Payload is too small to decrypt: 44" },
     { box: "01".repeat(29), message: "No installed keys could decrypt the message" },
   ])("rejects a payload of $box.length hex digits with: $message", ({ box, message }) => {
-    const attempt = (): unknown => decryptPayload(keyringOf(vector), unhex(box), new Uint8Array(0));
-    expect(attempt).toThrow(AuthenticationError);
-    expect(attempt).toThrow(message);
+    const decrypt = (): unknown =>
+      decryptPayload(vectorKeyring(vector), unhex(box), new Uint8Array(0));
+    expect(decrypt).toThrow(AuthenticationError);
+    expect(decrypt).toThrow(message);
   });
 
   test("round-trips an empty plaintext with version 1", () => {
     const box = encryptPayload(
-      keyringOf(vector),
+      vectorKeyring(vector),
       unhex(vector.nonce),
       new Uint8Array(0),
       new Uint8Array(0),
     );
     expect(box.length).toBe(encryptionOverheadBytes);
-    expect(decryptPayload(keyringOf(vector), box, new Uint8Array(0)).length).toBe(0);
+    expect(decryptPayload(vectorKeyring(vector), box, new Uint8Array(0)).length).toBe(0);
   });
 
   test.for([
@@ -156,10 +157,11 @@ describe("payload encryption", () => {
     "unpads a 32-byte version 0 plaintext ending in $padding to $left bytes",
     ({ padding, left }) => {
       const padded = new Uint8Array(32).fill(padding);
-      const box = sealVersion0(unhex(vector.key), unhex(vector.nonce), padded);
-      const attempt = (): Uint8Array => decryptPayload(keyringOf(vector), box, new Uint8Array(0));
-      if (left === undefined) expect(attempt).toThrow(DecodeError);
-      else expect(attempt().length).toBe(left);
+      const box = encryptVersion0(unhex(vector.key), unhex(vector.nonce), padded);
+      const decrypt = (): Uint8Array =>
+        decryptPayload(vectorKeyring(vector), box, new Uint8Array(0));
+      if (left === undefined) expect(decrypt).toThrow(DecodeError);
+      else expect(decrypt().length).toBe(left);
     },
   );
 });

@@ -13,13 +13,13 @@ const record = <T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<
 /* Arbitraries for every message kind, covering the full range of each field. */
 
 const bytes = (maxLength = 300): fc.Arbitrary<Bytes> =>
-  fc.uint8Array({ maxLength }).map((one) => Uint8Array.from(one));
-const maybe = fc.option(bytes(), { nil: undefined });
+  fc.uint8Array({ maxLength }).map((array) => Uint8Array.from(array));
+const optionalBytes = fc.option(bytes(), { nil: undefined });
 /** Any name that a peer could send, including invalid UTF-8. */
 const name = fc.oneof(
   fc.string({ unit: "grapheme", maxLength: 12 }),
   fc.constantFrom("n".repeat(31), "n".repeat(32), "n".repeat(300), "ä".repeat(16), "__proto__"),
-  fc.uint8Array({ maxLength: 40 }).map((one) => decodeText(one)),
+  fc.uint8Array({ maxLength: 40 }).map((array) => decodeText(array)),
 );
 const u8 = fc.nat(0xff);
 const u16 = fc.oneof(fc.nat(0xffff), fc.constantFrom(0, 127, 128, 255, 256));
@@ -29,16 +29,18 @@ const ip = fc.oneof(
   bytes(16),
   fc.constantFrom(4, 16).map((length) => new Uint8Array(length)),
 );
-const versions = fc.uint8Array({ minLength: 6, maxLength: 6 }).map((one) => Uint8Array.from(one));
+const versions = fc
+  .uint8Array({ minLength: 6, maxLength: 6 })
+  .map((array) => Uint8Array.from(array));
 /** Durations in whole nanoseconds that a double represents without loss. */
 const timeout = fc.nat(2 ** 31).map((count) => (count * 1_009) / 1e6);
 
 const source = { sourceIp: ip, sourcePort: u16, sourceNode: name };
 const pingMessage = record({ kind: fc.constant("ping"), seq: u32, node: name, ...source });
-const ackMessage = record({ kind: fc.constant("ack"), seq: u32, payload: maybe });
+const ackMessage = record({ kind: fc.constant("ack"), seq: u32, payload: optionalBytes });
 const userMessage = record({ kind: fc.constant("user"), payload: bytes(2_000) });
-const accusation = { node: name, incarnation: u32, from: name };
-const claim = { node: name, incarnation: u32, ip, port: u16, meta: maybe, versions };
+const suspectOrDeadFields = { node: name, incarnation: u32, from: name };
+const aliveFields = { node: name, incarnation: u32, ip, port: u16, meta: optionalBytes, versions };
 
 export const packetMessage: fc.Arbitrary<PacketMessage> = fc.oneof(
   pingMessage,
@@ -53,14 +55,14 @@ export const packetMessage: fc.Arbitrary<PacketMessage> = fc.oneof(
   }),
   ackMessage,
   record({ kind: fc.constant("nack"), seq: u32 }),
-  record({ kind: fc.constant("alive"), ...claim }),
-  record({ kind: fc.constant("suspect"), ...accusation }),
-  record({ kind: fc.constant("dead"), ...accusation }),
+  record({ kind: fc.constant("alive"), ...aliveFields }),
+  record({ kind: fc.constant("suspect"), ...suspectOrDeadFields }),
+  record({ kind: fc.constant("dead"), ...suspectOrDeadFields }),
   userMessage,
 );
 
 const memberState: fc.Arbitrary<PushNodeState> = record({
-  ...claim,
+  ...aliveFields,
   state: fc.constantFrom("alive", "suspect", "dead", "left"),
 });
 
@@ -85,7 +87,7 @@ export const filter: fc.Arbitrary<QueryFilter> = fc.oneof(
   record({ kind: fc.constant("tag"), tag: name, expr: name }),
 );
 
-const event = record({ name, payload: maybe });
+const event = record({ name, payload: optionalBytes });
 const slot = record({ ltime, events: fc.array(event, { maxLength: 5 }) });
 
 const plainSerfMessage: fc.Arbitrary<SerfMessage> = fc.oneof(
@@ -104,7 +106,7 @@ const plainSerfMessage: fc.Arbitrary<SerfMessage> = fc.oneof(
     kind: fc.constant("user-event"),
     ltime,
     name,
-    payload: maybe,
+    payload: optionalBytes,
     coalesce: fc.boolean(),
   }),
   record({
@@ -121,7 +123,7 @@ const plainSerfMessage: fc.Arbitrary<SerfMessage> = fc.oneof(
     relayFactor: u8,
     timeout,
     name,
-    payload: maybe,
+    payload: optionalBytes,
   }),
   record({
     kind: fc.constant("query-response"),
@@ -129,7 +131,7 @@ const plainSerfMessage: fc.Arbitrary<SerfMessage> = fc.oneof(
     id: u32,
     from: name,
     flags: u32,
-    payload: maybe,
+    payload: optionalBytes,
   }),
   record({
     kind: fc.constant("conflict-response"),
@@ -150,7 +152,7 @@ const plainSerfMessage: fc.Arbitrary<SerfMessage> = fc.oneof(
       { nil: undefined },
     ),
   }),
-  record({ kind: fc.constant("key-request"), key: maybe }),
+  record({ kind: fc.constant("key-request"), key: optionalBytes }),
   record({
     kind: fc.constant("key-response"),
     result: fc.boolean(),
@@ -160,7 +162,9 @@ const plainSerfMessage: fc.Arbitrary<SerfMessage> = fc.oneof(
   }),
 );
 
-const relayed = fc.uint8Array({ minLength: 1, maxLength: 300 }).map((one) => Uint8Array.from(one));
+const relayed = fc
+  .uint8Array({ minLength: 1, maxLength: 300 })
+  .map((array) => Uint8Array.from(array));
 
 export const serfMessage: fc.Arbitrary<SerfMessage> = fc.oneof(
   { weight: 9, arbitrary: plainSerfMessage },

@@ -14,7 +14,7 @@ import {
 } from "../../src/wire/serf-codec.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import type { PacketMessage, StreamMessage } from "../../src/wire/swim-messages.js";
-import { type Capture, hex, keyringOf, loadCaptures, unhex } from "./vectors.js";
+import { type Capture, captureKeyring, hex, loadCaptures, unhex } from "./vectors.js";
 
 const captures = loadCaptures().map((capture, index) => ({
   ...capture,
@@ -27,25 +27,25 @@ const streams = captures.filter(({ transport }) => transport === "tcp");
  * Returns a capture's nonce, which follows the version byte and, on a stream, the encryption
  * header.
  */
-function nonceOf(capture: Capture): Uint8Array {
+function extractNonce(capture: Capture): Uint8Array {
   const start = capture.transport === "tcp" ? 6 : 1;
   return unhex(capture.hex).subarray(start, start + 12);
 }
 
-function sealingOf(capture: Capture) {
+function sealOptions(capture: Capture) {
   return {
     compression: true,
     checksum: capture.layers.includes("crc"),
-    keyring: keyringOf(capture),
+    keyring: captureKeyring(capture),
     label: "",
     isInitiator: capture.direction !== "response",
-    nonce: () => nonceOf(capture),
+    nonce: () => extractNonce(capture),
   };
 }
 
 function readStream(capture: Capture): StreamMessage {
   const reader = new StreamReader({
-    keyring: keyringOf(capture),
+    keyring: captureKeyring(capture),
     label: "",
     isInitiator: capture.direction === "response",
   });
@@ -57,21 +57,23 @@ function readStream(capture: Capture): StreamMessage {
 describe("packets captured from Serf", () => {
   test.for(packets)("unwraps and rewraps packet $name to the same bytes", (capture) => {
     const inner = unhex(capture.inner);
-    const frame = openPacket(unhex(capture.hex), sealingOf(capture));
+    const frame = openPacket(unhex(capture.hex), sealOptions(capture));
     if (capture.layers.includes("compress")) {
       expect(hex(decompressFrame(frame, inner.length))).toBe(capture.inner);
       expect(hex(compressFrame(inner))).toBe(hex(frame));
     } else expect(hex(frame)).toBe(capture.inner);
-    expect(hex(sealPacket(inner, sealingOf(capture)))).toBe(capture.hex);
+    expect(hex(sealPacket(inner, sealOptions(capture)))).toBe(capture.hex);
   });
 
   test.for(packets)(
     "decodes packet $name to the same messages with and without its envelope",
     (capture) => {
-      const { messages, errors } = decodePacket(openPacket(unhex(capture.hex), sealingOf(capture)));
+      const { messages, errors } = decodePacket(
+        openPacket(unhex(capture.hex), sealOptions(capture)),
+      );
       expect(errors).toEqual([]);
       expect(decodePacket(unhex(capture.inner)).messages).toEqual(messages);
-      expect(kindOf(messages)).toBe(capture.kind);
+      expect(describeKinds(messages)).toBe(capture.kind);
     },
   );
 
@@ -127,7 +129,7 @@ describe("packets captured from Serf", () => {
 describe("streams captured from Serf", () => {
   test.for(streams)("decompresses and recompresses stream $name to the same bytes", (capture) => {
     const bytes = unhex(capture.hex);
-    const keyring = keyringOf(capture);
+    const keyring = captureKeyring(capture);
     const frame =
       keyring === undefined
         ? bytes
@@ -147,7 +149,7 @@ describe("streams captured from Serf", () => {
   test.for(streams.filter(({ version, kind }) => version === "0.9.4" || kind !== "pushPull"))(
     "re-encodes and seals stream $name to the same bytes",
     (capture) => {
-      expect(hex(sealStream(readStream(capture), sealingOf(capture)))).toBe(capture.hex);
+      expect(hex(sealStream(readStream(capture), sealOptions(capture)))).toBe(capture.hex);
     },
   );
 
@@ -155,10 +157,10 @@ describe("streams captured from Serf", () => {
     "re-encodes stream $name identically except for integer widths in the header",
     (capture) => {
       const message = readStream(capture);
-      const plain = { ...sealingOf(capture), compression: false, keyring: undefined };
-      const ours = hex(sealStream(message, plain));
-      expect(ours).toBe(capture.inner.replace("d1024a", "cd024a"));
-      expect(ours).not.toBe(capture.inner);
+      const plain = { ...sealOptions(capture), compression: false, keyring: undefined };
+      const encoded = hex(sealStream(message, plain));
+      expect(encoded).toBe(capture.inner.replace("d1024a", "cd024a"));
+      expect(encoded).not.toBe(capture.inner);
     },
   );
 
@@ -180,7 +182,7 @@ const serfNames: Record<string, string> = {
 };
 
 /** Describes the message kinds in the notation used by the captures. */
-function kindOf(messages: readonly PacketMessage[]): string {
+function describeKinds(messages: readonly PacketMessage[]): string {
   const kinds = messages.map((message) => {
     if (message.kind === "indirect-ping") return "indirectPing";
     if (message.kind !== "user") return message.kind;

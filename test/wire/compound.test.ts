@@ -21,7 +21,7 @@ describe("compound messages", () => {
     const packed = packCompound([frame(1, 2), frame(2, 300)]);
     expect(hex(packed.subarray(0, 8))).toBe("07020002012c0101");
     expect(packed.length).toBe(compoundOverheadBytes + 2 * compoundPartBytes + 302);
-    expect(partsOf(packed)).toEqual([frame(1, 2), frame(2, 300)]);
+    expect(splitParts(packed)).toEqual([frame(1, 2), frame(2, 300)]);
     expect(unpackCompound(packed).truncated).toBe(false);
   });
 
@@ -29,11 +29,11 @@ describe("compound messages", () => {
     for (const count of [127, 128, 255, 256, 1_000]) {
       const frames = Array.from({ length: count }, (_, index) => Uint8Array.of(8, index % 256));
       const packed = packCompound(frames);
-      expect(Math.max(...countsOf(packed))).toBeLessThanOrEqual(127);
+      expect(Math.max(...collectPartCounts(packed))).toBeLessThanOrEqual(127);
       const payloads = decodePacket(packed).messages.map(
-        (one) => one.kind === "user" && one.payload[0],
+        (item) => item.kind === "user" && item.payload[0],
       );
-      expect(payloads).toEqual(frames.map((one) => one[1]));
+      expect(payloads).toEqual(frames.map((item) => item[1]));
     }
   });
 
@@ -55,9 +55,9 @@ describe("compound messages", () => {
 
   test("returns the complete parts of a truncated compound", () => {
     const packed = packCompound([frame(1, 3), frame(2, 3), frame(3, 3)]);
-    const cut = packed.subarray(0, -1);
-    expect(partsOf(cut)).toEqual([frame(1, 3), frame(2, 3)]);
-    expect(unpackCompound(cut).truncated).toBe(true);
+    const shortened = packed.subarray(0, -1);
+    expect(splitParts(shortened)).toEqual([frame(1, 3), frame(2, 3)]);
+    expect(unpackCompound(shortened).truncated).toBe(true);
   });
 
   test("reports an error for an empty part and decodes the others", () => {
@@ -75,12 +75,12 @@ describe("compound messages", () => {
   });
 });
 
-function partsOf(compound: Uint8Array): Uint8Array[] {
+function splitParts(compound: Uint8Array): Uint8Array[] {
   return unpackCompound(compound).parts.map(({ end, start }) => compound.subarray(start, end));
 }
 
 /** Returns the part counts of a compound and of all compounds nested in it. */
-function countsOf(compound: Uint8Array): number[] {
-  const nested = partsOf(compound).filter((part) => part[0] === 7);
-  return [compound[1] as number, ...nested.flatMap(countsOf)];
+function collectPartCounts(compound: Uint8Array): number[] {
+  const nested = splitParts(compound).filter((part) => part[0] === 7);
+  return [compound[1] as number, ...nested.flatMap(collectPartCounts)];
 }

@@ -24,8 +24,8 @@ import { capturedKey, concat, hex, loadCaptures, loadVectors, unhex } from "./ve
  * component.
  */
 
-const none = new Uint8Array(0);
-const stock = unhex("010502020505");
+const empty = new Uint8Array(0);
+const stockVersions = unhex("010502020505");
 const loopback = unhex("7f000001");
 const nonce = (): Uint8Array => unhex("000102030405060708090a0b");
 const ascii = (text: string): string => Buffer.from(text).toString("hex");
@@ -38,14 +38,14 @@ const alive = (fields: Partial<Alive> = {}): Alive => ({
   ip: loopback,
   port: 7_946,
   meta: undefined,
-  versions: stock,
+  versions: stockVersions,
   ...fields,
 });
 const ping: Ping = {
   kind: "ping",
   seq: 1,
   node: "beta",
-  sourceIp: none,
+  sourceIp: empty,
   sourcePort: 0,
   sourceNode: "",
 };
@@ -82,10 +82,10 @@ const plain: SealOptions = {
 };
 const stream: StreamSealOptions = { ...plain, isInitiator: false };
 
-const wire = (message: PacketMessage): string => hex(encodePacketMessage(message));
+const encodeHex = (message: PacketMessage): string => hex(encodePacketMessage(message));
 
 /** Returns those of `keys` that occur in `bytes`, in order of appearance. */
-function keysIn(bytes: Uint8Array, keys: readonly string[]): string[] {
+function findKeysInOrder(bytes: Uint8Array, keys: readonly string[]): string[] {
   const text = hex(bytes);
   const found = keys.map((key) => {
     const header = (0xa0 | key.length).toString(16);
@@ -93,7 +93,7 @@ function keysIn(bytes: Uint8Array, keys: readonly string[]): string[] {
   });
   return found
     .filter(({ at }) => at >= 0)
-    .sort((one, other) => one.at - other.at)
+    .sort((a, b) => a.at - b.at)
     .map(({ key }) => key);
 }
 
@@ -121,41 +121,45 @@ describe("wire conformance", () => {
     writer.bytes(loopback);
     expect(hex(writer.finish())).toBe("a47f000001");
     for (const form of ["a4", "d904", "da0004", "db00000004", "c404", "c50004", "c600000004"]) {
-      const frame = wire(alive()).replace("a47f000001", `${form}7f000001`);
+      const frame = encodeHex(alive()).replace("a47f000001", `${form}7f000001`);
       expect(decodePacket(unhex(frame)).messages).toEqual([alive()]);
-      const name = wire(alive()).replace(`a4${ascii("beta")}`, `${form}${ascii("beta")}`);
+      const name = encodeHex(alive()).replace(`a4${ascii("beta")}`, `${form}${ascii("beta")}`);
       expect(decodePacket(unhex(name)).messages).toEqual([alive()]);
-      const key = wire(alive()).replace(`a4${ascii("Meta")}`, `${form}${ascii("Meta")}`);
+      const key = encodeHex(alive()).replace(`a4${ascii("Meta")}`, `${form}${ascii("Meta")}`);
       expect(decodePacket(unhex(key)).messages).toEqual([alive()]);
     }
   });
 
   test("writes struct keys in bytewise order", () => {
     const keys = ["Node", "SeqNo", "SourceAddr", "SourceNode", "SourcePort"];
-    expect(keysIn(encodePacketMessage(fromAlpha), keys.toReversed())).toEqual(keys);
+    expect(findKeysInOrder(encodePacketMessage(fromAlpha), keys.toReversed())).toEqual(keys);
     const aliveKeys = ["Addr", "Incarnation", "Meta", "Node", "Port", "Vsn"];
-    expect(keysIn(encodePacketMessage(alive()), aliveKeys.toReversed())).toEqual(aliveKeys);
+    expect(findKeysInOrder(encodePacketMessage(alive()), aliveKeys.toReversed())).toEqual(
+      aliveKeys,
+    );
   });
 
   test("omits only the empty source fields of a ping", () => {
-    expect(wire(ping)).toBe(`0082a4${ascii("Node")}a4${ascii("beta")}a5${ascii("SeqNo")}01`);
-    expect(wire(fromAlpha).slice(0, 4)).toBe("0085");
-    const empty = { node: "", from: "", incarnation: 0, seq: 0 };
-    expect(wire(alive({ node: "", incarnation: 0, ip: none, port: 0 })).slice(0, 4)).toBe("0486");
-    expect(wire({ kind: "dead", ...empty }).slice(0, 4)).toBe("0583");
-    expect(wire({ kind: "ack", ...empty, payload: undefined }).slice(0, 4)).toBe("0282");
+    expect(encodeHex(ping)).toBe(`0082a4${ascii("Node")}a4${ascii("beta")}a5${ascii("SeqNo")}01`);
+    expect(encodeHex(fromAlpha).slice(0, 4)).toBe("0085");
+    const zeroFields = { node: "", from: "", incarnation: 0, seq: 0 };
+    expect(encodeHex(alive({ node: "", incarnation: 0, ip: empty, port: 0 })).slice(0, 4)).toBe(
+      "0486",
+    );
+    expect(encodeHex({ kind: "dead", ...zeroFields }).slice(0, 4)).toBe("0583");
+    expect(encodeHex({ kind: "ack", ...zeroFields, payload: undefined }).slice(0, 4)).toBe("0282");
     expect(hex(encodeSerfMessage({ kind: "leave", ltime: 0, node: "", prune: false }))).toMatch(
       /^0083/,
     );
     expect(
-      hex(encodeSerfMessage({ ...query, ip: none, port: 0, sourceNode: "", name: "" })),
+      hex(encodeSerfMessage({ ...query, ip: empty, port: 0, sourceNode: "", name: "" })),
     ).toMatch(/^048b/);
   });
 
   test("encodes nil, empty bytes, empty lists and empty tags distinctly", () => {
     const payload = `a7${ascii("Payload")}`;
-    expect(wire({ kind: "ack", seq: 1, payload: undefined })).toContain(`${payload}c0`);
-    expect(wire({ kind: "ack", seq: 1, payload: none })).toContain(`${payload}a0`);
+    expect(encodeHex({ kind: "ack", seq: 1, payload: undefined })).toContain(`${payload}c0`);
+    expect(encodeHex({ kind: "ack", seq: 1, payload: empty })).toContain(`${payload}a0`);
     expect(hex(encodeSerfMessage(state))).toContain(`ab${ascii("LeftMembers")}90`);
     expect(hex(encodeTags(new Map(), 5))).toBe("ff80");
   });
@@ -214,7 +218,7 @@ describe("wire conformance", () => {
   });
 
   test("compresses empty input to 00 03 02 and requires the LZW end code", () => {
-    expect(hex(compress(none))).toBe("000302");
+    expect(hex(compress(empty))).toBe("000302");
     expect(() => decompress(unhex("0003"), 10)).toThrow(DecodeError);
   });
 
@@ -222,13 +226,13 @@ describe("wire conformance", () => {
     const frame = encodePacketMessage({ kind: "user", payload: new Uint8Array(300).fill(1) });
     const compressed = sealPacket(frame, { ...plain, compression: true });
     expect(compressed[0]).toBe(9);
-    const summed = sealPacket(frame, { ...plain, compression: true, checksum: true });
-    expect(hex(summed.subarray(5))).toBe(hex(compressed));
+    const checksummed = sealPacket(frame, { ...plain, compression: true, checksum: true });
+    expect(hex(checksummed.subarray(5))).toBe(hex(compressed));
     expect(hex(sealPacket(unhex(ascii("123456789")), { ...plain, checksum: true }))).toMatch(
       /^0ccbf43926/,
     );
     const sealed = sealPacket(frame, { ...plain, compression: true, checksum: true, keyring });
-    expect(sealed.length).toBe(summed.length + 29);
+    expect(sealed.length).toBe(checksummed.length + 29);
     expect(hex(openPacket(sealed, { keyring, label: "" }))).toBe(hex(compressed));
   });
 
@@ -262,7 +266,7 @@ describe("wire conformance", () => {
   test.for(["packet_v0_aes128", "packet_v0_aes128_block_multiple"])(
     "decrypts the version 0 payload %s",
     (name) => {
-      const vector = vectors.find((one) => one.name === name) as CryptoVector;
+      const vector = vectors.find((candidate) => candidate.name === name) as CryptoVector;
       const ring = new Keyring([unhex(vector.key)]);
       expect(hex(openPacket(unhex(vector.out), { keyring: ring, label: "" }))).toBe(vector.plain);
     },
@@ -272,8 +276,8 @@ describe("wire conformance", () => {
     const old = new Uint8Array(32).fill(1);
     const ring = new Keyring([capturedKey, old]);
     const frame = encodePacketMessage(ping);
-    const byOld = sealPacket(frame, { ...plain, keyring: new Keyring([old]) });
-    expect(openPacket(byOld, { keyring: ring, label: "" })).toEqual(frame);
+    const encryptedWithOldKey = sealPacket(frame, { ...plain, keyring: new Keyring([old]) });
+    expect(openPacket(encryptedWithOldKey, { keyring: ring, label: "" })).toEqual(frame);
     expect(sealPacket(frame, { ...plain, keyring: ring })).toEqual(
       sealPacket(frame, { ...plain, keyring }),
     );
@@ -284,46 +288,46 @@ describe("wire conformance", () => {
       kind: "push-pull",
       join: true,
       members: [],
-      userState: none,
+      userState: empty,
     };
     const reader = new StreamReader({ keyring, label: "", isInitiator: false });
-    let answer: Uint8Array | undefined;
+    let response: Uint8Array | undefined;
     try {
       reader.feed(sealStream(pushPull, { ...stream, isInitiator: true }));
     } catch (error) {
       if (!(error instanceof DecodeError) || !error.notifyPeer) throw error;
-      answer = sealStream(
+      response = sealStream(
         { kind: "error", error: error.message },
         { ...stream, compression: true, keyring },
       );
     }
-    expect(answer?.[0]).toBe(0x0a);
-    const dialler = new StreamReader({ keyring, label: "", isInitiator: true });
-    expect(dialler.feed(answer as Uint8Array)).toEqual({
+    expect(response?.[0]).toBe(0x0a);
+    const initiator = new StreamReader({ keyring, label: "", isInitiator: true });
+    expect(initiator.feed(response as Uint8Array)).toEqual({
       kind: "error",
       error: "Encryption is configured but remote state is not encrypted",
     });
   });
 
   test("accepts a stream ping with an empty node name", () => {
-    const anyone = sealStream({ ...ping, node: "" }, stream);
-    expect(new StreamReader(stream).feed(anyone)).toEqual({ ...ping, node: "" });
+    const unnamedPing = sealStream({ ...ping, node: "" }, stream);
+    expect(new StreamReader(stream).feed(unnamedPing)).toEqual({ ...ping, node: "" });
     expect(new StreamReader(stream).feed(unhex("0080"))).toMatchObject({ kind: "ping", node: "" });
   });
 
   test("writes exactly six version bytes for each member in a push/pull", () => {
-    const members = [none, unhex("0105"), stock, unhex("01050202050599")].map(
+    const members = [empty, unhex("0105"), stockVersions, unhex("01050202050599")].map(
       (versions, index) => ({
         node: `n${index}`,
         incarnation: 1,
         ip: loopback,
         port: 1,
-        meta: none,
+        meta: empty,
         state: "dead" as const,
         versions,
       }),
     );
-    const bytes = sealStream({ kind: "push-pull", join: false, members, userState: none }, stream);
+    const bytes = sealStream({ kind: "push-pull", join: false, members, userState: empty }, stream);
     const vsn = hex(bytes)
       .split(`a3${ascii("Vsn")}`)
       .slice(1)
@@ -345,14 +349,14 @@ describe("wire conformance", () => {
 
   test("never writes a message that would crash Serf", () => {
     const frame = encodePacketMessage(ping);
-    expect(() => packCompound([frame, none])).toThrow(InvariantError);
-    expect(() => sealPacket(none, { ...plain, compression: true })).toThrow(InvariantError);
-    expect(wire(alive({ versions: none }))).toContain(`a3${ascii("Vsn")}a6000000000000`);
-    expect(() => encodeSerfMessage({ ...query, filters: [none] })).toThrow(InvariantError);
+    expect(() => packCompound([frame, empty])).toThrow(InvariantError);
+    expect(() => sealPacket(empty, { ...plain, compression: true })).toThrow(InvariantError);
+    expect(encodeHex(alive({ versions: empty }))).toContain(`a3${ascii("Vsn")}a6000000000000`);
+    expect(() => encodeSerfMessage({ ...query, filters: [empty] })).toThrow(InvariantError);
   });
 
   test("sends encryption version 1 and the given protocol versions", () => {
     expect(sealPacket(encodePacketMessage(ping), { ...plain, keyring })[0]).toBe(1);
-    expect(wire(alive())).toContain(`a3${ascii("Vsn")}a6010502020505`);
+    expect(encodeHex(alive())).toContain(`a3${ascii("Vsn")}a6010502020505`);
   });
 });

@@ -22,7 +22,7 @@ const plain: SealOptions = {
   nonce,
 };
 
-const sealings = [false, true].flatMap((checksum) =>
+const optionSets = [false, true].flatMap((checksum) =>
   [false, true].flatMap((compression) =>
     [undefined, keyring].flatMap((ring) =>
       ["", "blue", "grün", "l".repeat(255)].map((label) => ({
@@ -39,13 +39,13 @@ const sealings = [false, true].flatMap((checksum) =>
 );
 
 describe("packet envelope", () => {
-  test.for(sealings)(
+  test.for(optionSets)(
     "round-trips a packet (checksum $checksum, compression $compression, encrypted $encrypted, label length $letters)",
-    (sealing) => {
-      const datagram = sealPacket(frame, sealing);
-      const expected = sealing.compression ? compressFrame(frame) : frame;
-      expect(hex(openPacket(datagram, sealing))).toBe(hex(expected));
-      const overhead = envelopeOverheadBytes(sealing) + (sealing.checksum ? 5 : 0);
+    (options) => {
+      const datagram = sealPacket(frame, options);
+      const expected = options.compression ? compressFrame(frame) : frame;
+      expect(hex(openPacket(datagram, options))).toBe(hex(expected));
+      const overhead = envelopeOverheadBytes(options) + (options.checksum ? 5 : 0);
       expect(datagram.length).toBe(expected.length + overhead);
     },
   );

@@ -33,7 +33,7 @@ const random = fc.uint8Array({ maxLength: 600 }).map((bytes) => Uint8Array.from(
 const typed = fc
   .tuple(fc.nat(13), fc.constantFrom("", "80", "81", "83", "86", "8b", "93", "96", "c0"), random)
   .map(([type, struct, rest]) => concat(Uint8Array.of(type), unhex(struct), rest));
-const ours = fc.oneof(
+const valid = fc.oneof(
   packetMessage.map(encodePacketMessage),
   packetMessage.map((message) => compressFrame(encodePacketMessage(message))),
   serfMessage.map(encodeSerfMessage),
@@ -51,7 +51,7 @@ const ours = fc.oneof(
 /**
  * A mutation of valid bytes: its kind, its position as a fraction of the length, and a byte value.
  */
-const damage = fc.record({
+const mutation = fc.record({
   kind: fc.constantFrom("flip", "cut", "replace", "insert", "repeat"),
   at: fc.double({ min: 0, max: 1, noNaN: true }),
   value: fc.oneof(
@@ -61,9 +61,9 @@ const damage = fc.record({
   ),
 });
 
-type Damage = typeof damage extends fc.Arbitrary<infer T> ? T : never;
+type Mutation = typeof mutation extends fc.Arbitrary<infer T> ? T : never;
 
-function damaged(bytes: Uint8Array, { kind, at, value }: Damage): Uint8Array {
+function mutate(bytes: Uint8Array, { kind, at, value }: Mutation): Uint8Array {
   const index = Math.floor(at * bytes.length);
   const before = bytes.subarray(0, index);
   const after = bytes.subarray(index + 1);
@@ -81,14 +81,14 @@ function damaged(bytes: Uint8Array, { kind, at, value }: Damage): Uint8Array {
   }
 }
 
-const spoilt = fc
-  .tuple(fc.oneof(captured, ours), fc.array(damage, { minLength: 1, maxLength: 4 }))
-  .map(([bytes, damages]) => damages.reduce(damaged, bytes));
+const mutated = fc
+  .tuple(fc.oneof(captured, valid), fc.array(mutation, { minLength: 1, maxLength: 4 }))
+  .map(([bytes, mutations]) => mutations.reduce(mutate, bytes));
 
-const junk = fc.oneof(random, typed, spoilt);
+const fuzzInput = fc.oneof(random, typed, mutated);
 
 /** Returns the decoder's result, or undefined if it threw DecodeError. */
-function attempt<T>(decode: () => T): T | undefined {
+function tryDecodeOrIgnore<T>(decode: () => T): T | undefined {
   try {
     return decode();
   } catch (error) {
@@ -98,30 +98,34 @@ function attempt<T>(decode: () => T): T | undefined {
 }
 
 /** A cheap alternative to `expect` for assertions that run hundreds of thousands of times. */
-function holds(isSo: boolean, what: string): void {
-  if (!isSo) expect.fail(what);
+function check(condition: boolean, description: string): void {
+  if (!condition) expect.fail(description);
 }
 
 function checkPacket(frame: Uint8Array): void {
   const { messages, errors } = decodePacket(frame);
-  let held = 0;
-  for (const message of messages) if (message.kind === "user") held += message.payload.length;
-  holds(messages.length <= maxPacketMessages, "not too many messages");
-  holds(errors.length <= maxPacketErrors, "not too many faults");
-  holds(
-    errors.every((fault) => fault instanceof DecodeError),
+  let payloadBytes = 0;
+  for (const message of messages)
+    if (message.kind === "user") payloadBytes += message.payload.length;
+  check(messages.length <= maxPacketMessages, "not too many messages");
+  check(errors.length <= maxPacketErrors, "not too many faults");
+  check(
+    errors.every((error) => error instanceof DecodeError),
     "faults of the peer alone",
   );
-  holds(held <= frame.length + maxPacketDecompressedBytes, "no more held than a packet expands to");
+  check(
+    payloadBytes <= frame.length + maxPacketDecompressedBytes,
+    "no more held than a packet expands to",
+  );
 }
 
 describe("decoder fuzzing", () => {
   test("decodes arbitrary packets within the limits or throws DecodeError", () => {
     fc.assert(
-      fc.property(junk, (bytes) => {
+      fc.property(fuzzInput, (bytes) => {
         for (const keyring of keyrings) {
           for (const label of ["", "blue"]) {
-            const frame = attempt(() => openPacket(bytes, { keyring, label }));
+            const frame = tryDecodeOrIgnore(() => openPacket(bytes, { keyring, label }));
             if (frame !== undefined) checkPacket(frame);
           }
         }
@@ -134,11 +138,11 @@ describe("decoder fuzzing", () => {
   test("gives the same result for an arbitrary stream whether whole or chunked", () => {
     const size = fc.integer({ min: 1, max: 200 });
     fc.assert(
-      fc.property(junk, size, (bytes, step) => {
+      fc.property(fuzzInput, size, (bytes, step) => {
         for (const keyring of keyrings) {
           const secrets = { keyring, label: "", isInitiator: true };
-          const whole = attempt(() => new StreamReader(secrets).feed(bytes.slice()));
-          const pieces = attempt(() => {
+          const whole = tryDecodeOrIgnore(() => new StreamReader(secrets).feed(bytes.slice()));
+          const chunked = tryDecodeOrIgnore(() => {
             const reader = new StreamReader(secrets);
             for (let at = 0; at < bytes.length; at += step) {
               const message = reader.feed(bytes.slice(at, at + step));
@@ -146,7 +150,7 @@ describe("decoder fuzzing", () => {
             }
             return undefined;
           });
-          expect(pieces).toEqual(whole);
+          expect(chunked).toEqual(whole);
         }
       }),
       { numRuns: 2_000 },
@@ -155,14 +159,14 @@ describe("decoder fuzzing", () => {
 
   test("throws only DecodeError for arbitrary Serf messages, filters, tags and ack payloads", () => {
     fc.assert(
-      fc.property(junk, (bytes) => {
+      fc.property(fuzzInput, (bytes) => {
         for (const payload of [bytes, bytes.subarray(1)]) {
-          attempt(() => decodeSerfMessage(payload));
-          attempt(() => decodeFilter(payload));
-          attempt(() => decodeAckPayload(payload));
+          tryDecodeOrIgnore(() => decodeSerfMessage(payload));
+          tryDecodeOrIgnore(() => decodeFilter(payload));
+          tryDecodeOrIgnore(() => decodeAckPayload(payload));
           // decodeTags must never throw.
-          holds(decodeTags(payload) instanceof Map, "a map of tags");
-          holds(decodeTags(concat(Uint8Array.of(0xff), payload)) instanceof Map, "a map of tags");
+          check(decodeTags(payload) instanceof Map, "a map of tags");
+          check(decodeTags(concat(Uint8Array.of(0xff), payload)) instanceof Map, "a map of tags");
         }
       }),
       { numRuns: 3_000 },
@@ -171,11 +175,11 @@ describe("decoder fuzzing", () => {
 
   test("never decompresses arbitrary LZW data beyond the limit", () => {
     const packed = fc
-      .tuple(random.map(compress), fc.array(damage, { maxLength: 4 }))
-      .map(([bytes, damages]) => damages.reduce(damaged, bytes));
+      .tuple(random.map(compress), fc.array(mutation, { maxLength: 4 }))
+      .map(([bytes, mutations]) => mutations.reduce(mutate, bytes));
     fc.assert(
       fc.property(fc.oneof(random, packed), fc.nat(2_000), (bytes, limit) => {
-        const plain = attempt(() => decompress(bytes, limit));
+        const plain = tryDecodeOrIgnore(() => decompress(bytes, limit));
         expect(plain?.length ?? 0).toBeLessThanOrEqual(limit);
       }),
       { numRuns: 2_000 },
@@ -190,7 +194,7 @@ describe("decoder fuzzing", () => {
           const bytes = inner.slice();
           bytes[index] = value;
           checkPacket(bytes);
-          attempt(() =>
+          tryDecodeOrIgnore(() =>
             new StreamReader({ keyring: undefined, label: "", isInitiator: true }).feed(bytes),
           );
         }
@@ -204,8 +208,8 @@ describe("decoder fuzzing", () => {
       const whole = decodePacket(inner).messages.length;
       for (let length = 0; length < inner.length; length += 1) {
         const { messages, errors } = decodePacket(inner.subarray(0, length));
-        holds(errors.length > 0, "a fault");
-        holds(messages.length < Math.max(1, whole), "fewer messages");
+        check(errors.length > 0, "a fault");
+        check(messages.length < Math.max(1, whole), "fewer messages");
       }
     }
   });

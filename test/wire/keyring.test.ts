@@ -43,10 +43,10 @@ describe("Keyring", () => {
   });
 
   test("copies its input and never mutates a returned key list", () => {
-    const given = key(1);
-    const ring = new Keyring([given]);
+    const input = key(1);
+    const ring = new Keyring([input]);
     const before = ring.keys();
-    given.fill(9);
+    input.fill(9);
     ring.install(key(2));
     expect(before).toEqual([key(1)]);
   });

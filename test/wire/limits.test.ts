@@ -19,11 +19,11 @@ import type { SerfPushPull } from "../../src/wire/serf-messages.js";
 import { StreamReader, sealStream } from "../../src/wire/stream.js";
 import { concat, unhex } from "./vectors.js";
 
-const none = new Uint8Array(0);
+const empty = new Uint8Array(0);
 const nack = encodePacketMessage({ kind: "nack", seq: 1 });
 const userFrame = (size: number): Uint8Array =>
   encodePacketMessage({ kind: "user", payload: new Uint8Array(size) });
-const limit = expect.objectContaining({ reason: "limit" });
+const limitError = expect.objectContaining({ reason: "limit" });
 
 /** Wraps a nack frame `depth` times. */
 function nest(depth: number, wrap: (frame: Uint8Array) => Uint8Array): Uint8Array {
@@ -36,18 +36,24 @@ function nest(depth: number, wrap: (frame: Uint8Array) => Uint8Array): Uint8Arra
 const compoundOfOne = (frame: Uint8Array): Uint8Array =>
   concat(Uint8Array.of(7, 1, frame.length >> 8, frame.length & 0xff), frame);
 
-const wraps: [string, (frame: Uint8Array) => Uint8Array][] = [
+const wrappers: [string, (frame: Uint8Array) => Uint8Array][] = [
   ["compounds", compoundOfOne],
   ["compressed frames", compressFrame],
   ["both in turn", (frame) => compoundOfOne(compressFrame(frame))],
 ];
 
 describe("packet limits", () => {
-  test.for(wraps)("decodes up to maxPacketDepth levels of %s and rejects more", ([name, wrap]) => {
-    const deepest = name === "both in turn" ? maxPacketDepth / 2 : maxPacketDepth;
-    expect(decodePacket(nest(deepest, wrap))).toMatchObject({ messages: [{ seq: 1 }], errors: [] });
-    expect(decodePacket(nest(deepest + 1, wrap))).toEqual({ messages: [], errors: [limit] });
-  });
+  test.for(wrappers)(
+    "decodes up to maxPacketDepth levels of %s and rejects more",
+    ([name, wrap]) => {
+      const deepest = name === "both in turn" ? maxPacketDepth / 2 : maxPacketDepth;
+      expect(decodePacket(nest(deepest, wrap))).toMatchObject({
+        messages: [{ seq: 1 }],
+        errors: [],
+      });
+      expect(decodePacket(nest(deepest + 1, wrap))).toEqual({ messages: [], errors: [limitError] });
+    },
+  );
 
   test("rejects 15,000 nested compounds without overflowing the stack", () => {
     const deep = new Uint8Array(60_000);
@@ -55,21 +61,21 @@ describe("packet limits", () => {
       const inside = deep.length - at - 4;
       deep.set([7, 1, inside >> 8, inside & 0xff], at);
     }
-    expect(decodePacket(deep)).toEqual({ messages: [], errors: [limit] });
+    expect(decodePacket(deep)).toEqual({ messages: [], errors: [limitError] });
   });
 
   test("decompresses up to maxPacketDecompressedBytes and rejects more", () => {
     const full = compressFrame(userFrame(maxPacketDecompressedBytes - 1));
     expect(decodePacket(full).messages.length).toBe(1);
     const over = compressFrame(userFrame(maxPacketDecompressedBytes));
-    expect(decodePacket(over)).toEqual({ messages: [], errors: [limit] });
+    expect(decodePacket(over)).toEqual({ messages: [], errors: [limitError] });
   });
 
   test("shares the decompression budget between sibling and nested frames", () => {
     const third = compressFrame(userFrame(maxPacketDecompressedBytes / 3));
     const { messages, errors } = decodePacket(packCompound([third, third, third, nack]));
     expect(messages.map(({ kind }) => kind)).toEqual(["user", "user", "nack"]);
-    expect(errors).toEqual([limit]);
+    expect(errors).toEqual([limitError]);
     const nested = compressFrame(packCompound([third, third, third, third]));
     expect(decodePacket(nested).messages.length).toBe(2);
   });
@@ -86,7 +92,7 @@ describe("packet limits", () => {
     const frame = packCompound(new Array(11).fill(packCompound(parts)));
     const { messages, errors } = decodePacket(frame);
     expect(messages.length).toBe(maxPacketMessages);
-    expect(errors).toEqual([limit]);
+    expect(errors).toEqual([limitError]);
     const enough = packCompound([
       ...new Array(10).fill(packCompound(parts)),
       ...parts.slice(0, 24),
@@ -96,8 +102,8 @@ describe("packet limits", () => {
 
   test("decodes the valid parts of a compound and stops after maxPacketErrors errors", () => {
     const bad = Uint8Array.of(99);
-    const some = packCompound([nack, bad, nack, bad, nack]);
-    expect(decodePacket(some)).toMatchObject({ messages: [{}, {}, {}], errors: [{}, {}] });
+    const mixed = packCompound([nack, bad, nack, bad, nack]);
+    expect(decodePacket(mixed)).toMatchObject({ messages: [{}, {}, {}], errors: [{}, {}] });
     const many = decodePacket(packCompound(new Array(127).fill(bad)));
     expect(many.errors.length).toBe(maxPacketErrors);
     const nested = decodePacket(packCompound(new Array(100).fill(packCompound([bad, bad]))));
@@ -114,7 +120,7 @@ describe("packet limits", () => {
 
 describe("stream limits", () => {
   const secrets = { keyring: undefined, label: "", isInitiator: false };
-  const sealing = { ...secrets, compression: false, nonce: () => none };
+  const sealing = { ...secrets, compression: false, nonce: () => empty };
 
   test("decompresses a 20 MiB message and rejects one above maxStreamBytes", () => {
     // The type byte and the header of a user message take 17 bytes.
@@ -138,7 +144,7 @@ describe("stream limits", () => {
   test("rejects an uncompressed stream above maxStreamBytes", () => {
     const reader = new StreamReader(secrets);
     expect(reader.feed(unhex("0681a54e6f64657302"))).toBeUndefined();
-    expect(() => reader.feed(new Uint8Array(maxStreamBytes))).toThrow(limit);
+    expect(() => reader.feed(new Uint8Array(maxStreamBytes))).toThrow(limitError);
   });
 
   test("accepts values up to maxStreamValueBytes and rejects larger ones", () => {
@@ -154,7 +160,7 @@ describe("stream limits", () => {
     const largest = ping(maxStreamValueBytes - headers);
     expect(new StreamReader(secrets).feed(largest)).toMatchObject({ kind: "ping" });
     const over = ping(maxStreamValueBytes - headers + 1);
-    expect(() => new StreamReader(secrets).feed(over.slice(0, 20))).toThrow(limit);
+    expect(() => new StreamReader(secrets).feed(over.slice(0, 20))).toThrow(limitError);
   });
 
   test("decodes in linear time when fed one byte at a time", () => {
@@ -188,7 +194,9 @@ describe("stream limits", () => {
     expect(reader.feed(header(maxPushPullMembers))).toBeUndefined();
     const message = reader.feed(new Uint8Array(maxPushPullMembers).fill(0x80));
     expect(message?.kind === "push-pull" && message.members.length).toBe(maxPushPullMembers);
-    expect(() => new StreamReader(secrets).feed(header(maxPushPullMembers + 1))).toThrow(limit);
+    expect(() => new StreamReader(secrets).feed(header(maxPushPullMembers + 1))).toThrow(
+      limitError,
+    );
   });
 });
 
@@ -209,17 +217,19 @@ describe("Serf push/pull state limits", () => {
   test("enforces the limits on event slots, events and member names", () => {
     const slots = new Array<undefined>(maxEventSlots).fill(undefined);
     expect(decode({ events: slots }).events.length).toBe(maxEventSlots);
-    expect(() => decode({ events: [...slots, undefined] })).toThrow(limit);
+    expect(() => decode({ events: [...slots, undefined] })).toThrow(limitError);
 
     const half = { ltime: 1, events: new Array(maxBufferedEvents / 2).fill(event) };
     expect(decode({ events: [half, half] }).events.length).toBe(2);
-    expect(() => decode({ events: [half, half, { ltime: 2, events: [event] }] })).toThrow(limit);
+    expect(() => decode({ events: [half, half, { ltime: 2, events: [event] }] })).toThrow(
+      limitError,
+    );
 
     const names = new Array<string>(maxPushPullMembers + 1).fill("");
-    expect(() => decode({ leftMembers: names })).toThrow(limit);
+    expect(() => decode({ leftMembers: names })).toThrow(limitError);
     expect(decode({ leftMembers: names.slice(1) }).leftMembers.length).toBe(maxPushPullMembers);
     const ltimes = new Map(names.map((_, index) => [String(index), 1]));
-    expect(() => decode({ statusLtimes: ltimes })).toThrow(limit);
+    expect(() => decode({ statusLtimes: ltimes })).toThrow(limitError);
   });
 });
 

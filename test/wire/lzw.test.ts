@@ -79,7 +79,7 @@ describe("LZW", () => {
     const plain = generate("lcg", 60_000);
     expectBytes(decompress(compress(plain), noLimit), plain);
     // Simulate an encoder that never clears: only literals, 12 bits each once the table is full.
-    const { packed, literals } = neverCleared(9_000);
+    const { packed, literals } = encodeWithoutClear(9_000);
     expectBytes(decompress(packed, noLimit), literals);
   });
 
@@ -108,7 +108,7 @@ describe("LZW", () => {
  * Encodes `count` literals without any clear code, so the code width grows to 12 bits and stays
  * there.
  */
-function neverCleared(count: number): { packed: Uint8Array; literals: Uint8Array } {
+function encodeWithoutClear(count: number): { packed: Uint8Array; literals: Uint8Array } {
   const literals = generate("lcg", count);
   const bits: number[] = [];
   const write = (code: number, width: number): void => {

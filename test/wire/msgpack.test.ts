@@ -165,7 +165,7 @@ const bareValues: Record<string, Write> = {
 /** Vectors for types that no message uses and that the writer does not support. */
 const unused = ["f32 1.5", "u64max"];
 
-function written(write: Write): string {
+function encodeToHex(write: Write): string {
   const writer = new Writer();
   write(writer);
   const encoded = hex(writer.finish());
@@ -173,14 +173,14 @@ function written(write: Write): string {
 }
 
 describe("MessagePack Writer", () => {
-  const known = vectors.encode.filter(({ value }) => !unused.includes(value));
+  const supported = vectors.encode.filter(({ value }) => !unused.includes(value));
 
-  test.for(known)("encodes $value like go-msgpack 0.5.5", ({ value, raw }) => {
+  test.for(supported)("encodes $value like go-msgpack 0.5.5", ({ value, raw }) => {
     const field = values[value];
     const write = field === undefined ? bareValues[value] : map(["V", field]);
     expect(write, `no value for ${value}`).toBeDefined();
     if (write === undefined) return;
-    expect(written(write)).toBe(raw);
+    expect(encodeToHex(write)).toBe(raw);
   });
 
   test.for([1.5, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 64, -(2 ** 63) - 2 ** 11])(
@@ -201,12 +201,12 @@ describe("MessagePack Writer", () => {
 
   test("does not overwrite finished messages when later ones are written", () => {
     const writer = new Writer();
-    const taken = Array.from({ length: 400 }, (_, index) => {
+    const messages = Array.from({ length: 400 }, (_, index) => {
       writer.begin(index % 0x80);
       writer.raw(new Uint8Array((index * 97) % 9_000).fill(index));
       return writer.finish();
     });
-    for (const [index, message] of taken.entries()) {
+    for (const [index, message] of messages.entries()) {
       expect(message.length).toBe(1 + ((index * 97) % 9_000));
       expect(message[0]).toBe(index % 0x80);
       expect(message.subarray(1).every((byte) => byte === index % 0x100)).toBe(true);
@@ -232,8 +232,8 @@ const readers: Record<string, (reader: Reader) => unknown> = {
   f64: (reader) => reader.float(),
   bool: (reader) => reader.bool(),
   map: readMap,
-  ss: readTexts,
-  slice: readTexts,
+  ss: readStrings,
+  slice: readStrings,
   ptr: (reader) => (reader.nil() ? undefined : "not nil"),
   iface: (reader) => reader.skip(),
 };
@@ -245,7 +245,7 @@ function readMap(reader: Reader): Record<string, string> {
   return Object.fromEntries(pairs);
 }
 
-function readTexts(reader: Reader): string[] | undefined {
+function readStrings(reader: Reader): string[] | undefined {
   const count = reader.array();
   return count === undefined ? undefined : Array.from({ length: count }, () => reader.text());
 }
@@ -265,7 +265,7 @@ function readV(input: Uint8Array, read: (reader: Reader) => unknown): unknown {
 }
 
 /** Converts a vector's Go-formatted result to the equivalent JavaScript value. */
-function resultOf(result: string): unknown {
+function parseGoResult(result: string): unknown {
   if (result === "nil ptr") return undefined;
   const [, type, go] = /^&(\w+)\{V:(.*)\}$/.exec(result) ?? [];
   switch (type) {
@@ -293,17 +293,17 @@ function resultOf(result: string): unknown {
 describe("MessagePack Reader", () => {
   // A missing field, or any field of a nil struct, keeps its initial value: "absent" here and the
   // zero value in Go.
-  const leftAlone = ["key lower", "struct from nil", "struct empty map"];
+  const absentCases = ["key lower", "struct from nil", "struct empty map"];
 
   test.for(vectors.decode)('matches go-msgpack for case "$case"', (vector) => {
     const read = readers[vector.case.split(" ")[0] as string] as (reader: Reader) => unknown;
     const accepted = vector.v055 === "accept" || vector.v215 === "accept";
     if (!accepted) {
       expect(() => readV(unhex(vector.hex), read)).toThrow(DecodeError);
-    } else if (leftAlone.includes(vector.case)) {
+    } else if (absentCases.includes(vector.case)) {
       expect(readV(unhex(vector.hex), read)).toBe("absent");
     } else {
-      expect(readV(unhex(vector.hex), read)).toEqual(resultOf(vector.result as string));
+      expect(readV(unhex(vector.hex), read)).toEqual(parseGoResult(vector.result as string));
     }
   });
 
@@ -327,8 +327,8 @@ describe("MessagePack Reader", () => {
     ["d080", "d1ff80", "d2ffffff80", "d3ffffffffffffff80"],
     ["d3ffe0000000000001"],
   ])("decodes all widths of an integer to the same value: %s", (forms) => {
-    const [first, ...others] = forms.map((form) => new Reader(unhex(form)).int());
-    for (const other of others) expect(other).toBe(first);
+    const [first, ...rest] = forms.map((form) => new Reader(unhex(form)).int());
+    for (const value of rest) expect(value).toBe(first);
   });
 
   test.for([

@@ -4,7 +4,7 @@ import { packCompound } from "../../src/wire/compound.js";
 import { decodePacket, encodePacketMessage } from "../../src/wire/packet.js";
 import type { Alive } from "../../src/wire/swim-messages.js";
 
-function claimOf(index: number): Alive {
+function createAlive(index: number): Alive {
   return {
     kind: "alive",
     node: `member-${index}`,
@@ -16,43 +16,44 @@ function claimOf(index: number): Alive {
   };
 }
 
-function read(...frames: Uint8Array[]): unknown[] {
+function decodeFrames(...frames: Uint8Array[]): unknown[] {
   const { errors, messages } = decodePacket(packCompound(frames));
   expect(errors).toEqual([]);
   return messages;
 }
 
-const other = encodePacketMessage({ kind: "nack", seq: 1 });
+const nackFrame = encodePacketMessage({ kind: "nack", seq: 1 });
 
 describe("alive message cache", () => {
   test("reuses the decoded message and the frame for a repeated alive message", () => {
-    const frame = encodePacketMessage(claimOf(1));
-    const [first] = read(frame, other);
-    const [, again] = read(other, frame);
+    const frame = encodePacketMessage(createAlive(1));
+    const [first] = decodeFrames(frame, nackFrame);
+    const [, again] = decodeFrames(nackFrame, frame);
     expect(again).toBe(first);
-    expect(again).toEqual(claimOf(1));
-    expect(encodePacketMessage(claimOf(1))).toBe(encodePacketMessage(claimOf(1)));
+    expect(again).toEqual(createAlive(1));
+    expect(encodePacketMessage(createAlive(1))).toBe(encodePacketMessage(createAlive(1)));
   });
 
   test("misses the cache if any byte differs", () => {
-    const frame = encodePacketMessage(claimOf(2));
-    const [first] = read(frame, other);
+    const frame = encodePacketMessage(createAlive(2));
+    const [first] = decodeFrames(frame, nackFrame);
     const before = structuredClone(first);
     for (let index = 1; index < frame.length; index += 1) {
       const changed = Uint8Array.from(frame);
       changed[index] = (changed[index] as number) ^ 1;
-      expect(decodePacket(packCompound([changed, other])).messages[0]).not.toBe(first);
+      expect(decodePacket(packCompound([changed, nackFrame])).messages[0]).not.toBe(first);
     }
-    expect(read(frame, other)[0]).toEqual(before);
+    expect(decodeFrames(frame, nackFrame)[0]).toEqual(before);
   });
 
   test("decodes correctly when there are more messages than the cache holds", () => {
     for (let round = 0; round < 2; round += 1) {
       for (let index = 0; index < 5_000; index += 1) {
         const [found] = decodePacket(
-          packCompound([encodePacketMessage(claimOf(index)), other]),
+          packCompound([encodePacketMessage(createAlive(index)), nackFrame]),
         ).messages;
-        if (!isDeepStrictEqual(found, claimOf(index))) expect(found).toEqual(claimOf(index));
+        if (!isDeepStrictEqual(found, createAlive(index)))
+          expect(found).toEqual(createAlive(index));
       }
     }
   });

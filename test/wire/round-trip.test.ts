@@ -41,11 +41,11 @@ describe("codec round trips", () => {
       nonce: fc.constant(nonce),
     });
     fc.assert(
-      fc.property(messages, sealing, (given, how) => {
-        const frame = packCompound(given.map(encodePacketMessage));
-        const result = decodePacket(openPacket(sealPacket(frame, how), how));
+      fc.property(messages, sealing, (input, options) => {
+        const frame = packCompound(input.map(encodePacketMessage));
+        const result = decodePacket(openPacket(sealPacket(frame, options), options));
         expect(result.errors).toEqual([]);
-        expect(result.messages).toStrictEqual(given);
+        expect(result.messages).toStrictEqual(input);
       }),
       { numRuns: 300 },
     );
@@ -71,9 +71,9 @@ describe("codec round trips", () => {
       nonce: fc.constant(nonce),
     });
     fc.assert(
-      fc.property(streamMessage, sealing, (given, how) => {
-        const reader = new StreamReader({ ...how, isInitiator: !how.isInitiator });
-        expect(reader.feed(sealStream(given, how))).toStrictEqual(given);
+      fc.property(streamMessage, sealing, (input, options) => {
+        const reader = new StreamReader({ ...options, isInitiator: !options.isInitiator });
+        expect(reader.feed(sealStream(input, options))).toStrictEqual(input);
       }),
       { numRuns: 300 },
     );
@@ -81,8 +81,8 @@ describe("codec round trips", () => {
 
   test("round-trips every kind of Serf message", () => {
     fc.assert(
-      fc.property(serfMessage, (given) => {
-        expect(decodeSerfMessage(encodeSerfMessage(given))).toStrictEqual(given);
+      fc.property(serfMessage, (input) => {
+        expect(decodeSerfMessage(encodeSerfMessage(input))).toStrictEqual(input);
       }),
       { numRuns: 500 },
     );
@@ -90,24 +90,24 @@ describe("codec round trips", () => {
 
   test("round-trips query filters", () => {
     fc.assert(
-      fc.property(filter, (given) => {
-        expect(decodeFilter(encodeFilter(given))).toStrictEqual(given);
+      fc.property(filter, (input) => {
+        expect(decodeFilter(encodeFilter(input))).toStrictEqual(input);
       }),
     );
   });
 
   test("round-trips tags", () => {
     fc.assert(
-      fc.property(tagMap, (given) => {
-        expect(decodeTags(encodeTags(given, 5))).toEqual(given);
+      fc.property(tagMap, (input) => {
+        expect(decodeTags(encodeTags(input, 5))).toEqual(input);
       }),
     );
   });
 
   test("round-trips coordinates without loss of precision", () => {
     fc.assert(
-      fc.property(coordinate, (given) => {
-        expect(decodeAckPayload(encodeAckPayload(given))).toStrictEqual(given);
+      fc.property(coordinate, (input) => {
+        expect(decodeAckPayload(encodeAckPayload(input))).toStrictEqual(input);
       }),
     );
   });

@@ -23,8 +23,8 @@ interface Vector {
 
 const vectors = loadVectors<{ serf: Vector[] }>("messages.json").serf;
 
-function vectorOf(name: string): Vector {
-  const vector = vectors.find((one) => one.name === name);
+function findVector(name: string): Vector {
+  const vector = vectors.find((candidate) => candidate.name === name);
   if (vector === undefined) throw new Error(`no vector named ${name}`);
   return vector;
 }
@@ -94,7 +94,7 @@ const messages: Record<string, SerfMessage> = {
     ...query,
     ltime: 200,
     id: 7,
-    filters: [unhex(vectorOf("filter_node").hex), unhex(vectorOf("filter_tag").hex)],
+    filters: [unhex(findVector("filter_node").hex), unhex(findVector("filter_tag").hex)],
     flags: 1,
     relayFactor: 2,
     timeout: 3_200,
@@ -123,7 +123,7 @@ const messages: Record<string, SerfMessage> = {
     destPort: 7_946,
     destZone: "",
     destNode: "alpha",
-    message: unhex(vectorOf("query_response").hex),
+    message: unhex(findVector("query_response").hex),
   },
   conflict_response: {
     kind: "conflict-response",
@@ -187,7 +187,7 @@ describe("Serf messages", () => {
   test.for(Object.entries(messages))(
     "encodes and decodes message %s like Serf",
     ([name, message]) => {
-      const vector = vectorOf(name);
+      const vector = findVector(name);
       expect(hex(encodeSerfMessage(message))).toBe(vector.hex);
       expect(decodeSerfMessage(unhex(vector.hex))).toEqual(message);
       expect(decodeSerfMessage(unhex(vector.hex_head ?? vector.hex))).toEqual(message);
@@ -195,18 +195,18 @@ describe("Serf messages", () => {
   );
 
   test.for(Object.entries(filters))("encodes and decodes filter %s like Serf", ([name, filter]) => {
-    expect(hex(encodeFilter(filter))).toBe(vectorOf(name).hex);
-    expect(decodeFilter(unhex(vectorOf(name).hex))).toEqual(filter);
+    expect(hex(encodeFilter(filter))).toBe(findVector(name).hex);
+    expect(decodeFilter(unhex(findVector(name).hex))).toEqual(filter);
   });
 
-  test.for(Object.entries(tags))("encodes and decodes tags %s like Serf", ([name, one]) => {
-    expect(hex(encodeTags(new Map(one.tags), one.version))).toBe(vectorOf(name).hex);
-    expect([...decodeTags(unhex(vectorOf(name).hex))]).toEqual(one.back);
+  test.for(Object.entries(tags))("encodes and decodes tags %s like Serf", ([name, testCase]) => {
+    expect(hex(encodeTags(new Map(testCase.tags), testCase.version))).toBe(findVector(name).hex);
+    expect([...decodeTags(unhex(findVector(name).hex))]).toEqual(testCase.back);
   });
 
   test("encodes and decodes ack_payload like Serf", () => {
-    expect(hex(encodeAckPayload(coordinate))).toBe(vectorOf("ack_payload").hex);
-    expect(decodeAckPayload(unhex(vectorOf("ack_payload").hex))).toEqual(coordinate);
+    expect(hex(encodeAckPayload(coordinate))).toBe(findVector("ack_payload").hex);
+    expect(decodeAckPayload(unhex(findVector("ack_payload").hex))).toEqual(coordinate);
   });
 
   test("covers every recorded Serf vector", () => {
@@ -236,7 +236,7 @@ describe("Serf messages", () => {
       body: "9ba567616d6d61a47f000001cd1f0c81a4726f6c65a264620101050202" + "0505",
     },
   ])("decodes $name from an array in Go struct order", ({ name, body }) => {
-    const type = unhex(vectorOf(name).hex).subarray(0, 1);
+    const type = unhex(findVector(name).hex).subarray(0, 1);
     expect(decodeSerfMessage(concat(type, unhex(body)))).toEqual(messages[name]);
   });
 
@@ -284,8 +284,10 @@ describe("Serf messages", () => {
   });
 
   test("treats an empty filter list as nil", () => {
-    expect(hex(encodeSerfMessage({ ...query, filters: [] }))).toBe(vectorOf("query").hex);
-    const emptyList = unhex(vectorOf("query").hex.replace("46696c74657273c0", "46696c7465727390"));
+    expect(hex(encodeSerfMessage({ ...query, filters: [] }))).toBe(findVector("query").hex);
+    const emptyList = unhex(
+      findVector("query").hex.replace("46696c74657273c0", "46696c7465727390"),
+    );
     expect(decodeSerfMessage(emptyList)).toEqual(query);
   });
 
@@ -316,7 +318,7 @@ describe("Serf messages", () => {
     expect(() => encodeSerfMessage({ ...query, filters: [empty] })).toThrow(InvariantError);
     const relay = messages.relay as Extract<SerfMessage, { kind: "relay" }>;
     expect(() => encodeSerfMessage({ ...relay, message: empty })).toThrow(InvariantError);
-    expect(hex(encodeSerfMessage(query))).toBe(vectorOf("query").hex);
+    expect(hex(encodeSerfMessage(query))).toBe(findVector("query").hex);
   });
 });
 
@@ -336,14 +338,14 @@ describe("query filters", () => {
 
 describe("tag encoding", () => {
   test("encodes tags to the same bytes regardless of insertion order", () => {
-    const one = encodeTags(
+    const encoded = encodeTags(
       new Map([
         ["b", "2"],
         ["a", "1"],
       ]),
       5,
     );
-    expect(one).toEqual(
+    expect(encoded).toEqual(
       encodeTags(
         new Map([
           ["a", "1"],
@@ -352,7 +354,7 @@ describe("tag encoding", () => {
         5,
       ),
     );
-    expect([...decodeTags(one)]).toEqual([
+    expect([...decodeTags(encoded)]).toEqual([
       ["a", "1"],
       ["b", "2"],
     ]);

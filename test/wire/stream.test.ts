@@ -12,7 +12,7 @@ import "../support/seed.js";
 
 const keyring = new Keyring([capturedKey]);
 const nonce = (): Uint8Array => unhex("000102030405060708090a0b");
-const none = new Uint8Array(0);
+const empty = new Uint8Array(0);
 
 const member = (node: string, meta: Uint8Array | undefined) => ({
   node,
@@ -35,11 +35,11 @@ const pushPull: PushPullMessage = {
 
 const messages: StreamMessage[] = [
   pushPull,
-  { ...pushPull, members: [], userState: none },
-  { kind: "ping", seq: 9, node: "", sourceIp: none, sourcePort: 0, sourceNode: "" },
+  { ...pushPull, members: [], userState: empty },
+  { kind: "ping", seq: 9, node: "", sourceIp: empty, sourcePort: 0, sourceNode: "" },
   { kind: "ack", seq: 9, payload: undefined },
   { kind: "user", payload: new Uint8Array(5_000).fill(3) },
-  { kind: "user", payload: none },
+  { kind: "user", payload: empty },
   { kind: "error", error: "Encryption is configured but remote state is not encrypted" },
 ];
 
@@ -71,10 +71,10 @@ const cases = options.flatMap((sealing) =>
 );
 
 /** Creates the reader for the opposite end of a stream written with `sealing`. */
-const readerOf = (sealing: StreamSecrets): StreamReader =>
+const createPeerReader = (sealing: StreamSecrets): StreamReader =>
   new StreamReader({ ...sealing, isInitiator: !sealing.isInitiator });
 
-const clear: StreamSecrets = { keyring: undefined, label: "", isInitiator: false };
+const plaintextSecrets: StreamSecrets = { keyring: undefined, label: "", isInitiator: false };
 
 /** Feeds one byte at a time. Returns the decoded message and the number of bytes consumed. */
 function feedBytes(reader: StreamReader, bytes: Uint8Array): [StreamMessage | undefined, number] {
@@ -88,7 +88,7 @@ function feedBytes(reader: StreamReader, bytes: Uint8Array): [StreamMessage | un
 describe("StreamReader", () => {
   test.for(cases)("decodes a message fed in one chunk: $name", ({ sealing, message }) => {
     const bytes = sealStream(message, sealing);
-    expect(readerOf(sealing).feed(bytes.slice())).toEqual(message);
+    expect(createPeerReader(sealing).feed(bytes.slice())).toEqual(message);
     expect(bytes[0] === 0xf4).toBe(sealing.isInitiator && sealing.label !== "");
   });
 
@@ -96,19 +96,19 @@ describe("StreamReader", () => {
     "decodes a message fed byte by byte, only at its last byte: $name",
     ({ sealing, message }) => {
       const bytes = sealStream(message, sealing);
-      expect(feedBytes(readerOf(sealing), bytes)).toEqual([message, bytes.length]);
+      expect(feedBytes(createPeerReader(sealing), bytes)).toEqual([message, bytes.length]);
     },
   );
 
   test("decodes a message in any chunking and ignores trailing bytes", () => {
-    const pieces = fc.array(fc.nat(400), { minLength: 1, maxLength: 30 });
+    const chunkSizes = fc.array(fc.nat(400), { minLength: 1, maxLength: 30 });
     fc.assert(
-      fc.property(fc.constantFrom(...cases), pieces, ({ sealing, message }, sizes) => {
+      fc.property(fc.constantFrom(...cases), chunkSizes, ({ sealing, message }, sizes) => {
         const bytes = concat(sealStream(message, sealing), unhex("ffff00ff"));
-        const reader = readerOf(sealing);
+        const reader = createPeerReader(sealing);
         let found: StreamMessage | undefined;
-        for (let at = 0, turn = 0; at < bytes.length; turn += 1) {
-          const size = 1 + (sizes[turn % sizes.length] as number);
+        for (let at = 0, step = 0; at < bytes.length; step += 1) {
+          const size = 1 + (sizes[step % sizes.length] as number);
           const result = reader.feed(bytes.slice(at, at + size));
           if (found === undefined) found = result;
           else expect(result).toBeUndefined();
@@ -121,93 +121,103 @@ describe("StreamReader", () => {
 
   test("skips a push/pull member with an unknown state and keeps the others", () => {
     const bytes = sealStream(
-      { ...pushPull, members: [member("a", none), member("b", none)] },
+      { ...pushPull, members: [member("a", empty), member("b", empty)] },
       {
-        ...clear,
+        ...plaintextSecrets,
         compression: false,
         nonce,
       },
     );
     const text = hex(bytes).replace("a5537461746500", "a5537461746504");
-    const message = new StreamReader(clear).feed(unhex(text)) as PushPullMessage;
+    const message = new StreamReader(plaintextSecrets).feed(unhex(text)) as PushPullMessage;
     expect(message.members.map(({ node }) => node)).toEqual(["b"]);
   });
 });
 
-interface Refusal {
+interface RejectionCase {
   readonly what: string;
   readonly bytes: string;
   readonly secrets?: Partial<StreamSecrets>;
   readonly reason: string;
   /** The error message that is sent to the peer, if any. */
-  readonly told?: string;
+  readonly peerError?: string;
 }
 
-const box = (plain: string): string => {
+const encryptFrame = (plain: string): string => {
   const length = (29 + plain.length / 2).toString(16).padStart(8, "0");
   return `0a${length}${hex(encryptPayload(keyring, nonce(), unhex(plain), unhex(`0a${length}`)))}`;
 };
 
-const refusals: Refusal[] = [
+const rejections: RejectionCase[] = [
   {
     what: "encrypted, and we have no key",
     bytes: "0a",
     reason: "encryption",
-    told: "Remote state is encrypted and encryption is not configured",
+    peerError: "Remote state is encrypted and encryption is not configured",
   },
   {
     what: "in clear, and we have keys",
     bytes: "06",
     secrets: { keyring },
     reason: "encryption",
-    told: "Encryption is configured but remote state is not encrypted",
+    peerError: "Encryption is configured but remote state is not encrypted",
   },
   {
     what: "encrypted with another key",
     bytes: `0a0000001d${"01".repeat(29)}`,
     secrets: { keyring },
     reason: "encryption",
-    told: "No installed keys could decrypt the message",
+    peerError: "No installed keys could decrypt the message",
   },
   {
     what: "a box of more than 20 MiB",
     bytes: "0a01400001",
     secrets: { keyring },
     reason: "limit",
-    told: "Remote node state is larger than limit (20971521)",
+    peerError: "Remote node state is larger than limit (20971521)",
   },
   {
     what: "a box of no bytes",
     bytes: "0a00000000",
     secrets: { keyring },
     reason: "encryption",
-    told: "Cannot decrypt empty payload",
+    peerError: "Cannot decrypt empty payload",
   },
-  { what: "a box that holds nothing", bytes: box(""), secrets: { keyring }, reason: "truncated" },
   {
-    what: "a box that holds half a ping",
-    bytes: box("0081a4"),
+    what: "a box that holds nothing",
+    bytes: encryptFrame(""),
     secrets: { keyring },
     reason: "truncated",
   },
-  { what: "a box in a box", bytes: box(box("0080")), secrets: { keyring }, reason: "type" },
+  {
+    what: "a box that holds half a ping",
+    bytes: encryptFrame("0081a4"),
+    secrets: { keyring },
+    reason: "truncated",
+  },
+  {
+    what: "a box in a box",
+    bytes: encryptFrame(encryptFrame("0080")),
+    secrets: { keyring },
+    reason: "type",
+  },
   {
     what: "compressed with an algorithm that nobody knows",
     bytes: "0982a4416c676f01a3427566a3000302",
     reason: "compression",
-    told: "Cannot decompress unknown algorithm 1",
+    peerError: "Cannot decompress unknown algorithm 1",
   },
   {
     what: "compressed from nothing",
     bytes: "0982a4416c676f00a3427566a3000302",
     reason: "compression",
-    told: "Compressed frame is empty",
+    peerError: "Compressed frame is empty",
   },
   {
     what: "compressed, and without its end",
     bytes: "0982a4416c676f00a3427566a20003",
     reason: "compression",
-    told: "LZW ends without its end",
+    peerError: "LZW ends without its end",
   },
   {
     what: "compressed twice",
@@ -223,13 +233,13 @@ const refusals: Refusal[] = [
     what: "a compressed frame of 4 GiB",
     bytes: "0982a4416c676f00a3427566dbffffffff",
     reason: "limit",
-    told: "too many bytes on a stream",
+    peerError: "too many bytes on a stream",
   },
   {
     what: "a compressed frame with 4 G fields",
     bytes: "09dfffffffff",
     reason: "limit",
-    told: "too many bytes on a stream",
+    peerError: "too many bytes on a stream",
   },
   ...[1, 3, 4, 5, 7, 11, 12, 14, 99, 255].map((type) => ({
     what: `of type ${type}`,
@@ -297,28 +307,28 @@ const refusals: Refusal[] = [
 ];
 
 describe("invalid streams", () => {
-  test.for(refusals)("rejects a stream: $what", ({ bytes, secrets, reason, told }) => {
+  test.for(rejections)("rejects a stream: $what", ({ bytes, secrets, reason, peerError }) => {
     for (const feed of [
       (reader: StreamReader) => reader.feed(unhex(bytes)),
       (reader: StreamReader) => feedBytes(reader, unhex(bytes)),
     ]) {
-      const reader = new StreamReader({ ...clear, ...secrets });
-      let thrown: unknown;
+      const reader = new StreamReader({ ...plaintextSecrets, ...secrets });
+      let caught: unknown;
       try {
         feed(reader);
       } catch (error) {
-        thrown = error;
+        caught = error;
       }
-      expect(thrown).toBeInstanceOf(DecodeError);
-      expect(thrown).toMatchObject({ reason, answered: told !== undefined });
-      if (told !== undefined) expect((thrown as Error).message).toBe(told);
-      if (reason === "encryption") expect(thrown).toBeInstanceOf(AuthenticationError);
+      expect(caught).toBeInstanceOf(DecodeError);
+      expect(caught).toMatchObject({ reason, answered: peerError !== undefined });
+      if (peerError !== undefined) expect((caught as Error).message).toBe(peerError);
+      if (reason === "encryption") expect(caught).toBeInstanceOf(AuthenticationError);
       expect(reader.feed(unhex("0080"))).toBeUndefined();
     }
   });
 
   test("fails to decrypt a stream that was encrypted under another label", () => {
-    const sealing = { ...clear, keyring, compression: true, nonce };
+    const sealing = { ...plaintextSecrets, keyring, compression: true, nonce };
     const bytes = sealStream(pushPull, { ...sealing, label: "green" });
     const reader = new StreamReader({ keyring, label: "blue", isInitiator: true });
     expect(() => reader.feed(bytes)).toThrow("No installed keys could decrypt the message");

@@ -18,16 +18,16 @@ interface Vector {
 
 const vectors = loadVectors<{ memberlist: Vector[] }>("messages.json").memberlist;
 
-function vectorOf(name: string): Vector {
-  const vector = vectors.find((one) => one.name === name);
+function findVector(name: string): Vector {
+  const vector = vectors.find((candidate) => candidate.name === name);
   if (vector === undefined) throw new Error(`no vector named ${name}`);
   return vector;
 }
 
-const none = new Uint8Array(0);
-const noSource = { sourceIp: none, sourcePort: 0, sourceNode: "" };
+const emptyBytes = new Uint8Array(0);
+const noSource = { sourceIp: emptyBytes, sourcePort: 0, sourceNode: "" };
 const alpha = { sourceIp: unhex("7f000001"), sourcePort: 7_946, sourceNode: "alpha" };
-const stock = unhex("010502020504");
+const stockVersions = unhex("010502020504");
 const roleWeb = unhex("ff81a4726f6c65a3776562");
 
 /** The decoded message for each packet vector. */
@@ -54,7 +54,7 @@ const packets: Record<string, PacketMessage> = {
     ip: unhex("c0a800c8"),
     port: 7_946,
     meta: roleWeb,
-    versions: stock,
+    versions: stockVersions,
   },
   alive_nil_meta: {
     kind: "alive",
@@ -72,7 +72,7 @@ const packets: Record<string, PacketMessage> = {
     ip: unhex("fd000000000000000000000000000009"),
     port: 65_535,
     meta: unhex("ff80"),
-    versions: stock,
+    versions: stockVersions,
   },
   dead: { kind: "dead", node: "beta", incarnation: 3, from: "alpha" },
   dead_left: { kind: "dead", node: "beta", incarnation: 3, from: "beta" },
@@ -92,7 +92,7 @@ const streams: Record<string, StreamMessage> = {
         port: 7_946,
         meta: roleWeb,
         state: "alive",
-        versions: stock,
+        versions: stockVersions,
       },
       {
         node: "beta",
@@ -101,7 +101,7 @@ const streams: Record<string, StreamMessage> = {
         port: 7_946,
         meta: undefined,
         state: "left",
-        versions: stock,
+        versions: stockVersions,
       },
     ],
     userState: unhex("027573657273746174652d6279746573"),
@@ -114,14 +114,14 @@ const plainStream = {
   keyring: undefined,
   label: "",
   isInitiator: true,
-  nonce: () => none,
+  nonce: () => emptyBytes,
 };
 
 describe("memberlist messages", () => {
   test.for(Object.entries(packets))(
     "encodes and decodes packet message %s like Serf",
     ([name, message]) => {
-      const frame = unhex(vectorOf(name).hex);
+      const frame = unhex(findVector(name).hex);
       expect(hex(encodePacketMessage(message))).toBe(hex(frame));
       expect(decodePacket(frame)).toEqual({ messages: [message], errors: [] });
     },
@@ -130,14 +130,14 @@ describe("memberlist messages", () => {
   test.for(Object.entries(streams))(
     "encodes and decodes stream message %s like Serf",
     ([name, message]) => {
-      const frame = unhex(vectorOf(name).hex);
+      const frame = unhex(findVector(name).hex);
       expect(hex(sealStream(message, plainStream))).toBe(hex(frame));
       expect(new StreamReader(plainStream).feed(frame)).toEqual(message);
     },
   );
 
   test("encodes push_pull_header_large like Serf 0.9.4 and decodes both generations", () => {
-    const vector = vectorOf("push_pull_header_large");
+    const vector = findVector("push_pull_header_large");
     const header = { join: false, members: 200, userStateBytes: 70_000 };
     const writer = new Writer();
     pushPullHeader.write(writer, header);
@@ -147,7 +147,7 @@ describe("memberlist messages", () => {
   });
 
   test("packs and unpacks compound_ping_suspect", () => {
-    const frame = unhex(vectorOf("compound_ping_suspect").hex);
+    const frame = unhex(findVector("compound_ping_suspect").hex);
     const parts = [packets.ping, packets.suspect] as PacketMessage[];
     expect(hex(packCompound(parts.map(encodePacketMessage)))).toBe(hex(frame));
     expect(decodePacket(frame)).toEqual({ messages: parts, errors: [] });
@@ -157,27 +157,27 @@ describe("memberlist messages", () => {
     ["compress_compound", "compound_ping_suspect"],
     ["compress_push_pull", "push_pull_stream"],
   ] as const)("compresses and decompresses %s like Serf", ([name, plain]) => {
-    const frame = unhex(vectorOf(plain).hex);
-    expect(hex(compressFrame(frame))).toBe(vectorOf(name).hex);
-    expect(hex(decompressFrame(unhex(vectorOf(name).hex), frame.length))).toBe(hex(frame));
+    const frame = unhex(findVector(plain).hex);
+    expect(hex(compressFrame(frame))).toBe(findVector(name).hex);
+    expect(hex(decompressFrame(unhex(findVector(name).hex), frame.length))).toBe(hex(frame));
   });
 
   test("adds and verifies the checksum of crc_suspect", () => {
-    const packet = unhex(vectorOf("crc_suspect").hex);
+    const packet = unhex(findVector("crc_suspect").hex);
     const frame = encodePacketMessage(packets.suspect as PacketMessage);
     expect(hex(sealPacket(frame, { ...plainStream, checksum: true }))).toBe(hex(packet));
     expect(hex(openPacket(packet, plainStream))).toBe(hex(frame));
   });
 
   test("covers every recorded memberlist vector", () => {
-    const others = [
+    const otherVectors = [
       "push_pull_header_large",
       "compound_ping_suspect",
       "compress_compound",
       "compress_push_pull",
       "crc_suspect",
     ];
-    const tested = [...Object.keys(packets), ...Object.keys(streams), ...others];
+    const tested = [...Object.keys(packets), ...Object.keys(streams), ...otherVectors];
     expect(vectors.map(({ name }) => name).sort()).toEqual(tested.sort());
   });
 });

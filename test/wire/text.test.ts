@@ -47,8 +47,8 @@ describe("encodeText and decodeText", () => {
     );
     fc.assert(
       fc.property(bytes, (values) => {
-        const given = Uint8Array.from(values);
-        expect(hex(encodeText(decodeText(given)))).toBe(hex(given));
+        const input = Uint8Array.from(values);
+        expect(hex(encodeText(decodeText(input)))).toBe(hex(input));
       }),
       { numRuns: 500 },
     );

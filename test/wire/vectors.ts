@@ -38,7 +38,7 @@ export function loadCaptures(): Capture[] {
 /** The key used for all encrypted captures. */
 export const capturedKey = Uint8Array.from(Buffer.from("0123456789abcdef"));
 
-export function keyringOf(capture: Capture): Keyring | undefined {
+export function captureKeyring(capture: Capture): Keyring | undefined {
   return capture.encrypted ? new Keyring([capturedKey]) : undefined;
 }
 
@@ -47,6 +47,6 @@ export function concat(...parts: readonly Bytes[]): Bytes {
 }
 
 /** Like `toEqual` for bytes, but fast. `toEqual` takes about a second per 100,000 bytes. */
-export function expectBytes(found: Bytes, wanted: Bytes): void {
-  if (Buffer.compare(found, wanted) !== 0) expect(hex(found)).toBe(hex(wanted));
+export function expectBytes(actual: Bytes, expected: Bytes): void {
+  if (Buffer.compare(actual, expected) !== 0) expect(hex(actual)).toBe(hex(expected));
 }

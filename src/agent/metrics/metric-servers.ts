@@ -82,12 +82,12 @@ class BatchingSink implements MetricSink {
     this.#maxBytes = maxBytes;
   }
 
-  get connected(): boolean {
+  get waitForConnection(): boolean {
     return this.#connection !== undefined;
   }
 
   write(line: string): void {
-    if (!this.connected) return;
+    if (!this.waitForConnection) return;
     const bytes = Buffer.byteLength(line);
     if (this.#batchBytes + bytes > this.#maxBytes) this.#flush();
     this.#batch += line;

@@ -8,45 +8,56 @@ import { HandlerJournal } from "../../../src/handlers/journal/handler-journal.js
 import { eventually } from "../../../src/kit/waiting.js";
 import type { HandlerState } from "../../../src/observe/handler-run.js";
 import type { TopicName, Topics } from "../../../src/observe/topics.js";
-import { keptLog, member, memberEvent, query, userEvent } from "../../handlers/handler-events.js";
-import { hubWith } from "../../handlers/handler-scripts.js";
+import {
+  createRecordingLog,
+  member,
+  memberEvent,
+  query,
+  userEvent,
+} from "../../handlers/handler-events.js";
+import { createTestHub } from "../../handlers/handler-scripts.js";
 import { tempDir } from "../temp-dir.js";
 
 /** Creates a hub that runs real scripts, with the handler topics registered. */
-function asked(
+function setUpTopics(
   handlers: readonly string[],
   { path, view = [] }: { readonly path?: string; readonly view?: readonly Member[] } = {},
 ) {
   let members: readonly Member[] | undefined = view;
   const now = (): number => performance.now();
-  const journal = new HandlerJournal({ log: keptLog(), now, wallClock: () => Date.now(), path });
-  const stage = hubWith(handlers, { journal, members: () => members });
+  const journal = new HandlerJournal({
+    log: createRecordingLog(),
+    now,
+    wallClock: () => Date.now(),
+    path,
+  });
+  const fixture = createTestHub(handlers, { journal, members: () => members });
   const topics = new TopicRouter();
-  registerHandlerTopics(topics, { hub: stage.hub, members: () => members });
+  registerHandlerTopics(topics, { hub: fixture.hub, members: () => members });
   return {
-    ...stage,
+    ...fixture,
     journal,
-    see: (...now: Member[]) => {
-      members = now;
-      stage.hub.onMembersChanged();
+    setMembers: (...current: Member[]) => {
+      members = current;
+      fixture.hub.onMembersChanged();
     },
-    seeNothing: () => {
+    clearMembers: () => {
       members = undefined;
     },
-    ask: async <Name extends TopicName>(
+    request: async <Name extends TopicName>(
       topic: Name,
-      ask: Topics[Name]["ask"],
+      params: Topics[Name]["ask"],
     ): Promise<Topics[Name]["answer"]> =>
-      (await topics.dispatch(topic, ask)) as Topics[Name]["answer"],
+      (await topics.dispatch(topic, params)) as Topics[Name]["answer"],
   };
 }
 
 const joined = (...names: string[]) =>
   memberEvent("member-join", ...names.map((name) => member(name)));
-const lost = (name: string) => member(name, { status: "failed", tags: { role: "web" } });
+const failedMember = (name: string) => member(name, { status: "failed", tags: { role: "web" } });
 
 test("reports each handler's script, filters, counters and seen members", async () => {
-  const { ask, hub, runs } = asked(
+  const { request, hub, waitForRuns } = setUpTopics(
     [
       "member-join,member-leave,member-failed=cat >/dev/null",
       "user:deploy=exit 3",
@@ -57,10 +68,10 @@ test("reports each handler's script, filters, counters and seen members", async 
   hub.dispatch(joined("x", "z"));
   hub.dispatch(userEvent("deploy"));
   hub.onMembersChanged();
-  await runs(3);
-  const { handlers, journal } = await ask("handlers", {});
+  await waitForRuns(3);
+  const { handlers, journal } = await request("handlers", {});
   expect(journal).toBeNull();
-  const brief = (state: HandlerState) => ({
+  const summarize = (state: HandlerState) => ({
     ...state,
     times: undefined,
     lastSuccessAt: state.lastSuccessAt !== null,
@@ -68,7 +79,7 @@ test("reports each handler's script, filters, counters and seen members", async 
   });
   const idle = { running: null, waiting: 0, resting: null, times: undefined };
   const counts = { runs: 1, failures: 0, timeouts: 0, retries: 0, givenUp: 0 };
-  expect(handlers.map(brief)).toEqual([
+  expect(handlers.map(summarize)).toEqual([
     {
       ...idle,
       script: "cat >/dev/null",
@@ -106,120 +117,131 @@ test("reports each handler's script, filters, counters and seen members", async 
 });
 
 test("filters the run log by ID, script, member, result, age and limit", async () => {
-  const { ask, hub, runs } = asked(["member-join=true", "user=exit 1"]);
+  const { request, hub, waitForRuns } = setUpTopics(["member-join=true", "user=exit 1"]);
   hub.dispatch(joined("x"));
   hub.dispatch(userEvent("a"));
-  await runs(2);
+  await waitForRuns(2);
   hub.dispatch(joined("y"));
-  await runs(3);
-  const ids = async (which: Topics["handlers-log"]["ask"]) =>
-    (await ask("handlers-log", which)).runs.map(({ event, nodes }) => `${event} ${nodes.join()}`);
-  expect(await ids({})).toHaveLength(3);
-  expect(await ids({ script: "exit 1" })).toEqual(["user:a "]);
-  expect(await ids({ node: "y" })).toEqual(["member-join y"]);
-  expect(await ids({ results: ["failed", "timed out"] })).toEqual(["user:a "]);
-  expect(await ids({ script: "true", limit: 1 })).toEqual(["member-join y"]);
-  expect(await ids({ limit: 0 })).toEqual([]);
-  expect(await ids({ within: -1 })).toEqual([]);
-  expect(await ids({ id: 99 })).toEqual([]);
-  const wrong = { node: 1 } as unknown as Topics["handlers-log"]["ask"];
-  await expect(ask("handlers-log", wrong)).rejects.toThrow("node is no name");
+  await waitForRuns(3);
+  const findRuns = async (filter: Topics["handlers-log"]["ask"]) =>
+    (await request("handlers-log", filter)).runs.map(
+      ({ event, nodes }) => `${event} ${nodes.join()}`,
+    );
+  expect(await findRuns({})).toHaveLength(3);
+  expect(await findRuns({ script: "exit 1" })).toEqual(["user:a "]);
+  expect(await findRuns({ node: "y" })).toEqual(["member-join y"]);
+  expect(await findRuns({ results: ["failed", "timed out"] })).toEqual(["user:a "]);
+  expect(await findRuns({ script: "true", limit: 1 })).toEqual(["member-join y"]);
+  expect(await findRuns({ limit: 0 })).toEqual([]);
+  expect(await findRuns({ within: -1 })).toEqual([]);
+  expect(await findRuns({ id: 99 })).toEqual([]);
+  const invalid = { node: 1 } as unknown as Topics["handlers-log"]["ask"];
+  await expect(request("handlers-log", invalid)).rejects.toThrow("node is no name");
 });
 
 describe("handlers-rerun", () => {
   const script = "cat >>$DIR/in; test -e $DIR/fixed";
 
   test("reruns the last failed join with the current data of members that are still alive", async () => {
-    const { ask, dir, hub, runs, see, written } = asked([`member-join=${script}`]);
+    const { request, dir, hub, waitForRuns, setMembers, readOutput } = setUpTopics([
+      `member-join=${script}`,
+    ]);
     hub.dispatch(joined("x", "y"));
-    await runs(1);
+    await waitForRuns(1);
     writeFileSync(join(dir, "fixed"), "");
-    see(member("x", { ip: [10, 0, 0, 9] }), lost("y"), member("z"));
-    const again = await ask("handlers-rerun", { wait: 10_000 });
-    expect(again).toMatchObject({
+    setMembers(member("x", { ip: [10, 0, 0, 9] }), failedMember("y"), member("z"));
+    const rerun = await request("handlers-rerun", { wait: 10_000 });
+    expect(rerun).toMatchObject({
       script,
       event: "member-join",
       nodes: ["x"],
       leftOut: ["y"],
       run: { result: "ok", cause: "rerun", attempt: 1 },
     });
-    expect(written("in").split("\n").at(-2)).toBe("x\t10.0.0.9\t\t");
-    await expect(ask("handlers-rerun", {})).resolves.toMatchObject({ run: null });
+    expect(readOutput("in").split("\n").at(-2)).toBe("x\t10.0.0.9\t\t");
+    await expect(request("handlers-rerun", {})).resolves.toMatchObject({ run: null });
   });
 
   test("reruns a member-failed event with the recorded data of reaped members", async () => {
-    const { ask, hub, runs, see, written } = asked([`member-failed=${script}`]);
-    hub.dispatch(memberEvent("member-failed", lost("x"), lost("y")));
-    await runs(1);
-    see(member("y"));
-    expect(await ask("handlers-rerun", { script, wait: 10_000 })).toMatchObject({
+    const { request, hub, waitForRuns, setMembers, readOutput } = setUpTopics([
+      `member-failed=${script}`,
+    ]);
+    hub.dispatch(memberEvent("member-failed", failedMember("x"), failedMember("y")));
+    await waitForRuns(1);
+    setMembers(member("y"));
+    expect(await request("handlers-rerun", { script, wait: 10_000 })).toMatchObject({
       nodes: ["x"],
       leftOut: ["y"],
       run: { result: "failed" },
     });
-    expect(written("in").split("\n").at(-2)).toBe("x\t10.0.0.1\tweb\trole=web");
+    expect(readOutput("in").split("\n").at(-2)).toBe("x\t10.0.0.1\tweb\trole=web");
   });
 
   test("explains why a run cannot be rerun", async () => {
-    const { ask, hub, runs, see } = asked(["member-join,query,user=exit 1", "user:good=true"]);
-    await expect(ask("handlers-rerun", {})).rejects.toThrow("no run on record has failed");
-    await expect(ask("handlers-rerun", { id: 9 })).rejects.toThrow("there is no run 9 on record");
-    await expect(ask("handlers-rerun", { script: "x" })).rejects.toThrow(
+    const { request, hub, waitForRuns, setMembers } = setUpTopics([
+      "member-join,query,user=exit 1",
+      "user:good=true",
+    ]);
+    await expect(request("handlers-rerun", {})).rejects.toThrow("no run on record has failed");
+    await expect(request("handlers-rerun", { id: 9 })).rejects.toThrow(
+      "there is no run 9 on record",
+    );
+    await expect(request("handlers-rerun", { script: "x" })).rejects.toThrow(
       "no run of 'x' is on record",
     );
     hub.dispatch(query("load"));
-    await runs(1);
-    await expect(ask("handlers-rerun", {})).rejects.toThrow(
+    await waitForRuns(1);
+    await expect(request("handlers-rerun", {})).rejects.toThrow(
       "run 1 cannot be run again: it was for a query, which nobody waits for any more",
     );
     hub.dispatch(joined("x"));
-    await runs(2);
-    see();
-    await expect(ask("handlers-rerun", {})).rejects.toThrow(
+    await waitForRuns(2);
+    setMembers();
+    await expect(request("handlers-rerun", {})).rejects.toThrow(
       "none of its members is alive any more",
     );
     hub.setHandlers([]);
-    await expect(ask("handlers-rerun", { id: 2 })).rejects.toThrow(
+    await expect(request("handlers-rerun", { id: 2 })).rejects.toThrow(
       "'exit 1' is no handler of this agent any more",
     );
   });
 
   test("reruns a state handler with the current member list", async () => {
-    const { ask, see, written } = asked(["state=cat >>$DIR/in"]);
-    see(member("x"));
+    const { request, setMembers, readOutput } = setUpTopics(["state=cat >>$DIR/in"]);
+    setMembers(member("x"));
     const run = await eventually("a run", async () => {
-      const { handlers } = await ask("handlers", {});
+      const { handlers } = await request("handlers", {});
       return handlers[0]?.lastRun ?? undefined;
     });
     expect(run).toMatchObject({ event: "state", nodes: ["x"] });
-    expect(await ask("handlers-rerun", { id: run.id, wait: 10_000 })).toMatchObject({
+    expect(await request("handlers-rerun", { id: run.id, wait: 10_000 })).toMatchObject({
       run: { result: "ok", cause: "rerun", nodes: ["x"] },
     });
-    expect(written("in")).toBe("x\t10.0.0.1\t\t\n".repeat(2));
+    expect(readOutput("in")).toBe("x\t10.0.0.1\t\t\n".repeat(2));
   });
 });
 
 describe("handler retry state", () => {
   test("retries until the script succeeds and reports the next attempt during backoff", async () => {
-    const { ask, hub, log, pass, runs } = asked([
+    const { request, hub, log, advance, waitForRuns } = setUpTopics([
       "retry:member-join=cat >/dev/null; echo x >>$DIR/n; test $(wc -l <$DIR/n) = 3",
     ]);
     hub.dispatch(joined("x"));
-    const state = async () => (await ask("handlers", {})).handlers[0];
-    await runs(1);
+    const state = async () => (await request("handlers", {})).handlers[0];
+    await waitForRuns(1);
     expect((await state())?.resting?.attempt).toBe(2);
-    await pass(1_000);
-    await runs(2);
-    await pass(1_999);
+    await advance(1_000);
+    await waitForRuns(2);
+    await advance(1_999);
     expect((await state())?.resting?.attempt).toBe(3);
-    await pass(1);
-    await runs(3);
-    const told = (await ask("handlers-log", {})).runs.map(({ attempt, cause, result }) => [
+    await advance(1);
+    await waitForRuns(3);
+    const attempts = (await request("handlers-log", {})).runs.map(({ attempt, cause, result }) => [
       attempt,
       cause,
       result,
     ]);
-    expect(told).toEqual([
+    expect(attempts).toEqual([
       [1, "event", "failed"],
       [2, "retry", "failed"],
       [3, "retry", "ok"],
@@ -237,27 +259,30 @@ describe("handler crash recovery", () => {
    * Writes the journal that an agent leaves behind if it is killed while handling `event`. Returns
    * its path.
    */
-  function killed(event: ReturnType<typeof memberEvent>): string {
+  function writeCrashedJournal(event: ReturnType<typeof memberEvent>): string {
     const path = join(tempDir(), "journal");
     const now = (): number => 0;
-    const journal = new HandlerJournal({ log: keptLog(), now, wallClock: now, path });
+    const journal = new HandlerJournal({ log: createRecordingLog(), now, wallClock: now, path });
     journal.recordStart(script, event, { attempt: 1, cause: "event", again: true });
     return path;
   }
-  const failure = () => memberEvent("member-failed", lost("x"), lost("y"));
+  const failure = () => memberEvent("member-failed", failedMember("x"), failedMember("y"));
 
   test("replays an interrupted member-failed event after joining, without members that are back", async () => {
-    const path = killed(failure());
-    const { ask, hub, runs, see, seeNothing, written } = asked([`retry:member-failed=${script}`], {
-      path,
-    });
-    seeNothing();
+    const path = writeCrashedJournal(failure());
+    const { request, hub, waitForRuns, setMembers, clearMembers, readOutput } = setUpTopics(
+      [`retry:member-failed=${script}`],
+      {
+        path,
+      },
+    );
+    clearMembers();
     hub.onMembersChanged();
-    see(member("y"));
-    await runs(1);
-    expect(written("in")).toBe("x\t10.0.0.1\tweb\trole=web\n");
-    see(member("y"), member("z"));
-    const { runs: log } = await ask("handlers-log", {});
+    setMembers(member("y"));
+    await waitForRuns(1);
+    expect(readOutput("in")).toBe("x\t10.0.0.1\tweb\trole=web\n");
+    setMembers(member("y"), member("z"));
+    const { runs: log } = await request("handlers-log", {});
     expect(log.map(({ cause, id, result }) => [id, cause, result])).toEqual([
       [1, "event", "interrupted"],
       [2, "recovery", "ok"],
@@ -269,7 +294,7 @@ describe("handler crash recovery", () => {
     {
       what: "if all are back",
       handler: `retry:member-failed=${script}`,
-      event: memberEvent("member-failed", lost("y")),
+      event: memberEvent("member-failed", failedMember("y")),
     },
     {
       what: "if it was a join, of which events tell",
@@ -282,22 +307,24 @@ describe("handler crash recovery", () => {
       event: failure(),
     },
   ])("does not replay an interrupted run $what", async ({ event, handler }) => {
-    const { hub, runs, see } = asked([handler, "user=true"], { path: killed(event) });
-    see(member("y"));
+    const { hub, waitForRuns, setMembers } = setUpTopics([handler, "user=true"], {
+      path: writeCrashedJournal(event),
+    });
+    setMembers(member("y"));
     hub.dispatch(userEvent("end"));
-    await runs(1);
+    await waitForRuns(1);
     expect(hub.journal.runs().filter(({ cause }) => cause === "recovery")).toEqual([]);
   });
 
   test("runs a state handler with the current list instead of the interrupted one", async () => {
     const path = join(tempDir(), "journal");
     const now = (): number => 0;
-    const before = new HandlerJournal({ log: keptLog(), now, wallClock: now, path });
+    const before = new HandlerJournal({ log: createRecordingLog(), now, wallClock: now, path });
     const old = { kind: "state", members: [member("x"), member("gone")], json: false } as const;
     before.recordStart(script, old, { attempt: 1, cause: "event", again: true });
-    const { see, written } = asked([`state=${script}`], { path });
-    see(member("new"), member("x"));
-    await eventually("a run", () => written("in") !== "");
-    expect(written("in")).toBe("new\t10.0.0.1\t\t\nx\t10.0.0.1\t\t\n");
+    const { setMembers, readOutput } = setUpTopics([`state=${script}`], { path });
+    setMembers(member("new"), member("x"));
+    await eventually("a run", () => readOutput("in") !== "");
+    expect(readOutput("in")).toBe("new\t10.0.0.1\t\t\nx\t10.0.0.1\t\t\n");
   });
 });

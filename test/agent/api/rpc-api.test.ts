@@ -13,7 +13,7 @@ import { EventHub } from "../../../src/handlers/dispatch/event-hub.js";
 import { parseHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
 import { eventually } from "../../../src/kit/waiting.js";
 import type { QueryRecord, RpcApi, RpcQueryParams, StreamRecord } from "../../../src/rpc/api.js";
-import { memberOf } from "../../support/members.js";
+import { makeSerfMember } from "../../support/members.js";
 import { type LoopbackMember, startMember } from "../loopback-member.js";
 import { tempDir } from "../temp-dir.js";
 
@@ -66,7 +66,7 @@ async function startApi(
     initial: serf.local.tags,
   });
   const leave = (): Promise<void> => member.leave();
-  const parts = {
+  const context = {
     serf,
     driver,
     hub,
@@ -78,11 +78,11 @@ async function startApi(
     lbComponent: { statusFile },
     topics: new TopicRouter(),
   };
-  const api = createRpcApi(parts, leave);
+  const api = createRpcApi(context, leave);
   return { api, member, tags, logs, hub };
 }
 
-function tagsOf({ api }: ApiUnderTest): Record<string, string> {
+function getTags({ api }: ApiUnderTest): Record<string, string> {
   return Object.fromEntries(api.members()[0]?.tags ?? []);
 }
 
@@ -101,7 +101,7 @@ describe("RPC members", () => {
     ]);
   });
 
-  const web = memberOf("web-1", { tags: { role: "web" } });
+  const web = makeSerfMember("web-1", { tags: { role: "web" } });
   test.for([
     { name: "", status: "", tags: {}, passes: true },
     { name: "web-1", status: "alive", tags: { role: "web" }, passes: true },
@@ -174,24 +174,24 @@ describe("RPC stats", () => {
 
 describe("RPC tags", () => {
   test("deletes tags before setting new ones", async () => {
-    const one = await startApi({ configured: { a: "1", b: "1" } });
-    await one.api.setTags(
+    const agent = await startApi({ configured: { a: "1", b: "1" } });
+    await agent.api.setTags(
       new Map([
         ["b", "2"],
         ["c", "2"],
       ]),
       ["a", "b", "absent"],
     );
-    expect(tagsOf(one)).toEqual({ b: "2", c: "2" });
+    expect(getTags(agent)).toEqual({ b: "2", c: "2" });
   });
 
   test("applies both of two concurrent tag updates", async () => {
-    const one = await startApi();
+    const agent = await startApi();
     await Promise.all([
-      one.api.setTags(new Map([["a", "1"]]), []),
-      one.api.setTags(new Map([["b", "1"]]), []),
+      agent.api.setTags(new Map([["a", "1"]]), []),
+      agent.api.setTags(new Map([["b", "1"]]), []),
     ]);
-    expect(tagsOf(one)).toEqual({ a: "1", b: "1" });
+    expect(getTags(agent)).toEqual({ a: "1", b: "1" });
   });
 
   test("writes updated tags to the tags file", async () => {
@@ -209,27 +209,27 @@ describe("RPC tags", () => {
 
   test("rejects oversized tags without changing the member or the file", async () => {
     const file = join(tempDir({ "tags.json": "{}" }), "tags.json");
-    const one = await startApi({ file, configured: { a: "1" } });
-    await expect(one.api.setTags(new Map([["b", "x".repeat(600)]]), [])).rejects.toThrow(
+    const agent = await startApi({ file, configured: { a: "1" } });
+    await expect(agent.api.setTags(new Map([["b", "x".repeat(600)]]), [])).rejects.toThrow(
       "Encoded length of tags exceeds limit of 512 bytes",
     );
-    expect(tagsOf(one)).toEqual({ a: "1" });
+    expect(getTags(agent)).toEqual({ a: "1" });
     expect(readFileSync(file, "utf8")).toBe("{}");
   });
 
   test("rejects a tag update when the tags file cannot be written", async () => {
-    const one = await startApi({ file: "/nonexistent/tags.json", configured: { a: "1" } });
-    await expect(one.api.setTags(new Map([["b", "1"]]), [])).rejects.toThrow(
+    const agent = await startApi({ file: "/nonexistent/tags.json", configured: { a: "1" } });
+    await expect(agent.api.setTags(new Map([["b", "1"]]), [])).rejects.toThrow(
       "Failed to write tags file",
     );
-    expect(tagsOf(one)).toEqual({ a: "1" });
+    expect(getTags(agent)).toEqual({ a: "1" });
   });
 });
 
 describe("tag reload", () => {
   test("preserves runtime tag changes and applies changed configured tags", async () => {
-    const one = await startApi({ configured: { same: "1", mine: "1", gone: "1", new: "1" } });
-    await one.api.setTags(
+    const agent = await startApi({ configured: { same: "1", mine: "1", gone: "1", new: "1" } });
+    await agent.api.setTags(
       new Map([
         ["mine", "run"],
         ["extra", "run"],
@@ -237,44 +237,44 @@ describe("tag reload", () => {
       ]),
       ["same"],
     );
-    await one.tags.reconfigure(
+    await agent.tags.reconfigure(
       new Map(Object.entries({ same: "1", mine: "1", new: "2", both: "2" })),
     );
-    expect(tagsOf(one)).toEqual({ mine: "run", extra: "run", new: "2", both: "2" });
+    expect(getTags(agent)).toEqual({ mine: "run", extra: "run", new: "2", both: "2" });
   });
 
   test("emits no member event when the configured tags are unchanged", async () => {
-    const one = await startApi({ configured: { a: "1" } });
-    const before = one.member.events.length;
-    await one.tags.reconfigure(new Map([["a", "1"]]));
-    expect(one.member.events).toHaveLength(before);
+    const agent = await startApi({ configured: { a: "1" } });
+    const before = agent.member.events.length;
+    await agent.tags.reconfigure(new Map([["a", "1"]]));
+    expect(agent.member.events).toHaveLength(before);
   });
 
   test("applies the configured tags on the next reload after a rejected one", async () => {
-    const one = await startApi({ configured: { a: "1" } });
+    const agent = await startApi({ configured: { a: "1" } });
     const tooLong = new Map(Object.entries({ a: "2", b: "x".repeat(600) }));
-    await expect(one.tags.reconfigure(tooLong)).rejects.toThrow("exceeds limit");
-    expect(tagsOf(one)).toEqual({ a: "1" });
-    await one.tags.reconfigure(new Map([["a", "2"]]));
-    expect(tagsOf(one)).toEqual({ a: "2" });
+    await expect(agent.tags.reconfigure(tooLong)).rejects.toThrow("exceeds limit");
+    expect(getTags(agent)).toEqual({ a: "1" });
+    await agent.tags.reconfigure(new Map([["a", "2"]]));
+    expect(getTags(agent)).toEqual({ a: "2" });
   });
 
   test("does not rewrite the tags file on reload", async () => {
     const file = join(tempDir(), "tags.json");
-    const one = await startApi({ file });
-    await one.api.setTags(new Map([["a", "1"]]), []);
+    const agent = await startApi({ file });
+    await agent.api.setTags(new Map([["a", "1"]]), []);
     writeFileSync(file, "untouched");
-    await one.tags.reconfigure(new Map());
+    await agent.tags.reconfigure(new Map());
     expect(readFileSync(file, "utf8")).toBe("untouched");
-    expect(tagsOf(one)).toEqual({ a: "1" });
+    expect(getTags(agent)).toEqual({ a: "1" });
   });
 });
 
 describe("RPC join", () => {
   test("counts every address that responds, including its own", async () => {
     const { api, member } = await startApi();
-    const other = await startMember("b", "127.0.0.2");
-    const addresses = ["127.0.0.1", `b/127.0.0.2:${other.address.port}`, "127.0.0.77"];
+    const peer = await startMember("b", "127.0.0.2");
+    const addresses = ["127.0.0.1", `b/127.0.0.2:${peer.address.port}`, "127.0.0.77"];
     expect(await api.join(addresses, false)).toBe(2);
     expect(member.statuses()).toEqual({ a: "alive", b: "alive" });
   });
@@ -297,12 +297,12 @@ describe("RPC join", () => {
 test("streams user events and member events that match the filter", async () => {
   const { api, hub } = await startApi();
   const seen: StreamRecord[] = [];
-  const end = api.subscribe("user,member-join", (record) => seen.push(record));
+  const unsubscribe = api.subscribe("user,member-join", (record) => seen.push(record));
   const payload = Uint8Array.of(1);
   hub.dispatch({ kind: "user", ltime: 3, name: "deploy", payload, coalesce: true });
-  hub.dispatch({ kind: "member-join", members: [memberOf("b")] });
-  hub.dispatch({ kind: "member-leave", members: [memberOf("b")] });
-  end();
+  hub.dispatch({ kind: "member-join", members: [makeSerfMember("b")] });
+  hub.dispatch({ kind: "member-leave", members: [makeSerfMember("b")] });
+  unsubscribe();
   expect(seen).toMatchObject([
     { kind: "user", ltime: 3, name: "deploy", payload, coalesce: true },
     {
@@ -328,7 +328,7 @@ test("includes the remaining response time in a streamed query", async () => {
 });
 
 describe("RPC query", () => {
-  const question: RpcQueryParams = {
+  const request: RpcQueryParams = {
     name: "load",
     payload: new Uint8Array(0),
     filterNodes: [],
@@ -340,22 +340,22 @@ describe("RPC query", () => {
 
   test("collects acks and responses until the deadline and then sends done", async () => {
     const { api, member } = await startApi();
-    const other = await startMember("b", "127.0.0.2");
-    await member.join(other.address);
+    const peer = await startMember("b", "127.0.0.2");
+    await member.join(peer.address);
     const records: QueryRecord[] = [];
-    const since = now();
-    let over = 0;
-    api.query(question, (record) => {
+    const startedAt = now();
+    let doneAt = 0;
+    api.query(request, (record) => {
       records.push(record);
-      if (record.kind === "done") over = now();
+      if (record.kind === "done") doneAt = now();
     });
-    const asked = (one: LoopbackMember) => one.events.find(({ kind }) => kind === "query");
-    await eventually("both are asked", () => [member, other].every(asked));
-    const event = asked(other);
+    const findQuery = (node: LoopbackMember) => node.events.find(({ kind }) => kind === "query");
+    await eventually("both are asked", () => [member, peer].every(findQuery));
+    const event = findQuery(peer);
     if (event?.kind === "query") {
-      other.driver.dispatch((at) => other.serf.respond(at, event.id, Buffer.from("1\n")));
+      peer.driver.dispatch((at) => peer.serf.respond(at, event.id, Buffer.from("1\n")));
     }
-    await eventually("it is over", () => over > 0);
+    await eventually("it is over", () => doneAt > 0);
     expect(records.at(-1)).toEqual({ kind: "done" });
     expect(new Set(records.slice(0, -1))).toEqual(
       new Set([
@@ -364,15 +364,15 @@ describe("RPC query", () => {
         { kind: "response", from: "b", payload: Uint8Array.from(Buffer.from("1\n")) },
       ]),
     );
-    expect(over - since).toBeGreaterThanOrEqual(question.timeout);
+    expect(doneAt - startedAt).toBeGreaterThanOrEqual(request.timeout);
   });
 
   test("sends done exactly once when a query is cancelled", async () => {
     const { api } = await startApi();
     const records: QueryRecord[] = [];
-    const end = api.query({ ...question, timeout: undefined }, (record) => records.push(record));
-    end();
-    end();
+    const cancel = api.query({ ...request, timeout: undefined }, (record) => records.push(record));
+    cancel();
+    cancel();
     expect(records.at(-1)).toEqual({ kind: "done" });
     expect(records.filter(({ kind }) => kind === "done")).toHaveLength(1);
   });
@@ -383,20 +383,20 @@ describe("RPC query", () => {
     { name: "x", payload: "y".repeat(1_100), error: "query exceeds limit of 1024 bytes" },
   ])("rejects the query $name with Serf's error: $error", async ({ name, payload, error }) => {
     const { api } = await startApi();
-    const asked = { ...question, name, payload: Buffer.from(payload) };
-    expect(() => api.query(asked, () => {})).toThrow(error);
+    const invalid = { ...request, name, payload: Buffer.from(payload) };
+    expect(() => api.query(invalid, () => {})).toThrow(error);
   });
 
   test("allows _serf_ping with a timeout above the maximum timer delay", async () => {
     const { api } = await startApi();
     const timeout = Number.MAX_SAFE_INTEGER / 1e6;
     const records: QueryRecord[] = [];
-    const end = api.query({ ...question, name: "_serf_ping", timeout }, (record) =>
+    const cancel = api.query({ ...request, name: "_serf_ping", timeout }, (record) =>
       records.push(record),
     );
     await eventually("the ack", () => records.length === 1);
     expect(records).toEqual([{ kind: "ack", from: "a" }]);
-    end();
+    cancel();
   });
 });
 

@@ -9,12 +9,12 @@ import { tempDir } from "../temp-dir.js";
 
 type Variables = Readonly<Record<string, string>>;
 
-function valuesOf(environment: Variables): PartialSettings {
+function readValues(environment: Variables): PartialSettings {
   return readEnvironmentLayer(environment, throwConfigError).values;
 }
 
-function configOf(environment: Variables, ...given: [string, string][]): Config {
-  return loadConfig({ flags: given.map(([flag, value]) => ({ flag, value })), environment });
+function loadTestConfig(environment: Variables, ...flagPairs: [string, string][]): Config {
+  return loadConfig({ flags: flagPairs.map(([flag, value]) => ({ flag, value })), environment });
 }
 
 describe("environment variables for options", () => {
@@ -52,7 +52,7 @@ describe("environment variables for options", () => {
       object: '{"a":{}}',
     };
     const all = options.map((option) => [option.variable, samples[option.kind]]);
-    const values = valuesOf(Object.fromEntries(all) as Variables);
+    const values = readValues(Object.fromEntries(all) as Variables);
     expect(Object.keys(values).sort()).toEqual(options.map(({ field }) => field).sort());
   });
 });
@@ -118,7 +118,7 @@ test.for<{ variables: Variables; values: PartialSettings }>([
     values: { eventHandlers: ["user=/my scripts/a.sh"] },
   },
 ])("parses the variables $variables", ({ variables, values }) => {
-  expect(valuesOf(variables)).toEqual(values);
+  expect(readValues(variables)).toEqual(values);
 });
 
 test.for([
@@ -139,14 +139,14 @@ test.for([
   ["GOSSIPD_TAGS", "a", "expected key=value; a value with a comma needs a JSON object"],
 ] as const)("rejects %s=%s with a one-line error", ([name, text, expected]) => {
   const line = `Invalid value ${JSON.stringify(text)} of ${name}: ${expected}`;
-  expect(() => valuesOf({ [name]: text })).toThrow(line);
+  expect(() => readValues({ [name]: text })).toThrow(line);
 });
 
 describe("environment layer", () => {
   test("overrides files and is overridden by flags", () => {
     const file = JSON.stringify({ node_name: "f", bind: "127.0.0.1", log_level: "warn" });
     const path = join(tempDir({ "c.json": file }), "c.json");
-    const { settings, origins } = configOf(
+    const { settings, origins } = loadTestConfig(
       { GOSSIPD_NODE_NAME: "e", GOSSIPD_BIND: "127.0.0.2" },
       ["config-file", path],
       ["node", "g"],
@@ -163,7 +163,7 @@ describe("environment layer", () => {
   test("keeps switches on, appends lists and merges tags across layers", () => {
     const file = { replay_on_join: true, start_join: ["f"], tags: { a: "f", b: "f" } };
     const path = join(tempDir({ "c.json": JSON.stringify(file) }), "c.json");
-    const { settings } = configOf(
+    const { settings } = loadTestConfig(
       { GOSSIPD_REPLAY_ON_JOIN: "false", GOSSIPD_START_JOIN: "e", GOSSIPD_TAGS: "a=e,c=e" },
       ["config-file", path],
       ["join", "g"],
@@ -175,21 +175,28 @@ describe("environment layer", () => {
   });
 
   test("reads the paths in GOSSIPD_CONFIG before those from flags", () => {
-    const one = join(tempDir({ "a.json": '{"start_join":["a"]}' }));
-    const other = join(tempDir({ "b.json": '{"start_join":["b"]}' }), "b.json");
+    const first = join(tempDir({ "a.json": '{"start_join":["a"]}' }));
+    const second = join(tempDir({ "b.json": '{"start_join":["b"]}' }), "b.json");
     const last = join(tempDir({ "c.json": '{"start_join":["c"]}' }), "c.json");
-    const { settings } = configOf({ GOSSIPD_CONFIG: `${one}\n${other}` }, ["config-file", last]);
+    const { settings } = loadTestConfig({ GOSSIPD_CONFIG: `${first}\n${second}` }, [
+      "config-file",
+      last,
+    ]);
     expect(settings.startJoin).toEqual(["a", "b", "c"]);
   });
 
   test("converts GOSSIPD_ROLE to a tag and records the variable as its source", () => {
-    const { settings, origins } = configOf({ GOSSIPD_ROLE: "web" });
+    const { settings, origins } = loadTestConfig({ GOSSIPD_ROLE: "web" });
     expect(settings.tags).toEqual(new Map([["role", "web"]]));
     expect(origins.tags.get("role")).toEqual({ kind: "environment", name: "GOSSIPD_ROLE" });
   });
 
   test("warns about an unknown GOSSIPD_ variable and suggests a similar one", () => {
-    const { warnings } = configOf({ GOSSIPD_RETRYJOIN: "a", GOSSIPD_JOIN: "1", GOSSIPD_Y: "" });
+    const { warnings } = loadTestConfig({
+      GOSSIPD_RETRYJOIN: "a",
+      GOSSIPD_JOIN: "1",
+      GOSSIPD_Y: "",
+    });
     expect(warnings).toEqual([
       "Warning: the environment variable GOSSIPD_JOIN is unknown",
       "Warning: the environment variable GOSSIPD_RETRYJOIN is unknown, did you mean GOSSIPD_RETRY_JOIN?",
@@ -197,13 +204,13 @@ describe("environment layer", () => {
   });
 
   test("warns about a GOSSIPD_PORT that is not in the Kubernetes format", () => {
-    expect(configOf({ GOSSIPD_PORT: "7946" }).warnings).toEqual([
+    expect(loadTestConfig({ GOSSIPD_PORT: "7946" }).warnings).toEqual([
       "Warning: the environment variable GOSSIPD_PORT is unknown",
     ]);
   });
 
   test("does not warn about variables for handlers, the image or Kubernetes", () => {
-    const { warnings } = configOf({
+    const { warnings } = loadTestConfig({
       GOSSIPD_EVENT_LOG: "/x",
       GOSSIPD_HEALTH_FILE: "/x",
       GOSSIPD_SERVICE_HOST: "10.0.0.1",

@@ -162,9 +162,9 @@ describe("readConfigPaths", () => {
     });
     mkdirSync(join(directory, "x.json"));
     writeFileSync(join(directory, "x.json", "inner.json"), '{"start_join":["inner"]}');
-    const other = tempDir({ "first.json": '{"start_join":["first"]}' });
-    symlinkSync(join(other, "first.json"), join(directory, "c.json"));
-    const layers = read(join(other, "first.json"), directory);
+    const otherDir = tempDir({ "first.json": '{"start_join":["first"]}' });
+    symlinkSync(join(otherDir, "first.json"), join(directory, "c.json"));
+    const layers = read(join(otherDir, "first.json"), directory);
     expect(mergeLayers(layers).settings).toMatchObject({
       nodeName: "b",
       startJoin: ["first", "B", "a", "b", "first"],

@@ -23,35 +23,35 @@ import {
 import { tempDir } from "../temp-dir.js";
 
 /** Builds flags in the form that the command-line parser returns. */
-function flags(...given: [flag: string, value: string][]): ParsedFlag[] {
-  return given.map(([flag, value]) => ({ flag, value }));
+function flags(...pairs: [flag: string, value: string][]): ParsedFlag[] {
+  return pairs.map(([flag, value]) => ({ flag, value }));
 }
 
 /** Loads the configuration from flags only. */
-function flagsAlone(...given: [flag: string, value: string][]): Config {
-  return loadConfig({ flags: flags(...given), environment: {} });
+function loadFromFlags(...pairs: [flag: string, value: string][]): Config {
+  return loadConfig({ flags: flags(...pairs), environment: {} });
 }
 
 /** Loads the settings from the given config files, in order, and flags. */
-function configOf(files: readonly object[], ...given: [string, string][]): Settings {
+function loadSettings(files: readonly object[], ...pairs: [string, string][]): Settings {
   const named = files.map((object, index) => [`${index}.json`, JSON.stringify(object)] as const);
   const directory = tempDir(Object.fromEntries(named));
   const paths = named.map(([name]): [string, string] => ["config-file", join(directory, name)]);
-  return flagsAlone(...paths, ...given).settings;
+  return loadFromFlags(...paths, ...pairs).settings;
 }
 
 describe("option table", () => {
   test("declares each flag, key and field once", () => {
-    const given = options.flatMap(({ flag, alias }) => [flag, alias?.flag]).filter(Boolean);
+    const flagNames = options.flatMap(({ flag, alias }) => [flag, alias?.flag]).filter(Boolean);
     const keys = options.flatMap(({ key }) => key?.toLowerCase() ?? []);
-    expect(new Set(given).size).toBe(given.length);
+    expect(new Set(flagNames).size).toBe(flagNames.length);
     expect(new Set(keys).size).toBe(keys.length);
     expect(new Set(options.map(({ field }) => field)).size).toBe(options.length);
   });
 
   test("declares the expected set of agent flags", () => {
-    const given = options.flatMap(({ flag, alias }) => [flag, alias?.flag]).filter(Boolean);
-    expect(given.sort()).toEqual(
+    const flagNames = options.flatMap(({ flag, alias }) => [flag, alias?.flag]).filter(Boolean);
+    expect(flagNames.sort()).toEqual(
       (
         "advertise bind broadcast-timeout check-exec check-fall check-http check-interval check-rise check-tcp check-timeout config-dir config-file disable-compression " +
         "disable-isolation-check disable-refusal-detection discover dns-addr drain-timeout encrypt event-handler handler-journal handler-timeout http-addr iface join keyring-file lb log-level " +
@@ -158,21 +158,21 @@ describe("mergeLayers", () => {
       { kind: "file", name: "f" },
       { kind: "flag", name: "-x" },
     ];
-    const one: PartialSettings = {
+    const fromFile: PartialSettings = {
       bind: "a",
       replayOnJoin: true,
       retryMaxAttempts: 3,
       startJoin: ["a", "b"],
       tags: new Map(Object.entries({ x: "1", y: "1" })),
     };
-    const other: PartialSettings = {
+    const fromFlags: PartialSettings = {
       bind: "",
       replayOnJoin: true,
       retryMaxAttempts: 4,
       startJoin: ["c"],
       tags: new Map(Object.entries({ y: "2" })),
     };
-    const { origins } = mergeLayers([layer(one, file), layer(other, flag)]);
+    const { origins } = mergeLayers([layer(fromFile, file), layer(fromFlags, flag)]);
     expect(origins).toMatchObject({
       nodeName: { kind: "default" },
       bind: file,
@@ -188,7 +188,7 @@ describe("mergeLayers", () => {
   });
 
   test("gives flags precedence over later files, earlier files and defaults", () => {
-    const settings = configOf(
+    const settings = loadSettings(
       [
         { node_name: "one", rpc_addr: "127.0.0.1:1", retry_max_attempts: 3 },
         { node_name: "two", retry_interval: "10s" },
@@ -206,7 +206,7 @@ describe("mergeLayers", () => {
   });
 
   test("appends list items from files before those from flags", () => {
-    const settings = configOf(
+    const settings = loadSettings(
       [{ start_join: ["f1"] }, { start_join: ["f2"] }],
       ["join", "g1"],
       ["join", "g2"],
@@ -215,16 +215,18 @@ describe("mergeLayers", () => {
   });
 
   test("disables a limit with 0 and keeps it when the value is empty", () => {
-    expect(configOf([]).handlerTimeout).toBe(60_000);
-    expect(configOf([{ handler_timeout: "5s" }], ["handler-timeout", ""]).handlerTimeout).toBe(
+    expect(loadSettings([]).handlerTimeout).toBe(60_000);
+    expect(loadSettings([{ handler_timeout: "5s" }], ["handler-timeout", ""]).handlerTimeout).toBe(
       5_000,
     );
-    expect(configOf([{ handler_timeout: "0" }]).handlerTimeout).toBe(0);
-    expect(configOf([{ handler_timeout: "5s" }], ["handler-timeout", "0s"]).handlerTimeout).toBe(0);
+    expect(loadSettings([{ handler_timeout: "0" }]).handlerTimeout).toBe(0);
+    expect(
+      loadSettings([{ handler_timeout: "5s" }], ["handler-timeout", "0s"]).handlerTimeout,
+    ).toBe(0);
   });
 
   test("lets role override the role tag from any source", () => {
-    const settings = configOf(
+    const settings = loadSettings(
       [{ role: "db", tags: { role: "web", x: "1" } }],
       ["tag", "role=cache"],
     );
@@ -264,7 +266,7 @@ describe("default settings", () => {
   });
 
   test("defaults the node name to the host name", () => {
-    expect(flagsAlone().settings.nodeName).toBe(hostname());
+    expect(loadFromFlags().settings.nodeName).toBe(hostname());
   });
 });
 
@@ -321,7 +323,7 @@ describe("flag layer", () => {
 
 describe("config validation", () => {
   test("corrects values and prints warnings in Serf's order", () => {
-    const { warnings, settings } = flagsAlone(
+    const { warnings, settings } = loadFromFlags(
       ["role", "web"],
       ["retry-interval", "10ms"],
       ["broadcast-timeout", "1ms"],
@@ -335,7 +337,7 @@ describe("config validation", () => {
   });
 
   test("replaces negative numbers that Serf accepts with their defaults", () => {
-    const { warnings, settings } = flagsAlone(["retry-max", "-1"], ["broadcast-timeout", "-1s"]);
+    const { warnings, settings } = loadFromFlags(["retry-max", "-1"], ["broadcast-timeout", "-1s"]);
     expect(warnings).toEqual(["Warning: 'BroadcastTimeout' is too low. Setting to 1s"]);
     expect(settings.retryMaxAttempts).toBe(0);
     const limits = configOfAgent({ userEventSizeLimit: -1, tombstoneTimeout: -5_000 });
@@ -369,7 +371,7 @@ describe("config validation", () => {
       fault: "-handler-timeout (handler_timeout): must not be negative",
     },
   ])("rejects the invalid setting $given", ({ given, fault }) => {
-    expect(() => flagsAlone(given)).toThrow(fault);
+    expect(() => loadFromFlags(given)).toThrow(fault);
   });
 
   test.for([
@@ -378,18 +380,18 @@ describe("config validation", () => {
       fault: "-mdns-iface: both IPv4 and IPv6 are disabled for mDNS",
     },
   ])("rejects the config $object", ({ object, fault }) => {
-    expect(() => configOf([object])).toThrow(fault);
+    expect(() => loadSettings([object])).toThrow(fault);
   });
 
   test("allows disabling both IPv4 and IPv6 for mDNS without an interface, as Serf does", () => {
     const mdns = { disable_ipv4: true, disable_ipv6: true };
-    expect(configOf([{ discover: "x", mdns }]).discover).toBe("x");
+    expect(loadSettings([{ discover: "x", mdns }]).discover).toBe("x");
   });
 
   test("warns about -rejoin without a snapshot", () => {
     const warning = "Warning: 'RejoinAfterLeave' enabled without snapshot file";
-    expect(flagsAlone(["rejoin", "true"]).warnings).toEqual([warning]);
-    expect(flagsAlone(["rejoin", "true"], ["snapshot", "/x"]).warnings).toEqual([]);
+    expect(loadFromFlags(["rejoin", "true"]).warnings).toEqual([warning]);
+    expect(loadFromFlags(["rejoin", "true"], ["snapshot", "/x"]).warnings).toEqual([]);
   });
 
   test("accepts the four keys that Serf ignores and applies three of them", () => {
@@ -399,13 +401,13 @@ describe("config validation", () => {
       validate_node_names: true,
       MsgpackUseNewTimeFormat: true,
     };
-    expect(configOf([file])).toMatchObject({
+    expect(loadSettings([file])).toMatchObject({
       compression: false,
       disableCoordinates: true,
       validateNodeNames: true,
     });
     // Serf's flag overrides the key even when the flag is not given.
-    expect(configOf([file], ["disable-compression", "false"]).compression).toBe(true);
+    expect(loadSettings([file], ["disable-compression", "false"]).compression).toBe(true);
   });
 
   test("does not reset a value to 0 from a later file or flag", () => {
@@ -413,7 +415,7 @@ describe("config validation", () => {
       { retry_max_attempts: 3, retry_interval: "2m" },
       { retry_max_attempts: 0, retry_interval: "0s" },
     ];
-    expect(configOf(files, ["retry-max", "0"])).toMatchObject({
+    expect(loadSettings(files, ["retry-max", "0"])).toMatchObject({
       retryMaxAttempts: 3,
       retryInterval: 120_000,
     });

@@ -10,7 +10,7 @@ import { formatLine } from "../../../src/agent/log/logs.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
 /** Returns the lines that a reload logs, without timestamps. */
-function told(before: PartialSettings, after: PartialSettings): string[] {
+function reloadLogLines(before: PartialSettings, after: PartialSettings): string[] {
   const log = new RecordedLog();
   const running = { ...defaultSettings, ...before };
   const configured = { ...defaultSettings, ...after };
@@ -72,15 +72,15 @@ test.for<{ before: PartialSettings; after: PartialSettings; lines: string[] }>([
     lines: ["[INFO] agent: reload changed nothing"],
   },
 ])("logs the changes when reloading from $before to $after", ({ before, after, lines }) => {
-  expect(told(before, after)).toEqual(lines);
+  expect(reloadLogLines(before, after)).toEqual(lines);
 });
 
 test("keeps settings that need a restart and warns about them on every reload", () => {
   const before = { ...defaultSettings, bind: "a", logLevel: "info" };
   const after = { ...defaultSettings, bind: "b", logLevel: "warn" };
-  const taken = mergeReloadable(before, after);
-  expect(taken).toMatchObject({ bind: "a", logLevel: "warn" });
-  expect(told(taken, after)).toEqual([
+  const merged = mergeReloadable(before, after);
+  expect(merged).toMatchObject({ bind: "a", logLevel: "warn" });
+  expect(reloadLogLines(merged, after)).toEqual([
     "[WARN] agent: settings changed that need a restart settings=bind",
   ]);
 });

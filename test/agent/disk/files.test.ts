@@ -8,7 +8,7 @@ import {
   writeTagsFile,
 } from "../../../src/agent/disk/agent-files.js";
 import { loadKeyring } from "../../../src/agent/disk/keyring-file.js";
-import { asOrdinaryUser } from "../ordinary-user.js";
+import { asUnprivilegedUser } from "../ordinary-user.js";
 import { tempDir } from "../temp-dir.js";
 
 describe("tags file", () => {
@@ -49,7 +49,7 @@ describe("tags file", () => {
     const path = join(directory, "tags.json");
     chmodSync(path, 0o666);
     chmodSync(directory, 0o555);
-    asOrdinaryUser(() => writeTagsFile(path, new Map([["a", "1"]])));
+    asUnprivilegedUser(() => writeTagsFile(path, new Map([["a", "1"]])));
     expect(readFileSync(path, "utf8")).toBe('{\n  "a": "1"\n}');
     expect(readdirSync(directory)).toEqual(["tags.json"]);
     chmodSync(directory, 0o755);
@@ -102,7 +102,7 @@ describe("loadKeyring", () => {
   test("loads keys from a file and uses the first as primary", () => {
     const file = keyringFile(JSON.stringify([key(32), key(16)]));
     const keyring = loadKeyring({ encryptKey: "", keyringFile: file });
-    expect(keyring?.keys().map((one) => one.length)).toEqual([32, 16]);
+    expect(keyring?.keys().map((bytes) => bytes.length)).toEqual([32, 16]);
     expect(keyring?.primary).toHaveLength(32);
   });
 

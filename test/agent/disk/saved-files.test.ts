@@ -9,7 +9,7 @@ import { loadKeyring } from "../../../src/agent/disk/keyring-file.js";
 import { readMembersFile } from "../../../src/cli/handlers/members-file.js";
 import { readJournal } from "../../../src/handlers/journal/journal-file.js";
 import { readLbConfig } from "../../../src/lb/config/config-file.js";
-import { keptLog } from "../../handlers/handler-events.js";
+import { createRecordingLog } from "../../handlers/handler-events.js";
 import { tempDir } from "../temp-dir.js";
 import "../../support/seed.js";
 
@@ -47,25 +47,25 @@ const readers = [
   { file: "load balancer's file", read: readLbConfig, text: lb },
   {
     file: "handler journal",
-    read: (path: string) => readJournal(path, keptLog()),
+    read: (path: string) => readJournal(path, createRecordingLog()),
     text: '{"gossipdHandlerJournal":1,"nextId":1}\n',
   },
 ] as const;
 
 describe.for(readers)("text encodings of the $file", ({ file, read, text }) => {
-  const saved = (bytes: string | Buffer): string => {
+  const writeTempFile = (bytes: string | Buffer): string => {
     const path = join(tempDir(), "file");
     writeFileSync(path, bytes);
     return path;
   };
 
   test("parses identically with any BOM encoding, line ending or trailing whitespace", () => {
-    const shown = (path: string) => JSON.stringify(read(path)).replaceAll(path, "");
-    const expected = shown(saved(text));
+    const parse = (path: string) => JSON.stringify(read(path)).replaceAll(path, "");
+    const expected = parse(writeTempFile(text));
     fc.assert(
       fc.property(encodings, lineEnds, endings, (encode, lineEnd, ending) => {
-        const typed = `${text.trimEnd()}${ending}`.replaceAll("\n", lineEnd);
-        expect(shown(saved(encode(typed)))).toBe(expected);
+        const content = `${text.trimEnd()}${ending}`.replaceAll("\n", lineEnd);
+        expect(parse(writeTempFile(encode(content)))).toBe(expected);
       }),
       { numRuns: 30 },
     );
@@ -74,7 +74,7 @@ describe.for(readers)("text encodings of the $file", ({ file, read, text }) => {
   // The journal is written by the agent, so it has no hint about encodings.
   if (file === "handler journal") return;
   test("rejects UTF-16 without a byte order mark and suggests UTF-8", () => {
-    const path = saved(Buffer.from(text, "utf16le"));
+    const path = writeTempFile(Buffer.from(text, "utf16le"));
     expect(() => read(path)).toThrow(/UTF-16 without a byte-order mark; save it as UTF-8/);
   });
 });

@@ -15,13 +15,13 @@ import {
 import { peerAddress } from "../../support/lone-serf.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 import { RecordedMeter } from "../../support/recorded-meter.js";
-import { MemoryDisk, ProcessEnded } from "../memory-disk.js";
+import { MemoryDisk, SimulatedCrash } from "../memory-disk.js";
 import { tempDir } from "../temp-dir.js";
 
 const path = "/var/snapshot";
 
 /** A snapshot file on an in-memory disk, in virtual time. */
-class Recording {
+class TestSnapshot {
   readonly log = new RecordedLog();
   readonly meter = new RecordedMeter();
   readonly disk: MemoryDisk;
@@ -37,10 +37,10 @@ class Recording {
       meter: this.meter,
       now: () => this.#now,
       schedule: (delay, run) => {
-        let open = true;
-        this.#timers.at(this.#now + delay, () => open && run());
+        let isActive = true;
+        this.#timers.at(this.#now + delay, () => isActive && run());
         return () => {
-          open = false;
+          isActive = false;
         };
       },
     });
@@ -50,7 +50,7 @@ class Recording {
     for (const record of records) this.recovered.file?.append(record);
   }
 
-  run(duration: number): void {
+  advance(duration: number): void {
     const end = this.#now + duration;
     for (let due = this.#timers.deadline(); due !== undefined && due <= end; ) {
       this.#now = Math.max(this.#now, due);
@@ -77,37 +77,37 @@ const leave: SnapshotRecord = { kind: "leave" };
 const longFile = `# ${"x".repeat(1_400)}\n`.repeat(100);
 
 test("writes the first line immediately and batches later ones for 500 ms", () => {
-  const snapshot = new Recording();
+  const snapshot = new TestSnapshot();
   snapshot.add(alive("a"), alive("b", 2));
   expect(snapshot.text).toBe("alive: a 10.0.1.1:7946\n");
-  snapshot.run(499);
+  snapshot.advance(499);
   snapshot.add(clock(3));
   expect(snapshot.text).toBe("alive: a 10.0.1.1:7946\n");
-  snapshot.run(1);
+  snapshot.advance(1);
   expect(snapshot.text).toBe("alive: a 10.0.1.1:7946\nalive: b 10.0.1.2:7946\nclock: 3\n");
 });
 
 test("syncs a leave immediately and flushes the remaining lines on close", async () => {
-  const snapshot = new Recording();
+  const snapshot = new TestSnapshot();
   snapshot.add(alive("a"), clock(3), leave);
   const text = "alive: a 10.0.1.1:7946\nclock: 3\nleave\n";
-  expect(snapshot.disk.next(true).text(path)).toBe(text);
+  expect(snapshot.disk.afterRestart(true).text(path)).toBe(text);
   snapshot.add(clock(4), clock(5));
   await snapshot.recovered.file?.close();
-  expect(snapshot.disk.next(true).text(path)).toBe(`${text}clock: 4\nclock: 5\n`);
+  expect(snapshot.disk.afterRestart(true).text(path)).toBe(`${text}clock: 4\nclock: 5\n`);
   expect(snapshot.disk.openHandles).toBe(0);
 });
 
 test("round-trips a member name that is not valid UTF-8", async () => {
-  const snapshot = new Recording();
+  const snapshot = new TestSnapshot();
   snapshot.add(alive("caf\udce9 \u00fc"));
   expect(snapshot.text).toBe("alive: caf\xe9 \xc3\xbc 10.0.1.1:7946\n");
-  const [name] = new Recording(snapshot.disk.next()).recovered.state.alive.keys();
+  const [name] = new TestSnapshot(snapshot.disk.afterRestart()).recovered.state.alive.keys();
   expect(name).toBe("caf\udce9 \u00fc");
 });
 
 test("compacts a large file without losing records appended during compaction", async () => {
-  const snapshot = new Recording(new MemoryDisk({ [path]: longFile }));
+  const snapshot = new TestSnapshot(new MemoryDisk({ [path]: longFile }));
   snapshot.add(alive("a"), alive("b", 2));
   expect(snapshot.text?.length).toBeGreaterThan(131_072);
   snapshot.add({ kind: "not-alive", name: "a" });
@@ -116,7 +116,7 @@ test("compacts a large file without losing records appended during compaction", 
   const later = "alive: b 10.0.1.2:7946\nnot-alive: a\n";
   expect(snapshot.text).toBe(compacted + later);
   expect(snapshot.meter.take("serf.snapshot.compact")).toHaveLength(1);
-  snapshot.run(1_000);
+  snapshot.advance(1_000);
   snapshot.add(clock(8));
   expect(snapshot.text).toBe(`${compacted}${later}clock: 8\n`);
   expect([...snapshot.disk.files.keys()]).toEqual([path]);
@@ -128,44 +128,46 @@ test.for([
   { call: "rename", code: "EIO" },
   { call: "sync", code: "EIO" },
 ] as const)("keeps appending when compaction fails in $call with $code", async (row) => {
-  const snapshot = new Recording(new MemoryDisk({ [path]: longFile }));
-  snapshot.disk.refused.set(row.call, row.code);
+  const snapshot = new TestSnapshot(new MemoryDisk({ [path]: longFile }));
+  snapshot.disk.failures.set(row.call, row.code);
   for (let time = 1; time < 20; time += 1) {
     snapshot.add(clock(time));
     await snapshot.disk.finishSyncs();
-    snapshot.run(1_000);
+    snapshot.advance(1_000);
   }
   expect(snapshot.text?.endsWith("clock: 18\nclock: 19\n")).toBe(true);
-  expect(snapshot.log.at("error")).toEqual(["snapshot could not be compacted"]);
+  expect(snapshot.log.messagesAt("error")).toEqual(["snapshot could not be compacted"]);
   expect([...snapshot.disk.files.keys()]).toEqual([path]);
   expect(snapshot.disk.openHandles).toBe(1);
-  snapshot.disk.refused.clear();
+  snapshot.disk.failures.clear();
   snapshot.add(alive(`${"long ".repeat(40_000)}`));
-  snapshot.run(1_000);
+  snapshot.advance(1_000);
   await snapshot.disk.finishSyncs();
   expect(snapshot.text?.startsWith("alive: long")).toBe(true);
-  expect(snapshot.log.at("info")).toEqual(["snapshot is compacted again"]);
+  expect(snapshot.log.messagesAt("info")).toEqual(["snapshot is compacted again"]);
 });
 
 test.for([
   { call: "create", code: "EROFS" },
   { call: "rename", code: "EBUSY" },
 ] as const)("compacts in place when $call fails with $code", async (row) => {
-  const snapshot = new Recording(new MemoryDisk({ [path]: longFile }));
-  snapshot.disk.refused.set(row.call, row.code);
+  const snapshot = new TestSnapshot(new MemoryDisk({ [path]: longFile }));
+  snapshot.disk.failures.set(row.call, row.code);
   snapshot.add(alive("a"), alive("b", 2));
   await snapshot.disk.finishSyncs();
-  snapshot.run(1_000);
+  snapshot.advance(1_000);
   expect(snapshot.text?.length).toBeLessThan(200);
   snapshot.add({ kind: "not-alive", name: "a" });
-  snapshot.run(1_000);
-  expect([...new Recording(snapshot.disk.next()).recovered.state.alive.keys()]).toEqual(["b"]);
+  snapshot.advance(1_000);
+  expect([...new TestSnapshot(snapshot.disk.afterRestart()).recovered.state.alive.keys()]).toEqual([
+    "b",
+  ]);
   expect([...snapshot.disk.files.keys()]).toEqual([path]);
   expect(snapshot.disk.openHandles).toBe(1);
 });
 
 test("discards a running compaction when a leave is recorded", async () => {
-  const snapshot = new Recording(new MemoryDisk({ [path]: longFile }));
+  const snapshot = new TestSnapshot(new MemoryDisk({ [path]: longFile }));
   snapshot.add(alive("a"), leave);
   await snapshot.disk.finishSyncs();
   expect(snapshot.text).toBe(`${longFile}alive: a 10.0.1.1:7946\nleave\n`);
@@ -175,52 +177,52 @@ test("discards a running compaction when a leave is recorded", async () => {
 });
 
 test("logs a full disk once and writes all lines intact when space is available", () => {
-  const snapshot = new Recording();
+  const snapshot = new TestSnapshot();
   snapshot.add(alive("a"));
-  snapshot.run(1_000);
-  snapshot.disk.free = 15;
+  snapshot.advance(1_000);
+  snapshot.disk.freeBytes = 15;
   snapshot.add(alive("b", 2));
   expect(snapshot.text).toBe("alive: a 10.0.1.1:7946\n");
   for (let time = 1; time < 10; time += 1) {
     snapshot.add(clock(time));
-    snapshot.run(5_000);
+    snapshot.advance(5_000);
   }
   expect(snapshot.text).toBe("alive: a 10.0.1.1:7946\n");
-  expect(snapshot.log.at("error")).toEqual(["snapshot could not be written"]);
-  snapshot.disk.free = 1_000;
-  snapshot.run(5_000);
+  expect(snapshot.log.messagesAt("error")).toEqual(["snapshot could not be written"]);
+  snapshot.disk.freeBytes = 1_000;
+  snapshot.advance(5_000);
   expect(snapshot.text).toMatch(/^alive: a 10.0.1.1:7946\nalive: b 10.0.1.2:7946\nclock: 1\n/);
   expect(snapshot.text).toMatch(/\nclock: 9\n$/);
-  expect(snapshot.log.at("info")).toEqual(["snapshot is written again"]);
+  expect(snapshot.log.messagesAt("info")).toEqual(["snapshot is written again"]);
 });
 
 test("retries a failed truncate before appending the next line", () => {
-  const snapshot = new Recording();
-  snapshot.disk.free = 10;
-  snapshot.disk.refused.set("truncate", "EIO");
+  const snapshot = new TestSnapshot();
+  snapshot.disk.freeBytes = 10;
+  snapshot.disk.failures.set("truncate", "EIO");
   snapshot.add(alive("a"));
   expect(snapshot.text).toBe("alive: a 1");
-  snapshot.disk.free = 1_000;
-  snapshot.run(10_000);
+  snapshot.disk.freeBytes = 1_000;
+  snapshot.advance(10_000);
   expect(snapshot.text).toBe("alive: a 1");
-  snapshot.disk.refused.clear();
-  snapshot.run(5_000);
+  snapshot.disk.failures.clear();
+  snapshot.advance(5_000);
   expect(snapshot.text).toBe("alive: a 10.0.1.1:7946\n");
 });
 
 test("drops the write buffer when it overflows on a full disk and rewrites the file later", async () => {
-  const snapshot = new Recording();
+  const snapshot = new TestSnapshot();
   snapshot.add(alive("a"));
-  snapshot.run(1_000);
-  snapshot.disk.free = 0;
+  snapshot.advance(1_000);
+  snapshot.disk.freeBytes = 0;
   for (let index = 0; index < 12; index += 1)
     snapshot.add(alive(`${index} ${"x".repeat(100_000)}`));
-  snapshot.run(10_000);
+  snapshot.advance(10_000);
   for (let index = 1; index < 12; index += 1) {
     snapshot.add({ kind: "not-alive", name: `${index} ${"x".repeat(100_000)}` });
   }
-  snapshot.disk.free = 500_000;
-  snapshot.run(10_000);
+  snapshot.disk.freeBytes = 500_000;
+  snapshot.advance(10_000);
   await snapshot.disk.finishSyncs();
   expect(snapshot.text?.split("\n").map((line) => line.slice(0, 10))).toEqual([
     "alive: a 1",
@@ -231,26 +233,26 @@ test("drops the write buffer when it overflows on a full disk and rewrites the f
     "",
   ]);
   snapshot.add(clock(7));
-  snapshot.run(1_000);
+  snapshot.advance(1_000);
   expect(snapshot.text?.endsWith("\nclock: 7\n")).toBe(true);
 });
 
 test("persists a leave after buffered lines were dropped", async () => {
-  const snapshot = new Recording();
-  snapshot.disk.free = 0;
+  const snapshot = new TestSnapshot();
+  snapshot.disk.freeBytes = 0;
   for (let index = 0; index < 12; index += 1)
     snapshot.add(alive(`${index} ${"x".repeat(100_000)}`));
-  snapshot.disk.free = 5_000_000;
+  snapshot.disk.freeBytes = 5_000_000;
   snapshot.add(leave);
   await snapshot.recovered.file?.close();
-  expect(new Recording(snapshot.disk.next(true)).recovered.state.alive.size).toBe(0);
+  expect(new TestSnapshot(snapshot.disk.afterRestart(true)).recovered.state.alive.size).toBe(0);
 });
 
 test("truncates a partial last line before appending", () => {
   const disk = new MemoryDisk({ [path]: "alive: a 10.0.1.1:7946\nalive: b 10.0.1" });
-  const snapshot = new Recording(disk);
+  const snapshot = new TestSnapshot(disk);
   expect(snapshot.recovered.state.alive.size).toBe(1);
-  expect(snapshot.log.at("warn")).toEqual([
+  expect(snapshot.log.messagesAt("warn")).toEqual([
     "last snapshot line was not written to its end, left out",
   ]);
   snapshot.add(alive("c", 3));
@@ -259,7 +261,7 @@ test("truncates a partial last line before appending", () => {
 
 test("backs up a corrupt file and recovers its readable records", () => {
   const damaged = "alive: a 10.0.1.1:7946\n\0\0\0\0\nclock: 7\nalive: b";
-  const snapshot = new Recording(
+  const snapshot = new TestSnapshot(
     new MemoryDisk({ [path]: damaged, [`${path}.unreadable-1`]: "x" }),
   );
   expect(snapshot.recovered.state).toMatchObject({ clock: 7 });
@@ -268,7 +270,7 @@ test("backs up a corrupt file and recovers its readable records", () => {
   expect(snapshot.text).toBe(
     "alive: a 10.0.1.1:7946\nclock: 7\nevent-clock: 0\nquery-clock: 0\nclock: 8\n",
   );
-  expect(snapshot.log.at("warn")).toEqual([
+  expect(snapshot.log.messagesAt("warn")).toEqual([
     "Unrecognized snapshot line: \0\0\0\0",
     "last snapshot line was not written to its end, left out",
     "damaged snapshot kept aside",
@@ -277,38 +279,40 @@ test("backs up a corrupt file and recovers its readable records", () => {
 
 test("reads a file with a BOM and CRLF line endings and rewrites it normally", () => {
   const edited = Buffer.from("\ufeffalive: a 10.0.1.1:7946\r\nclock: 7\r\n", "utf16le");
-  const snapshot = new Recording(new MemoryDisk({ [path]: edited }));
+  const snapshot = new TestSnapshot(new MemoryDisk({ [path]: edited }));
   expect(snapshot.recovered.state).toMatchObject({ clock: 7 });
   snapshot.add(clock(8));
   expect(snapshot.text).toBe(
     "alive: a 10.0.1.1:7946\nclock: 7\nevent-clock: 0\nquery-clock: 0\nclock: 8\n",
   );
-  expect(snapshot.log.at("warn")).toEqual(["damaged snapshot kept aside"]);
+  expect(snapshot.log.messagesAt("warn")).toEqual(["damaged snapshot kept aside"]);
 });
 
 test("logs only the first 200 characters of an unrecognized line", () => {
-  const snapshot = new Recording(new MemoryDisk({ [path]: `${"x".repeat(100_000)}\n` }));
-  expect(snapshot.log.at("warn")[0]).toBe(`Unrecognized snapshot line: ${"x".repeat(200)}...`);
+  const snapshot = new TestSnapshot(new MemoryDisk({ [path]: `${"x".repeat(100_000)}\n` }));
+  expect(snapshot.log.messagesAt("warn")[0]).toBe(
+    `Unrecognized snapshot line: ${"x".repeat(200)}...`,
+  );
 });
 
 test.for(["duplicate", "create", "rename"] as const)(
   "starts without modifying a corrupt file when %s fails during its replacement",
   (call) => {
     const disk = new MemoryDisk({ [path]: "clock: 7\njunk\n" });
-    disk.refused.set(call, "EIO");
-    const snapshot = new Recording(disk);
+    disk.failures.set(call, "EIO");
+    const snapshot = new TestSnapshot(disk);
     snapshot.add(clock(8));
     expect(snapshot.recovered.state.clock).toBe(7);
     expect(snapshot.text).toBe("clock: 7\njunk\n");
-    expect(snapshot.log.at("error")).toHaveLength(1);
+    expect(snapshot.log.messagesAt("error")).toHaveLength(1);
   },
 );
 
 test("backs up a corrupt file that can only be rewritten in place", () => {
   const damaged = "alive: a 10.0.1.1:7946\nnonsense\n";
   const disk = new MemoryDisk({ [path]: damaged });
-  disk.refused.set("rename", "EPERM");
-  const snapshot = new Recording(disk);
+  disk.failures.set("rename", "EPERM");
+  const snapshot = new TestSnapshot(disk);
   expect(snapshot.text).toMatch(/^alive: a 10\.0\.1\.1:7946\nclock: 0\n/);
   expect(disk.text(`${path}.unreadable-1`)).toBe(damaged);
   expect([...disk.files.keys()].toSorted()).toEqual([path, `${path}.unreadable-1`]);
@@ -317,32 +321,32 @@ test("backs up a corrupt file that can only be rewritten in place", () => {
 
 test("renames an unreadable file and starts a new one", () => {
   const disk = new MemoryDisk({ [path]: "clock: 7\n" });
-  disk.refused.set("read", "EIO");
-  const snapshot = new Recording(disk);
+  disk.failures.set("read", "EIO");
+  const snapshot = new TestSnapshot(disk);
   snapshot.add(clock(1));
   expect(snapshot.recovered.state.clock).toBe(0);
   expect(snapshot.text).toBe("clock: 1\n");
   expect(disk.text(`${path}.unreadable-1`)).toBe("clock: 7\n");
-  expect(snapshot.log.at("error")).toEqual(["snapshot could not be read"]);
+  expect(snapshot.log.messagesAt("error")).toEqual(["snapshot could not be read"]);
 });
 
 test("leaves a file unchanged if it can be neither read nor renamed", () => {
   const disk = new MemoryDisk({ [path]: "clock: 7\n" });
-  disk.refused.set("read", "EACCES").set("rename", "EACCES");
-  const snapshot = new Recording(disk);
+  disk.failures.set("read", "EACCES").set("rename", "EACCES");
+  const snapshot = new TestSnapshot(disk);
   snapshot.add(clock(1));
   expect(snapshot.text).toBe("clock: 7\n");
 });
 
 test("recovers the compacted file if Serf crashed between remove and rename", () => {
-  const snapshot = new Recording(new MemoryDisk({ [`${path}.compact`]: "clock: 7\n" }));
+  const snapshot = new TestSnapshot(new MemoryDisk({ [`${path}.compact`]: "clock: 7\n" }));
   expect(snapshot.recovered.state.clock).toBe(7);
   expect([...snapshot.disk.files.keys()]).toEqual([path]);
 });
 
 test("removes a leftover compacted file when the snapshot exists", () => {
   const disk = new MemoryDisk({ [path]: "clock: 7\n", [`${path}.compact`]: "clock: 9" });
-  expect(new Recording(disk).recovered.state.clock).toBe(7);
+  expect(new TestSnapshot(disk).recovered.state.clock).toBe(7);
   expect([...disk.files.keys()]).toEqual([path]);
 });
 
@@ -352,7 +356,10 @@ const record: fc.Arbitrary<SnapshotRecord> = fc.oneof(
     weight: 4,
     arbitrary: fc.tuple(name, fc.integer({ min: 1, max: 99 })).map(([n, h]) => alive(n, h)),
   },
-  { weight: 2, arbitrary: name.map((one) => ({ kind: "not-alive" as const, name: one })) },
+  {
+    weight: 2,
+    arbitrary: name.map((memberName) => ({ kind: "not-alive" as const, name: memberName })),
+  },
   { weight: 3, arbitrary: fc.nat(100_000).map(clock) },
   { weight: 1, arbitrary: fc.constant(leave) },
 );
@@ -362,7 +369,7 @@ type Step =
   | { readonly kind: "room"; readonly bytes: number }
   | { readonly kind: "sync" };
 const step: fc.Arbitrary<Step> = fc.oneof(
-  { weight: 6, arbitrary: record.map((one) => ({ kind: "record" as const, record: one })) },
+  { weight: 6, arbitrary: record.map((value) => ({ kind: "record" as const, record: value })) },
   { weight: 3, arbitrary: fc.nat(700).map((millis) => ({ kind: "wait" as const, millis })) },
   { weight: 1, arbitrary: fc.constant({ kind: "sync" as const }) },
 );
@@ -373,8 +380,8 @@ const fullDiskStep = fc.oneof(
 );
 
 /** Applies steps to a snapshot and tracks the expected state after each record. */
-class Story {
-  readonly snapshot: Recording;
+class Scenario {
+  readonly snapshot: TestSnapshot;
   readonly #tally: SnapshotAccumulator;
   /** The initial state, followed by the expected state after each record. */
   readonly states: string[];
@@ -388,33 +395,33 @@ class Story {
   #now = 0;
 
   constructor(disk: MemoryDisk) {
-    this.snapshot = new Recording(disk);
+    this.snapshot = new TestSnapshot(disk);
     this.#tally = new SnapshotAccumulator(false, this.snapshot.recovered.state);
     this.states = [compactSnapshot(this.#tally)];
   }
 
-  async take(one: Step): Promise<void> {
-    switch (one.kind) {
+  async apply(action: Step): Promise<void> {
+    switch (action.kind) {
       case "record":
-        this.#tally.add(one.record);
+        this.#tally.add(action.record);
         this.states.push(compactSnapshot(this.#tally));
         this.#times.push(this.#now);
-        this.snapshot.add(one.record);
-        if (one.record.kind === "leave") {
+        this.snapshot.add(action.record);
+        if (action.record.kind === "leave") {
           this.flushed = this.#times.length;
           this.synced = this.#times.length;
         }
         return;
       case "wait":
-        this.snapshot.run(one.millis);
-        this.#now += one.millis;
+        this.snapshot.advance(action.millis);
+        this.#now += action.millis;
         this.flushed = Math.max(
           this.flushed,
           this.#times.filter((time) => time + 500 <= this.#now).length,
         );
         return;
       case "room":
-        this.snapshot.disk.free = one.bytes;
+        this.snapshot.disk.freeBytes = action.bytes;
         return;
       case "sync":
         await this.snapshot.disk.finishSyncs();
@@ -425,64 +432,73 @@ class Story {
    * Asserts that recovering from `disk` yields a prefix of the history with at least `minRecords`
    * records.
    */
-  check(disk: MemoryDisk, least: number): void {
-    const { log, recovered } = new Recording(disk);
-    expect(this.states.slice(least)).toContain(compactSnapshot(recovered.state));
-    expect(log.at("warn").filter((line) => line.startsWith("Unrecognized"))).toEqual([]);
+  check(disk: MemoryDisk, minRecords: number): void {
+    const { log, recovered } = new TestSnapshot(disk);
+    expect(this.states.slice(minRecords)).toContain(compactSnapshot(recovered.state));
+    expect(log.messagesAt("warn").filter((line) => line.startsWith("Unrecognized"))).toEqual([]);
   }
 }
 
 /** Runs the steps and simulates a crash after `crashAfter` disk calls and bytes. */
-async function liveFor(life: number, beginning: string, steps: readonly Step[]): Promise<Story> {
-  const story = new Story(new MemoryDisk({ [path]: beginning }));
-  story.snapshot.disk.life = life;
+async function runUntilCrash(
+  crashAfter: number,
+  initialContent: string,
+  steps: readonly Step[],
+): Promise<Scenario> {
+  const scenario = new Scenario(new MemoryDisk({ [path]: initialContent }));
+  scenario.snapshot.disk.crashAfter = crashAfter;
   try {
-    for (const one of steps) await story.take(one);
+    for (const action of steps) await scenario.apply(action);
   } catch (error) {
-    if (!(error instanceof ProcessEnded)) throw error;
+    if (!(error instanceof SimulatedCrash)) throw error;
   }
-  return story;
+  return scenario;
 }
 
-const beginnings = fc.constantFrom("", `${longFile}alive: a 10.0.1.1:7946\nclock: 5\n`);
+const initialContents = fc.constantFrom("", `${longFile}alive: a 10.0.1.1:7946\nclock: 5\n`);
 
-const lives = (check: (story: Story) => void): Promise<void> =>
+const forAllCrashes = (check: (scenario: Scenario) => void): Promise<void> =>
   fc.assert(
     fc.asyncProperty(
-      beginnings,
+      initialContents,
       fc.array(step, { maxLength: 30 }),
       fc.nat(900),
-      async (beginning, steps, life) => check(await liveFor(life, beginning, steps)),
+      async (initialContent, steps, crashAfter) =>
+        check(await runUntilCrash(crashAfter, initialContent, steps)),
     ),
     { numRuns: 200 },
   );
 
 test("loses no record older than 500 ms on a crash at any point", async () => {
-  await lives((story) => story.check(story.snapshot.disk.next(), story.flushed));
+  await forAllCrashes((scenario) =>
+    scenario.check(scenario.snapshot.disk.afterRestart(), scenario.flushed),
+  );
 });
 
 test("recovers a consistent prefix that includes any leave after a power failure at any point", async () => {
-  await lives((story) => story.check(story.snapshot.disk.next(true), story.synced));
+  await forAllCrashes((scenario) =>
+    scenario.check(scenario.snapshot.disk.afterRestart(true), scenario.synced),
+  );
 });
 
 test("never leaves a partial line on a full disk and writes everything once space is available", async () => {
   await fc.assert(
     fc.asyncProperty(
-      beginnings,
+      initialContents,
       fc.array(fullDiskStep, { maxLength: 40 }),
-      async (beginning, steps) => {
-        const story = new Story(new MemoryDisk({ [path]: beginning }));
-        const { disk } = story.snapshot;
-        for (const one of steps) {
-          await story.take(one);
-          story.check(disk.next(), 0);
+      async (initialContent, steps) => {
+        const scenario = new Scenario(new MemoryDisk({ [path]: initialContent }));
+        const { disk } = scenario.snapshot;
+        for (const action of steps) {
+          await scenario.apply(action);
+          scenario.check(disk.afterRestart(), 0);
         }
-        disk.free = 1_000_000;
-        story.snapshot.run(10_000);
-        story.check(disk.next(), story.states.length - 1);
+        disk.freeBytes = 1_000_000;
+        scenario.snapshot.advance(10_000);
+        scenario.check(disk.afterRestart(), scenario.states.length - 1);
         await disk.finishSyncs();
-        await story.snapshot.recovered.file?.close();
-        story.check(disk.next(true), story.states.length - 1);
+        await scenario.snapshot.recovered.file?.close();
+        scenario.check(disk.afterRestart(true), scenario.states.length - 1);
       },
     ),
     { numRuns: 150 },
@@ -491,53 +507,53 @@ test("never leaves a partial line on a full disk and writes everything once spac
 
 test("preserves a corrupt file if recovery crashes at any point", async () => {
   const damaged = "alive: a 10.0.1.1:7946\njunk\nclock: 7\n";
-  for (let life = 0; life < 120; life += 1) {
+  for (let crashAfter = 0; crashAfter < 120; crashAfter += 1) {
     const disk = new MemoryDisk({ [path]: damaged });
-    disk.life = life;
+    disk.crashAfter = crashAfter;
     try {
-      new Recording(disk);
+      new TestSnapshot(disk);
     } catch (error) {
-      if (!(error instanceof ProcessEnded)) throw error;
+      if (!(error instanceof SimulatedCrash)) throw error;
     }
-    const next = new Recording(disk.next(true));
+    const next = new TestSnapshot(disk.afterRestart(true));
     expect(next.recovered.state).toMatchObject({ clock: 7 });
-    const texts = Array.from(next.disk.files.keys(), (file) => next.disk.text(file));
-    expect(texts).toContain(damaged);
+    const contents = Array.from(next.disk.files.keys(), (file) => next.disk.text(file));
+    expect(contents).toContain(damaged);
   }
 });
 
-function onDisk(file: string): RecoveredSnapshot & { readonly log: RecordedLog } {
+function openOnRealDisk(file: string): RecoveredSnapshot & { readonly log: RecordedLog } {
   const log = new RecordedLog();
-  const surroundings = { disk: systemDisk, log, now: () => 0, schedule: () => () => {} };
-  return { ...openSnapshot(file, false, surroundings), log };
+  const deps = { disk: systemDisk, log, now: () => 0, schedule: () => () => {} };
+  return { ...openSnapshot(file, false, deps), log };
 }
 
 test("creates a real file with Serf's mode and preserves the mode across compaction", async () => {
   const directory = tempDir({ old: longFile });
-  const made = join(directory, "new");
-  const { file } = onDisk(made);
+  const created = join(directory, "new");
+  const { file } = openOnRealDisk(created);
   file?.append(alive("a"));
   await file?.close();
-  expect(statSync(made).mode & 0o777).toBe(0o644 & ~process.umask());
-  expect(readFileSync(made, "utf8")).toBe("alive: a 10.0.1.1:7946\n");
+  expect(statSync(created).mode & 0o777).toBe(0o644 & ~process.umask());
+  expect(readFileSync(created, "utf8")).toBe("alive: a 10.0.1.1:7946\n");
 
   const old = join(directory, "old");
   const link = join(directory, "link");
   chmodSync(old, 0o600);
   symlinkSync(old, link);
-  const through = onDisk(link);
-  through.file?.append(alive("a"));
+  const viaLink = openOnRealDisk(link);
+  viaLink.file?.append(alive("a"));
   await new Promise((resolve) => setTimeout(resolve, 0));
   await expect.poll(() => statSync(old).size).toBeLessThan(1_000);
-  await through.file?.close();
+  await viaLink.file?.close();
   expect(statSync(old).mode & 0o777).toBe(0o600);
   expect(readdirSync(directory).sort()).toEqual(["link", "new", "old"]);
-  expect(formatAddress(onDisk(link).state.alive.get("a") as never)).toBe("10.0.1.1:7946");
+  expect(formatAddress(openOnRealDisk(link).state.alive.get("a") as never)).toBe("10.0.1.1:7946");
 });
 
 test("backs up a corrupt snapshot on a real disk", async () => {
   const directory = tempDir({ s: "clock: 7\njunk\n" });
-  const { file, state } = onDisk(join(directory, "s"));
+  const { file, state } = openOnRealDisk(join(directory, "s"));
   await file?.close();
   expect(state.clock).toBe(7);
   expect(readFileSync(join(directory, "s.unreadable-1"), "utf8")).toBe("clock: 7\njunk\n");
@@ -551,7 +567,7 @@ test("rejects an unusable snapshot path with the reason", () => {
   mkdirSync(join(directory, "d"));
   const failure = (file: string) => {
     try {
-      onDisk(join(directory, file));
+      openOnRealDisk(join(directory, file));
     } catch (error) {
       if (error instanceof OperatorError) return error.message.replaceAll(directory, "");
       throw error;

@@ -2,13 +2,13 @@ import { describe, expect, test } from "vitest";
 import { formatLine, LogRouter } from "../../../src/agent/log/logs.js";
 
 /** Creates a log router at `level` and a function that returns its output without timestamps. */
-function logsAt(level: string): { logs: LogRouter; written: () => string[] } {
-  const texts: string[] = [];
-  const logs = new LogRouter(level, (text) => texts.push(text));
-  return { logs, written: () => texts.map(timeless) };
+function createLogs(level: string): { logs: LogRouter; written: () => string[] } {
+  const output: string[] = [];
+  const logs = new LogRouter(level, (text) => output.push(text));
+  return { logs, written: () => output.map(stripTime) };
 }
 
-function timeless(text: string): string {
+function stripTime(text: string): string {
   return text.replace(/\d{4}\/\d\d\/\d\d \d\d:\d\d:\d\d/, "TIME");
 }
 
@@ -39,7 +39,7 @@ describe("formatLine", () => {
       list: ["a"],
       failure: new Error("gone"),
     };
-    expect(timeless(formatLine({ ...record, fields }))).toBe(
+    expect(stripTime(formatLine({ ...record, fields }))).toBe(
       'TIME [INFO] serf: hello member=web-1 reason="no \\"route\\"" empty="" count=3 list=["a"] failure=gone',
     );
   });
@@ -48,7 +48,7 @@ describe("formatLine", () => {
     const message =
       "EventMemberJoin: a\n2026/11/03 04:05:06 [ERR] agent: forged\u001b[2J\u2028 127.0.0.1";
     const fields = { member: "b\nc\u009b" };
-    expect(timeless(formatLine({ ...record, message, fields }))).toBe(
+    expect(stripTime(formatLine({ ...record, message, fields }))).toBe(
       "TIME [INFO] serf: EventMemberJoin: a\\n2026/11/03 04:05:06 [ERR] agent: forged\\u001b[2J\\u2028 127.0.0.1" +
         ' member="b\\nc\\u009b"',
     );
@@ -57,7 +57,7 @@ describe("formatLine", () => {
 
 describe("log output to stdout", () => {
   test("buffers lines until open and then writes those at or above its level, indented", () => {
-    const { logs, written } = logsAt("warn");
+    const { logs, written } = createLogs("warn");
     const log = logs.forComponent("agent");
     log.warn({}, "first");
     log.info({}, "too low");
@@ -72,7 +72,7 @@ describe("log output to stdout", () => {
   });
 
   test("applies a level change to the next line", () => {
-    const { logs, written } = logsAt("INFO");
+    const { logs, written } = createLogs("INFO");
     logs.open();
     const log = logs.forComponent("serf");
     log.debug({}, "before");
@@ -82,7 +82,7 @@ describe("log output to stdout", () => {
   });
 
   test("keeps the current level when the new one is unknown", () => {
-    const { logs, written } = logsAt("err");
+    const { logs, written } = createLogs("err");
     logs.open();
     expect(() => logs.setLevel("loud")).toThrow(
       "Invalid log level: LOUD. Valid log levels are: [TRACE DEBUG INFO WARN ERR]",
@@ -92,28 +92,28 @@ describe("log output to stdout", () => {
   });
 
   test("rejects an unknown initial level", () => {
-    expect(() => logsAt("error")).toThrow("Invalid log level: ERROR.");
+    expect(() => createLogs("error")).toThrow("Invalid log level: ERROR.");
   });
 });
 
 describe("log monitor", () => {
   test("replays recent lines at the monitor's level and then streams new ones", () => {
-    const { logs } = logsAt("err");
+    const { logs } = createLogs("err");
     const log = logs.forComponent("agent");
     log.debug({}, "one");
     log.trace({}, "two");
     const seen: string[] = [];
-    const end = logs.monitor("debug", (line) => seen.push(timeless(line)));
+    const unsubscribe = logs.monitor("debug", (line) => seen.push(stripTime(line)));
     log.info({ a: 1 }, "three");
     log.trace({}, "four");
-    end();
-    end();
+    unsubscribe();
+    unsubscribe();
     log.error({}, "five");
     expect(seen).toEqual(["TIME [DEBUG] agent: one", "TIME [INFO] agent: three a=1"]);
   });
 
   test("replays the last 512 lines in order", () => {
-    const { logs } = logsAt("err");
+    const { logs } = createLogs("err");
     const log = logs.forComponent("agent");
     for (let count = 1; count <= 700; count += 1) log.info({}, `line ${count}`);
     const seen: string[] = [];
@@ -122,6 +122,8 @@ describe("log monitor", () => {
   });
 
   test("rejects an unknown monitor level", () => {
-    expect(() => logsAt("err").logs.monitor("loud", () => {})).toThrow("Unknown log level: LOUD");
+    expect(() => createLogs("err").logs.monitor("loud", () => {})).toThrow(
+      "Unknown log level: LOUD",
+    );
   });
 });

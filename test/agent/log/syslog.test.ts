@@ -9,14 +9,14 @@ import { eventually } from "../../../src/kit/waiting.js";
 import { missingPrograms } from "../../support/programs.js";
 import { tempDir } from "../temp-dir.js";
 
-const path = process.env.PATH ?? "";
+const originalPath = process.env.PATH ?? "";
 
 afterEach(() => {
-  process.env.PATH = path;
+  process.env.PATH = originalPath;
 });
 
 /** Replaces timestamps and PIDs with placeholders. */
-function stripped(text: string): string {
+function normalize(text: string): string {
   return text.replaceAll(/>\w{3} [ \d]\d \d\d:\d\d:\d\d serf\[\d+\]/g, ">TIME serf[PID]");
 }
 
@@ -28,9 +28,9 @@ test.for(["BOGUS", "", "16"])("rejects the syslog facility '%s'", async (facilit
 
 test("lists the socket paths that were tried when no daemon is listening", async () => {
   const directory = tempDir({ file: "" });
-  const places = [join(directory, "none"), join(directory, "file")];
-  await expect(Syslog.open("local0", places)).rejects.toThrow(
-    `Syslog setup failed: Unix syslog delivery error: nobody listens at ${places.join(", ")}`,
+  const socketPaths = [join(directory, "none"), join(directory, "file")];
+  await expect(Syslog.open("local0", socketPaths)).rejects.toThrow(
+    `Syslog setup failed: Unix syslog delivery error: nobody listens at ${socketPaths.join(", ")}`,
   );
 });
 
@@ -38,8 +38,8 @@ test("sends all priorities over one connection to a stream socket daemon", async
   const socket = join(tempDir(), "log");
   let text = "";
   const server = createServer((client) => {
-    client.on("data", (part) => {
-      text += String(part);
+    client.on("data", (chunk) => {
+      text += String(chunk);
     });
   }).listen(socket);
   onTestFinished(() => void server.close());
@@ -49,7 +49,7 @@ test("sends all priorities over one connection to a stream socket daemon", async
     syslog.write(level, `serf: ${level}`);
   }
   await eventually("all have come", () => text.includes("error"), { interval: 10 });
-  expect(stripped(text)).toBe(
+  expect(normalize(text)).toBe(
     [
       "<31>TIME serf[PID]: serf: trace\n",
       "<30>TIME serf[PID]: serf: debug\n",
@@ -80,8 +80,8 @@ describe.skipIf(missingPrograms("logger", "socat").length > 0)(
       const daemon = spawn("socat", ["-u", `UNIX-RECV:${socket}`, "STDOUT"]);
       onTestFinished(() => void daemon.kill());
       let text = "";
-      daemon.stdout.on("data", (part) => {
-        text += String(part);
+      daemon.stdout.on("data", (chunk) => {
+        text += String(chunk);
       });
       await eventually("it listens", () => existsSync(socket), { interval: 10 });
       const syslog = await Syslog.open("local0", [socket]);
@@ -92,7 +92,7 @@ describe.skipIf(missingPrograms("logger", "socat").length > 0)(
       syslog.write("warn", long);
       syslog.write("error", "last");
       await eventually("all have come", () => text.includes("last"), { interval: 10 });
-      expect(stripped(text).split(/(?=<1\d\d>)/)).toEqual([
+      expect(normalize(text).split(/(?=<1\d\d>)/)).toEqual([
         "<133>TIME serf[PID]: serf: EventMemberJoin: x 127.0.0.1",
         "<134>TIME serf[PID]: agent: <7>  spaces ",
         `<132>TIME serf[PID]: ${long}`,
@@ -107,64 +107,64 @@ describe.skipIf(missingPrograms("logger", "socat").length > 0)(
 function replaceLogger(script: string): string {
   const directory = tempDir({ logger: `#!/bin/sh\ncd "$(dirname "$0")"\n${script}\n` });
   chmodSync(join(directory, "logger"), 0o755);
-  process.env.PATH = `${directory}${delimiter}${path}`;
+  process.env.PATH = `${directory}${delimiter}${originalPath}`;
   return directory;
 }
 
-function textOf(directory: string, file: string): string {
+function readIfExists(directory: string, file: string): string {
   const name = join(directory, file);
   return existsSync(name) ? readFileSync(name, "utf8") : "";
 }
 
 test("starts one logger process per priority when logger is not from util-linux", async () => {
   const directory = replaceLogger('[ "$1" = --version ] && exit 1; cat > "$2 $4"');
-  const program = new Syslog(16, createLoggerTransport("/no/log", "serf[7]"));
-  onTestFinished(() => program.close());
-  program.write("info", "one");
-  program.write("warn", "two");
-  program.write("info", "three");
+  const syslog = new Syslog(16, createLoggerTransport("/no/log", "serf[7]"));
+  onTestFinished(() => syslog.close());
+  syslog.write("info", "one");
+  syslog.write("warn", "two");
+  syslog.write("info", "three");
   const cron = new Syslog(9, createLoggerTransport("/no/log", "serf[7]"));
   onTestFinished(() => cron.close());
   cron.write("error", "four");
-  await eventually("all are written", () => textOf(directory, "serf[7] cron.err") !== "", {
+  await eventually("all are written", () => readIfExists(directory, "serf[7] cron.err") !== "", {
     interval: 10,
   });
   await eventually("all are written", () =>
-    textOf(directory, "serf[7] local0.notice").includes("three"),
+    readIfExists(directory, "serf[7] local0.notice").includes("three"),
   );
-  expect(textOf(directory, "serf[7] local0.notice")).toBe("one\nthree\n");
-  expect(textOf(directory, "serf[7] local0.warning")).toBe("two\n");
+  expect(readIfExists(directory, "serf[7] local0.notice")).toBe("one\nthree\n");
+  expect(readIfExists(directory, "serf[7] local0.warning")).toBe("two\n");
 });
 
 test("restarts a logger process that exits and reports the number of dropped lines", async () => {
   const directory = replaceLogger(
     '[ "$1" = --version ] && echo util-linux && exit; read -r line; echo "$line" >> out',
   );
-  const program = new Syslog(16, createLoggerTransport("/no/log", "serf[7]"), 300);
-  onTestFinished(() => program.close());
-  program.write("info", "one");
-  await eventually("it has ended", () => textOf(directory, "out") !== "", { interval: 10 });
+  const syslog = new Syslog(16, createLoggerTransport("/no/log", "serf[7]"), 300);
+  onTestFinished(() => syslog.close());
+  syslog.write("info", "one");
+  await eventually("it has ended", () => readIfExists(directory, "out") !== "", { interval: 10 });
   await eventually(
     "it is started anew",
     () => {
-      program.write("info", "more");
-      return textOf(directory, "out").includes("dropped");
+      syslog.write("info", "more");
+      return readIfExists(directory, "out").includes("dropped");
     },
     { interval: 40 },
   );
-  expect(textOf(directory, "out")).toMatch(
+  expect(readIfExists(directory, "out")).toMatch(
     /^<133>one\n(<133>more\n)?<133>agent: lines for syslog were dropped count=\d+\n$/,
   );
 });
 
 test("drops lines instead of blocking when the logger process does not read", () => {
   replaceLogger('[ "$1" = --version ] && echo util-linux && exit; exec sleep 5');
-  const program = new Syslog(16, createLoggerTransport("/no/log", "serf[7]"));
+  const syslog = new Syslog(16, createLoggerTransport("/no/log", "serf[7]"));
   const before = process.memoryUsage().arrayBuffers;
-  onTestFinished(() => program.close());
+  onTestFinished(() => syslog.close());
   const line = "x".repeat(1_000);
-  for (let index = 0; index < 20_000; index += 1) program.write("info", line);
-  expect(program.dropped).toBeGreaterThan(15_000);
+  for (let index = 0; index < 20_000; index += 1) syslog.write("info", line);
+  expect(syslog.dropped).toBeGreaterThan(15_000);
   expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(5_000_000);
 });
 

@@ -10,33 +10,33 @@ function member(name: string, status: MemberStatus = "alive"): Member {
 }
 
 /** A fake of Serf's member table that counts how often it is sorted. */
-class Table {
-  readonly held = new Map<string, Member>();
+class FakeMemberTable {
+  readonly byName = new Map<string, Member>();
   sorts = 0;
 
   constructor(...names: string[]) {
-    for (const name of names) this.held.set(name, member(name));
+    for (const name of names) this.byName.set(name, member(name));
   }
 
   get memberCount(): number {
-    return this.held.size;
+    return this.byName.size;
   }
 
   member(name: string): Member | undefined {
-    return this.held.get(name);
+    return this.byName.get(name);
   }
 
   members(): Member[] {
     this.sorts += 1;
-    return [...this.held.values()].sort((one, other) => (one.name < other.name ? -1 : 1));
+    return [...this.byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 }
 
 test("reuses the sort order and unchanged member objects when the names are the same", () => {
-  const table = new Table("c", "a", "b");
+  const table = new FakeMemberTable("c", "a", "b");
   const list = createMemberLister(table);
   const before = list();
-  table.held.set("b", member("b", "failed"));
+  table.byName.set("b", member("b", "failed"));
   const after = list();
   expect(after.map(({ name, status }) => `${name} ${status}`)).toEqual([
     "a alive",
@@ -48,15 +48,15 @@ test("reuses the sort order and unchanged member objects when the names are the 
 });
 
 test("detects added and removed members even if the count is unchanged", () => {
-  const table = new Table("a", "b");
+  const table = new FakeMemberTable("a", "b");
   const list = createMemberLister(table);
   list();
-  table.held.delete("b");
-  table.held.set("0", member("0"));
+  table.byName.delete("b");
+  table.byName.set("0", member("0"));
   expect(list().map(({ name }) => name)).toEqual(["0", "a"]);
-  table.held.delete("a");
+  table.byName.delete("a");
   expect(list().map(({ name }) => name)).toEqual(["0"]);
-  table.held.set("z", member("z"));
+  table.byName.set("z", member("z"));
   const filter = { name: "z", status: "", tags: new Map() };
   expect(list(filter).map(({ name }) => name)).toEqual(["z"]);
 });

@@ -9,7 +9,7 @@ import { tempDir } from "../temp-dir.js";
 type Pairs = Readonly<Record<string, string>>;
 
 /** Starts a member with the tag role=web, a tags file and the given default tags. */
-async function keeper(beneath: Pairs = {}, initial: Pairs = {}) {
+async function setUpTags(defaults: Pairs = {}, initial: Pairs = {}) {
   const configured = new Map(Object.entries({ role: "web", ...initial }));
   const { driver, serf } = await startMember("a", "127.0.0.1", { tags: configured });
   const file = join(tempDir(), "tags.json");
@@ -19,16 +19,16 @@ async function keeper(beneath: Pairs = {}, initial: Pairs = {}) {
     protocol: 5,
     file,
     configured,
-    defaults: new Map(Object.entries(beneath)),
+    defaults: new Map(Object.entries(defaults)),
     initial: serf.local.tags,
   });
   return {
     tags,
-    change: (set: Pairs, ...remove: string[]) => tags.update(new Map(Object.entries(set)), remove),
-    underlie: (set: Pairs) => tags.setDefaults(new Map(Object.entries(set))),
-    cover: (set: Pairs) => tags.setTransient(new Map(Object.entries(set))),
+    update: (set: Pairs, ...remove: string[]) => tags.update(new Map(Object.entries(set)), remove),
+    setDefaults: (set: Pairs) => tags.setDefaults(new Map(Object.entries(set))),
+    setTransient: (set: Pairs) => tags.setTransient(new Map(Object.entries(set))),
     /** Returns the advertised tags and the content of the tags file. */
-    now: () => ({
+    snapshot: () => ({
       told: Object.fromEntries(serf.local.tags),
       kept: existsSync(file) ? (JSON.parse(readFileSync(file, "utf8")) as Pairs) : undefined,
     }),
@@ -37,30 +37,30 @@ async function keeper(beneath: Pairs = {}, initial: Pairs = {}) {
 
 describe("transient tags", () => {
   test("advertises transient tags without writing them to the tags file", async () => {
-    const { change, cover, now } = await keeper();
-    await cover({ state: "draining", balancer: "edge" });
-    expect(now()).toEqual({
+    const { update, setTransient, snapshot } = await setUpTags();
+    await setTransient({ state: "draining", balancer: "edge" });
+    expect(snapshot()).toEqual({
       told: { role: "web", state: "draining", balancer: "edge" },
       kept: undefined,
     });
-    await change({ zone: "b" });
-    expect(now()).toEqual({
+    await update({ zone: "b" });
+    expect(snapshot()).toEqual({
       told: { role: "web", zone: "b", state: "draining", balancer: "edge" },
       kept: { role: "web", zone: "b" },
     });
   });
 
   test("overrides a persistent tag with a transient one and restores it on removal", async () => {
-    const { change, cover, now } = await keeper();
-    await change({ state: "starting" });
-    await cover({ state: "draining" });
-    expect(now()).toEqual({
+    const { update, setTransient, snapshot } = await setUpTags();
+    await update({ state: "starting" });
+    await setTransient({ state: "draining" });
+    expect(snapshot()).toEqual({
       told: { role: "web", state: "draining" },
       kept: { role: "web", state: "starting" },
     });
-    await cover({ state: "" });
-    expect(now().told).toEqual({ role: "web", state: "starting" });
-    await cover({ state: "" });
+    await setTransient({ state: "" });
+    expect(snapshot().told).toEqual({ role: "web", state: "starting" });
+    await setTransient({ state: "" });
   });
 
   test.for<{ set: Pairs; remove: string[]; told: Pairs }>([
@@ -69,31 +69,31 @@ describe("transient tags", () => {
   ])(
     "replaces a transient tag when a client sets $set or deletes $remove",
     async ({ remove, set, told }) => {
-      const { change, cover, now } = await keeper();
-      await cover({ state: "draining" });
-      await change(set, ...remove);
-      expect(now()).toEqual({ told, kept: told });
+      const { update, setTransient, snapshot } = await setUpTags();
+      await setTransient({ state: "draining" });
+      await update(set, ...remove);
+      expect(snapshot()).toEqual({ told, kept: told });
     },
   );
 
   test("rejects an oversized transient tag and leaves the tags unchanged", async () => {
-    const { change, cover, now } = await keeper();
-    await change({ zone: "b" });
-    const before = now();
-    await expect(cover({ balancer: "x".repeat(600) })).rejects.toThrow(OperatorError);
-    expect(now()).toEqual(before);
-    await change({ zone: "c" });
-    expect(now().told).toEqual({ role: "web", zone: "c" });
+    const { update, setTransient, snapshot } = await setUpTags();
+    await update({ zone: "b" });
+    const before = snapshot();
+    await expect(setTransient({ balancer: "x".repeat(600) })).rejects.toThrow(OperatorError);
+    expect(snapshot()).toEqual(before);
+    await update({ zone: "c" });
+    expect(snapshot().told).toEqual({ role: "web", zone: "c" });
   });
 });
 
 describe("derived state tag", () => {
   test("advertises the derived state without writing it to the tags file", async () => {
-    const { change, now, underlie } = await keeper({ state: "starting" });
-    await underlie({ state: "ready" });
-    expect(now()).toEqual({ told: { role: "web", state: "ready" }, kept: undefined });
-    await change({ zone: "b" });
-    expect(now()).toEqual({
+    const { update, snapshot, setDefaults } = await setUpTags({ state: "starting" });
+    await setDefaults({ state: "ready" });
+    expect(snapshot()).toEqual({ told: { role: "web", state: "ready" }, kept: undefined });
+    await update({ zone: "b" });
+    expect(snapshot()).toEqual({
       told: { role: "web", zone: "b", state: "ready" },
       kept: { role: "web", zone: "b" },
     });
@@ -101,34 +101,37 @@ describe("derived state tag", () => {
 
   test.for(["maint", "draining"])(
     "lets the operator's %s state override the derived state until it is removed",
-    async (order) => {
-      const { change, now, underlie } = await keeper({ state: "starting" });
-      await change({ state: order });
-      await underlie({ state: "ready" });
-      expect(now()).toEqual({
-        told: { role: "web", state: order },
-        kept: { role: "web", state: order },
+    async (state) => {
+      const { update, snapshot, setDefaults } = await setUpTags({ state: "starting" });
+      await update({ state });
+      await setDefaults({ state: "ready" });
+      expect(snapshot()).toEqual({
+        told: { role: "web", state },
+        kept: { role: "web", state },
       });
-      await change({}, "state");
-      expect(now()).toEqual({ told: { role: "web", state: "ready" }, kept: { role: "web" } });
+      await update({}, "state");
+      expect(snapshot()).toEqual({ told: { role: "web", state: "ready" }, kept: { role: "web" } });
     },
   );
 
   test("ignores an operator's ready state in favor of the derived state", async () => {
-    const { change, now, underlie } = await keeper({ state: "starting" }, { state: "ready" });
-    await change({ state: "maint" });
-    await change({ state: "ready" });
-    await underlie({ zone: "b" });
-    expect(now()).toEqual({
+    const { update, snapshot, setDefaults } = await setUpTags(
+      { state: "starting" },
+      { state: "ready" },
+    );
+    await update({ state: "maint" });
+    await update({ state: "ready" });
+    await setDefaults({ zone: "b" });
+    expect(snapshot()).toEqual({
       told: { role: "web", state: "starting", zone: "b" },
       kept: { role: "web" },
     });
   });
 
   test("lets a transient state override the derived state", async () => {
-    const { cover, now, underlie } = await keeper({ state: "ready" });
-    await cover({ state: "draining" });
-    await underlie({ state: "starting" });
-    expect(now().told).toEqual({ role: "web", state: "draining" });
+    const { setTransient, snapshot, setDefaults } = await setUpTags({ state: "ready" });
+    await setTransient({ state: "draining" });
+    await setDefaults({ state: "starting" });
+    expect(snapshot().told).toEqual({ role: "web", state: "draining" });
   });
 });

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { EventLoopMonitor } from "../../../src/agent/metrics/loop-watch.js";
 
-interface Span {
+interface Tick {
   /** How late the next timer fires. */
   readonly late: number;
   /** CPU time used before the timer fires. */
@@ -11,14 +11,14 @@ interface Span {
 }
 
 /** Creates a monitor with fake clocks and a timer that the test fires. */
-function watched() {
+function createMonitor() {
   let at = 0;
   let wall = 1e12;
-  let processor = 0;
+  let cpuTime = 0;
   let due: { readonly delay: number; readonly run: () => void } | undefined;
   const stalls: { how: string; took: number }[] = [];
-  const watch = new EventLoopMonitor((stall) => stalls.push(stall), {
-    read: () => ({ at, wall, cpuTime: processor }),
+  const monitor = new EventLoopMonitor((stall) => stalls.push(stall), {
+    read: () => ({ at, wall, cpuTime }),
     schedule: (delay, run) => {
       due = { delay, run };
       return () => {
@@ -26,19 +26,19 @@ function watched() {
       };
     },
   });
-  watch.start();
-  const pass = ({ late, work = 0, jump = 0 }: Span): void => {
+  monitor.start();
+  const tick = ({ late, work = 0, jump = 0 }: Tick): void => {
     if (due === undefined) throw new Error("nobody waits");
     const elapsed = due.delay + late;
     at += elapsed;
     wall += elapsed + jump;
-    processor += work;
+    cpuTime += work;
     due.run();
   };
-  return { watch, stalls, pass, isWaiting: () => due !== undefined };
+  return { monitor, stalls, tick, isWaiting: () => due !== undefined };
 }
 
-test.for<{ what: string; span: Span; told: object[] }>([
+test.for<{ what: string; span: Tick; told: object[] }>([
   { what: "a timer that comes a little late", span: { late: 250, work: 450 }, told: [] },
   {
     what: "a long piece of work",
@@ -62,35 +62,35 @@ test.for<{ what: string; span: Span; told: object[] }>([
   },
   { what: "a clock that is adjusted", span: { late: 1, jump: 400 }, told: [] },
 ])("reports $what as $told", ({ span, told }) => {
-  const { pass, stalls } = watched();
-  pass({ late: 0 });
-  pass(span);
-  pass({ late: 1 });
+  const { tick, stalls } = createMonitor();
+  tick({ late: 0 });
+  tick(span);
+  tick({ late: 1 });
   expect(stalls).toEqual(told);
 });
 
 test("suppresses further stalls for 10 s unless they are longer", () => {
-  const { pass, stalls } = watched();
-  for (const late of [500, 400, 500, 600, 300]) pass({ late });
+  const { tick, stalls } = createMonitor();
+  for (const late of [500, 400, 500, 600, 300]) tick({ late });
   expect(stalls.map(({ took }) => took)).toEqual([500, 600]);
-  for (let time = 0; time < 10_000; time += 200) pass({ late: 0 });
-  pass({ late: 300 });
+  for (let time = 0; time < 10_000; time += 200) tick({ late: 0 });
+  tick({ late: 300 });
   expect(stalls.map(({ took }) => took)).toEqual([500, 600, 300]);
 });
 
 test("computes delay percentiles over the last minute", () => {
-  const { pass, watch } = watched();
-  expect(watch.delays()).toEqual({ p50: 0, p99: 0, max: 0 });
-  pass({ late: 250 });
-  for (let count = 1; count < 300; count += 1) pass({ late: count < 4 ? 90 : 1.04 });
-  expect(watch.delays()).toEqual({ p50: 1, p99: 90, max: 250 });
-  for (let count = 0; count < 300; count += 1) pass({ late: 2 });
-  expect(watch.delays()).toEqual({ p50: 2, p99: 2, max: 2 });
+  const { tick, monitor } = createMonitor();
+  expect(monitor.delays()).toEqual({ p50: 0, p99: 0, max: 0 });
+  tick({ late: 250 });
+  for (let count = 1; count < 300; count += 1) tick({ late: count < 4 ? 90 : 1.04 });
+  expect(monitor.delays()).toEqual({ p50: 1, p99: 90, max: 250 });
+  for (let count = 0; count < 300; count += 1) tick({ late: 2 });
+  expect(monitor.delays()).toEqual({ p50: 2, p99: 2, max: 2 });
 });
 
 test("cancels its timer on stop", () => {
-  const { isWaiting, pass, watch } = watched();
-  pass({ late: 0 });
-  watch.stop();
+  const { isWaiting, tick, monitor } = createMonitor();
+  tick({ late: 0 });
+  monitor.stop();
   expect(isWaiting()).toBe(false);
 });

@@ -11,12 +11,12 @@ import { eventually } from "../../../src/kit/waiting.js";
 import { closedPort } from "../../support/ports.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
-function at(ip: string, port: number): MetricServer {
+function serverAt(ip: string, port: number): MetricServer {
   return { host: ip, ip, port };
 }
 
-function connected(sink: { readonly connected: boolean }): Promise<boolean> {
-  return eventually("it is connected", () => sink.connected, { interval: 10 });
+function waitForConnection(sink: { readonly waitForConnection: boolean }): Promise<boolean> {
+  return eventually("it is connected", () => sink.waitForConnection, { interval: 10 });
 }
 
 test.for(["127.0.0.1", "::1"])(
@@ -27,9 +27,9 @@ test.for(["127.0.0.1", "::1"])(
     await once(server, "listening");
     const packets: string[] = [];
     server.on("message", (packet) => packets.push(String(packet)));
-    const sink = openStatsd(at(ip, server.address().port), new RecordedLog());
+    const sink = openStatsd(serverAt(ip, server.address().port), new RecordedLog());
     onTestFinished(() => sink.close());
-    await connected(sink);
+    await waitForConnection(sink);
 
     sink.write("one:1.000000|c\n");
     sink.write("two:2.500000|ms\n");
@@ -49,9 +49,9 @@ test.for(["127.0.0.1", "::1"])(
 
 test("warns only once about an unreachable statsd server", async () => {
   const log = new RecordedLog();
-  const sink = openStatsd(at("127.0.0.1", closedPort), log);
+  const sink = openStatsd(serverAt("127.0.0.1", closedPort), log);
   onTestFinished(() => sink.close());
-  await connected(sink);
+  await waitForConnection(sink);
   await eventually(
     "packets between which others were sent were refused",
     () => {
@@ -60,7 +60,7 @@ test("warns only once about an unreachable statsd server", async () => {
     },
     { interval: 150 },
   );
-  expect(log.at("warn")).toEqual(["statsd server cannot be reached"]);
+  expect(log.messagesAt("warn")).toEqual(["statsd server cannot be reached"]);
 });
 
 test("logs a warning and continues when the statsd host does not resolve", async () => {
@@ -71,7 +71,7 @@ test("logs a warning and continues when the statsd host does not resolve", async
   onTestFinished(() => sink.close());
   sink.write("lost:1.000000|c\n");
   await eventually("it is told", () => log.lines.length > 0, { interval: 10 });
-  expect(log.at("warn")).toEqual(["statsd server cannot be reached"]);
+  expect(log.messagesAt("warn")).toEqual(["statsd server cannot be reached"]);
 });
 
 test("sends lines to statsite over one connection and reconnects when it breaks", async () => {
@@ -80,16 +80,16 @@ test("sends lines to statsite over one connection and reconnects when it breaks"
   let text = "";
   const server = createServer((client) => {
     clients.push(client);
-    client.on("data", (part) => {
-      text += String(part);
+    client.on("data", (chunk) => {
+      text += String(chunk);
     });
   }).listen(0, "127.0.0.1");
   onTestFinished(() => void server.close());
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
-  const sink = openStatsite(at("127.0.0.1", port), log, 20);
+  const sink = openStatsite(serverAt("127.0.0.1", port), log, 20);
   onTestFinished(() => sink.close());
-  await connected(sink);
+  await waitForConnection(sink);
 
   sink.write("one:1.000000|c\n");
   sink.write("two:2.500000|ms\n");
@@ -99,9 +99,9 @@ test("sends lines to statsite over one connection and reconnects when it breaks"
 
   clients[0]?.destroy();
   text = "";
-  await eventually("it has noticed", () => !sink.connected, { interval: 5 });
+  await eventually("it has noticed", () => !sink.waitForConnection, { interval: 5 });
   sink.write("dropped:1.000000|c\n");
-  await connected(sink);
+  await waitForConnection(sink);
   sink.write("again:1.000000|c\n");
   await eventually("it goes on", () => text !== "", { interval: 10 });
   expect(text).toBe("again:1.000000|c\n");
@@ -116,8 +116,8 @@ test("flushes pending lines to statsite on close", async () => {
   let text = "";
   let closed = false;
   const server = createServer((client) => {
-    client.on("data", (part) => {
-      text += String(part);
+    client.on("data", (chunk) => {
+      text += String(chunk);
     });
     client.on("close", () => {
       closed = true;
@@ -126,8 +126,8 @@ test("flushes pending lines to statsite on close", async () => {
   onTestFinished(() => void server.close());
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
-  const sink = openStatsite(at("127.0.0.1", port), new RecordedLog());
-  await connected(sink);
+  const sink = openStatsite(serverAt("127.0.0.1", port), new RecordedLog());
+  await waitForConnection(sink);
   sink.write("last:1.000000|c\n");
   sink.close();
   await eventually("the connection is closed", () => closed, { interval: 10 });

@@ -3,9 +3,9 @@ import { parseMetricServers } from "../../../src/agent/metrics/metric-servers.js
 import { type MetricSink, Metrics } from "../../../src/agent/metrics/metrics.js";
 
 /** 2026-11-21 14:22:40 UTC, which is the start of an interval. */
-const begin = Date.UTC(2026, 10, 21, 14, 22, 40);
+const startTime = Date.UTC(2026, 10, 21, 14, 22, 40);
 
-class Lines implements MetricSink {
+class RecordingSink implements MetricSink {
   text = "";
   write(line: string): void {
     this.text += line;
@@ -13,17 +13,17 @@ class Lines implements MetricSink {
   close(): void {}
 }
 
-class Bench {
-  time = begin;
-  readonly lines = new Lines();
+class Harness {
+  time = startTime;
+  readonly lines = new RecordingSink();
   readonly metrics: Metrics;
 
-  constructor(sends = false) {
+  constructor(hasSink = false) {
     this.metrics = new Metrics({
-      sinks: sends ? [this.lines] : [],
+      sinks: hasSink ? [this.lines] : [],
       hostName: "vm",
       clock: () => this.time,
-      startedAt: begin - 1_000,
+      startedAt: startTime - 1_000,
     });
   }
 }
@@ -33,15 +33,15 @@ beforeEach(() => {
 });
 
 test("dumps metrics in the go-metrics format", () => {
-  const bench = new Bench();
-  const { metrics } = bench;
-  bench.time = begin + 5_987.5;
+  const harness = new Harness();
+  const { metrics } = harness;
+  harness.time = startTime + 5_987.5;
   metrics.gauge("runtime.sys_bytes", 18_005_008);
   metrics.count("memberlist.msg.alive", 1, 2);
   for (const value of [1.224, 2.236]) metrics.sample("memberlist.probeNode", value);
   for (const _ of "four") metrics.sample("serf.msgs.sent", 33);
   metrics.count("memberlist.tcp.sent", 220);
-  bench.time = begin + 10_000;
+  harness.time = startTime + 10_000;
   metrics.count("still running");
   const updated = "LastUpdated: 2026-11-21 14:22:45.9875 +0000 UTC m=+6.987500000";
   expect(metrics.dump().split("\n")).toEqual([
@@ -60,35 +60,35 @@ test.for([
   { zone: "America/Sao_Paulo", shown: "[2026-11-21 11:22:40 -0300 -03]" },
 ])("formats dump times in the local time zone $zone", ({ zone, shown }) => {
   process.env.TZ = zone;
-  const bench = new Bench();
-  bench.metrics.gauge("g", 1);
-  bench.time += 10_000;
-  expect(bench.metrics.dump()).toContain(shown);
+  const harness = new Harness();
+  harness.metrics.gauge("g", 1);
+  harness.time += 10_000;
+  expect(harness.metrics.dump()).toContain(shown);
 });
 
 test("keeps the last five completed intervals and skips empty ones", () => {
-  const bench = new Bench();
+  const harness = new Harness();
   for (let index = 0; index < 8; index += 1) {
-    bench.metrics.gauge("g", index);
-    bench.time += index === 3 ? 30_000 : 10_000;
+    harness.metrics.gauge("g", index);
+    harness.time += index === 3 ? 30_000 : 10_000;
   }
-  bench.metrics.gauge("g", 8);
-  const values = [...bench.metrics.dump().matchAll(/: (\d)\.000\n/g)].map(([, value]) => value);
+  harness.metrics.gauge("g", 8);
+  const values = [...harness.metrics.dump().matchAll(/: (\d)\.000\n/g)].map(([, value]) => value);
   expect(values).toEqual(["3", "4", "5", "6", "7"]);
 });
 
 test("tracks at most 4,096 names per metric type and interval", () => {
-  const bench = new Bench();
-  for (let index = 0; index < 5_000; index += 1) bench.metrics.count(`serf.events.${index}`);
-  bench.metrics.count("serf.events.7");
-  bench.time += 10_000;
-  const lines = bench.metrics.dump().trimEnd().split("\n");
+  const harness = new Harness();
+  for (let index = 0; index < 5_000; index += 1) harness.metrics.count(`serf.events.${index}`);
+  harness.metrics.count("serf.events.7");
+  harness.time += 10_000;
+  const lines = harness.metrics.dump().trimEnd().split("\n");
   expect(lines).toHaveLength(4_096);
   expect(lines.find((line) => line.includes(".events.7'"))).toContain("Count: 2 Sum: 2.000");
 });
 
 test("sends values with six decimals and the host name only in gauge names", () => {
-  const { lines, metrics } = new Bench(true);
+  const { lines, metrics } = new Harness(true);
   metrics.count("agent.ipc.accept");
   metrics.count("agent.ipc.command", 1, 4);
   metrics.count("memberlist.udp.sent", 135);
@@ -105,11 +105,11 @@ test("sends values with six decimals and the host name only in gauge names", () 
 });
 
 test("replaces whitespace and statsd delimiters in metric names", () => {
-  const bench = new Bench(true);
-  bench.metrics.sample("agent.invoke.echo a:b | tee\n/x", 1);
-  expect(bench.lines.text).toBe("serf-agent.agent.invoke.echo_a_b___tee_/x:1.000000|ms\n");
-  bench.time += 10_000;
-  expect(bench.metrics.dump()).toContain("'serf-agent.agent.invoke.echo_a:b_|_tee_/x'");
+  const harness = new Harness(true);
+  harness.metrics.sample("agent.invoke.echo a:b | tee\n/x", 1);
+  expect(harness.lines.text).toBe("serf-agent.agent.invoke.echo_a_b___tee_/x:1.000000|ms\n");
+  harness.time += 10_000;
+  expect(harness.metrics.dump()).toContain("'serf-agent.agent.invoke.echo_a:b_|_tee_/x'");
 });
 
 test.for([

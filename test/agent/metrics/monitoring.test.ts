@@ -10,7 +10,7 @@ import { SerfCluster } from "../../support/serf-cluster.js";
 import { ScrapedMember } from "../prometheus-source.js";
 import { tempDir } from "../temp-dir.js";
 
-function monitoring(file: string): string {
+function readMonitoringFile(file: string): string {
   return readFileSync(new URL(`../../../docker/monitoring/${file}`, import.meta.url), "utf8");
 }
 
@@ -33,7 +33,7 @@ const handler: HandlerState = {
  * Creates a member with a balancer, a handler and an HTTP server, so that their metrics are
  * exported.
  */
-function everything(): ScrapedMember {
+function createFullMember(): ScrapedMember {
   const balancers = [balancerStatus()];
   const member = new ScrapedMember(new SerfCluster(), "a", {
     lbComponent: {
@@ -61,11 +61,11 @@ interface Selector {
 }
 
 /** Extracts the PromQL selectors for gossipd metrics from `text`. */
-function selectorsIn(text: string): readonly Selector[] {
+function extractSelectors(text: string): readonly Selector[] {
   const found = text.matchAll(/\b((?:gossipd|process)_[a-z_]+)(?:\{([^{}]*)\})?/g);
-  return Array.from(found, ([, metric = "", inside = ""]) => {
+  return Array.from(found, ([, metric = "", labelText = ""]) => {
     const matchers = Array.from(
-      inside.replaceAll('\\"', '"').matchAll(/(\w+)=(~?)"([^"]*)"/g),
+      labelText.replaceAll('\\"', '"').matchAll(/(\w+)=(~?)"([^"]*)"/g),
       ([, label = "", isPattern, value = ""]) => ({
         label,
         value: new RegExp(`^(?:${isPattern === "" ? value.replace(/[^\w ]/g, "\\$&") : value})$`),
@@ -75,11 +75,11 @@ function selectorsIn(text: string): readonly Selector[] {
   });
 }
 
-function isTold(scrape: ReadonlyMap<string, number>, { matchers, metric }: Selector): boolean {
+function isExported(scrape: ReadonlyMap<string, number>, { matchers, metric }: Selector): boolean {
   return [...scrape.keys()].some((sample) => {
-    const [name = "", inside = ""] = sample.split(/[{}]/);
+    const [name = "", labelText = ""] = sample.split(/[{}]/);
     const labels = new Map(
-      Array.from(inside.matchAll(/(\w+)="([^"]*)"/g), ([, label, value]) => [label, value]),
+      Array.from(labelText.matchAll(/(\w+)="([^"]*)"/g), ([, label, value]) => [label, value]),
     );
     return (
       name === metric && matchers.every(({ label, value }) => value.test(labels.get(label) ?? ""))
@@ -90,10 +90,10 @@ function isTold(scrape: ReadonlyMap<string, number>, { matchers, metric }: Selec
 test.for(["dashboard.json", "alerts.yml"])(
   "references only exported metrics in %s",
   async (file) => {
-    const scrape = await everything().scrape();
-    const selectors = selectorsIn(monitoring(file));
+    const scrape = await createFullMember().scrape();
+    const selectors = extractSelectors(readMonitoringFile(file));
     expect(selectors.length).toBeGreaterThan(20);
-    const unknown = selectors.filter((selector) => !isTold(scrape, selector));
+    const unknown = selectors.filter((selector) => !isExported(scrape, selector));
     expect(unknown.map(({ metric, matchers }) => `${metric} ${JSON.stringify(matchers)}`)).toEqual(
       [],
     );
@@ -101,8 +101,11 @@ test.for(["dashboard.json", "alerts.yml"])(
 );
 
 test("has a test case for every alert", () => {
-  const alerts = Array.from(monitoring("alerts.yml").matchAll(/alert: (\w+)/g), ([, name]) => name);
-  const tests = monitoring("alerts.test.yml");
+  const alerts = Array.from(
+    readMonitoringFile("alerts.yml").matchAll(/alert: (\w+)/g),
+    ([, name]) => name,
+  );
+  const tests = readMonitoringFile("alerts.test.yml");
   expect(alerts.length).toBeGreaterThan(20);
   expect(alerts.filter((name) => !new RegExp(`\\b${name}\\b`).test(tests))).toEqual([]);
 });
@@ -110,13 +113,13 @@ test("has a test case for every alert", () => {
 test.for(["alerts.yml", "dashboard.json", "README.md"])(
   "mentions only existing gossipd commands in %s",
   (file) => {
-    const told = Array.from(
-      monitoring(file).matchAll(/\bgossipd ([a-z][a-z-]+)/g),
+    const mentioned = Array.from(
+      readMonitoringFile(file).matchAll(/\bgossipd ([a-z][a-z-]+)/g),
       ([, name]) => name,
     );
     const known = new Set<string | undefined>(commandRegistry.map(({ name }) => name));
-    expect(told.length).toBeGreaterThan(1);
-    expect(told.filter((name) => !known.has(name))).toEqual([]);
+    expect(mentioned.length).toBeGreaterThan(1);
+    expect(mentioned.filter((name) => !known.has(name))).toEqual([]);
   },
 );
 
@@ -133,7 +136,7 @@ test("generates valid scrape targets for any member names and tags", () => {
 });
 
 test("gives dashboard panels unique IDs and non-overlapping positions", () => {
-  const { panels } = JSON.parse(monitoring("dashboard.json")) as {
+  const { panels } = JSON.parse(readMonitoringFile("dashboard.json")) as {
     panels: readonly {
       readonly id: number;
       readonly gridPos: {

@@ -16,19 +16,19 @@ import { type ClusterNode, SerfCluster } from "../../support/serf-cluster.js";
 import { ScrapedMember } from "../prometheus-source.js";
 
 /** Returns the gossipd metrics that differ between two scrapes, with their deltas. */
-function rises(
+function diffScrapes(
   before: ReadonlyMap<string, number>,
   after: ReadonlyMap<string, number>,
 ): Record<string, number> {
-  const grown = [...after].filter(([name]) => name.startsWith("gossipd_"));
+  const samples = [...after].filter(([name]) => name.startsWith("gossipd_"));
   return Object.fromEntries(
-    grown
+    samples
       .map(([name, value]) => [name, value - (before.get(name) ?? 0)] as const)
-      .filter(([, by]) => by !== 0),
+      .filter(([, delta]) => delta !== 0),
   );
 }
 
-function alone(): ScrapedMember {
+function createLoneMember(): ScrapedMember {
   return new ScrapedMember(new SerfCluster(), "a");
 }
 
@@ -43,7 +43,7 @@ test("exports member counts by status, membership changes and probe counters", a
   cluster.run(seconds(10));
   cluster.crash(d);
   c.serf.leave(cluster.now, () => {});
-  cluster.settle(c);
+  cluster.flush(c);
   cluster.run(seconds(60));
   const scrape = await member.scrape();
   expect(Object.fromEntries(scrape)).toMatchObject({
@@ -64,12 +64,12 @@ test("exports member counts by status, membership changes and probe counters", a
 });
 
 test("returns identical values for two scrapes of an idle agent", async () => {
-  const member = alone();
-  expect(rises(await member.scrape(), await member.scrape())).toEqual({});
+  const member = createLoneMember();
+  expect(diffScrapes(await member.scrape(), await member.scrape())).toEqual({});
 });
 
 /** Counters that are exported in another form or not at all. */
-const notTold = {
+const notExported = {
   swim: [
     "inquiries",
     "packetBytesReceived",
@@ -82,79 +82,95 @@ const notTold = {
   serf: ["conflicts", "messagesReceived", "duplicateQueryAcks", "duplicateQueryResponses"],
 };
 
-function told(counters: object, left: readonly string[]): readonly string[] {
+function exportedCounters(counters: object, excluded: readonly string[]): readonly string[] {
   return Object.entries(counters)
-    .filter(([name, value]) => typeof value === "number" && !left.includes(name))
+    .filter(([name, value]) => typeof value === "number" && !excluded.includes(name))
     .map(([name]) => name);
 }
 
-test.for(told(new SwimCounters(), notTold.swim) as (keyof SwimCounters)[])(
+test.for(exportedCounters(new SwimCounters(), notExported.swim) as (keyof SwimCounters)[])(
   "maps the SWIM counter %s to exactly one sample",
   async (name) => {
-    const member = alone();
+    const member = createLoneMember();
     const before = await member.scrape();
     const counters = member.node.serf.swimCounters as unknown as Record<string, number>;
     counters[name] = (counters[name] ?? 0) + 7;
-    expect(Object.values(rises(before, await member.scrape()))).toEqual([7]);
+    expect(Object.values(diffScrapes(before, await member.scrape()))).toEqual([7]);
   },
 );
 
-test.for(told(new SerfCounters(), notTold.serf) as (keyof SerfCounters)[])(
+test.for(exportedCounters(new SerfCounters(), notExported.serf) as (keyof SerfCounters)[])(
   "maps the Serf counter %s to exactly one sample",
   async (name) => {
-    const member = alone();
+    const member = createLoneMember();
     const before = await member.scrape();
     const counters = member.node.serf.counters as unknown as Record<string, number>;
     counters[name] = (counters[name] ?? 0) + 7;
-    expect(Object.values(rises(before, await member.scrape()))).toEqual([7]);
+    expect(Object.values(diffScrapes(before, await member.scrape()))).toEqual([7]);
   },
 );
 
 test("exports packet and stream message counts and bytes by direction and kind", async () => {
-  const member = alone();
+  const member = createLoneMember();
   const { streamed, ...packets } = member.node.serf.swimCounters.traffic;
   const before = await member.scrape();
-  let told = 0;
+  let increment = 0;
   const expected: [string, number][] = [];
   for (const [name, directions] of Object.entries({ packet: packets, stream_message: streamed })) {
     for (const [direction, kinds] of Object.entries(directions)) {
       for (const [kind, tally] of Object.entries<TrafficCounter>(kinds)) {
-        told += 1;
-        tally.count += told;
-        tally.bytes += 100 * told;
+        increment += 1;
+        tally.count += increment;
+        tally.bytes += 100 * increment;
         const labels = `{direction="${direction}",kind="${kind}"}`;
-        expected.push([`gossipd_${name}s_total${labels}`, told]);
-        expected.push([`gossipd_${name}_bytes_total${labels}`, 100 * told]);
+        expected.push([`gossipd_${name}s_total${labels}`, increment]);
+        expected.push([`gossipd_${name}_bytes_total${labels}`, 100 * increment]);
       }
     }
   }
-  expect(rises(before, await member.scrape())).toEqual(Object.fromEntries(expected));
+  expect(diffScrapes(before, await member.scrape())).toEqual(Object.fromEntries(expected));
 });
 
 test("exports decode failures by reason", async () => {
-  const member = alone();
+  const member = createLoneMember();
   const before = await member.scrape();
   const { faults } = member.node.serf.swimCounters;
   for (const [index, reason] of Object.keys(faults).entries()) {
     faults[reason as keyof typeof faults] += index + 1;
   }
-  const named = Object.keys(faults).map((reason, index) => [
+  const expected = Object.keys(faults).map((reason, index) => [
     `gossipd_decode_failures_total{reason="${reason}"}`,
     index + 1,
   ]);
-  expect(rises(before, await member.scrape())).toEqual(Object.fromEntries(named));
+  expect(diffScrapes(before, await member.scrape())).toEqual(Object.fromEntries(expected));
 });
 
 const node = "b";
-const trouble = { node, took: 9, helpers: [], nacks: 0, tcp: "untried", unheard: false } as const;
-const sightings: readonly (readonly [AgentEvent, string])[] = [
-  [{ ...trouble, kind: "probe", outcome: "late" }, 'gossipd_probe_troubles_total{outcome="late"}'],
+const probeFields = {
+  node,
+  took: 9,
+  helpers: [],
+  nacks: 0,
+  tcp: "untried",
+  unheard: false,
+} as const;
+const eventCases: readonly (readonly [AgentEvent, string])[] = [
   [
-    { ...trouble, kind: "probe", outcome: "helped" },
+    { ...probeFields, kind: "probe", outcome: "late" },
+    'gossipd_probe_troubles_total{outcome="late"}',
+  ],
+  [
+    { ...probeFields, kind: "probe", outcome: "helped" },
     'gossipd_probe_troubles_total{outcome="helped"}',
   ],
-  [{ ...trouble, kind: "probe", outcome: "tcp" }, 'gossipd_probe_troubles_total{outcome="tcp"}'],
-  [{ ...trouble, kind: "probe", outcome: "lost" }, 'gossipd_probe_troubles_total{outcome="lost"}'],
+  [
+    { ...probeFields, kind: "probe", outcome: "tcp" },
+    'gossipd_probe_troubles_total{outcome="tcp"}',
+  ],
+  [
+    { ...probeFields, kind: "probe", outcome: "lost" },
+    'gossipd_probe_troubles_total{outcome="lost"}',
+  ],
   [
     { kind: "suspected", node, by: "a", incarnation: 1, unheard: false },
     'gossipd_suspicions_total{by="self"}',
@@ -194,12 +210,12 @@ const sightings: readonly (readonly [AgentEvent, string])[] = [
   ],
 ];
 
-test.for(sightings)("counts the event %o in %s", async ([deed, name]) => {
-  const member = alone();
+test.for(eventCases)("counts the event %o in %s", async ([event, name]) => {
+  const member = createLoneMember();
   const before = await member.scrape();
-  member.chronicle.record(deed);
+  member.chronicle.record(event);
   expect(before.get(name)).toBe(0);
-  expect(rises(before, await member.scrape())).toEqual({ [name]: 1 });
+  expect(diffScrapes(before, await member.scrape())).toEqual({ [name]: 1 });
 });
 
 test("counts events recorded before the exporter was created", async () => {
@@ -211,15 +227,15 @@ test("counts events recorded before the exporter was created", async () => {
 });
 
 test("does not count a graceful leave as a failure", async () => {
-  const member = alone();
+  const member = createLoneMember();
   const before = await member.scrape();
   const gone = { kind: "gone", node, by: node, why: "told", incarnation: 1 } as const;
   member.chronicle.record({ ...gone, state: "left", confirmations: 0 });
-  expect(rises(before, await member.scrape())).toEqual({});
+  expect(diffScrapes(before, await member.scrape())).toEqual({});
 });
 
 test("exports handler run times for at most 64 scripts and groups the rest", async () => {
-  const member = alone();
+  const member = createLoneMember();
   for (let number = 0; number < 500; number += 1) {
     const run = {
       kind: "handler",
@@ -324,11 +340,11 @@ test("exports RPC, HTTP, event loop and send error metrics", async () => {
 });
 
 test("omits HTTP, handler and balancer metrics when those are not configured", async () => {
-  const names = [...(await alone().scrape()).keys()];
+  const names = [...(await createLoneMember().scrape()).keys()];
   expect(names.filter((name) => /_(http|balancer|handler_runs)_/.test(name))).toEqual([]);
 });
 
-function balanced(...balancers: BalancerStatus[]): ScrapedMember {
+function createMemberWithBalancers(...balancers: BalancerStatus[]): ScrapedMember {
   const status: LbStatus = {
     at: "",
     keeper: null,
@@ -345,11 +361,11 @@ test.for(
     typeof createBalancerCounters
   >)[],
 )("maps the balancer counter %s to exactly one sample", async (key) => {
-  const before = await balanced(balancerStatus()).scrape();
-  const after = await balanced(
+  const before = await createMemberWithBalancers(balancerStatus()).scrape();
+  const after = await createMemberWithBalancers(
     balancerStatus({ counters: { ...createBalancerCounters(), [key]: 7 } }),
   ).scrape();
-  expect(Object.values(rises(before, after))).toEqual([7]);
+  expect(Object.values(diffScrapes(before, after))).toEqual([7]);
 });
 
 test("exports a pool's servers by desired state, cause and live state", async () => {
@@ -370,7 +386,7 @@ test("exports a pool's servers by desired state, cause and live state", async ()
     { node: "e", penalty: 2_000, until: "2026-01-01T00:00:00.000Z" },
     { node: "a", penalty: 10, until: null },
   ];
-  const member = balanced(
+  const member = createMemberWithBalancers(
     balancerStatus({ pools, damped, condition: "waiting", applied: "v0", waits: ["web/d"] }),
   );
   const pool = 'balancer="edge",pool="we\\"b\\n"';
@@ -398,27 +414,27 @@ test("exports a pool's servers by desired state, cause and live state", async ()
 });
 
 test("reads the balancer status and handler states once per scrape", async () => {
-  const asked = { balancing: 0, handlers: 0 };
+  const readCounts = { balancing: 0, handlers: 0 };
   const member = new ScrapedMember(new SerfCluster(), "a", {
     lbComponent: {
       get status() {
-        asked.balancing += 1;
+        readCounts.balancing += 1;
         return undefined;
       },
     },
     handlerStates: () => {
-      asked.handlers += 1;
+      readCounts.handlers += 1;
       return [];
     },
   });
   await member.scrape();
   await Promise.all([member.scrape(), member.scrape()]);
-  expect(asked).toEqual({ balancing: 3, handlers: 3 });
+  expect(readCounts).toEqual({ balancing: 3, handlers: 3 });
 });
 
 test("reports a balancer as in step only if it is healthy and has applied the desired version", async () => {
-  const inStep = async (parts: Partial<BalancerStatus>): Promise<number | undefined> =>
-    (await balanced(balancerStatus(parts)).scrape()).get(
+  const inStep = async (overrides: Partial<BalancerStatus>): Promise<number | undefined> =>
+    (await createMemberWithBalancers(balancerStatus(overrides)).scrape()).get(
       'gossipd_balancer_in_step{balancer="edge"}',
     );
   expect(await inStep({})).toBe(1);
@@ -429,7 +445,9 @@ test("reports a balancer as in step only if it is healthy and has applied the de
 });
 
 test("omits the applied timestamp of a balancer that has never applied a change", async () => {
-  const scrape = await balanced(balancerStatus({ applied: null, appliedAt: null })).scrape();
+  const scrape = await createMemberWithBalancers(
+    balancerStatus({ applied: null, appliedAt: null }),
+  ).scrape();
   const names = [...scrape.keys()].filter((name) => name.includes("applied_timestamp"));
   expect(names).toEqual([]);
 });
@@ -440,7 +458,7 @@ test("exports at most 100 pools per balancer", async () => {
     servers: [],
     free: 0,
   }));
-  const scrape = await balanced(balancerStatus({ pools })).scrape();
+  const scrape = await createMemberWithBalancers(balancerStatus({ pools })).scrape();
   const free = [...scrape.keys()].filter((name) => name.startsWith("gossipd_balancer_slots_free"));
   expect(free.length).toBe(100);
 });

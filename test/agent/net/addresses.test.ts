@@ -174,12 +174,12 @@ describe("join targets", () => {
 
   test("warns about a seed that can only be the agent itself and suggests the default port", () => {
     const seeds = ["127.0.0.1", "n/localhost", "10.0.0.1", "10.0.0.2", "web1", "127.0.0.1:7946"];
-    const named = (port: number) =>
+    const suggestions = (port: number) =>
       findSelfSeedWarnings(seeds, { ip: ip("10.0.0.1"), port }).map(
         (line) => /mean (\S+)\?/.exec(line)?.[1],
       );
-    expect(named(7947)).toEqual(["127.0.0.1:7946", "localhost:7946", "10.0.0.1:7946"]);
-    expect(named(7946)).toEqual([]);
+    expect(suggestions(7947)).toEqual(["127.0.0.1:7946", "localhost:7946", "10.0.0.1:7946"]);
+    expect(suggestions(7946)).toEqual([]);
   });
 
   test("deduplicates targets and defaults to the bind port", async () => {

@@ -18,8 +18,8 @@ test.for([64, 256, 1_024, 4_096])(
   (descriptors) => {
     for (const addresses of [0, 1, 3]) {
       const { dialled, gossip, http, rpc } = computeConnectionLimits(descriptors, addresses);
-      const taken = gossip + dialled + rpc + http * addresses;
-      expect(descriptors - taken).toBeGreaterThanOrEqual(Math.min(256, descriptors / 2));
+      const total = gossip + dialled + rpc + http * addresses;
+      expect(descriptors - total).toBeGreaterThanOrEqual(Math.min(256, descriptors / 2));
       expect(Math.min(dialled, gossip, http, rpc)).toBeGreaterThan(0);
     }
   },

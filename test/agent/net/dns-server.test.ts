@@ -5,8 +5,8 @@ import { expect, onTestFinished, test } from "vitest";
 import { DnsServer } from "../../../src/agent/net/dns-server.js";
 import { NameIndex } from "../../../src/dns/directory.js";
 import { eventually } from "../../../src/kit/waiting.js";
-import { db1, question, web1, web2 } from "../../dns/asking.js";
-import { askTcp, askUdp, splitAddress } from "../../dns/client.js";
+import { db1, encodeQuery, web1, web2 } from "../../dns/asking.js";
+import { queryTcp, queryUdp, splitAddress } from "../../dns/client.js";
 import { RecordedLog } from "../../support/recorded-log.js";
 
 const domain = "gossipd";
@@ -38,10 +38,10 @@ async function startServer(known = true) {
 
 test("serves UDP and TCP on one port and answers pipelined TCP queries", async () => {
   const { address, server } = await startServer();
-  expect((await askUdp(address, "A web.gossipd")).answers).toHaveLength(2);
-  const [one, other] = await askTcp(address, ["A db1.node.gossipd", "A nosuch.gossipd"]);
-  expect(one).toMatchObject({ answers: ["10.0.0.3"], rcode: "NOERROR" });
-  expect(other?.rcode).toBe("NXDOMAIN");
+  expect((await queryUdp(address, "A web.gossipd")).answers).toHaveLength(2);
+  const [existing, missing] = await queryTcp(address, ["A db1.node.gossipd", "A nosuch.gossipd"]);
+  expect(existing).toMatchObject({ answers: ["10.0.0.3"], rcode: "NOERROR" });
+  expect(missing?.rcode).toBe("NXDOMAIN");
   expect(Object.fromEntries(server.stats.answers)).toEqual({
     "udp NOERROR": 1,
     "tcp NOERROR": 1,
@@ -51,49 +51,51 @@ test("serves UDP and TCP on one port and answers pipelined TCP queries", async (
 
 test("drops a query from source port 0", async () => {
   const sockets: Socket[] = [];
-  const note = (message: unknown) => void sockets.push((message as { socket: Socket }).socket);
-  subscribe("udp.socket", note);
-  const { server } = await startServer().finally(() => unsubscribe("udp.socket", note));
+  const onSocket = (message: unknown) => void sockets.push((message as { socket: Socket }).socket);
+  subscribe("udp.socket", onSocket);
+  const { server } = await startServer().finally(() => unsubscribe("udp.socket", onSocket));
   const from = { address: "127.0.0.1", family: "IPv4", port: 0, size: 30 };
-  expect(sockets[0]?.emit("message", question("A web.gossipd"), from)).toBe(true);
+  expect(sockets[0]?.emit("message", encodeQuery("A web.gossipd"), from)).toBe(true);
   expect(server.stats.answers.size).toBe(0);
 });
 
 test("holds a query until the member list is complete", async () => {
   const { address, server, state, timers } = await startServer(false);
-  const asked = askUdp(address, "A db1.node.gossipd");
+  const response = queryUdp(address, "A db1.node.gossipd");
   await eventually("it waits", () => timers.size === 1);
-  expect((await askUdp(address, "A example.com")).rcode).toBe("REFUSED");
+  expect((await queryUdp(address, "A example.com")).rcode).toBe("REFUSED");
   server.onMembersChanged();
   expect(timers.size).toBe(1);
   state.isKnown = true;
   server.onMembersChanged();
-  expect((await asked).answers).toEqual(["10.0.0.3"]);
+  expect((await response).answers).toEqual(["10.0.0.3"]);
   expect(timers.size).toBe(0);
 });
 
 test("answers SERVFAIL when a held query times out", async () => {
   const { address, timers } = await startServer(false);
-  const asked = askUdp(address, "A db1.node.gossipd");
+  const response = queryUdp(address, "A db1.node.gossipd");
   await eventually("it waits", () => timers.size === 1);
   for (const run of timers) run();
-  expect((await asked).rcode).toBe("SERVFAIL");
+  expect((await response).rcode).toBe("SERVFAIL");
 });
 
 test("drops queries above 10,000 per second and warns once", async () => {
   const { address, log, server, state } = await startServer();
-  const many = Array.from({ length: 10_050 }, () => "A nosuch.gossipd");
-  expect(await askTcp(address, many, 10_000)).toHaveLength(10_000);
+  const queries = Array.from({ length: 10_050 }, () => "A nosuch.gossipd");
+  expect(await queryTcp(address, queries, 10_000)).toHaveLength(10_000);
   await eventually("the rest is read", () => server.stats.dropped.limit === 50);
   state.now += 1_000;
-  expect((await askUdp(address, "A web.gossipd")).answers).toHaveLength(2);
-  expect(log.at("warn")).toEqual(["too many dns questions in a second, the rest gets no answer"]);
+  expect((await queryUdp(address, "A web.gossipd")).answers).toHaveLength(2);
+  expect(log.messagesAt("warn")).toEqual([
+    "too many dns questions in a second, the rest gets no answer",
+  ]);
 });
 
 test("closes a TCP connection that sends an oversized query", async () => {
   const { address } = await startServer();
   const [host, port] = splitAddress(address);
   const socket = connect({ host, port });
-  socket.write(Buffer.concat([Buffer.from([0x20, 0]), question("A web.gossipd")]));
+  socket.write(Buffer.concat([Buffer.from([0x20, 0]), encodeQuery("A web.gossipd")]));
   for await (const _ of socket) expect.fail("it was answered");
 });

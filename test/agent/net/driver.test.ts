@@ -5,10 +5,10 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { freshIp } from "../../../src/kit/loopback.js";
 import { eventually } from "../../../src/kit/waiting.js";
 import { Keyring } from "../../../src/wire/keyring.js";
-import { ipOf, type LoopbackMember, startMember, tcpLimits } from "../loopback-member.js";
+import { type LoopbackMember, parseTestIp, startMember, tcpLimits } from "../loopback-member.js";
 
 /** Waits until every member reports the given statuses. */
-async function agree(
+async function waitForStatuses(
   members: readonly LoopbackMember[],
   statuses: Record<string, string>,
 ): Promise<void> {
@@ -35,11 +35,12 @@ describe("Driver with real sockets", () => {
     const a = await startMember("a", one, config);
     const b = await startMember("b", other, config);
     expect(await a.join(b.address)).toEqual({ contacted: 1, failures: [] });
-    await agree([a, b], { a: "alive", b: "alive" });
+    await waitForStatuses([a, b], { a: "alive", b: "alive" });
     expect(b.serf.members()[0]?.tags).toEqual(new Map([["on", one]]));
     await b.leave();
-    await agree([a, b], { a: "alive", b: "left" });
-    for (const { log } of [a, b]) expect([...log.at("warn"), ...log.at("error")]).toEqual([]);
+    await waitForStatuses([a, b], { a: "alive", b: "left" });
+    for (const { log } of [a, b])
+      expect([...log.messagesAt("warn"), ...log.messagesAt("error")]).toEqual([]);
     expect(a.events.map(({ kind }) => kind)).toEqual([
       "member-join",
       "member-join",
@@ -48,14 +49,14 @@ describe("Driver with real sockets", () => {
   });
 
   test("accepts IPv4 and IPv6 streams when bound to the wildcard address", async () => {
-    const advertise = { ip: ipOf("::ffff:127.0.0.1"), port: 0 };
-    const everywhere = await startMember("everywhere", "0.0.0.0", { advertise });
-    const four = await startMember("four", "127.0.0.3");
-    const six = await startMember("six", "::1");
-    const { port } = everywhere.address;
-    await four.join({ ip: ipOf("127.0.0.1"), port });
-    await six.join({ ip: ipOf("::1"), port });
-    await agree([everywhere], { everywhere: "alive", four: "alive", six: "alive" });
+    const advertise = { ip: parseTestIp("::ffff:127.0.0.1"), port: 0 };
+    const wildcard = await startMember("everywhere", "0.0.0.0", { advertise });
+    const ipv4Member = await startMember("four", "127.0.0.3");
+    const ipv6Member = await startMember("six", "::1");
+    const { port } = wildcard.address;
+    await ipv4Member.join({ ip: parseTestIp("127.0.0.1"), port });
+    await ipv6Member.join({ ip: parseTestIp("::1"), port });
+    await waitForStatuses([wildcard], { everywhere: "alive", four: "alive", six: "alive" });
   });
 
   test("counts a join of its own address as one contact", async () => {
@@ -68,17 +69,17 @@ describe("Driver network errors", () => {
   test("reports a refused join in Go's wording and tries the other targets", async () => {
     const a = await startMember("a", "127.0.0.1");
     const b = await startMember("b", "127.0.0.1");
-    const gone = { ip: ipOf("127.0.0.77"), port: b.address.port };
-    const { contacted, failures } = await a.join(gone, b.address);
+    const unreachable = { ip: parseTestIp("127.0.0.77"), port: b.address.port };
+    const { contacted, failures } = await a.join(unreachable, b.address);
     expect(contacted).toBe(1);
     expect(failures.map(({ reason }) => reason)).toEqual([
-      `dial tcp 127.0.0.77:${gone.port}: connect: connection refused`,
+      `dial tcp 127.0.0.77:${unreachable.port}: connect: connection refused`,
     ]);
   });
 
   test.for([
     { what: "port 0", address: { ip: Uint8Array.of(127, 0, 0, 1), port: 0 } },
-    { what: "IPv6 from an IPv4 socket", address: { ip: ipOf("::1"), port: 9 } },
+    { what: "IPv6 from an IPv4 socket", address: { ip: parseTestIp("::1"), port: 9 } },
     { what: "no address", address: { ip: Uint8Array.of(1, 2, 3), port: 9 } },
     { what: "a broadcast address", address: { ip: Uint8Array.of(255, 255, 255, 255), port: 9 } },
   ])("reports a join failure without crashing for $what", async ({ address }) => {
@@ -96,7 +97,7 @@ describe("Driver network errors", () => {
     onTestFinished(() => void server.close());
     const { port } = server.address() as { port: number };
     const a = await startMember("a", "127.0.0.1");
-    const { failures } = await a.join({ ip: ipOf("127.0.0.1"), port });
+    const { failures } = await a.join({ ip: parseTestIp("127.0.0.1"), port });
     expect(failures[0]?.reason).toMatch(/connection reset by peer|broken pipe|EOF/);
   });
 
@@ -107,12 +108,14 @@ describe("Driver network errors", () => {
     await expect(openSockets(a.address, tcpLimits, a.log)).rejects.toThrow(
       `Failed to start TCP listener on "127.0.0.1" port ${port}: listen tcp 127.0.0.1:${port}: bind: address already in use`,
     );
-    const [ip, taken] = [freshIp(), 7_946];
-    const udp = createSocket("udp4").bind(taken, ip);
+    const [ip, usedPort] = [freshIp(), 7_946];
+    const udp = createSocket("udp4").bind(usedPort, ip);
     await once(udp, "listening");
     onTestFinished(() => void udp.close());
-    await expect(openSockets({ ip: ipOf(ip), port: taken }, tcpLimits, a.log)).rejects.toThrow(
-      `Failed to start UDP listener on "${ip}" port ${taken}: listen udp ${ip}:${taken}: bind: address already in use`,
+    await expect(
+      openSockets({ ip: parseTestIp(ip), port: usedPort }, tcpLimits, a.log),
+    ).rejects.toThrow(
+      `Failed to start UDP listener on "${ip}" port ${usedPort}: listen udp ${ip}:${usedPort}: bind: address already in use`,
     );
   });
 });
@@ -130,8 +133,8 @@ describe("Driver with invalid input", () => {
         "127.0.0.1",
       );
     }
-    const silent = connect(port, "127.0.0.1");
-    onTestFinished(() => void silent.destroy());
+    const idle = connect(port, "127.0.0.1");
+    onTestFinished(() => void idle.destroy());
     const junk = connect(port, "127.0.0.1");
     junk.end(Buffer.alloc(1_000, 0xff));
     await once(junk.resume(), "close");
@@ -140,14 +143,14 @@ describe("Driver with invalid input", () => {
     reset.resetAndDestroy();
     const b = await startMember("b", "127.0.0.1");
     expect(await b.join(a.address)).toMatchObject({ contacted: 1 });
-    await agree([a, b], { a: "alive", b: "alive" });
+    await waitForStatuses([a, b], { a: "alive", b: "alive" });
   });
 
   test("delivers an error frame to the dialer even if its request was not fully read", async () => {
     const keyring = new Keyring([new Uint8Array(16).fill(1)]);
-    const secret = await startMember("secret", "127.0.0.1", { keyring });
-    const open = await startMember("open", "127.0.0.1");
-    const { failures } = await open.join(secret.address);
+    const encrypted = await startMember("secret", "127.0.0.1", { keyring });
+    const plaintext = await startMember("open", "127.0.0.1");
+    const { failures } = await plaintext.join(encrypted.address);
     expect(failures[0]?.reason).toMatch(/encrypt/i);
   });
 });

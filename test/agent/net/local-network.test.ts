@@ -7,19 +7,19 @@ import { address } from "../../support/swim-host.js";
 const discovery = vi.hoisted(() => ({ find: vi.fn(async () => []), close: vi.fn() }));
 
 // Mock mDNS so that the test sends no multicast traffic.
-vi.mock("../../../src/agent/net/mdns.js", () => ({ discover: async () => discovery }));
+vi.mock("../../../src/agent/net/mdns.js", () => ({ startDiscovery: async () => discovery }));
 
 test("stops mDNS queries after a leave so that no sockets are reopened", async () => {
   const { settings } = configFromValues({ discover: "web" });
-  const network = new MdnsComponent({
+  const component = new MdnsComponent({
     logs: { forComponent: () => new RecordedLog() },
     live: { settings },
     serf: { local: { address: address("127.0.0.1:7946") } },
   });
-  await network.listen();
-  const { find } = network;
+  await component.listen();
+  const { find } = component;
   await find?.();
-  network.onLeave();
+  component.onLeave();
   await find?.();
   expect(discovery.find).toHaveBeenCalledOnce();
   expect(discovery.close).toHaveBeenCalledOnce();

@@ -2,12 +2,15 @@ import { expect, test } from "vitest";
 import { isNodeBinary, LookupProcess, lookupHost } from "../../../src/agent/net/lookup.js";
 
 test("resolves concurrent and repeated lookups in a child process", async () => {
-  const apart = new LookupProcess();
-  const [one, other] = await Promise.all([apart.lookup("localhost"), apart.lookup("localhost")]);
-  expect(one.addresses.map(({ address }) => address)).toContain("127.0.0.1");
-  expect(other).toEqual(one);
-  const again = await apart.lookup("localhost");
-  expect(again).toEqual(one);
+  const lookupProcess = new LookupProcess();
+  const [first, second] = await Promise.all([
+    lookupProcess.lookup("localhost"),
+    lookupProcess.lookup("localhost"),
+  ]);
+  expect(first.addresses.map(({ address }) => address)).toContain("127.0.0.1");
+  expect(second).toEqual(first);
+  const third = await lookupProcess.lookup("localhost");
+  expect(third).toEqual(first);
 });
 
 test.for([

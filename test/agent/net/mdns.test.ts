@@ -8,10 +8,10 @@ import {
 import { formatAddress, parseIp } from "../../../src/base/address.js";
 import type { Bytes } from "../../../src/base/units.js";
 import type { DnsRecord, RecordTypeName } from "../../../src/dns/records.js";
-import { ipOf } from "../loopback-member.js";
+import { parseTestIp } from "../loopback-member.js";
 
 const service = "_serf_mycl._tcp.local";
-const advertised = { ip: ipOf("10.77.0.1"), port: 7_950 };
+const advertised = { ip: parseTestIp("10.77.0.1"), port: 7_950 };
 const announcement = { cluster: "mycl", nodeName: "stock.a", hostName: "vm", advertised };
 
 /**
@@ -28,8 +28,8 @@ const server: DnsRecord = {
 };
 const address: DnsRecord = { name: "vm", type: "A", ttl: 120, data: advertised.ip };
 const text: DnsRecord = { name: instance, type: "TXT", ttl: 120, data: ["Serf 'mycl' cluster"] };
-const catalogue = "_services._dns-sd._udp.local";
-const listed: DnsRecord = { name: catalogue, type: "PTR", ttl: 120, data: service };
+const enumerationName = "_services._dns-sd._udp.local";
+const enumeration: DnsRecord = { name: enumerationName, type: "PTR", ttl: 120, data: service };
 
 test.for<{ name: string; type: RecordTypeName; records: DnsRecord[] }>([
   { name: service, type: "PTR", records: [pointer, server, address, text] },
@@ -43,7 +43,7 @@ test.for<{ name: string; type: RecordTypeName; records: DnsRecord[] }>([
   { name: instance, type: "A", records: [address] },
   { name: instance, type: "AAAA", records: [] },
   { name: instance, type: "ANY", records: [server, address, text] },
-  { name: catalogue, type: "PTR", records: [listed] },
+  { name: enumerationName, type: "PTR", records: [enumeration] },
   { name: "vm", type: "A", records: [address] },
 ])("returns the expected records for a $type query for $name", ({ name, type, records }) => {
   expect(createMdnsResponder(announcement)({ name, type })).toEqual(records);
@@ -53,9 +53,9 @@ test.for([
   { ip: "::ffff:10.77.0.1", type: "A", data: "10.77.0.1" },
   { ip: "fd00::1", type: "AAAA", data: "fd00::1" },
 ] as const)("announces $ip as a record of type $type", ({ data, ip, type }) => {
-  const here = { ...advertised, ip: parseIp(ip) as Bytes };
-  const answers = createMdnsResponder({ ...announcement, advertised: here });
-  expect(answers({ name: "vm", type })).toEqual([{ ...address, type, data: ipOf(data) }]);
+  const local = { ...advertised, ip: parseIp(ip) as Bytes };
+  const responder = createMdnsResponder({ ...announcement, advertised: local });
+  expect(responder({ name: "vm", type })).toEqual([{ ...address, type, data: parseTestIp(data) }]);
 });
 
 test.for([
@@ -84,43 +84,43 @@ test.for([".", "a..b", "a.", "x".repeat(58), "a.".repeat(60).concat("a")])(
 );
 
 describe("extractPeers", () => {
-  const found = (records: readonly DnsRecord[]): string[] =>
+  const extract = (records: readonly DnsRecord[]): string[] =>
     extractPeers(records, service).map(formatAddress);
 
   test("combines SRV ports with the addresses of their target hosts", () => {
-    expect(found([pointer, server, address, text])).toEqual(["10.77.0.1:7950"]);
-    const ipv6: DnsRecord = { name: "VM.", type: "AAAA", ttl: 120, data: ipOf("fd00::1") };
-    expect(found([ipv6, server])).toEqual(["[fd00::1]:7950"]);
+    expect(extract([pointer, server, address, text])).toEqual(["10.77.0.1:7950"]);
+    const ipv6: DnsRecord = { name: "VM.", type: "AAAA", ttl: 120, data: parseTestIp("fd00::1") };
+    expect(extract([ipv6, server])).toEqual(["[fd00::1]:7950"]);
   });
 
   test("ignores other services, SRV records without an address, and port 0", () => {
-    const other: DnsRecord = { ...server, name: "stock.a._serf_other._tcp.local" };
+    const otherService: DnsRecord = { ...server, name: "stock.a._serf_other._tcp.local" };
     const portless: DnsRecord = {
       ...server,
       data: { priority: 10, weight: 1, port: 0, target: "vm" },
     };
-    const elsewhere: DnsRecord = { ...address, name: "elsewhere" };
-    expect(found([other, address])).toEqual([]);
-    expect(found([portless, address])).toEqual([]);
-    expect(found([server, elsewhere])).toEqual([]);
+    const otherHost: DnsRecord = { ...address, name: "elsewhere" };
+    expect(extract([otherService, address])).toEqual([]);
+    expect(extract([portless, address])).toEqual([]);
+    expect(extract([server, otherHost])).toEqual([]);
   });
 
   test("returns at most 64 peers per packet", () => {
-    expect(found([...Array.from({ length: 100 }, () => server), address])).toHaveLength(64);
+    expect(extract([...Array.from({ length: 100 }, () => server), address])).toHaveLength(64);
   });
 });
 
 /** Polls for peers, with each of `ips` responding immediately. */
-function foundOf(...ips: string[]) {
-  const find = createPeerFinder(announcement, async (asked, hear) => {
-    expect(asked).toBe(service);
-    for (const ip of ips) hear([server, { ...address, data: ipOf(ip) } as DnsRecord]);
+function findPeers(...ips: string[]) {
+  const find = createPeerFinder(announcement, async (queried, onRecords) => {
+    expect(queried).toBe(service);
+    for (const ip of ips) onRecords([server, { ...address, data: parseTestIp(ip) } as DnsRecord]);
   });
   return find();
 }
 
 test("deduplicates discovered peers and excludes the local agent", async () => {
-  const found = await foundOf("10.77.0.1", "10.77.0.2", "10.77.0.3", "10.77.0.2");
+  const found = await findPeers("10.77.0.1", "10.77.0.2", "10.77.0.3", "10.77.0.2");
   expect(found.map(formatAddress)).toEqual(["10.77.0.2:7950", "10.77.0.3:7950"]);
 });
 

@@ -24,10 +24,10 @@ function path(tcp: PingOutcome, udp: PingOutcome, seenAs?: string): ProbedPath {
   return { reach, seenAs: seenAs === undefined ? undefined : ip(seenAs) };
 }
 
-function findings(probed: ProbedPath, heard = false): PathFindings {
+function findings(probed: ProbedPath, receivedUdp = false): PathFindings {
   const advertised = { ip: ip("::ffff:172.17.0.2"), port: 7946 };
-  const own = [ip("127.0.0.1"), ip("172.17.0.2"), ip("10.9.0.2")];
-  return { ...probed, member: "b", advertised, localIps: own, receivedUdp: heard };
+  const localIps = [ip("127.0.0.1"), ip("172.17.0.2"), ip("10.9.0.2")];
+  return { ...probed, member: "b", advertised, localIps, receivedUdp };
 }
 
 describe("diagnosePath", () => {
@@ -42,8 +42,8 @@ describe("diagnosePath", () => {
     ["answers", "refused", undefined, true, /^datagrams of this agent do not reach/],
   ] as const)(
     "names the cause for TCP %s, UDP %s, seen as %s, UDP received %s",
-    ([tcp, udp, seenAs, heard, words]) => {
-      expect(diagnosePath(findings(path(tcp, udp, seenAs), heard))?.message).toMatch(words);
+    ([tcp, udp, seenAs, receivedUdp, pattern]) => {
+      expect(diagnosePath(findings(path(tcp, udp, seenAs), receivedUdp))?.message).toMatch(pattern);
     },
   );
 
@@ -54,42 +54,45 @@ describe("diagnosePath", () => {
     ["mute", "answers", undefined, false],
   ] as const)(
     "reports no problem for TCP %s, UDP %s, seen as %s, UDP received %s",
-    ([tcp, udp, seenAs, heard]) => {
-      expect(diagnosePath(findings(path(tcp, udp, seenAs), heard))).toBeUndefined();
+    ([tcp, udp, seenAs, receivedUdp]) => {
+      expect(diagnosePath(findings(path(tcp, udp, seenAs), receivedUdp))).toBeUndefined();
     },
   );
 
   test("includes the advertised and the observed address in the log fields", () => {
-    const fault = diagnosePath(findings(path("answers", "answers", "192.0.2.7")));
+    const problem = diagnosePath(findings(path("answers", "answers", "192.0.2.7")));
     const fields = { member: "b", advertised: "172.17.0.2:7946", seenAs: "192.0.2.7" };
-    expect(fault?.fields).toEqual(fields);
+    expect(problem?.fields).toEqual(fields);
   });
 });
 
 /** Creates a path check that records its probes and warnings. */
-function check(probed: ProbedPath) {
+function setUpPathCheck(probed: ProbedPath) {
   let now = 0;
   const chronicle = new EventHistory(() => ++now);
   const warnings: { fields: LogFields; message: string }[] = [];
   const probes: number[] = [];
-  const quiet = (): void => {};
+  const noop = (): void => {};
   const log: Log = {
-    trace: quiet,
-    debug: quiet,
-    info: quiet,
-    error: quiet,
+    trace: noop,
+    debug: noop,
+    info: noop,
+    error: noop,
     warn: (fields, message) => void warnings.push({ fields, message }),
   };
   const { serf } = new SerfCluster().add("a");
-  const other = { ...serf.local, address: { ip: ip("10.0.0.2"), port: 7946 } };
+  const peer = { ...serf.local, address: { ip: ip("10.0.0.2"), port: 7946 } };
   const local = { ...serf.local, address: findings(probed).advertised };
-  const member = (name: string) => (name === "gone" ? undefined : other);
+  const member = (name: string) => (name === "gone" ? undefined : peer);
   const files = { tags: new Map(), keyring: undefined };
   createPathCheck({ history: chronicle, files, log, serf: { local, member } }, async () => {
     probes.push(now);
     return probed;
   });
-  const trouble = async (node: string, outcome: ProbeReport["outcome"] = "tcp"): Promise<void> => {
+  const recordProbe = async (
+    node: string,
+    outcome: ProbeReport["outcome"] = "tcp",
+  ): Promise<void> => {
     chronicle.observe({
       kind: "probe",
       node,
@@ -103,47 +106,47 @@ function check(probed: ProbedPath) {
     // Let the asynchronous diagnosis finish.
     await new Promise((resolve) => setImmediate(resolve));
   };
-  return { chronicle, probes, trouble, warnings };
+  return { chronicle, probes, recordProbe, warnings };
 }
 
-const translated = path("answers", "answers", "192.0.2.7");
+const natPath = path("answers", "answers", "192.0.2.7");
 
 test("warns once after two consecutive TCP-only probes of a member", async () => {
-  const { probes, trouble, warnings } = check(translated);
-  await trouble("b");
+  const { probes, recordProbe, warnings } = setUpPathCheck(natPath);
+  await recordProbe("b");
   expect(probes).toEqual([]);
-  await trouble("b");
+  await recordProbe("b");
   expect(warnings).toHaveLength(1);
-  for (let round = 0; round < 5; round += 1) await trouble("c");
+  for (let round = 0; round < 5; round += 1) await recordProbe("c");
   expect({ probes: probes.length, warnings: warnings.length }).toEqual({ probes: 1, warnings: 1 });
 });
 
 test("resets the TCP-only streak when a UDP ack arrives", async () => {
-  const { chronicle, probes, trouble } = check(translated);
+  const { chronicle, probes, recordProbe } = setUpPathCheck(natPath);
   for (let round = 0; round < 5; round += 1) {
-    await trouble("b");
+    await recordProbe("b");
     chronicle.observe({ kind: "acked", node: "b", rtt: 1 });
   }
   expect(probes).toEqual([]);
 });
 
 test("ignores lost, late and indirectly acked probes", async () => {
-  const { probes, trouble } = check(translated);
+  const { probes, recordProbe } = setUpPathCheck(natPath);
   for (const outcome of ["lost", "late", "helped"] as const) {
-    for (let round = 0; round < 3; round += 1) await trouble("b", outcome);
+    for (let round = 0; round < 3; round += 1) await recordProbe("b", outcome);
   }
   expect(probes).toEqual([]);
 });
 
 test("stops after eight inconclusive diagnoses", async () => {
-  const { probes, trouble, warnings } = check(path("silent", "silent"));
-  for (let round = 0; round < 100; round += 1) await trouble("b");
+  const { probes, recordProbe, warnings } = setUpPathCheck(path("silent", "silent"));
+  for (let round = 0; round < 100; round += 1) await recordProbe("b");
   expect(warnings).toEqual([]);
   expect(probes).toHaveLength(8);
 });
 
 test("does not diagnose a member that is no longer known", async () => {
-  const { probes, trouble } = check(translated);
-  for (let round = 0; round < 4; round += 1) await trouble("gone");
+  const { probes, recordProbe } = setUpPathCheck(natPath);
+  for (let round = 0; round < 4; round += 1) await recordProbe("gone");
   expect(probes).toEqual([]);
 });

@@ -3,7 +3,7 @@ import { resolveTargets } from "../../../src/agent/net/join-targets.js";
 import { resolveRetryJoinEntry } from "../../../src/agent/net/seed-sources.js";
 import { formatAddress } from "../../../src/base/address.js";
 
-async function found(entry: string): Promise<string[]> {
+async function resolveEntry(entry: string): Promise<string[]> {
   return (await resolveRetryJoinEntry(entry, 7)).map(formatAddress);
 }
 
@@ -12,7 +12,7 @@ test.for([
   { is: "none now", entry: "exec=true", addresses: 0 },
   { is: "beside warnings", entry: "exec=echo hm >&2; echo 10.0.0.1, 2>&1 | tr -d ,", addresses: 1 },
 ])("parses the addresses that a seed command prints: $is", async ({ addresses, entry }) => {
-  expect(await found(entry)).toEqual(["10.0.0.1:7", "10.0.0.2:8"].slice(0, addresses));
+  expect(await resolveEntry(entry)).toEqual(["10.0.0.1:7", "10.0.0.2:8"].slice(0, addresses));
 });
 
 test.for([
@@ -23,7 +23,7 @@ test.for([
   { entry: "exec=kill -9 $$", fault: "SIGKILL" },
   { entry: "exec=echo a:b:c", fault: "too many colons in address" },
 ])("rejects a failing seed command with: $fault", async ({ entry, fault }) => {
-  await expect(found(entry)).rejects.toThrow(fault);
+  await expect(resolveEntry(entry)).rejects.toThrow(fault);
 });
 
 test("rejects exec= in join addresses from a client", async () => {

@@ -5,17 +5,17 @@ import { TcpStreams } from "../../../src/agent/net/tcp.js";
 import { eventually } from "../../../src/kit/waiting.js";
 import { closedPort } from "../../support/ports.js";
 import { RecordedLog } from "../../support/recorded-log.js";
-import { ipOf, tcpLimits } from "../loopback-member.js";
+import { parseTestIp, tcpLimits } from "../loopback-member.js";
 
-interface End {
+interface CloseEvent {
   readonly reason: string | undefined;
   readonly refused: boolean | undefined;
 }
 
 /** Dials `host`, writes one byte and returns how the stream was closed. */
-async function endOf(host: string, port: number): Promise<End> {
+async function dialUntilClosed(host: string, port: number): Promise<CloseEvent> {
   const tcp = await TcpStreams.listen(
-    { ip: ipOf("127.0.0.1"), port: 0 },
+    { ip: parseTestIp("127.0.0.1"), port: 0 },
     tcpLimits,
     new RecordedLog(),
   );
@@ -27,14 +27,14 @@ async function endOf(host: string, port: number): Promise<End> {
       receive: () => {},
       closed: (_stream, reason, refused) => resolve({ reason, refused }),
     });
-    tcp.dial(1, { ip: ipOf(host), port });
+    tcp.dial(1, { ip: parseTestIp(host), port });
     tcp.write(1, Uint8Array.of(1));
   });
 }
 
 test("reports a stream to a closed port as refused", async () => {
   const port = closedPort;
-  const { reason, refused } = await endOf("127.0.0.1", port);
+  const { reason, refused } = await dialUntilClosed("127.0.0.1", port);
   expect(reason).toBe(`dial tcp 127.0.0.1:${port}: connect: connection refused`);
   expect(refused).toBe(true);
 });
@@ -44,7 +44,7 @@ test("does not report a reset after accept as refused", async () => {
   onTestFinished(() => void server.close());
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
-  const { reason, refused } = await endOf("127.0.0.1", port);
+  const { reason, refused } = await dialUntilClosed("127.0.0.1", port);
   expect(reason).toMatch(/connection reset by peer|EPIPE|broken pipe/);
   expect(refused).toBe(false);
 });
@@ -52,7 +52,7 @@ test("does not report a reset after accept as refused", async () => {
 test("evicts the least recently active connection at the connection limit", async () => {
   const log = new RecordedLog();
   const limits = { gossip: 2, dialled: 1 };
-  const tcp = await TcpStreams.listen({ ip: ipOf("127.0.0.1"), port: 0 }, limits, log);
+  const tcp = await TcpStreams.listen({ ip: parseTestIp("127.0.0.1"), port: 0 }, limits, log);
   onTestFinished(() => tcp.stop());
   let streams = 0;
   const ended: number[] = [];
@@ -66,11 +66,11 @@ test("evicts the least recently active connection at the connection limit", asyn
   }
   await eventually("two are closed", () => ended.length === 2);
   expect(ended).toEqual([1, 2]);
-  expect(log.at("warn")).toHaveLength(1);
+  expect(log.messagesAt("warn")).toHaveLength(1);
 });
 
 test("does not report an undialable address as refused", async () => {
-  const { reason, refused = false } = await endOf("255.255.255.255", 9);
+  const { reason, refused = false } = await dialUntilClosed("255.255.255.255", 9);
   expect(reason).toContain("dial tcp");
   expect(refused).toBe(false);
 });

@@ -5,7 +5,7 @@ import { UdpSocket } from "../../../src/agent/net/sockets.js";
 import { type Address, formatAddress, formatIp } from "../../../src/base/address.js";
 import { eventually } from "../../../src/kit/waiting.js";
 import { RecordedLog } from "../../support/recorded-log.js";
-import { ipOf } from "../loopback-member.js";
+import { parseTestIp } from "../loopback-member.js";
 
 interface Received {
   readonly from: Address;
@@ -25,7 +25,7 @@ test("sends and receives IPv4 and IPv6 on a dual-stack socket and reports IPv4 a
     const peer = createSocket(family).bind(0, host);
     onTestFinished(() => void peer.close());
     await once(peer, "listening");
-    const to = { ip: ipOf(host), port: peer.address().port };
+    const to = { ip: parseTestIp(host), port: peer.address().port };
     socket.send(to, Buffer.from("there"));
     const [payload, { port }] = (await once(peer, "message")) as [Buffer, { port: number }];
     expect(String(payload)).toBe("there");
@@ -43,7 +43,10 @@ test("sends and receives IPv4 and IPv6 on a dual-stack socket and reports IPv4 a
   const peer = createSocket("udp4").bind(0, "127.0.0.1");
   onTestFinished(() => void peer.close());
   await once(peer, "listening");
-  socket.send({ ip: ipOf("::ffff:127.0.0.1"), port: peer.address().port }, Buffer.from("long"));
+  socket.send(
+    { ip: parseTestIp("::ffff:127.0.0.1"), port: peer.address().port },
+    Buffer.from("long"),
+  );
   const [payload] = (await once(peer, "message")) as [Buffer];
   expect(String(payload)).toBe("long");
   expect(log.lines).toEqual([]);
@@ -53,9 +56,9 @@ test("counts send errors and logs them at debug level", async () => {
   const log = new RecordedLog();
   const socket = await UdpSocket.bind({ host: "127.0.0.1", port: 0, dual: false }, log);
   onTestFinished(() => socket.close());
-  socket.send({ ip: ipOf("127.0.0.1"), port: 0 }, Uint8Array.of(1));
-  socket.send({ ip: ipOf("::1"), port: 9 }, Uint8Array.of(1));
-  socket.send({ ip: ipOf("127.0.0.1"), port: 9 }, new Uint8Array(70_000));
+  socket.send({ ip: parseTestIp("127.0.0.1"), port: 0 }, Uint8Array.of(1));
+  socket.send({ ip: parseTestIp("::1"), port: 9 }, Uint8Array.of(1));
+  socket.send({ ip: parseTestIp("127.0.0.1"), port: 9 }, new Uint8Array(70_000));
   await eventually("all three are counted", () => socket.sendErrors === 3, { interval: 5 });
-  expect(log.at("debug")).toEqual(Array(3).fill("packet could not be sent"));
+  expect(log.messagesAt("debug")).toEqual(Array(3).fill("packet could not be sent"));
 });

@@ -17,30 +17,30 @@ const query: QueryEvent = {
   from: "mallory",
 };
 
-function answering(answer: PeerQueryHandler): {
-  readonly take: (query: QueryEvent) => boolean;
+function createHandler(peerHandler: PeerQueryHandler): {
+  readonly handleQuery: (query: QueryEvent) => boolean;
   readonly log: RecordedLog;
   readonly responses: string[];
 } {
   const log = new RecordedLog();
-  const peers = new Map([["gossipd-reach", answer]]);
+  const peerQueries = new Map([["gossipd-reach", peerHandler]]);
   const responses: string[] = [];
-  const take = builtinQueryHandler({
+  const handleQuery = builtinQueryHandler({
     log,
     self: "a",
     tags: { update: () => Promise.resolve() },
     respond: (_id, payload) => void responses.push(decodeText(payload)),
-    peerQueries: peers,
+    peerQueries,
     lbComponent: { handleQuery: () => undefined },
   });
-  return { take, log, responses };
+  return { handleQuery, log, responses };
 }
 
 test("logs an unexpected error from a peer query handler and sends no response", async () => {
-  const { log, take, responses } = answering(() => {
+  const { log, handleQuery, responses } = createHandler(() => {
     throw new RangeError("Port should be > 0");
   });
-  expect(take(query)).toBe(true);
+  expect(handleQuery(query)).toBe(true);
   await eventually("it is logged", () => log.lines.length > 0);
   expect(log.lines).toMatchObject([
     { level: "error", fields: { from: "mallory", reason: "Port should be > 0" } },
@@ -49,8 +49,10 @@ test("logs an unexpected error from a peer query handler and sends no response",
 });
 
 test("responds with the message of an OperatorError", async () => {
-  const { take, responses } = answering(() => Promise.reject(new OperatorError("node is no name")));
-  take(query);
+  const { handleQuery, responses } = createHandler(() =>
+    Promise.reject(new OperatorError("node is no name")),
+  );
+  handleQuery(query);
   await eventually("it is answered", () => responses.length > 0);
   expect(responses).toEqual(["error: node is no name\n"]);
 });

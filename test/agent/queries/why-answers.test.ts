@@ -13,56 +13,56 @@ import { encodeText } from "../../../src/wire/text.js";
 const dictionary = encodeText(whyDictionary);
 
 /** An agent with its own clock that answers why-queries about `web`. */
-class Teller {
+class FakeResponder {
   now = 1_000_000;
   readonly chronicle = new EventHistory(() => this.now);
-  readonly #parts: WhyQueryDeps;
+  readonly #deps: WhyQueryDeps;
 
   constructor(responseLimit = 1_024) {
     const { chronicle } = this;
-    this.#parts = { history: chronicle, wallClock: () => this.now, self: "a", responseLimit };
+    this.#deps = { history: chronicle, wallClock: () => this.now, self: "a", responseLimit };
   }
 
-  tell(...deeds: readonly AgentEvent[]): void {
-    for (const deed of deeds) {
+  record(...events: readonly AgentEvent[]): void {
+    for (const event of events) {
       this.now += 10;
-      this.chronicle.record(deed);
+      this.chronicle.record(event);
     }
   }
 
-  ask(
+  query(
     page = 0,
     within = 3_600_000,
   ): { bytes: number; more: boolean; items: readonly ReportItem[] } {
-    const question = encodeText(JSON.stringify({ node: "web", within, page }));
-    const bytes = handleWhyQuery(this.#parts, question, "asker");
-    const answer =
+    const request = encodeText(JSON.stringify({ node: "web", within, page }));
+    const bytes = handleWhyQuery(this.#deps, request, "asker");
+    const response =
       bytes === undefined
         ? undefined
         : parseWhyResponse(decompressJson(bytes, dictionary), "web", this.now + 500_000);
     return {
       bytes: bytes?.length ?? 0,
-      more: answer?.more ?? false,
-      items: answer?.items ?? [],
+      more: response?.more ?? false,
+      items: response?.items ?? [],
     };
   }
 
   /** Fetches all pages and returns their items in order. */
-  askAll(): { pages: number; items: ReportItem[] } {
+  queryAllPages(): { pages: number; items: ReportItem[] } {
     const items: ReportItem[] = [];
     for (let page = 0; ; page += 1) {
-      const answer = this.ask(page);
-      items.push(...answer.items);
-      if (!answer.more || page >= maxWhyPages) return { pages: page + 1, items };
+      const response = this.query(page);
+      items.push(...response.items);
+      if (!response.more || page >= maxWhyPages) return { pages: page + 1, items };
     }
   }
 
-  answerTo(payload: Uint8Array): Uint8Array | undefined {
-    return handleWhyQuery(this.#parts, payload, "asker");
+  handleRaw(payload: Uint8Array): Uint8Array | undefined {
+    return handleWhyQuery(this.#deps, payload, "asker");
   }
 }
 
-const deedsOf = (items: readonly ReportItem[]): AgentEvent[] =>
+const extractEvents = (items: readonly ReportItem[]): AgentEvent[] =>
   items.flatMap((item) => (item.kind === "fact" ? [item.fact.deed] : []));
 
 const probe = (node: string, outcome: "lost" | "tcp" | "helped"): AgentEvent => ({
@@ -98,20 +98,20 @@ const gone = (node: string, by: string, incarnation = 1): AgentEvent => ({
 
 describe("gossipd-why responses", () => {
   test("converts event times to the requester's clock", () => {
-    const teller = new Teller();
-    teller.tell(suspected("web", "a"));
-    teller.now += 2_000;
-    const [item] = teller.ask().items;
+    const responder = new FakeResponder();
+    responder.record(suspected("web", "a"));
+    responder.now += 2_000;
+    const [item] = responder.query().items;
     expect(item).toMatchObject({ kind: "fact", fact: { deed: suspected("web", "a") } });
-    expect(item?.kind === "fact" && item.fact.at).toBe(teller.now + 500_000 - 2_000);
+    expect(item?.kind === "fact" && item.fact.at).toBe(responder.now + 500_000 - 2_000);
   });
 
   test("includes events about the member and the responder, and other members it lost", () => {
-    const teller = new Teller();
+    const responder = new FakeResponder();
     const stalled: AgentEvent = { kind: "stalled", node: "a", how: "busy", took: 900 };
-    teller.tell(lost("db"), gone("db", "a"), stalled, lost("web"), suspected("web", "a"));
-    const { items } = teller.ask();
-    expect(deedsOf(items).map(({ kind }) => kind)).toEqual(["suspected", "probe", "stalled"]);
+    responder.record(lost("db"), gone("db", "a"), stalled, lost("web"), suspected("web", "a"));
+    const { items } = responder.query();
+    expect(extractEvents(items).map(({ kind }) => kind)).toEqual(["suspected", "probe", "stalled"]);
     expect(items.filter(({ kind }) => kind === "loss")).toMatchObject([
       { loss: { node: "db", how: "lost", unheard: false } },
     ]);
@@ -121,54 +121,56 @@ describe("gossipd-why responses", () => {
     { later: 40_000, how: "lost", what: "outweighs that helpers reached it soon after" },
     { later: 70_000, how: "helped", what: "is over when they do so long after" },
   ])("summarizes a lost probe of another member: the loss $what", ({ how, later }) => {
-    const teller = new Teller();
-    teller.tell(lost("db"));
-    teller.now += later;
-    teller.tell(probe("db", "helped"), suspected("web", "a"));
-    expect(teller.ask().items.filter(({ kind }) => kind === "loss")).toMatchObject([
+    const responder = new FakeResponder();
+    responder.record(lost("db"));
+    responder.now += later;
+    responder.record(probe("db", "helped"), suspected("web", "a"));
+    expect(responder.query().items.filter(({ kind }) => kind === "loss")).toMatchObject([
       { loss: { node: "db", how } },
     ]);
   });
 
   test("orders items by significance and then newest first", () => {
-    const teller = new Teller();
-    teller.tell(
+    const responder = new FakeResponder();
+    responder.record(
       suspected("web", "b"),
       { kind: "told", event: "member-failed", nodes: ["web"], count: 1 },
       { kind: "health", node: "a", score: 1 },
       gone("web", "b"),
     );
-    const kinds = deedsOf(teller.ask().items).map(({ kind }) => kind);
+    const kinds = extractEvents(responder.query().items).map(({ kind }) => kind);
     expect(kinds).toEqual(["gone", "suspected", "told", "health"]);
   });
 
   test("pages items within the response size limit without duplicates", () => {
-    const teller = new Teller();
+    const responder = new FakeResponder();
     const count = 150;
-    for (let number = 1; number <= count; number += 1) {
-      teller.tell(suspected("web", `member-${(number * 7_919) % 1_000}`, number));
+    for (let i = 1; i <= count; i += 1) {
+      responder.record(suspected("web", `member-${(i * 7_919) % 1_000}`, i));
     }
-    const { items, pages } = teller.askAll();
-    const incarnations = deedsOf(items).map((deed) => "incarnation" in deed && deed.incarnation);
+    const { items, pages } = responder.queryAllPages();
+    const incarnations = extractEvents(items).map(
+      (event) => "incarnation" in event && event.incarnation,
+    );
     expect(incarnations).toEqual(Array.from({ length: count }, (_, index) => count - index));
     expect(pages).toBeGreaterThan(1);
     expect(pages).toBeLessThanOrEqual(4);
     for (let page = 0; page < pages; page += 1) {
-      expect(teller.ask(page).bytes).toBeLessThanOrEqual(1_024 - 160);
+      expect(responder.query(page).bytes).toBeLessThanOrEqual(1_024 - 160);
     }
   });
 
   test("collapses 100 identical consecutive events into one item", () => {
-    const teller = new Teller();
-    for (let number = 0; number < 100; number += 1) teller.tell(probe("web", "tcp"));
-    expect(teller.ask().items).toMatchObject([{ fact: { times: 100 } }]);
+    const responder = new FakeResponder();
+    for (let i = 0; i < 100; i += 1) responder.record(probe("web", "tcp"));
+    expect(responder.query().items).toMatchObject([{ fact: { times: 100 } }]);
   });
 
   test("omits handler arguments and the names of other members", () => {
-    const teller = new Teller();
+    const responder = new FakeResponder();
     const nodes = ["db", "web"];
     const event = "member-failed";
-    teller.tell(
+    responder.record(
       { kind: "told", event, nodes, count: 2 },
       {
         kind: "handler",
@@ -180,12 +182,12 @@ describe("gossipd-why responses", () => {
         took: 9,
       },
     );
-    const deeds = deedsOf(teller.ask().items);
-    expect(deeds).toMatchObject([
+    const events = extractEvents(responder.query().items);
+    expect(events).toMatchObject([
       { kind: "told", nodes: ["web"], count: 2 },
       { kind: "handler", script: "notify" },
     ]);
-    expect(JSON.stringify(deeds)).not.toContain("s3cret");
+    expect(JSON.stringify(events)).not.toContain("s3cret");
   });
 
   test.each([
@@ -193,25 +195,27 @@ describe("gossipd-why responses", () => {
     ['A=1 TOKEN=\'s3 cret\' B="s3 \\" cret" ./notify --now', "notify"],
     ["notify TOKEN=s3cret", "notify"],
   ])("reports only the program name of the handler %s", (script, program) => {
-    const teller = new Teller();
-    const about = { event: "member-failed", nodes: ["web"], count: 1, took: 9 } as const;
-    teller.tell({ kind: "handler", run: 1, script, ...about });
-    expect(deedsOf(teller.ask().items)).toMatchObject([{ kind: "handler", script: program }]);
+    const responder = new FakeResponder();
+    const details = { event: "member-failed", nodes: ["web"], count: 1, took: 9 } as const;
+    responder.record({ kind: "handler", run: 1, script, ...details });
+    expect(extractEvents(responder.query().items)).toMatchObject([
+      { kind: "handler", script: program },
+    ]);
   });
 
   test("sends no response if even an empty one exceeds the size limit", () => {
-    expect(new Teller(170).ask().bytes).toBe(0);
+    expect(new FakeResponder(170).query().bytes).toBe(0);
   });
 
   test("sends no response to a malformed request", () => {
-    const teller = new Teller();
-    teller.tell(lost("web"));
+    const responder = new FakeResponder();
+    responder.record(lost("web"));
     for (const text of ["", "{", "[]", '{"node":7}', '{"node":"web","within":-1,"page":0}']) {
-      expect(teller.answerTo(encodeText(text)), text).toBeUndefined();
+      expect(responder.handleRaw(encodeText(text)), text).toBeUndefined();
     }
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (junk) => {
-        teller.answerTo(junk);
+        responder.handleRaw(junk);
       }),
     );
   });
@@ -241,8 +245,8 @@ describe("parsing untrusted gossipd-why responses", () => {
   test("rejects a response whose first byte marks another dictionary", () => {
     const packed = compressJson('{"v":1,"more":true,"reach":1,"items":[]}', dictionary);
     expect(parseWhyResponse(decompressJson(packed, dictionary), "web", 0)).toBeDefined();
-    for (let number = 0; number < 32; number += 1) {
-      const marked = Buffer.concat([Buffer.of((number << 3) | 0b110), packed]);
+    for (let i = 0; i < 32; i += 1) {
+      const marked = Buffer.concat([Buffer.of((i << 3) | 0b110), packed]);
       expect(decompressJson(marked, dictionary)).toBeUndefined();
     }
   });
@@ -271,8 +275,8 @@ describe("parsing untrusted gossipd-why responses", () => {
       ["__proto__", 6, 5, {}],
       ["-", "x".repeat(500), 5, "lost"],
     ];
-    const answer = parseWhyResponse({ v: 1, reach: 1, items }, "web", 100);
-    expect(answer?.items).toHaveLength(1);
-    expect(answer?.items).toMatchObject([{ fact: { at: 95, deed: suspected("web", "b") } }]);
+    const response = parseWhyResponse({ v: 1, reach: 1, items }, "web", 100);
+    expect(response?.items).toHaveLength(1);
+    expect(response?.items).toMatchObject([{ fact: { at: 95, deed: suspected("web", "b") } }]);
   });
 });

@@ -12,15 +12,15 @@ import type { LbConfig } from "../../../src/lb/config/config.js";
 import { decodeLbConfig } from "../../../src/lb/config/config-file.js";
 import type { DesiredState, ProxyObservation, ProxyPlan } from "../../../src/lb/model.js";
 import type * as lb from "../../../src/lb/proxy.js";
-import { keptLog, member } from "../../handlers/handler-events.js";
+import { createRecordingLog, member } from "../../handlers/handler-events.js";
 import { VirtualHost } from "../../lb/support/virtual-host.js";
 import { tempDir } from "../temp-dir.js";
 
 const encoder = new TextEncoder();
 
 /** An in-memory proxy that records each desired state and serves the one it last reloaded. */
-class NotedProxy implements lb.ProxyDriver {
-  readonly wanted: DesiredState[] = [];
+class FakeProxy implements lb.ProxyDriver {
+  readonly desiredStates: DesiredState[] = [];
   #served: DesiredState | undefined;
 
   async observe(): Promise<ProxyObservation> {
@@ -34,7 +34,7 @@ class NotedProxy implements lb.ProxyDriver {
   }
 
   async render(_current: string | undefined, desired: DesiredState): Promise<string> {
-    this.wanted.push(desired);
+    this.desiredStates.push(desired);
     return `${JSON.stringify(desired.pools, (_, value) => (value instanceof Map ? [...value] : value))}\n`;
   }
 
@@ -42,8 +42,8 @@ class NotedProxy implements lb.ProxyDriver {
     return new Set();
   }
 
-  copyManagedBlocks(_text: string, other: string): string {
-    return other;
+  copyManagedBlocks(_text: string, otherText: string): string {
+    return otherText;
   }
 
   shape(): string {
@@ -66,38 +66,38 @@ const web = (name: string, tags: Readonly<Record<string, string>> = {}) =>
   member(name, { ip: [10, 0, 0, Number(name.slice(1))], tags: { role: "web", ...tags } });
 
 /** Creates an `LbComponent` with a fake proxy and virtual time. */
-async function balancing() {
-  const folder = tempDir({ "proxy.cfg": "", "other.cfg": "" });
-  const log = keptLog();
+async function createHarness() {
+  const directory = tempDir({ "proxy.cfg": "", "other.cfg": "" });
+  const log = createRecordingLog();
   const host = new VirtualHost();
   const tags: Record<string, string>[] = [];
-  const proxies = new Map<string, NotedProxy>();
+  const proxies = new Map<string, FakeProxy>();
   let members: readonly Member[] = [member("lb")];
   let joined = true;
   let health = { isolated: false, awareness: 0 };
   const suspects = new Set<string>();
-  const config = (changes: object = {}, over: object = {}): LbConfig =>
+  const config = (changes: object = {}, overrides: object = {}): LbConfig =>
     decodeLbConfig(
       {
-        state_dir: join(folder, "state"),
+        state_dir: join(directory, "state"),
         settle_time: "10ms",
         settle_limit: "20ms",
         balancers: [
           {
             name: "edge",
             kind: "command",
-            config: join(folder, "proxy.cfg"),
+            config: join(directory, "proxy.cfg"),
             reload: ["true"],
             governor: { quiet: "1ms", reload_gap: "0s" },
             pools: [{ name: "web", members: "role=web", port: 80, probe: false }],
             ...changes,
           },
         ],
-        ...over,
+        ...overrides,
       },
       "test",
     );
-  const part = new LbComponent({
+  const component = new LbComponent({
     log,
     now: () => host.now(),
     schedule: (delay, run) => host.after(delay, run),
@@ -114,45 +114,45 @@ async function balancing() {
       },
     },
     proxies: ({ name }) => {
-      const proxy = proxies.get(name) ?? new NotedProxy();
+      const proxy = proxies.get(name) ?? new FakeProxy();
       proxies.set(name, proxy);
       return proxy;
     },
   });
-  onTestFinished(() => part.stop());
-  const ask = (name: string, payload = ""): unknown => {
-    const answer = part.handleQuery(name, encoder.encode(payload));
-    return answer === undefined ? undefined : JSON.parse(answer);
+  onTestFinished(() => component.stop());
+  const sendQuery = (name: string, payload = ""): unknown => {
+    const response = component.handleQuery(name, encoder.encode(payload));
+    return response === undefined ? undefined : JSON.parse(response);
   };
   return {
-    part,
-    folder,
+    component,
+    directory,
     host,
     log,
     tags,
     config,
-    ask,
-    set: (...state: Member[]) => {
-      members = [member("lb"), ...state];
-      part.onMembersChanged();
+    sendQuery,
+    setMembers: (...peers: Member[]) => {
+      members = [member("lb"), ...peers];
+      component.onMembersChanged();
     },
     join: () => {
       joined = true;
-      part.onMembersChanged();
+      component.onMembersChanged();
     },
     unjoin: () => {
       joined = false;
     },
     suspect: (name: string) => {
       suspects.add(name);
-      part.onMembersChanged();
+      component.onMembersChanged();
     },
-    feel: (now: typeof health) => {
-      health = now;
+    setHealth: (value: typeof health) => {
+      health = value;
     },
     /** Returns the desired servers as `NODE ADMIN_STATE (CAUSE)`. */
-    wanted: (name = "edge"): string[] =>
-      (proxies.get(name)?.wanted.at(-1)?.pools ?? []).flatMap(({ servers }) =>
+    desiredServers: (name = "edge"): string[] =>
+      (proxies.get(name)?.desiredStates.at(-1)?.pools ?? []).flatMap(({ servers }) =>
         servers.map(({ admission, cause, node }) => `${node} ${admission} (${cause})`),
       ),
   };
@@ -162,177 +162,184 @@ interface Status {
   readonly applied: string | null;
 }
 
-type Bench = Awaited<ReturnType<typeof balancing>>;
+type Harness = Awaited<ReturnType<typeof createHarness>>;
 
-async function wants({ host, wanted }: Bench, ...servers: string[]): Promise<void> {
+async function waitForDesired(
+  { host, desiredServers }: Harness,
+  ...servers: string[]
+): Promise<void> {
   await host.until(
     `the proxy is to serve ${servers.join(", ")}`,
-    () => JSON.stringify(wanted()) === JSON.stringify(servers),
+    () => JSON.stringify(desiredServers()) === JSON.stringify(servers),
   );
 }
 
 describe("LbComponent", () => {
   test("passes members and their tag changes to the load balancer", async () => {
-    const bench = await balancing();
-    await bench.part.open(bench.config());
-    bench.part.start();
-    bench.set(web("w1"), web("w2"), member("db"));
-    await wants(bench, "w1 ready (alive)", "w2 ready (alive)");
-    bench.set(web("w1", { state: "draining" }), web("w2"), member("db"));
-    await wants(bench, "w1 drain (draining)", "w2 ready (alive)");
-    expect(readFileSync(join(bench.folder, "proxy.cfg"), "utf8")).toContain('"w2"');
+    const harness = await createHarness();
+    await harness.component.open(harness.config());
+    harness.component.start();
+    harness.setMembers(web("w1"), web("w2"), member("db"));
+    await waitForDesired(harness, "w1 ready (alive)", "w2 ready (alive)");
+    harness.setMembers(web("w1", { state: "draining" }), web("w2"), member("db"));
+    await waitForDesired(harness, "w1 drain (draining)", "w2 ready (alive)");
+    expect(readFileSync(join(harness.directory, "proxy.cfg"), "utf8")).toContain('"w2"');
   });
 
   test.for(["the address", "the whole section"])(
     "clears the vip tag only when a reload removes %s",
     async (dropped) => {
-      const { config, host, part, set, tags } = await balancing();
+      const { config, host, component, setMembers, tags } = await createHarness();
       // The host already has this address and no other member claims it, so no command is run.
       const shared = { virtual_ip: { address: "127.0.0.1/8", port: 80 } };
       const claims = () => tags.flatMap(({ vip }) => vip ?? []);
-      await part.open(config({}, shared));
-      part.start();
-      set();
+      await component.open(config({}, shared));
+      component.start();
+      setMembers();
       await host.until("the address is claimed", () => claims().length > 0);
-      await part.reload(async () => config({ name: "other" }, shared));
+      await component.reload(async () => config({ name: "other" }, shared));
       expect(claims()).not.toContain("");
-      await part.reload(async () => (dropped === "the address" ? config() : undefined));
+      await component.reload(async () => (dropped === "the address" ? config() : undefined));
       expect(claims().at(-1)).toBe("");
     },
   );
 
   test("drains a suspected member", async () => {
-    const bench = await balancing();
+    const harness = await createHarness();
     const pool = { name: "web", members: "role=web", port: 80, max_suspects: 1, probe: false };
-    await bench.part.open(bench.config({ pools: [pool] }));
-    bench.part.start();
-    bench.set(web("w1"), web("w2"));
-    await wants(bench, "w1 ready (alive)", "w2 ready (alive)");
-    bench.suspect("w1");
-    await wants(bench, "w1 drain (suspected)", "w2 ready (alive)");
+    await harness.component.open(harness.config({ pools: [pool] }));
+    harness.component.start();
+    harness.setMembers(web("w1"), web("w2"));
+    await waitForDesired(harness, "w1 ready (alive)", "w2 ready (alive)");
+    harness.suspect("w1");
+    await waitForDesired(harness, "w1 drain (suspected)", "w2 ready (alive)");
   });
 
   test("writes nothing until the agent has joined", async () => {
-    const bench = await balancing();
-    await bench.part.open(bench.config());
-    bench.unjoin();
-    bench.set(web("w1"));
-    bench.part.start();
-    bench.set(web("w1"));
-    await bench.host.advance(seconds(30));
-    expect(bench.wanted()).toEqual([]);
-    bench.join();
-    await wants(bench, "w1 ready (alive)");
+    const harness = await createHarness();
+    await harness.component.open(harness.config());
+    harness.unjoin();
+    harness.setMembers(web("w1"));
+    harness.component.start();
+    harness.setMembers(web("w1"));
+    await harness.host.advance(seconds(30));
+    expect(harness.desiredServers()).toEqual([]);
+    harness.join();
+    await waitForDesired(harness, "w1 ready (alive)");
   });
 
   test("leaves the config unchanged on a lone member unless a pool includes the member itself", async () => {
-    const bench = await balancing();
-    writeFileSync(join(bench.folder, "proxy.cfg"), "as it was\n");
-    await bench.part.open(bench.config());
-    bench.part.start();
-    bench.set();
-    await bench.host.advance(seconds(30));
-    expect(bench.wanted()).toEqual([]);
-    expect(readFileSync(join(bench.folder, "proxy.cfg"), "utf8")).toBe("as it was\n");
+    const harness = await createHarness();
+    writeFileSync(join(harness.directory, "proxy.cfg"), "as it was\n");
+    await harness.component.open(harness.config());
+    harness.component.start();
+    harness.setMembers();
+    await harness.host.advance(seconds(30));
+    expect(harness.desiredServers()).toEqual([]);
+    expect(readFileSync(join(harness.directory, "proxy.cfg"), "utf8")).toBe("as it was\n");
     const pools = [{ name: "all", members: "!none", port: 80, include_self: true }];
-    await bench.part.reload(async () => bench.config({ pools }));
-    await wants(bench, "lb ready (alive)");
+    await harness.component.reload(async () => harness.config({ pools }));
+    await waitForDesired(harness, "lb ready (alive)");
   });
 
   test("holds failed servers while isolated and releases them when local health recovers", async () => {
-    const bench = await balancing();
-    await bench.part.open(bench.config({ guard: { keep_share: 0.5, min_servers: 1 } }));
-    bench.part.start();
-    bench.set(web("w1"), web("w2"), web("w3"));
-    await wants(bench, "w1 ready (alive)", "w2 ready (alive)", "w3 ready (alive)");
-    bench.feel({ isolated: true, awareness: 8 });
-    await bench.host.advance(seconds(1));
-    bench.set({ ...web("w1"), status: "failed" }, web("w2"), web("w3"));
-    await bench.host.advance(seconds(30));
-    expect(bench.wanted()[0]).toBe("w1 ready (held)");
-    bench.feel({ isolated: false, awareness: 0 });
-    await bench.host.until("it is out", () => bench.wanted()[0] !== "w1 ready (held)");
+    const harness = await createHarness();
+    await harness.component.open(harness.config({ guard: { keep_share: 0.5, min_servers: 1 } }));
+    harness.component.start();
+    harness.setMembers(web("w1"), web("w2"), web("w3"));
+    await waitForDesired(harness, "w1 ready (alive)", "w2 ready (alive)", "w3 ready (alive)");
+    harness.setHealth({ isolated: true, awareness: 8 });
+    await harness.host.advance(seconds(1));
+    harness.setMembers({ ...web("w1"), status: "failed" }, web("w2"), web("w3"));
+    await harness.host.advance(seconds(30));
+    expect(harness.desiredServers()[0]).toBe("w1 ready (held)");
+    harness.setHealth({ isolated: false, awareness: 0 });
+    await harness.host.until("it is out", () => harness.desiredServers()[0] !== "w1 ready (held)");
   });
 
   test("answers load balancing queries only while running and ignores other queries", async () => {
-    const bench = await balancing();
-    expect(bench.ask("lb-drained", "w1")).toBeUndefined();
-    await bench.part.open(bench.config());
-    bench.part.start();
-    bench.set(web("w1"));
-    await wants(bench, "w1 ready (alive)");
-    await bench.host.until(
+    const harness = await createHarness();
+    expect(harness.sendQuery("lb-drained", "w1")).toBeUndefined();
+    await harness.component.open(harness.config());
+    harness.component.start();
+    harness.setMembers(web("w1"));
+    await waitForDesired(harness, "w1 ready (alive)");
+    await harness.host.until(
       "it is served",
-      () => (bench.ask("lb-status") as Status).applied !== null,
+      () => (harness.sendQuery("lb-status") as Status).applied !== null,
     );
-    expect(bench.ask("lb-drained", "w1")).toEqual({
+    expect(harness.sendQuery("lb-drained", "w1")).toEqual({
       balancer: "edge",
       node: "w1",
       state: "serving",
       inUse: 0,
     });
-    expect(bench.ask("load")).toBeUndefined();
-    await bench.part.stop();
-    expect(bench.ask("lb-drained", "w1")).toBeUndefined();
+    expect(harness.sendQuery("load")).toBeUndefined();
+    await harness.component.stop();
+    expect(harness.sendQuery("lb-drained", "w1")).toBeUndefined();
   });
 
   test("advertises its balancers in a tag and exposes the status file path", async () => {
-    const bench = await balancing();
-    expect(bench.part.statusFile).toBeUndefined();
-    const other = { config: join(bench.folder, "other.cfg"), kind: "command", reload: ["true"] };
+    const harness = await createHarness();
+    expect(harness.component.statusFile).toBeUndefined();
+    const base = {
+      config: join(harness.directory, "other.cfg"),
+      kind: "command",
+      reload: ["true"],
+    };
     const pools = [{ members: "role=web", port: 80 }];
-    const [edge] = [{ ...other, name: "edge", pools }];
+    const [edge] = [{ ...base, name: "edge", pools }];
     const dry = {
-      ...other,
+      ...base,
       name: "dry",
-      config: join(bench.folder, "proxy.cfg"),
+      config: join(harness.directory, "proxy.cfg"),
       pools,
       dry_run: true,
     };
-    await bench.part.open(bench.config({}, { balancers: [edge, dry] }));
-    expect(bench.tags).toEqual([]);
-    bench.part.start();
+    await harness.component.open(harness.config({}, { balancers: [edge, dry] }));
+    expect(harness.tags).toEqual([]);
+    harness.component.start();
     // The dry-run balancer is not advertised, so draining members do not wait for it.
-    expect(bench.tags).toEqual([{ balancer: "edge" }]);
-    expect(bench.part.statusFile).toBe(join(bench.folder, "state", "status.json"));
-    await bench.host.until("it is there", () => existsSync(bench.part.statusFile ?? ""));
+    expect(harness.tags).toEqual([{ balancer: "edge" }]);
+    expect(harness.component.statusFile).toBe(join(harness.directory, "state", "status.json"));
+    await harness.host.until("it is there", () => existsSync(harness.component.statusFile ?? ""));
   });
 });
 
 describe("LbComponent reload", () => {
   test("does nothing when the reloaded configuration is unchanged", async () => {
-    const bench = await balancing();
-    await bench.part.open(bench.config());
-    bench.part.start();
-    await bench.part.reload(async () => bench.config());
-    expect(bench.log.lines.filter((line) => line.includes("taken over"))).toEqual([]);
-    expect(bench.tags).toHaveLength(1);
+    const harness = await createHarness();
+    await harness.component.open(harness.config());
+    harness.component.start();
+    await harness.component.reload(async () => harness.config());
+    expect(harness.log.lines.filter((line) => line.includes("taken over"))).toEqual([]);
+    expect(harness.tags).toHaveLength(1);
   });
 
   test("applies a changed configuration on reload", async () => {
-    const bench = await balancing();
-    await bench.part.open(bench.config());
-    bench.part.start();
-    bench.set(web("w1"), member("db", { ip: [10, 0, 0, 50], tags: { role: "db" } }));
-    await wants(bench, "w1 ready (alive)");
+    const harness = await createHarness();
+    await harness.component.open(harness.config());
+    harness.component.start();
+    harness.setMembers(web("w1"), member("db", { ip: [10, 0, 0, 50], tags: { role: "db" } }));
+    await waitForDesired(harness, "w1 ready (alive)");
     const pools = [{ name: "db", members: "role=db", port: 5432 }];
-    await bench.part.reload(async () => bench.config({ name: "inner", pools }));
-    await bench.host.until(
+    await harness.component.reload(async () => harness.config({ name: "inner", pools }));
+    await harness.host.until(
       "the new one works",
-      () => bench.wanted("inner")[0] === "db ready (alive)",
+      () => harness.desiredServers("inner")[0] === "db ready (alive)",
     );
-    expect(bench.tags.at(-1)).toEqual({ balancer: "inner" });
+    expect(harness.tags.at(-1)).toEqual({ balancer: "inner" });
   });
 
   test("enables and disables load balancing through reloads", async () => {
-    const bench = await balancing();
-    bench.part.start();
-    bench.set(web("w1"));
-    await bench.part.reload(async () => bench.config());
-    await wants(bench, "w1 ready (alive)");
-    await bench.part.reload(async () => undefined);
-    expect(bench.tags).toEqual([{ balancer: "" }, { balancer: "edge" }, { balancer: "" }]);
-    expect(bench.ask("lb-status")).toBeUndefined();
+    const harness = await createHarness();
+    harness.component.start();
+    harness.setMembers(web("w1"));
+    await harness.component.reload(async () => harness.config());
+    await waitForDesired(harness, "w1 ready (alive)");
+    await harness.component.reload(async () => undefined);
+    expect(harness.tags).toEqual([{ balancer: "" }, { balancer: "edge" }, { balancer: "" }]);
+    expect(harness.sendQuery("lb-status")).toBeUndefined();
   });
 
   test.for([
@@ -345,91 +352,93 @@ describe("LbComponent reload", () => {
     },
     {
       what: "cannot be opened",
-      read: ({ config, folder }: Bench) =>
-        config({}, { state_dir: join(folder, "proxy.cfg", "state") }),
+      read: ({ config, directory }: Harness) =>
+        config({}, { state_dir: join(directory, "proxy.cfg", "state") }),
       reasons: [expect.stringContaining("proxy.cfg")],
     },
   ])(
     "logs the errors and keeps the old configuration if the new one $what",
     async ({ read, reasons }) => {
-      const bench = await balancing();
-      await bench.part.open(bench.config());
-      bench.part.start();
-      await bench.part.reload(async () => read(bench));
-      const errors = bench.log.lines.filter((line) => line.startsWith("ERR"));
+      const harness = await createHarness();
+      await harness.component.open(harness.config());
+      harness.component.start();
+      await harness.component.reload(async () => read(harness));
+      const errors = harness.log.lines.filter((line) => line.startsWith("ERR"));
       expect(errors.map((line) => JSON.parse(line.slice(line.indexOf("{"))).reason)).toEqual(
         reasons,
       );
-      bench.set(web("w1"));
-      await wants(bench, "w1 ready (alive)");
-      expect(bench.ask("lb-status")).toMatchObject({ balancer: "edge" });
+      harness.setMembers(web("w1"));
+      await waitForDesired(harness, "w1 ready (alive)");
+      expect(harness.sendQuery("lb-status")).toMatchObject({ balancer: "edge" });
     },
   );
 });
 
 test("logs an error when neither configuration can be opened and recovers on the next reload", async () => {
-  const bench = await balancing();
-  await bench.part.open(bench.config());
-  bench.part.start();
-  const state = join(bench.folder, "state");
-  await bench.part.reload(async () => {
+  const harness = await createHarness();
+  await harness.component.open(harness.config());
+  harness.component.start();
+  const state = join(harness.directory, "state");
+  await harness.component.reload(async () => {
     rmSync(state, { recursive: true });
     writeFileSync(state, "");
-    return bench.config({ name: "inner" });
+    return harness.config({ name: "inner" });
   });
-  const errors = bench.log.lines.filter((line) => line.startsWith("ERR"));
+  const errors = harness.log.lines.filter((line) => line.startsWith("ERR"));
   expect(errors).toEqual([
     expect.stringContaining("load balancer cannot go on, the proxies stay as they are"),
     expect.stringMatching(/load balancer configuration refused(?!, the old one stays)/),
   ]);
-  expect(bench.part.names).toEqual([]);
+  expect(harness.component.names).toEqual([]);
   rmSync(state);
-  await bench.part.reload(async () => bench.config());
-  expect(bench.part.names).toEqual(["edge"]);
+  await harness.component.reload(async () => harness.config());
+  expect(harness.component.names).toEqual(["edge"]);
 });
 
 test("waits for a pending reload on stop and releases the state lock", async () => {
-  const bench = await balancing();
-  await bench.part.open(bench.config());
-  bench.part.start();
-  const changed = bench.part.reload(async () => bench.config({ name: "inner" }));
+  const harness = await createHarness();
+  await harness.component.open(harness.config());
+  harness.component.start();
+  const changed = harness.component.reload(async () => harness.config({ name: "inner" }));
   // Wait until the old load balancer has been closed.
-  await bench.host.until("it changes", () => bench.part.names.length === 0);
-  await bench.part.stop();
-  const lock = readdirSync(join(bench.folder, "state")).find((name) => name.startsWith("lock-"));
-  expect(readFileSync(join(bench.folder, "state", lock ?? ""), "utf8")).toBe("{}");
+  await harness.host.until("it changes", () => harness.component.names.length === 0);
+  await harness.component.stop();
+  const lock = readdirSync(join(harness.directory, "state")).find((name) =>
+    name.startsWith("lock-"),
+  );
+  expect(readFileSync(join(harness.directory, "state", lock ?? ""), "utf8")).toBe("{}");
   await changed;
 });
 
 test("leaves the proxy config unchanged after stop", async () => {
-  const bench = await balancing();
-  await bench.part.open(bench.config());
-  bench.part.start();
-  bench.set(web("w1"));
-  await wants(bench, "w1 ready (alive)");
-  await bench.part.stop();
-  const file = readFileSync(join(bench.folder, "proxy.cfg"), "utf8");
-  bench.set();
-  await bench.host.advance(seconds(30));
-  expect(bench.wanted()).toEqual(["w1 ready (alive)"]);
-  expect(readFileSync(join(bench.folder, "proxy.cfg"), "utf8")).toBe(file);
+  const harness = await createHarness();
+  await harness.component.open(harness.config());
+  harness.component.start();
+  harness.setMembers(web("w1"));
+  await waitForDesired(harness, "w1 ready (alive)");
+  await harness.component.stop();
+  const file = readFileSync(join(harness.directory, "proxy.cfg"), "utf8");
+  harness.setMembers();
+  await harness.host.advance(seconds(30));
+  expect(harness.desiredServers()).toEqual(["w1 ready (alive)"]);
+  expect(readFileSync(join(harness.directory, "proxy.cfg"), "utf8")).toBe(file);
 });
 
 describe("loadLbConfig", () => {
   const section = {
     balancers: [{ config: "/etc/nginx/up.conf", kind: "nginx", pools: [{ members: "role=web" }] }],
   };
-  const from = (config: Config, name: string): Config => ({
+  const withSourceFile = (config: Config, name: string): Config => ({
     ...config,
     origins: { ...config.origins, loadBalancer: { kind: "file", name } },
   });
 
   test("loads the same configuration from a section or a file, and none if both are absent", async () => {
     expect(await loadLbConfig(configFromValues({}))).toBeUndefined();
-    const folder = tempDir({ "lb.json": JSON.stringify(section) });
-    const inFile = await loadLbConfig(configFromValues({ lbFile: join(folder, "lb.json") }));
+    const directory = tempDir({ "lb.json": JSON.stringify(section) });
+    const inFile = await loadLbConfig(configFromValues({ lbFile: join(directory, "lb.json") }));
     const inSection = await loadLbConfig(
-      from(configFromValues({ loadBalancer: section }), "/etc/a.json"),
+      withSourceFile(configFromValues({ loadBalancer: section }), "/etc/a.json"),
     );
     expect(inFile?.balancers[0]?.file).toBe("/etc/nginx/up.conf");
     expect(JSON.stringify(inSection)).toBe(JSON.stringify(inFile));
@@ -442,15 +451,15 @@ describe("loadLbConfig", () => {
   });
 
   test("includes the file name in configuration errors", async () => {
-    const wrong = { balancers: [{ config: "/x.cfg", kind: "haproxy", poools: [] }] };
-    const config = from(configFromValues({ loadBalancer: wrong }), "/etc/a.json");
+    const invalid = { balancers: [{ config: "/x.cfg", kind: "haproxy", poools: [] }] };
+    const config = withSourceFile(configFromValues({ loadBalancer: invalid }), "/etc/a.json");
     await expect(loadLbConfig(config)).rejects.toThrow(
       /^\/etc\/a\.json: load_balancer: [\s\S]*poools/,
     );
-    const folder = tempDir({});
-    writeFileSync(join(folder, "lb.json"), "{");
+    const directory = tempDir({});
+    writeFileSync(join(directory, "lb.json"), "{");
     await expect(
-      loadLbConfig(configFromValues({ lbFile: join(folder, "lb.json") })),
-    ).rejects.toThrow(join(folder, "lb.json"));
+      loadLbConfig(configFromValues({ lbFile: join(directory, "lb.json") })),
+    ).rejects.toThrow(join(directory, "lb.json"));
   });
 });

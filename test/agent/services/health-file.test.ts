@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createHealthFile } from "../../../src/agent/services/health-file.js";
 import type { HealthInput } from "../../../src/observe/health.js";
-import { asOrdinaryUser } from "../ordinary-user.js";
+import { asUnprivilegedUser } from "../ordinary-user.js";
 
 const launcher = fileURLToPath(new URL("../../../docker/image/gossipd.sh", import.meta.url));
 
@@ -13,15 +13,15 @@ const launcher = fileURLToPath(new URL("../../../docker/image/gossipd.sh", impor
  * The launcher's result when it falls back to querying the agent. That fails with 127 here, because
  * the image's Node.js is missing.
  */
-const asks = { status: 127, stdout: "" };
+const fallback = { status: 127, stdout: "" };
 
 /** Creates a health file component and a function that runs the image's launcher against it. */
-function agent(given: Partial<HealthInput> = {}) {
-  let standing: HealthInput = { name: "web", state: "", self: undefined, ...given };
+function setUpHealthFile(overrides: Partial<HealthInput> = {}) {
+  let health: HealthInput = { name: "web", state: "", self: undefined, ...overrides };
   const address = `127.0.0.1:${randomInt(2 ** 40)}`;
   const path = `/dev/shm/gossipd-health-${address}`;
   const env: NodeJS.ProcessEnv = { GOSSIPD_HEALTH_FILE: path };
-  const file = createHealthFile(env, { rpc: "127.0.0.1:7373" }, () => standing);
+  const file = createHealthFile(env, { rpc: "127.0.0.1:7373" }, () => health);
   if (file === undefined) throw new Error("no file");
   onTestFinished(() => file.stop());
   file.listen();
@@ -32,11 +32,11 @@ function agent(given: Partial<HealthInput> = {}) {
     });
     return { status, stdout };
   };
-  const become = (state: string): void => {
-    standing = { ...standing, state };
+  const setState = (state: string): void => {
+    health = { ...health, state };
     file.onMembersChanged();
   };
-  return { become, env, file, path, run };
+  return { setState, env, file, path, run };
 }
 
 test.for([
@@ -44,25 +44,25 @@ test.for([
   [{ state: "ready" }, "web is healthy: it answers, state ready"],
   [{ name: " a\\tb $(id) * " }, " a\\tb $(id) *  is healthy: it answers"],
   [{ name: "two\nlines" }, "two\\nlines is healthy: it answers"],
-] as const)("prints the agent's health message from the file for %j", ([standing, text]) => {
-  expect(agent(standing).run("health")).toEqual({ status: 0, stdout: `${text}\n` });
+] as const)("prints the agent's health message from the file for %j", ([health, text]) => {
+  expect(setUpHealthFile(health).run("health")).toEqual({ status: 0, stdout: `${text}\n` });
 });
 
 test("answers health -ready from the file and falls back to the agent for other flags", () => {
-  const { run } = agent({ state: "maint" });
+  const { run } = setUpHealthFile({ state: "maint" });
   expect(run("health").status).toBe(0);
   const stdout = "web is not ready: its state is maint\n";
   expect(run("health", "-ready")).toEqual({ status: 1, stdout });
-  expect(run("health", "-timeout", "1s")).toEqual(asks);
+  expect(run("health", "-timeout", "1s")).toEqual(fallback);
 });
 
 test("writes a state change immediately once the minimum write interval has passed", () => {
   vi.useFakeTimers({ toFake: ["performance"] });
   onTestFinished(() => void vi.useRealTimers());
-  const { become, run } = agent({ state: "starting" });
+  const { setState, run } = setUpHealthFile({ state: "starting" });
   expect(run("health").status).toBe(1);
   vi.advanceTimersByTime(100);
-  become("ready");
+  setState("ready");
   expect(run("health").status).toBe(0);
 });
 
@@ -72,23 +72,23 @@ test.for<[string, (text: string) => string]>([
   ["of another process of this number", (text) => text.replace(/\d+(?=\n)/, "7")],
   ["half of it", (text) => text.slice(0, text.indexOf("\n"))],
 ])("falls back to the agent if the health file is %s", ([, change]) => {
-  const { path, run } = agent();
+  const { path, run } = setUpHealthFile();
   writeFileSync(path, change(readFileSync(path, "utf8")));
-  expect(run("health")).toEqual(asks);
+  expect(run("health")).toEqual(fallback);
 });
 
 test("falls back to the agent if the health file is a symlink", () => {
-  const { path, run } = agent();
+  const { path, run } = setUpHealthFile();
   renameSync(path, `${path}.real`);
   onTestFinished(() => rmSync(`${path}.real`));
   symlinkSync(`${path}.real`, path);
-  expect(run("health")).toEqual(asks);
+  expect(run("health")).toEqual(fallback);
 });
 
 test("stops cleanly and removes its temporary file when another user owns the health file", () => {
-  const { file, path } = agent();
+  const { file, path } = setUpHealthFile();
   const foreign = readFileSync(path);
-  asOrdinaryUser(() => {
+  asUnprivilegedUser(() => {
     file.listen();
     file.stop();
   });
@@ -98,16 +98,16 @@ test("stops cleanly and removes its temporary file when another user owns the he
 });
 
 test("removes the health file on stop and hides its variable from handlers", () => {
-  const { env, file, path, run } = agent();
+  const { env, file, path, run } = setUpHealthFile();
   expect(env).toEqual({});
   file.stop();
   expect(existsSync(path)).toBe(false);
-  expect(run("health")).toEqual(asks);
+  expect(run("health")).toEqual(fallback);
 });
 
 test("writes no health file if the agent does not listen on the default RPC address", () => {
   const path = `/dev/shm/gossipd-health-${randomInt(2 ** 40)}`;
-  const served = { rpc: "127.0.0.1:7374" };
-  createHealthFile({ GOSSIPD_HEALTH_FILE: path }, served, () => expect.fail("asked"))?.listen();
+  const listeners = { rpc: "127.0.0.1:7374" };
+  createHealthFile({ GOSSIPD_HEALTH_FILE: path }, listeners, () => expect.fail("asked"))?.listen();
   expect(existsSync(path)).toBe(false);
 });

@@ -11,15 +11,15 @@ const epoch = Date.UTC(2026, 0, 1);
  * Runs a five-member cluster for 20 seconds and returns the member info as seen by the first
  * member.
  */
-function group(coordinates = true) {
+function createCluster(coordinates = true) {
   const cluster = new SerfCluster();
   const wallClock = (): number => epoch + cluster.now;
   const chronicle = new EventHistory(wallClock);
   const first = cluster.add("a", { observe: (observation) => chronicle.observe(observation) });
-  const others = ["b", "c", "d", "e"].map((name) =>
+  const peers = ["b", "c", "d", "e"].map((name) =>
     cluster.add(name, { tags: new Map([["role", name < "d" ? "web" : "lb"]]) }),
   );
-  for (const other of others) cluster.join(other, first);
+  for (const peer of peers) cluster.join(peer, first);
   cluster.run(20_000);
   const infos = createMemberInfoProvider({
     serf: first.serf,
@@ -28,12 +28,12 @@ function group(coordinates = true) {
     wallClock,
     coordinates,
   });
-  return { cluster, infos, others: others as [ClusterNode, ...ClusterNode[]] };
+  return { cluster, infos, peers: peers as [ClusterNode, ...ClusterNode[]] };
 }
 
 describe("member info", () => {
   test("includes the address, status, tags, versions and round-trip times", () => {
-    const { infos } = group();
+    const { infos } = createCluster();
     const [a, b] = infos.matching({});
     expect(b).toMatchObject({
       name: "b",
@@ -54,13 +54,13 @@ describe("member info", () => {
   });
 
   test("reports a null RTT estimate when coordinates are disabled", () => {
-    const { infos } = group(false);
+    const { infos } = createCluster(false);
     expect(infos.matching({}).map(({ rttMillis }) => rttMillis)).toEqual(Array(5).fill(null));
   });
 
   test("includes the accusers, suspicion start time and lost probes of a suspect", () => {
-    const { cluster, infos, others } = group();
-    cluster.crash(others[0]);
+    const { cluster, infos, peers } = createCluster();
+    cluster.crash(peers[0]);
     for (let waited = 0; infos.counts().suspected === 0 && waited < 20; waited += 1)
       cluster.run(500);
     cluster.run(500);
@@ -80,20 +80,20 @@ describe("member info", () => {
 
   test("serializes a tag named __proto__ to JSON", () => {
     const { serf } = new SerfCluster().add("x", { tags: new Map([["__proto__", "y"]]) });
-    const own = createMemberInfoProvider({
+    const provider = createMemberInfoProvider({
       serf,
       history: new EventHistory(() => 0),
       now: () => 0,
       wallClock: () => 0,
       coordinates: true,
     });
-    const [x] = JSON.parse(JSON.stringify(own.matching({})));
+    const [x] = JSON.parse(JSON.stringify(provider.matching({})));
     expect(Object.entries(x.tags)).toEqual([["__proto__", "y"]]);
   });
 });
 
 describe("member info filter", () => {
-  const { infos } = group();
+  const { infos } = createCluster();
 
   test.for([
     { ask: {}, names: "a b c d e" },
@@ -114,8 +114,8 @@ describe("member info filter", () => {
     { ask: { tags: { role: 2 } }, why: "tag role is no expression" },
     { ask: { name: "(" }, why: "Failed to compile regex for name" },
   ])("rejects an invalid filter with: $why", ({ ask, why }) => {
-    const asked = ask as Parameters<typeof infos.matching>[0];
-    expect(() => infos.matching(asked)).toThrow(OperatorError);
-    expect(() => infos.matching(asked)).toThrow(why);
+    const filter = ask as Parameters<typeof infos.matching>[0];
+    expect(() => infos.matching(filter)).toThrow(OperatorError);
+    expect(() => infos.matching(filter)).toThrow(why);
   });
 });

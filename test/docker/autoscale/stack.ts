@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { timeUntil } from "../../../src/kit/waiting.js";
 import { docker } from "../support/engine.js";
-import { Project } from "../support/project.js";
+import { ComposeProject } from "../support/project.js";
 
 interface PoolEvent {
   readonly kind: string;
@@ -10,7 +10,7 @@ interface PoolEvent {
 
 /** A test client for the docker/autoscale stack. */
 export class AutoscaleStack {
-  readonly project = new Project({
+  readonly project = new ComposeProject({
     stack: "autoscale",
     env: {
       GOSSIPD_ENCRYPT_KEY: randomBytes(32).toString("base64"),
@@ -22,7 +22,7 @@ export class AutoscaleStack {
   #prometheus = "";
 
   /** Looks up the containers' addresses. Call it again after a restart. */
-  async open(): Promise<void> {
+  async resolveAddresses(): Promise<void> {
     const address = async (service: string): Promise<string> =>
       await this.project.address(await this.project.container(service));
     this.#service = { host: await address("balancer"), port: 8088 };
@@ -39,29 +39,29 @@ export class AutoscaleStack {
     return this.#api;
   }
 
-  async page(path: string): Promise<unknown> {
+  async getJson(path: string): Promise<unknown> {
     return await (await fetch(`${this.#api}${path}`)).json();
   }
 
   async events(): Promise<PoolEvent[]> {
-    return (await this.page("/events?limit=500")) as PoolEvent[];
+    return (await this.getJson("/events?limit=500")) as PoolEvent[];
   }
 
   /**
    * Waits until the target is `count`, that many servers are ready and none is in another phase.
    */
-  async untilReady(count: number): Promise<void> {
+  async waitUntilReady(count: number): Promise<void> {
     let last: unknown;
     const isReady = async (): Promise<boolean> => {
-      const stats = (await this.page("/services/web/stats").catch(() => undefined)) as
+      const stats = (await this.getJson("/services/web/stats").catch(() => undefined)) as
         | { target: number; servers?: Record<string, number> }
         | undefined;
       last = stats;
-      const { ready = 0, ...others } = stats?.servers ?? {};
+      const { ready = 0, ...otherCounts } = stats?.servers ?? {};
       return (
         ready === count &&
         stats?.target === count &&
-        Object.values(others).every((one) => one === 0)
+        Object.values(otherCounts).every((value) => value === 0)
       );
     };
     await timeUntil(`${count} servers are ready`, isReady, { interval: 100, last: () => last });
@@ -88,10 +88,10 @@ export class AutoscaleStack {
   }
 
   /** Runs an instant query and returns the values. */
-  async prometheus(expression: string): Promise<string[]> {
+  async queryPrometheus(expression: string): Promise<string[]> {
     const query = encodeURIComponent(expression);
-    const answer = await fetch(`${this.#prometheus}/api/v1/query?query=${query}`);
-    const { data, error } = (await answer.json()) as {
+    const response = await fetch(`${this.#prometheus}/api/v1/query?query=${query}`);
+    const { data, error } = (await response.json()) as {
       data?: { result: { value: [number, string] }[] };
       error?: string;
     };
@@ -100,7 +100,7 @@ export class AutoscaleStack {
   }
 
   /** Returns each service's memory usage in MB, from `docker stats`. */
-  async megabytes(services: readonly string[]): Promise<Record<string, number>> {
+  async memoryUsage(services: readonly string[]): Promise<Record<string, number>> {
     const used: Record<string, number> = {};
     for (const service of services) {
       const id = await this.project.container(service);

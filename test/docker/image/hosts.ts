@@ -24,12 +24,12 @@ export interface HostOptions {
 
 /** Builds an image from Dockerfile lines with an empty build context. */
 export async function buildImage(tag: string, lines: readonly string[]): Promise<void> {
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-image-"));
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-image-"));
   try {
-    writeFileSync(join(folder, "Dockerfile"), `${lines.join("\n")}\n`);
-    await docker("build", "--quiet", "-t", tag, folder);
+    writeFileSync(join(directory, "Dockerfile"), `${lines.join("\n")}\n`);
+    await docker("build", "--quiet", "-t", tag, directory);
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 }
 
@@ -48,31 +48,31 @@ export class Hosts {
 
   /** Creates a bridge network and returns its Docker name. */
   async network(name: string): Promise<string> {
-    const full = `${prefix}-${name}`;
-    await docker("network", "rm", full).catch(() => {});
-    await docker("network", "create", full);
-    this.#networks.push(full);
-    return full;
+    const fullName = `${prefix}-${name}`;
+    await docker("network", "rm", fullName).catch(() => {});
+    await docker("network", "create", fullName);
+    this.#networks.push(fullName);
+    return fullName;
   }
 
   /** Starts a container with `name` as its hostname and network alias. */
   async start(name: string, options: HostOptions = {}): Promise<Host> {
     const { command = [], env = {}, flags = [], image = gossipdImage, networks = [] } = options;
-    const full = `${prefix}-${name}`;
-    const [first, ...others] = networks;
-    await docker("rm", "-f", full).catch(() => {});
+    const fullName = `${prefix}-${name}`;
+    const [first, ...otherNetworks] = networks;
+    await docker("rm", "-f", fullName).catch(() => {});
     await docker(
-      ...["create", "--name", full, "--hostname", name, ...flags],
+      ...["create", "--name", fullName, "--hostname", name, ...flags],
       ...(first === undefined ? [] : ["--network", first, "--network-alias", name]),
       ...Object.entries(env).flatMap(([key, value]) => ["-e", `${key}=${value}`]),
       ...[image, ...command],
     );
-    this.#containers.add(full);
-    for (const network of others) {
-      await docker("network", "connect", "--alias", name, network, full);
+    this.#containers.add(fullName);
+    for (const network of otherNetworks) {
+      await docker("network", "connect", "--alias", name, network, fullName);
     }
-    await docker("start", full);
-    return new Host(full);
+    await docker("start", fullName);
+    return new Host(fullName);
   }
 
   async remove(): Promise<void> {
@@ -97,10 +97,10 @@ export class Host {
   }
 
   /** Like {@link exec}, but reports failure in the result instead of rejecting. */
-  async tries(...command: string[]): Promise<{ isWell: boolean; said: string }> {
+  async tryExec(...command: string[]): Promise<{ ok: boolean; output: string }> {
     return await this.exec(...command).then(
-      (said) => ({ isWell: true, said }),
-      (error: Error) => ({ isWell: false, said: error.message }),
+      (output) => ({ ok: true, output }),
+      (error: Error) => ({ ok: false, output: error.message }),
     );
   }
 
@@ -108,7 +108,7 @@ export class Host {
    * Runs a shell command with NET_ADMIN in the container's network namespace, to change routes or
    * firewall rules.
    */
-  async change(command: string): Promise<string> {
+  async configureNetwork(command: string): Promise<string> {
     const network = ["--network", `container:${this.name}`, "--cap-add", "NET_ADMIN"];
     return await docker("run", "--rm", ...network, toolsImage, "sh", "-c", command);
   }
@@ -129,9 +129,9 @@ export class Host {
 
   /** Returns the agent's member list by name, with values like `alive 10.0.0.1:7946`. */
   async members(): Promise<Record<string, string>> {
-    const { said, isWell } = await this.tries("gossipd", "members", "-format=json");
-    if (!isWell) return {};
-    const { members } = JSON.parse(said) as {
+    const { output, ok } = await this.tryExec("gossipd", "members", "-format=json");
+    if (!ok) return {};
+    const { members } = JSON.parse(output) as {
       members: readonly { name: string; addr: string; status: string }[];
     };
     return Object.fromEntries(members.map(({ addr, name, status }) => [name, `${status} ${addr}`]));

@@ -1,10 +1,10 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { timeUntil } from "../../../src/kit/waiting.js";
-import type { Load } from "../../traffic/support/load-client.js";
-import { reportLine } from "../../traffic/support/load-record.js";
-import { tell } from "../../traffic/support/tell.js";
+import type { LoadGenerator } from "../../traffic/support/load-client.js";
+import { formatLoadReport } from "../../traffic/support/load-record.js";
+import { printMeasurement } from "../../traffic/support/tell.js";
 import { docker } from "../support/engine.js";
-import { note } from "../support/figures.js";
+import { recordFaultResult } from "../support/figures.js";
 import { expectRecovered } from "../support/losses.js";
 import type { Lab } from "./lab.js";
 
@@ -16,45 +16,45 @@ const inFlightLimit = 30;
 
 /** Registers the tests that both variants of the lab must pass. */
 export function testLab(lab: Lab, stack: string): void {
-  let load: Load | undefined;
+  let load: LoadGenerator | undefined;
 
   beforeAll(() => lab.up());
 
   afterEach(async ({ task }) => {
     await load?.stop();
     load = undefined;
-    if (task.result?.state === "fail") tell(await lab.project.logs());
+    if (task.result?.state === "fail") printMeasurement(await lab.project.logs());
   });
 
   afterAll(() => lab.project.down());
 
   test("two web servers respond on the published port and appear on the stats page", async () => {
     const published = await lab.project.compose("port", "ha", "8080");
-    const answered = new Set<string | null>();
+    const servers = new Set<string | null>();
     await timeUntil("both answer", async () => {
-      const answer = await fetch(`http://${published.trim()}/`);
-      answered.add(answer.headers.get("x-served-by"));
-      return answered.size === 2;
+      const response = await fetch(`http://${published.trim()}/`);
+      servers.add(response.headers.get("x-served-by"));
+      return servers.size === 2;
     });
-    expect([...answered].sort()).toEqual(await lab.living());
-    expect(await lab.page()).toEqual(await lab.living());
+    expect([...servers].sort()).toEqual(await lab.runningContainers());
+    expect(await lab.statsPageServers()).toEqual(await lab.runningContainers());
   });
 
   test("scales from two to five servers and back without losing requests", async () => {
-    load = lab.load();
-    await load.more(100);
-    const up = await untilServing(lab, load, 5);
+    load = lab.startLoad();
+    await load.waitForRequests(100);
+    const up = await scaleUpAndWait(lab, load, 5);
     const before = performance.now();
     await lab.scale(2);
     const stopped = performance.now() - before;
-    await lab.untilPageIsTrue();
+    await lab.waitForStatsPage();
     const since = performance.now();
-    await load.more(100);
-    expect(load.servedBy(since)).toEqual(await lab.living());
+    await load.waitForRequests(100);
+    expect(load.servedBy(since)).toEqual(await lab.runningContainers());
     const report = await load.stop();
-    tell(reportLine(report));
+    printMeasurement(formatLoadReport(report));
     expect(report.losses).toEqual({});
-    note({
+    recordFaultResult({
       stack,
       breaks: "scaled from 2 to 5 web servers",
       happens: "all five serve, counted from the command",
@@ -62,7 +62,7 @@ export function testLab(lab: Lab, stack: string): void {
       lost: 0,
       of: report.total,
     });
-    note({
+    recordFaultResult({
       stack,
       breaks: "scaled from 5 to 2",
       happens: "drained, then stopped",
@@ -74,20 +74,20 @@ export function testLab(lab: Lab, stack: string): void {
 
   test("removes a killed web server from the stats page", async () => {
     await lab.scale(3);
-    await lab.untilPageIsTrue();
+    await lab.waitForStatsPage();
     const [victim = ""] = await lab.project.containers("web");
-    load = lab.load();
-    await load.more(100);
-    const began = performance.now();
+    load = lab.startLoad();
+    await load.waitForRequests(100);
+    const startedAt = performance.now();
     await docker("kill", victim);
-    const killed = performance.now();
-    await lab.untilPageIsTrue();
-    const took = performance.now() - began;
+    const killedAt = performance.now();
+    await lab.waitForStatsPage();
+    const took = performance.now() - startedAt;
     const report = await expectRecovered(load);
-    expect(load.lastOn(victim), "the last request that it answered").toBeLessThan(killed);
-    tell(reportLine(report));
+    expect(load.lastRequestAt(victim), "the last request that it answered").toBeLessThan(killedAt);
+    printMeasurement(formatLoadReport(report));
     expect(report.lost.length).toBeLessThan(inFlightLimit);
-    note({
+    recordFaultResult({
       stack,
       breaks: "a web server is killed",
       happens: "others are asked at once; it is off the statistics page",
@@ -101,24 +101,24 @@ export function testLab(lab: Lab, stack: string): void {
     const [, returning = ""] = await lab.project.containers("web");
     const network = await lab.network();
     const old = await lab.project.address(returning);
-    load = lab.load();
-    await load.more(50);
+    load = lab.startLoad();
+    await load.waitForRequests(50);
     await docker("kill", returning);
-    const strangers = await occupy(old, network, returning);
+    const placeholders = await occupyAddress(old, network, returning);
     try {
-      const began = performance.now();
+      const startedAt = performance.now();
       await docker("start", returning);
       await timeUntil(
         "it serves again",
-        () => (load?.firstOn(returning, began) ?? Infinity) < Infinity,
+        () => (load?.firstResponseAt(returning, startedAt) ?? Infinity) < Infinity,
       );
-      const took = (load.firstOn(returning, began) ?? Number.NaN) - began;
+      const took = (load.firstResponseAt(returning, startedAt) ?? Number.NaN) - startedAt;
       expect(await lab.project.address(returning)).not.toBe(old);
-      await lab.untilPageIsTrue();
+      await lab.waitForStatsPage();
       const report = await load.stop();
-      tell(reportLine(report));
+      printMeasurement(formatLoadReport(report));
       expect(report.lost.length).toBeLessThan(inFlightLimit);
-      note({
+      recordFaultResult({
         stack,
         breaks: "a web server is killed and started again, with another address",
         happens: "it serves again, counted from its start",
@@ -127,27 +127,27 @@ export function testLab(lab: Lab, stack: string): void {
         of: report.total,
       });
     } finally {
-      await docker("kill", ...strangers);
+      await docker("kill", ...placeholders);
     }
   });
 
   test("restarts a killed HAProxy with the same servers", async () => {
-    const before = await masterOf(lab);
-    load = lab.load();
-    await load.more(50);
+    const before = await findMasterPid(lab);
+    load = lab.startLoad();
+    await load.waitForRequests(50);
     await lab.project.exec("ha", `kill -9 ${before}`);
     await timeUntil("there is another", async () => {
-      const now = await masterOf(lab);
+      const now = await findMasterPid(lab);
       return now !== "" && now !== before;
     });
     const since = performance.now();
-    const { length } = await lab.living();
+    const { length } = await lab.runningContainers();
     await timeUntil("it serves", () => load?.servedBy(since).length === length);
-    await lab.untilPageIsTrue();
+    await lab.waitForStatsPage();
     const report = await expectRecovered(load);
-    tell(reportLine(report));
-    const took = (report.lost.at(-1)?.sent ?? 0) - (report.lost[0]?.sent ?? 0);
-    note({
+    printMeasurement(formatLoadReport(report));
+    const took = (report.lost.at(-1)?.sentAt ?? 0) - (report.lost[0]?.sentAt ?? 0);
+    recordFaultResult({
       stack,
       breaks: "HAProxy is killed",
       happens:
@@ -159,21 +159,21 @@ export function testLab(lab: Lab, stack: string): void {
   });
 
   test("restarts a killed application and routes to it again", async () => {
-    const [victim = ""] = await lab.living();
-    load = lab.load();
-    await load.more(50);
-    const began = performance.now();
+    const [victim = ""] = await lab.runningContainers();
+    load = lab.startLoad();
+    await load.waitForRequests(50);
+    const startedAt = performance.now();
     const killedPids = await docker("exec", victim, "sh", "-c", killApplication);
     expect(killedPids).toMatch(/^\d+/);
     // The old process is gone, so only a new one can answer a request that is sent from now on.
     const since = performance.now();
-    await timeUntil("it serves again", () => load?.firstOn(victim, since) !== undefined);
-    const took = performance.now() - began;
-    await lab.untilPageIsTrue();
+    await timeUntil("it serves again", () => load?.firstResponseAt(victim, since) !== undefined);
+    const took = performance.now() - startedAt;
+    await lab.waitForStatsPage();
     const report = await load.stop();
-    tell(reportLine(report));
+    printMeasurement(formatLoadReport(report));
     expect(report.lost.length).toBeLessThan(inFlightLimit);
-    note({
+    recordFaultResult({
       stack,
       breaks: "the application in a container is killed",
       happens: "others are asked at once; it is started again and serves",
@@ -185,8 +185,12 @@ export function testLab(lab: Lab, stack: string): void {
 }
 
 /** Starts idle containers until one of them is assigned `address`. */
-async function occupy(address: string, network: string, like: string): Promise<string[]> {
-  const image = await docker("inspect", "-f", "{{.Image}}", like);
+async function occupyAddress(
+  address: string,
+  network: string,
+  sourceContainer: string,
+): Promise<string[]> {
+  const image = await docker("inspect", "-f", "{{.Image}}", sourceContainer);
   const idle = ["run", "-d", "--rm", "--network", network, "--entrypoint", "sleep", image, "300"];
   const format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
   const started: string[] = [];
@@ -202,9 +206,9 @@ async function occupy(address: string, network: string, like: string): Promise<s
  * Returns the PID of the HAProxy master in its container, or an empty string if it does not
  * respond.
  */
-async function masterOf(lab: Lab): Promise<string> {
-  const ask = "echo 'show proc' | socat - /run/haproxy/master.sock 2>/dev/null || :";
-  const processes = await lab.project.exec("ha", ask);
+async function findMasterPid(lab: Lab): Promise<string> {
+  const command = "echo 'show proc' | socat - /run/haproxy/master.sock 2>/dev/null || :";
+  const processes = await lab.project.exec("ha", command);
   return /^(\d+)\s+master\s/m.exec(processes)?.[1] ?? "";
 }
 
@@ -217,13 +221,13 @@ const killApplication = `
   done`;
 
 /** Scales up and waits until every web server has served a new request. Returns the elapsed ms. */
-async function untilServing(lab: Lab, load: Load, count: number): Promise<number> {
-  const began = performance.now();
+async function scaleUpAndWait(lab: Lab, load: LoadGenerator, count: number): Promise<number> {
+  const startedAt = performance.now();
   await lab.scale(count);
-  await timeUntil(`${count} servers answer`, () => load.servedBy(began).length === count, {
-    last: () => load.servedBy(began),
+  await timeUntil(`${count} servers answer`, () => load.servedBy(startedAt).length === count, {
+    last: () => load.servedBy(startedAt),
   });
-  const took = performance.now() - began;
-  await lab.untilPageIsTrue();
+  const took = performance.now() - startedAt;
+  await lab.waitForStatsPage();
   return took;
 }

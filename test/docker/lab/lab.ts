@@ -1,7 +1,7 @@
 import { timeUntil } from "../../../src/kit/waiting.js";
-import { Load } from "../../traffic/support/load-client.js";
+import { LoadGenerator } from "../../traffic/support/load-client.js";
 import { docker } from "../support/engine.js";
-import { Project } from "../support/project.js";
+import { ComposeProject } from "../support/project.js";
 
 export interface LabOptions {
   /** Name of the Compose file. */
@@ -13,18 +13,18 @@ export interface LabOptions {
  * and `docker ps`.
  */
 export class Lab {
-  readonly project: Project;
+  readonly project: ComposeProject;
   #address = "";
 
   constructor({ file }: LabOptions) {
-    this.project = new Project({ stack: "lab", file });
+    this.project = new ComposeProject({ stack: "lab", file });
   }
 
   /** Starts the stack as the README describes and waits until all web servers are in service. */
   async up(): Promise<void> {
     await this.project.up();
     this.#address = await this.project.address(await this.project.container("ha"));
-    await this.untilPageIsTrue();
+    await this.waitForStatsPage();
   }
 
   /** The proxy's client-facing address. */
@@ -33,8 +33,8 @@ export class Lab {
   }
 
   /** Starts mixed load. The slow clients always have a request in flight. */
-  load(): Load {
-    return Load.start({
+  startLoad(): LoadGenerator {
+    return LoadGenerator.start({
       target: this.target,
       clients: { fresh: 4, kept: 6, post: 4, freshPost: 2, slow: 2, slowPost: 1 },
       rate: 120,
@@ -53,7 +53,7 @@ export class Lab {
   }
 
   /** Returns the sorted IDs of the running web containers. */
-  async living(): Promise<string[]> {
+  async runningContainers(): Promise<string[]> {
     const lines = await docker(
       ...["ps", "--format", "{{.ID}}"],
       ...["--filter", `label=com.docker.compose.project=${this.project.name}`],
@@ -69,7 +69,7 @@ export class Lab {
    * Returns the sorted servers on the stats page. A server that is up appears as its 12-character
    * container ID, and any other as its name and state.
    */
-  async page(): Promise<string[]> {
+  async statsPageServers(): Promise<string[]> {
     const text = await fetch(`http://${this.#address}:1936/`).then(
       (response) => response.text(),
       () => '<tr class="no page"><a name="web/HAProxy">',
@@ -87,12 +87,15 @@ export class Lab {
   }
 
   /** Waits until the stats page lists exactly the running containers. */
-  async untilPageIsTrue(): Promise<number> {
+  async waitForStatsPage(): Promise<number> {
     let seen: unknown;
     return await timeUntil(
       "the page shows exactly the living",
       async () => {
-        const [page, living] = await Promise.all([this.page(), this.living()]);
+        const [page, living] = await Promise.all([
+          this.statsPageServers(),
+          this.runningContainers(),
+        ]);
         seen = { page, living };
         return page.join() === living.join();
       },

@@ -1,5 +1,5 @@
 import { docker } from "../support/engine.js";
-import type { Project } from "../support/project.js";
+import type { ComposeProject } from "../support/project.js";
 
 /** The Compose services that run PostgreSQL. */
 export const databaseNodes = ["db1", "db2"] as const;
@@ -19,9 +19,9 @@ interface RoleTags {
 
 /** A test client for the stack's database cluster. */
 export class Database {
-  readonly #project: Project;
+  readonly #project: ComposeProject;
 
-  constructor(project: Project) {
+  constructor(project: ComposeProject) {
     this.#project = project;
   }
 
@@ -48,7 +48,7 @@ export class Database {
    * Connects from `node` to a balancer port. Returns the name of the server that responds and the
    * role that it reports.
    */
-  async behind(port: number, node: string): Promise<string> {
+  async identifyBackend(port: number, node: string): Promise<string> {
     const sql = "SELECT pg_is_in_recovery(), inet_server_addr()";
     const url = `postgres://images:demo-images@balancer:${port}/images?connect_timeout=5`;
     const line = await this.#project.exec(node, `psql -XAtq -F ' ' '${url}' -c '${sql}'`);
@@ -68,8 +68,8 @@ export class Database {
   }
 
   async switchOver(from: string, to: string): Promise<void> {
-    const order = `patronictl switchover --leader ${from} --candidate ${to} --force`;
-    await this.#project.exec(from, order);
+    const command = `patronictl switchover --leader ${from} --candidate ${to} --force`;
+    await this.#project.exec(from, command);
   }
 
   async address(node: string): Promise<string> {
@@ -77,7 +77,7 @@ export class Database {
   }
 
   /** Runs a Docker lifecycle command on a service's container. */
-  async order(order: "kill" | "start" | "stop" | "pause" | "unpause", service: string) {
-    await docker(order, await this.#project.container(service));
+  async control(control: "kill" | "start" | "stop" | "pause" | "unpause", service: string) {
+    await docker(control, await this.#project.container(service));
   }
 }

@@ -27,39 +27,39 @@ export interface UploadReport {
 }
 
 /** In ms. */
-const patience = 20_000;
+const uploadTimeout = 20_000;
 
 /** Scheduled uploads are skipped while this many are in flight. */
-const maxUnderWay = 400;
+const maxInFlight = 400;
 
 const pngSignature = Buffer.from("89504e470d0a1a0a", "hex");
 
 /** An open-loop upload generator. Each upload uses its own connection and is never retried. */
-export class Uploads {
+export class UploadGenerator {
   readonly #target: UploadTarget;
-  readonly #gap: number;
-  readonly #end = new AbortController();
+  readonly #interval: number;
+  readonly #abort = new AbortController();
   readonly #acknowledged: Acknowledgement[] = [];
   readonly #lost: string[] = [];
-  readonly #underWay = new Set<Promise<void>>();
+  readonly #inFlight = new Set<Promise<void>>();
   readonly #running: Promise<void>;
 
   private constructor(target: UploadTarget, rate: number) {
     this.#target = target;
-    this.#gap = 1_000 / rate;
+    this.#interval = 1_000 / rate;
     this.#running = this.#run();
   }
 
   /** `rate` is in uploads per second. */
-  static start(target: UploadTarget, rate: number): Uploads {
-    return new Uploads(target, rate);
+  static start(target: UploadTarget, rate: number): UploadGenerator {
+    return new UploadGenerator(target, rate);
   }
 
   /**
    * Returns the time of the first acknowledgement for an upload sent at or after `since`,
    * optionally only those stored by `node`. Returns undefined if there is none yet.
    */
-  firstSince(since: number, node?: string): number | undefined {
+  firstAckAt(since: number, node?: string): number | undefined {
     const times = this.#acknowledged
       .filter(({ sent, storedBy }) => sent >= since && (node ?? storedBy) === storedBy)
       .map(({ at }) => at);
@@ -73,22 +73,26 @@ export class Uploads {
 
   /** Stops sending, waits for the uploads in flight and returns the report. */
   async stop(): Promise<UploadReport> {
-    this.#end.abort();
+    this.#abort.abort();
     await this.#running;
-    await Promise.all(this.#underWay);
+    await Promise.all(this.#inFlight);
     const slowest = Math.max(0, ...this.#acknowledged.map(({ sent, at }) => at - sent));
     const sent = this.#acknowledged.length + this.#lost.length;
     return { sent, lost: this.#lost, slowest };
   }
 
   async #run(): Promise<void> {
-    for (let beat = performance.now(); !this.#end.signal.aborted; beat += this.#gap) {
-      const pause = Math.max(0, beat - performance.now());
-      await sleep(pause, undefined, { signal: this.#end.signal }).catch(() => {});
-      if (this.#end.signal.aborted) return;
-      if (this.#underWay.size >= maxUnderWay) continue;
-      const upload = this.#upload().finally(() => this.#underWay.delete(upload));
-      this.#underWay.add(upload);
+    for (
+      let nextSendAt = performance.now();
+      !this.#abort.signal.aborted;
+      nextSendAt += this.#interval
+    ) {
+      const pause = Math.max(0, nextSendAt - performance.now());
+      await sleep(pause, undefined, { signal: this.#abort.signal }).catch(() => {});
+      if (this.#abort.signal.aborted) return;
+      if (this.#inFlight.size >= maxInFlight) continue;
+      const upload = this.#upload().finally(() => this.#inFlight.delete(upload));
+      this.#inFlight.add(upload);
     }
   }
 
@@ -99,9 +103,10 @@ export class Uploads {
     try {
       const { status, text } = await post(this.#target, body);
       if (status !== 201) throw new Error(`status ${status}: ${text.trim()}`);
-      const answer = JSON.parse(text) as Omit<Acknowledgement, "sent" | "at">;
-      if (answer.sha256 !== sha256) throw new Error(`another hash than what was sent: ${text}`);
-      const { id, storedBy } = answer;
+      const acknowledgement = JSON.parse(text) as Omit<Acknowledgement, "sent" | "at">;
+      if (acknowledgement.sha256 !== sha256)
+        throw new Error(`another hash than what was sent: ${text}`);
+      const { id, storedBy } = acknowledgement;
       this.#acknowledged.push({ id, sha256, storedBy, sent, at: performance.now() });
     } catch (error) {
       this.#lost.push(error instanceof Error ? error.message : String(error));
@@ -116,7 +121,7 @@ function post(
 ): Promise<{ readonly status: number; readonly text: string }> {
   return new Promise((resolve, reject) => {
     const headers = { "content-type": "image/png", "content-length": body.length };
-    const signal = AbortSignal.timeout(patience);
+    const signal = AbortSignal.timeout(uploadTimeout);
     const options = { host, port, path: "/images", method: "POST", headers, agent: false, signal };
     const upload = request(options, (response) => {
       response.setEncoding("utf8");

@@ -1,7 +1,7 @@
 import { timeUntil } from "../../../src/kit/waiting.js";
 import { docker, run } from "../support/engine.js";
 
-export interface BoxOptions {
+export interface ContainerOptions {
   /** The hostname, and therefore the member name. The container name adds a prefix. */
   readonly name: string;
   readonly image: string;
@@ -13,7 +13,7 @@ export interface BoxOptions {
 }
 
 /** A container started by a test. */
-export class Box {
+export class TestContainer {
   readonly name: string;
   readonly #id: string;
 
@@ -23,19 +23,19 @@ export class Box {
   }
 
   /** Starts a container, first removing any leftover with the same name. */
-  static async start(options: BoxOptions): Promise<Box> {
+  static async start(options: ContainerOptions): Promise<TestContainer> {
     const { args = [], entrypoint, flags = [], image, name, network } = options;
-    const full = `gossipd-test-run-${name}`;
-    await docker("rm", "-f", full).catch(() => {});
+    const containerName = `gossipd-test-run-${name}`;
+    await docker("rm", "-f", containerName).catch(() => {});
     const id = await docker(
-      ...["run", "-d", "--name", full, "--hostname", name],
+      ...["run", "-d", "--name", containerName, "--hostname", name],
       ...(network === undefined ? [] : ["--network", network]),
       ...(entrypoint === undefined ? [] : ["--entrypoint", entrypoint]),
       ...flags,
       image,
       ...args,
     );
-    return new Box(name, id);
+    return new TestContainer(name, id);
   }
 
   async address(): Promise<string> {
@@ -49,7 +49,7 @@ export class Box {
   }
 
   /** Returns the number of zombie processes. */
-  async zombies(): Promise<number> {
+  async countZombies(): Promise<number> {
     const states = await this.exec("cat /proc/[0-9]*/stat 2>/dev/null | sed 's/.*) //' | cut -c1");
     return states.split("\n").filter((state) => state === "Z").length;
   }
@@ -66,7 +66,7 @@ export class Box {
   }
 
   /** Waits until the container's agent sees `member` with the given `state` tag. */
-  async untilState(member: string, state: string): Promise<void> {
+  async waitForState(member: string, state: string): Promise<void> {
     await timeUntil(
       `${member} is ${state}`,
       async () =>
@@ -82,13 +82,13 @@ export class Box {
    * enough that Docker only kills a container that hangs, which then has status 137.
    */
   async stop(): Promise<{ took: number; status: number }> {
-    const began = performance.now();
+    const startedAt = performance.now();
     await docker("stop", "-t", "120", this.#id);
-    const took = performance.now() - began;
+    const took = performance.now() - startedAt;
     return { took, status: Number(await docker("inspect", "-f", "{{.State.ExitCode}}", this.#id)) };
   }
 
-  async untilLogged(text: string): Promise<void> {
+  async waitForLog(text: string): Promise<void> {
     await timeUntil(`it logs ${text}`, async () => (await this.logs()).includes(text), {
       interval: 200,
     });

@@ -40,8 +40,8 @@ export async function run(
       stdout: string;
       stderr: string;
     };
-    const said = `${stdout}${stderr}`.trim().split("\n").slice(-25).join("\n");
-    throw new Error(`${program} ${args.join(" ")}: exit status ${String(code)}\n${said}`, {
+    const outputTail = `${stdout}${stderr}`.trim().split("\n").slice(-25).join("\n");
+    throw new Error(`${program} ${args.join(" ")}: exit status ${String(code)}\n${outputTail}`, {
       cause: error,
     });
   }

@@ -1,7 +1,7 @@
 import { appendFileSync, existsSync, readFileSync } from "node:fs";
 
 /** A row of the fault injection table in docker/README.md. */
-export interface Figure {
+export interface FaultResult {
   readonly stack: string;
   /** The injected fault, such as "a web container is stopped". */
   readonly breaks: string;
@@ -18,19 +18,19 @@ export interface Figure {
 const file = process.env.DOCKER_FIGURES;
 
 /** Records a row for the table that `npm run test:docker` prints at the end. */
-export function note(figure: Figure): void {
-  if (file !== undefined) appendFileSync(file, `${JSON.stringify(figure)}\n`);
+export function recordFaultResult(result: FaultResult): void {
+  if (file !== undefined) appendFileSync(file, `${JSON.stringify(result)}\n`);
 }
 
 /** Renders the rows recorded in `path` as a Markdown table. */
-export function figureTable(path: string): string {
+export function renderResultTable(path: string): string {
   if (!existsSync(path)) return "no figures";
-  const figures = readFileSync(path, "utf8")
+  const results = readFileSync(path, "utf8")
     .split("\n")
     .filter((line) => line !== "")
-    .map((line) => JSON.parse(line) as Figure);
-  const rows = figures.map(({ stack, breaks, happens, took, lost, of }) =>
-    [stack, breaks, happens, timeText(took), lossText(lost, of)].join(" | "),
+    .map((line) => JSON.parse(line) as FaultResult);
+  const rows = results.map(({ stack, breaks, happens, took, lost, of }) =>
+    [stack, breaks, happens, formatTime(took), formatLoss(lost, of)].join(" | "),
   );
   return [
     "| stack | what breaks | what happens | how fast | requests lost |",
@@ -39,12 +39,12 @@ export function figureTable(path: string): string {
   ].join("\n");
 }
 
-function timeText(millis: number | undefined): string {
+function formatTime(millis: number | undefined): string {
   if (millis === undefined) return "–";
   return millis < 1_000 ? `${Math.round(millis)} ms` : `${(millis / 1_000).toFixed(1)} s`;
 }
 
-function lossText(lost: number | undefined, of: number | undefined): string {
+function formatLoss(lost: number | undefined, of: number | undefined): string {
   if (lost === undefined) return "–";
   return of === undefined ? String(lost) : `${lost} of ${of}`;
 }

@@ -1,5 +1,5 @@
 import { expect } from "vitest";
-import type { Load } from "../../traffic/support/load-client.js";
+import type { LoadGenerator } from "../../traffic/support/load-client.js";
 import type { LoadReport } from "../../traffic/support/load-record.js";
 
 /**
@@ -7,11 +7,11 @@ import type { LoadReport } from "../../traffic/support/load-record.js";
  * it, and asserts that none of them was lost. Earlier losses are not checked, because they depend
  * on the machine's speed.
  */
-export async function expectRecovered(load: Load): Promise<LoadReport> {
+export async function expectRecovered(load: LoadGenerator): Promise<LoadReport> {
   const recoveredAt = performance.now();
-  await load.more(100);
+  await load.waitForRequests(100);
   const report = await load.stop();
-  const lostLater = report.lost.filter(({ sent }) => sent >= recoveredAt);
+  const lostLater = report.lost.filter(({ sentAt }) => sentAt >= recoveredAt);
   expect(lostLater, "requests lost after the recovery").toEqual([]);
   return report;
 }

@@ -7,19 +7,19 @@ import { findProgram } from "../../support/programs.js";
 import { docker } from "./engine.js";
 
 /** A Docker engine that the tests start when none is running. */
-export class OwnEngine {
+export class TemporaryEngine {
   readonly #process: ChildProcess;
-  readonly #folder: string;
+  readonly #directory: string;
 
-  private constructor(process: ChildProcess, folder: string) {
+  private constructor(process: ChildProcess, directory: string) {
     this.#process = process;
-    this.#folder = folder;
+    this.#directory = directory;
   }
 
   /**
    * Starts dockerd and points DOCKER_HOST at it. Throws with the reason if it cannot be started.
    */
-  static async start(): Promise<OwnEngine> {
+  static async start(): Promise<TemporaryEngine> {
     const program = findProgram("dockerd");
     if (program === undefined) {
       throw new Error("no Docker engine answers, and there is no dockerd: install docker.io");
@@ -27,19 +27,26 @@ export class OwnEngine {
     if (process.getuid?.() !== 0) {
       throw new Error("no Docker engine answers, and only root can start one");
     }
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-docker-"));
-    const socket = `unix://${folder}/docker.sock`;
-    const log = join(folder, "log");
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-docker-"));
+    const socket = `unix://${directory}/docker.sock`;
+    const log = join(directory, "log");
     const output = openSync(log, "w");
     const child = spawn(
       program,
       [
-        ...["-H", socket, "--data-root", join(folder, "data"), "--exec-root", join(folder, "exec")],
-        ...["--pidfile", join(folder, "pid"), "--log-level", "warn"],
+        ...[
+          "-H",
+          socket,
+          "--data-root",
+          join(directory, "data"),
+          "--exec-root",
+          join(directory, "exec"),
+        ],
+        ...["--pidfile", join(directory, "pid"), "--log-level", "warn"],
       ],
       { stdio: ["ignore", output, output], detached: true },
     );
-    const engine = new OwnEngine(child, folder);
+    const engine = new TemporaryEngine(child, directory);
     process.env.DOCKER_HOST = socket;
     try {
       await timeUntil("the Docker engine answers", async () => {
@@ -50,11 +57,11 @@ export class OwnEngine {
         );
       });
     } catch (error) {
-      const said = existsSync(log)
+      const logTail = existsSync(log)
         ? readFileSync(log, "utf8").split("\n").slice(-15).join("\n")
         : "";
       await engine.stop();
-      throw new Error(`dockerd cannot be started here:\n${said}`, { cause: error });
+      throw new Error(`dockerd cannot be started here:\n${logTail}`, { cause: error });
     }
     return engine;
   }
@@ -66,6 +73,6 @@ export class OwnEngine {
       this.#process.kill("SIGTERM");
       await ended;
     }
-    rmSync(this.#folder, { recursive: true, force: true });
+    rmSync(this.#directory, { recursive: true, force: true });
   }
 }

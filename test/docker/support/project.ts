@@ -2,7 +2,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { docker, findCompose, gossipdImage, run } from "./engine.js";
 
-const stacks = fileURLToPath(new URL("../../../docker/", import.meta.url));
+const stacksDirectory = fileURLToPath(new URL("../../../docker/", import.meta.url));
 
 export interface ProjectOptions {
   /** Name of the directory under docker/. */
@@ -13,16 +13,16 @@ export interface ProjectOptions {
 }
 
 /** One of the Compose stacks in docker/, run under a test-specific project name. */
-export class Project {
+export class ComposeProject {
   readonly name: string;
-  readonly folder: string;
+  readonly directory: string;
   readonly #file: string;
   readonly #env: Readonly<Record<string, string>>;
 
   constructor({ stack, file = "docker-compose.yml", env = {} }: ProjectOptions) {
     const variant = file.replace(/^docker-compose|\.ya?ml$/g, "").replace(/\W/g, "");
     this.name = `gossipd-test-${stack}${variant}`;
-    this.folder = join(stacks, stack);
+    this.directory = join(stacksDirectory, stack);
     this.#file = file;
     this.#env = { ...env, GOSSIPD_IMAGE: gossipdImage };
   }
@@ -30,8 +30,8 @@ export class Project {
   /** Runs `docker compose` for this project and resolves with its stdout. */
   async compose(...args: string[]): Promise<string> {
     const [program, ...first] = await findCompose();
-    const all = [...first, "-p", this.name, "-f", this.#file, ...args];
-    return await run(program, all, { cwd: this.folder, env: this.#env });
+    const composeArgs = [...first, "-p", this.name, "-f", this.#file, ...args];
+    return await run(program, composeArgs, { cwd: this.directory, env: this.#env });
   }
 
   /** Removes leftovers of an earlier run, then builds and starts the stack. */
@@ -62,15 +62,15 @@ export class Project {
     const numbered = lines.split("\n").filter((line) => line !== "");
     return numbered
       .map((line) => line.split(" ") as [string, string])
-      .sort(([one], [other]) => Number(one) - Number(other))
+      .sort(([a], [b]) => Number(a) - Number(b))
       .map(([, id]) => id);
   }
 
   /** Returns the ID of a service's container. Throws unless there is exactly one. */
   async container(service: string): Promise<string> {
-    const [id, ...others] = await this.containers(service);
-    if (id === undefined || others.length > 0) {
-      throw new Error(`${service} of ${this.name}: ${others.length + (id ? 1 : 0)} containers`);
+    const [id, ...rest] = await this.containers(service);
+    if (id === undefined || rest.length > 0) {
+      throw new Error(`${service} of ${this.name}: ${rest.length + (id ? 1 : 0)} containers`);
     }
     return id;
   }

@@ -3,11 +3,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { baseImages, docker, findCompose, gossipdImage, run } from "./engine.js";
-import { figureTable } from "./figures.js";
-import { OwnEngine } from "./own-engine.js";
+import { renderResultTable } from "./figures.js";
+import { TemporaryEngine } from "./own-engine.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
-const standIn = fileURLToPath(new URL("../stand-in.sh", import.meta.url));
+const standInScript = fileURLToPath(new URL("../stand-in.sh", import.meta.url));
 
 /**
  * Global setup. Ensures that a Docker engine and the base images exist, and builds the gossipd
@@ -15,20 +15,20 @@ const standIn = fileURLToPath(new URL("../stand-in.sh", import.meta.url));
  * results table.
  */
 export async function setup(): Promise<() => Promise<void>> {
-  const folder = mkdtempSync(join(tmpdir(), "gossipd-figures-"));
-  const figures = join(folder, "figures");
-  process.env.DOCKER_FIGURES = figures;
-  const engine = (await isAnswered()) ? undefined : await OwnEngine.start();
+  const directory = mkdtempSync(join(tmpdir(), "gossipd-figures-"));
+  const resultsFile = join(directory, "figures");
+  process.env.DOCKER_FIGURES = resultsFile;
+  const engine = (await isEngineRunning()) ? undefined : await TemporaryEngine.start();
   const teardown = async (): Promise<void> => {
-    tell(`\n${figureTable(figures)}\n`);
-    rmSync(folder, { recursive: true });
+    print(`\n${renderResultTable(resultsFile)}\n`);
+    rmSync(directory, { recursive: true });
     await engine?.stop();
   };
   try {
     const [program, ...first] = await findCompose();
     await run(program, [...first, "version"]);
-    for (const image of baseImages) await provide(image);
-    await step(`build ${gossipdImage}`, () =>
+    for (const image of baseImages) await ensureImage(image);
+    await timeStep(`build ${gossipdImage}`, () =>
       run("docker", ["build", "--quiet", "-t", gossipdImage, "-f", "docker/Dockerfile", "."], {
         cwd: root,
         timeout: 600_000,
@@ -41,7 +41,7 @@ export async function setup(): Promise<() => Promise<void>> {
   return teardown;
 }
 
-async function isAnswered(): Promise<boolean> {
+async function isEngineRunning(): Promise<boolean> {
   try {
     await docker("version");
     return true;
@@ -51,10 +51,10 @@ async function isAnswered(): Promise<boolean> {
 }
 
 /** Pulls an image, or builds a local substitute if no registry is reachable. */
-async function provide(image: string): Promise<void> {
+async function ensureImage(image: string): Promise<void> {
   if (await succeeds(docker("image", "inspect", image))) return;
-  if (await succeeds(step(`pull ${image}`, () => docker("pull", "--quiet", image)))) return;
-  await step(`make a stand-in for ${image}`, () => run(standIn, [image]));
+  if (await succeeds(timeStep(`pull ${image}`, () => docker("pull", "--quiet", image)))) return;
+  await timeStep(`make a stand-in for ${image}`, () => run(standInScript, [image]));
 }
 
 async function succeeds(work: Promise<unknown>): Promise<boolean> {
@@ -64,15 +64,15 @@ async function succeeds(work: Promise<unknown>): Promise<boolean> {
   );
 }
 
-async function step(what: string, work: () => Promise<unknown>): Promise<void> {
-  const began = performance.now();
+async function timeStep(label: string, work: () => Promise<unknown>): Promise<void> {
+  const startedAt = performance.now();
   try {
     await work();
   } finally {
-    tell(`${what}: ${Math.round((performance.now() - began) / 1_000)} s\n`);
+    print(`${label}: ${Math.round((performance.now() - startedAt) / 1_000)} s\n`);
   }
 }
 
-function tell(text: string): void {
+function print(text: string): void {
   process.stdout.write(text);
 }

@@ -3,28 +3,30 @@ import { OperatorError } from "../../../src/base/errors.js";
 import { parseHandlerSpec } from "../../../src/handlers/dispatch/handler-spec.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
-import { hubWith } from "../handler-scripts.js";
+import { createTestHub } from "../handler-scripts.js";
 
 test("delivers each matching event to a subscriber once until it unsubscribes", () => {
-  const { hub } = hubWith([]);
+  const { hub } = createTestHub([]);
   const seen: SerfEvent[] = [];
-  const end = hub.subscribe("member-join,member-join,user:deploy", (event) => seen.push(event));
+  const unsubscribe = hub.subscribe("member-join,member-join,user:deploy", (event) =>
+    seen.push(event),
+  );
   const join = memberEvent("member-join", member("a"));
   const deploy = userEvent("deploy");
   for (const event of [join, userEvent("other"), query("deploy"), deploy]) hub.dispatch(event);
   expect(seen).toEqual([join, deploy]);
-  end();
-  end();
+  unsubscribe();
+  unsubscribe();
   hub.dispatch(join);
   expect(seen).toHaveLength(2);
 });
 
 test("allows a subscriber to unsubscribe during delivery", () => {
-  const { hub } = hubWith([]);
+  const { hub } = createTestHub([]);
   const seen: string[] = [];
-  const end = hub.subscribe("", () => {
+  const unsubscribe = hub.subscribe("", () => {
     seen.push("first");
-    end();
+    unsubscribe();
   });
   hub.subscribe("*", () => seen.push("second"));
   hub.dispatch(userEvent("x"));
@@ -33,13 +35,13 @@ test("allows a subscriber to unsubscribe during delivery", () => {
 });
 
 test("rejects a subscription with an unknown filter", () => {
-  expect(() => hubWith([]).hub.subscribe("member-join,x", () => {})).toThrow(
+  expect(() => createTestHub([]).hub.subscribe("member-join,x", () => {})).toThrow(
     new OperatorError("Invalid event filter"),
   );
 });
 
 test("logs every event even without handlers", () => {
-  const { hub, log } = hubWith([]);
+  const { hub, log } = createTestHub([]);
   hub.dispatch(memberEvent("member-reap", member("a"), member("b")));
   hub.dispatch(userEvent("deploy"));
   hub.dispatch(query("load"));
@@ -51,7 +53,7 @@ test("logs every event even without handlers", () => {
 });
 
 test("lists the currently configured handlers by filter", () => {
-  const { hub } = hubWith(["a.sh", "user:deploy=b.sh", "user=c.sh", "user=d.sh"]);
+  const { hub } = createTestHub(["a.sh", "user:deploy=b.sh", "user=c.sh", "user=d.sh"]);
   expect([...hub.handlers()]).toEqual([
     ["*:", "a.sh"],
     ["user:deploy", "b.sh"],
@@ -62,7 +64,7 @@ test("lists the currently configured handlers by filter", () => {
 });
 
 test("counts a script with several filters as one event handler and one state handler", () => {
-  const { hub } = hubWith([
+  const { hub } = createTestHub([
     "member-join,member-leave,member-failed=a.sh",
     "user=a.sh",
     "state=a.sh",
@@ -71,13 +73,13 @@ test("counts a script with several filters as one event handler and one state ha
 });
 
 test("records a member event with at most 16 names before delivering it", () => {
-  const deeds: unknown[] = [];
-  const { hub } = hubWith([], { record: (deed) => deeds.push(deed) });
-  hub.subscribe("*", ({ kind }) => deeds.push(kind));
+  const recorded: unknown[] = [];
+  const { hub } = createTestHub([], { record: (event) => recorded.push(event) });
+  hub.subscribe("*", ({ kind }) => recorded.push(kind));
   hub.dispatch(memberEvent("member-join", member("a"), member("b")));
   hub.dispatch(userEvent("deploy"));
   hub.dispatch(query("load"));
-  expect(deeds).toEqual([
+  expect(recorded).toEqual([
     { kind: "told", event: "member-join", nodes: ["a", "b"], count: 2 },
     "member-join",
     "user",
@@ -85,7 +87,7 @@ test("records a member event with at most 16 names before delivering it", () => 
   ]);
   const names = Array.from({ length: 40 }, (_, index) => `m${index}`);
   hub.dispatch(memberEvent("member-failed", ...names.map((name) => member(name))));
-  expect(deeds[4]).toEqual({
+  expect(recorded[4]).toEqual({
     kind: "told",
     event: "member-failed",
     nodes: names.slice(0, 16),

@@ -3,15 +3,15 @@ import { describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/base/random.js";
 import { minutes, seconds } from "../../../src/base/units.js";
 import { profiles } from "../../../src/swim/config.js";
-import { LoneSerf } from "../../support/lone-serf.js";
-import { usefulFilters } from "../../support/model-script.js";
+import { SerfHarness } from "../../support/lone-serf.js";
+import { serverListFilters } from "../../support/model-script.js";
 import { SlowScript } from "../../support/slow-script.js";
 import "../../support/seed.js";
 
 /** An action on a member, followed by a pause. */
 interface Step {
   readonly name: string;
-  readonly what: "come" | "kill" | "leave" | "tag" | "declare left" | "stay" | "prune" | "wait";
+  readonly action: "come" | "kill" | "leave" | "tag" | "declare left" | "stay" | "prune" | "wait";
   readonly host: number;
   readonly tag: string;
   readonly pause: number;
@@ -20,7 +20,7 @@ interface Step {
 const steps = fc.array(
   fc.record<Step>({
     name: fc.constantFrom("a", "b", "c"),
-    what: fc.constantFrom(
+    action: fc.constantFrom(
       ...(["come", "come", "come", "kill", "kill", "leave", "tag"] as const),
       ...(["declare left", "stay", "prune", "wait"] as const),
     ),
@@ -35,39 +35,39 @@ const steps = fc.array(
  * One Serf node with simulated peers that exist only as injected packets. Probing is disabled, so
  * their state changes only through the steps.
  */
-class History {
-  readonly lone = new LoneSerf({
+class MembershipScenario {
+  readonly lone = new SerfHarness({
     timing: { ...profiles.lan, probeInterval: minutes(100_000) },
     reapInterval: seconds(5),
     reconnectTimeout: seconds(40),
     tombstoneTimeout: seconds(20),
   });
-  readonly #looks = new Map<string, { readonly host: number; readonly tag: string }>();
+  readonly #lastAlive = new Map<string, { readonly host: number; readonly tag: string }>();
   #incarnation = 1;
   #ltime = 1;
 
-  play({ host, name, tag, what }: Step): void {
+  play({ host, name, tag, action }: Step): void {
     const { lone } = this;
     const leave = (prune: boolean): void => {
       this.#ltime += 1;
-      lone.hear({ kind: "leave", ltime: this.#ltime, node: name, prune });
+      lone.receiveSerf({ kind: "leave", ltime: this.#ltime, node: name, prune });
     };
     const gone = { incarnation: this.#incarnation };
-    switch (what) {
+    switch (action) {
       // If the member is still alive, this simulates a restart before its failure was detected. The
       // node probes the old address and gets no ack.
       case "come":
-        this.#claim(name, host, tag);
+        this.#sendAlive(name, host, tag);
         return;
       case "tag":
-        this.#claim(name, this.#looks.get(name)?.host ?? host, tag);
+        this.#sendAlive(name, this.#lastAlive.get(name)?.host ?? host, tag);
         return;
       case "kill":
-        lone.lose(name, gone);
+        lone.receiveDead(name, gone);
         return;
       case "leave":
         leave(false);
-        lone.lose(name, { ...gone, from: name });
+        lone.receiveDead(name, { ...gone, from: name });
         return;
       case "declare left":
         leave(false);
@@ -77,38 +77,41 @@ class History {
         return;
       case "stay":
         this.#ltime += 1;
-        lone.hear({ kind: "join", ltime: this.#ltime, node: name });
+        lone.receiveSerf({ kind: "join", ltime: this.#ltime, node: name });
         return;
       case "wait":
         lone.run(seconds(50));
     }
   }
 
-  #claim(name: string, host: number, tag: string): void {
+  #sendAlive(name: string, host: number, tag: string): void {
     this.#incarnation += 1;
-    this.#looks.set(name, { host, tag });
-    this.lone.meet(name, host, { incarnation: this.#incarnation, tags: { role: "web", tag } });
+    this.#lastAlive.set(name, { host, tag });
+    this.lone.receiveAlive(name, host, {
+      incarnation: this.#incarnation,
+      tags: { role: "web", tag },
+    });
   }
 }
 
 describe("member list built from handler events", () => {
   test.for([
-    { how: "quick", longest: 1, failures: 0 },
-    { how: "slow", longest: 20_000, failures: 0 },
-    { how: "slow, and fails at times", longest: 5_000, failures: 20 },
+    { how: "quick", maxDuration: 1, failurePercent: 0 },
+    { how: "slow", maxDuration: 20_000, failurePercent: 0 },
+    { how: "slow, and fails at times", maxDuration: 5_000, failurePercent: 20 },
   ])("converges to the actual member list when the script is $how", async (pace) => {
     let merged = 0;
     await fc.assert(
       fc.asyncProperty(steps, fc.nat(), async (sequence, seed) => {
-        const history = new History();
+        const history = new MembershipScenario();
         const { node, serf } = history.lone;
-        const scripts = usefulFilters.map(
+        const scripts = serverListFilters.map(
           (filter, index) =>
             new SlowScript({ ...pace, filter, random: new SeededRandom(seed, index) }),
         );
         const advance = async (): Promise<void> => {
           const events = node.events.splice(0);
-          for (const script of scripts) script.hear(events);
+          for (const script of scripts) script.enqueue(events);
           for (const script of scripts) await script.runUntil(history.lone.cluster.now);
         };
         for (const step of sequence) {
@@ -121,13 +124,17 @@ describe("member list built from handler events", () => {
         for (const slow of scripts) {
           await slow.finish();
           merged += slow.merged;
-          const { faults, filter, list } = slow.script;
-          const right = slow.script.listOf(serf.members());
-          expect({ filter, list, faults }).toEqual({ filter, list: right, faults: [] });
+          const { violations, filter, list } = slow.script;
+          const expected = slow.script.expectedList(serf.members());
+          expect({ filter, list, faults: violations }).toEqual({
+            filter,
+            list: expected,
+            faults: [],
+          });
         }
       }),
       { numRuns: 200 },
     );
-    if (pace.longest > 1) expect(merged).toBeGreaterThan(100);
+    if (pace.maxDuration > 1) expect(merged).toBeGreaterThan(100);
   });
 });

@@ -7,7 +7,7 @@ import type { MemberEvent, SerfEvent } from "../../../src/serf/events.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
 
 /** Creates a queue that applies the given filters on push, as a worker would. */
-function queueFor(filterText: string, limits = queueLimits) {
+function createQueue(filterText: string, limits = queueLimits) {
   const filters = parseStreamFilters(filterText);
   const isWanted = (event: SerfEvent) => filters.some((filter) => matchesFilter(filter, event));
   return new (class extends HandlerQueue {
@@ -25,7 +25,7 @@ function drain(queue: HandlerQueue, now = 0): SerfEvent[] {
   return events;
 }
 
-const described = (event: SerfEvent): string =>
+const formatEvent = (event: SerfEvent): string =>
   "members" in event
     ? `${event.kind} ${event.members.map(({ name, address }) => `${name}:${address.port}`)}`
     : `${event.kind} ${event.name}`;
@@ -34,16 +34,16 @@ const described = (event: SerfEvent): string =>
  * Applies the steps and drains the queue. `join a:1` pushes a join of member `a` on port 1, and
  * `take` dequeues one event.
  */
-function afterSteps(filterText: string, steps: readonly string[]): string[] {
-  const queue = queueFor(filterText);
+function drainAfter(filterText: string, steps: readonly string[]): string[] {
+  const queue = createQueue(filterText);
   for (const step of steps) {
-    const [what = "", name = "", port = "1"] = step.split(/[ :]/);
-    if (what === "take") queue.dequeue(0);
-    else if (what === "user") queue.push(userEvent(name));
+    const [action = "", name = "", port = "1"] = step.split(/[ :]/);
+    if (action === "take") queue.dequeue(0);
+    else if (action === "user") queue.push(userEvent(name));
     else
-      queue.push(memberEvent(`member-${what}` as MemberEventKind, member(name, { port: +port })));
+      queue.push(memberEvent(`member-${action}` as MemberEventKind, member(name, { port: +port })));
   }
-  return drain(queue).map(described);
+  return drain(queue).map(formatEvent);
 }
 
 describe("member event coalescing", () => {
@@ -73,12 +73,12 @@ describe("member event coalescing", () => {
     { steps: ["join a", "take", "update a:2"], told: ["member-update a:2"] },
     { steps: ["failed a", "join a:2", "take", "update a:3"], told: ["member-join a:3"] },
   ])("coalesces $steps into $told", ({ steps, told }) => {
-    expect(afterSteps("*", steps)).toEqual(told);
+    expect(drainAfter("*", steps)).toEqual(told);
   });
 
   test("batches changes of one kind, sorted by name, at the position of the first", () => {
     const steps = ["user one", "join b", "user two", "failed c", "join a", "user three"];
-    expect(afterSteps("*", steps)).toEqual([
+    expect(drainAfter("*", steps)).toEqual([
       "user one",
       "member-join a:1,b:1",
       "user two",
@@ -88,10 +88,10 @@ describe("member event coalescing", () => {
   });
 
   test("drops unsubscribed events but folds an update into a pending join", () => {
-    expect(afterSteps("member-join", ["join a", "update a:2", "failed a", "user x"])).toEqual([
+    expect(drainAfter("member-join", ["join a", "update a:2", "failed a", "user x"])).toEqual([
       "member-join a:2",
     ]);
-    expect(afterSteps("member-leave,user:x", ["failed a", "user y", "leave b", "user x"])).toEqual([
+    expect(drainAfter("member-leave,user:x", ["failed a", "user y", "leave b", "user x"])).toEqual([
       "member-leave b:1",
       "user x",
     ]);
@@ -101,7 +101,7 @@ describe("member event coalescing", () => {
 describe("queued user events and queries", () => {
   test("delays member changes by at most one user event", () => {
     const steps = ["user x", "user y", "user z", "join a", "update b", "failed c"];
-    expect(afterSteps("*", steps)).toEqual([
+    expect(drainAfter("*", steps)).toEqual([
       "user x",
       "member-join a:1",
       "user y",
@@ -112,35 +112,35 @@ describe("queued user events and queries", () => {
   });
 
   test("keeps FIFO order and drops the oldest message at the count limit", () => {
-    const queue = queueFor("*", { ...queueLimits, messages: 3 });
+    const queue = createQueue("*", { ...queueLimits, messages: 3 });
     for (const name of ["a", "b", "c", "d"]) queue.push(userEvent(name));
     queue.push(query("e"));
-    expect(drain(queue).map(described)).toEqual(["user c", "user d", "query e"]);
+    expect(drain(queue).map(formatEvent)).toEqual(["user c", "user d", "query e"]);
     expect(queue.dropped).toBe(2);
   });
 
   test("drops the oldest message at the payload size limit", () => {
-    const queue = queueFor("*", { ...queueLimits, payloadBytes: 10 });
+    const queue = createQueue("*", { ...queueLimits, payloadBytes: 10 });
     for (const name of ["a", "b", "c"]) queue.push(userEvent(name, "12345"));
-    expect(drain(queue).map(described)).toEqual(["user b", "user c"]);
+    expect(drain(queue).map(formatEvent)).toEqual(["user b", "user c"]);
     for (const name of ["d", "e"]) queue.push(userEvent(name, "12345"));
-    expect(drain(queue).map(described)).toEqual(["user d", "user e"]);
+    expect(drain(queue).map(formatEvent)).toEqual(["user d", "user e"]);
     expect(queue.dropped).toBe(1);
   });
 
   test("skips a query whose deadline has passed", () => {
-    const queue = queueFor("*");
+    const queue = createQueue("*");
     queue.push(query("early", { deadline: 100 }));
     queue.push(query("late", { deadline: 101 }));
-    expect(drain(queue, 100).map(described)).toEqual(["query late"]);
+    expect(drain(queue, 100).map(formatEvent)).toEqual(["query late"]);
     expect(queue.expired).toBe(1);
   });
 
   test("keeps member changes during a flood of user events", () => {
-    const queue = queueFor("*");
+    const queue = createQueue("*");
     queue.push(memberEvent("member-join", member("a")));
     for (let count = 0; count < 10_000; count += 1) queue.push(userEvent(`${count}`));
-    const events = drain(queue).map(described);
+    const events = drain(queue).map(formatEvent);
     expect(events[0]).toBe("member-join a:7946");
     expect(events).toHaveLength(1 + queueLimits.messages);
     expect(queue.dropped).toBe(10_000 - queueLimits.messages);
@@ -148,9 +148,9 @@ describe("queued user events and queries", () => {
 });
 
 test("drops the oldest member change at the member limit", () => {
-  const queue = queueFor("*", { ...queueLimits, members: 2 });
+  const queue = createQueue("*", { ...queueLimits, members: 2 });
   for (const name of ["a", "b", "c"]) queue.push(memberEvent("member-join", member(name)));
-  expect(drain(queue).map(described)).toEqual(["member-join b:7946,c:7946"]);
+  expect(drain(queue).map(formatEvent)).toEqual(["member-join b:7946,c:7946"]);
   expect(queue.dropped).toBe(1);
 });
 
@@ -158,21 +158,21 @@ test("drops the oldest member change at the member limit", () => {
  * A script's member list, built by applying events in order. Values are `alive PORT TAG`, `left` or
  * `failed`.
  */
-class View {
+class ScriptView {
   readonly known = new Map<string, string>();
-  readonly faults: string[] = [];
+  readonly violations: string[] = [];
 
   apply(event: MemberEvent): void {
     for (const { name, address, tags } of event.members) {
       const before = this.known.get(name) ?? "";
       if (event.kind === "member-join" && before.startsWith("alive")) {
-        this.faults.push(`${name} joined while alive`);
+        this.violations.push(`${name} joined while alive`);
       }
       if (event.kind === "member-reap") this.known.delete(name);
       else {
         const status = statusAfter[event.kind];
-        const look = status === "alive" ? ` ${address.port} ${tags.get("tag")}` : "";
-        this.known.set(name, `${status}${look}`);
+        const details = status === "alive" ? ` ${address.port} ${tags.get("tag")}` : "";
+        this.known.set(name, `${status}${details}`);
       }
     }
   }
@@ -186,7 +186,7 @@ const statusAfter = {
 } as const;
 
 /** Returns the events that can follow the given member status. */
-function possible(status: string | undefined): readonly MemberEventKind[] {
+function possibleEvents(status: string | undefined): readonly MemberEventKind[] {
   if (status === undefined) return ["member-join"];
   if (status === "alive") return ["member-update", "member-leave", "member-failed"];
   if (status === "left") return ["member-join", "member-reap"];
@@ -215,7 +215,7 @@ const steps = fc.array(
  * Builds the next event for a member. `value` is the port for a join and the tag for an update.
  * Other events leave the member unchanged.
  */
-function eventAfter(
+function createNextEvent(
   before: Member | undefined,
   kind: MemberEventKind,
   name: string,
@@ -235,36 +235,36 @@ function eventAfter(
  * events through the queue.
  */
 function play(filterText: string, sequence: readonly Step[]) {
-  const queue = queueFor(filterText);
-  const world = new View();
-  const truth = new View();
-  const told = new View();
+  const queue = createQueue(filterText);
+  const actual = new ScriptView();
+  const expected = new ScriptView();
+  const delivered = new ScriptView();
   const filters = parseStreamFilters(filterText);
   const members = new Map<string, Member>();
   let pushed = 0;
-  let taken = 0;
-  const take = () => {
+  let dequeued = 0;
+  const dequeue = () => {
     const event = queue.dequeue(0);
     if (event === undefined) return false;
-    taken += 1;
-    told.apply(event as MemberEvent);
+    dequeued += 1;
+    delivered.apply(event as MemberEvent);
     return true;
   };
   for (const { name, choice, port, takes } of sequence) {
-    for (let count = 0; count < takes; count += 1) take();
-    const kinds = possible(world.known.get(name)?.split(" ")[0]);
+    for (let count = 0; count < takes; count += 1) dequeue();
+    const kinds = possibleEvents(actual.known.get(name)?.split(" ")[0]);
     const kind = kinds[choice % kinds.length] as MemberEventKind;
-    const event = eventAfter(members.get(name), kind, name, port);
+    const event = createNextEvent(members.get(name), kind, name, port);
     members.set(name, event.members[0] as Member);
-    world.apply(event);
+    actual.apply(event);
     if (filters.some((filter) => matchesFilter(filter, event))) {
-      truth.apply(event);
+      expected.apply(event);
       pushed += 1;
     }
     queue.push(event);
   }
-  while (take());
-  return { truth, told, queue, pushed, taken };
+  while (dequeue());
+  return { expected, delivered, queue, pushed, dequeued };
 }
 
 describe("HandlerQueue properties", () => {
@@ -272,9 +272,9 @@ describe("HandlerQueue properties", () => {
     let merged = 0;
     fc.assert(
       fc.property(steps, (sequence) => {
-        const { truth, told, queue } = play("*", sequence);
-        expect(Object.fromEntries(told.known)).toEqual(Object.fromEntries(truth.known));
-        expect(told.faults).toEqual([]);
+        const { expected, delivered, queue } = play("*", sequence);
+        expect(Object.fromEntries(delivered.known)).toEqual(Object.fromEntries(expected.known));
+        expect(delivered.violations).toEqual([]);
         expect(queue.dropped).toBe(0);
         merged += queue.merged;
       }),
@@ -293,10 +293,10 @@ describe("HandlerQueue properties", () => {
   ])("yields the same member statuses with the filter %s", (filterText) => {
     fc.assert(
       fc.property(steps, (sequence) => {
-        const { truth, told } = play(filterText, sequence);
-        const statuses = ({ known }: View) =>
+        const { expected, delivered } = play(filterText, sequence);
+        const statuses = ({ known }: ScriptView) =>
           Object.fromEntries([...known].map(([name, view]) => [name, view.split(" ")[0]]));
-        expect(statuses(told)).toEqual(statuses(truth));
+        expect(statuses(delivered)).toEqual(statuses(expected));
       }),
       { seed: 1 },
     );
@@ -305,13 +305,13 @@ describe("HandlerQueue properties", () => {
   test("never delivers more events than were pushed and at most four per blocked member", () => {
     fc.assert(
       fc.property(steps, (sequence) => {
-        const { pushed, taken } = play("*", sequence);
-        expect(taken).toBeLessThanOrEqual(pushed);
+        const { pushed, dequeued } = play("*", sequence);
+        expect(dequeued).toBeLessThanOrEqual(pushed);
         const blocked = play(
           "*",
           sequence.map((step) => ({ ...step, takes: 0 })),
         );
-        expect(blocked.taken).toBeLessThanOrEqual(3 * 4);
+        expect(blocked.dequeued).toBeLessThanOrEqual(3 * 4);
       }),
       { seed: 1 },
     );

@@ -6,22 +6,27 @@ import { eventually } from "../../../src/kit/waiting.js";
 import type { SerfEvent } from "../../../src/serf/events.js";
 import { schedule } from "../../../src/system/timers.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
-import { hubWith, isGone } from "../handler-scripts.js";
+import { createTestHub, hasExited } from "../handler-scripts.js";
 
 const web = member("w\t1", { port: 8001, tags: { role: "web", "a-b.c": "1,2=3" } });
 
 describe("handler input and environment", () => {
-  const about = ["SERF_EVENT", "SERF_SELF_NAME=me", "SERF_SELF_ROLE=lb", "SERF_TAG_ROLE=lb"];
-  const ofMember = {
+  const commonVariables = [
+    "SERF_EVENT",
+    "SERF_SELF_NAME=me",
+    "SERF_SELF_ROLE=lb",
+    "SERF_TAG_ROLE=lb",
+  ];
+  const memberInput = {
     stdin: "w\\t1\t10.0.0.1\tweb\ta-b.c=1,2=3,role=web\n",
     environment: ["SERF_MEMBER_PORTS=w\\t1\t10.0.0.1:8001"],
   };
   const cases: { event: SerfEvent; stdin: string; environment: string[] }[] = [
-    { event: memberEvent("member-join", web), ...ofMember },
-    { event: memberEvent("member-leave", web), ...ofMember },
-    { event: memberEvent("member-failed", web), ...ofMember },
-    { event: memberEvent("member-update", web), ...ofMember },
-    { event: memberEvent("member-reap", web), ...ofMember },
+    { event: memberEvent("member-join", web), ...memberInput },
+    { event: memberEvent("member-leave", web), ...memberInput },
+    { event: memberEvent("member-failed", web), ...memberInput },
+    { event: memberEvent("member-update", web), ...memberInput },
+    { event: memberEvent("member-reap", web), ...memberInput },
     {
       event: userEvent("deploy", "v1.2\n3"),
       stdin: "v1.2\n3\n",
@@ -37,28 +42,32 @@ describe("handler input and environment", () => {
     "passes Serf's stdin and environment for a $event.kind event",
     async ({ event, stdin, environment }) => {
       const filters = ["*", event.kind, "member-join,member-leave,user:other,query:other"];
-      const { hub, log, written, runs } = hubWith(
+      const { hub, log, readOutput, waitForRuns } = createTestHub(
         filters.map(
           (filter, index) =>
             `${filter}=cd $DIR || exit; env | grep ^SERF_ | sort >env${index}; cat >in${index}`,
         ),
       );
       hub.dispatch(event);
-      const heard = filters.flatMap((filter, index) =>
+      const matching = filters.flatMap((filter, index) =>
         index < 2 || filter.split(",").includes(event.kind) ? [index] : [],
       );
-      await runs(heard.length);
-      const expected = [`SERF_EVENT=${event.kind}`, ...about.slice(1), ...environment].sort();
-      for (const index of heard) {
-        expect(written(`env${index}`).trimEnd().split("\n")).toEqual(expected);
-        expect(written(`in${index}`)).toBe(stdin);
+      await waitForRuns(matching.length);
+      const expected = [
+        `SERF_EVENT=${event.kind}`,
+        ...commonVariables.slice(1),
+        ...environment,
+      ].sort();
+      for (const index of matching) {
+        expect(readOutput(`env${index}`).trimEnd().split("\n")).toEqual(expected);
+        expect(readOutput(`in${index}`)).toBe(stdin);
       }
-      expect(written("env2") === "").toBe(!heard.includes(2));
-      const named = "name" in event ? `: ${event.name}` : "";
-      const said = event.kind === "user" ? "user-event" : event.kind;
-      expect(log.lines[0]).toBe(`INFO Received event: ${said}${named}`);
+      expect(readOutput("env2") === "").toBe(!matching.includes(2));
+      const nameSuffix = "name" in event ? `: ${event.name}` : "";
+      const label = event.kind === "user" ? "user-event" : event.kind;
+      expect(log.lines[0]).toBe(`INFO Received event: ${label}${nameSuffix}`);
       expect(log.lines.slice(1)).toEqual(
-        heard.map(() => `DEBUG Event '${event.kind}' script output: `),
+        matching.map(() => `DEBUG Event '${event.kind}' script output: `),
       );
     },
   );
@@ -74,52 +83,57 @@ describe("script completion", () => {
   ])(
     "logs one error for the script $script and continues with the next event",
     async ({ script, failure }) => {
-      const { hub, lines, runs, written } = hubWith([
+      const { hub, lines, waitForRuns, readOutput } = createTestHub([
         `user:bad=${script}`,
         "user:good=echo ok >$DIR/ok",
       ]);
       hub.dispatch(userEvent("bad"));
       hub.dispatch(userEvent("good"));
-      await runs(2);
+      await waitForRuns(2);
       expect(lines("ERR")).toEqual([`Error invoking script '${script}': ${failure}`]);
-      expect(written("ok")).toBe("ok\n");
+      expect(readOutput("ok")).toBe("ok\n");
     },
   );
 
   test("runs the remaining handlers of an event after one fails", async () => {
-    const { hub, runs, written } = hubWith(["member-join=exit 1", "member-join=cat >$DIR/in"]);
+    const { hub, waitForRuns, readOutput } = createTestHub([
+      "member-join=exit 1",
+      "member-join=cat >$DIR/in",
+    ]);
     hub.dispatch(memberEvent("member-join", member("a")));
-    await runs(2);
-    expect(written("in")).toBe("a\t10.0.0.1\t\t\n");
+    await waitForRuns(2);
+    expect(readOutput("in")).toBe("a\t10.0.0.1\t\t\n");
   });
 
   test("keeps the last 8 KiB of 20 MiB of output", async () => {
-    const { hub, lines, runs } = hubWith(["head -c 20971520 /dev/zero | tr '\\0' x; echo end"]);
+    const { hub, lines, waitForRuns } = createTestHub([
+      "head -c 20971520 /dev/zero | tr '\\0' x; echo end",
+    ]);
     hub.dispatch(userEvent("big"));
-    await runs(1);
-    const [cut, output] = lines("DEBUG");
-    expect(cut).toMatch(/cut to its end.*"writtenBytes":20971524,"kept":8192/);
+    await waitForRuns(1);
+    const [truncation, output] = lines("DEBUG");
+    expect(truncation).toMatch(/cut to its end.*"writtenBytes":20971524,"kept":8192/);
     expect(output).toBe(`Event 'user' script output: ${"x".repeat(8_188)}end\n`);
   });
 
   test("succeeds when a script ignores a large stdin", async () => {
-    const { hub, log, lines, runs } = hubWith(["true"]);
+    const { hub, log, lines, waitForRuns } = createTestHub(["true"]);
     const members = Array.from({ length: 20_000 }, (_, index) => member(`node-${index}`));
     hub.dispatch(memberEvent("member-join", ...members));
-    await runs(1);
+    await waitForRuns(1);
     expect([...lines("ERR"), ...lines("WARN")]).toEqual([]);
     expect(log.lines).toHaveLength(2);
   });
 
   test("passes all 5,000 members on stdin and truncates SERF_MEMBER_PORTS", async () => {
-    const { hub, runs, written } = hubWith([
+    const { hub, waitForRuns, readOutput } = createTestHub([
       'cd $DIR || exit; wc -l >lines; echo "$SERF_MEMBER_PORTS" | wc -l >ports; echo "$SERF_MEMBER_PORTS_OMITTED" >>ports',
     ]);
     const members = Array.from({ length: 5_000 }, (_, index) => member(`node-${index}`));
     hub.dispatch(memberEvent("member-join", ...members));
-    await runs(1);
-    expect(Number(written("lines"))).toBe(5_000);
-    const [ports = 0, omitted = 0] = written("ports").trim().split("\n").map(Number);
+    await waitForRuns(1);
+    expect(Number(readOutput("lines"))).toBe(5_000);
+    const [ports = 0, omitted = 0] = readOutput("ports").trim().split("\n").map(Number);
     expect(ports).toBeGreaterThan(2_000);
     expect(ports + omitted).toBe(5_000);
   });
@@ -131,46 +145,47 @@ describe("script completion", () => {
       "detach) (read _ <gate2; echo detached >>order) >/dev/null 2>&1 & ;;",
       "next) echo next >>order ;; esac",
     ].join("\n");
-    const { hub, gate, log, runs, written } = hubWith([`user=${script}`]);
+    const { hub, gate, log, waitForRuns, readOutput } = createTestHub([`user=${script}`]);
     const [open, open2] = [gate("gate"), gate("gate2")];
     hub.dispatch(userEvent("hold"));
     hub.dispatch(userEvent("next"));
     await open();
-    await runs(2);
+    await waitForRuns(2);
     expect(log.lines.at(-2)).toBe("DEBUG Event 'user' script output: held\n");
     hub.dispatch(userEvent("detach"));
     hub.dispatch(userEvent("next"));
-    await runs(4);
-    expect(written("order")).toBe("next\nnext\n");
+    await waitForRuns(4);
+    expect(readOutput("order")).toBe("next\nnext\n");
     await open2();
-    await eventually("the detached child", () => written("order").endsWith("detached\n"));
+    await eventually("the detached child", () => readOutput("order").endsWith("detached\n"));
   });
 
   test("fails the run without crashing when the environment is too large", async () => {
     const environment = () => ({ HUGE: "x".repeat(200_000) });
-    const { hub, lines, runs } = hubWith(["true"], { environment });
+    const { hub, lines, waitForRuns } = createTestHub(["true"], { environment });
     hub.dispatch(userEvent("x"));
-    await runs(1);
+    await waitForRuns(1);
     expect(lines("ERR")).toEqual(["Error invoking script 'true': spawn E2BIG"]);
   });
 
   test("warns once about a slow script", async () => {
     const script = "echo >$DIR/begun; read _ <$DIR/gate";
-    const { hub, gate, lines, pass, runs, written } = hubWith([script]);
+    const { hub, gate, lines, advance, waitForRuns, readOutput } = createTestHub([script]);
     const open = gate("gate");
     hub.dispatch(userEvent("x"));
-    await eventually("the script began", () => written("begun") !== "");
-    await pass(999);
+    await eventually("the script began", () => readOutput("begun") !== "");
+    await advance(999);
     expect(lines("WARN")).toEqual([]);
-    await pass(1);
-    await pass(10_000);
+    await advance(1);
+    await advance(10_000);
     await open();
-    await runs(1);
+    await waitForRuns(1);
     expect(lines("WARN")).toEqual([`Script '${script}' slow, execution exceeding 1s`]);
   });
 });
 
-const gone = (pid: number) => eventually(`${pid} is gone`, () => isGone(pid), { interval: 5 });
+const waitForExit = (pid: number) =>
+  eventually(`${pid} is gone`, () => hasExited(pid), { interval: 5 });
 
 describe("handler timeout", () => {
   const [limit, killGrace, pipeGrace] = [60_000, 5_000, 1_000];
@@ -181,16 +196,19 @@ describe("handler timeout", () => {
   const child = "sh -c 'echo $PPID $$ >$DIR/pids; exec sleep 600'";
 
   /** Runs a script that starts `child` and advances time until the script times out. */
-  async function overdue(script: string) {
-    const stage = hubWith([`*=${script}`], { handlerTimeout: limit });
-    stage.hub.dispatch(query("load"));
-    await eventually("the child is ready", () => stage.written("pids").endsWith("\n"), {
+  async function runUntilTimeout(script: string) {
+    const fixture = createTestHub([`*=${script}`], { handlerTimeout: limit });
+    fixture.hub.dispatch(query("load"));
+    await eventually("the child is ready", () => fixture.readOutput("pids").endsWith("\n"), {
       interval: 5,
     });
-    await stage.pass(limit - 1);
-    expect(stage.lines("ERR")).toEqual([]);
-    await stage.pass(1);
-    return { ...stage, pids: stage.written("pids").split(" ").map(Number) as [number, number] };
+    await fixture.advance(limit - 1);
+    expect(fixture.lines("ERR")).toEqual([]);
+    await fixture.advance(1);
+    return {
+      ...fixture,
+      pids: fixture.readOutput("pids").split(" ").map(Number) as [number, number],
+    };
   }
 
   test.for([
@@ -203,60 +221,65 @@ describe("handler timeout", () => {
     },
   ])("terminates a script that times out: $what", async ({ trap, failure }) => {
     const script = `${trap}\n${child} & wait; wait`;
-    const { hub, lines, pass, pids, runs } = await overdue(script);
+    const { hub, lines, advance, pids, waitForRuns } = await runUntilTimeout(script);
     expect(pids).toHaveLength(2);
-    if (failure !== "signal: killed") await Promise.all(pids.map(gone));
-    await pass(killGrace);
-    await runs(1);
+    if (failure !== "signal: killed") await Promise.all(pids.map(waitForExit));
+    await advance(killGrace);
+    await waitForRuns(1);
     expect(lines("ERR")).toEqual([
       expect.stringMatching(/^script exceeds its time limit, ending it/),
       `Error invoking script '${script}': ${failure}`,
     ]);
-    await Promise.all(pids.map(gone));
+    await Promise.all(pids.map(waitForExit));
     const { counts } = hub.journal.getStats({ script, kind: "event" });
     expect(counts).toMatchObject({ runs: 1, failures: 1, timeouts: 1 });
   });
 
   test("kills a surviving background child before the next run starts", async () => {
-    const { hub, pass, pids, results, runs } = await overdue(
+    const { hub, advance, pids, results, waitForRuns } = await runUntilTimeout(
       `[ -e $DIR/pids ] && exit 0; (trap '' TERM; exec ${child}) >/dev/null 2>&1 & wait`,
     );
     hub.dispatch(userEvent("next"));
     await eventually("the agent has seen the script end", () => !existsSync(`/proc/${pids[0]}`));
-    await pass(killGrace - 1);
-    expect([results(), isGone(pids[1])]).toEqual([[], false]);
-    await pass(1);
-    await gone(pids[1]);
-    await runs(2);
+    await advance(killGrace - 1);
+    expect([results(), hasExited(pids[1])]).toEqual([[], false]);
+    await advance(1);
+    await waitForExit(pids[1]);
+    await waitForRuns(2);
     expect(results()).toEqual(["timed out", "ok"]);
   });
 
   test("closes the output pipe held by a process that left the group", async () => {
-    const { lines, pass, pids, runs } = await overdue(`setsid ${child} & wait`);
+    const { lines, advance, pids, waitForRuns } = await runUntilTimeout(`setsid ${child} & wait`);
     onTestFinished(() => void process.kill(pids[1]));
-    await pass(killGrace);
-    await pass(pipeGrace);
-    await runs(1);
+    await advance(killGrace);
+    await advance(pipeGrace);
+    await waitForRuns(1);
     expect(lines("ERR")).toHaveLength(2);
-    expect(isGone(pids[1])).toBe(false);
+    expect(hasExited(pids[1])).toBe(false);
   });
 
   test("accepts a timeout above the maximum timer delay", async () => {
-    const { hub, lines, runs } = hubWith(["sleep 0.1"], { handlerTimeout: 2 ** 32, schedule });
+    const { hub, lines, waitForRuns } = createTestHub(["sleep 0.1"], {
+      handlerTimeout: 2 ** 32,
+      schedule,
+    });
     hub.dispatch(userEvent("x"));
-    await runs(1);
+    await waitForRuns(1);
     expect(lines("ERR")).toEqual([]);
   });
 
   test("disables the timeout when it is 0", async () => {
     const script = "echo >$DIR/begun; read _ <$DIR/gate";
-    const { hub, gate, pass, results, runs, written } = hubWith([script], { handlerTimeout: 0 });
+    const { hub, gate, advance, results, waitForRuns, readOutput } = createTestHub([script], {
+      handlerTimeout: 0,
+    });
     const open = gate("gate");
     hub.dispatch(userEvent("x"));
-    await eventually("the script began", () => written("begun") !== "");
-    await pass(1_000 * limit);
+    await eventually("the script began", () => readOutput("begun") !== "");
+    await advance(1_000 * limit);
     await open();
-    await runs(1);
+    await waitForRuns(1);
     expect(results()).toEqual(["ok"]);
   });
 });
@@ -275,78 +298,81 @@ describe("query responses", () => {
       answer: [`1: ${[1, 2, 3, 4].map((i) => `out ${i}\nerr ${i}\n`).join("")}`],
     },
   ])("sends the expected response, if any, for the script $script", async ({ script, answer }) => {
-    const { hub, responses, runs } = hubWith([`query:load=${script}`]);
+    const { hub, responses, waitForRuns } = createTestHub([`query:load=${script}`]);
     hub.dispatch(query("load", { payload: "payload" }));
-    await runs(1);
+    await waitForRuns(1);
     expect(responses).toEqual(answer);
   });
 
   test("sends no response for a user event", async () => {
-    const { hub, responses, runs } = hubWith(["echo out"]);
+    const { hub, responses, waitForRuns } = createTestHub(["echo out"]);
     hub.dispatch(userEvent("load"));
-    await runs(1);
+    await waitForRuns(1);
     expect(responses).toEqual([]);
   });
 
   test("logs a warning when the response cannot be sent", async () => {
-    const { hub, lines, runs } = hubWith(["query=echo 1", "query=echo 2"], {
+    const { hub, lines, waitForRuns } = createTestHub(["query=echo 1", "query=echo 2"], {
       respond: () => {
         throw new OperatorError("response has already been sent");
       },
     });
     hub.dispatch(query("load"));
-    await runs(2);
+    await waitForRuns(2);
     const warning = "Failed to respond to query 'load': response has already been sent";
     expect(lines("WARN")).toEqual([warning, warning]);
   });
 
   test("skips a query that expired in the queue", async () => {
     let now = 0;
-    const { hub, gate, runs, responses } = hubWith(["user,query=read _ <$DIR/gate; echo late"], {
-      now: () => now,
-    });
+    const { hub, gate, waitForRuns, responses } = createTestHub(
+      ["user,query=read _ <$DIR/gate; echo late"],
+      {
+        now: () => now,
+      },
+    );
     const open = gate("gate");
     hub.dispatch(userEvent("x"));
     hub.dispatch(query("load", { id: 1, deadline: 100 }));
     hub.dispatch(query("load", { id: 2, deadline: 200 }));
     now = 100;
     await open();
-    await runs(1);
+    await waitForRuns(1);
     await open();
-    await runs(2);
+    await waitForRuns(2);
     expect(responses).toEqual(["2: late\n"]);
     expect(hub.counters.expired).toBe(1);
   });
 });
 
 test("streams 5,000 events immediately and coalesces them for a blocked script", async () => {
-  const { hub, dir, results, written } = hubWith([
+  const { hub, dir, results, readOutput } = createTestHub([
     'cd $DIR || exit; until [ -e open ]; do sleep 0.02; done; echo "$SERF_EVENT$SERF_USER_EVENT\n$SERF_MEMBER_PORTS" >>told',
   ]);
   const seen: SerfEvent[] = [];
   hub.subscribe("", (event) => seen.push(event));
-  const truth = new Map<string, string>();
+  const expected = new Map<string, string>();
   for (let index = 0; index < 5_000; index += 1) {
     const round = Math.floor(index / 50);
-    const kind = round === 0 ? "member-join" : ageing[(round + index) % ageing.length];
+    const kind = round === 0 ? "member-join" : eventCycle[(round + index) % eventCycle.length];
     const event = memberEvent(kind ?? "member-join", member(`n${index % 50}`, { port: index + 1 }));
     hub.dispatch(event);
-    truth.set(`n${index % 50}`, look(event.kind, `10.0.0.1:${index + 1}`));
+    expected.set(`n${index % 50}`, summarize(event.kind, `10.0.0.1:${index + 1}`));
     if (round % 10 === 9 && index % 50 === 0) hub.dispatch(userEvent(`-round-${round}`));
   }
   hub.dispatch(userEvent("-end"));
   expect(seen).toHaveLength(5_011);
   writeFileSync(join(dir, "open"), "");
-  await eventually("the last event", () => written("told").includes("user-end"));
-  const told = new Map<string, string>();
+  await eventually("the last event", () => readOutput("told").includes("user-end"));
+  const delivered = new Map<string, string>();
   let kind = "";
-  for (const line of written("told").split("\n")) {
+  for (const line of readOutput("told").split("\n")) {
     const [name = "", address] = line.split("\t");
     if (address === undefined) kind = line === "" ? kind : line;
-    else told.set(name, look(kind, address));
+    else delivered.set(name, summarize(kind, address));
   }
-  expect(Object.fromEntries(told)).toEqual(Object.fromEntries(truth));
-  expect(written("told").match(/user-round-\d+/g)).toHaveLength(10);
+  expect(Object.fromEntries(delivered)).toEqual(Object.fromEntries(expected));
+  expect(readOutput("told").match(/user-round-\d+/g)).toHaveLength(10);
   expect(hub.counters).toMatchObject({ dropped: 0, expired: 0 });
   expect(new Set(results())).toEqual(new Set(["ok"]));
   expect(hub.counters.merged).toBeGreaterThan(4_000);
@@ -356,66 +382,73 @@ test("streams 5,000 events immediately and coalesces them for a blocked script",
  * Summarizes a member's state. The address of a failed member is ignored, because the script may
  * never have seen the latest one.
  */
-const look = (kind: string, address: string) => (kind === "member-failed" ? "failed" : address);
+const summarize = (kind: string, address: string) =>
+  kind === "member-failed" ? "failed" : address;
 
 /** The events that each member cycles through. */
-const ageing = ["member-update", "member-failed", "member-join"] as const;
+const eventCycle = ["member-update", "member-failed", "member-join"] as const;
 
 test("runs scripts concurrently except those that share the member lifecycle events", async () => {
-  const { hub, gate, runs, written } = hubWith([
+  const { hub, gate, waitForRuns, readOutput } = createTestHub([
     "member-join=cd $DIR || exit; read _ <gate; echo added >>order",
     "*=echo heard >>$DIR/order",
     "member-leave,member-failed=echo removed >>$DIR/order",
   ]);
   const open = gate("gate");
   hub.dispatch(memberEvent("member-join", member("a")));
-  await runs(1);
+  await waitForRuns(1);
   hub.dispatch(memberEvent("member-failed", member("b")));
-  await runs(2);
-  expect(written("order")).toBe("heard\nheard\n");
+  await waitForRuns(2);
+  expect(readOutput("order")).toBe("heard\nheard\n");
   await open();
-  await runs(4);
-  expect(written("order")).toBe("heard\nheard\nadded\nremoved\n");
+  await waitForRuns(4);
+  expect(readOutput("order")).toBe("heard\nheard\nadded\nremoved\n");
 });
 
 test("keeps running scripts and their queues on reload and drops the queues of removed handlers", async () => {
-  const stays = "cd $DIR || exit; echo >stays.begun; read _ <gate; cat >>stays";
-  const goes = "cd $DIR || exit; echo >goes.begun; read _ <gate2; cat >>goes";
-  const { hub, gate, lines, runs, written } = hubWith([`*=${stays}`, `user=${goes}`]);
+  const keptScript = "cd $DIR || exit; echo >stays.begun; read _ <gate; cat >>stays";
+  const removedScript = "cd $DIR || exit; echo >goes.begun; read _ <gate2; cat >>goes";
+  const { hub, gate, lines, waitForRuns, readOutput } = createTestHub([
+    `*=${keptScript}`,
+    `user=${removedScript}`,
+  ]);
   const [open, open2] = [gate("gate"), gate("gate2")];
   for (const payload of ["1", "2"]) hub.dispatch(userEvent("x", payload));
-  await eventually("both run", () => written("stays.begun") !== "" && written("goes.begun") !== "");
+  await eventually(
+    "both run",
+    () => readOutput("stays.begun") !== "" && readOutput("goes.begun") !== "",
+  );
   hub.setHandlers([
-    { filter: { kind: "user", name: "" }, script: stays },
+    { filter: { kind: "user", name: "" }, script: keptScript },
     { filter: { kind: "user", name: "x" }, script: "cat >>$DIR/comes" },
   ]);
   expect(lines("INFO").at(-1)).toBe('dropped events of removed handlers {"waiting":1}');
   hub.dispatch(userEvent("x", "3"));
-  await runs(1);
-  expect(written("comes")).toBe("3\n");
+  await waitForRuns(1);
+  expect(readOutput("comes")).toBe("3\n");
   await open2();
-  await runs(2);
+  await waitForRuns(2);
   for (const count of [3, 4, 5]) {
     await open();
-    await runs(count);
+    await waitForRuns(count);
   }
-  expect(written("stays")).toBe("1\n2\n3\n");
-  expect(written("goes")).toBe("1\n");
+  expect(readOutput("stays")).toBe("1\n2\n3\n");
+  expect(readOutput("goes")).toBe("1\n");
 });
 
 describe("EventHub.stop", () => {
   test("waits for a running script and drops queued events", async () => {
-    const { hub, gate, written, lines } = hubWith([
+    const { hub, gate, readOutput, lines } = createTestHub([
       "cd $DIR || exit; echo >begun; read _ <gate; echo >ended",
     ]);
     const open = gate("gate");
     hub.dispatch(userEvent("1"));
     hub.dispatch(userEvent("2"));
-    await eventually("the script began", () => written("begun") !== "");
+    await eventually("the script began", () => readOutput("begun") !== "");
     const stopped = hub.stop();
     await open();
     await stopped;
-    expect(written("ended")).toBe("\n");
+    expect(readOutput("ended")).toBe("\n");
     expect(lines("WARN")).toEqual([
       expect.stringMatching(/^stopping, waiting events were dropped.*1/),
     ]);
@@ -425,24 +458,24 @@ describe("EventHub.stop", () => {
     { what: "SIGTERM", trap: "echo cleaned >cleaned; exit 1", cleaned: "cleaned\n" },
     { what: "SIGKILL", trap: "", cleaned: "" },
   ])("terminates a script that exceeds the grace period with $what", async ({ trap, cleaned }) => {
-    const { hub, pass, results, written } = hubWith([
+    const { hub, advance, results, readOutput } = createTestHub([
       `cd $DIR || exit; trap '${trap}' TERM; echo $$ >new; mv new pid; while :; do sleep 0.02; done`,
     ]);
     hub.dispatch(userEvent("1"));
-    const pid = Number(await eventually("the script began", () => written("pid") || undefined));
+    const pid = Number(await eventually("the script began", () => readOutput("pid") || undefined));
     const stopped = hub.stop();
-    await pass(3_000);
-    if (trap !== "") await gone(pid);
-    await pass(1_000);
+    await advance(3_000);
+    if (trap !== "") await waitForExit(pid);
+    await advance(1_000);
     await stopped;
-    expect(isGone(pid)).toBe(true);
-    expect(written("cleaned")).toBe(cleaned);
+    expect(hasExited(pid)).toBe(true);
+    expect(readOutput("cleaned")).toBe(cleaned);
     hub.dispatch(userEvent("2"));
     expect(results()).toEqual(["stopped"]);
   });
 
   test("stops immediately and leaves no files when no script is running", async () => {
-    const { hub, dir } = hubWith(["true"]);
+    const { hub, dir } = createTestHub(["true"]);
     await hub.stop();
     expect(readdirSync(dir)).toEqual([]);
   });

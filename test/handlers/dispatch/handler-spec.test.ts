@@ -72,19 +72,19 @@ test("matches exactly the events that a filter names", () => {
     query("load"),
     query("deploy"),
   ];
-  const passing = (filterText: string): string[] =>
+  const matching = (filterText: string): string[] =>
     events
       .filter((event) =>
         parseStreamFilters(filterText).some((filter) => matchesFilter(filter, event)),
       )
       .map((event) => ("name" in event ? `${event.kind}:${event.name}` : event.kind));
-  expect(passing("*")).toHaveLength(events.length);
-  expect(passing("member-join")).toEqual(["member-join"]);
-  expect(passing("member-leave,member-failed")).toEqual(["member-leave", "member-failed"]);
-  expect(passing("member-update,member-reap")).toEqual(["member-update", "member-reap"]);
-  expect(passing("user")).toEqual(["user:deploy", "user:Deploy", "user:deploy-2"]);
-  expect(passing("user:deploy")).toEqual(["user:deploy"]);
-  expect(passing("query")).toEqual(["query:load", "query:deploy"]);
-  expect(passing("query:load")).toEqual(["query:load"]);
-  expect(passing("user:dep*")).toEqual([]);
+  expect(matching("*")).toHaveLength(events.length);
+  expect(matching("member-join")).toEqual(["member-join"]);
+  expect(matching("member-leave,member-failed")).toEqual(["member-leave", "member-failed"]);
+  expect(matching("member-update,member-reap")).toEqual(["member-update", "member-reap"]);
+  expect(matching("user")).toEqual(["user:deploy", "user:Deploy", "user:deploy-2"]);
+  expect(matching("user:deploy")).toEqual(["user:deploy"]);
+  expect(matching("query")).toEqual(["query:load", "query:deploy"]);
+  expect(matching("query:load")).toEqual(["query:load"]);
+  expect(matching("user:dep*")).toEqual([]);
 });

@@ -9,8 +9,8 @@ import {
 import { Semaphore, type WorkerContext } from "../../../src/handlers/dispatch/lane-context.js";
 import { StateHandlers } from "../../../src/handlers/dispatch/state-handlers.js";
 import { eventually } from "../../../src/kit/waiting.js";
-import { keptLog, member } from "../handler-events.js";
-import { hubWith } from "../handler-scripts.js";
+import { createRecordingLog, member } from "../handler-events.js";
+import { createTestHub } from "../handler-scripts.js";
 
 describe("parseStateSpec", () => {
   test.for([
@@ -52,12 +52,12 @@ describe("parseStateSpec", () => {
 });
 
 /** Creates state handlers in virtual time, with a fake runner whose runs the test finishes. */
-function handlersOf(...texts: string[]) {
+function createHarness(...specTexts: string[]) {
   const timers = new TimerQueue();
-  const log = keptLog();
+  const log = createRecordingLog();
   let now: Instant = 0;
   let members: readonly Member[] | undefined = [];
-  const runs: { text: string; end: (succeeded: boolean) => void; over: boolean }[] = [];
+  const runs: { text: string; end: (succeeded: boolean) => void; isFinished: boolean }[] = [];
   const spec = (text: string) => parseStateSpec(text) as StateHandlerSpec;
   const context: WorkerContext = {
     log,
@@ -74,14 +74,14 @@ function handlersOf(...texts: string[]) {
     },
     runner: {
       giveUp: () => expect.unreachable(),
-      run: (script, news) =>
+      run: (script, event) =>
         new Promise((resolve) => {
-          const state = "members" in news ? news.members : [];
+          const state = "members" in event ? event.members : [];
           const run = {
             text: `${script}: ${state.map(({ name }) => name).join(" ")}`,
-            over: false,
+            isFinished: false,
             end: (succeeded: boolean) => {
-              run.over = true;
+              run.isFinished = true;
               resolve({ id: runs.length, isOk: succeeded });
             },
           };
@@ -90,35 +90,35 @@ function handlersOf(...texts: string[]) {
     },
   };
   const handlers = new StateHandlers({ ...context, members: () => members });
-  handlers.replace(texts.map(spec));
+  handlers.replace(specTexts.map(spec));
   /** Waits until pending promise callbacks have run. */
-  const settle = () => new Promise((resolve) => setImmediate(resolve));
+  const flushPromises = () => new Promise((resolve) => setImmediate(resolve));
   return {
     handlers,
     log,
-    replace: (...given: string[]) => handlers.replace(given.map(spec)),
-    set: (...state: Member[]) => {
+    replace: (...specTexts: string[]) => handlers.replace(specTexts.map(spec)),
+    setMembers: (...state: Member[]) => {
       members = state;
       handlers.onMembersChanged();
     },
-    unknown: () => {
+    clearMembers: () => {
       members = undefined;
     },
     /** Returns the runs that have started so far. */
-    begun: () => runs.map(({ text }) => text),
+    started: () => runs.map(({ text }) => text),
     /** Finishes the single run that is in progress. */
-    end: async (succeeded = true) => {
-      const open = runs.filter(({ over }) => !over);
+    finish: async (succeeded = true) => {
+      const open = runs.filter(({ isFinished }) => !isFinished);
       expect(open).toHaveLength(1);
       open[0]?.end(succeeded);
-      await settle();
+      await flushPromises();
     },
-    pass: async (time: number) => {
+    advance: async (time: number) => {
       const end = now + time;
       for (let due = timers.deadline(); due !== undefined && due <= end; due = timers.deadline()) {
         now = due;
         timers.runDue(now);
-        await settle();
+        await flushPromises();
       }
       now = end;
     },
@@ -130,17 +130,17 @@ const web = (name: string, tags: Readonly<Record<string, string>> = {}) =>
 
 describe("StateHandlers", () => {
   test("runs at startup, even for an empty list, and whenever the list changes", async () => {
-    const { begun, end, pass, set } = handlersOf("state:role=web=x");
-    await pass(50);
-    expect(begun()).toEqual(["x: "]);
-    await end();
-    set(web("a"), member("db"), { ...web("gone"), status: "failed" });
-    await pass(50);
-    await end();
-    set(web("a"), web("b"));
-    await pass(50);
-    await end();
-    expect(begun()).toEqual(["x: ", "x: a", "x: a b"]);
+    const { started, finish, advance, setMembers } = createHarness("state:role=web=x");
+    await advance(50);
+    expect(started()).toEqual(["x: "]);
+    await finish();
+    setMembers(web("a"), member("db"), { ...web("gone"), status: "failed" });
+    await advance(50);
+    await finish();
+    setMembers(web("a"), web("b"));
+    await advance(50);
+    await finish();
+    expect(started()).toEqual(["x: ", "x: a", "x: a b"]);
   });
 
   test.for<{ what: string; to: Member; runs: number }>([
@@ -155,75 +155,75 @@ describe("StateHandlers", () => {
       runs: 1,
     },
   ])("given a member with $what, runs $runs times in total", async ({ to, runs }) => {
-    const { begun, end, pass, set } = handlersOf("state=x");
-    set(member("a"));
-    await pass(50);
-    await end();
-    set(to);
-    await pass(50);
-    expect(begun()).toHaveLength(runs);
+    const { started, finish, advance, setMembers } = createHarness("state=x");
+    setMembers(member("a"));
+    await advance(50);
+    await finish();
+    setMembers(to);
+    await advance(50);
+    expect(started()).toHaveLength(runs);
   });
 
   test("does not run until the member list is complete", async () => {
-    const { begun, pass, set, unknown } = handlersOf("state=x");
-    unknown();
-    await pass(60_000);
-    expect(begun()).toEqual([]);
-    set(web("a"));
-    await pass(50);
-    expect(begun()).toEqual(["x: a"]);
+    const { started, advance, setMembers, clearMembers } = createHarness("state=x");
+    clearMembers();
+    await advance(60_000);
+    expect(started()).toEqual([]);
+    setMembers(web("a"));
+    await advance(50);
+    expect(started()).toEqual(["x: a"]);
   });
 
   test("debounces a burst of changes for at most 500 ms", async () => {
-    const { begun, pass, set } = handlersOf("state=x");
+    const { started, advance, setMembers } = createHarness("state=x");
     for (let count = 0; count < 11; count += 1) {
-      expect(begun()).toEqual([]);
-      set(...Array.from({ length: count }, (_, index) => web(`m${index}`)));
-      await pass(48);
+      expect(started()).toEqual([]);
+      setMembers(...Array.from({ length: count }, (_, index) => web(`m${index}`)));
+      await advance(48);
     }
-    expect(begun()).toEqual(["x: m0 m1 m2 m3 m4 m5 m6 m7 m8 m9"]);
+    expect(started()).toEqual(["x: m0 m1 m2 m3 m4 m5 m6 m7 m8 m9"]);
   });
 
   test("never overlaps runs and skips to the newest list", async () => {
-    const { begun, end, pass, set } = handlersOf("state=x");
-    await pass(50);
+    const { started, finish, advance, setMembers } = createHarness("state=x");
+    await advance(50);
     for (const name of ["a", "b", "c"]) {
-      set(web(name));
-      await pass(1_000);
+      setMembers(web(name));
+      await advance(1_000);
     }
-    expect(begun()).toEqual(["x: "]);
-    await end();
-    expect(begun()).toEqual(["x: ", "x: c"]);
-    await end();
-    await pass(60_000);
-    expect(begun()).toHaveLength(2);
+    expect(started()).toEqual(["x: "]);
+    await finish();
+    expect(started()).toEqual(["x: ", "x: c"]);
+    await finish();
+    await advance(60_000);
+    expect(started()).toHaveLength(2);
   });
 
   test("does not run if the list reverts to the last delivered one", async () => {
-    const { begun, end, pass, set } = handlersOf("state=x");
-    set(web("a"));
-    await pass(50);
-    await end();
-    set(web("a"), web("b"));
-    set(web("a"));
-    await pass(1_000);
-    expect(begun()).toHaveLength(1);
+    const { started, finish, advance, setMembers } = createHarness("state=x");
+    setMembers(web("a"));
+    await advance(50);
+    await finish();
+    setMembers(web("a"), web("b"));
+    setMembers(web("a"));
+    await advance(1_000);
+    expect(started()).toHaveLength(1);
   });
 
   test("retries with exponential backoff from 1 s to 60 s until it succeeds", async () => {
-    const { begun, end, log, pass } = handlersOf("state=x");
-    await pass(50);
-    const rests = [1, 2, 4, 8, 16, 32, 60, 60];
-    for (const [index, rest] of rests.entries()) {
-      await end(false);
-      await pass(rest * 1_000 - 1);
-      expect(begun()).toHaveLength(index + 1);
-      await pass(1);
-      expect(begun()).toHaveLength(index + 2);
+    const { started, finish, log, advance } = createHarness("state=x");
+    await advance(50);
+    const delays = [1, 2, 4, 8, 16, 32, 60, 60];
+    for (const [index, delay] of delays.entries()) {
+      await finish(false);
+      await advance(delay * 1_000 - 1);
+      expect(started()).toHaveLength(index + 1);
+      await advance(1);
+      expect(started()).toHaveLength(index + 2);
     }
-    await end();
-    await pass(120_000);
-    expect(begun()).toHaveLength(rests.length + 1);
+    await finish();
+    await advance(120_000);
+    expect(started()).toHaveLength(delays.length + 1);
     expect(log.lines.slice(0, 2)).toEqual([
       'WARN state handler failed, runs again {"filter":"state","script":"x","rest":"1s"}',
       'WARN state handler failed, runs again {"filter":"state","script":"x","rest":"2s"}',
@@ -231,88 +231,88 @@ describe("StateHandlers", () => {
   });
 
   test("ends the backoff on a relevant change but not on an unrelated one", async () => {
-    const { begun, end, pass, set } = handlersOf("state:role=web=x");
-    await pass(50);
-    await end(false);
-    set(member("db"));
-    await pass(100);
-    expect(begun()).toEqual(["x: "]);
-    set(member("db"), web("a"));
-    await pass(50);
-    expect(begun()).toEqual(["x: ", "x: a"]);
-    await end(false);
+    const { started, finish, advance, setMembers } = createHarness("state:role=web=x");
+    await advance(50);
+    await finish(false);
+    setMembers(member("db"));
+    await advance(100);
+    expect(started()).toEqual(["x: "]);
+    setMembers(member("db"), web("a"));
+    await advance(50);
+    expect(started()).toEqual(["x: ", "x: a"]);
+    await finish(false);
     // After two failures the backoff is 2 s, and the cancelled first backoff must not trigger a
     // run.
-    await pass(1_999);
-    expect(begun()).toHaveLength(2);
-    await pass(1);
-    expect(begun()).toHaveLength(3);
+    await advance(1_999);
+    expect(started()).toHaveLength(2);
+    await advance(1);
+    expect(started()).toHaveLength(3);
   });
 
   test("redelivers an earlier list if a run for another list failed in between", async () => {
-    const { begun, end, pass, set } = handlersOf("state=x");
-    set(web("a"));
-    await pass(50);
-    await end();
-    set();
-    await pass(50);
-    await end(false);
-    set(web("a"));
-    await pass(50);
-    expect(begun()).toEqual(["x: a", "x: ", "x: a"]);
+    const { started, finish, advance, setMembers } = createHarness("state=x");
+    setMembers(web("a"));
+    await advance(50);
+    await finish();
+    setMembers();
+    await advance(50);
+    await finish(false);
+    setMembers(web("a"));
+    await advance(50);
+    expect(started()).toEqual(["x: a", "x: ", "x: a"]);
   });
 
   test("never overlaps runs of a script that has several filters", async () => {
-    const { begun, end, pass, set } = handlersOf(
+    const { started, finish, advance, setMembers } = createHarness(
       "state:role=web=x",
       "state:zone=b=x",
       "state:role=web=x",
     );
-    set(web("a"), member("b", { tags: { zone: "b" } }));
-    await pass(50);
-    expect(begun()).toEqual(["x: a"]);
-    set(web("a"), member("c", { tags: { zone: "b" } }));
-    await pass(50);
-    await end();
-    await end();
-    expect(begun()).toEqual(["x: a", "x: c"]);
+    setMembers(web("a"), member("b", { tags: { zone: "b" } }));
+    await advance(50);
+    expect(started()).toEqual(["x: a"]);
+    setMembers(web("a"), member("c", { tags: { zone: "b" } }));
+    await advance(50);
+    await finish();
+    await finish();
+    expect(started()).toEqual(["x: a", "x: c"]);
   });
 
   test("runs different scripts concurrently", async () => {
-    const { begun, pass } = handlersOf("state=x", "state=y");
-    await pass(50);
-    expect(begun()).toEqual(["x: ", "y: "]);
+    const { started, advance } = createHarness("state=x", "state=y");
+    await advance(50);
+    expect(started()).toEqual(["x: ", "y: "]);
   });
 
   test("runs only the added handlers after a reload", async () => {
-    const { begun, end, pass, replace, set } = handlersOf("state=x", "state=z");
-    set(web("a"));
-    await pass(50);
-    expect(begun()).toEqual(["x: a", "z: a"]);
+    const { started, finish, advance, replace, setMembers } = createHarness("state=x", "state=z");
+    setMembers(web("a"));
+    await advance(50);
+    expect(started()).toEqual(["x: a", "z: a"]);
     replace("state=x", "state=y");
-    await pass(50);
-    expect(begun()).toEqual(["x: a", "z: a", "y: a"]);
-    expect(end).toBeDefined();
+    await advance(50);
+    expect(started()).toEqual(["x: a", "z: a", "y: a"]);
+    expect(finish).toBeDefined();
   });
 
   test("cancels the retry of a handler that a reload removes", async () => {
-    const { begun, end, pass, replace } = handlersOf("state=x");
-    await pass(50);
-    await end(false);
+    const { started, finish, advance, replace } = createHarness("state=x");
+    await advance(50);
+    await finish(false);
     replace();
-    await pass(120_000);
-    expect(begun()).toHaveLength(1);
+    await advance(120_000);
+    expect(started()).toHaveLength(1);
   });
 
   test("starts no runs after stop", async () => {
-    const { begun, end, handlers, pass, set } = handlersOf("state=x");
-    await pass(50);
-    set(web("a"));
+    const { started, finish, handlers, advance, setMembers } = createHarness("state=x");
+    await advance(50);
+    setMembers(web("a"));
     handlers.stop();
-    await end(false);
-    set(web("b"));
-    await pass(120_000);
-    expect(begun()).toEqual(["x: "]);
+    await finish(false);
+    setMembers(web("b"));
+    await advance(120_000);
+    expect(started()).toEqual(["x: "]);
   });
 });
 
@@ -324,13 +324,13 @@ describe("state handlers with real scripts", () => {
   ];
 
   test("passes the matching members in Serf's columns with the usual environment", async () => {
-    const { hub, runs, written } = hubWith(
+    const { hub, waitForRuns, readOutput } = createTestHub(
       ["state:role=web=cd $DIR || exit; env | grep ^SERF_ | sort >env; cat >in"],
       { members: () => members },
     );
-    await runs(1);
-    expect(written("in")).toBe("w\\t1\t10.0.0.1\tweb\trole=web,v=1,2\n");
-    expect(written("env").trimEnd().split("\n")).toEqual([
+    await waitForRuns(1);
+    expect(readOutput("in")).toBe("w\\t1\t10.0.0.1\tweb\trole=web,v=1,2\n");
+    expect(readOutput("env").trimEnd().split("\n")).toEqual([
       "SERF_EVENT=state",
       "SERF_MEMBER_PORTS=w\\t1\t10.0.0.1:8001",
       "SERF_SELF_NAME=me",
@@ -343,11 +343,11 @@ describe("state handlers with real scripts", () => {
   });
 
   test("passes the members as one line of JSON with state+json", async () => {
-    const { runs, written } = hubWith(["state+json:role=web=cat >$DIR/in"], {
+    const { waitForRuns, readOutput } = createTestHub(["state+json:role=web=cat >$DIR/in"], {
       members: () => members,
     });
-    await runs(1);
-    expect(JSON.parse(written("in"))).toEqual({
+    await waitForRuns(1);
+    expect(JSON.parse(readOutput("in"))).toEqual({
       members: [
         {
           name: "w\t1",
@@ -359,32 +359,32 @@ describe("state handlers with real scripts", () => {
         },
       ],
     });
-    expect(written("in")).toMatch(/^[^\n]*\n$/);
+    expect(readOutput("in")).toMatch(/^[^\n]*\n$/);
   });
 
   test("logs the error and retries a script that fails", async () => {
-    const { lines, pass, runs, written } = hubWith(
+    const { lines, advance, waitForRuns, readOutput } = createTestHub(
       ["state=cd $DIR || exit; echo run >>runs; [ -e failed ] || { : >failed; exit 3; }"],
       { members: () => members },
     );
-    await runs(1);
-    await pass(1_000);
-    await runs(2);
-    expect(written("runs")).toBe("run\nrun\n");
+    await waitForRuns(1);
+    await advance(1_000);
+    await waitForRuns(2);
+    expect(readOutput("runs")).toBe("run\nrun\n");
     expect(lines("ERR")).toEqual([
       expect.stringMatching(/^Error invoking script .*: exit status 3$/),
     ]);
   });
 
   test("terminates a running script on stop", async () => {
-    const { gate, runs, stop, written } = hubWith(
+    const { gate, waitForRuns, stop, readOutput } = createTestHub(
       ["state=echo $$ >$DIR/pid; read _ <$DIR/gate; echo on >>$DIR/after"],
       { members: () => members },
     );
     gate("gate");
-    await eventually("it runs", () => written("pid") !== "");
+    await eventually("it runs", () => readOutput("pid") !== "");
     await stop();
-    await runs(1);
-    expect(written("after")).toBe("");
+    await waitForRuns(1);
+    expect(readOutput("after")).toBe("");
   });
 });

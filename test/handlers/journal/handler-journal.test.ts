@@ -6,7 +6,7 @@ import { parseJournalLine } from "../../../src/handlers/journal/journal-lines.js
 import type { HandlerFinished } from "../../../src/observe/deed.js";
 import { tempDir } from "../../agent/temp-dir.js";
 import { member, memberEvent, query, userEvent } from "../handler-events.js";
-import { journalWith } from "./journal-fixture.js";
+import { createTestJournal } from "./journal-fixture.js";
 
 const joined = (...names: string[]) =>
   memberEvent("member-join", ...names.map((name) => member(name)));
@@ -16,7 +16,7 @@ const failed = (...names: string[]) =>
     ...names.map((name) => member(name, { status: "failed", tags: { role: "web" } })),
   );
 
-const all = (script: string) =>
+const catchAllHandler = (script: string) =>
   ({ script, kind: "event", filters: ["*"], coversAllMemberEvents: true }) as const;
 
 function journalPath(): string {
@@ -24,15 +24,15 @@ function journalPath(): string {
 }
 
 test("records a run's start, outcome and statistics", () => {
-  const deeds: HandlerFinished[] = [];
-  const { begin, clock, end, journal, runs } = journalWith({
-    onRunFinished: (deed) => deeds.push(deed),
+  const events: HandlerFinished[] = [];
+  const { begin, clock, end, journal, runs } = createTestJournal({
+    onRunFinished: (event) => events.push(event),
   });
   journal.setHandlers([
     { script: "a.sh", kind: "event", filters: ["member-join"], coversAllMemberEvents: false },
   ]);
   const id = begin("a.sh", joined("x", "y"));
-  const begun = {
+  const startFields = {
     id: 1,
     script: "a.sh",
     filters: ["member-join"],
@@ -44,13 +44,20 @@ test("records a run's start, outcome and statistics", () => {
     cause: "event",
   };
   expect(runs()).toEqual([
-    { ...begun, tookMillis: null, result: "running", failure: null, exitStatus: null, output: "" },
+    {
+      ...startFields,
+      tookMillis: null,
+      result: "running",
+      failure: null,
+      exitStatus: null,
+      output: "",
+    },
   ]);
   clock.now += 12;
   end(id, "failed", "no\n");
   expect(runs()).toEqual([
     {
-      ...begun,
+      ...startFields,
       tookMillis: 12,
       result: "failed",
       failure: "exit status 1",
@@ -68,7 +75,7 @@ test("records a run's start, outcome and statistics", () => {
   expect(journal.getStats({ script: "a.sh", kind: "event" }).times.buckets.slice(0, 3)).toEqual([
     0, 1, 0,
   ]);
-  expect(deeds).toEqual([
+  expect(events).toEqual([
     {
       kind: "handler",
       run: 1,
@@ -83,7 +90,7 @@ test("records a run's start, outcome and statistics", () => {
 });
 
 test("keeps the tail of a long output and the first 1,024 member names", () => {
-  const { begin, end, journal, runs } = journalWith();
+  const { begin, end, journal, runs } = createTestJournal();
   const names = Array.from({ length: 2_000 }, (_, index) => `n${index}`);
   end(begin("a", joined(...names)), "ok", `${"ä".repeat(5_000)}!`);
   const [run] = runs();
@@ -94,24 +101,24 @@ test("keeps the tail of a long output and the first 1,024 member names", () => {
 });
 
 test("evicts runs of the busiest script first", () => {
-  const { begin, end, told } = journalWith();
+  const { begin, end, summaries } = createTestJournal();
   end(begin("rare", userEvent("deploy")));
   for (let count = 0; count < 2_000; count += 1) end(begin("often", query("load")));
-  expect(told()).toHaveLength(512);
-  expect(told()[0]).toBe("1 rare user:deploy : ok");
-  expect(told().at(-1)).toBe("2001 often query:load : ok");
+  expect(summaries()).toHaveLength(512);
+  expect(summaries()[0]).toBe("1 rare user:deploy : ok");
+  expect(summaries().at(-1)).toBe("2001 often query:load : ok");
 });
 
 test("keeps separate statistics for a script's event and state handlers", () => {
   const path = journalPath();
-  const { begin, end, journal, runs } = journalWith({ path });
+  const { begin, end, journal, runs } = createTestJournal({ path });
   const state = {
     script: "a",
     kind: "state",
     filters: ["state:role=web"],
     coversAllMemberEvents: false,
   } as const;
-  journal.setHandlers([all("a"), state]);
+  journal.setHandlers([catchAllHandler("a"), state]);
   begin("a", failed("x"), true);
   const members = Array.from({ length: 100 }, (_, index) => member(`n${index}`));
   end(begin("a", { kind: "state", json: false, members }));
@@ -124,13 +131,16 @@ test("keeps separate statistics for a script's event and state handlers", () => 
   expect(journal.getStats({ script: "a", kind: "state" }).counts.runs).toBe(1);
   expect(journal.lastSuccess({ script: "a", kind: "event" })).toBeUndefined();
   // The later state run must not hide the unfinished event run.
-  expect(journalWith({ path }).journal.takeUnfinished()).toMatchObject([{ id: 1 }]);
+  expect(createTestJournal({ path }).journal.takeUnfinished()).toMatchObject([{ id: 1 }]);
 });
 
 describe("journal redaction", () => {
   test("redacts secrets in command lines and output and never stores payloads", () => {
     const path = journalPath();
-    const { begin, end, journal, runs } = journalWith({ path, secrets: () => ["k3y+/=", "t0ken"] });
+    const { begin, end, journal, runs } = createTestJournal({
+      path,
+      secrets: () => ["k3y+/=", "t0ken"],
+    });
     end(begin("curl -H t0ken", userEvent("deploy", "payl0ad")), "failed", "key k3y+/= of t0ken\n");
     journal.close();
     expect(runs()[0]).toMatchObject({ script: "curl -H ***", output: "key *** of ***\n" });
@@ -143,16 +153,16 @@ describe("journal redaction", () => {
 describe("journal file", () => {
   test("writes the journal with mode 0600 and restores all runs after a restart", () => {
     const path = journalPath();
-    const first = journalWith({ path });
-    first.journal.setHandlers([all("a")]);
+    const first = createTestJournal({ path });
+    first.journal.setHandlers([catchAllHandler("a")]);
     first.end(first.begin("a", joined("x", "y")));
     first.end(first.begin("a", failed("x")), "failed", "out\n");
     const before = first.runs();
     first.journal.close();
     expect(statSync(path).mode & 0o777).toBe(0o600);
-    const second = journalWith({ path });
+    const second = createTestJournal({ path });
     expect(second.runs()).toEqual(before);
-    second.journal.setHandlers([all("a")]);
+    second.journal.setHandlers([catchAllHandler("a")]);
     expect(second.begin("a", joined("z"))).toBe(3);
     expect(second.journal.getSeenMembers("a", [member("x"), member("q")])).toEqual({
       present: 2,
@@ -163,18 +173,18 @@ describe("journal file", () => {
 
   test("marks an unfinished run as interrupted wherever the file was truncated", () => {
     const path = journalPath();
-    const first = journalWith({ path });
+    const first = createTestJournal({ path });
     first.end(first.begin("a", joined("x")));
-    const whole = statSync(path).size;
+    const completeSize = statSync(path).size;
     first.begin("b", failed("y"));
     const size = statSync(path).size;
     const bytes = readFileSync(path);
-    for (const length of [whole, whole + 1, size - 2, size - 1, size]) {
+    for (const length of [completeSize, completeSize + 1, size - 2, size - 1, size]) {
       writeFileSync(path, bytes);
       truncateSync(path, length);
-      const next = journalWith({ path });
+      const next = createTestJournal({ path });
       const started = length >= size - 1;
-      expect(next.told(), `${length} of ${size} bytes`).toEqual([
+      expect(next.summaries(), `${length} of ${size} bytes`).toEqual([
         "1 a member-join x: ok",
         ...(started ? ["2 b member-failed y: interrupted"] : []),
       ]);
@@ -186,18 +196,18 @@ describe("journal file", () => {
 
   test("skips malformed lines", () => {
     const path = journalPath();
-    const first = journalWith({ path });
+    const first = createTestJournal({ path });
     first.end(first.begin("a", joined("x")));
     first.journal.close();
     appendFileSync(path, 'null\n[]\n{"run":-1}\n{"ended":"1"}\n{"run":7,"names":[1]}\n\0\0\n"x\n');
-    expect(journalWith({ path }).told()).toEqual(["1 a member-join x: ok"]);
+    expect(createTestJournal({ path }).summaries()).toEqual(["1 a member-join x: ok"]);
   });
 
   test("rejects a file that is not a journal and leaves it unchanged", () => {
     const path = journalPath();
     writeFileSync(path, "precious\n");
-    expect(() => journalWith({ path })).toThrow(OperatorError);
-    expect(() => journalWith({ path })).toThrow(
+    expect(() => createTestJournal({ path })).toThrow(OperatorError);
+    expect(() => createTestJournal({ path })).toThrow(
       `-handler-journal ${path}: this file is no journal`,
     );
     expect(readFileSync(path, "utf8")).toBe("precious\n");
@@ -205,13 +215,15 @@ describe("journal file", () => {
 
   test("reports the path when the journal cannot be written", () => {
     const dir = tempDir();
-    expect(() => journalWith({ path: dir })).toThrow(`-handler-journal ${dir}: is a directory`);
+    expect(() => createTestJournal({ path: dir })).toThrow(
+      `-handler-journal ${dir}: is a directory`,
+    );
   });
 
   test("compacts the file and keeps seen members and unfinished runs", () => {
     const path = journalPath();
-    const first = journalWith({ path });
-    first.journal.setHandlers([all("a")]);
+    const first = createTestJournal({ path });
+    first.journal.setHandlers([catchAllHandler("a")]);
     first.end(first.begin("a", joined("kept")));
     const output = "x".repeat(2_000);
     for (let count = 0; count < 3_000; count += 1) {
@@ -219,12 +231,12 @@ describe("journal file", () => {
     }
     first.begin("a", failed("n0"), true);
     expect(statSync(path).size).toBeLessThan(4 * 1_048_576);
-    const next = journalWith({ path });
-    next.journal.setHandlers([all("a")]);
+    const next = createTestJournal({ path });
+    next.journal.setHandlers([catchAllHandler("a")]);
     expect(next.runs()).toHaveLength(512);
     expect(next.journal.getSeenMembers("a", undefined)?.present).toBe(4);
-    const [undone] = next.journal.takeUnfinished();
-    expect(undone?.lost[0]).toMatchObject({ name: "n0", tags: new Map([["role", "web"]]) });
+    const [unfinished] = next.journal.takeUnfinished();
+    expect(unfinished?.lost[0]).toMatchObject({ name: "n0", tags: new Map([["role", "web"]]) });
   });
 });
 
@@ -236,10 +248,10 @@ describe("takeUnfinished", () => {
     { what: "a run that ended with the agent", again: false, result: "stopped", undone: true },
   ] as const)("treats $what as unfinished: $undone", ({ again, result, undone }) => {
     const path = journalPath();
-    const first = journalWith({ path });
+    const first = createTestJournal({ path });
     first.end(first.begin("a", failed("x"), again), result);
     first.journal.close();
-    expect(journalWith({ path }).journal.takeUnfinished()).toHaveLength(undone ? 1 : 0);
+    expect(createTestJournal({ path }).journal.takeUnfinished()).toHaveLength(undone ? 1 : 0);
   });
 });
 

@@ -4,24 +4,24 @@ import {
 } from "../../../src/handlers/journal/handler-journal.js";
 import { toHandlerRun } from "../../../src/handlers/journal/run-record.js";
 import type { HandlerEvent } from "../../../src/handlers/script/handler-input.js";
-import { keptLog } from "../handler-events.js";
+import { createRecordingLog } from "../handler-events.js";
 
 /** Creates a journal with a manual clock. */
-export function journalWith(parts: Partial<HandlerJournalDeps> = {}) {
+export function createTestJournal(overrides: Partial<HandlerJournalDeps> = {}) {
   const clock = { now: 0 };
-  const log = keptLog();
+  const log = createRecordingLog();
   const journal = new HandlerJournal({
     log,
     now: () => clock.now,
     wallClock: () => Date.UTC(2030, 0, 1) + clock.now,
-    ...parts,
+    ...overrides,
   });
   return {
     clock,
     log,
     journal,
-    begin: (script: string, told: HandlerEvent, again = false) =>
-      journal.recordStart(script, told, { attempt: 1, cause: "event", again }),
+    begin: (script: string, event: HandlerEvent, canRetry = false) =>
+      journal.recordStart(script, event, { attempt: 1, cause: "event", again: canRetry }),
     end: (id: number, result: "ok" | "failed" | "stopped" = "ok", output = "") =>
       journal.recordEnd(id, {
         result,
@@ -33,7 +33,7 @@ export function journalWith(parts: Partial<HandlerJournalDeps> = {}) {
       }),
     runs: () => journal.runs().map(toHandlerRun),
     /** Returns each run as `id script event nodes: result`. */
-    told: () =>
+    summaries: () =>
       journal
         .runs()
         .map(toHandlerRun)

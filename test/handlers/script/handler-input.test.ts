@@ -38,8 +38,8 @@ describe("handler stdin for member events", () => {
       one: member(decodeText(Uint8Array.of(0x61, 0xff, 0xc3, 0xa9))),
       line: "a\xff\xc3\xa9\t10.0.0.1\t\t\n",
     },
-  ])("formats the member line for: $what", ({ one, line }) => {
-    expect(stdin(one)).toBe(line);
+  ])("formats the member line for: $what", ({ one: action, line }) => {
+    expect(stdin(action)).toBe(line);
   });
 
   test("writes one line per member", () => {
@@ -97,8 +97,8 @@ describe("handler environment", () => {
   );
 
   test("omits the agent's secrets from the inherited environment", () => {
-    const own = { GOSSIPD_ENCRYPT_KEY: "k", GOSSIPD_RPC_AUTH: "t", GOSSIPD_BIND: "b" };
-    expect(inheritedEnvironment(own, "10.0.0.1:1")).toEqual({
+    const agentEnv = { GOSSIPD_ENCRYPT_KEY: "k", GOSSIPD_RPC_AUTH: "t", GOSSIPD_BIND: "b" };
+    expect(inheritedEnvironment(agentEnv, "10.0.0.1:1")).toEqual({
       GOSSIPD_BIND: "b",
       SERF_RPC_ADDR: "10.0.0.1:1",
     });

@@ -9,9 +9,9 @@ import type {
 } from "../../../src/lb/model.js";
 import { ConfigRejectedError, ProxyBusyError, type ProxyDriver } from "../../../src/lb/proxy.js";
 
-type Verb = "observe" | "render" | "check" | "perform" | "reload";
+type DriverMethod = "observe" | "render" | "check" | "perform" | "reload";
 
-interface Running {
+interface FakeServer {
   readonly pool: string;
   readonly name: string;
   readonly node: string;
@@ -31,17 +31,17 @@ interface Running {
  * Without it, every change needs a reload.
  */
 export class FakeProxy implements ProxyDriver {
-  readonly calls: Verb[] = [];
+  readonly calls: DriverMethod[] = [];
   /** Injected error messages, by method. */
-  readonly failing = new Map<Verb, string>();
+  readonly failures = new Map<DriverMethod, string>();
   /** Injected delays, by method. Infinity makes the call hang. */
-  readonly taking = new Map<Verb, Millis>();
+  readonly delays = new Map<DriverMethod, Millis>();
   readonly performed: string[] = [];
   reloads: Instant[] = [];
   /** Number of observations that listed the servers. */
   listings = 0;
-  lingering = 0;
-  isAway = false;
+  oldWorkers = 0;
+  isDown = false;
   /** Simulates an external reload in progress. */
   isLoading = false;
   /** Whether to report that the file changed after the process started. */
@@ -52,7 +52,7 @@ export class FakeProxy implements ProxyDriver {
   readonly #host: { now(): Instant; sleep(delay: Millis): Promise<void> };
   #process = 1;
   #loaded = "";
-  #servers = new Map<string, Running>();
+  #servers = new Map<string, FakeServer>();
 
   constructor(
     host: { now(): Instant; sleep(delay: Millis): Promise<void> },
@@ -69,7 +69,7 @@ export class FakeProxy implements ProxyDriver {
     return [...this.#servers.values()].map(({ node, state }) => `${node} ${state}`).sort();
   }
 
-  get servers(): readonly Running[] {
+  get servers(): readonly FakeServer[] {
     return [...this.#servers.values()];
   }
 
@@ -81,19 +81,19 @@ export class FakeProxy implements ProxyDriver {
       .sort();
   }
 
-  server(node: string): Running {
-    const found = [...this.#servers.values()].find((one) => one.node === node);
+  server(node: string): FakeServer {
+    const found = [...this.#servers.values()].find((candidate) => candidate.node === node);
     if (found === undefined) throw new Error(`${node} is not served`);
     return found;
   }
 
   has(node: string): boolean {
-    return [...this.#servers.values()].some((one) => one.node === node);
+    return [...this.#servers.values()].some((candidate) => candidate.node === node);
   }
 
   /** Simulates an external restart that loads `text`. */
   restart(text: string): void {
-    this.isAway = false;
+    this.isDown = false;
     this.#load(text);
   }
 
@@ -109,13 +109,15 @@ export class FakeProxy implements ProxyDriver {
    * their own delays.
    */
   observeNow(): ProxyObservation {
-    if (this.isAway) {
+    if (this.isDown) {
       return { error: "the socket refuses", process: "", servers: [], oldWorkers: 0 };
     }
-    const servers = [...this.#servers.values()].map((one): LiveServer => ({ ...one, up: true }));
-    const { isOutdated, lingering } = this;
+    const servers = [...this.#servers.values()].map(
+      (server): LiveServer => ({ ...server, up: true }),
+    );
+    const { isOutdated, oldWorkers } = this;
     const process = String(this.#process);
-    return { error: undefined, process, isOutdated, servers, oldWorkers: lingering };
+    return { error: undefined, process, isOutdated, servers, oldWorkers };
   }
 
   async render(current: string | undefined, desired: DesiredState): Promise<string> {
@@ -125,14 +127,15 @@ export class FakeProxy implements ProxyDriver {
 
   renderNow(current: string | undefined, desired: DesiredState): string {
     const names = new Set(desired.pools.map(({ name }) => name));
-    const isOurs = (line: string): boolean => isServer(line) && names.has(line.split(" ")[1] ?? "");
-    const foreign = (current ?? "").split("\n").filter((line) => line !== "" && !isOurs(line));
-    const own = desired.pools.flatMap(({ name, servers }) =>
+    const isManaged = (line: string): boolean =>
+      isServer(line) && names.has(line.split(" ")[1] ?? "");
+    const unmanaged = (current ?? "").split("\n").filter((line) => line !== "" && !isManaged(line));
+    const managed = desired.pools.flatMap(({ name, servers }) =>
       servers.map(({ node, ip, port, weight, admission }) =>
         ["server", name, node, ip, port, weight, admission].join(" "),
       ),
     );
-    return [...foreign, ...own, ""].join("\n");
+    return [...unmanaged, ...managed, ""].join("\n");
   }
 
   populatedPools(text: string): ReadonlySet<string> {
@@ -140,12 +143,12 @@ export class FakeProxy implements ProxyDriver {
     return new Set(lines.map((line) => line.split(" ")[1] ?? ""));
   }
 
-  copyManagedBlocks(text: string, other: string): string {
-    return [foreignOf(text), ...other.split("\n").filter(isServer), ""].join("\n");
+  copyManagedBlocks(text: string, source: string): string {
+    return [extractUnmanagedLines(text), ...source.split("\n").filter(isServer), ""].join("\n");
   }
 
   shape(text: string): string {
-    return foreignOf(text);
+    return extractUnmanagedLines(text);
   }
 
   async check(_staged: string, text: string): Promise<void> {
@@ -168,30 +171,32 @@ export class FakeProxy implements ProxyDriver {
     const known = observed.servers.filter(({ pool }) =>
       desired.pools.some(({ name }) => name === pool),
     );
-    const served = new Map(known.map((one) => [idOf(one), one]));
+    const served = new Map(known.map((server) => [serverId(server), server]));
     for (const { name: pool, servers } of desired.pools) {
       for (const { node, ip, port, weight, admission } of servers) {
-        const id = idOf({ pool, node, ip, port });
-        const now = served.get(id);
+        const id = serverId({ pool, node, ip, port });
+        const live = served.get(id);
         served.delete(id);
-        if (now === undefined) {
+        if (live === undefined) {
           const isInFile = text.includes(`server ${pool} ${node} ${ip} ${port} `);
           if (admission === "ready" && isInFile) steps.push(step("add", id, false, `${weight}`));
           continue;
         }
-        if (admission === "ready" && now.state !== "ready") steps.push(step("ready", id, false));
-        if (admission === "drain") this.#planDrain(now, id, steps, waits);
-        if (admission === "out" && now.state !== "maint") steps.push(step("maint", id, true));
-        if (now.weight !== weight) steps.push(step("weight", id, false, `${weight}`));
+        if (admission === "ready" && live.state !== "ready") steps.push(step("ready", id, false));
+        if (admission === "drain") this.#planDrain(live, id, steps, waits);
+        if (admission === "out" && live.state !== "maint") steps.push(step("maint", id, true));
+        if (live.weight !== weight) steps.push(step("weight", id, false, `${weight}`));
       }
     }
-    for (const [id, now] of served) {
-      if (now.state === "maint") steps.push(step("delete", id, false));
-      else this.#planDrain(now, id, steps, waits);
+    for (const [id, live] of served) {
+      if (live.state === "maint") steps.push(step("delete", id, false));
+      else this.#planDrain(live, id, steps, waits);
     }
     const reload =
-      foreignOf(text) === foreignOf(this.#loaded) ? undefined : "lines beside servers are others";
-    steps.sort((one, other) => Number(other.urgent) - Number(one.urgent));
+      extractUnmanagedLines(text) === extractUnmanagedLines(this.#loaded)
+        ? undefined
+        : "lines beside servers are others";
+    steps.sort((a, b) => Number(b.urgent) - Number(a.urgent));
     return { steps, reload, waits, recheckAfter: waits.length > 0 ? 20 : undefined };
   }
 
@@ -201,9 +206,9 @@ export class FakeProxy implements ProxyDriver {
   }
 
   performNow(steps: readonly RuntimeStep[]): void {
-    if (this.isAway) throw new OperatorError("the socket refuses");
+    if (this.isDown) throw new OperatorError("the socket refuses");
     for (const { commands, description } of steps) {
-      this.#carryOut(commands);
+      this.#execute(commands);
       this.performed.push(description);
     }
     this.onChange();
@@ -215,7 +220,7 @@ export class FakeProxy implements ProxyDriver {
   }
 
   reloadNow(text: string): void {
-    if (this.isAway) throw new OperatorError("there is no process");
+    if (this.isDown) throw new OperatorError("there is no process");
     if (this.isLoading) throw new ProxyBusyError("it loads its file already");
     const trap = text.split("\n").find((line) => /^(server \S+ )?trap/.test(line));
     if (trap !== undefined) throw new ConfigRejectedError(`the new process failed: ${trap}`);
@@ -223,13 +228,13 @@ export class FakeProxy implements ProxyDriver {
     this.#load(text);
   }
 
-  #planDrain(now: LiveServer, id: string, steps: RuntimeStep[], waits: string[]): void {
-    if (now.state === "ready") steps.push(step("drain", id, true));
-    else if (now.state === "drain" && now.inUse === 0) steps.push(step("maint", id, false));
-    if (now.inUse > 0) waits.push(`${id}: ${now.inUse} requests under way`);
+  #planDrain(live: LiveServer, id: string, steps: RuntimeStep[], waits: string[]): void {
+    if (live.state === "ready") steps.push(step("drain", id, true));
+    else if (live.state === "drain" && live.inUse === 0) steps.push(step("maint", id, false));
+    if (live.inUse > 0) waits.push(`${id}: ${live.inUse} requests under way`);
   }
 
-  #carryOut(commands: readonly string[]): void {
+  #execute(commands: readonly string[]): void {
     const [verb = "", id = "", value = ""] = commands;
     if (verb === "add") {
       const [pool = "", node = "", ip = "", port = ""] = id.split(" ");
@@ -249,7 +254,7 @@ export class FakeProxy implements ProxyDriver {
     if (server === undefined) throw new OperatorError(`no such server: ${id}`);
     if (verb === "delete") this.#servers.delete(id);
     else if (verb === "weight") server.weight = Number(value);
-    else server.state = verb as Running["state"];
+    else server.state = verb as FakeServer["state"];
   }
 
   #load(text: string): void {
@@ -276,22 +281,22 @@ export class FakeProxy implements ProxyDriver {
     this.onChange();
   }
 
-  #put(server: Running): void {
+  #put(server: FakeServer): void {
     this.#servers.set(server.name, server);
   }
 
-  async #call(verb: Verb): Promise<void> {
-    this.calls.push(verb);
-    const delay = this.taking.get(verb) ?? 0;
+  async #call(method: DriverMethod): Promise<void> {
+    this.calls.push(method);
+    const delay = this.delays.get(method) ?? 0;
     if (delay === Number.POSITIVE_INFINITY) await new Promise(() => {});
     if (delay > 0) await this.#host.sleep(delay);
-    const words = this.failing.get(verb);
-    if (words !== undefined) throw new OperatorError(words);
+    const message = this.failures.get(method);
+    if (message !== undefined) throw new OperatorError(message);
   }
 }
 
 /** Returns true if `text` has no line that starts with `bad` or `trap`. */
-export function isValid(text: string): boolean {
+export function isValidConfig(text: string): boolean {
   return text.split("\n").every((line) => !/^(bad|trap)/.test(line));
 }
 
@@ -300,14 +305,14 @@ function isServer(line: string): boolean {
 }
 
 /** Returns the unmanaged lines, which a balancer must always preserve. */
-export function foreignOf(text: string): string {
+export function extractUnmanagedLines(text: string): string {
   return text
     .split("\n")
     .filter((line) => line !== "" && !isServer(line))
     .join("\n");
 }
 
-function idOf(server: {
+function serverId(server: {
   readonly pool: string;
   readonly node: string | undefined;
   readonly ip: string;

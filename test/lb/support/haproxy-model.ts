@@ -20,9 +20,9 @@ interface ModelServer {
 export class HaproxyModel {
   readonly backend: string;
   readonly servers = new Map<string, ModelServer>();
-  readonly mistakes: string[] = [];
+  readonly violations: string[] = [];
   /** Number of usable servers after each command. */
-  readonly ready: number[] = [];
+  readonly usableCounts: number[] = [];
   now = 0;
 
   constructor(backend: string, lines: readonly ServerLine[]) {
@@ -52,9 +52,9 @@ export class HaproxyModel {
 
   run(commands: readonly string[]): void {
     for (const command of commands) {
-      const answer = this.#answer(command);
-      if (!isSuccessReply(command, answer)) this.mistakes.push(`${command}: ${answer}`);
-      this.ready.push(this.usable().length);
+      const response = this.#respond(command);
+      if (!isSuccessReply(command, response)) this.violations.push(`${command}: ${response}`);
+      this.usableCounts.push(this.usable().length);
     }
   }
 
@@ -70,7 +70,7 @@ export class HaproxyModel {
     const server = this.servers.get(usable[choice % Math.max(1, usable.length)] ?? "");
     if (server === undefined) return;
     if (server.ip === placeholderAddress.ip && server.port === placeholderAddress.port) {
-      this.mistakes.push("a request to a free slot");
+      this.violations.push("a request to a free slot");
     }
     server.inUse += 1;
     if (server.idle > 0) server.idle -= 1;
@@ -85,44 +85,44 @@ export class HaproxyModel {
     server.idle += 1;
   }
 
-  #answer(command: string): string {
-    const words = command.split(" ");
-    if (words[1] === "server" && (words[0] === "add" || words[0] === "del")) {
-      return this.#addOrDelete(words);
+  #respond(command: string): string {
+    const args = command.split(" ");
+    if (args[1] === "server" && (args[0] === "add" || args[0] === "del")) {
+      return this.#addOrDelete(args);
     }
-    const [backend, name = ""] = (words[2] === "server" ? words[3] : words[2])?.split("/") ?? [];
+    const [backend, name = ""] = (args[2] === "server" ? args[3] : args[2])?.split("/") ?? [];
     const server = backend === this.backend ? this.servers.get(name) : undefined;
     if (server === undefined) return "No such server.";
-    if (words[0] === "enable") return "";
-    if (words[0] === "shutdown") {
+    if (args[0] === "enable") return "";
+    if (args[0] === "shutdown") {
       server.inUse = 0;
       return "";
     }
-    if (words[3] === "state") return this.#setState(server, words[4] ?? "");
-    if (words[3] === "weight") {
-      server.weight = Number(words[4]);
+    if (args[3] === "state") return this.#setState(server, args[4] ?? "");
+    if (args[3] === "weight") {
+      server.weight = Number(args[4]);
       return "";
     }
-    if (words[3] !== "addr") return "Unknown command";
+    if (args[3] !== "addr") return "Unknown command";
     const live = server.state !== "maint" || server.inUse > 0;
-    const moves = server.ip !== words[4] || server.port !== Number(words[6]);
-    if (live && moves) this.mistakes.push(`${command}: but it is in service`);
-    server.ip = words[4] ?? "";
-    server.port = Number(words[6]);
+    const moves = server.ip !== args[4] || server.port !== Number(args[6]);
+    if (live && moves) this.violations.push(`${command}: but it is in service`);
+    server.ip = args[4] ?? "";
+    server.port = Number(args[6]);
     server.idle = 0;
     return "no need to change the addr, no need to change the port by 'stats socket command'";
   }
 
-  #addOrDelete(words: readonly string[]): string {
-    const [backend, name = ""] = words[2]?.split("/") ?? [];
+  #addOrDelete(args: readonly string[]): string {
+    const [backend, name = ""] = args[2]?.split("/") ?? [];
     const server = this.servers.get(name);
     if (backend !== this.backend) return "No such backend.";
-    if (words[0] === "add") {
+    if (args[0] === "add") {
       if (server !== undefined) return "Already exists a server with the same name in backend.";
-      const end = words[3]?.lastIndexOf(":") ?? 0;
-      const weight = Number(words[words.indexOf("weight") + 1]);
-      const ip = words[3]?.slice(0, end) ?? "";
-      const port = Number(words[3]?.slice(end + 1));
+      const end = args[3]?.lastIndexOf(":") ?? 0;
+      const weight = Number(args[args.indexOf("weight") + 1]);
+      const ip = args[3]?.slice(0, end) ?? "";
+      const port = Number(args[3]?.slice(end + 1));
       const rest = { state: "maint", inUse: 0, idle: 0, changedAt: this.now } as const;
       this.servers.set(name, { ip, port, weight, ...rest });
       return "New server registered.";

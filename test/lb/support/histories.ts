@@ -2,7 +2,7 @@ import type { LbMember } from "../../../src/lb/model.js";
 import { member } from "./policy.js";
 
 /** An event in a simulated cluster. `who` is the index of the affected member. */
-export type Step =
+export type MembershipStep =
   | { readonly kind: "join"; readonly who: number }
   | { readonly kind: "leave"; readonly who: number }
   | { readonly kind: "crash"; readonly who: number }
@@ -18,10 +18,15 @@ export type Step =
   | { readonly kind: "pass"; readonly millis: number };
 
 /** The kinds of step that can remove a server deliberately. */
-export const plannedKinds: ReadonlySet<Step["kind"]> = new Set(["leave", "tag", "move", "reap"]);
+export const gracefulStepKinds: ReadonlySet<MembershipStep["kind"]> = new Set([
+  "leave",
+  "tag",
+  "move",
+  "reap",
+]);
 
 /** The ground-truth membership that is fed to a policy under test. */
-export class Group {
+export class MembershipModel {
   readonly #members = new Map<string, LbMember>();
   readonly #size: number;
   isolated = false;
@@ -34,7 +39,7 @@ export class Group {
     return [...this.#members.values()];
   }
 
-  apply(step: Step): void {
+  apply(step: MembershipStep): void {
     switch (step.kind) {
       case "join":
         this.#join(step.who);
@@ -49,12 +54,13 @@ export class Group {
         for (let index = 0; index < step.count; index += 1) this.#crash(step.who + index);
         return;
       case "return-all":
-        for (const one of this.members) {
-          if (one.status === "failed") this.#members.set(one.name, { ...one, status: "alive" });
+        for (const current of this.members) {
+          if (current.status === "failed")
+            this.#members.set(current.name, { ...current, status: "alive" });
         }
         return;
       case "suspect":
-        if (this.#of(step.who)?.status === "alive") this.#change(step.who, { suspected: true });
+        if (this.#get(step.who)?.status === "alive") this.#change(step.who, { suspected: true });
         return;
       case "refute":
         this.#change(step.who, { suspected: false });
@@ -63,14 +69,14 @@ export class Group {
         this.#change(step.who, { ip: `10.1.0.${step.to % 250}` });
         return;
       case "tag": {
-        const tags = new Map(this.#of(step.who)?.tags);
+        const tags = new Map(this.#get(step.who)?.tags);
         if (step.value === "") tags.delete(step.tag);
         else tags.set(step.tag, step.value);
         this.#change(step.who, { tags });
         return;
       }
       case "reap":
-        if (this.#of(step.who)?.status !== "alive") this.#members.delete(this.#name(step.who));
+        if (this.#get(step.who)?.status !== "alive") this.#members.delete(this.#name(step.who));
         return;
       case "alone":
         this.isolated = step.is;
@@ -82,36 +88,36 @@ export class Group {
   /** Ends the isolation, clears all suspicion, and marks each failed member as alive or left. */
   heal(): void {
     this.isolated = false;
-    for (const [index, one] of this.members.entries()) {
-      const status = one.status === "failed" && index % 2 === 0 ? "left" : one.status;
+    for (const [index, current] of this.members.entries()) {
+      const status = current.status === "failed" && index % 2 === 0 ? "left" : current.status;
       const healed = status === "failed" ? "alive" : status;
-      this.#members.set(one.name, { ...one, status: healed, suspected: false });
+      this.#members.set(current.name, { ...current, status: healed, suspected: false });
     }
   }
 
-  #join(who: number): void {
-    const name = this.#name(who);
+  #join(memberIndex: number): void {
+    const name = this.#name(memberIndex);
     const before = this.#members.get(name);
     const joined = before === undefined ? member(name) : { ...before, suspected: false };
     this.#members.set(name, { ...joined, status: "alive" });
   }
 
-  #crash(who: number): void {
-    if (this.#of(who)?.status === "alive")
-      this.#change(who, { status: "failed", suspected: false });
+  #crash(memberIndex: number): void {
+    if (this.#get(memberIndex)?.status === "alive")
+      this.#change(memberIndex, { status: "failed", suspected: false });
   }
 
-  #change(who: number, changes: Partial<LbMember>): void {
-    const before = this.#of(who);
+  #change(memberIndex: number, changes: Partial<LbMember>): void {
+    const before = this.#get(memberIndex);
     if (before !== undefined) this.#members.set(before.name, { ...before, ...changes });
   }
 
-  #of(who: number): LbMember | undefined {
-    return this.#members.get(this.#name(who));
+  #get(memberIndex: number): LbMember | undefined {
+    return this.#members.get(this.#name(memberIndex));
   }
 
-  #name(who: number): string {
-    return `web${(who % this.#size) + 1}`;
+  #name(memberIndex: number): string {
+    return `web${(memberIndex % this.#size) + 1}`;
   }
 }
 
@@ -119,14 +125,14 @@ export class Group {
  * Reference model of the members that should be served: alive, in the role, with valid tags, not
  * requesting to be out, and first by name at their address.
  */
-export function eligible(members: readonly LbMember[]): readonly string[] {
+export function eligibleMembers(members: readonly LbMember[]): readonly string[] {
   const taken = new Set<string>();
   return members
     .filter(({ status, tags }) => status === "alive" && tags.get("role") === "web")
     .filter(({ tags }) => /^[1-9]\d{0,4}$/.test(tags.get("port") ?? "80"))
     .filter(({ tags }) => /^[1-9]\d?$/.test(tags.get("weight") ?? "10"))
     .filter(({ tags }) => (tags.get("state") ?? "ready") === "ready")
-    .sort((one, other) => (one.name < other.name ? -1 : 1))
+    .sort((a, b) => (a.name < b.name ? -1 : 1))
     .flatMap(({ ip, name, tags }) => {
       const address = `${ip}:${tags.get("port") ?? "80"}`;
       if (taken.has(address)) return [];

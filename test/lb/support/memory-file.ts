@@ -7,7 +7,7 @@ export class MemoryFile implements FileStore {
   text: string | undefined;
   /** Every version that was written through the store. */
   readonly history: string[] = [];
-  readonly failing = new Set<"read" | "stage" | "commit" | "confirm" | "restore">();
+  readonly failures = new Set<"read" | "stage" | "commit" | "confirm" | "restore">();
   #staged: string | undefined;
   #good: string | undefined;
   #before: string | undefined;
@@ -63,6 +63,6 @@ export class MemoryFile implements FileStore {
   }
 
   #failIf(name: "read" | "stage" | "commit" | "confirm" | "restore"): void {
-    if (this.failing.has(name)) throw new OperatorError(`cannot ${name}: no space left on device`);
+    if (this.failures.has(name)) throw new OperatorError(`cannot ${name}: no space left on device`);
   }
 }

@@ -28,7 +28,7 @@ export const webPool: PoolConfig = {
   drainLimit: 10_000,
 };
 
-export const tcpProbe = { path: undefined, timeout: 200, tries: 2 };
+export const tcpCheck = { path: undefined, timeout: 200, tries: 2 };
 
 export const primaryPool: PoolConfig = {
   ...webPool,
@@ -38,7 +38,7 @@ export const primaryPool: PoolConfig = {
   exclusive: { epochTag: "role_epoch", noPrimary: "refuse" },
 };
 
-export const edge: BalancerConfig = {
+export const edgeConfig: BalancerConfig = {
   name: "edge",
   file: "/etc/haproxy/haproxy.cfg",
   template: undefined,
@@ -73,9 +73,9 @@ export const edge: BalancerConfig = {
   backups: 5,
 };
 
-export const settle: SettleConfig = { settleTime: 1_000, settleLimit: 10_000 };
+export const settleConfig: SettleConfig = { settleTime: 1_000, settleLimit: 10_000 };
 
-export interface MemberTraits {
+export interface MemberOverrides {
   readonly ip?: string;
   readonly gossipPort?: number;
   readonly status?: LbMember["status"];
@@ -84,8 +84,8 @@ export interface MemberTraits {
 }
 
 /** Creates a web server member. The default IP follows from the name, so `web7` is at 10.0.0.7. */
-export function member(name: string, traits: MemberTraits = {}): LbMember {
-  const { ip, gossipPort, status = "alive", suspected = false, tags = {} } = traits;
+export function member(name: string, overrides: MemberOverrides = {}): LbMember {
+  const { ip, gossipPort, status = "alive", suspected = false, tags = {} } = overrides;
   const number = Number(/\d+$/.exec(name)?.[0] ?? 0);
   return {
     name,
@@ -97,11 +97,11 @@ export function member(name: string, traits: MemberTraits = {}): LbMember {
   };
 }
 
-export function webs(count: number, traits: MemberTraits = {}): LbMember[] {
-  return Array.from({ length: count }, (_, index) => member(`web${index + 1}`, traits));
+export function webMembers(count: number, overrides: MemberOverrides = {}): LbMember[] {
+  return Array.from({ length: count }, (_, index) => member(`web${index + 1}`, overrides));
 }
 
-export function viewOf(
+export function createView(
   members: readonly LbMember[],
   changes: Partial<ClusterView> = {},
 ): ClusterView {
@@ -115,42 +115,46 @@ export function viewOf(
 }
 
 /** Runs a policy with a manual clock and scripted health check results. */
-export class Bench {
+export class PolicyHarness {
   now = 1_000_000;
   policy: Policy;
-  view: ClusterView = viewOf([]);
+  view: ClusterView = createView([]);
   /** Health check results by `ip:port`. Other addresses are "unknown". */
-  readonly answers = new Map<string, "yes" | "no">();
+  readonly checkResults = new Map<string, "yes" | "no">();
   /** Service fingerprints by `ip:port`. */
-  readonly marks = new Map<string, string>();
+  readonly fingerprints = new Map<string, string>();
   readonly config: BalancerConfig;
-  readonly #probes: HealthCheckResults = {
-    result: ({ ip, port }) => this.answers.get(`${ip}:${port}`) ?? "unknown",
-    fingerprint: ({ ip, port }) => this.marks.get(`${ip}:${port}`),
+  readonly #healthChecks: HealthCheckResults = {
+    result: ({ ip, port }) => this.checkResults.get(`${ip}:${port}`) ?? "unknown",
+    fingerprint: ({ ip, port }) => this.fingerprints.get(`${ip}:${port}`),
   };
 
   /** Completes the warm-up unless `cold` is true. */
-  constructor(config: BalancerConfig = edge, members: readonly LbMember[] = [], cold = false) {
+  constructor(
+    config: BalancerConfig = edgeConfig,
+    members: readonly LbMember[] = [],
+    cold = false,
+  ) {
     this.config = config;
-    this.policy = new Policy(config, settle);
-    this.view = viewOf(members);
+    this.policy = new Policy(config, settleConfig);
+    this.view = createView(members);
     if (cold) return;
     this.decide();
-    this.pass(settle.settleTime);
+    this.advance(settleConfig.settleTime);
   }
 
   decide(): PolicyDecision {
-    return this.policy.decide(this.now, this.view, this.#probes);
+    return this.policy.decide(this.now, this.view, this.#healthChecks);
   }
 
   /** Sets the cluster view and returns the resulting decision. */
-  see(members: readonly LbMember[], changes: Partial<ClusterView> = {}): PolicyDecision {
-    this.view = viewOf(members, changes);
+  setMembers(members: readonly LbMember[], changes: Partial<ClusterView> = {}): PolicyDecision {
+    this.view = createView(members, changes);
     return this.decide();
   }
 
   /** Advances the clock by `millis` and decides at every deadline on the way. */
-  pass(millis: number): PolicyDecision {
+  advance(millis: number): PolicyDecision {
     const end = this.now + millis;
     let decision = this.decide();
     while (decision.deadline !== undefined && decision.deadline <= end) {
@@ -161,41 +165,41 @@ export class Bench {
     return this.decide();
   }
 
-  order(order: PolicyCommand): string {
-    return this.policy.execute(this.now, order);
+  execute(execute: PolicyCommand): string {
+    return this.policy.execute(this.now, execute);
   }
 
   /** Simulates a restart from the saved state, with a new clock origin. */
   restart(elapsed = 0): void {
-    const memory = JSON.parse(JSON.stringify(this.policy.serialize())) as unknown;
-    this.policy = new Policy(this.config, settle, memory, elapsed);
+    const savedState = JSON.parse(JSON.stringify(this.policy.serialize())) as unknown;
+    this.policy = new Policy(this.config, settleConfig, savedState, elapsed);
     this.now = 5_000;
   }
 }
 
 /** Formats each server of a pool like `web1 ready alive`. */
-export function told({ desired }: PolicyDecision, pool = "web"): readonly string[] {
-  return serversOf({ desired }, pool).map(
+export function serverStates({ desired }: PolicyDecision, pool = "web"): readonly string[] {
+  return poolServers({ desired }, pool).map(
     ({ node, admission, cause }) => `${node} ${admission} ${cause}`,
   );
 }
 
-export function ready(
+export function readyNodes(
   { desired }: Pick<PolicyDecision, "desired">,
   pool = "web",
 ): readonly string[] {
-  return serversOf({ desired }, pool)
+  return poolServers({ desired }, pool)
     .filter(({ admission }) => admission === "ready")
     .map(({ node }) => node);
 }
 
-export function serversOf(
+export function poolServers(
   { desired }: Pick<PolicyDecision, "desired">,
   pool = "web",
 ): readonly Server[] {
   return desired.pools.find(({ name }) => name === pool)?.servers ?? [];
 }
 
-export function holdsOf({ desired }: PolicyDecision): readonly string[] {
+export function formatHolds({ desired }: PolicyDecision): readonly string[] {
   return desired.holds.map(({ kind, nodes }) => `${kind}: ${nodes.join(" ")}`);
 }

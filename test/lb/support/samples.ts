@@ -3,7 +3,7 @@ import type { AdminState, AdminStateCause, DesiredState, Server } from "../../..
 import type { StateStore } from "../../../src/lb/proxy.js";
 import { hashText } from "../../../src/lb/text-hash.js";
 
-const sampleGovernor: ReloadThrottleConfig = {
+const sampleThrottleConfig: ReloadThrottleConfig = {
   quiet: 50,
   maxDelay: 500,
   reloadGap: 2_000,
@@ -49,7 +49,7 @@ export function sampleBalancer(changes: Partial<BalancerConfig> = {}): BalancerC
         drainLimit: 10_000,
       },
     ],
-    governor: sampleGovernor,
+    governor: sampleThrottleConfig,
     guard: {
       keepShare: 0,
       window: 600_000,
@@ -70,13 +70,13 @@ export function sampleBalancer(changes: Partial<BalancerConfig> = {}): BalancerC
  * Creates a desired state for the pool `web` from a map such as `{ web1: "ready" }`. Addresses
  * follow from the names.
  */
-export function desired(
+export function sampleDesiredState(
   servers: Readonly<Record<string, AdminState>>,
   changes: Partial<DesiredState> = {},
 ): DesiredState {
   const list = Object.entries(servers)
     .map(([node, admission]) => server(node, admission))
-    .toSorted((one, other) => (one.node < other.node ? -1 : 1));
+    .toSorted((a, b) => (a.node < b.node ? -1 : 1));
   const pools = [{ name: "web", servers: list }];
   const version = hashText(JSON.stringify(servers)).slice(0, 12);
   return { pools, version, refused: [], holds: [], frozen: false, ...changes };
@@ -94,7 +94,7 @@ function server(node: string, admission: AdminState): Server {
 }
 
 /** Creates an in-memory state store. */
-export function noted(): StateStore {
-  const kept = new Map<string, unknown>();
-  return { read: (key) => kept.get(key), write: (key, value) => void kept.set(key, value) };
+export function createMemoryStore(): StateStore {
+  const values = new Map<string, unknown>();
+  return { read: (key) => values.get(key), write: (key, value) => void values.set(key, value) };
 }

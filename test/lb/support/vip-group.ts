@@ -6,15 +6,15 @@ import { VirtualIp } from "../../../src/lb/vip/virtual-ip.js";
 import type { BalancerReconciled } from "../../../src/observe/deed.js";
 import { VirtualHost } from "./virtual-host.js";
 
-const shared = "192.0.2.100";
+const virtualAddress = "192.0.2.100";
 
 /** Simulated delays for gossiping a tag, and from a crash to suspicion and to failure. */
-const gossipTime: Millis = 200;
+const gossipDelay: Millis = 200;
 const suspectAfter: Millis = 1_500;
 const failAfter: Millis = 6_000;
 
 const config: VirtualIpConfig = {
-  address: `${shared}/24`,
+  address: `${virtualAddress}/24`,
   interface: "eth0",
   port: 80,
   checkPath: undefined,
@@ -28,20 +28,20 @@ class Machine {
   readonly name: string;
   readonly ip: string;
   /** Partition ID. Only machines with the same ID can reach each other. */
-  island = 0;
+  partition = 0;
   isAlive = true;
   proxyServes = true;
-  proxyAnswers = true;
+  isProxyReachable = true;
   hasAddress = false;
   /** If set, `ip addr add` fails with this message. */
-  refuses: string | undefined;
+  addError: string | undefined;
   tags = new Map<string, string>();
   virtualIp: VirtualIp | undefined;
   readonly moves: BalancerReconciled[] = [];
   /** Time at which each unreachable peer was lost. */
-  readonly missed = new Map<string, number>();
+  readonly unreachableSince = new Map<string, number>();
   /** The peers' tags as known to this machine. */
-  readonly known = new Map<string, ReadonlyMap<string, string>>();
+  readonly peerTags = new Map<string, ReadonlyMap<string, string>>();
 
   constructor(name: string, ip: string) {
     this.name = name;
@@ -50,26 +50,28 @@ class Machine {
 }
 
 /** Simulates balancers and witnesses on one network, in virtual time. */
-export class VipGroup {
+export class VipCluster {
   readonly host = new VirtualHost();
   readonly #machines: Machine[];
   /**
    * For each partition, the machine that last announced the address and so receives client traffic.
    */
-  readonly #neighbours = new Map<number, Machine>();
-  readonly #blind = new Set<Machine>();
+  readonly #arpCache = new Map<number, Machine>();
+  readonly #blockedPair = new Set<Machine>();
   /** The successive sets of holders, such as `lb1`, `lb1 lb2` or an empty string. */
   readonly history: string[] = [];
 
   constructor(balancers: number, witnesses: number) {
     this.#machines = [
-      ...Array.from({ length: balancers }, (_, index) => this.#machine(`lb${index + 1}`, index)),
+      ...Array.from({ length: balancers }, (_, index) =>
+        this.#createMachine(`lb${index + 1}`, index),
+      ),
       ...Array.from({ length: witnesses }, (_, index) =>
-        this.#machine(`web${index + 1}`, 100 + index),
+        this.#createMachine(`web${index + 1}`, 100 + index),
       ),
     ];
     for (const machine of this.#machines) {
-      for (const other of this.#machines) machine.known.set(other.name, other.tags);
+      for (const peer of this.#machines) machine.peerTags.set(peer.name, peer.tags);
       if (machine.name.startsWith("lb")) this.start(machine.name);
     }
   }
@@ -80,19 +82,19 @@ export class VipGroup {
 
   /** Space-separated names of the alive machines that have the address. */
   get holders(): string {
-    const having = this.#machines.filter(({ hasAddress, isAlive }) => hasAddress && isAlive);
-    return having.map(({ name }) => name).join(" ");
+    const holding = this.#machines.filter(({ hasAddress, isAlive }) => hasAddress && isAlive);
+    return holding.map(({ name }) => name).join(" ");
   }
 
   machine(name: string): Machine {
-    const found = this.#machines.find((one) => one.name === name);
+    const found = this.#machines.find((candidate) => candidate.name === name);
     if (found === undefined) throw new Error(`there is no ${name}`);
     return found;
   }
 
   /** Whether a client in partition 0 reaches a working proxy through the virtual IP. */
-  get serves(): boolean {
-    return this.#reaches(0, shared);
+  get isServing(): boolean {
+    return this.#reaches(0, virtualAddress);
   }
 
   /** Starts or restarts a machine's agent with no state. The address stays where it is. */
@@ -102,7 +104,7 @@ export class VipGroup {
     const { host } = this;
     machine.virtualIp = new VirtualIp({
       config: { ...config, settleTime: 1_000 },
-      address: this.#addressOf(machine),
+      address: this.#createAddress(machine),
       host: {
         log: host.log,
         now: () => host.now(),
@@ -110,22 +112,22 @@ export class VipGroup {
         after: (delay, run) => host.after(delay, () => machine.isAlive && run()),
         publishClaim: (text) => this.setTag(name, "vip", text),
         probe: async ({ ip }) => {
-          const answers = this.#reaches(machine.island, ip, machine);
-          await host.sleep(answers ? 2 : config.checkTimeout);
-          return answers ? "" : undefined;
+          const isReachable = this.#reaches(machine.partition, ip, machine);
+          await host.sleep(isReachable ? 2 : config.checkTimeout);
+          return isReachable ? "" : undefined;
         },
         onReconciled: (move) => machine.moves.push(move),
       },
-      isProxyReachable: () => machine.proxyAnswers,
+      isProxyReachable: () => machine.isProxyReachable,
       onStatusChange: () => {},
     });
-    this.#show(machine);
+    this.#pushView(machine);
   }
 
   /** Assigns the address to a machine that does not take part in the election. */
-  claimForStranger(name: string): void {
+  assignOutsideElection(name: string): void {
     this.machine(name).hasAddress = true;
-    this.#neighbours.set(0, this.machine(name));
+    this.#arpCache.set(0, this.machine(name));
   }
 
   crash(name: string): void {
@@ -133,99 +135,100 @@ export class VipGroup {
     machine.isAlive = false;
     void machine.virtualIp?.stop();
     this.#record();
-    this.#separate();
+    this.#detectUnreachable();
   }
 
   /** Kills only the agent. The machine, its address and its proxy stay up. */
   killAgent(name: string): void {
     void this.machine(name).virtualIp?.stop();
     this.machine(name).virtualIp = undefined;
-    for (const other of this.#machines) if (other.name !== name) this.#miss(other, name);
+    for (const peer of this.#machines) if (peer.name !== name) this.#markUnreachable(peer, name);
   }
 
   setTag(name: string, tag: string, value: string): void {
     const machine = this.machine(name);
     machine.tags = new Map(machine.tags).set(tag, value);
-    for (const other of this.#machines) {
+    for (const peer of this.#machines) {
       const { tags } = machine;
-      const delay = other === machine ? 0 : gossipTime;
+      const delay = peer === machine ? 0 : gossipDelay;
       this.host.after(delay, () => {
-        if (other.island !== machine.island) return;
-        other.known.set(name, tags);
-        this.#show(other);
+        if (peer.partition !== machine.partition) return;
+        peer.peerTags.set(name, tags);
+        this.#pushView(peer);
       });
     }
   }
 
   /** Moves the named machines into a separate partition. */
-  cutOff(...names: string[]): void {
-    for (const name of names) this.machine(name).island = 1;
-    const holder = this.#neighbours.get(0);
-    if (holder !== undefined) this.#neighbours.set(1, holder);
-    this.#separate();
+  isolate(...names: string[]): void {
+    for (const name of names) this.machine(name).partition = 1;
+    const holder = this.#arpCache.get(0);
+    if (holder !== undefined) this.#arpCache.set(1, holder);
+    this.#detectUnreachable();
   }
 
   /** Blocks health checks between two machines. */
-  blind(...names: [string, string]): void {
-    for (const name of names) this.#blind.add(this.machine(name));
+  blockLink(...names: [string, string]): void {
+    for (const name of names) this.#blockedPair.add(this.machine(name));
   }
 
   /** Heals the partition and gossips all tags again. */
   heal(): void {
     for (const machine of this.#machines) {
-      machine.island = 0;
-      machine.missed.clear();
+      machine.partition = 0;
+      machine.unreachableSince.clear();
     }
     for (const machine of this.#machines) {
-      for (const other of this.#machines) {
-        this.host.after(gossipTime, () => {
-          machine.known.set(other.name, other.tags);
-          this.#show(machine);
+      for (const peer of this.#machines) {
+        this.host.after(gossipDelay, () => {
+          machine.peerTags.set(peer.name, peer.tags);
+          this.#pushView(machine);
         });
       }
     }
   }
 
-  advance(span: Millis): Promise<void> {
-    return this.host.advance(span);
+  advance(duration: Millis): Promise<void> {
+    return this.host.advance(duration);
   }
 
   /** Advances until `predicate` is true and returns the elapsed time. */
-  until(what: string, isSo: () => boolean, limit?: Millis): Promise<Millis> {
-    return this.host.until(what, isSo, limit);
+  until(description: string, predicate: () => boolean, limit?: Millis): Promise<Millis> {
+    return this.host.until(description, predicate, limit);
   }
 
   /** Advances by `duration` and returns how long the address was unreachable from partition 0. */
-  async downtime(span: Millis): Promise<Millis> {
+  async downtime(duration: Millis): Promise<Millis> {
     let down = 0;
-    for (let at = 0; at < span; at += 10) {
+    for (let at = 0; at < duration; at += 10) {
       await this.host.advance(10);
-      if (!this.serves) down += 10;
+      if (!this.isServing) down += 10;
     }
     return down;
   }
 
-  #machine(name: string, index: number): Machine {
+  #createMachine(name: string, index: number): Machine {
     return new Machine(name, `192.0.2.${index + 1}`);
   }
 
-  #reaches(island: number, ip: string, asker?: Machine): boolean {
+  #reaches(partition: number, ip: string, client?: Machine): boolean {
     const target =
-      ip === shared
-        ? this.#neighbours.get(island)
+      ip === virtualAddress
+        ? this.#arpCache.get(partition)
         : this.#machines.find((machine) => machine.ip === ip);
-    if (target === undefined || !target.isAlive || target.island !== island) return false;
-    if (asker !== undefined && this.#blind.has(asker) && this.#blind.has(target)) return false;
-    return target.proxyServes && (ip !== shared || target.hasAddress);
+    if (target === undefined || !target.isAlive || target.partition !== partition) return false;
+    if (client !== undefined && this.#blockedPair.has(client) && this.#blockedPair.has(target))
+      return false;
+    return target.proxyServes && (ip !== virtualAddress || target.hasAddress);
   }
 
-  #addressOf(machine: Machine): FloatingAddress {
+  #createAddress(machine: Machine): FloatingAddress {
     return {
       interface: "eth0",
       isAssigned: () => machine.hasAddress,
       add: async () => {
         await this.host.sleep(5);
-        if (machine.refuses !== undefined) throw new Error(machine.refuses);
+        if (machine.addError !== undefined) throw new Error(machine.addError);
         machine.hasAddress = true;
         this.#record();
       },
@@ -235,7 +238,7 @@ export class VipGroup {
         this.#record();
       },
       announce: async () => {
-        if (machine.hasAddress) this.#neighbours.set(machine.island, machine);
+        if (machine.hasAddress) this.#arpCache.set(machine.partition, machine);
       },
     };
   }
@@ -244,36 +247,37 @@ export class VipGroup {
     if (this.history.at(-1) !== this.holders) this.history.push(this.holders);
   }
 
-  #separate(): void {
-    for (const one of this.#machines) {
-      for (const other of this.#machines) {
-        const isLost = one.island !== other.island || !other.isAlive;
-        if (one !== other && isLost) this.#miss(one, other.name);
+  #detectUnreachable(): void {
+    for (const observer of this.#machines) {
+      for (const peer of this.#machines) {
+        const isLost = observer.partition !== peer.partition || !peer.isAlive;
+        if (observer !== peer && isLost) this.#markUnreachable(observer, peer.name);
       }
     }
   }
 
-  #miss(one: Machine, name: string): void {
-    if (one.missed.has(name)) return;
-    one.missed.set(name, this.now);
-    for (const delay of [suspectAfter, failAfter]) this.host.after(delay, () => this.#show(one));
+  #markUnreachable(observer: Machine, name: string): void {
+    if (observer.unreachableSince.has(name)) return;
+    observer.unreachableSince.set(name, this.now);
+    for (const delay of [suspectAfter, failAfter])
+      this.host.after(delay, () => this.#pushView(observer));
   }
 
-  #show(machine: Machine): void {
-    if (machine.isAlive) machine.virtualIp?.update(this.#viewOf(machine));
+  #pushView(machine: Machine): void {
+    if (machine.isAlive) machine.virtualIp?.update(this.#buildView(machine));
   }
 
-  #viewOf(machine: Machine): ClusterView {
-    const members = this.#machines.map((other): LbMember => {
-      const missed = machine.missed.get(other.name);
-      const gone = missed === undefined ? 0 : this.now - missed;
-      const { name, ip } = other;
+  #buildView(machine: Machine): ClusterView {
+    const members = this.#machines.map((peer): LbMember => {
+      const lostAt = machine.unreachableSince.get(peer.name);
+      const downFor = lostAt === undefined ? 0 : this.now - lostAt;
+      const { name, ip } = peer;
       return {
         name,
         ip,
-        tags: machine.known.get(name) ?? new Map(),
-        status: gone >= failAfter ? "failed" : "alive",
-        suspected: gone >= suspectAfter && gone < failAfter,
+        tags: machine.peerTags.get(name) ?? new Map(),
+        status: downFor >= failAfter ? "failed" : "alive",
+        suspected: downFor >= suspectAfter && downFor < failAfter,
       };
     });
     return {

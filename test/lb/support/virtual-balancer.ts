@@ -12,7 +12,7 @@ import { MemoryFile } from "./memory-file.js";
 import { sampleBalancer } from "./samples.js";
 import { VirtualHost } from "./virtual-host.js";
 
-const firstText = "global one\n";
+const initialConfig = "global one\n";
 
 export const settleTime: Millis = 1_000;
 
@@ -20,25 +20,25 @@ export const settleTime: Millis = 1_000;
 export class VirtualBalancer {
   readonly host = new VirtualHost();
   readonly proxy: FakeProxy;
-  readonly file = new MemoryFile(firstText);
+  readonly file = new MemoryFile(initialConfig);
   readonly audit: AuditEntry[] = [];
   /** The applied events that the agent's event history would receive. */
-  readonly rounds: BalancerReconciled[] = [];
+  readonly appliedEvents: BalancerReconciled[] = [];
   readonly members = new Map<string, LbMember>();
   /** IP addresses whose health checks fail. */
-  readonly silent = new Set<string>();
-  readonly probed: string[] = [];
+  readonly unhealthyIps = new Set<string>();
+  readonly checkedIps: string[] = [];
   /** Called when the balancer's status changes. */
   onChange: () => void = () => {};
   readonly config: BalancerConfig;
-  readonly #notes = new Map<string, unknown>();
+  readonly #storedState = new Map<string, unknown>();
   /** Incremented on each restart, so that writes from a killed balancer are ignored. */
-  #life = 0;
+  #incarnation = 0;
   balancer: Balancer;
 
   constructor(changes: Partial<BalancerConfig> = {}, runtime = true) {
     this.config = sampleBalancer(changes);
-    this.proxy = new FakeProxy(this.host, firstText, runtime);
+    this.proxy = new FakeProxy(this.host, initialConfig, runtime);
     this.balancer = this.open();
   }
 
@@ -59,10 +59,10 @@ export class VirtualBalancer {
       now: () => this.host.now(),
       wallClock: () => this.host.wallClock(),
       after: (delay: Millis, run: () => void) => this.host.after(delay, run),
-      onReconciled: (round: BalancerReconciled) => this.rounds.push(round),
+      onReconciled: (event: BalancerReconciled) => this.appliedEvents.push(event),
       probe: async ({ ip }: HealthCheckTarget) => {
-        this.probed.push(ip);
-        return this.silent.has(ip) ? undefined : "";
+        this.checkedIps.push(ip);
+        return this.unhealthyIps.has(ip) ? undefined : "";
       },
     };
     const shared = {
@@ -72,33 +72,34 @@ export class VirtualBalancer {
       audit: { add: (entry: AuditEntry) => this.audit.push(entry) },
       onStatusChange: () => this.onChange(),
     };
-    this.#life += 1;
-    const life = this.#life;
-    const notes = {
-      read: (key: string) => this.#notes.get(key),
+    this.#incarnation += 1;
+    const incarnation = this.#incarnation;
+    const stateStore = {
+      read: (key: string) => this.#storedState.get(key),
       write: (key: string, value: unknown) => {
-        if (life === this.#life) this.#notes.set(key, JSON.parse(JSON.stringify(value)));
+        if (incarnation === this.#incarnation)
+          this.#storedState.set(key, JSON.parse(JSON.stringify(value)));
       },
     };
-    const keeping = { store: this.file, directory: "/state/edge", reloads: new ReloadQueue(host) };
-    const carryOut = createExecutor(this.config, this.proxy, keeping, host);
-    this.balancer = new Balancer(this.config, shared, {
-      proxy: this.proxy,
-      stateStore: notes,
-      execute: carryOut,
-    });
+    const writeAccess = {
+      store: this.file,
+      directory: "/state/edge",
+      reloads: new ReloadQueue(host),
+    };
+    const execute = createExecutor(this.config, this.proxy, writeAccess, host);
+    this.balancer = new Balancer(this.config, shared, { proxy: this.proxy, stateStore, execute });
     return this.balancer;
   }
 
   /** Simulates a crash and restart. The old balancer cannot save any more state. */
-  async killAndOpen(): Promise<void> {
+  async crashAndRestart(): Promise<void> {
     const killed = this.balancer;
     this.open();
     await killed.stop();
   }
 
   /** Adds or updates a member and passes the new view to the balancer. */
-  set(
+  setMember(
     name: string,
     changes: Partial<LbMember> & { readonly tag?: readonly [string, string] } = {},
   ) {
@@ -112,10 +113,10 @@ export class VirtualBalancer {
     };
     const tags = tag === undefined ? before.tags : new Map([...before.tags, tag]);
     this.members.set(name, { ...before, tags, ...rest });
-    this.tell();
+    this.pushView();
   }
 
-  tell(): void {
+  pushView(): void {
     const health = { isolated: false, awareness: 0 };
     const members = [...this.members.values()];
     this.balancer.update({ self: "lb1", members, health, joined: true }, 0);
@@ -125,20 +126,20 @@ export class VirtualBalancer {
     return this.balancer.status();
   }
 
-  get isInStep(): boolean {
+  get isInSync(): boolean {
     return this.status.condition === "in step" && this.status.applied === this.status.version;
   }
 }
 
 /** Creates a balancer that serves the named members and is in sync. */
-export async function servingBalancer(
+export async function createSyncedBalancer(
   names: readonly string[],
   changes: Partial<BalancerConfig> = {},
   runtime = true,
 ): Promise<VirtualBalancer> {
-  const world = new VirtualBalancer(changes, runtime);
-  for (const name of names) world.set(name);
-  await world.host.until("in step", () => world.isInStep);
-  await world.host.advance(3_000);
-  return world;
+  const harness = new VirtualBalancer(changes, runtime);
+  for (const name of names) harness.setMember(name);
+  await harness.host.until("in step", () => harness.isInSync);
+  await harness.host.advance(3_000);
+  return harness;
 }

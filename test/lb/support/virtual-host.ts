@@ -26,13 +26,13 @@ export class VirtualHost {
     const timer = { at: this.#now + delay, order: this.#order++, run };
     this.#timers.push(timer);
     return () => {
-      this.#timers = this.#timers.filter((one) => one !== timer);
+      this.#timers = this.#timers.filter((candidate) => candidate !== timer);
     };
   }
 
   /** Simulates blocking CPU work by advancing the clock without running timers. */
-  spend(span: Millis): void {
-    this.#now += span;
+  spend(duration: Millis): void {
+    this.#now += duration;
   }
 
   /** Resolves after `delay` of virtual time. */
@@ -43,32 +43,37 @@ export class VirtualHost {
   }
 
   /** Advances the clock by `duration` and runs all timers that become due. */
-  async advance(span: Millis): Promise<void> {
-    const end = this.#now + span;
-    await settled();
+  async advance(duration: Millis): Promise<void> {
+    const end = this.#now + duration;
+    await flushPendingWork();
     for (;;) {
       const next = this.#timers
         .filter(({ at }) => at <= end)
-        .toSorted((one, other) => one.at - other.at || one.order - other.order)[0];
+        .toSorted((a, b) => a.at - b.at || a.order - b.order)[0];
       if (next === undefined) break;
-      this.#timers = this.#timers.filter((one) => one !== next);
+      this.#timers = this.#timers.filter((timer) => timer !== next);
       this.#now = Math.max(this.#now, next.at);
       next.run();
-      await settled();
+      await flushPendingWork();
     }
     this.#now = end;
-    await settled();
+    await flushPendingWork();
   }
 
   /** Advances until `predicate` is true and returns the elapsed time. Throws after `limit`. */
-  async until(what: string, isSo: () => boolean, limit: Millis = 120_000): Promise<Millis> {
-    const begin = this.#now;
-    await settled();
-    while (!isSo()) {
-      if (this.#now - begin > limit) throw new Error(`not within ${limit} virtual ms: ${what}`);
+  async until(
+    description: string,
+    predicate: () => boolean,
+    limit: Millis = 120_000,
+  ): Promise<Millis> {
+    const startedAt = this.#now;
+    await flushPendingWork();
+    while (!predicate()) {
+      if (this.#now - startedAt > limit)
+        throw new Error(`not within ${limit} virtual ms: ${description}`);
       await this.advance(5);
     }
-    return this.#now - begin;
+    return this.#now - startedAt;
   }
 }
 
@@ -76,7 +81,7 @@ export class VirtualHost {
  * Waits until pending promises and file system requests have finished. Virtual time does not
  * advance during disk I/O.
  */
-async function settled(): Promise<void> {
+async function flushPendingWork(): Promise<void> {
   do {
     await new Promise((resolve) => setImmediate(resolve));
   } while (process.getActiveResourcesInfo().some((name) => name.startsWith("FSReq")));

@@ -1,4 +1,4 @@
-import { fieldsOf } from "../live/sample.js";
+import { listFieldPaths } from "../live/sample.js";
 import type { JsonSurface } from "./derive.js";
 
 /** Routes whose response is not JSON. */
@@ -37,13 +37,13 @@ export function findCoverageGaps(json: JsonSurface, observed: readonly string[])
   ];
   // Every event kind in the event history also appears in the event stream and the `gossipd-why`
   // response.
-  const chronicle = "GET /v1/chronicle | .entries[].deed.kind = ";
-  for (const line of json.lines.filter((one) => one.startsWith(chronicle))) {
-    for (const other of [
+  const historyPrefix = "GET /v1/chronicle | .entries[].deed.kind = ";
+  for (const line of json.lines.filter((fact) => fact.startsWith(historyPrefix))) {
+    for (const prefix of [
       "GET /v1/events | .deed.deed.kind",
       "gossipd-why response | .items[][0]",
     ]) {
-      const expected = `${other} = ${line.slice(chronicle.length)}`;
+      const expected = `${prefix} = ${line.slice(historyPrefix.length)}`;
       if (!lines.has(expected)) gaps.push(`${expected} is missing`);
     }
   }
@@ -61,7 +61,7 @@ export function findUnderivedFields(json: JsonSurface, name: string, sample: unk
   const patterns = json.lines
     .filter((line) => line.startsWith(`${name} | `) && !line.includes(" = "))
     .map((line) => toPattern(line.slice(`${name} | `.length)));
-  const fields = new Set(fieldsOf(sample));
+  const fields = new Set(listFieldPaths(sample));
   return [...fields]
     .filter((path) => !patterns.some((pattern) => pattern.test(path)))
     .map((path) => `${name} | ${path}`);

@@ -1,5 +1,5 @@
 import { isInterfaceDeclaration } from "typescript/unstable/ast";
-import { assignedLiterals } from "./assigned-literals.js";
+import { createLiteralResolver } from "./assigned-literals.js";
 import { type JsonOutput, jsonOutputs } from "./outputs.js";
 import { locate, type Program, withProgram } from "./program.js";
 import { describeType } from "./shape.js";
@@ -19,9 +19,9 @@ export interface JsonSurface {
 export function deriveJsonSurface(root: string): JsonSurface {
   return withProgram(root, (program) => {
     const { checker } = program;
-    const assigned = assignedLiterals(program);
+    const assigned = createLiteralResolver(program);
     const lines = rpcTopics(program).flatMap((type) =>
-      named("RPC ask", describeType(checker, type, assigned)),
+      prefixFacts("RPC ask", describeType(checker, type, assigned)),
     );
     const unlistedSites: string[] = [];
     for (const { node, type } of findJsonSites(program)) {
@@ -29,7 +29,7 @@ export function deriveJsonSurface(root: string): JsonSurface {
       const shape = describeType(checker, type);
       const outputs = jsonOutputs.filter((output) => matches(output, location, shape));
       const facts = outputs.length === 0 ? [] : describeType(checker, type, assigned);
-      lines.push(...outputs.flatMap(({ name }) => named(name, facts)));
+      lines.push(...outputs.flatMap(({ name }) => prefixFacts(name, facts)));
       const hasFields = shape.some((line) => /\.\w/.test(line));
       if (outputs.length === 0 && hasFields && /^src\/(cli|http)\//.test(location)) {
         unlistedSites.push(location);
@@ -46,11 +46,11 @@ function matches(output: JsonOutput, location: string, shape: readonly string[])
   );
 }
 
-function named(name: string, facts: readonly string[]): string[] {
+function prefixFacts(name: string, facts: readonly string[]): string[] {
   // The type of a document itself follows from its paths. The contents of the OpenAPI document are
   // recorded from a running agent, so only its top level is needed here.
-  const wanted = name === "GET /v1/openapi.json" ? /^\.\w+: / : /^[^:]/;
-  return facts.filter((fact) => wanted.test(fact)).map((fact) => `${name} | ${fact}`);
+  const pattern = name === "GET /v1/openapi.json" ? /^\.\w+: / : /^[^:]/;
+  return facts.filter((fact) => pattern.test(fact)).map((fact) => `${name} | ${fact}`);
 }
 
 /**
@@ -60,6 +60,6 @@ function named(name: string, facts: readonly string[]): string[] {
 function rpcTopics({ checker, nodes }: Program) {
   return nodes
     .filter(isInterfaceDeclaration)
-    .filter(({ members }) => members.some((one) => one.getText().includes('"handlers-log":')))
+    .filter(({ members }) => members.some((member) => member.getText().includes('"handlers-log":')))
     .flatMap(({ name }) => checker.getTypeAtLocation(name) ?? []);
 }

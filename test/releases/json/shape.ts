@@ -29,10 +29,10 @@ export function describeType(checker: Checker, type: Type, assigned?: AssignedLi
     }
     const descend = (inner: Type, step: string) =>
       visit(inner, path + step, [...ancestors, current]);
-    const primitive = primitiveOf(current);
+    const primitive = getPrimitiveName(current);
     if (current.isUnionType()) {
       for (const member of current.getTypes()) visit(member, path, ancestors);
-    } else if (current.flags & absent) {
+    } else if (current.flags & absentFlags) {
       return;
     } else if (primitive !== undefined) {
       lines.add(`${path}: ${primitive}`);
@@ -53,8 +53,8 @@ export function describeType(checker: Checker, type: Type, assigned?: AssignedLi
     } else {
       lines.add(`${path}: object`);
       for (const { valueType } of checker.getIndexInfosOfType(current)) descend(valueType, ".*");
-      const fields = fieldsOf(checker, current);
-      for (const variant of variantsOf(fields)) {
+      const fields = getFields(checker, current);
+      for (const variant of getVariants(fields)) {
         for (const { property, type: fieldType } of fields) {
           const step = `${property.name === discriminant ? "" : variant}.${property.name}`;
           if (fieldType.flags & TypeFlags.Null) lines.add(`${path}${step}: null`);
@@ -82,12 +82,12 @@ export function isOpaque(checker: Checker, type: Type): boolean {
 }
 
 /** Returns the string literals among the members of `type`. */
-export function stringLiteralsOf(type: Type): string[] {
+export function getStringLiterals(type: Type): string[] {
   const members = type.isUnionType() ? type.getTypes() : [type];
   return members.flatMap((member) => (member.isStringLiteralType() ? [member.value] : []));
 }
 
-const absent = TypeFlags.Null | TypeFlags.Undefined | TypeFlags.Void | TypeFlags.Never;
+const absentFlags = TypeFlags.Null | TypeFlags.Undefined | TypeFlags.Void | TypeFlags.Never;
 
 const discriminant = "kind";
 
@@ -96,7 +96,7 @@ interface Field {
   readonly type: Type;
 }
 
-function fieldsOf(checker: Checker, type: Type): Field[] {
+function getFields(checker: Checker, type: Type): Field[] {
   const properties = checker.getPropertiesOfType(type);
   const types = properties.length === 0 ? [] : checker.getTypeOfSymbol(properties);
   return properties.flatMap((property, index) => {
@@ -109,13 +109,13 @@ function fieldsOf(checker: Checker, type: Type): Field[] {
  * Fields are listed per `kind`. Otherwise, a field of one kind would mask the removal of a field
  * with the same name from another.
  */
-function variantsOf(fields: readonly Field[]): string[] {
+function getVariants(fields: readonly Field[]): string[] {
   const field = fields.find(({ property }) => property.name === discriminant);
-  const kinds = field === undefined ? [] : stringLiteralsOf(field.type);
+  const kinds = field === undefined ? [] : getStringLiterals(field.type);
   return kinds.length === 0 ? [""] : kinds.map((kind) => `{${discriminant}=${kind}}`);
 }
 
-function primitiveOf(type: Type): string | undefined {
+function getPrimitiveName(type: Type): string | undefined {
   // A branded primitive is an intersection.
   const parts = type.isIntersectionType() ? type.getTypes() : [type];
   const flags = parts.reduce((all, part) => all | part.flags, 0);

@@ -32,11 +32,11 @@ export function findJsonSites(program: Program): JsonSite[] {
   );
   const sites: JsonSite[] = [];
   for (const node of queue) {
-    const type = typeOf(checker, node);
+    const type = resolveType(checker, node);
     if (type === undefined) continue;
-    const passed = isOpaque(checker, type) ? argumentsFor(program, calls, node) : [];
+    const passed = isOpaque(checker, type) ? findPassedArguments(program, calls, node) : [];
     const documents = type.isUnionType() ? type.getTypes() : [type];
-    if (passed.length === 0) sites.push(...documents.map((one) => ({ node, type: one })));
+    if (passed.length === 0) sites.push(...documents.map((member) => ({ node, type: member })));
     for (const argument of passed) queue.add(argument);
   }
   return sites;
@@ -47,14 +47,14 @@ function isBuiltInSerializer({ expression }: CallExpression): boolean {
 }
 
 /** Keeps a generic `Events[Name]`, which the checker would replace with a union that has lost the names. */
-function typeOf(checker: Checker, node: Node): Type | undefined {
+function resolveType(checker: Checker, node: Node): Type | undefined {
   const symbol = isIdentifier(node) ? checker.getSymbolAtLocation(node) : undefined;
   const declared = symbol && checker.getTypeOfSymbol(symbol);
   return declared?.isIndexedAccessType() ? declared : checker.getTypeAtLocation(node);
 }
 
 /** If `node` names a parameter, returns the arguments that callers pass for it. */
-function argumentsFor({ checker }: Program, calls: readonly CallExpression[], node: Node) {
+function findPassedArguments({ checker }: Program, calls: readonly CallExpression[], node: Node) {
   const parameter = isIdentifier(node)
     ? checker.getSymbolAtLocation(node)?.valueDeclaration?.resolve()
     : undefined;
@@ -64,7 +64,7 @@ function argumentsFor({ checker }: Program, calls: readonly CallExpression[], no
   const index = owner.parameters.indexOf(parameter);
   // Resolving every call in `src` would type-check the whole program, so filter the candidates by
   // name first.
-  const names = namesOf(owner, calls);
+  const names = findCallNames(owner, calls);
   return calls
     .filter((call) => names.includes(calleeName(call)))
     .filter((call) => checker.getResolvedSignature(call)?.declaration?.resolve() === owner)
@@ -75,7 +75,7 @@ function argumentsFor({ checker }: Program, calls: readonly CallExpression[], no
  * Returns the names under which a function is called. For a closure returned by a factory, these
  * are the variables it is assigned to.
  */
-function namesOf(callee: Node, calls: readonly CallExpression[]): string[] {
+function findCallNames(callee: Node, calls: readonly CallExpression[]): string[] {
   const name = declaredName(callee) ?? declaredName(callee.parent);
   if (name !== undefined) return [name];
   let factory = callee.parent;

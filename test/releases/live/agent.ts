@@ -10,7 +10,7 @@ type Environment = Readonly<Record<string, string>>;
 
 interface CommandResult {
   readonly code: number;
-  readonly out: string;
+  readonly stdout: string;
 }
 
 /** A single agent of a built release, with event handlers, a load balancer and the HTTP API. */
@@ -43,8 +43,8 @@ export async function withAgent<Result>(
     stdio: ["ignore", "pipe", "inherit"],
   });
   let output = "";
-  child.stdout.on("data", (part) => {
-    output += part;
+  child.stdout.on("data", (chunk) => {
+    output += chunk;
   });
   try {
     await eventually(
@@ -106,8 +106,8 @@ function prepareAgent(ip: string, directory: string): readonly string[] {
 function run(program: string, args: readonly string[], env: Environment): Promise<CommandResult> {
   return new Promise((resolve) => {
     const options = { env: { PATH: process.env.PATH ?? "", ...env } };
-    execFile(process.execPath, [program, ...args], options, (error, out) => {
-      resolve({ code: error === null ? 0 : Number(error.code), out });
+    execFile(process.execPath, [program, ...args], options, (error, stdout) => {
+      resolve({ code: error === null ? 0 : Number(error.code), stdout });
     });
   });
 }

@@ -18,11 +18,11 @@ export async function httpLines({ get }: RunningAgent): Promise<string[]> {
       Object.entries(methods).flatMap(([method, { parameters = [], responses }]) => {
         const name = `http ${method.toUpperCase()} ${path}`;
         const statuses = Object.keys(responses).map((status) => `${name} gives ${status}`);
-        return [...statuses, ...parameters.map((one) => `${name} takes ${one.name}`)];
+        return [...statuses, ...parameters.map((parameter) => `${name} takes ${parameter.name}`)];
       }),
     ),
-    ...Object.entries(components.schemas).flatMap(([name, one]) =>
-      schemaLines(one, `http ${name}`),
+    ...Object.entries(components.schemas).flatMap(([name, schema]) =>
+      schemaLines(schema, `http ${name}`),
     ),
     ...Array.from(metrics.matchAll(/^# TYPE (.*)$/gm), ([, type]) => `metric ${type}`),
     ...Array.from(metrics.matchAll(/^(\w+)\{(.*)\} /gm)).flatMap(([, name, labels = ""]) =>
@@ -31,15 +31,15 @@ export async function httpLines({ get }: RunningAgent): Promise<string[]> {
   ];
 }
 
-function schemaLines(schema: Schema, at: string): string[] {
+function schemaLines(schema: Schema, path: string): string[] {
   const { anyOf = [], items, oneOf = [], properties = {}, required = [] } = schema;
   return [
-    ...(schema.enum ?? []).map((word) => `${at} may be ${JSON.stringify(word)}`),
-    ...[...anyOf, ...oneOf].flatMap((choice) => schemaLines(choice, at)),
-    ...(items === undefined ? [] : schemaLines(items, `${at}[]`)),
+    ...(schema.enum ?? []).map((value) => `${path} may be ${JSON.stringify(value)}`),
+    ...[...anyOf, ...oneOf].flatMap((choice) => schemaLines(choice, path)),
+    ...(items === undefined ? [] : schemaLines(items, `${path}[]`)),
     ...Object.entries(properties).flatMap(([name, inner]) => [
-      `${at}.${name}${required.includes(name) ? "" : "?"}`,
-      ...schemaLines(inner, `${at}.${name}`),
+      `${path}.${name}${required.includes(name) ? "" : "?"}`,
+      ...schemaLines(inner, `${path}.${name}`),
     ]),
   ];
 }

@@ -28,7 +28,7 @@ export async function sampleJson(agent: RunningAgent): Promise<ReadonlyMap<strin
   const samples = new Map<string, unknown>();
   for (const [command, positionals] of Object.entries(commands)) {
     const args = [...command.split(" "), "-format=json", ...positionals];
-    samples.set(`gossipd ${command}`, JSON.parse((await agent.run(args, agent.clientEnv)).out));
+    samples.set(`gossipd ${command}`, JSON.parse((await agent.run(args, agent.clientEnv)).stdout));
   }
   for (const path of paths) samples.set(`GET ${path}`, JSON.parse(await agent.get(path)));
   samples.set("GET /v1/resolve", JSON.parse(await agent.get("/v1/resolve?name=web")));

@@ -1,7 +1,7 @@
 import { eventually } from "../../../src/kit/waiting.js";
-import { RawClient } from "../../rpc/raw-client.js";
+import { RawRpcClient } from "../../rpc/raw-client.js";
 import { type RunningAgent, rpcToken } from "./agent.js";
-import { fieldsOf, isRecord } from "./sample.js";
+import { isRecord, listFieldPaths } from "./sample.js";
 
 const nanosPerMilli = 1_000_000;
 
@@ -41,36 +41,37 @@ export async function rpcLines({ get, ip }: RunningAgent): Promise<string[]> {
   await eventually("the balancer tag is set", async () =>
     (await get("/v1/members")).includes('"balancer":'),
   );
-  const client = await RawClient.connect(7373, { host: ip });
-  const asked: string[] = [];
-  const ask = (command: string, body?: object, name = command): void => {
-    client.request(command, asked.push(`rpc ${name}`) - 1, body);
+  const client = await RawRpcClient.connect(7373, { host: ip });
+  const requestNames: string[] = [];
+  const send = (command: string, body?: object, name = command): void => {
+    client.request(command, requestNames.push(`rpc ${name}`) - 1, body);
   };
-  ask("handshake", { Version: 1 });
-  ask("auth", { AuthKey: rpcToken });
-  ask("stream", { Type: "*" });
-  ask("monitor", { LogLevel: "DEBUG" });
+  send("handshake", { Version: 1 });
+  send("auth", { AuthKey: rpcToken });
+  send("stream", { Type: "*" });
+  send("monitor", { LogLevel: "DEBUG" });
   for (const [command, body] of requests) {
-    ask(command, body, command === "ask" ? `ask ${Object.values(body ?? {})[0]}` : command);
+    send(command, body, command === "ask" ? `ask ${Object.values(body ?? {})[0]}` : command);
   }
   for (const [Name, text] of queries) {
-    const own = { FilterNodes: [], FilterTags: {}, RelayFactor: 0, RequestAck: true };
+    const defaults = { FilterNodes: [], FilterTags: {}, RelayFactor: 0, RequestAck: true };
     const Payload = Buffer.from(text);
-    ask("query", { ...own, Name, Payload, Timeout: 3_000 * nanosPerMilli }, `query ${Name}`);
+    send("query", { ...defaults, Name, Payload, Timeout: 3_000 * nanosPerMilli }, `query ${Name}`);
   }
-  ask("tags", { Tags: { zone: "a" }, DeleteTags: [] });
-  ask("event", { Name: "deploy", Payload: Buffer.from("v2"), Coalesce: false });
-  ask("query", { Name: "load", Timeout: 3_000 * nanosPerMilli }, "query load");
+  send("tags", { Tags: { zone: "a" }, DeleteTags: [] });
+  send("event", { Name: "deploy", Payload: Buffer.from("v2"), Coalesce: false });
+  send("query", { Name: "load", Timeout: 3_000 * nanosPerMilli }, "query load");
   const lines = new Set<string>();
   let [current, missing] = ["", queries.length + 2];
   while (missing > 0) {
-    const [value] = await client.take(1);
+    const [value] = await client.read(1);
     if (isRecord(value) && "Seq" in value) {
-      current = asked[Number(value.Seq)] ?? "";
+      current = requestNames[Number(value.Seq)] ?? "";
       lines.add(`${current}${value.Error === "" ? "" : ` fails: ${value.Error}`}`);
       continue;
     }
-    for (const field of fieldsOf(withParsedJson(value))) lines.add(`${current} gives ${field}`);
+    for (const field of listFieldPaths(withParsedJson(value)))
+      lines.add(`${current} gives ${field}`);
     if (isRecord(value) && (value.Type === "done" || value.Event === "member-update")) missing -= 1;
   }
   client.destroy();

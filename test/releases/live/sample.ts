@@ -3,11 +3,11 @@ export function isRecord(value: unknown): value is Readonly<Record<string, unkno
 }
 
 /** Returns the path of every field in a sample, such as `.members[].name`. */
-export function fieldsOf(sample: unknown, at = ""): string[] {
-  if (Array.isArray(sample)) return sample.flatMap((item) => fieldsOf(item, `${at}[]`));
+export function listFieldPaths(sample: unknown, prefix = ""): string[] {
+  if (Array.isArray(sample)) return sample.flatMap((item) => listFieldPaths(item, `${prefix}[]`));
   if (!isRecord(sample)) return [];
   return Object.entries(sample).flatMap(([name, value]) => [
-    `${at}.${name}`,
-    ...fieldsOf(value, `${at}.${name}`),
+    `${prefix}.${name}`,
+    ...listFieldPaths(value, `${prefix}.${name}`),
   ]);
 }

@@ -9,7 +9,7 @@ import { decodeText } from "#wire/text.js";
 import type { MemberEventKind } from "../../../src/base/member.js";
 
 /** The parts of a process that the invariant checks read. */
-export interface Watched {
+export interface CheckedProcess {
   readonly name: string;
   readonly serf: Pick<
     Serf,
@@ -18,36 +18,44 @@ export interface Watched {
 }
 
 /** A view's record of one member at the previous check. */
-type Seen = Pick<SwimMember, "address" | "changedAt" | "incarnation" | "state">;
+type MemberSnapshot = Pick<SwimMember, "address" | "changedAt" | "incarnation" | "state">;
 
 /**
  * Returns a check that incarnations never decrease in a view. A decrease is allowed for a member
  * that changed its address, or that was dead or left for longer than the gossip-to-the-dead time.
  */
-export function incarnationCheck(process: Watched, graceTime: Millis): (now: Instant) => void {
-  const seen = new Map<string, Seen>();
-  let claimsSeen = -1;
+export function incarnationCheck(
+  process: CheckedProcess,
+  graceTime: Millis,
+): (now: Instant) => void {
+  const seen = new Map<string, MemberSnapshot>();
+  let lastUpdateCount = -1;
   return (now) => {
     const { aliveClaims, deadClaims, refutations, suspectClaims } = process.serf.swimCounters;
-    const claims = aliveClaims + deadClaims + refutations + suspectClaims;
-    if (claims === claimsSeen) return;
-    claimsSeen = claims;
+    const updateCount = aliveClaims + deadClaims + refutations + suspectClaims;
+    if (updateCount === lastUpdateCount) return;
+    lastUpdateCount = updateCount;
     for (const { address, changedAt, incarnation, name, state } of process.serf.swimMembers()) {
-      const was = seen.get(name);
+      const previous = seen.get(name);
       seen.set(name, { address, changedAt, incarnation, state });
-      if (was === undefined || incarnation >= was.incarnation || address !== was.address) continue;
-      const wasGone = was.state === "dead" || was.state === "left";
-      if (wasGone && now - was.changedAt > graceTime) continue;
+      if (
+        previous === undefined ||
+        incarnation >= previous.incarnation ||
+        address !== previous.address
+      )
+        continue;
+      const wasGone = previous.state === "dead" || previous.state === "left";
+      if (wasGone && now - previous.changedAt > graceTime) continue;
       throw new Violation(
         "incarnations never fall",
-        `${process.name} held ${name} ${was.state} at ${was.incarnation}, now ${state} at ${incarnation}`,
+        `${process.name} held ${name} ${previous.state} at ${previous.incarnation}, now ${state} at ${incarnation}`,
       );
     }
   };
 }
 
 /** Returns a check that Lamport clocks never decrease, even across a restart with a snapshot. */
-export function clockCheck(process: Watched, recovered?: SnapshotState): () => void {
+export function clockCheck(process: CheckedProcess, recovered?: SnapshotState): () => void {
   let { clock = 0, eventClock = 0, queryClock = 0 } = recovered ?? {};
   return () => {
     const { eventTime, memberTime, queryTime } = process.serf.stats();
@@ -64,7 +72,7 @@ export function clockCheck(process: Watched, recovered?: SnapshotState): () => v
 }
 
 /** The cluster totals from which each process's resource limits are derived. */
-export interface Bounds {
+export interface ClusterTotals {
   /** Number of distinct member names that have ever existed. */
   readonly names: number;
   /** Number of user events and queries ever sent, including Serf's internal ones. */
@@ -72,11 +80,14 @@ export interface Bounds {
 }
 
 /** Checks that tables and queues stay proportional to the number of names and messages. */
-export function checkBounds({ name, serf }: Watched, { messages, names }: Bounds): void {
+export function checkBounds(
+  { name, serf }: CheckedProcess,
+  { messages, names }: ClusterTotals,
+): void {
   const { eventQueue, members, queryQueue } = serf.stats();
-  const check = (what: string, count: number, most: number): void => {
-    if (count > most) {
-      throw new Violation("bounds hold", `${name} has ${count} of at most ${most} ${what}`);
+  const check = (label: string, count: number, limit: number): void => {
+    if (count > limit) {
+      throw new Violation("bounds hold", `${name} has ${count} of at most ${limit} ${label}`);
     }
   };
   check("members", members, names);
@@ -84,29 +95,29 @@ export function checkBounds({ name, serf }: Watched, { messages, names }: Bounds
   check("queued claims", serf.queuedBroadcasts, 2 * names);
   check("queued events", eventQueue, messages);
   check("queued queries", queryQueue, messages + names);
-  const holdings = serf.resourceCounts();
+  const counts = serf.resourceCounts();
   // Acks awaited for the probe, for relayed pings and for name probes.
-  check("pendingAcks", holdings.pendingAcks, 44 + 4 * names);
+  check("pendingAcks", counts.pendingAcks, 44 + 4 * names);
   // Two per address change verification, two for each of 16 name conflict checks, and a few for the
   // local name.
-  check("questions", holdings.questions, 36 + 2 * names);
-  check("inquiries", holdings.inquiries, names);
+  check("questions", counts.questions, 36 + 2 * names);
+  check("inquiries", counts.inquiries, names);
   // A probe, a push/pull, joins and two name probes, plus the same from every peer.
-  check("openStreams", holdings.openStreams, 44 + 4 * names);
+  check("openStreams", counts.openStreams, 44 + 4 * names);
   // One timeout per stream, three timers per suspicion and one per query.
-  check("timers", holdings.timers, 100 + 12 * names);
-  check("coordinates", holdings.coordinates, names);
-  check("intents", holdings.intents, names);
-  check("eventBytes", holdings.eventBytes, Math.min(8 * 1_048_576, 640 * messages));
-  check("queriesRemembered", holdings.queriesRemembered, messages + names);
-  check("queriesRunning", holdings.queriesRunning, messages + names);
-  check("queriesOpen", holdings.queriesOpen, messages + names);
+  check("timers", counts.timers, 100 + 12 * names);
+  check("coordinates", counts.coordinates, names);
+  check("intents", counts.intents, names);
+  check("eventBytes", counts.eventBytes, Math.min(8 * 1_048_576, 640 * messages));
+  check("queriesRemembered", counts.queriesRemembered, messages + names);
+  check("queriesRunning", counts.queriesRunning, messages + names);
+  check("queriesOpen", counts.queriesOpen, messages + names);
   // The last emitted event and the pending one for each name.
-  check("namesTold", holdings.namesTold, 2 * names);
+  check("namesTold", counts.namesTold, 2 * names);
 }
 
 /** Checks that a node never marks itself dead or left unless it is leaving. */
-export function checkSelf({ name, serf }: Watched): void {
+export function checkSelf({ name, serf }: CheckedProcess): void {
   if (serf.state !== "alive") return;
   for (const member of serf.swimMembers()) {
     if (member.name === name && isDeadOrLeft(member)) {
@@ -125,7 +136,7 @@ export function checkPacket(name: string, payload: Bytes): void {
 }
 
 /** Returns a key that uniquely identifies a user event within a simulation. */
-export function identityOf(name: string, text: string): string {
+export function getEventKey(name: string, text: string): string {
   return `${name} ${text}`;
 }
 
@@ -133,7 +144,7 @@ export function identityOf(name: string, text: string): string {
 export class DeliveryCheck {
   readonly name: string;
   /** Keys of the delivered events. Bounded by the plan. */
-  readonly #told = new Set<string>();
+  readonly #delivered = new Set<string>();
   /** The highest delivered Lamport time for each event name. */
   readonly #latest = new Map<string, LamportTime>();
   /** The snapshot records events up to this Lamport time as already delivered. */
@@ -144,11 +155,11 @@ export class DeliveryCheck {
     this.#recordedUntil = recovered?.eventClock ?? 0;
   }
 
-  told(event: SerfEvent): void {
+  record(event: SerfEvent): void {
     if (event.kind !== "user") return;
     const { ltime, name, payload } = event;
-    const identity = identityOf(name, decodeText(payload));
-    if (this.#told.has(identity)) {
+    const identity = getEventKey(name, decodeText(payload));
+    if (this.#delivered.has(identity)) {
       throw new Violation("events come at most once", `${this.name} was told ${name} twice`);
     }
     if (ltime <= this.#recordedUntil) {
@@ -157,18 +168,18 @@ export class DeliveryCheck {
         `${this.name} was told ${name} at ${ltime}, recorded were ${this.#recordedUntil}`,
       );
     }
-    this.#told.add(identity);
+    this.#delivered.add(identity);
     this.#latest.set(name, Math.max(ltime, this.#latest.get(name) ?? 0));
   }
 
-  wasTold(identity: string): boolean {
-    return this.#told.has(identity);
+  wasDelivered(identity: string): boolean {
+    return this.#delivered.has(identity);
   }
 
   /**
    * Returns true if an event with this name and a Lamport time of at least `ltime` was delivered.
    */
-  wasToldSince(name: string, ltime: LamportTime): boolean {
+  wasDeliveredSince(name: string, ltime: LamportTime): boolean {
     return (this.#latest.get(name) ?? -1) >= ltime;
   }
 }
@@ -196,13 +207,13 @@ export function sequenceCheck(viewer: string): (event: SerfEvent) => void {
     if (!("members" in event)) return;
     const { from, to } = transitions[event.kind];
     for (const { address, name } of event.members) {
-      const was = known.get(name) ?? { presence: "unknown", address };
+      const previous = known.get(name) ?? { presence: "unknown", address };
       known.set(name, { presence: to, address });
-      const isInPlace = event.kind === "member-join" || sameAddress(was.address, address);
-      if (isInPlace && from.includes(was.presence)) continue;
+      const isAddressValid = event.kind === "member-join" || sameAddress(previous.address, address);
+      if (isAddressValid && from.includes(previous.presence)) continue;
       throw new Violation(
         "what is told of members makes sense",
-        `${viewer} was told ${event.kind} of ${name}, which was ${was.presence}`,
+        `${viewer} was told ${event.kind} of ${name}, which was ${previous.presence}`,
       );
     }
   };

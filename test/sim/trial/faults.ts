@@ -3,12 +3,12 @@ import type { DiskOutcome } from "#sim/disk.js";
 import type { NetworkFault } from "#sim/network.js";
 
 /** Whether and where a stopped process is restarted. */
-export type Comeback = "never" | "same" | "elsewhere";
+export type RestartMode = "never" | "same" | "elsewhere";
 
 /** A fault that affects one process. With `hostEnds`, peers do not see their connections reset. */
 type ProcessFault = (
-  | Readonly<{ kind: "crash"; disk: DiskOutcome; hostEnds: boolean; comeback: Comeback }>
-  | Readonly<{ kind: "leave"; comeback: Comeback }>
+  | Readonly<{ kind: "crash"; disk: DiskOutcome; hostEnds: boolean; comeback: RestartMode }>
+  | Readonly<{ kind: "leave"; comeback: RestartMode }>
   /** The event loop is paused: nothing is read and no timers run, but the kernel buffers input. */
   | Readonly<{ kind: "pause" }>
   /** The process neither sends nor handles messages, but its timers run. */
@@ -45,7 +45,7 @@ export type TrialStep = Fault & {
 };
 
 /** Returns the nodes that `step` affects while it lasts. */
-export function nodesOf(step: TrialStep): readonly number[] {
+export function getAffectedNodes(step: TrialStep): readonly number[] {
   if ("from" in step) return [...new Set([...step.from, ...step.to])];
   return "nodes" in step ? step.nodes : [step.node];
 }
@@ -54,12 +54,12 @@ export function nodesOf(step: TrialStep): readonly number[] {
 export function describeStep({ begin, end, kind, ...details }: TrialStep): string {
   const time = (at: Instant): string => `${(at / 1_000).toFixed(1)}s`;
   const span = end === begin ? time(begin) : `${time(begin)} to ${time(end)}`;
-  const texts = Object.entries(details).map(([key, value]) => `${key} ${nodeNames(key, value)}`);
-  return `${span}: ${[kind, ...texts].join(", ")}`;
+  const fields = Object.entries(details).map(([key, value]) => `${key} ${formatField(key, value)}`);
+  return `${span}: ${[kind, ...fields].join(", ")}`;
 }
 
 /** Formats a step field, converting node indices to names (0 becomes n1). */
-function nodeNames(key: string, value: unknown): string {
+function formatField(key: string, value: unknown): string {
   if (!["node", "nodes", "target", "from", "to"].includes(key)) return String(value);
   return [value]
     .flat()

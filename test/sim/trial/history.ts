@@ -1,7 +1,7 @@
 import type { Bytes, Instant } from "#base/units.js";
 import type { TraceRecorder } from "#sim/world.js";
 
-const prime = 0x01000193;
+const fnvPrime = 0x01000193;
 
 /**
  * A digest of everything that happens in a simulation: two FNV-1a hashes, 64 bits in total. A seed
@@ -10,21 +10,21 @@ const prime = 0x01000193;
  *
  * The most recent lines are also kept as text, to show what led to a failure.
  */
-export class History implements TraceRecorder {
+export class Trace implements TraceRecorder {
   #low = 0x811c9dc5;
   #high = 0xcbf29ce4;
-  readonly #keep: number;
+  readonly #maxLines: number;
   /** The most recent lines. Holds at most twice {@link #maxLines}. */
   #lines: { readonly at: Instant; readonly text: string }[] = [];
   readonly #word = new DataView(new ArrayBuffer(8));
 
-  constructor(keep = 200) {
-    this.#keep = keep;
+  constructor(maxLines = 200) {
+    this.#maxLines = maxLines;
   }
 
   /** The most recent lines, oldest first. */
   get lines(): readonly string[] {
-    const latest = this.#lines.slice(-this.#keep);
+    const latest = this.#lines.slice(-this.#maxLines);
     return latest.map(({ at, text }) => `${(at / 1_000).toFixed(3)} ${text}`);
   }
 
@@ -37,7 +37,7 @@ export class History implements TraceRecorder {
     this.number(at);
     for (let index = 0; index < text.length; index += 1) this.#byte(text.charCodeAt(index));
     this.#lines.push({ at, text });
-    if (this.#lines.length > 2 * this.#keep) this.#lines = this.#lines.slice(-this.#keep);
+    if (this.#lines.length > 2 * this.#maxLines) this.#lines = this.#lines.slice(-this.#maxLines);
   }
 
   number(value: number): void {
@@ -50,15 +50,15 @@ export class History implements TraceRecorder {
     let high = this.#high;
     for (let index = 0; index < bytes.length; index += 1) {
       const byte = bytes[index] as number;
-      low = Math.imul(low ^ byte, prime);
-      high = Math.imul(high ^ byte ^ 0x5a, prime) + (low >>> 24);
+      low = Math.imul(low ^ byte, fnvPrime);
+      high = Math.imul(high ^ byte ^ 0x5a, fnvPrime) + (low >>> 24);
     }
     this.#low = low >>> 0;
     this.#high = high >>> 0;
   }
 
   #byte(code: number): void {
-    this.#low = Math.imul(this.#low ^ code, prime) >>> 0;
-    this.#high = (Math.imul(this.#high ^ code ^ 0x5a, prime) + (this.#low >>> 24)) >>> 0;
+    this.#low = Math.imul(this.#low ^ code, fnvPrime) >>> 0;
+    this.#high = (Math.imul(this.#high ^ code ^ 0x5a, fnvPrime) + (this.#low >>> 24)) >>> 0;
   }
 }

@@ -11,13 +11,13 @@ import type { Operator } from "./operator.js";
 const retryInterval: Millis = seconds(5);
 
 /** Timeout after which a key operation is retried, in case the member that ran it has stopped. */
-const patience: Millis = seconds(30);
+const operationTimeout: Millis = seconds(30);
 
 /** Key IDs, with the primary key first. */
 type Keys = readonly number[];
 
 /** One stage of a rotation, which all members must apply before the next begins. */
-interface KeyOrder {
+interface RotationStage {
   readonly change: KeyChange;
   readonly key: number;
   /** The node that should run the operation, if it is running. */
@@ -29,7 +29,7 @@ interface KeyOrder {
   readonly useful: readonly [Keys, ...Keys[]];
 }
 
-const hasDone: Readonly<Record<KeyChange, (keys: Keys, key: number) => boolean>> = {
+const isApplied: Readonly<Record<KeyChange, (keys: Keys, key: number) => boolean>> = {
   install: (keys, key) => keys.includes(key),
   use: (keys, key) => keys[0] === key,
   remove: (keys, key) => !keys.includes(key),
@@ -40,18 +40,18 @@ const hasDone: Readonly<Record<KeyChange, (keys: Keys, key: number) => boolean>>
  * all members have it, and removed only after all use its successor. A node that was down and has
  * an outdated keyring on disk gets a valid one before it starts.
  */
-export class KeyCustody {
+export class KeyRotator {
   readonly #world: World;
   readonly #operator: Operator;
   /** For each node, the keys on its disk and the keyring of its latest process. */
   readonly #files = new Map<number, Keys>();
   readonly #rings = new Map<number, Keyring>();
   /** Nodes whose disks are full. */
-  readonly full = new Set<number>();
+  readonly fullDisks = new Set<number>();
   /** Pending stages, three per rotation. The first is in progress. */
-  readonly #orders: KeyOrder[] = [];
+  readonly #stages: RotationStage[] = [];
   /** The only key that should remain once all stages are done. */
-  #wanted = 0;
+  #targetKey = 0;
 
   constructor(world: World, operator: Operator) {
     this.#world = world;
@@ -59,45 +59,45 @@ export class KeyCustody {
   }
 
   /** Returns the keyring that a node starts with: its saved one if that is still valid. */
-  ringFor(node: number): Keyring {
-    const useful: KeyOrder["useful"] = this.#orders[0]?.useful ?? [[this.#wanted]];
-    const saved = namesOf(this.#files.get(node));
-    const keys = useful.find((one) => namesOf(one) === saved) ?? useful[0];
-    const ring = new Keyring(keys.map(bytesOf));
+  createKeyring(node: number): Keyring {
+    const useful: RotationStage["useful"] = this.#stages[0]?.useful ?? [[this.#targetKey]];
+    const saved = formatKeys(this.#files.get(node));
+    const keys = useful.find((candidate) => formatKeys(candidate) === saved) ?? useful[0];
+    const ring = new Keyring(keys.map(toKeyBytes));
     this.#files.set(node, keys);
     this.#rings.set(node, ring);
     return ring;
   }
 
   save(node: number, keys: readonly Bytes[]): void {
-    if (this.full.has(node)) throw new OperatorError("no space left on device");
-    this.#files.set(node, keys.map(numberOf));
+    if (this.fullDisks.has(node)) throw new OperatorError("no space left on device");
+    this.#files.set(node, keys.map(toKeyId));
   }
 
   /** Queues a rotation to `key`, after any rotations in progress. */
   rotate(node: number, key: number): void {
-    const former = this.#wanted;
-    if (key === former) return;
-    this.#wanted = key;
-    const wasIdle = this.#orders.length === 0;
-    const installed = [former, key];
-    const used = [key, former];
-    this.#orders.push(
-      { node, change: "install", key, useful: [installed, [former]] },
+    const previous = this.#targetKey;
+    if (key === previous) return;
+    this.#targetKey = key;
+    const wasIdle = this.#stages.length === 0;
+    const installed = [previous, key];
+    const used = [key, previous];
+    this.#stages.push(
+      { node, change: "install", key, useful: [installed, [previous]] },
       { node, change: "use", key, useful: [used, installed] },
-      { node, change: "remove", key: former, useful: [[key], used] },
+      { node, change: "remove", key: previous, useful: [[key], used] },
     );
     if (wasIdle) this.#advance();
   }
 
   /** Describes an unfinished rotation or a wrong keyring, or returns undefined if there is none. */
-  difference(here: readonly SimProcess[]): string | undefined {
-    const [order] = this.#orders;
-    if (order !== undefined) return `not all have done ${order.change}`;
-    const wanted = namesOf([this.#wanted]);
-    for (const { name, node } of here) {
-      const [keys, saved] = [namesOf(this.#keysOf(node)), namesOf(this.#files.get(node))];
-      if (keys !== wanted) return `${name} has the keys ${keys}, wanted is ${wanted}`;
+  findMismatch(live: readonly SimProcess[]): string | undefined {
+    const [stage] = this.#stages;
+    if (stage !== undefined) return `not all have done ${stage.change}`;
+    const expected = formatKeys([this.#targetKey]);
+    for (const { name, node } of live) {
+      const [keys, saved] = [formatKeys(this.#getKeys(node)), formatKeys(this.#files.get(node))];
+      if (keys !== expected) return `${name} has the keys ${keys}, wanted is ${expected}`;
       if (keys !== saved) return `${name} has the keys ${keys}, on its disk are ${saved}`;
     }
     return undefined;
@@ -108,43 +108,43 @@ export class KeyCustody {
    * leaving.
    */
   #advance(): void {
-    const here = this.#operator.staying();
-    const isDone = ({ change, key }: KeyOrder) =>
-      here.every(({ node }) => hasDone[change](this.#keysOf(node), key));
-    while (this.#orders[0] !== undefined && isDone(this.#orders[0])) this.#orders.shift();
-    const [order] = this.#orders;
-    if (order === undefined) return;
-    let isOver = false;
-    const again = (wait: Millis): void => {
+    const live = this.#operator.staying();
+    const isDone = ({ change, key }: RotationStage) =>
+      live.every(({ node }) => isApplied[change](this.#getKeys(node), key));
+    while (this.#stages[0] !== undefined && isDone(this.#stages[0])) this.#stages.shift();
+    const [stage] = this.#stages;
+    if (stage === undefined) return;
+    let hasRetried = false;
+    const scheduleRetry = (wait: Millis): void => {
       this.#world.at(this.#world.now + wait, () => {
-        if (!isOver) this.#advance();
-        isOver = true;
+        if (!hasRetried) this.#advance();
+        hasRetried = true;
       });
     };
-    const able = here.filter(({ isRunning }) => isRunning);
-    const process = able.find(({ node }) => node === order.node) ?? able[0];
-    again(process === undefined ? retryInterval : patience);
+    const running = live.filter(({ isRunning }) => isRunning);
+    const process = running.find(({ node }) => node === stage.node) ?? running[0];
+    scheduleRetry(process === undefined ? retryInterval : operationTimeout);
     if (process === undefined) return;
-    this.#operator.changeKeys(process, order.change, bytesOf(order.key), () =>
-      again(retryInterval),
+    this.#operator.changeKeys(process, stage.change, toKeyBytes(stage.key), () =>
+      scheduleRetry(retryInterval),
     );
   }
 
-  #keysOf(node: number): Keys {
-    return this.#rings.get(node)?.keys().map(numberOf) ?? [];
+  #getKeys(node: number): Keys {
+    return this.#rings.get(node)?.keys().map(toKeyId) ?? [];
   }
 }
 
-function bytesOf(key: number): Bytes {
+function toKeyBytes(key: number): Bytes {
   return Uint8Array.from({ length: 16 }, (_, index) => (index + 16 * key) & 0xff);
 }
 
 /** Returns the ID of a key, or NaN if the operator never issued it. */
-function numberOf(bytes: Bytes): number {
+function toKeyId(bytes: Bytes): number {
   const key = (bytes[0] ?? 0) / 16;
-  return sameBytes(bytes, bytesOf(key)) ? key : Number.NaN;
+  return sameBytes(bytes, toKeyBytes(key)) ? key : Number.NaN;
 }
 
-function namesOf(keys: Keys = []): string {
+function formatKeys(keys: Keys = []): string {
   return keys.map((key) => `k${key}`).join();
 }

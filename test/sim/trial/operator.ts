@@ -21,7 +21,7 @@ const retryInterval: Millis = seconds(5);
 const joinTargets = 2;
 
 /** A user event that was sent, and the processes that must receive it. */
-export interface Saying {
+export interface SentEvent {
   readonly name: string;
   readonly text: string;
   readonly ltime: LamportTime;
@@ -41,7 +41,7 @@ const joinTime: Millis = seconds(60);
 export class Operator {
   /** The tags that were set on each process. */
   readonly tags = new Map<SimProcess, ReadonlyMap<string, string>>();
-  readonly said: Saying[] = [];
+  readonly sentEvents: SentEvent[] = [];
   readonly #world: World;
   readonly #random: Random;
   /** Commands that have not completed. */
@@ -66,7 +66,7 @@ export class Operator {
    * Joins a newly started process to the cluster, unless it has a snapshot and `introduced` is
    * false.
    */
-  tend(process: SimProcess, introduced: boolean): void {
+  onProcessStart(process: SimProcess, introduced: boolean): void {
     const remembers = (process.recovered?.alive.size ?? 0) > 0;
     if (introduced || !remembers) this.#join(process);
   }
@@ -77,13 +77,18 @@ export class Operator {
     this.leaving.add(process);
     // Stop the process only after its remaining outputs have been sent.
     const end = () => this.#world.at(this.#world.now, () => this.#world.crash(node));
-    this.#command(process, "leave", (now, done) => process.serf.leave(now, done), end);
+    this.#runCommand(process, "leave", (now, done) => process.serf.leave(now, done), end);
   }
 
   /** Runs a cluster-wide key operation on `process`. */
-  changeKeys(process: SimProcess, change: KeyChange, key: Bytes, then: () => void): void {
+  changeKeys(process: SimProcess, change: KeyChange, key: Bytes, onDone: () => void): void {
     const { serf } = process;
-    this.#command(process, `${change}-key`, (now, done) => serf.keys(now, change, key, done), then);
+    this.#runCommand(
+      process,
+      `${change}-key`,
+      (now, done) => serf.keys(now, change, key, done),
+      onDone,
+    );
   }
 
   act(action: Exclude<OperatorAction, { readonly kind: "rotation" | "twin" }>): void {
@@ -92,11 +97,11 @@ export class Operator {
     const { serf } = process;
     switch (action.kind) {
       case "event":
-        this.#say(process, action.name, "x".repeat(action.bytes), action.coalesce);
+        this.#sendEvent(process, action.name, "x".repeat(action.bytes), action.coalesce);
         return;
       case "burst":
         for (let number = 1; number <= action.count; number += 1) {
-          this.#say(process, `${action.name}-${number}`, "", false);
+          this.#sendEvent(process, `${action.name}-${number}`, "", false);
         }
         return;
       case "query":
@@ -105,7 +110,7 @@ export class Operator {
       case "tags": {
         const tags = new Map([["tag", action.value]]);
         this.tags.set(process, tags);
-        this.#command(process, "tags", (now, done) => serf.setTags(now, tags, done));
+        this.#runCommand(process, "tags", (now, done) => serf.setTags(now, tags, done));
         return;
       }
       case "force-leave": {
@@ -113,7 +118,7 @@ export class Operator {
         // Skip unknown members: one that is forced to leave before it joins may then join with an
         // older Lamport time.
         if (!serf.members().some((member) => member.name === name)) return;
-        this.#command(process, "force-leave", (now, done) =>
+        this.#runCommand(process, "force-leave", (now, done) =>
           serf.forceLeave(now, name, action.prune, done),
         );
       }
@@ -121,15 +126,15 @@ export class Operator {
   }
 
   /** Joins `process` to `peer`. A failure is an invariant violation. */
-  introduce(process: SimProcess, other: SimProcess): void {
-    this.#contact(process, [other], true, ({ contacted }) => {
+  introduce(process: SimProcess, peer: SimProcess): void {
+    this.#joinPeers(process, [peer], true, ({ contacted }) => {
       if (contacted > 0) return;
       throw new Violation("joins succeed when all is well", `${process.name} reached nobody`);
     });
   }
 
   /** Describes a command on a live process that has not completed, if there is one. */
-  unkept(): string | undefined {
+  findPendingCommand(): string | undefined {
     for (const { by, since, what } of this.#pending) {
       if (what === "join" && this.#world.now - since < joinTime) continue;
       if (by.up) return `${what} of ${by.name} has not ended`;
@@ -137,75 +142,71 @@ export class Operator {
     return undefined;
   }
 
-  #say(process: SimProcess, name: string, padding: string, coalesce: boolean): void {
+  #sendEvent(process: SimProcess, name: string, padding: string, coalesce: boolean): void {
     const { serf } = process;
-    const text = `${this.said.length} ${padding}`;
+    const text = `${this.sentEvents.length} ${padding}`;
     const ltime = serf.stats().eventTime;
     const listeners = this.#world
       .processes()
-      .filter((one) => (this.#joined.get(one) ?? Number.POSITIVE_INFINITY) <= ltime);
-    this.said.push({ name, text, ltime, coalesce, listeners });
+      .filter((candidate) => (this.#joined.get(candidate) ?? Number.POSITIVE_INFINITY) <= ltime);
+    this.sentEvents.push({ name, text, ltime, coalesce, listeners });
     process.dispatch((now) => serf.userEvent(now, name, encodeText(text), coalesce));
   }
 
   /** Retries joining until a seed responds, like `-retry-join`. */
   #join(process: SimProcess): void {
     const { startCount } = this.#world.node(process.node);
-    const others = this.#world.nodes.filter(({ index }) =>
+    const peers = this.#world.nodes.filter(({ index }) =>
       startCount === 1 ? index < process.node : index !== process.node,
     );
     if (!process.up || this.leaving.has(process)) return;
     const succeed = () => this.#joined.set(process, process.serf.stats().eventTime);
     const retry = () => this.#world.at(this.#world.now + retryInterval, () => this.#join(process));
-    if (others.length === 0) succeed();
+    if (peers.length === 0) succeed();
     else if (process.paused) retry();
     else {
-      const targets = Array.from({ length: joinTargets }, () => pick(this.#random, others));
-      this.#contact(process, targets, false, ({ contacted }) =>
+      const targets = Array.from({ length: joinTargets }, () => pick(this.#random, peers));
+      this.#joinPeers(process, targets, false, ({ contacted }) =>
         contacted > 0 ? succeed() : retry(),
       );
     }
   }
 
-  #contact(
+  #joinPeers(
     process: SimProcess,
-    others: readonly Pick<SimProcess, "address">[],
+    peers: readonly Pick<SimProcess, "address">[],
     replay: boolean,
-    then: (result: JoinResult) => void,
+    onDone: (result: JoinResult) => void,
   ): void {
-    const targets = others.map(({ address }) => address);
-    this.#command(
+    const targets = peers.map(({ address }) => address);
+    this.#runCommand(
       process,
       "join",
       (now, done) => process.serf.join(now, targets, replay, done),
-      then,
+      onDone,
     );
   }
 
   #query(process: SimProcess, name: string, relayFactor: number): void {
-    const answered = new Set<string>();
-    let isOver = false;
+    const responders = new Set<string>();
+    let isDone = false;
     const check = (from: string): void => {
-      if (isOver)
+      if (isDone)
         throw new Violation("queries end once", `${name}: ${from} answered after the end`);
     };
-    const question = {
-      ...defaultQueryParams(name, encodeText("?")),
-      requestAck: true,
-      relayFactor,
-    };
-    this.#command(process, "query", (now, done) => {
-      process.serf.query(now, question, {
+    const params = { ...defaultQueryParams(name, encodeText("?")), requestAck: true, relayFactor };
+    this.#runCommand(process, "query", (now, done) => {
+      process.serf.query(now, params, {
         handleAck: (_, from) => check(from),
         handleResponse: (_, from) => {
           check(from);
-          if (answered.has(from)) {
+          if (responders.has(from)) {
             throw new Violation("answers come at most once", `${name}: ${from} answered twice`);
           }
-          answered.add(from);
+          responders.add(from);
         },
         handleDone: () => {
-          isOver = true;
+          isDone = true;
           done();
         },
       });
@@ -213,23 +214,23 @@ export class Operator {
   }
 
   /** Runs a command and checks that it completes exactly once. */
-  #command<Result extends unknown[]>(
+  #runCommand<Result extends unknown[]>(
     process: SimProcess,
     what: string,
-    give: (now: Instant, done: (...result: Result) => void) => void,
-    then?: (...result: Result) => void,
+    start: (now: Instant, done: (...result: Result) => void) => void,
+    onDone?: (...result: Result) => void,
   ): void {
     const command = { what, by: process, since: this.#world.now };
     this.#pending.add(command);
     const done = (...result: Result): void => {
-      if (this.#pending.delete(command)) then?.(...result);
+      if (this.#pending.delete(command)) onDone?.(...result);
       else throw new Violation("commands end once", `${what} of ${process.name} ended twice`);
     };
     try {
-      process.dispatch((now) => give(now, done));
-    } catch (thrown) {
+      process.dispatch((now) => start(now, done));
+    } catch (error) {
       // An `OperatorError` means that the command was rejected, which is a valid outcome.
-      if (!(thrown instanceof OperatorError)) throw thrown;
+      if (!(error instanceof OperatorError)) throw error;
       this.#pending.delete(command);
     }
   }

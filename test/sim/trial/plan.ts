@@ -18,7 +18,7 @@ export interface TrialPlan {
 }
 
 /** Settings shared by all members. Older saved plans lack the failure detector extensions. */
-type Settings = ReturnType<typeof drawSettings> & Partial<ReturnType<typeof drawEvidence>>;
+type Settings = ReturnType<typeof drawSettings> & Partial<ReturnType<typeof drawExtensions>>;
 
 interface NodePlan {
   readonly startAt: Instant;
@@ -36,7 +36,7 @@ interface NodePlan {
 type Kind = TrialStep["kind"];
 
 /** The probability that each step kind is enabled for a seed. */
-const odds: Readonly<Record<Kind, number>> = {
+const kindProbabilities: Readonly<Record<Kind, number>> = {
   partition: 0.4,
   filter: 0.15,
   loss: 0.3,
@@ -61,44 +61,46 @@ const odds: Readonly<Record<Kind, number>> = {
 };
 
 /** One in this many seeds uses a large cluster. */
-const largeGroups = 40;
+const largeClusterOdds = 40;
 
 /** One in this many of the other seeds has a long fault phase, to expose slow effects. */
-const longTroubles = 12;
+const longRunOdds = 12;
 
 /**
  * Generates the plan for a seed. Each seed enables its own subset of step kinds, so that those
  * occur often (swarm testing).
  */
-export function drawPlan(seed: number): TrialPlan {
+export function generatePlan(seed: number): TrialPlan {
   const random = new SeededRandom(seed, 0xa1b);
-  const large = randomIntBelow(random, largeGroups) === 0;
-  const long = randomIntBelow(random, longTroubles) === 0 && !large;
+  const large = randomIntBelow(random, largeClusterOdds) === 0;
+  const long = randomIntBelow(random, longRunOdds) === 0 && !large;
   const size = large ? 30 : 2 + Math.floor(random.next() * random.next() * (long ? 7 : 11));
   const trouble = seconds((long ? 400 : 20) + randomIntBelow(random, large ? 20 : long ? 300 : 60));
-  const encrypted = chance(random, 0.25);
-  const kinds = (Object.keys(odds) as Kind[])
-    .filter((kind) => random.next() < odds[kind])
+  const encrypted = randomBool(random, 0.25);
+  const kinds = (Object.keys(kindProbabilities) as Kind[])
+    .filter((kind) => random.next() < kindProbabilities[kind])
     .filter((kind) => encrypted || !onlyEncrypted.has(kind));
   const count = kinds.length === 0 ? 0 : 1 + randomIntBelow(random, long ? 20 : 12);
-  const drift = chance(random, 0.3) ? pick(random, [0.01, 0.01, 0.1]) : 0;
+  const drift = randomBool(random, 0.3) ? pick(random, [0.01, 0.01, 0.1]) : 0;
   return {
     seed,
     profile: pick(random, ["lan", "lan", "lan", "local", "local", "wan"]),
     encrypted,
     conditions: drawConditions(random),
-    settings: { ...drawSettings(random), ...drawEvidence(new SeededRandom(seed, 0xe71)) },
+    settings: { ...drawSettings(random), ...drawExtensions(new SeededRandom(seed, 0xe71)) },
     nodes: Array.from({ length: size }, () => drawNode(random, drift)),
     trouble,
     steps: Array.from({ length: count }, (_, index) => {
       // Each step has its own random stream, so that adding or removing one does not change the
       // others.
-      const own = new SeededRandom(seed, 0xb000 + index);
-      const kind = pick(own, kinds);
-      const begin = randomIntBelow(own, trouble);
-      const lasting = isAction(kind) ? 0 : 100 + Math.floor(trouble * own.next() * own.next());
-      const end = Math.min(begin + lasting, trouble);
-      return { ...drawFault(own, kind, index, size), begin, end };
+      const stepRandom = new SeededRandom(seed, 0xb000 + index);
+      const kind = pick(stepRandom, kinds);
+      const begin = randomIntBelow(stepRandom, trouble);
+      const duration = isAction(kind)
+        ? 0
+        : 100 + Math.floor(trouble * stepRandom.next() * stepRandom.next());
+      const end = Math.min(begin + duration, trouble);
+      return { ...drawFault(stepRandom, kind, index, size), begin, end };
     }),
   };
 }
@@ -113,19 +115,19 @@ const onlyEncrypted: ReadonlySet<Kind> = new Set<Kind>(["corruption", "full-disk
  * Enables each extension to memberlist's failure detector in most plans, as agents do, and disables
  * it in the rest.
  */
-function drawEvidence(random: Random) {
-  return { refusals: chance(random, 0.9), isolation: chance(random, 0.9) };
+function drawExtensions(random: Random) {
+  return { refusals: randomBool(random, 0.9), isolation: randomBool(random, 0.9) };
 }
 
 function drawSettings(random: Random) {
-  const forgets = chance(random, 0.1);
+  const reapsEarly = randomBool(random, 0.1);
   return {
     // With the smallest buffer, late events are dropped as too old.
     eventBuffer: pick<number>(random, [2, 16, 512, 512]),
     coalescePeriod: pick<Millis>(random, [0, 3_000]),
     userCoalescePeriod: pick<Millis>(random, [0, 3_000]),
-    reconnectTimeout: forgets ? seconds(40 + randomIntBelow(random, 60)) : hours(24),
-    tombstoneTimeout: forgets ? seconds(40 + randomIntBelow(random, 60)) : hours(24),
+    reconnectTimeout: reapsEarly ? seconds(40 + randomIntBelow(random, 60)) : hours(24),
+    tombstoneTimeout: reapsEarly ? seconds(40 + randomIntBelow(random, 60)) : hours(24),
   };
 }
 
@@ -133,9 +135,9 @@ function drawSettings(random: Random) {
 function drawNode(random: Random, drift: number): NodePlan {
   return {
     startAt: randomIntBelow(random, 2_000),
-    snapshot: chance(random, 0.5),
-    rejoins: chance(random, 0.5),
-    introduced: chance(random, 0.7),
+    snapshot: randomBool(random, 0.5),
+    rejoins: randomBool(random, 0.5),
+    introduced: randomBool(random, 0.7),
     rate: drift > 0 ? 1 - drift + 2 * drift * random.next() : 1,
     offset: drift > 0 ? randomIntBelow(random, 1_000_000) : 0,
   };
@@ -145,13 +147,13 @@ function isAction(kind: Kind): boolean {
   return ["event", "burst", "query", "tags", "force-leave", "rotation", "twin"].includes(kind);
 }
 
-const comebacks = ["never", "same", "same", "elsewhere"] as const;
+const restartModes = ["never", "same", "same", "elsewhere"] as const;
 
 function drawFault(random: Random, kind: Kind, index: number, size: number): Fault {
   const node = randomIntBelow(random, size);
   switch (kind) {
     case "event": {
-      const coalesce = chance(random, 0.3);
+      const coalesce = randomBool(random, 0.3);
       const name = coalesce ? `wave-${randomIntBelow(random, 2)}` : `event-${index}`;
       return { kind, node, name, bytes: randomIntBelow(random, 300), coalesce };
     }
@@ -169,16 +171,16 @@ function drawFault(random: Random, kind: Kind, index: number, size: number): Fau
     case "tags":
       return { kind, node, value: `v${index}` };
     case "force-leave":
-      return { kind, node, target: randomIntBelow(random, size), prune: chance(random, 0.3) };
+      return { kind, node, target: randomIntBelow(random, size), prune: randomBool(random, 0.3) };
     case "leave":
-      return { kind, node, comeback: pick(random, comebacks) };
+      return { kind, node, comeback: pick(random, restartModes) };
     case "crash": {
-      const comeback = pick(random, comebacks);
+      const comeback = pick(random, restartModes);
       const disk = pick<DiskOutcome>(random, ["kept", "torn", "lost"]);
-      return { kind, node, comeback, disk, hostEnds: chance(random, 0.3) };
+      return { kind, node, comeback, disk, hostEnds: randomBool(random, 0.3) };
     }
     case "partition": {
-      const period = chance(random, 0.3) ? 200 + randomIntBelow(random, 10_000) : 0;
+      const period = randomBool(random, 0.3) ? 200 + randomIntBelow(random, 10_000) : 0;
       return { kind, period, ...drawLinks(random, size) };
     }
     case "filter":
@@ -186,8 +188,8 @@ function drawFault(random: Random, kind: Kind, index: number, size: number): Fau
     case "loss":
       return { kind, rate: 0.05 + 0.6 * random.next(), ...drawLinks(random, size) };
     case "delay": {
-      const most = chance(random, 0.2) ? 5_000 : 600;
-      return { kind, extra: 10 + randomIntBelow(random, most), ...drawLinks(random, size) };
+      const maxDelay = randomBool(random, 0.2) ? 5_000 : 600;
+      return { kind, extra: 10 + randomIntBelow(random, maxDelay), ...drawLinks(random, size) };
     }
     case "corruption":
     case "duplication":
@@ -200,10 +202,10 @@ function drawFault(random: Random, kind: Kind, index: number, size: number): Fau
       return {
         kind,
         perSecond: 1_000 + randomIntBelow(random, 20_000),
-        nodes: drawGroup(random, size)[0],
+        nodes: splitNodes(random, size)[0],
       };
     case "refusal":
-      return { kind, nodes: drawGroup(random, size)[0] };
+      return { kind, nodes: splitNodes(random, size)[0] };
   }
 }
 
@@ -212,28 +214,34 @@ function drawFault(random: Random, kind: Kind, index: number, size: number): Fau
  * directions.
  */
 function drawLinks(random: Random, size: number): LinkSet {
-  const [some, rest] = drawGroup(random, size);
+  const [subset, rest] = splitNodes(random, size);
   // Sometimes affect only one other node, because the invariants are stricter for nodes without
   // faults.
-  const one = rest[randomIntBelow(random, Math.max(1, rest.length))];
-  const others = one !== undefined && chance(random, 0.3) ? [one] : rest;
-  const both = chance(random, 0.6);
-  const all = [...some, ...others];
-  const apart = { from: some, to: others, both };
-  return pick(random, [apart, apart, { from: some, to: all, both }, { from: all, to: some, both }]);
+  const single = rest[randomIntBelow(random, Math.max(1, rest.length))];
+  const others = single !== undefined && randomBool(random, 0.3) ? [single] : rest;
+  const both = randomBool(random, 0.6);
+  const all = [...subset, ...others];
+  const across = { from: subset, to: others, both };
+  return pick(random, [
+    across,
+    across,
+    { from: subset, to: all, both },
+    { from: all, to: subset, both },
+  ]);
 }
 
 /** Randomly splits the nodes into a non-empty subset and the rest. */
-function drawGroup(random: Random, size: number): [number[], number[]] {
-  const share = random.next();
-  const some: number[] = [];
+function splitNodes(random: Random, size: number): [number[], number[]] {
+  const probability = random.next();
+  const subset: number[] = [];
   const others: number[] = [];
-  for (let node = 0; node < size; node += 1) (chance(random, share) ? some : others).push(node);
-  return [some.length > 0 ? some : others.splice(0, 1), others];
+  for (let node = 0; node < size; node += 1)
+    (randomBool(random, probability) ? subset : others).push(node);
+  return [subset.length > 0 ? subset : others.splice(0, 1), others];
 }
 
 function drawConditions(random: Random): NetworkConditions {
-  const faulty = chance(random, 0.4);
+  const faulty = randomBool(random, 0.4);
   return {
     latency: pick(random, [0.1, 0.2, 2, 20]),
     jitter: pick(random, [0, 1, 20]),
@@ -245,8 +253,8 @@ function drawConditions(random: Random): NetworkConditions {
   };
 }
 
-function chance(random: Random, share: number): boolean {
-  return random.next() < share;
+function randomBool(random: Random, probability: number): boolean {
+  return random.next() < probability;
 }
 
 export function pick<T>(random: Random, choices: readonly T[]): T {

@@ -1,42 +1,42 @@
 import { describeStep } from "./faults.js";
 import type { TrialPlan } from "./plan.js";
-import { simulate, type TrialOutcome } from "./trial.js";
+import { runTrial, type TrialOutcome } from "./trial.js";
 
 /** Number of trailing trace lines shown with a failure. */
 const shownLines = 40;
 
 /** Returns `plan` with only the steps at `indices`, or unchanged if `indices` is undefined. */
-export function withSteps(plan: TrialPlan, numbers: readonly number[] | undefined): TrialPlan {
-  if (numbers === undefined) return plan;
-  return { ...plan, steps: plan.steps.filter((_, number) => numbers.includes(number)) };
+export function withSteps(plan: TrialPlan, indices: readonly number[] | undefined): TrialPlan {
+  if (indices === undefined) return plan;
+  return { ...plan, steps: plan.steps.filter((_, position) => indices.includes(position)) };
 }
 
 /**
  * Formats a failure report with the violated invariant, the minimised steps, the end of the trace
  * and the command that replays it. `planArg` identifies the plan in that command.
  */
-export function explain(
+export function formatFailureReport(
   plan: TrialPlan,
   failure: NonNullable<TrialOutcome["failure"]>,
-  which = `--seed ${plan.seed}`,
+  planArg = `--seed ${plan.seed}`,
 ): string {
-  const stillFails = (numbers: readonly number[]) =>
-    simulate(withSteps(plan, numbers)).failure?.rule === failure.rule;
-  const numbers = minimise([...plan.steps.keys()], stillFails);
-  const fewest = withSteps(plan, numbers);
-  const outcome = simulate(fewest);
+  const stillFails = (indices: readonly number[]) =>
+    runTrial(withSteps(plan, indices)).failure?.rule === failure.rule;
+  const indices = minimise([...plan.steps.keys()], stillFails);
+  const minimal = withSteps(plan, indices);
+  const outcome = runTrial(minimal);
   const { conditions, encrypted, nodes, profile, settings } = plan;
-  const place = Object.entries({ ...conditions, ...settings }).map(
+  const parameters = Object.entries({ ...conditions, ...settings }).map(
     ([name, value]) => `${name} ${value}`,
   );
   return [
     `seed ${plan.seed}: ${failure.rule}: ${outcome.failure?.message ?? failure.message}`,
-    `  ${nodes.length} members, ${profile}${encrypted ? ", encrypted" : ""}; ${place.join(", ")}`,
-    `  of ${plan.steps.length} steps these ${numbers.length} are enough:`,
-    ...fewest.steps.map((step, index) => `  ${numbers[index]}: ${describeStep(step)}`),
+    `  ${nodes.length} members, ${profile}${encrypted ? ", encrypted" : ""}; ${parameters.join(", ")}`,
+    `  of ${plan.steps.length} steps these ${indices.length} are enough:`,
+    ...minimal.steps.map((step, index) => `  ${indices[index]}: ${describeStep(step)}`),
     "  what happened last:",
     ...outcome.lines.slice(-shownLines).map((line) => `    ${line}`),
-    `  again: npm run sim -- ${which} --steps ${numbers.join(",") || "none"}`,
+    `  again: npm run sim -- ${planArg} --steps ${indices.join(",") || "none"}`,
   ].join("\n");
 }
 
@@ -44,7 +44,7 @@ export function explain(
 export function formatPlan(plan: TrialPlan): string {
   const lines = Object.entries(plan).map(([name, value]) => {
     const text = Array.isArray(value)
-      ? `[${value.map((one) => `\n    ${JSON.stringify(one)}`).join()}\n  ]`
+      ? `[${value.map((item) => `\n    ${JSON.stringify(item)}`).join()}\n  ]`
       : JSON.stringify(value);
     return `  ${JSON.stringify(name)}: ${text}`;
   });
@@ -62,21 +62,21 @@ export function minimise<Item>(
   budget = 200,
 ): readonly Item[] {
   let kept = items;
-  let parts = 2;
-  for (let asked = 0; kept.length > 0; ) {
-    const size = Math.ceil(kept.length / parts);
+  let chunks = 2;
+  for (let calls = 0; kept.length > 0; ) {
+    const size = Math.ceil(kept.length / chunks);
     let smaller: readonly Item[] | undefined;
     for (let from = 0; from < kept.length && smaller === undefined; from += size) {
-      if (asked === budget) return kept;
-      asked += 1;
+      if (calls === budget) return kept;
+      calls += 1;
       const rest = [...kept.slice(0, from), ...kept.slice(from + size)];
       if (fails(rest)) smaller = rest;
     }
     if (smaller !== undefined) {
       kept = smaller;
-      parts = Math.max(2, parts - 1);
+      chunks = Math.max(2, chunks - 1);
     } else if (size <= 1) return kept;
-    else parts = Math.min(kept.length, 2 * parts);
+    else chunks = Math.min(kept.length, 2 * chunks);
   }
   return kept;
 }

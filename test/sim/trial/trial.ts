@@ -4,14 +4,25 @@ import { type Instant, type Millis, seconds } from "#base/units.js";
 import type { SimProcess } from "#sim/process.js";
 import { type StartOptions, World, type WorldNode } from "#sim/world.js";
 import { profiles } from "#swim/config.js";
-import { acquainted, disagreement, unheard, unsaid } from "./agreement.js";
+import {
+  findComponents,
+  findDisagreement,
+  findUndeliveredEvent,
+  findUndrainedQueue,
+} from "./agreement.js";
 import { Violation } from "./checkers.js";
-import { type Comeback, describeStep, nodeName, nodesOf, type TrialStep } from "./faults.js";
-import { History } from "./history.js";
-import { KeyCustody } from "./key-custody.js";
+import {
+  describeStep,
+  getAffectedNodes,
+  nodeName,
+  type RestartMode,
+  type TrialStep,
+} from "./faults.js";
+import { Trace } from "./history.js";
+import { KeyRotator } from "./key-custody.js";
 import { Operator } from "./operator.js";
 import type { TrialPlan } from "./plan.js";
-import { Watch } from "./watch.js";
+import { InvariantMonitor } from "./watch.js";
 
 /** The result of one simulation run. */
 export interface TrialOutcome {
@@ -28,13 +39,13 @@ export interface TrialOutcome {
 }
 
 /** Maximum time to converge after the fault phase. The WAN profile gets longer. */
-const healTime: Millis = seconds(600);
-const wanHealTime: Millis = seconds(1_200);
+const convergenceTimeout: Millis = seconds(600);
+const wanConvergenceTimeout: Millis = seconds(1_200);
 
 /** How long the cluster must stay converged. */
-const steadyTime: Millis = seconds(15);
+const stableTime: Millis = seconds(15);
 
-const lookInterval: Millis = seconds(1);
+const checkInterval: Millis = seconds(1);
 
 /** Interval between checks for wrongly failed members during the fault phase. */
 const pairsInterval: Millis = seconds(5);
@@ -43,57 +54,57 @@ const pairsInterval: Millis = seconds(5);
 const introduceInterval: Millis = seconds(60);
 
 /** Runs a plan: injects its faults, heals them all, and requires the cluster to converge. */
-export function simulate(plan: TrialPlan, newSerf?: StartOptions["createSerf"]): TrialOutcome {
-  return new Trial(plan, newSerf).run();
+export function runTrial(plan: TrialPlan, createSerf?: StartOptions["createSerf"]): TrialOutcome {
+  return new Trial(plan, createSerf).run();
 }
 
 class Trial {
   readonly #plan: TrialPlan;
-  readonly #newSerf: StartOptions["createSerf"];
-  readonly #history = new History();
+  readonly #createSerf: StartOptions["createSerf"];
+  readonly #trace = new Trace();
   readonly #world: World;
-  readonly #watch: Watch;
+  readonly #monitor: InvariantMonitor;
   readonly #operator: Operator;
-  readonly #keys: KeyCustody | undefined;
+  readonly #keys: KeyRotator | undefined;
 
-  constructor(plan: TrialPlan, newSerf: StartOptions["createSerf"]) {
+  constructor(plan: TrialPlan, createSerf: StartOptions["createSerf"]) {
     this.#plan = plan;
-    this.#newSerf = newSerf;
+    this.#createSerf = createSerf;
     const { conditions, encrypted, profile, seed, settings, steps } = plan;
     const timing = profiles[profile];
     const config = { timing, ...settings };
-    const world = new World({ seed, conditions, config, history: this.#history });
+    const world = new World({ seed, conditions, config, history: this.#trace });
     this.#world = world;
     this.#operator = new Operator(world, new SeededRandom(seed, 0xf003));
-    if (encrypted) this.#keys = new KeyCustody(world, this.#operator);
+    if (encrypted) this.#keys = new KeyRotator(world, this.#operator);
     // Each restart at a new address sends a few queries about where peers have that member on
     // record.
-    const messages = 20 * (steps.length + plan.nodes.length) + countSaid(steps);
-    this.#watch = new Watch(world, timing, { names: plan.nodes.length, messages });
-    world.observer = this.#watch;
+    const messages = 20 * (steps.length + plan.nodes.length) + countMessages(steps);
+    this.#monitor = new InvariantMonitor(world, timing, { names: plan.nodes.length, messages });
+    world.observer = this.#monitor;
   }
 
   run(): TrialOutcome {
     let failure: TrialOutcome["failure"];
     let healedAfter = 0;
     try {
-      this.#arrange();
-      this.#endure();
-      healedAfter = this.#agree();
-    } catch (thrown) {
-      const rule = thrown instanceof Violation ? thrown.rule : "nothing throws";
-      const stack = thrown instanceof Violation ? "" : `\n${(thrown as Error).stack ?? ""}`;
-      failure = { rule, message: `${errorMessage(thrown)}${stack}` };
+      this.#schedule();
+      this.#runFaultPhase();
+      healedAfter = this.#awaitConvergence();
+    } catch (error) {
+      const rule = error instanceof Violation ? error.rule : "nothing throws";
+      const stack = error instanceof Violation ? "" : `\n${(error as Error).stack ?? ""}`;
+      failure = { rule, message: `${errorMessage(error)}${stack}` };
     }
-    const { digest, lines } = this.#history;
-    const { falseAlarms } = this.#watch;
-    const counts = { ...sumCounters(this.#watch.lives.keys()), falseAlarms };
+    const { digest, lines } = this.#trace;
+    const { falseAlarms } = this.#monitor;
+    const counts = { ...sumCounters(this.#monitor.processChecks.keys()), falseAlarms };
     return { digest, failure, healedAfter, lines, counts };
   }
 
-  #arrange(): void {
+  #schedule(): void {
     const world = this.#world;
-    const { disturbances } = this.#watch;
+    const { faults } = this.#monitor;
     const { nodes, steps, trouble } = this.#plan;
     for (const [index, { startAt }] of nodes.entries()) {
       const node = world.add(nodeName(index));
@@ -103,20 +114,20 @@ class Trial {
       const [begin, end] = this.#prepare(step);
       const lasts = step.end > step.begin;
       world.at(step.begin, () => {
-        this.#history.line(world.now, `begins: ${describeStep(step)}`);
-        if (lasts) disturbances.begin(nodesOf(step));
-        if (step.kind === "crash" || step.kind === "twin") disturbances.strike(world.now);
+        this.#trace.line(world.now, `begins: ${describeStep(step)}`);
+        if (lasts) faults.begin(getAffectedNodes(step));
+        if (step.kind === "crash" || step.kind === "twin") faults.recordGlobalFault(world.now);
         begin();
       });
       if (!lasts) continue;
       world.at(step.end, () => {
-        this.#history.line(world.now, `ends: ${describeStep(step)}`);
-        disturbances.end(world.now, nodesOf(step));
+        this.#trace.line(world.now, `ends: ${describeStep(step)}`);
+        faults.end(world.now, getAffectedNodes(step));
         end?.();
       });
     }
     for (let at = pairsInterval; at < trouble; at += pairsInterval) {
-      world.at(at, () => this.#watch.lookAtPairs());
+      world.at(at, () => this.#monitor.checkFailedViews());
     }
   }
 
@@ -129,20 +140,23 @@ class Trial {
       ];
     }
     const node = world.node(step.node);
-    const comeBack = (where: Comeback) => () => {
-      if (where !== "never") this.#start(node, where === "elsewhere");
+    const restart = (mode: RestartMode) => () => {
+      if (mode !== "never") this.#start(node, mode === "elsewhere");
     };
     switch (step.kind) {
       case "crash":
-        return [() => world.crash(node, step.disk, step.hostEnds), comeBack(step.comeback)];
+        return [() => world.crash(node, step.disk, step.hostEnds), restart(step.comeback)];
       case "leave":
-        return [() => this.#operator.leave(node), comeBack(step.comeback)];
+        return [() => this.#operator.leave(node), restart(step.comeback)];
       case "pause":
         return [() => world.pause(node), () => world.resume(node)];
       case "block":
         return [() => world.block(node), () => world.unblock(node)];
       case "full-disk":
-        return [() => this.#keys?.full.add(step.node), () => this.#keys?.full.delete(step.node)];
+        return [
+          () => this.#keys?.fullDisks.add(step.node),
+          () => this.#keys?.fullDisks.delete(step.node),
+        ];
       case "rotation":
         return [() => this.#keys?.rotate(step.node, step.key)];
       case "twin": {
@@ -168,52 +182,52 @@ class Trial {
       rejoins,
       elsewhere,
       clock: { offset, rate },
-      createSerf: this.#newSerf,
-      config: { keyring: this.#keys?.ringFor(node.index) },
+      createSerf: this.#createSerf,
+      config: { keyring: this.#keys?.createKeyring(node.index) },
       saveKeyring: (keys) => this.#keys?.save(node.index, keys),
     });
-    this.#operator.tend(process, introduced);
+    this.#operator.onProcessStart(process, introduced);
   }
 
   /** Runs the fault phase and then heals all faults. */
-  #endure(): void {
+  #runFaultPhase(): void {
     const world = this.#world;
-    const { disturbances } = this.#watch;
+    const { faults } = this.#monitor;
     const { conditions, nodes, trouble } = this.#plan;
     const isFaulty = conditions.loss + conditions.duplication + conditions.reordering > 0;
-    if (isFaulty) disturbances.begin([...nodes.keys()]);
+    if (isFaulty) faults.begin([...nodes.keys()]);
     world.runUntil(trouble);
-    this.#history.line(world.now, "all heals");
+    this.#trace.line(world.now, "all heals");
     world.network.heal();
-    if (isFaulty) disturbances.end(world.now, [...nodes.keys()]);
-    disturbances.strike(world.now);
-    this.#keys?.full.clear();
+    if (isFaulty) faults.end(world.now, [...nodes.keys()]);
+    faults.recordGlobalFault(world.now);
+    this.#keys?.fullDisks.clear();
     for (const node of world.nodes) {
       world.resume(node);
       world.unblock(node);
     }
   }
 
-  #agree(): Millis {
+  #awaitConvergence(): Millis {
     const world = this.#world;
     const begin = world.now;
-    const patience = this.#plan.profile === "wan" ? wanHealTime : healTime;
+    const timeout = this.#plan.profile === "wan" ? wanConvergenceTimeout : convergenceTimeout;
     const names = this.#operator.staying().map(({ name }) => name);
     let introduceAt = begin;
     let since: Instant | undefined;
     for (;;) {
-      const text = this.#difference(names);
-      if (text !== undefined) since = undefined;
+      const divergence = this.#findDivergence(names);
+      if (divergence !== undefined) since = undefined;
       else since ??= world.now;
-      if (since !== undefined && world.now - since >= steadyTime) return since - begin;
-      if (text !== undefined && world.now - begin > patience) {
-        throw new Violation("all agree in the end", text);
+      if (since !== undefined && world.now - since >= stableTime) return since - begin;
+      if (divergence !== undefined && world.now - begin > timeout) {
+        throw new Violation("all agree in the end", divergence);
       }
       if (world.now >= introduceAt) {
         this.#introduce();
         introduceAt += introduceInterval;
       }
-      world.run(lookInterval);
+      world.run(checkInterval);
     }
   }
 
@@ -222,9 +236,9 @@ class Trial {
     const { reconnectTimeout } = this.#plan.settings;
     const remembers = ({ startedAt }: SimProcess): boolean =>
       this.#world.now - startedAt < reconnectTimeout;
-    const groups = acquainted(this.#operator.staying(), remembers);
-    const [first, ...others] = groups.map(([process]) => process);
-    for (const process of others) {
+    const components = findComponents(this.#operator.staying(), remembers);
+    const [first, ...rest] = components.map(([process]) => process);
+    for (const process of rest) {
       if (first !== undefined && process !== undefined) this.#operator.introduce(process, first);
     }
   }
@@ -233,21 +247,21 @@ class Trial {
    * Describes why the cluster has not converged. `names` were in use when the faults healed, and
    * each must still be held by some process.
    */
-  #difference(names: readonly string[]): string | undefined {
-    const { leaving, said, tags } = this.#operator;
-    const here = this.#world.processes();
-    const leaver = here.find((process) => leaving.has(process));
+  #findDivergence(names: readonly string[]): string | undefined {
+    const { leaving, sentEvents, tags } = this.#operator;
+    const live = this.#world.processes();
+    const leaver = live.find((process) => leaving.has(process));
     if (leaver !== undefined) return `${leaver.name} has not left`;
     // Two processes with the same name both survive if no other member can vote.
-    if (here.length === 2 && here[0]?.name === here[1]?.name) return undefined;
-    const lost = names.find((name) => !here.some((process) => process.name === name));
+    if (live.length === 2 && live[0]?.name === live[1]?.name) return undefined;
+    const lost = names.find((name) => !live.some((process) => process.name === name));
     if (lost !== undefined) return `nobody has the name ${lost} any more`;
     return (
-      disagreement({ here, nodes: this.#world.nodes, tags }) ??
-      unheard(here, said, this.#watch, this.#plan.settings.eventBuffer) ??
-      this.#operator.unkept() ??
-      this.#keys?.difference(here) ??
-      unsaid(here)
+      findDisagreement({ live, nodes: this.#world.nodes, tags }) ??
+      findUndeliveredEvent(live, sentEvents, this.#monitor, this.#plan.settings.eventBuffer) ??
+      this.#operator.findPendingCommand() ??
+      this.#keys?.findMismatch(live) ??
+      findUndrainedQueue(live)
     );
   }
 }
@@ -256,15 +270,15 @@ class Trial {
  * Returns an allowance for the events that a plan's bursts send and the queries of its key
  * rotations.
  */
-function countSaid(steps: readonly TrialStep[]): number {
+function countMessages(steps: readonly TrialStep[]): number {
   const bursts = steps.map((step) => (step.kind === "burst" ? step.count : 0));
   const rotations = steps.filter(({ kind }) => kind === "rotation").length;
   return bursts.reduce((sum, count) => sum + count, 0) + 1_000 * rotations;
 }
 
-function sumCounters(lives: Iterable<SimProcess>): Record<string, number> {
+function sumCounters(processes: Iterable<SimProcess>): Record<string, number> {
   const sums: Record<string, number> = {};
-  for (const { serf } of lives) {
+  for (const { serf } of processes) {
     for (const counters of [serf.swimCounters, serf.counters]) {
       for (const [name, count] of Object.entries(counters)) {
         if (typeof count === "number") sums[name] = (sums[name] ?? 0) + count;

@@ -5,7 +5,7 @@ import type { SimProcess } from "#sim/process.js";
 import type { World, WorldObserver } from "#sim/world.js";
 import type { Timing } from "#swim/config.js";
 import {
-  type Bounds,
+  type ClusterTotals,
   checkBounds,
   checkPacket,
   checkSelf,
@@ -20,19 +20,19 @@ import {
  * Larger clusters are checked only on a sample of steps, because each check is linear in the
  * cluster size.
  */
-const smallGroup = 40;
+const maxFullyCheckedSize = 40;
 
 /**
  * A node may give up its name only if a conflicting process was active within this time, which
  * covers the vote and shutdown.
  */
-const rivalTime: Millis = 30_000;
+const conflictWindow: Millis = 30_000;
 
 /** A node counts as healthy once it has had no fault for this long. */
-const sparedTime: Millis = 10_000;
+const minHealthyTime: Millis = 10_000;
 
 /** Creates the invariant checks and monitoring state for one process. */
-function lifeOf(process: SimProcess, timing: Timing) {
+function createProcessChecks(process: SimProcess, timing: Timing) {
   return {
     checkIncarnations: incarnationCheck(process, timing.gossipToTheDeadTime),
     checkClocks: clockCheck(process, process.recovered),
@@ -52,39 +52,39 @@ function lifeOf(process: SimProcess, timing: Timing) {
  * Checks the safety invariants after every step of every process. Throws {@link Violation} if one
  * fails.
  */
-export class Watch implements WorldObserver {
+export class InvariantMonitor implements WorldObserver {
   readonly #world: World;
   readonly #timing: Timing;
-  readonly #bounds: Bounds;
-  readonly disturbances = new Disturbances();
+  readonly #bounds: ClusterTotals;
+  readonly faults = new FaultTracker();
   /** The checks of every process that has ever run. */
-  readonly lives = new Map<SimProcess, ReturnType<typeof lifeOf>>();
-  #touches = 0;
+  readonly processChecks = new Map<SimProcess, ReturnType<typeof createProcessChecks>>();
+  #steps = 0;
   /**
    * Number of times that a healthy member declared another healthy member failed. This can happen
    * while other members have faults, but should be rare.
    */
   falseAlarms = 0;
 
-  constructor(world: World, timing: Timing, bounds: Bounds) {
+  constructor(world: World, timing: Timing, bounds: ClusterTotals) {
     this.#world = world;
     this.#timing = timing;
     this.#bounds = bounds;
   }
 
   onStart(process: SimProcess): void {
-    this.lives.set(process, lifeOf(process, this.#timing));
+    this.processChecks.set(process, createProcessChecks(process, this.#timing));
   }
 
   onStep(process: SimProcess): void {
-    this.#touches += 1;
+    this.#steps += 1;
     const { nodes, now } = this.#world;
-    const life = this.lives.get(process);
-    if (life === undefined) return;
-    life.lastAt = now;
-    if (nodes.length > smallGroup && this.#touches % nodes.length !== 0) return;
-    life.checkIncarnations(process.now);
-    life.checkClocks();
+    const checks = this.processChecks.get(process);
+    if (checks === undefined) return;
+    checks.lastAt = now;
+    if (nodes.length > maxFullyCheckedSize && this.#steps % nodes.length !== 0) return;
+    checks.checkIncarnations(process.now);
+    checks.checkClocks();
     checkBounds(process, this.#bounds);
     checkSelf(process);
   }
@@ -94,27 +94,28 @@ export class Watch implements WorldObserver {
   }
 
   onEvent(process: SimProcess, event: SerfEvent): void {
-    const life = this.lives.get(process);
-    life?.delivery.told(event);
-    life?.checkSequence(event);
+    const checks = this.processChecks.get(process);
+    checks?.delivery.record(event);
+    checks?.checkSequence(event);
     if (event.kind !== "member-failed") return;
     const { now } = this.#world;
-    const calm = calmTime(this.#timing);
+    const quietPeriod = getQuietPeriod(this.#timing);
     for (const { name } of event.members) {
-      const failed = this.#only(name);
+      const failed = this.#findUniqueProcess(name);
       if (failed === undefined) continue;
-      if (this.#isSpared(process) && this.#isSpared(failed)) this.falseAlarms += 1;
-      if (!this.disturbances.sparesAll(now, calm) || now - failed.startedAt < calm) continue;
+      if (this.#isHealthy(process) && this.#isHealthy(failed)) this.falseAlarms += 1;
+      if (!this.faults.isClusterFaultFree(now, quietPeriod) || now - failed.startedAt < quietPeriod)
+        continue;
       throw new Violation("nobody fails in a calm", `${process.name} takes ${name} for failed`);
     }
   }
 
   onStop(process: SimProcess, reason: string): void {
     const { now } = this.#world;
-    this.disturbances.strike(now);
-    for (const [other, { lastAt }] of this.lives) {
-      if (other === process || other.name !== process.name) continue;
-      if (other.up || now - lastAt <= rivalTime) return;
+    this.faults.recordGlobalFault(now);
+    for (const [candidate, { lastAt }] of this.processChecks) {
+      if (candidate === process || candidate.name !== process.name) continue;
+      if (candidate.up || now - lastAt <= conflictWindow) return;
     }
     throw new Violation("nobody loses a name without a rival", `${process.name}: ${reason}`);
   }
@@ -124,24 +125,24 @@ export class Watch implements WorldObserver {
    * least half of the cluster has been healthy for long enough. Call this periodically, also while
    * faults are active.
    */
-  lookAtPairs(): void {
+  checkFailedViews(): void {
     const { now } = this.#world;
-    const patience = 2 * calmTime(this.#timing);
-    const here = this.#world.processes();
-    const spared = here.filter((process) => this.#isSpared(process, patience));
-    const isCertain = 2 * spared.length >= here.length;
-    for (const viewer of here) {
-      const since = this.lives.get(viewer)?.goneSince;
+    const timeout = 2 * getQuietPeriod(this.#timing);
+    const live = this.#world.processes();
+    const healthy = live.filter((process) => this.#isHealthy(process, timeout));
+    const hasHealthyMajority = 2 * healthy.length >= live.length;
+    for (const viewer of live) {
+      const since = this.processChecks.get(viewer)?.goneSince;
       if (since === undefined) continue;
-      const before = new Map(since);
+      const previous = new Map(since);
       since.clear();
       for (const { address, name, status } of viewer.serf.members()) {
         if (status !== "failed" && status !== "leaving") continue;
-        const from = before.get(name) ?? now;
+        const from = previous.get(name) ?? now;
         since.set(name, from);
-        const member = this.#only(name);
-        if (!isCertain || now - from < patience || member === undefined) continue;
-        if (!spared.includes(viewer) || !spared.includes(member)) continue;
+        const member = this.#findUniqueProcess(name);
+        if (!hasHealthyMajority || now - from < timeout || member === undefined) continue;
+        if (!healthy.includes(viewer) || !healthy.includes(member)) continue;
         if (!sameAddress(member.address, address) || member.serf.state !== "alive") continue;
         throw new Violation(
           "nobody stays failed who is here",
@@ -151,15 +152,15 @@ export class Watch implements WorldObserver {
     }
   }
 
-  #isSpared({ node, startedAt, up }: SimProcess, time = sparedTime): boolean {
+  #isHealthy({ node, startedAt, up }: SimProcess, time = minHealthyTime): boolean {
     const { now } = this.#world;
-    return up && now - startedAt >= time && this.disturbances.spares(node, now, time);
+    return up && now - startedAt >= time && this.faults.isFaultFree(node, now, time);
   }
 
   /** Returns the running process with this name, or undefined unless there is exactly one. */
-  #only(name: string): SimProcess | undefined {
-    const [one, another] = this.#world.processes().filter((process) => process.name === name);
-    return another === undefined ? one : undefined;
+  #findUniqueProcess(name: string): SimProcess | undefined {
+    const [first, second] = this.#world.processes().filter((process) => process.name === name);
+    return second === undefined ? first : undefined;
   }
 }
 
@@ -167,14 +168,14 @@ export class Watch implements WorldObserver {
  * Returns the fault-free time after which no member should consider another failed: the longest
  * suspicion timeout of a small cluster plus two push/pull intervals.
  */
-function calmTime(timing: Timing): Millis {
+function getQuietPeriod(timing: Timing): Millis {
   const { probeInterval, pushPullInterval, suspicionMaxTimeoutMult, suspicionMult } = timing;
   const suspicion = 1.5 * suspicionMult * probeInterval * suspicionMaxTimeoutMult;
   return Math.max(120_000, suspicion + 2 * pushPullInterval);
 }
 
 /** Tracks which nodes have active faults and when their last fault ended. */
-class Disturbances {
+class FaultTracker {
   /** For each node, the number of active faults and the time at which the last one ended. */
   readonly #active = new Map<number, number>();
   readonly #endedAt = new Map<number, Instant>();
@@ -196,18 +197,18 @@ class Disturbances {
   }
 
   /** Records an instantaneous fault that affects the whole cluster. */
-  strike(now: Instant): void {
+  recordGlobalFault(now: Instant): void {
     this.#allEndedAt = now;
   }
 
   /** Returns true if `node` has had no fault for at least `time`. */
-  spares(node: number, now: Instant, time: Millis): boolean {
+  isFaultFree(node: number, now: Instant, time: Millis): boolean {
     if ((this.#active.get(node) ?? 0) > 0) return false;
     return now - (this.#endedAt.get(node) ?? Number.NEGATIVE_INFINITY) >= time;
   }
 
   /** Returns true if no node has had a fault for at least `time`. */
-  sparesAll(now: Instant, time: Millis): boolean {
+  isClusterFaultFree(now: Instant, time: Millis): boolean {
     return this.#anyActive === 0 && now - this.#allEndedAt >= time;
   }
 }

@@ -12,7 +12,7 @@ export interface AgentOptions extends AgentProcessOptions {
 }
 
 /** An entry in an agent's member list. */
-export interface SeenMember {
+export interface MemberEntry {
   readonly name: string;
   readonly ip: string;
   readonly status: string;
@@ -20,7 +20,7 @@ export interface SeenMember {
 }
 
 /** A gossipd or Serf agent process with default settings. */
-export class AgentProcess extends AgentProcess {
+export class ClusterAgent extends AgentProcess {
   readonly kind: AgentKind;
 
   private constructor(options: AgentOptions) {
@@ -29,18 +29,18 @@ export class AgentProcess extends AgentProcess {
   }
 
   /** Starts the agent and waits until it accepts RPC connections. */
-  static start(options: AgentOptions): Promise<AgentProcess> {
-    return new AgentProcess(options).waitUntilStarted();
+  static start(options: AgentOptions): Promise<ClusterAgent> {
+    return new ClusterAgent(options).waitUntilStarted();
   }
 
   /** Returns the agent's member list, keyed by name. */
-  async members(): Promise<Map<string, SeenMember>> {
-    return await this.#ask(async (client) => {
+  async members(): Promise<Map<string, MemberEntry>> {
+    return await this.#withClient(async (client) => {
       const members = await client.members();
       return new Map(
         members.map(({ name, address, status, tags }) => [
           name,
-          { name, ip: textOf(address.ip), status, tags: Object.fromEntries(tags) },
+          { name, ip: formatIpv4(address.ip), status, tags: Object.fromEntries(tags) },
         ]),
       );
     });
@@ -48,11 +48,11 @@ export class AgentProcess extends AgentProcess {
 
   /** Joins the cluster through the seed at `address`. */
   async join(address: string): Promise<void> {
-    await this.#ask((client) => client.join([address], false));
+    await this.#withClient((client) => client.join([address], false));
   }
 
   /** Sends the signal that makes the agent leave gracefully. */
-  askToLeave(): void {
+  signalLeave(): void {
     // Serf leaves gracefully only on SIGINT.
     this.signal(this.kind === "serf" ? "SIGINT" : "SIGTERM");
   }
@@ -60,15 +60,15 @@ export class AgentProcess extends AgentProcess {
   /** Sets and removes tags at runtime. */
   async setTags(
     tags: Readonly<Record<string, string>>,
-    gone: readonly string[] = [],
+    removedTags: readonly string[] = [],
   ): Promise<void> {
-    await this.#ask((client) => client.setTags(new Map(Object.entries(tags)), gone));
+    await this.#withClient((client) => client.setTags(new Map(Object.entries(tags)), removedTags));
   }
 
-  async #ask<T>(question: (client: RpcClient) => Promise<T>): Promise<T> {
+  async #withClient<T>(action: (client: RpcClient) => Promise<T>): Promise<T> {
     const client = await RpcClient.connect({ host: this.ip, port: rpcPort, authKey: "" });
     try {
-      return await question(client);
+      return await action(client);
     } finally {
       client.close();
     }
@@ -76,6 +76,6 @@ export class AgentProcess extends AgentProcess {
 }
 
 /** Serf encodes an IPv4 address in either 4 or 16 bytes. */
-function textOf(address: Uint8Array): string {
+function formatIpv4(address: Uint8Array): string {
   return address.slice(-4).join(".");
 }

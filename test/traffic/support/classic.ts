@@ -1,36 +1,36 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { HaproxyPlace } from "./haproxy.js";
+import type { HaproxyLayout } from "./haproxy.js";
 
 /**
  * The baseline setup from Serf tutorials such as the web-load-balancer demo. A handler script per
  * event keeps one file per server in a directory, concatenates them over the live config, and
  * starts a new HAProxy with `-sf`. The HAProxy settings also follow those tutorials.
  */
-export class Classic {
-  readonly #place: HaproxyPlace;
-  readonly #pids: string;
+export class TutorialHandlers {
+  readonly #layout: HaproxyLayout;
+  readonly #pidsFile: string;
 
   /** Writes the handler scripts next to the proxy's config. All web servers listen on `port`. */
-  constructor(place: HaproxyPlace, port: number) {
-    this.#place = place;
-    this.#pids = join(place.folder, "pids");
-    mkdirSync(join(place.folder, "nodes"), { recursive: true });
-    writeFileSync(join(place.folder, "head.cfg"), classicConfig(place));
+  constructor(layout: HaproxyLayout, port: number) {
+    this.#layout = layout;
+    this.#pidsFile = join(layout.directory, "pids");
+    mkdirSync(join(layout.directory, "nodes"), { recursive: true });
+    writeFileSync(join(layout.directory, "head.cfg"), tutorialConfig(layout));
     for (const [event, action] of [
       ["join", `echo "    server $name $address:${port} check inter 2s fall 3" > nodes/$name`],
       ["gone", "rm -f nodes/$name"],
     ] as const) {
-      writeFileSync(this.#script(event), scriptText(place, action), { mode: 0o755 });
+      writeFileSync(this.#scriptPath(event), renderScript(layout, action), { mode: 0o755 });
     }
   }
 
   /** Command-line flags that register the scripts with the proxy's agent. */
   get handlers(): string[] {
     return [
-      `-event-handler=member-join=${this.#script("join")}`,
-      `-event-handler=member-leave,member-failed=${this.#script("gone")}`,
+      `-event-handler=member-join=${this.#scriptPath("join")}`,
+      `-event-handler=member-leave,member-failed=${this.#scriptPath("gone")}`,
     ];
   }
 
@@ -38,23 +38,23 @@ export class Classic {
    * Kills the HAProxy processes that the scripts started. They are daemonized, so nothing else
    * stops them.
    */
-  end(): void {
-    if (!existsSync(this.#pids)) return;
-    for (const pid of new Set(readFileSync(this.#pids, "utf8").split("\n").filter(Boolean))) {
+  stop(): void {
+    if (!existsSync(this.#pidsFile)) return;
+    for (const pid of new Set(readFileSync(this.#pidsFile, "utf8").split("\n").filter(Boolean))) {
       // The PID may have been reused.
       const { stdout } = spawnSync("cat", [`/proc/${pid}/cmdline`], { encoding: "utf8" });
-      if (stdout.includes(this.#place.folder)) process.kill(Number(pid), "SIGKILL");
+      if (stdout.includes(this.#layout.directory)) process.kill(Number(pid), "SIGKILL");
     }
   }
 
-  #script(event: "join" | "gone"): string {
-    return join(this.#place.folder, `member-${event}.sh`);
+  #scriptPath(event: "join" | "gone"): string {
+    return join(this.#layout.directory, `member-${event}.sh`);
   }
 }
 
-function scriptText({ folder, config, pidFile }: HaproxyPlace, action: string): string {
+function renderScript({ directory, config, pidFile }: HaproxyLayout, action: string): string {
   return `#!/bin/bash
-cd ${folder}
+cd ${directory}
 while read -r name address role tags; do
   [ "$role" = web ] || continue
   ${action}
@@ -70,7 +70,7 @@ cat ${pidFile} >> pids
  * Returns the tutorials' HAProxy config, in which health checks take six seconds to detect a
  * failure and requests are not redispatched.
  */
-export function classicConfig({ ip, port, statsSocket }: HaproxyPlace): string {
+export function tutorialConfig({ ip, port, statsSocket }: HaproxyLayout): string {
   return `global
     maxconn 2000
     stats socket ${statsSocket} mode 600 level admin

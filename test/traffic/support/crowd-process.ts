@@ -1,21 +1,21 @@
 import { join } from "node:path";
 import { packageRoot } from "#kit/agent-program.js";
 import { ManagedProcess } from "#kit/program.js";
-import { type Stage, webPort } from "./stage.js";
+import { type Testbed, webPort } from "./stage.js";
 
 /**
  * Runs many web nodes in one child process, on addresses allocated by a testbed. See `crowd.ts`.
  */
-export class CrowdProcess {
+export class WebFleet {
   readonly names: readonly string[];
   /** `ip:port` of each web server. */
   readonly addresses: readonly string[];
   readonly child: ManagedProcess;
 
-  private constructor(child: ManagedProcess, places: readonly (readonly [string, string])[]) {
+  private constructor(child: ManagedProcess, nodes: readonly (readonly [string, string])[]) {
     this.child = child;
-    this.names = places.map(([name]) => name);
-    this.addresses = places.map(([, ip]) => `${ip}:${webPort}`);
+    this.names = nodes.map(([name]) => name);
+    this.addresses = nodes.map(([, ip]) => `${ip}:${webPort}`);
   }
 
   /**
@@ -23,12 +23,12 @@ export class CrowdProcess {
    * then do so staggered over `spread` ms.
    */
   static async start(
-    stage: Stage,
+    testbed: Testbed,
     { prefix, count, spread = 0 }: { prefix: string; count: number; spread?: number },
-  ): Promise<CrowdProcess> {
-    const places = Array.from(
+  ): Promise<WebFleet> {
+    const nodes = Array.from(
       { length: count },
-      (_, index) => [`${prefix}${index + 1}`, stage.freshIp()] as const,
+      (_, index) => [`${prefix}${index + 1}`, testbed.allocateIp()] as const,
     );
     const program = join(packageRoot, "dist", "traffic", "crowd.js");
     const child = new ManagedProcess(
@@ -36,15 +36,15 @@ export class CrowdProcess {
       [
         process.execPath,
         program,
-        stage.balancer.gossip,
+        testbed.balancer.gossip,
         String(webPort),
         String(spread),
-        ...places.map(([name, ip]) => `${name}=${ip}`),
+        ...nodes.map(([name, ip]) => `${name}=${ip}`),
       ],
       { stdin: "pipe" },
     );
     await child.waitFor("listens", () => child.combinedOutput.includes("listening"));
-    return new CrowdProcess(child, places);
+    return new WebFleet(child, nodes);
   }
 
   /** Joins all agents to the cluster and resolves when they have joined. */
@@ -65,7 +65,7 @@ export class CrowdProcess {
   }
 
   /** Stops the flapping and resolves when all nodes are back up. */
-  async stay(): Promise<void> {
+  async stopFlapping(): Promise<void> {
     this.child.write("stay\n");
     await this.child.waitFor("stays", () => this.child.combinedOutput.includes("stays"));
   }

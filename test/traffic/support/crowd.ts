@@ -15,7 +15,7 @@ import { Agent } from "#lib/index.js";
  *
  * Reports progress on stdout as `listening`, `joined`, `stays` and `left`.
  */
-const [join = "", port = "", spread = "", ...places] = process.argv.slice(2);
+const [seedAddress = "", port = "", spread = "", ...memberSpecs] = process.argv.slice(2);
 
 class CrowdMember {
   readonly name: string;
@@ -23,8 +23,8 @@ class CrowdMember {
   #agent: Agent | undefined;
   #server: Server | undefined;
 
-  constructor(place: string) {
-    const [name = "", ip = ""] = place.split("=");
+  constructor(spec: string) {
+    const [name = "", ip = ""] = spec.split("=");
     this.name = name;
     this.ip = ip;
   }
@@ -46,7 +46,7 @@ class CrowdMember {
   }
 
   async join(): Promise<void> {
-    await this.#agent?.join([join]);
+    await this.#agent?.join([seedAddress]);
   }
 
   async leave(): Promise<void> {
@@ -56,7 +56,7 @@ class CrowdMember {
   }
 
   /** Stops the web server and the agent abruptly, as in a power failure. */
-  async fall(): Promise<void> {
+  async crash(): Promise<void> {
     const server = this.#server;
     const agent = this.#agent;
     this.#server = undefined;
@@ -66,14 +66,14 @@ class CrowdMember {
     await agent?.stop();
   }
 
-  async rise(): Promise<void> {
+  async restart(): Promise<void> {
     await this.listen();
     await this.start();
     await this.join();
   }
 }
 
-const members = places.map((place) => new CrowdMember(place));
+const members = memberSpecs.map((spec) => new CrowdMember(spec));
 let flapping = false;
 
 /**
@@ -83,23 +83,23 @@ let flapping = false;
 async function flap(member: CrowdMember, period: number, offset: number): Promise<void> {
   await sleep(offset);
   while (flapping) {
-    const began = performance.now();
-    await member.fall();
+    const startedAt = performance.now();
+    await member.crash();
     await sleep((2 / 3) * period);
-    await member.rise();
-    await sleep(period - (performance.now() - began));
+    await member.restart();
+    await sleep(period - (performance.now() - startedAt));
   }
 }
 
-const orders: Readonly<Record<string, (value: number) => Promise<void>>> = {
+const commands: Readonly<Record<string, (value: number) => Promise<void>>> = {
   join: async () => {
-    const began = performance.now();
-    const comings = members.map(async (member, index) => {
+    const startedAt = performance.now();
+    const joins = members.map(async (member, index) => {
       await sleep((Number(spread) * index) / members.length);
       await member.join();
     });
-    await Promise.all(comings);
-    process.stdout.write(`joined in ${(performance.now() - began).toFixed(0)} ms\n`);
+    await Promise.all(joins);
+    process.stdout.write(`joined in ${(performance.now() - startedAt).toFixed(0)} ms\n`);
   },
   flap: async (period) => {
     flapping = true;
@@ -119,8 +119,8 @@ const orders: Readonly<Record<string, (value: number) => Promise<void>>> = {
 
 process.stdin.setEncoding("utf8").on("data", (text: string) => {
   for (const line of text.split("\n").filter(Boolean)) {
-    const [order = "", value = ""] = line.split(" ");
-    orders[order]?.(Number(value)).catch((error: Error) => {
+    const [command = "", value = ""] = line.split(" ");
+    commands[command]?.(Number(value)).catch((error: Error) => {
       process.stderr.write(`${line}: ${error.message}\n`);
       process.exit(1);
     });

@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import { type Haproxy, inService, type RuntimeServer } from "./haproxy.js";
+import { type Haproxy, isInService, type RuntimeServer } from "./haproxy.js";
 
 /** A server line in the managed block, parsed independently of the code under test. */
 interface FileServer {
@@ -22,24 +22,24 @@ export interface FileAndRuntime {
  * Returns the on-disk state, which a cold start would serve, and the live state. Each line looks
  * like `s01 127.1.2.3:8080 weight 100` or `s01 not in service`.
  */
-export async function fileAndRuntime(haproxy: Haproxy): Promise<FileAndRuntime> {
+export async function readFileAndRuntime(haproxy: Haproxy): Promise<FileAndRuntime> {
   const servers = await haproxy.servers();
   return {
-    file: serversOf(readFileSync(haproxy.place.config, "utf8")).map(
+    file: parseManagedServers(readFileSync(haproxy.layout.config, "utf8")).map(
       ({ name, address, weight, disabled }) =>
         disabled ? `${name} not in service` : `${name} ${address} weight ${weight}`,
     ),
-    runtime: servers.filter(({ pool }) => pool === "web").map(lineOf),
+    runtime: servers.filter(({ pool }) => pool === "web").map(formatServer),
   };
 }
 
-function lineOf(server: RuntimeServer): string {
+function formatServer(server: RuntimeServer): string {
   const { ip, name, port, state, weight } = server;
-  if (!inService(server)) return `${name} not in service`;
+  if (!isInService(server)) return `${name} not in service`;
   return `${name} ${ip}:${port} weight ${weight}${state === "ready" ? "" : ` (${state})`}`;
 }
 
-function serversOf(text: string): FileServer[] {
+function parseManagedServers(text: string): FileServer[] {
   const [, lines = ""] = /# gossipd begin web\n([\s\S]*?)# gossipd end web/.exec(text) ?? [];
   return [...lines.matchAll(/^\s*server (\S+) (\S+)([^#\n]*)/gm)].map(
     ([, name = "", address = "", options = ""]) => ({

@@ -7,11 +7,11 @@ import { ManagedProcess } from "#kit/program.js";
 import { defaultWaitTimeout, timeUntil } from "#kit/waiting.js";
 
 /** The address and file paths of a test HAProxy. */
-export interface HaproxyPlace {
+export interface HaproxyLayout {
   readonly ip: string;
   readonly port: number;
   /** Temporary directory of this instance. */
-  readonly folder: string;
+  readonly directory: string;
   readonly config: string;
   readonly statsSocket: string;
   readonly masterSocket: string;
@@ -22,14 +22,14 @@ export interface HaproxyPlace {
 export interface HaproxyOptions {
   readonly ip: string;
   /** Renders the config file. Defaults to {@link recommendedConfig}. */
-  readonly text?: (place: HaproxyPlace) => string;
+  readonly renderConfig?: (layout: HaproxyLayout) => string;
   /**
    * `master` runs in master-worker mode with a master socket. `single` runs one process, for setups
    * that reload with `-sf`.
    */
   readonly processes?: "master" | "single";
   /** Overrides the command-line arguments and environment. */
-  readonly start?: (place: HaproxyPlace) => {
+  readonly start?: (layout: HaproxyLayout) => {
     readonly args: readonly string[];
     readonly env?: Readonly<Record<string, string>>;
   };
@@ -38,7 +38,7 @@ export interface HaproxyOptions {
    * mark a healthy server down and close its sessions. Set this unless the test relies on health
    * checks to detect a hung server.
    */
-  readonly patientChecks?: boolean;
+  readonly lenientChecks?: boolean;
   /** See {@link Program}. */
   readonly within?: readonly string[];
 }
@@ -51,7 +51,7 @@ export interface MasterState {
   /** PID of the current worker. */
   readonly worker: number;
   /** PIDs of old workers that are still finishing their connections. */
-  readonly lingering: readonly number[];
+  readonly oldWorkers: readonly number[];
 }
 
 /** A server as reported by the runtime API. */
@@ -68,13 +68,13 @@ export interface RuntimeServer {
 
 /** An HAProxy process with its own port and temporary directory. */
 export class Haproxy {
-  readonly place: HaproxyPlace;
+  readonly layout: HaproxyLayout;
   readonly #options: HaproxyOptions;
   #child: ManagedProcess | undefined;
 
-  private constructor(options: HaproxyOptions, place: HaproxyPlace) {
+  private constructor(options: HaproxyOptions, layout: HaproxyLayout) {
     this.#options = options;
-    this.place = place;
+    this.layout = layout;
   }
 
   /** Writes the config, starts HAProxy and waits until it is ready. */
@@ -86,33 +86,35 @@ export class Haproxy {
 
   /** Writes the config without starting HAProxy. */
   static async prepare(options: HaproxyOptions): Promise<Haproxy> {
-    const { ip, text = recommendedConfig } = options;
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-haproxy-"));
-    const place = {
+    const { ip, renderConfig = recommendedConfig } = options;
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-haproxy-"));
+    const layout = {
       ip,
       // In a dedicated network namespace, every port is free.
       port: (options.within ?? []).length === 0 ? await findFreePort(ip) : 8_000,
-      folder,
-      config: join(folder, "haproxy.cfg"),
-      statsSocket: join(folder, "stats.sock"),
-      masterSocket: join(folder, "master.sock"),
-      pidFile: join(folder, "haproxy.pid"),
-      stateFile: join(folder, "state"),
+      directory,
+      config: join(directory, "haproxy.cfg"),
+      statsSocket: join(directory, "stats.sock"),
+      masterSocket: join(directory, "master.sock"),
+      pidFile: join(directory, "haproxy.pid"),
+      stateFile: join(directory, "state"),
     };
-    const timeout = options.patientChecks === true ? "20s" : "500ms";
+    const timeout = options.lenientChecks === true ? "20s" : "500ms";
     writeFileSync(
-      place.config,
-      text(place).replace("timeout check 500ms", `timeout check ${timeout}`),
+      layout.config,
+      renderConfig(layout).replace("timeout check 500ms", `timeout check ${timeout}`),
     );
-    return new Haproxy(options, place);
+    return new Haproxy(options, layout);
   }
 
   /** Starts HAProxy with the config that is currently on disk. */
   async run(): Promise<void> {
-    const { config, masterSocket, pidFile, statsSocket } = this.place;
+    const { config, masterSocket, pidFile, statsSocket } = this.layout;
     const { processes = "master", start, within = [] } = this.#options;
-    const own = processes === "master" ? ["-W", "-S", `${masterSocket},mode,600`] : ["-db"];
-    const { args, env } = start?.(this.place) ?? { args: [...own, "-p", pidFile, "-f", config] };
+    const modeArgs = processes === "master" ? ["-W", "-S", `${masterSocket},mode,600`] : ["-db"];
+    const { args, env } = start?.(this.layout) ?? {
+      args: [...modeArgs, "-p", pidFile, "-f", config],
+    };
     const child = new ManagedProcess("haproxy", ["haproxy", ...args], {
       within,
       env: { PATH: `${process.env.PATH}:/usr/sbin:/sbin`, ...env },
@@ -120,17 +122,17 @@ export class Haproxy {
     this.#child = child;
     // HAProxy does not write a PID file when it runs in the foreground.
     if (processes === "single") writeFileSync(pidFile, `${child.pid}\n`);
-    const answers = async (): Promise<boolean> =>
-      (await ask(statsSocket, "show info").catch(() => "")).includes("Pid:") &&
+    const isReady = async (): Promise<boolean> =>
+      (await sendSocketCommand(statsSocket, "show info").catch(() => "")).includes("Pid:") &&
       // The worker may be ready before the master.
       (processes === "single" ||
         start !== undefined ||
-        (await ask(masterSocket, "show proc").catch(() => "")).includes("worker"));
-    await child.waitFor("answers on its socket", answers);
+        (await sendSocketCommand(masterSocket, "show proc").catch(() => "")).includes("worker"));
+    await child.waitFor("answers on its socket", isReady);
   }
 
   get target(): { readonly host: string; readonly port: number } {
-    return { host: this.place.ip, port: this.place.port };
+    return { host: this.layout.ip, port: this.layout.port };
   }
 
   /** The spawned process, which is the master in master-worker mode. */
@@ -143,51 +145,51 @@ export class Haproxy {
    * Runs a runtime API command on a new connection, because an existing connection may belong to an
    * old worker.
    */
-  ask(command: string): Promise<string> {
-    return ask(this.place.statsSocket, command);
+  command(command: string): Promise<string> {
+    return sendSocketCommand(this.layout.statsSocket, command);
   }
 
   /** Returns the live servers in config order. */
   async servers(): Promise<RuntimeServer[]> {
-    return readServersState(await this.ask("show servers state"));
+    return parseServersState(await this.command("show servers state"));
   }
 
   async master(): Promise<MasterState> {
     let text = "";
     // The master refuses connections while it re-executes itself during a reload.
     await timeUntil("the master answers", async () => {
-      text = await ask(this.place.masterSocket, "show proc").catch(() => "");
+      text = await sendSocketCommand(this.layout.masterSocket, "show proc").catch(() => "");
       return text !== "";
     });
-    return readMaster(text);
+    return parseShowProc(text);
   }
 
   /** Stops a process that took over with `-sf`, which is not our child. */
-  #endSuccessor(): void {
-    const { config, pidFile } = this.place;
-    for (const pid of readIfThere(pidFile)
+  #stopSuccessor(): void {
+    const { config, pidFile } = this.layout;
+    for (const pid of readFileOrEmpty(pidFile)
       .split(/\s+/)
       .filter((text) => text !== "")) {
       // The PID may have been reused.
-      if (readIfThere(`/proc/${pid}/cmdline`).includes(config)) process.kill(Number(pid));
+      if (readFileOrEmpty(`/proc/${pid}/cmdline`).includes(config)) process.kill(Number(pid));
     }
   }
 
-  async end(): Promise<void> {
+  async stop(): Promise<void> {
     // The workers exit with the master, unless the master gets SIGKILL.
     await this.#child?.stop(3_000);
-    if (this.#options.processes === "single") this.#endSuccessor();
-    rmSync(this.place.folder, { recursive: true, force: true, maxRetries: 3 });
+    if (this.#options.processes === "single") this.#stopSuccessor();
+    rmSync(this.layout.directory, { recursive: true, force: true, maxRetries: 3 });
   }
 }
 
 /** Returns true unless the server is in maintenance, which is also the state of an unused slot. */
-export function inService({ state }: RuntimeServer): boolean {
+export function isInService({ state }: RuntimeServer): boolean {
   return state !== "maint";
 }
 
 /** Parses `show servers state`. The second line holds the column names. */
-function readServersState(text: string): RuntimeServer[] {
+function parseServersState(text: string): RuntimeServer[] {
   const lines = text.split("\n");
   const names = (lines.find((line) => line.startsWith("# ")) ?? "").slice(2).split(" ");
   const rows = lines.filter((line) => /^\d+ /.test(line)).map((line) => line.split(" "));
@@ -209,7 +211,7 @@ function readServersState(text: string): RuntimeServer[] {
 }
 
 /** Parses the output of `show proc`. */
-export function readMaster(text: string): MasterState {
+export function parseShowProc(text: string): MasterState {
   const [, reloads = "0", failed = "0"] = /\bmaster\s+(\d+) \[failed: (\d+)\]/.exec(text) ?? [];
   const [, workers = "", old = ""] =
     /# workers\n([\s\S]*?)(?:# old workers\n([\s\S]*?))?(?:# programs|$)/.exec(text) ?? [];
@@ -219,16 +221,16 @@ export function readMaster(text: string): MasterState {
     reloads: Number(reloads),
     failed: Number(failed),
     worker: pids(workers)[0] ?? 0,
-    lingering: pids(old),
+    oldWorkers: pids(old),
   };
 }
 
 /** Returns the recommended HAProxy config, with a managed block for one pool, `web`. */
-export function recommendedConfig(place: HaproxyPlace): string {
-  return `${globalSection(place)}
+export function recommendedConfig(layout: HaproxyLayout): string {
+  return `${globalSection(layout)}
 ${defaultsSection}
 frontend users
-    bind ${place.ip}:${place.port}
+    bind ${layout.ip}:${layout.port}
     http-request disable-l7-retry unless { method GET HEAD OPTIONS }
     default_backend web
 
@@ -242,7 +244,7 @@ backend web
 `;
 }
 
-export function globalSection({ statsSocket, stateFile }: HaproxyPlace): string {
+export function globalSection({ statsSocket, stateFile }: HaproxyLayout): string {
   return `global
     maxconn 2000
     nbthread 2
@@ -270,7 +272,7 @@ export const defaultsSection = `defaults
     option idle-close-on-response
 `;
 
-function readIfThere(path: string): string {
+function readFileOrEmpty(path: string): string {
   try {
     return readFileSync(path, "utf8");
   } catch {
@@ -279,7 +281,7 @@ function readIfThere(path: string): string {
 }
 
 /** Sends one command to an HAProxy socket on a new connection and returns the full response. */
-export function ask(path: string, command: string): Promise<string> {
+export function sendSocketCommand(path: string, command: string): Promise<string> {
   return new Promise((resolve, reject) => {
     let text = "";
     // After responding, the master waits for the client to close its side of the connection.
@@ -287,8 +289,8 @@ export function ask(path: string, command: string): Promise<string> {
     socket.setTimeout(defaultWaitTimeout, () =>
       socket.destroy(new Error(`${path}: no answer to ${command}`)),
     );
-    socket.setEncoding("utf8").on("data", (part: string) => {
-      text += part;
+    socket.setEncoding("utf8").on("data", (chunk: string) => {
+      text += chunk;
     });
     socket.once("error", reject);
     socket.once("end", () => resolve(text));
@@ -300,24 +302,24 @@ export function ask(path: string, command: string): Promise<string> {
  * Waits until the servers in service are exactly those at `addresses` (`ip:port`), and all are
  * ready. Returns the elapsed ms.
  */
-export async function serves(
+export async function waitForServers(
   haproxy: Haproxy,
   addresses: readonly string[],
   options: { readonly timeout?: number; readonly interval?: number } = {},
 ): Promise<number> {
-  let seen: string[] = [];
-  const wanted = [...addresses].sort().join();
+  let actual: string[] = [];
+  const expected = [...addresses].sort().join();
   return await timeUntil(
-    `haproxy serves ${wanted}`,
+    `haproxy serves ${expected}`,
     async () => {
       const servers = await haproxy.servers();
-      seen = servers
-        .filter(inService)
+      actual = servers
+        .filter(isInService)
         .map(({ ip, port, state }) =>
           state === "ready" ? `${ip}:${port}` : `${ip}:${port} ${state}`,
         );
-      return seen.sort().join() === wanted;
+      return actual.sort().join() === expected;
     },
-    { ...options, last: () => seen },
+    { ...options, last: () => actual },
   );
 }

@@ -8,31 +8,31 @@ import { Agent } from "#lib/index.js";
  * array of `{name, bind, tags}`. Each entry starts a member, or replaces its tags if it already
  * exists. Prints `done` after each line.
  */
-const [join = ""] = process.argv.slice(2);
+const [seedAddress = ""] = process.argv.slice(2);
 /** In ms. Generous, because many simultaneous tag updates take a while to broadcast. */
 const broadcastTimeout = 60_000;
 const members = new Map<string, Agent>();
 
-export interface HostileOrder {
+export interface HostileMemberSpec {
   readonly name: string;
   readonly bind: string;
   readonly tags: Readonly<Record<string, string>>;
 }
 
-async function carryOut({ name, bind, tags }: HostileOrder): Promise<void> {
-  const present = members.get(name);
-  if (present !== undefined) {
-    const gone = Object.keys(present.self.tags).filter((tag) => !(tag in tags));
-    await present.setTags(tags, gone);
+async function upsertMember({ name, bind, tags }: HostileMemberSpec): Promise<void> {
+  const existing = members.get(name);
+  if (existing !== undefined) {
+    const removedTags = Object.keys(existing.self.tags).filter((tag) => !(tag in tags));
+    await existing.setTags(tags, removedTags);
     return;
   }
-  const agent = await Agent.start({ name, bind, tags, join: [join], broadcastTimeout });
+  const agent = await Agent.start({ name, bind, tags, join: [seedAddress], broadcastTimeout });
   members.set(name, agent);
 }
 
 // Exit when the parent process closes stdin.
 const lines = createInterface({ input: process.stdin }).on("close", () => process.exit(0));
 for await (const line of lines) {
-  await Promise.all((JSON.parse(line) as HostileOrder[]).map(carryOut));
+  await Promise.all((JSON.parse(line) as HostileMemberSpec[]).map(upsertMember));
   process.stdout.write("done\n");
 }

@@ -7,15 +7,15 @@ export interface Request {
   readonly keepAlive: boolean;
 }
 
-export type Outcome = Answer | Loss;
+export type RequestOutcome = RequestSuccess | RequestFailure;
 
 /** A complete response with status 200. */
-interface Answer {
+interface RequestSuccess {
   readonly kind: "answer";
   /** Name of the server that sent the response. */
-  readonly by: string;
+  readonly server: string;
   /** Whether the peer will close the connection after this response. */
-  readonly closes: boolean;
+  readonly willClose: boolean;
 }
 
 /**
@@ -29,45 +29,45 @@ interface Answer {
  * - `timeout`: the response did not complete in time.
  * - `status`: the status was not 200.
  */
-export type LossKind = "connect" | "write" | "reused" | "read" | "cut" | "timeout" | "status";
+export type FailureKind = "connect" | "write" | "reused" | "read" | "cut" | "timeout" | "status";
 
-interface Loss {
+interface RequestFailure {
   readonly kind: "loss";
-  readonly how: LossKind;
+  readonly failure: FailureKind;
   /** A one-line description, such as the error code or HTTP status. */
   readonly detail: string;
   /** Name of the server that sent the truncated or error response, if known. */
-  readonly by: string | undefined;
+  readonly server: string | undefined;
 }
 
-const body = "a few bytes";
+const postBody = "a few bytes";
 
 /** Maximum size of the response head. A longer one cannot have come from a test server. */
 const maxHeadBytes = 16_384;
 
 /** Number of leading body bytes to keep, in order to read the server's name. */
-const keptBodyBytes = 64;
+const bodyPrefixBytes = 64;
 
 /** A minimal HTTP/1.1 client connection that sends one request at a time. */
 export class HttpConnection {
   readonly #socket: Socket;
   #connected = false;
   /** Number of requests completed on this connection. */
-  #served = 0;
+  #completedRequests = 0;
   #ended = false;
-  #reading: Reading | undefined;
+  #parser: ResponseParser | undefined;
 
   constructor(target: { readonly host: string; readonly port: number }) {
     this.#socket = connect({ ...target, noDelay: true });
     this.#socket.once("connect", () => {
       this.#connected = true;
     });
-    this.#socket.on("data", (chunk: Buffer) => this.#reading?.take(chunk));
-    this.#socket.on("end", () => this.#close("closed"));
+    this.#socket.on("data", (chunk: Buffer) => this.#parser?.feed(chunk));
+    this.#socket.on("end", () => this.#handleClose("closed"));
     this.#socket.on("error", (error: NodeJS.ErrnoException) => {
-      this.#close(error.code ?? error.message, error.syscall);
+      this.#handleClose(error.code ?? error.message, error.syscall);
     });
-    this.#socket.on("close", () => this.#close("closed"));
+    this.#socket.on("close", () => this.#handleClose("closed"));
   }
 
   /** False as soon as the peer has closed the connection. */
@@ -76,20 +76,20 @@ export class HttpConnection {
   }
 
   /** Sends one request and reads the response. Never rejects and never retries. */
-  ask(request: Request, patience: number): Promise<Outcome> {
+  send(request: Request, timeout: number): Promise<RequestOutcome> {
     return new Promise((resolve) => {
       const timer = setTimeout(() => {
-        this.#reading?.fail(this.#connected ? "timeout" : "connect", `nothing in ${patience} ms`);
+        this.#parser?.fail(this.#connected ? "timeout" : "connect", `nothing in ${timeout} ms`);
         this.destroy();
-      }, patience);
-      this.#reading = new Reading((outcome) => {
+      }, timeout);
+      this.#parser = new ResponseParser((outcome) => {
         clearTimeout(timer);
-        this.#reading = undefined;
-        this.#served += 1;
+        this.#parser = undefined;
+        this.#completedRequests += 1;
         resolve(outcome);
       });
-      if (this.#ended) this.#close("closed");
-      else this.#socket.write(textOf(request), "latin1");
+      if (this.#ended) this.#handleClose("closed");
+      else this.#socket.write(serializeRequest(request), "latin1");
     });
   }
 
@@ -98,53 +98,53 @@ export class HttpConnection {
     this.#socket.destroy();
   }
 
-  #close(detail: string, syscall = "read"): void {
+  #handleClose(detail: string, syscall = "read"): void {
     this.#ended = true;
-    const reading = this.#reading;
-    if (reading === undefined) return;
-    if (!this.#connected) reading.fail("connect", detail);
-    else if (reading.begun) reading.end(detail);
-    else if (this.#served > 0) reading.fail("reused", `${syscall} ${detail}`);
-    else reading.fail(syscall === "write" ? "write" : "read", detail);
+    const parser = this.#parser;
+    if (parser === undefined) return;
+    if (!this.#connected) parser.fail("connect", detail);
+    else if (parser.hasStarted) parser.end(detail);
+    else if (this.#completedRequests > 0) parser.fail("reused", `${syscall} ${detail}`);
+    else parser.fail(syscall === "write" ? "write" : "read", detail);
   }
 }
 
-function textOf({ method, path, host, keepAlive }: Request): string {
+function serializeRequest({ method, path, host, keepAlive }: Request): string {
   const head = `${method} ${path} HTTP/1.1\r\nhost: ${host}\r\n${keepAlive ? "" : "connection: close\r\n"}`;
   return method === "GET"
     ? `${head}\r\n`
-    : `${head}content-type: text/plain\r\ncontent-length: ${body.length}\r\n\r\n${body}`;
+    : `${head}content-type: text/plain\r\ncontent-length: ${postBody.length}\r\n\r\n${postBody}`;
 }
 
 /** Incremental parser for one HTTP response. */
-class Reading {
-  readonly #done: (outcome: Outcome) => void;
+class ResponseParser {
+  readonly #onComplete: (outcome: RequestOutcome) => void;
   #head = "";
   #status = 0;
-  #by: string | undefined;
+  #servedBy: string | undefined;
   #closes = false;
   /**
    * Expected body length. Undefined until the head has been parsed, and Infinity if there is no
    * Content-Length.
    */
-  #due: number | undefined;
-  #got = 0;
-  #start = "";
+  #contentLength: number | undefined;
+  #receivedBytes = 0;
+  #bodyPrefix = "";
   /** Set if the response uses chunked transfer encoding. */
-  #chunks: Chunks | undefined;
+  #chunked: ChunkedBodyScanner | undefined;
 
-  constructor(done: (outcome: Outcome) => void) {
-    this.#done = done;
+  constructor(onComplete: (outcome: RequestOutcome) => void) {
+    this.#onComplete = onComplete;
   }
 
   /** Whether at least one byte has been received. */
-  get begun(): boolean {
+  get hasStarted(): boolean {
     return this.#head !== "";
   }
 
-  take(chunk: Buffer): void {
-    if (this.#due !== undefined) {
-      this.#takeBody(chunk);
+  feed(chunk: Buffer): void {
+    if (this.#contentLength !== undefined) {
+      this.#feedBody(chunk);
       return;
     }
     // The head rarely spans several chunks, so concatenating strings is cheap enough.
@@ -155,37 +155,43 @@ class Reading {
       if (this.#head.length > maxHeadBytes) this.fail("status", "no end of the head");
       return;
     }
-    this.#readHead(this.#head.slice(0, end));
+    this.#parseHead(this.#head.slice(0, end));
     const rest = chunk.subarray(end + 4 - before);
-    if (rest.length > 0 || this.#due === 0) this.#takeBody(rest);
+    if (rest.length > 0 || this.#contentLength === 0) this.#feedBody(rest);
   }
 
   /** Called when the peer closes the connection after the response has started. */
   end(detail: string): void {
-    if (this.#due === Number.POSITIVE_INFINITY && this.#chunks === undefined) this.#complete();
-    else this.fail("cut", `${detail} after ${this.#got} of ${this.#due ?? "?"} bytes`);
+    if (this.#contentLength === Number.POSITIVE_INFINITY && this.#chunked === undefined)
+      this.#complete();
+    else
+      this.fail(
+        "cut",
+        `${detail} after ${this.#receivedBytes} of ${this.#contentLength ?? "?"} bytes`,
+      );
   }
 
-  fail(how: LossKind, detail: string): void {
-    this.#done({ kind: "loss", how, detail, by: this.#by });
+  fail(failure: FailureKind, detail: string): void {
+    this.#onComplete({ kind: "loss", failure, detail, server: this.#servedBy });
   }
 
-  #readHead(head: string): void {
+  #parseHead(head: string): void {
     this.#status = Number(/^HTTP\/1\.[01] (\d{3})/.exec(head)?.[1] ?? 0);
     const field = (name: string): string | undefined =>
       new RegExp(`^${name}: *(.*)$`, "im").exec(head)?.[1]?.trim();
-    this.#by = field("x-served-by");
+    this.#servedBy = field("x-served-by");
     this.#closes = /close/i.test(field("connection") ?? "");
     const length = field("content-length");
-    if (/chunked/i.test(field("transfer-encoding") ?? "")) this.#chunks = new Chunks();
-    this.#due = length === undefined ? Number.POSITIVE_INFINITY : Number(length);
+    if (/chunked/i.test(field("transfer-encoding") ?? "")) this.#chunked = new ChunkedBodyScanner();
+    this.#contentLength = length === undefined ? Number.POSITIVE_INFINITY : Number(length);
   }
 
-  #takeBody(chunk: Buffer): void {
-    this.#got += chunk.length;
-    if (this.#start.length < keptBodyBytes)
-      this.#start += chunk.toString("latin1", 0, keptBodyBytes);
-    if (this.#chunks?.take(chunk) === true || this.#got >= (this.#due ?? 0)) this.#complete();
+  #feedBody(chunk: Buffer): void {
+    this.#receivedBytes += chunk.length;
+    if (this.#bodyPrefix.length < bodyPrefixBytes)
+      this.#bodyPrefix += chunk.toString("latin1", 0, bodyPrefixBytes);
+    if (this.#chunked?.feed(chunk) === true || this.#receivedBytes >= (this.#contentLength ?? 0))
+      this.#complete();
   }
 
   #complete(): void {
@@ -194,36 +200,36 @@ class Reading {
       return;
     }
     // The first line of a chunked body is the chunk size, so skip it.
-    const name = this.#chunks === undefined ? /^[^\r\n]*/ : /(?<=^[^\n]*\n)[^\r\n]*/;
-    const by = this.#by ?? name.exec(this.#start)?.[0] ?? "";
-    this.#done({ kind: "answer", by, closes: this.#closes });
+    const name = this.#chunked === undefined ? /^[^\r\n]*/ : /(?<=^[^\n]*\n)[^\r\n]*/;
+    const server = this.#servedBy ?? name.exec(this.#bodyPrefix)?.[0] ?? "";
+    this.#onComplete({ kind: "answer", server, willClose: this.#closes });
   }
 }
 
 /** Detects the end of a chunked body. */
-class Chunks {
+class ChunkedBodyScanner {
   /** Bytes remaining in the current chunk, including its CRLF. */
-  #left = 0;
+  #remaining = 0;
   #line = "";
 
   /** Returns true when the last chunk has been reached. */
-  take(bytes: Buffer): boolean {
-    let at = 0;
-    while (at < bytes.length) {
-      if (this.#left > 0) {
-        const taken = Math.min(this.#left, bytes.length - at);
-        this.#left -= taken;
-        at += taken;
+  feed(bytes: Buffer): boolean {
+    let offset = 0;
+    while (offset < bytes.length) {
+      if (this.#remaining > 0) {
+        const taken = Math.min(this.#remaining, bytes.length - offset);
+        this.#remaining -= taken;
+        offset += taken;
         continue;
       }
-      this.#line += String.fromCharCode(bytes[at] ?? 0);
-      at += 1;
+      this.#line += String.fromCharCode(bytes[offset] ?? 0);
+      offset += 1;
       if (!this.#line.endsWith("\r\n")) continue;
       const size = Number.parseInt(this.#line, 16);
       this.#line = "";
       // Test servers send no trailers, so the final CRLF arrives together with the last chunk.
       if (size === 0) return true;
-      this.#left = size + 2;
+      this.#remaining = size + 2;
     }
     return false;
   }

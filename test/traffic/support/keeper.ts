@@ -10,18 +10,18 @@ import type { ClusterView, LbMember } from "#lb/model.js";
  * startup and on SIGHUP. The process sends itself SIGKILL at the CRASH_AT-th checkpoint after the
  * first SIGHUP.
  */
-const [config = "", members = "", death = "0"] = process.argv.slice(2);
+const [config = "", members = "", crashAt = "0"] = process.argv.slice(2);
 
-let boundaries = 0;
-let counts = false;
+let checkpoints = 0;
+let isCounting = false;
 
-const quiet = (): void => {};
-const say = (fields: unknown, message: string): void => {
+const noop = (): void => {};
+const writeLog = (fields: unknown, message: string): void => {
   process.stderr.write(`${message} ${JSON.stringify(fields)}\n`);
 };
 
-const keeper = await LoadBalancer.open(readLbConfig(config), {
-  log: { trace: quiet, debug: quiet, info: say, warn: say, error: say },
+const balancer = await LoadBalancer.open(readLbConfig(config), {
+  log: { trace: noop, debug: noop, info: writeLog, warn: writeLog, error: writeLog },
   now: () => performance.now(),
   wallClock: () => new Date().toISOString(),
   after: (delay, run) => {
@@ -29,14 +29,14 @@ const keeper = await LoadBalancer.open(readLbConfig(config), {
     return () => clearTimeout(timer);
   },
   checkpoint: (name) => {
-    if (!counts) return;
-    boundaries += 1;
-    process.stderr.write(`boundary ${boundaries} ${name}\n`);
-    if (String(boundaries) === death) process.kill(process.pid, "SIGKILL");
+    if (!isCounting) return;
+    checkpoints += 1;
+    process.stderr.write(`boundary ${checkpoints} ${name}\n`);
+    if (String(checkpoints) === crashAt) process.kill(process.pid, "SIGKILL");
   },
 });
 
-function view(): ClusterView {
+function readClusterView(): ClusterView {
   const lines = readFileSync(members, "utf8").split("\n").filter(Boolean);
   const list = lines.map((line): LbMember => {
     const { name, ip, port } = JSON.parse(line);
@@ -50,11 +50,11 @@ function view(): ClusterView {
 }
 
 process.on("SIGHUP", () => {
-  counts = true;
-  keeper.update(view());
+  isCounting = true;
+  balancer.update(readClusterView());
 });
 process.once("SIGTERM", () => {
-  void keeper.stop().then(() => process.exit(0));
+  void balancer.stop().then(() => process.exit(0));
 });
-keeper.update(view());
+balancer.update(readClusterView());
 process.stdout.write("keeps\n");

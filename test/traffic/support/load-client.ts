@@ -1,7 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { HttpConnection, type Request } from "./http-connection.js";
-import { LoadRecord, type LoadReport } from "./load-record.js";
+import { LoadRecorder, type LoadReport } from "./load-record.js";
 
 /** The request that a client sends, and whether it reuses its connection. */
 interface ClientKind {
@@ -39,7 +39,7 @@ export interface LoadOptions {
    */
   readonly rate?: number;
   /** Time in ms after which an incomplete request counts as lost (default 5 s). */
-  readonly patience?: number;
+  readonly requestTimeout?: number;
 }
 
 /** Client types whose request rate is set by the server's response time. */
@@ -51,34 +51,37 @@ const unpaced: ReadonlySet<string> = new Set(["slow", "slowPost", "download", "h
  * connection. Ordinary HTTP libraries retry requests that fail on a reused connection, which would
  * hide these failures.
  */
-export class Load {
+export class LoadGenerator {
   readonly #options: LoadOptions;
-  readonly #record = new LoadRecord();
+  readonly #recorder = new LoadRecorder();
   readonly #clients: Promise<void>[] = [];
   /** Aborted by `stop` to wake all sleeping clients. */
-  readonly #end = new AbortController();
+  readonly #abort = new AbortController();
 
   private constructor(options: LoadOptions) {
     this.#options = options;
   }
 
   /** Starts all clients, with their schedules evenly staggered. */
-  static start(options: LoadOptions): Load {
-    const load = new Load(options);
+  static start(options: LoadOptions): LoadGenerator {
+    const load = new LoadGenerator(options);
     // Every client adds an abort listener to the signal.
-    setMaxListeners(0, load.#end.signal);
+    setMaxListeners(0, load.#abort.signal);
     const { clients, rate } = options;
     const names = (Object.keys(clients) as ClientName[]).flatMap((name) =>
       Array.from({ length: clients[name] ?? 0 }, () => name),
     );
     const paced = names.filter((name) => !unpaced.has(name)).length;
-    const gap = rate === undefined ? 0 : (1_000 * paced) / rate;
+    const interval = rate === undefined ? 0 : (1_000 * paced) / rate;
     let index = 0;
     for (const name of names) {
-      const isPaced = gap > 0 && !unpaced.has(name);
+      const isPaced = interval > 0 && !unpaced.has(name);
       if (isPaced) index += 1;
       load.#clients.push(
-        load.#run(name, isPaced ? { gap, offset: (gap * index) / paced } : undefined),
+        load.#run(
+          name,
+          isPaced ? { gap: interval, offset: (interval * index) / paced } : undefined,
+        ),
       );
     }
     return load;
@@ -86,81 +89,96 @@ export class Load {
 
   /** Returns the results so far. */
   report(): LoadReport {
-    return this.#record.report();
+    return this.#recorder.report();
   }
 
   /** Returns the number of successful responses so far, optionally only those from `server`. */
-  answered(server?: string): number {
-    return this.#record.answered(server);
+  responseCount(server?: string): number {
+    return this.#recorder.responseCount(server);
   }
 
   /** Number of failed requests so far. */
   get lost(): number {
-    return this.#record.lost;
+    return this.#recorder.lost;
   }
 
   /**
    * Returns the arrival time (`performance.now()`) of the first response from `server` to a request
    * sent at or after `since`, or undefined if there is none.
    */
-  firstOn(server: string, since: number): number | undefined {
-    return this.#record.firstOn(server, since);
+  firstResponseAt(server: string, since: number): number | undefined {
+    return this.#recorder.firstResponseAt(server, since);
   }
 
   /** Returns the send time of the last request that `server` responded to. */
-  lastOn(server: string): number | undefined {
-    return this.#record.lastOn(server);
+  lastRequestAt(server: string): number | undefined {
+    return this.#recorder.lastRequestAt(server);
   }
 
   /**
    * Returns the sorted names of the servers that responded to requests sent at or after `since`.
    */
   servedBy(since: number): string[] {
-    return this.#record.servedBy(since);
+    return this.#recorder.servedBy(since);
   }
 
   /** Waits until `count` more requests have succeeded or failed. */
-  async more(count: number): Promise<void> {
-    const goal = this.#record.total + count;
-    while (this.#record.total < goal) await sleep(5);
+  async waitForRequests(count: number): Promise<void> {
+    const goal = this.#recorder.total + count;
+    while (this.#recorder.total < goal) await sleep(5);
   }
 
   /** Stops sending, waits for the requests in flight and returns the report. */
   async stop(): Promise<LoadReport> {
-    this.#end.abort();
+    this.#abort.abort();
     await Promise.all(this.#clients);
     return this.report();
   }
 
   async #run(name: ClientName, pace: { gap: number; offset: number } | undefined): Promise<void> {
     const { method, path, keepAlive }: ClientKind = clientKinds[name];
-    const { target, patience = 5_000 } = this.#options;
+    const { target, requestTimeout = 5_000 } = this.#options;
     const request: Request = { method, path, host: `${target.host}:${target.port}`, keepAlive };
     let connection: HttpConnection | undefined;
-    let beat = performance.now() + (pace?.offset ?? 0);
+    let nextSendAt = performance.now() + (pace?.offset ?? 0);
     for (;;) {
-      if (pace !== undefined) await this.#sleepUntil(beat);
-      else await polled();
-      if (this.#end.signal.aborted) break;
+      if (pace !== undefined) await this.#sleepUntil(nextSendAt);
+      else await waitForPoll();
+      if (this.#abort.signal.aborted) break;
       // A timer may fire slightly before the scheduled time.
-      const began = pace === undefined ? performance.now() : Math.min(beat, performance.now());
-      if (pace !== undefined) beat += pace.gap;
+      const scheduledAt =
+        pace === undefined ? performance.now() : Math.min(nextSendAt, performance.now());
+      if (pace !== undefined) nextSendAt += pace.gap;
       if (connection !== undefined && !connection.usable) {
-        this.#record.addClosedIdle();
+        this.#recorder.addClosedIdle();
         connection.destroy();
         connection = undefined;
       }
       const sent = performance.now();
       connection ??= new HttpConnection(target);
-      const outcome = await connection.ask(request, patience);
+      const outcome = await connection.send(request, requestTimeout);
       const at = performance.now();
       if (outcome.kind === "answer") {
-        this.#record.addAnswer({ client: name, began, sent, at, by: outcome.by });
+        this.#recorder.addSuccess({
+          client: name,
+          scheduledAt,
+          sentAt: sent,
+          endedAt: at,
+          server: outcome.server,
+        });
       } else {
-        const { how, detail, by } = outcome;
-        this.#record.addLoss({ client: name, began, sent, at, how, detail, by });
+        const { failure, detail, server } = outcome;
+        this.#recorder.addFailure({
+          client: name,
+          scheduledAt,
+          sentAt: sent,
+          endedAt: at,
+          failure,
+          detail,
+          server,
+        });
       }
-      if (outcome.kind === "loss" || !keepAlive || outcome.closes) {
+      if (outcome.kind === "loss" || !keepAlive || outcome.willClose) {
         connection.destroy();
         connection = undefined;
         // Back off, or a client whose connections are refused would send thousands of requests per
@@ -172,14 +190,15 @@ export class Load {
   }
 
   async #sleepUntil(time: number): Promise<void> {
-    const left = time - performance.now();
-    if (left > 0) await sleep(left, undefined, { signal: this.#end.signal }).catch(() => {});
-    else await polled();
+    const remaining = time - performance.now();
+    if (remaining > 0)
+      await sleep(remaining, undefined, { signal: this.#abort.signal }).catch(() => {});
+    else await waitForPoll();
   }
 }
 
 /** Waits for the event loop's poll phase, so that a FIN that has already arrived is noticed. */
-async function polled(): Promise<void> {
+async function waitForPoll(): Promise<void> {
   // The first tick may still be in the event loop iteration that delivered the response.
   await nextTurn();
   await nextTurn();

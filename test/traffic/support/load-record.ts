@@ -1,23 +1,23 @@
-import type { LossKind } from "./http-connection.js";
+import type { FailureKind } from "./http-connection.js";
 
 /** A successful request. All times are `performance.now()` values of this process. */
-interface AnsweredRequest {
+interface CompletedRequest {
   readonly client: string;
   /** Time at which the request was scheduled to be sent. */
-  readonly began: number;
-  readonly sent: number;
-  readonly at: number;
-  readonly by: string;
+  readonly scheduledAt: number;
+  readonly sentAt: number;
+  readonly endedAt: number;
+  readonly server: string;
 }
 
 export interface LostRequest {
   readonly client: string;
-  readonly began: number;
-  readonly sent: number;
-  readonly at: number;
-  readonly how: LossKind;
+  readonly scheduledAt: number;
+  readonly sentAt: number;
+  readonly endedAt: number;
+  readonly failure: FailureKind;
   readonly detail: string;
-  readonly by: string | undefined;
+  readonly server: string | undefined;
 }
 
 /** Latency percentiles in milliseconds. */
@@ -28,17 +28,17 @@ interface Latency {
 }
 
 /** Statistics for the responses from one server. */
-export interface ServedByOne {
+export interface ServerStats {
   readonly count: number;
   /** Arrival time of the server's first response. */
-  readonly firstAnswer: number;
+  readonly firstResponseAt: number;
   /** Send time of the last request that the server responded to. */
-  readonly lastRequest: number;
+  readonly lastRequestAt: number;
 }
 
 export interface LoadReport {
   readonly total: number;
-  readonly answered: number;
+  readonly succeeded: number;
   /** Failed requests, in order of failure. */
   readonly lost: readonly LostRequest[];
   /** Failure counts by category, such as `{"fresh connect ECONNREFUSED": 3}`. */
@@ -48,23 +48,23 @@ export interface LoadReport {
   /** Number of idle keep-alive connections that the peer closed. These are not failures. */
   readonly closedIdle: number;
   /** Keyed by server name. */
-  readonly servers: Readonly<Record<string, ServedByOne>>;
+  readonly servers: Readonly<Record<string, ServerStats>>;
 }
 
 /** Records the outcome of every request. */
-export class LoadRecord {
+export class LoadRecorder {
   /** Holds every successful request of a test, which is at most a few hundred thousand. */
-  readonly #answers: AnsweredRequest[] = [];
+  readonly #completed: CompletedRequest[] = [];
   readonly #lost: LostRequest[] = [];
   readonly #counts = new Map<string, number>();
   #closedIdle = 0;
 
-  addAnswer(request: AnsweredRequest): void {
-    this.#answers.push(request);
-    this.#counts.set(request.by, (this.#counts.get(request.by) ?? 0) + 1);
+  addSuccess(request: CompletedRequest): void {
+    this.#completed.push(request);
+    this.#counts.set(request.server, (this.#counts.get(request.server) ?? 0) + 1);
   }
 
-  addLoss(request: LostRequest): void {
+  addFailure(request: LostRequest): void {
     this.#lost.push(request);
   }
 
@@ -73,76 +73,80 @@ export class LoadRecord {
   }
 
   get total(): number {
-    return this.#answers.length + this.#lost.length;
+    return this.#completed.length + this.#lost.length;
   }
 
   get lost(): number {
     return this.#lost.length;
   }
 
-  answered(server: string | undefined): number {
-    return server === undefined ? this.#answers.length : (this.#counts.get(server) ?? 0);
+  responseCount(server: string | undefined): number {
+    return server === undefined ? this.#completed.length : (this.#counts.get(server) ?? 0);
   }
 
-  firstOn(server: string, since: number): number | undefined {
+  firstResponseAt(server: string, since: number): number | undefined {
     let first: number | undefined;
-    for (const { by, sent, at } of this.#since(since))
-      if (by === server && sent >= since) first = at;
+    for (const { server: by, sentAt, endedAt } of this.#completedSince(since))
+      if (by === server && sentAt >= since) first = endedAt;
     return first;
   }
 
-  lastOn(server: string): number | undefined {
+  lastRequestAt(server: string): number | undefined {
     let last: number | undefined;
-    for (const { by, sent } of this.#answers) if (by === server && sent > (last ?? 0)) last = sent;
+    for (const { server: by, sentAt } of this.#completed)
+      if (by === server && sentAt > (last ?? 0)) last = sentAt;
     return last;
   }
 
   servedBy(since: number): string[] {
     const servers = new Set<string>();
-    for (const { by, sent } of this.#since(since)) if (sent >= since) servers.add(by);
+    for (const { server, sentAt } of this.#completedSince(since))
+      if (sentAt >= since) servers.add(server);
     return [...servers].sort();
   }
 
   report(): LoadReport {
     const losses: Record<string, number> = {};
-    for (const { client, how, detail } of this.#lost) {
-      const text = `${client} ${how} ${detail}`;
+    for (const { client, failure, detail } of this.#lost) {
+      const text = `${client} ${failure} ${detail}`;
       losses[text] = (losses[text] ?? 0) + 1;
     }
     const times = new Map<string, number[]>();
-    for (const { client, began, at } of this.#answers) {
-      const taken = times.get(client) ?? [];
-      taken.push(at - began);
-      times.set(client, taken);
+    for (const { client, scheduledAt, endedAt } of this.#completed) {
+      const samples = times.get(client) ?? [];
+      samples.push(endedAt - scheduledAt);
+      times.set(client, samples);
     }
     return {
       total: this.total,
-      answered: this.#answers.length,
+      succeeded: this.#completed.length,
       lost: [...this.#lost],
       losses,
-      latency: Object.fromEntries([...times].map(([client, taken]) => [client, latencyOf(taken)])),
+      latency: Object.fromEntries(
+        [...times].map(([client, samples]) => [client, computeLatency(samples)]),
+      ),
       closedIdle: this.#closedIdle,
-      servers: this.#servers(),
+      servers: this.#serverStats(),
     };
   }
 
   /** Yields the requests that completed at or after `time`, newest first. */
-  *#since(time: number): Iterable<AnsweredRequest> {
-    for (let index = this.#answers.length - 1; index >= 0; index -= 1) {
-      const answer = this.#answers[index];
-      if (answer === undefined || answer.at < time) return;
-      yield answer;
+  *#completedSince(time: number): Iterable<CompletedRequest> {
+    for (let index = this.#completed.length - 1; index >= 0; index -= 1) {
+      const request = this.#completed[index];
+      if (request === undefined || request.endedAt < time) return;
+      yield request;
     }
   }
 
-  #servers(): Record<string, ServedByOne> {
-    const servers: Record<string, ServedByOne> = {};
-    for (const { by, sent, at } of this.#answers) {
-      const known = servers[by];
-      servers[by] = {
-        count: (known?.count ?? 0) + 1,
-        firstAnswer: Math.min(known?.firstAnswer ?? at, at),
-        lastRequest: Math.max(known?.lastRequest ?? sent, sent),
+  #serverStats(): Record<string, ServerStats> {
+    const servers: Record<string, ServerStats> = {};
+    for (const { server, sentAt, endedAt } of this.#completed) {
+      const previous = servers[server];
+      servers[server] = {
+        count: (previous?.count ?? 0) + 1,
+        firstResponseAt: Math.min(previous?.firstResponseAt ?? endedAt, endedAt),
+        lastRequestAt: Math.max(previous?.lastRequestAt ?? sentAt, sentAt),
       };
     }
     return servers;
@@ -153,7 +157,7 @@ export class LoadRecord {
  * Formats a one-line summary, such as `1200 requests, 3 lost (kept reused closed: 3); p50/p99/max
  * ms: kept 1.2/8.0/31`.
  */
-export function reportLine(report: LoadReport): string {
+export function formatLoadReport(report: LoadReport): string {
   const { total, lost, losses, latency, closedIdle } = report;
   const classes = Object.entries(losses).map(([text, count]) => `${text}: ${count}`);
   const lostText = lost.length === 0 ? "0 lost" : `${lost.length} lost (${classes.join(", ")})`;
@@ -165,9 +169,9 @@ export function reportLine(report: LoadReport): string {
   return `${total} requests, ${lostText}${closed}; p50/p99/max ms: ${times.join(", ")}`;
 }
 
-function latencyOf(times: number[]): Latency {
-  const sorted = times.sort((one, other) => one - other);
-  const at = (share: number): number =>
-    sorted[Math.min(sorted.length - 1, Math.floor(share * sorted.length))] ?? Number.NaN;
-  return { p50: at(0.5), p99: at(0.99), max: at(1) };
+function computeLatency(times: number[]): Latency {
+  const sorted = times.sort((a, b) => a - b);
+  const percentile = (fraction: number): number =>
+    sorted[Math.min(sorted.length - 1, Math.floor(fraction * sorted.length))] ?? Number.NaN;
+  return { p50: percentile(0.5), p99: percentile(0.99), max: percentile(1) };
 }

@@ -9,7 +9,7 @@ export interface Host {
 }
 
 /** Selects packets to drop silently. */
-export interface Loss {
+export interface DropRule {
   readonly from: Host;
   /** Destination host. Matches all hosts if undefined. */
   readonly to?: Host | undefined;
@@ -19,7 +19,7 @@ export interface Loss {
   readonly port?: number | undefined;
 }
 
-let networks = 0;
+let networkCount = 0;
 
 /**
  * A set of network namespaces connected by a bridge. Links can be taken down, and packets can be
@@ -30,10 +30,10 @@ export class Network {
   readonly hosts: readonly Host[];
   /** The test process's own address on the bridge, if `connected` is set. */
   readonly ip: string;
-  readonly #names: readonly string[];
+  readonly #namespaces: readonly string[];
   readonly #switch: string;
-  readonly #ownCable: string | undefined;
-  #lastRule = 10;
+  readonly #testVeth: string | undefined;
+  #lastRulePriority = 10;
 
   /**
    * If `connected` is set, the test's own namespace is also attached to the bridge. `net` is the
@@ -41,20 +41,20 @@ export class Network {
    */
   constructor(
     count: number,
-    { connected = false, net = `10.79.${(process.pid + networks) % 250}` } = {},
+    { connected = false, net = `10.79.${(process.pid + networkCount) % 250}` } = {},
   ) {
-    networks += 1;
-    const prefix = `gdn${process.pid}-${networks}`;
+    networkCount += 1;
+    const prefix = `gdn${process.pid}-${networkCount}`;
     this.ip = `${net}.254`;
-    this.#ownCable = connected ? prefix : undefined;
+    this.#testVeth = connected ? prefix : undefined;
     this.#switch = `${prefix}-switch`;
-    this.#names = Array.from({ length: count }, (_, index) => `${prefix}-${index}`);
-    this.hosts = this.#names.map((name, index) => ({
+    this.#namespaces = Array.from({ length: count }, (_, index) => `${prefix}-${index}`);
+    this.hosts = this.#namespaces.map((name, index) => ({
       ip: `${net}.${index + 1}`,
       within: ["ip", "netns", "exec", name],
     }));
     try {
-      this.#wire();
+      this.#setUp();
     } catch (error) {
       this.remove();
       throw error;
@@ -68,29 +68,29 @@ export class Network {
   }
 
   /** Sets the host's bridge port up or down. */
-  plug(host: Host, isIn: boolean): void {
+  setLink(host: Host, isUp: boolean): void {
     const port = `port${this.hosts.indexOf(host)}`;
-    ip([`link set ${port} ${isIn ? "up" : "down"}`], this.#switch);
+    runIpBatch([`link set ${port} ${isUp ? "up" : "down"}`], this.#switch);
   }
 
   /** Drops the matching packets. Returns a function that removes the rules. */
-  lose(...losses: readonly Loss[]): () => void {
+  drop(...dropRules: readonly DropRule[]): () => void {
     const rules = new Map<string, string[]>();
-    for (const { from, port, protocol, to } of losses) {
-      this.#lastRule += 1;
-      const what = [
+    for (const { from, port, protocol, to } of dropRules) {
+      this.#lastRulePriority += 1;
+      const rule = [
         to === undefined ? "" : `to ${to.ip}`,
         protocol === undefined ? "" : `ipproto ${protocol}`,
         port === undefined ? "" : `dport ${port}`,
-        `lookup 100 priority ${this.#lastRule}`,
+        `lookup 100 priority ${this.#lastRulePriority}`,
       ].join(" ");
-      const name = this.#names[this.hosts.indexOf(from)] ?? "";
-      rules.set(name, [...(rules.get(name) ?? []), what]);
+      const name = this.#namespaces[this.hosts.indexOf(from)] ?? "";
+      rules.set(name, [...(rules.get(name) ?? []), rule]);
     }
     const change = (action: "add" | "del"): void => {
-      for (const [name, whats] of rules) {
-        ip(
-          whats.map((what) => `rule ${action} ${what}`),
+      for (const [name, hostRules] of rules) {
+        runIpBatch(
+          hostRules.map((rule) => `rule ${action} ${rule}`),
           name,
         );
       }
@@ -105,62 +105,62 @@ export class Network {
    */
   isolate(host: Host, port?: number): () => void {
     const protocols = port === undefined ? [undefined] : (["udp", "tcp"] as const);
-    const others = this.hosts.filter((other) => other !== host);
-    return this.lose(
-      ...others.flatMap((other) =>
+    const peers = this.hosts.filter((peer) => peer !== host);
+    return this.drop(
+      ...peers.flatMap((peer) =>
         protocols.flatMap((protocol) => [
-          { from: host, to: other, protocol, port },
-          { from: other, to: host, protocol, port },
+          { from: host, to: peer, protocol, port },
+          { from: peer, to: host, protocol, port },
         ]),
       ),
     );
   }
 
   /** Waits until every host's link-local IPv6 address has passed duplicate address detection. */
-  async settled(): Promise<void> {
-    for (const name of this.#names) {
+  async waitForIpv6(): Promise<void> {
+    for (const name of this.#namespaces) {
       await timeUntil("the IPv6 address is ready", () => {
-        const shown = ip(["addr show dev eth0 scope link"], name);
-        return shown.includes("fe80:") && !shown.includes("tentative");
+        const output = runIpBatch(["addr show dev eth0 scope link"], name);
+        return output.includes("fe80:") && !output.includes("tentative");
       });
     }
   }
 
   remove(): void {
     // Deleting a namespace also deletes its veth pairs.
-    for (const name of [...this.#names, this.#switch]) spawnSync("ip", ["netns", "del", name]);
+    for (const name of [...this.#namespaces, this.#switch]) spawnSync("ip", ["netns", "del", name]);
   }
 
-  #wire(): void {
-    ip([this.#switch, ...this.#names].map((name) => `netns add ${name}`));
-    const own = this.#ownCable;
-    ip([
-      ...this.#names.flatMap((name, index) => [
+  #setUp(): void {
+    runIpBatch([this.#switch, ...this.#namespaces].map((name) => `netns add ${name}`));
+    const testVeth = this.#testVeth;
+    runIpBatch([
+      ...this.#namespaces.flatMap((name, index) => [
         `link add eth0 netns ${name} type veth peer name port${index} netns ${this.#switch}`,
         `link add sink netns ${name} type veth peer name sink${index} netns ${this.#switch}`,
       ]),
-      ...(own === undefined
+      ...(testVeth === undefined
         ? []
         : [
-            `link add ${own} type veth peer name test netns ${this.#switch}`,
-            `addr add ${this.ip}/24 dev ${own}`,
-            `link set ${own} up`,
+            `link add ${testVeth} type veth peer name test netns ${this.#switch}`,
+            `addr add ${this.ip}/24 dev ${testVeth}`,
+            `link set ${testVeth} up`,
           ]),
     ]);
-    ip(
+    runIpBatch(
       [
         "link add br0 type bridge mcast_snooping 0 forward_delay 0",
         "link set br0 up",
-        ...this.#names.flatMap((_, index) => [
+        ...this.#namespaces.flatMap((_, index) => [
           `link set port${index} master br0 up`,
           `link set sink${index} up`,
         ]),
-        ...(own === undefined ? [] : ["link set test master br0 up"]),
+        ...(testVeth === undefined ? [] : ["link set test master br0 up"]),
       ],
       this.#switch,
     );
-    for (const [index, name] of this.#names.entries()) {
-      ip(
+    for (const [index, name] of this.#namespaces.entries()) {
+      runIpBatch(
         [
           `addr add ${this.hosts[index]?.ip}/24 dev eth0`,
           "link set lo up",
@@ -177,7 +177,7 @@ export class Network {
 }
 
 /** Runs `ip` commands as a batch, optionally in a namespace, and returns their output. */
-function ip(commands: readonly string[], name?: string): string {
+function runIpBatch(commands: readonly string[], name?: string): string {
   const within = name === undefined ? [] : ["-n", name];
   const input = `${commands.join("\n")}\n`;
   const { status, stderr, stdout } = spawnSync("ip", [...within, "-batch", "-"], {

@@ -5,13 +5,13 @@ import { findFreePort } from "#kit/loopback.js";
 import { ManagedProcess } from "#kit/program.js";
 
 /** The address and file paths of a test nginx. */
-export interface NginxPlace {
+export interface NginxLayout {
   readonly ip: string;
   readonly port: number;
   /** Port of the location that reports which config generation is serving. */
   readonly generationPort: number;
   /** Temporary directory of this instance. */
-  readonly folder: string;
+  readonly directory: string;
   readonly config: string;
   readonly pidFile: string;
 }
@@ -19,20 +19,20 @@ export interface NginxPlace {
 export interface NginxOptions {
   readonly ip: string;
   /** Renders the config file. Defaults to {@link recommendedNginxConfig}. */
-  readonly text?: (place: NginxPlace) => string;
+  readonly renderConfig?: (layout: NginxLayout) => string;
   /** See {@link Program}. */
   readonly within?: readonly string[];
 }
 
 /** An nginx process with its own ports and temporary directory. */
 export class Nginx {
-  readonly place: NginxPlace;
+  readonly layout: NginxLayout;
   readonly #options: NginxOptions;
   #child: ManagedProcess | undefined;
 
-  private constructor(options: NginxOptions, place: NginxPlace) {
+  private constructor(options: NginxOptions, layout: NginxLayout) {
     this.#options = options;
-    this.place = place;
+    this.layout = layout;
   }
 
   /** Writes the config, starts nginx and waits until it is running. */
@@ -44,26 +44,36 @@ export class Nginx {
 
   /** Writes the config without starting nginx. */
   static async prepare(options: NginxOptions): Promise<Nginx> {
-    const { ip, text = recommendedNginx } = options;
-    const folder = mkdtempSync(join(tmpdir(), "gossipd-nginx-"));
-    const place = {
+    const { ip, renderConfig = recommendedNginxConfig } = options;
+    const directory = mkdtempSync(join(tmpdir(), "gossipd-nginx-"));
+    const layout = {
       ip,
       port: await findFreePort(ip),
       generationPort: await findFreePort(ip),
-      folder,
-      config: join(folder, "nginx.conf"),
-      pidFile: join(folder, "nginx.pid"),
+      directory,
+      config: join(directory, "nginx.conf"),
+      pidFile: join(directory, "nginx.pid"),
     };
-    writeFileSync(place.config, text(place));
-    return new Nginx(options, place);
+    writeFileSync(layout.config, renderConfig(layout));
+    return new Nginx(options, layout);
   }
 
   /** Starts nginx with the config that is currently on disk. */
   async run(): Promise<void> {
-    const { config, folder, pidFile } = this.place;
+    const { config, directory, pidFile } = this.layout;
     const child = new ManagedProcess(
       "nginx",
-      ["nginx", "-p", folder, "-c", config, "-e", join(folder, "error.log"), "-g", "daemon off;"],
+      [
+        "nginx",
+        "-p",
+        directory,
+        "-c",
+        config,
+        "-e",
+        join(directory, "error.log"),
+        "-g",
+        "daemon off;",
+      ],
       { within: this.#options.within ?? [], env: { PATH: `${process.env.PATH}:/usr/sbin:/sbin` } },
     );
     this.#child = child;
@@ -71,7 +81,7 @@ export class Nginx {
   }
 
   get target(): { readonly host: string; readonly port: number } {
-    return { host: this.place.ip, port: this.place.port };
+    return { host: this.layout.ip, port: this.layout.port };
   }
 
   /** The master process. */
@@ -82,30 +92,30 @@ export class Nginx {
 
   /** Contents of the error log. */
   get log(): string {
-    const file = join(this.place.folder, "error.log");
+    const file = join(this.layout.directory, "error.log");
     return existsSync(file) ? readFileSync(file, "utf8") : "";
   }
 
-  async end(): Promise<void> {
+  async stop(): Promise<void> {
     await this.#child?.stop(3_000);
-    rmSync(this.place.folder, { recursive: true, force: true, maxRetries: 3 });
+    rmSync(this.layout.directory, { recursive: true, force: true, maxRetries: 3 });
   }
 }
 
 /** Returns the recommended nginx config, with a managed block for one pool, `web`. */
-export function recommendedNginx({ ip, port, folder, pidFile }: NginxPlace): string {
+export function recommendedNginxConfig({ ip, port, directory, pidFile }: NginxLayout): string {
   return `pid ${pidFile};
 worker_processes 2;
 worker_shutdown_timeout 30s;
-error_log ${folder}/error.log notice;
+error_log ${directory}/error.log notice;
 events { worker_connections 1024; }
 http {
     access_log off;
-    client_body_temp_path ${folder}/body;
-    proxy_temp_path ${folder}/proxy;
-    fastcgi_temp_path ${folder}/fastcgi;
-    uwsgi_temp_path ${folder}/uwsgi;
-    scgi_temp_path ${folder}/scgi;
+    client_body_temp_path ${directory}/body;
+    proxy_temp_path ${directory}/proxy;
+    fastcgi_temp_path ${directory}/fastcgi;
+    uwsgi_temp_path ${directory}/uwsgi;
+    scgi_temp_path ${directory}/scgi;
     upstream web {
         zone web 256k;
         # gossipd begin web

@@ -1,5 +1,5 @@
 /** An action applied to one node. */
-export type Deed =
+export type NodeAction =
   | { readonly kind: "join"; readonly node: string }
   | { readonly kind: "join elsewhere"; readonly node: string }
   | { readonly kind: "leave"; readonly node: string }
@@ -15,57 +15,65 @@ export type Deed =
 export interface PlannedNode {
   readonly up: boolean;
   readonly weight: number;
-  readonly maintained: boolean;
+  readonly inMaintenance: boolean;
 }
 
-const down: PlannedNode = { up: false, weight: 100, maintained: false };
+const down: PlannedNode = { up: false, weight: 100, inMaintenance: false };
 
 /** Minimum number of nodes that stay up and ready. */
-const fewest = 2;
+const minReadyNodes = 2;
 
 /**
  * Generates a valid sequence of `count` random actions, starting with the nodes in `up` running.
  * Also returns the expected final state.
  */
-export function planDeeds(
+export function planActions(
   { names, up, count }: { names: readonly string[]; up: readonly string[]; count: number },
-  below: (limit: number) => number,
-): { readonly deeds: readonly Deed[]; readonly nodes: ReadonlyMap<string, PlannedNode> } {
+  randomInt: (limit: number) => number,
+): { readonly actions: readonly NodeAction[]; readonly nodes: ReadonlyMap<string, PlannedNode> } {
   const nodes = new Map<string, PlannedNode>(
     names.map((name) => [name, { ...down, up: up.includes(name) }]),
   );
-  const deeds: Deed[] = [];
-  while (deeds.length < count) {
-    const name = names[below(names.length)] as string;
+  const actions: NodeAction[] = [];
+  while (actions.length < count) {
+    const name = names[randomInt(names.length)] as string;
     const node = nodes.get(name) ?? down;
-    const ready = [...nodes.values()].filter(({ up, maintained }) => up && !maintained).length;
-    const choices = choicesFor(name, node, ready, 1 + below(256));
-    const choice = choices[below(choices.length)];
+    const ready = [...nodes.values()].filter(
+      ({ up, inMaintenance }) => up && !inMaintenance,
+    ).length;
+    const choices = validActions(name, node, ready, 1 + randomInt(256));
+    const choice = choices[randomInt(choices.length)];
     if (choice === undefined) continue;
-    deeds.push(choice);
-    nodes.set(name, after(choice, node));
+    actions.push(choice);
+    nodes.set(name, applyAction(choice, node));
   }
-  return { deeds, nodes };
+  return { actions, nodes };
 }
 
-function choicesFor(node: string, is: PlannedNode, ready: number, weight: number): Deed[] {
-  if (!is.up)
+function validActions(
+  node: string,
+  state: PlannedNode,
+  ready: number,
+  weight: number,
+): NodeAction[] {
+  if (!state.up)
     return [
       { kind: "join", node },
       { kind: "join elsewhere", node },
     ];
-  const kinds: Deed[] = [
+  const actions: NodeAction[] = [
     { kind: "restart agent", node },
     { kind: "weigh", node, weight },
   ];
-  if (is.maintained) kinds.push({ kind: "make ready", node });
-  else if (ready > fewest) kinds.push({ kind: "maintain", node });
-  if (is.maintained || ready > fewest) kinds.push({ kind: "leave", node }, { kind: "crash", node });
-  return kinds;
+  if (state.inMaintenance) actions.push({ kind: "make ready", node });
+  else if (ready > minReadyNodes) actions.push({ kind: "maintain", node });
+  if (state.inMaintenance || ready > minReadyNodes)
+    actions.push({ kind: "leave", node }, { kind: "crash", node });
+  return actions;
 }
 
-function after(deed: Deed, node: PlannedNode): PlannedNode {
-  switch (deed.kind) {
+function applyAction(action: NodeAction, node: PlannedNode): PlannedNode {
+  switch (action.kind) {
     case "join":
     case "join elsewhere":
       return { ...down, up: true };
@@ -76,10 +84,10 @@ function after(deed: Deed, node: PlannedNode): PlannedNode {
     case "restart agent":
       return { ...down, up: true };
     case "weigh":
-      return { ...node, weight: deed.weight };
+      return { ...node, weight: action.weight };
     case "maintain":
-      return { ...node, maintained: true };
+      return { ...node, inMaintenance: true };
     case "make ready":
-      return { ...node, maintained: false };
+      return { ...node, inMaintenance: false };
   }
 }

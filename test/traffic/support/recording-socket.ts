@@ -4,7 +4,7 @@ import { connect, createServer, type Server } from "node:net";
 /** A proxy for a Unix socket that records everything that clients send. */
 export class RecordingSocket {
   readonly #server: Server;
-  readonly #parts: Buffer[] = [];
+  readonly #chunks: Buffer[] = [];
 
   private constructor(server: Server) {
     this.#server = server;
@@ -16,7 +16,7 @@ export class RecordingSocket {
     const recording = new RecordingSocket(server);
     server.on("connection", (client) => {
       const proxy = connect({ path: target, allowHalfOpen: true });
-      client.on("data", (part: Buffer) => recording.#parts.push(part));
+      client.on("data", (chunk: Buffer) => recording.#chunks.push(chunk));
       client.pipe(proxy).pipe(client);
       // If either side fails, close the other.
       client.once("error", () => proxy.destroy());
@@ -29,10 +29,10 @@ export class RecordingSocket {
 
   /** Everything that clients have sent so far. */
   get sent(): string {
-    return Buffer.concat(this.#parts).toString();
+    return Buffer.concat(this.#chunks).toString();
   }
 
-  async end(): Promise<void> {
+  async close(): Promise<void> {
     this.#server.close();
     await once(this.#server, "close");
   }

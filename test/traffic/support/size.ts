@@ -2,9 +2,9 @@
  * Whether to run the full test matrix (`npm run test:lb -- --full`) instead of the reduced one for
  * CI.
  */
-export const full = process.env.TEST_LB_FULL !== undefined;
+export const isFullRun = process.env.TEST_LB_FULL !== undefined;
 
 /** Selects a test parameter according to {@link isFullRun}. */
-export function size(quick: number, whole: number): number {
-  return full ? whole : quick;
+export function quickOrFull(quick: number, full: number): number {
+  return isFullRun ? full : quick;
 }

@@ -5,9 +5,9 @@ import { agentCommands, packageRoot } from "#kit/agent-program.js";
 import { freshNet } from "#kit/loopback.js";
 import { ManagedProcess } from "#kit/program.js";
 import { timeUntil } from "#kit/waiting.js";
-import { AgentProcess } from "./agent-process.js";
-import { Classic, classicConfig } from "./classic.js";
-import { Haproxy, type HaproxyPlace, inService, recommendedConfig } from "./haproxy.js";
+import { ClusterAgent } from "./agent-process.js";
+import { TutorialHandlers, tutorialConfig } from "./classic.js";
+import { Haproxy, type HaproxyLayout, isInService, recommendedConfig } from "./haproxy.js";
 import type { Network } from "./network.js";
 import { WebProcess } from "./web-process.js";
 
@@ -20,10 +20,10 @@ import { WebProcess } from "./web-process.js";
  * - `handlers`: Serf agents with our shell handler.
  * - `classic`: Serf agents with the tutorial scripts (see {@link TutorialHandlers}).
  */
-type Wiring = "built-in" | "dns" | "sidecar" | "handlers" | "classic";
+type Integration = "built-in" | "dns" | "sidecar" | "handlers" | "classic";
 
-export interface StageOptions {
-  readonly wiring: Wiring;
+export interface TestbedOptions {
+  readonly integration: Integration;
   /** Timing profile of all agents (default `lan`). */
   readonly profile?: "lan" | "local";
   /** Overrides for the balancer's config. */
@@ -33,9 +33,9 @@ export interface StageOptions {
   /** Top-level config keys, next to `balancers`. */
   readonly lb?: Readonly<Record<string, unknown>>;
   /** Renders the proxy's config. The default depends on `integration`. */
-  readonly text?: (place: HaproxyPlace) => string;
+  readonly renderConfig?: (layout: HaproxyLayout) => string;
   /** See `HaproxyOptions.lenientChecks`. */
-  readonly patientChecks?: boolean;
+  readonly lenientChecks?: boolean;
   /**
    * Runs each node in its own network namespace. The first host runs the proxy and its agent, and
    * the rest run web nodes.
@@ -46,16 +46,16 @@ export interface StageOptions {
 const dnsPort = 8_600;
 
 /** Proxy configs for the integrations that do not use {@link recommendedConfig}. */
-const ownConfigs: Partial<Record<Wiring, (place: HaproxyPlace) => string>> = {
-  classic: classicConfig,
-  dns: (place) => {
-    const text = recommendedConfig(place).replace(/ *# gossipd begin web\n.*\n/, "");
+const configRenderers: Partial<Record<Integration, (layout: HaproxyLayout) => string>> = {
+  classic: tutorialConfig,
+  dns: (layout) => {
+    const text = recommendedConfig(layout).replace(/ *# gossipd begin web\n.*\n/, "");
     // Let a server that has dropped out of the DNS response finish its in-flight requests.
     return `${text.replace("on-marked-down shutdown-sessions ", "")}
     server-template web 16 _web._tcp.gossipd resolvers gossipd init-addr none check
 
 resolvers gossipd
-    nameserver agent ${place.ip}:${dnsPort}
+    nameserver agent ${layout.ip}:${dnsPort}
     accepted_payload_size 8192
 `;
   },
@@ -67,9 +67,9 @@ export const webPort = 8_080;
 /** A web server and its agent. */
 export class WebNode {
   readonly web: WebProcess;
-  agent: AgentProcess;
+  agent: ClusterAgent;
 
-  constructor(web: WebProcess, agent: AgentProcess) {
+  constructor(web: WebProcess, agent: ClusterAgent) {
     this.web = web;
     this.agent = agent;
   }
@@ -87,7 +87,7 @@ export class WebNode {
    * server to be drained, then the web server.
    */
   async leave(): Promise<void> {
-    this.agent.askToLeave();
+    this.agent.signalLeave();
     await this.agent.ended;
     await this.web.child.stop();
   }
@@ -114,7 +114,7 @@ export interface NodeOptions {
   readonly ip?: string;
   readonly tags?: Readonly<Record<string, string>>;
   /** The name that the web server reports in responses. Defaults to the node name. */
-  readonly says?: string;
+  readonly serverName?: string;
   /** Whether the agent joins the cluster at startup (default true). */
   readonly joins?: boolean;
 }
@@ -123,66 +123,67 @@ export interface NodeOptions {
  * An end-to-end setup of real processes: a proxy, the agent that manages it, and a changing set of
  * web nodes.
  */
-export class Stage {
+export class Testbed {
   readonly haproxy: Haproxy;
-  balancer: AgentProcess;
+  balancer: ClusterAgent;
   /** Running web nodes by name. */
   readonly nodes = new Map<string, WebNode>();
-  readonly #options: StageOptions;
-  readonly #classic: Classic | undefined;
-  readonly #start: () => Promise<AgentProcess>;
+  readonly #options: TestbedOptions;
+  readonly #tutorialHandlers: TutorialHandlers | undefined;
+  readonly #startProxyAgent: () => Promise<ClusterAgent>;
   readonly #net: (host: number) => string;
   /** Every process that was started, for cleanup. */
   readonly #children: ManagedProcess[] = [];
-  #hosts = 1;
+  #hostCount = 1;
 
   private constructor(
-    options: StageOptions,
-    parts: Pick<Stage, "haproxy" | "balancer"> & {
-      readonly classic: Classic | undefined;
-      readonly start: () => Promise<AgentProcess>;
+    options: TestbedOptions,
+    deps: Pick<Testbed, "haproxy" | "balancer"> & {
+      readonly classic: TutorialHandlers | undefined;
+      readonly start: () => Promise<ClusterAgent>;
     },
     net: (host: number) => string,
   ) {
     this.#options = options;
-    this.haproxy = parts.haproxy;
-    this.balancer = parts.balancer;
-    this.#classic = parts.classic;
-    this.#start = parts.start;
+    this.haproxy = deps.haproxy;
+    this.balancer = deps.balancer;
+    this.#tutorialHandlers = deps.classic;
+    this.#startProxyAgent = deps.start;
     this.#net = net;
   }
 
   /** Starts the proxy and its agent, without any web nodes. */
-  static async open(options: StageOptions): Promise<Stage> {
-    const { wiring, profile = "lan" } = options;
+  static async start(options: TestbedOptions): Promise<Testbed> {
+    const { integration, profile = "lan" } = options;
     const loopback = freshNet();
     const hosts = options.network?.hosts;
     const net = (host: number): string =>
       hosts === undefined ? loopback(host) : (hosts[host - 1]?.ip ?? "");
     const within = hosts?.[0]?.within ?? [];
-    const text = options.text ?? ownConfigs[wiring];
+    const text = options.renderConfig ?? configRenderers[integration];
     const haproxy = await Haproxy.start({
       ip: net(1),
-      processes: wiring === "classic" ? "single" : "master",
-      ...(text === undefined ? {} : { text }),
-      patientChecks: options.patientChecks ?? false,
+      processes: integration === "classic" ? "single" : "master",
+      ...(text === undefined ? {} : { renderConfig: text }),
+      lenientChecks: options.lenientChecks ?? false,
       within,
     });
-    const classic = wiring === "classic" ? new Classic(haproxy.place, webPort) : undefined;
+    const classic =
+      integration === "classic" ? new TutorialHandlers(haproxy.layout, webPort) : undefined;
     const args = [`-profile=${profile}`];
     const env: Record<string, string> = {};
     if (classic !== undefined) args.push(...classic.handlers);
-    if (wiring === "handlers") {
+    if (integration === "handlers") {
       args.push(`-event-handler=${join(packageRoot, "handlers", "haproxy.sh")}`);
-      Object.assign(env, handlerEnvironment(haproxy.place), { SERF_RPC_ADDR: `${net(1)}:7373` });
+      Object.assign(env, handlerEnvironment(haproxy.layout), { SERF_RPC_ADDR: `${net(1)}:7373` });
     }
-    const file = join(haproxy.place.folder, "lb.json");
-    writeFileSync(file, JSON.stringify(lbConfig(haproxy.place, options), null, 1));
-    if (wiring === "built-in") args.push(`-lb=${file}`);
-    if (wiring === "dns") args.push(`-dns-addr=${net(1)}:${dnsPort}`);
-    const start = (): Promise<AgentProcess> =>
-      AgentProcess.start({
-        kind: kindOf(wiring),
+    const file = join(haproxy.layout.directory, "lb.json");
+    writeFileSync(file, JSON.stringify(lbConfig(haproxy.layout, options), null, 1));
+    if (integration === "built-in") args.push(`-lb=${file}`);
+    if (integration === "dns") args.push(`-dns-addr=${net(1)}:${dnsPort}`);
+    const start = (): Promise<ClusterAgent> =>
+      ClusterAgent.start({
+        kind: selectAgentKind(integration),
         name: "edge",
         ip: net(1),
         tags: { role: "lb" },
@@ -191,11 +192,15 @@ export class Stage {
         within,
       });
     try {
-      const stage = new Stage(options, { haproxy, balancer: await start(), classic, start }, net);
-      if (wiring === "sidecar") await stage.#startSidecar(file);
-      return stage;
+      const testbed = new Testbed(
+        options,
+        { haproxy, balancer: await start(), classic, start },
+        net,
+      );
+      if (integration === "sidecar") await testbed.#startSidecar(file);
+      return testbed;
     } catch (error) {
-      await haproxy.end();
+      await haproxy.stop();
       throw error;
     }
   }
@@ -210,7 +215,7 @@ export class Stage {
     const child = new ManagedProcess(
       "gossipd lb watch",
       [...agentCommands.gossipd, "lb", "watch", `-lb=${file}`, `-rpc-addr=${ip}:7373`],
-      { within: this.#within(ip) },
+      { within: this.#commandPrefix(ip) },
     );
     this.#children.push(child);
     await child.waitFor("has begun", () => child.combinedOutput !== "");
@@ -218,27 +223,27 @@ export class Stage {
 
   /** Restarts the balancer's agent with its original arguments, which include no seeds. */
   async startBalancer(): Promise<void> {
-    this.balancer = await this.#start();
+    this.balancer = await this.#startProxyAgent();
   }
 
   /** Path of the balancer's status file. */
   get statusFile(): string {
-    return join(this.haproxy.place.folder, "lb", "status.json");
+    return join(this.haproxy.layout.directory, "lb", "status.json");
   }
 
   /** Allocates an unused host address. */
-  freshIp(): string {
-    this.#hosts += 1;
-    return this.#net(this.#hosts);
+  allocateIp(): string {
+    this.#hostCount += 1;
+    return this.#net(this.#hostCount);
   }
 
   /** Starts a web server and its agent. Does not wait for the balancer to add the server. */
   async add(
     name: string,
-    { ip = this.freshIp(), tags = {}, says = name, joins = true }: NodeOptions = {},
+    { ip = this.allocateIp(), tags = {}, serverName = name, joins = true }: NodeOptions = {},
   ): Promise<WebNode> {
-    const within = this.#within(ip);
-    const web = await WebProcess.start({ name: says, ip, port: webPort, within });
+    const within = this.#commandPrefix(ip);
+    const web = await WebProcess.start({ name: serverName, ip, port: webPort, within });
     this.#children.push(web.child);
     const agent = await this.startAgent(name, ip, tags, joins);
     const node = new WebNode(web, agent);
@@ -248,8 +253,8 @@ export class Stage {
 
   /** Calls {@link add} for each name, two at a time. More parallelism would only add contention. */
   async addAll(names: readonly string[]): Promise<void> {
-    for (let at = 0; at < names.length; at += 2) {
-      await Promise.all(names.slice(at, at + 2).map((name) => this.add(name)));
+    for (let index = 0; index < names.length; index += 2) {
+      await Promise.all(names.slice(index, index + 2).map((name) => this.add(name)));
     }
   }
 
@@ -259,15 +264,15 @@ export class Stage {
     ip: string,
     tags: Readonly<Record<string, string>> = {},
     joins = true,
-  ): Promise<AgentProcess> {
-    const agent = await AgentProcess.start({
-      kind: kindOf(this.#options.wiring),
+  ): Promise<ClusterAgent> {
+    const agent = await ClusterAgent.start({
+      kind: selectAgentKind(this.#options.integration),
       name,
       ip,
       tags: { role: "web", port: String(webPort), ...tags },
       join: joins ? [this.balancer.gossip] : [],
       args: [`-profile=${this.#options.profile ?? "lan"}`],
-      within: this.#within(ip),
+      within: this.#commandPrefix(ip),
     });
     this.#children.push(agent);
     return agent;
@@ -290,76 +295,76 @@ export class Stage {
    * Returns the sorted `ip:port` of the servers in service. A server that is not ready has its
    * state appended.
    */
-  async served(): Promise<string[]> {
+  async liveServers(): Promise<string[]> {
     const servers = await this.haproxy.servers();
     return servers
-      .filter(inService)
+      .filter(isInService)
       .map(({ ip, port, state }) => `${ip}:${port}${state === "ready" ? "" : ` ${state}`}`)
       .sort();
   }
 
   /** Waits until the servers in service are exactly the running nodes. Returns the elapsed ms. */
-  async inStep(timeout?: number): Promise<number> {
-    const wanted = [...this.nodes.values()].map(({ address }) => address).sort();
-    let seen: string[] = [];
+  async waitForSync(timeout?: number): Promise<number> {
+    const expected = [...this.nodes.values()].map(({ address }) => address).sort();
+    let actual: string[] = [];
     return await timeUntil(
-      `served are ${wanted.join(", ")}`,
+      `served are ${expected.join(", ")}`,
       async () => {
         // The socket may refuse connections during a reload.
-        seen = await this.served().catch((error: Error) => [error.message]);
-        return seen.join() === wanted.join();
+        actual = await this.liveServers().catch((error: Error) => [error.message]);
+        return actual.join() === expected.join();
       },
-      { ...(timeout === undefined ? {} : { timeout }), last: () => seen },
+      { ...(timeout === undefined ? {} : { timeout }), last: () => actual },
     );
   }
 
-  #within(ip: string): readonly string[] {
+  #commandPrefix(ip: string): readonly string[] {
     return this.#options.network?.hosts.find((host) => host.ip === ip)?.within ?? [];
   }
 
-  async end(): Promise<void> {
+  async stop(): Promise<void> {
     // SIGKILL also terminates suspended processes.
     await Promise.all(this.#children.map((child) => child.kill()));
     await this.balancer.kill();
-    await this.haproxy.end();
-    this.#classic?.end();
+    await this.haproxy.stop();
+    this.#tutorialHandlers?.stop();
   }
 }
 
-function kindOf(wiring: Wiring): AgentKind {
-  return wiring === "built-in" || wiring === "dns" ? "gossipd" : "serf";
+function selectAgentKind(integration: Integration): AgentKind {
+  return integration === "built-in" || integration === "dns" ? "gossipd" : "serf";
 }
 
-function handlerEnvironment(place: HaproxyPlace): Record<string, string> {
+function handlerEnvironment(layout: HaproxyLayout): Record<string, string> {
   const [node, program] = agentCommands.gossipd;
-  const command = join(place.folder, "gossipd");
+  const command = join(layout.directory, "gossipd");
   writeFileSync(command, `#!/bin/sh\nexec '${node}' '${program}' "$@"\n`, { mode: 0o755 });
   return {
     GOSSIPD: command,
-    HAPROXY_CFG: place.config,
+    HAPROXY_CFG: layout.config,
     HAPROXY_BEGIN: "# gossipd begin web",
     HAPROXY_END: "# gossipd end web",
     HAPROXY_SERVER_OPTIONS: "check",
-    HAPROXY_MASTER_SOCKET: place.masterSocket,
-    HAPROXY_PID_FILE: place.pidFile,
+    HAPROXY_MASTER_SOCKET: layout.masterSocket,
+    HAPROXY_PID_FILE: layout.pidFile,
     PATH: `${process.env.PATH}:/usr/sbin:/sbin`,
   };
 }
 
 /** Builds the contents of the `-lb` config file. */
 export function lbConfig(
-  place: Pick<HaproxyPlace, "folder" | "config" | "masterSocket">,
-  { lb = {}, balancer = {}, pool = {} }: Pick<StageOptions, "lb" | "balancer" | "pool">,
+  layout: Pick<HaproxyLayout, "directory" | "config" | "masterSocket">,
+  { lb = {}, balancer = {}, pool = {} }: Pick<TestbedOptions, "lb" | "balancer" | "pool">,
 ): unknown {
   return {
-    state_dir: join(place.folder, "lb"),
+    state_dir: join(layout.directory, "lb"),
     ...lb,
     balancers: [
       {
         name: "edge",
         kind: "haproxy",
-        config: place.config,
-        master_socket: place.masterSocket,
+        config: layout.config,
+        master_socket: layout.masterSocket,
         slots: 16,
         ...balancer,
         pools: [{ name: "web", members: "role=web", server_options: "check", ...pool }],

@@ -1,4 +1,4 @@
 /** Prints a measurement to the test output. */
-export function tell(line: string): void {
+export function printMeasurement(line: string): void {
   process.stdout.write(`    ${line}\n`);
 }

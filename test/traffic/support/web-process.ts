@@ -2,7 +2,7 @@ import { join } from "node:path";
 import { packageRoot } from "#kit/agent-program.js";
 import { findFreePort } from "#kit/loopback.js";
 import { ManagedProcess } from "#kit/program.js";
-import type { Arrivals } from "./web-server.js";
+import type { RequestCounts } from "./web-server.js";
 
 export interface WebOptions {
   readonly name: string;
@@ -52,10 +52,10 @@ export class WebProcess {
   }
 
   /** Fetches the server's request counters directly, bypassing the proxy. */
-  async arrivals(): Promise<Arrivals> {
-    const answer = await fetch(`http://${this.address}/count`, {
+  async fetchRequestCounts(): Promise<RequestCounts> {
+    const response = await fetch(`http://${this.address}/count`, {
       headers: { connection: "close" },
     });
-    return (await answer.json()) as Arrivals;
+    return (await response.json()) as RequestCounts;
   }
 }

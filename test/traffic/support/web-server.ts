@@ -21,29 +21,29 @@ import { setTimeout as sleep } from "node:timers/promises";
 const [name = "", ip = "", port = ""] = process.argv.slice(2);
 
 /** The JSON response of `/count`. */
-export interface Arrivals {
+export interface RequestCounts {
   readonly arrived: number;
   readonly answered: number;
   /** Arrival time of the last request in epoch ms, or 0 if there was none. */
   readonly last: number;
 }
 
-const arrivals = { arrived: 0, answered: 0, last: 0 };
+const counts = { arrived: 0, answered: 0, last: 0 };
 
 /** Each function completes one held response. */
 const held: (() => void)[] = [];
 
 /** Number of writes per second during a download. */
-const piecesPerSecond = 20;
+const chunksPerSecond = 20;
 
 const server = createServer({ keepAliveTimeout: 75_000 }, (request, response) => {
   request.resume();
   request.once("end", () => {
-    answer(request, response).catch(() => response.destroy());
+    handleRequest(request, response).catch(() => response.destroy());
   });
 });
 
-async function answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+async function handleRequest(request: IncomingMessage, response: ServerResponse): Promise<void> {
   const { pathname, searchParams } = new URL(request.url ?? "/", "http://host");
   response.setHeader("x-served-by", name);
   if (!server.listening) response.setHeader("connection", "close");
@@ -52,7 +52,7 @@ async function answer(request: IncomingMessage, response: ServerResponse): Promi
     return;
   }
   if (pathname === "/count") {
-    response.end(`${JSON.stringify(arrivals satisfies Arrivals)}\n`);
+    response.end(`${JSON.stringify(counts satisfies RequestCounts)}\n`);
     return;
   }
   if (pathname === "/release") {
@@ -60,8 +60,8 @@ async function answer(request: IncomingMessage, response: ServerResponse): Promi
     response.end();
     return;
   }
-  arrivals.arrived += 1;
-  arrivals.last = Date.now();
+  counts.arrived += 1;
+  counts.last = Date.now();
   const millis = Number(searchParams.get("ms") ?? 0);
   if (pathname === "/download") {
     await download(response, millis, Number(searchParams.get("bytes") ?? 0));
@@ -75,17 +75,17 @@ async function answer(request: IncomingMessage, response: ServerResponse): Promi
     if (!server.listening) response.setHeader("connection", "close");
     response.end(`${name}\n`);
   }
-  arrivals.answered += 1;
+  counts.answered += 1;
 }
 
 async function download(response: ServerResponse, millis: number, bytes: number): Promise<void> {
-  const pieces = Math.max(1, Math.round((piecesPerSecond * millis) / 1_000));
-  const piece = Buffer.alloc(Math.ceil(bytes / pieces), ".");
+  const chunkCount = Math.max(1, Math.round((chunksPerSecond * millis) / 1_000));
+  const chunk = Buffer.alloc(Math.ceil(bytes / chunkCount), ".");
   response.setHeader("content-length", bytes);
-  for (let sent = 0; sent < bytes; sent += piece.length) {
+  for (let sent = 0; sent < bytes; sent += chunk.length) {
     if (response.destroyed) return;
-    response.write(piece.subarray(0, bytes - sent));
-    await sleep(millis / pieces);
+    response.write(chunk.subarray(0, bytes - sent));
+    await sleep(millis / chunkCount);
   }
   response.end();
 }
